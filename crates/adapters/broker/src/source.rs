@@ -1,7 +1,7 @@
 //! Gives tasks to workers: takes messages from `RabbitMQ` and claims the tasks in Redis.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -11,6 +11,7 @@ use muster_task::{
     Attach, Attached, Ended, Exchange, Outcome, OutputChunk, Reply, Resources, Run, RunId, Stop, TaskId, TaskSpec,
     WorkerId,
 };
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Mutex as AsyncMutex, watch};
 use tokio::time::{Instant, timeout_at};
 
@@ -86,7 +87,7 @@ impl WorkSource for BrokerQueue {
         let attachment =
             Attachment { owner, turn: watch::Sender::new(0), state: AsyncMutex::new(state), ids: Mutex::default() };
         // Messages of an earlier worker return to the queue with its channel.
-        let mut current = self.attachments.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.attachments.0.lock();
         *current = Some((worker, Arc::new(attachment)));
         Ok(Attached { worker, lease_ms: u64::try_from(LEASE.as_millis()).unwrap_or(u64::MAX) })
     }
@@ -146,7 +147,7 @@ impl WorkSource for BrokerQueue {
 
 impl Attachment {
     fn ids(&self) -> MutexGuard<'_, BTreeMap<TaskId, String>> {
-        self.ids.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ids.lock()
     }
 }
 
@@ -227,7 +228,7 @@ impl State {
 
 impl BrokerQueue {
     pub(crate) fn attachment(&self, worker: WorkerId) -> Result<Arc<Attachment>, QueueError> {
-        let current = self.attachments.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let current = self.attachments.0.lock();
         let current = current.as_ref().filter(|(id, _)| *id == worker);
         current.map(|(_, attachment)| Arc::clone(attachment)).ok_or(QueueError::Gone { worker })
     }

@@ -1,6 +1,6 @@
 //! A client of the API that Docker and Podman share; reuses connections.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,6 +12,7 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use muster_stdx::{OnError, Supervisor};
 use muster_types::Redacted;
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -194,7 +195,7 @@ impl Engine {
         let answer = async {
             let (response, sender) = self.exchange(&call).await?;
             let bytes = read(response, call.what).await?;
-            let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut idle = self.idle.lock();
             if idle.len() < IDLE_MAX {
                 idle.push(sender);
             }
@@ -245,7 +246,7 @@ impl Engine {
     }
 
     fn take_idle(&self) -> Option<Sender> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner).pop()
+        self.idle.lock().pop()
     }
 
     fn written(&self, call: &Call) -> Result<Request<Full<Bytes>>, ContainerError> {

@@ -2,9 +2,10 @@
 
 use std::io::{self, PipeReader, PipeWriter, Read as _, Write as _};
 use std::os::fd::{AsFd, BorrowedFd};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use muster_task::RunId;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,13 +42,9 @@ impl StopSignal {
         Ok(Self(Arc::new(Inner { wish: Mutex::default(), reader, writer, notify: Notify::new() })))
     }
 
-    fn wish(&self) -> MutexGuard<'_, Wish> {
-        self.0.wish.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Stops this run. Does nothing if the slot already runs another one.
     pub fn ring(&self, run: RunId, halt: Halt) {
-        let mut wish = self.wish();
+        let mut wish = self.0.wish.lock();
         if wish.halt.is_some_and(|(rung, before)| rung == run && before >= halt) {
             return;
         }
@@ -59,7 +56,7 @@ impl StopSignal {
     }
 
     pub(crate) fn rung(&self, run: RunId) -> Option<Halt> {
-        self.wish().halt.filter(|(rung, _)| *rung == run).map(|(_, halt)| halt)
+        self.0.wish.lock().halt.filter(|(rung, _)| *rung == run).map(|(_, halt)| halt)
     }
 
     /// Returns when the signal may have been set since the last check.
@@ -69,7 +66,7 @@ impl StopSignal {
 
     /// Called before the next run. Keeps a signal that was already set for that run.
     pub(crate) fn reset(&self, next: RunId) {
-        let mut wish = self.wish();
+        let mut wish = self.0.wish.lock();
         if wish.halt.is_some_and(|(rung, _)| rung != next) {
             wish.halt = None;
             if std::mem::take(&mut wish.is_ringing) {

@@ -4,13 +4,13 @@ use std::io::Write as _;
 use std::os::fd::AsFd as _;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use muster_sys::launch::Launcher;
 use muster_sys::process::Usage;
 use muster_task::template::fill;
 use muster_task::{Batch, Items, Outcome, OutputChunk, RunId, Stream, TaskSpec};
+use parking_lot::Mutex;
 
 use crate::output::{Collector, Sink};
 use crate::process::{self, Environment};
@@ -84,8 +84,7 @@ pub(crate) fn run(slot: &mut Slot, order: &Order<'_>, streams: [&mut Collector<'
         }
         work(order, &items, &progress, &around, null);
     });
-    let Done { finished, failure, halt, has_begun, .. } =
-        progress.done.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let Done { finished, failure, halt, has_begun, .. } = progress.done.into_inner();
     slot.clear();
     let halt = halt.map(|halt| match halt {
         // Otherwise another worker would repeat the whole batch.
@@ -120,7 +119,7 @@ fn work(order: &Order<'_>, items: &Items, progress: &Progress<'_, '_>, around: &
                 })
             }
         };
-        let mut done = progress.done.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut done = progress.done.lock();
         if matches!(outcome, Outcome::Stopped | Outcome::TimedOut | Outcome::NoResources { .. }) {
             progress.halted.store(true, Ordering::Relaxed);
             done.halt = Some(outcome.clone());

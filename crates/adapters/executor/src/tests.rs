@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::process::Command;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use muster_containers::{Engine, Settings};
 use muster_sys::cgroup::Cgroups;
 use muster_task::{Batch, Container, Ended, Outcome, OutputChunk, Resources, Run, RunId, Stream, TaskId, TaskSpec};
 use muster_types::Redacted;
+use parking_lot::Mutex;
 
 use crate::container::{count, has_paused};
 use crate::{Assignment, Halt, Shared, Sink, Slot};
@@ -23,13 +24,13 @@ impl Sink for Kept {
     }
 
     fn take(&self, chunk: OutputChunk) {
-        self.0.lock().unwrap().push(chunk);
+        self.0.lock().push(chunk);
     }
 }
 
 impl Kept {
     fn text(&self, stream: Stream) -> Vec<u8> {
-        let chunks = self.0.lock().unwrap();
+        let chunks = self.0.lock();
         let mut text = Vec::new();
         for chunk in chunks.iter().filter(|chunk| chunk.stream == stream) {
             assert_eq!(chunk.offset, text.len() as u64);

@@ -1,10 +1,10 @@
 //! Metrics of a member for Prometheus, and the reasons why other members are suspected.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use muster_gossip::{Evidence, MemberEvent, Stats, Time, Warning};
+use parking_lot::Mutex;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -126,16 +126,12 @@ impl Metrics {
 
     /// Why a member is suspected or failed, or was last.
     pub fn reason(&self, name: &str) -> Option<Reason> {
-        self.reasons().get(name).cloned()
-    }
-
-    fn reasons(&self) -> MutexGuard<'_, BTreeMap<String, Reason>> {
-        self.reasons.lock().unwrap_or_else(PoisonError::into_inner)
+        self.reasons.lock().get(name).cloned()
     }
 
     pub(crate) fn changed(&self, kind: MemberEvent, name: &str, now: Time) {
         self.changes.get_or_create(&[("kind", kind_name(kind))]).inc();
-        let mut reasons = self.reasons();
+        let mut reasons = self.reasons.lock();
         match kind {
             MemberEvent::Failed => {
                 if let Some(reason) = reasons.get_mut(name) {
@@ -158,7 +154,7 @@ impl Metrics {
 
     pub(crate) fn warned(&self, warning: &Warning, now: Time) {
         self.warnings.get_or_create(&[("kind", warning_name(warning))]).inc();
-        let mut reasons = self.reasons();
+        let mut reasons = self.reasons.lock();
         let (Warning::Suspected { name, .. } | Warning::Accused { name, .. }) = warning else { return };
         if reasons.len() >= REASONS_MAX && !reasons.contains_key(name) {
             return;

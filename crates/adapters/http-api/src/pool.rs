@@ -1,12 +1,12 @@
 //! Keeps idle connections for the next calls to the same server.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::client::conn::http1::SendRequest;
+use parking_lot::Mutex;
 
 use crate::connect::Origin;
 
@@ -29,7 +29,7 @@ impl Pool {
     /// The one that was used last, if it is still open.
     pub(crate) async fn take(&self, origin: &Origin) -> Option<Sender> {
         loop {
-            let mut idle = self.lock().get_mut(origin)?.pop()?;
+            let mut idle = self.0.lock().get_mut(origin)?.pop()?;
             if idle.since.elapsed() < IDLE_MAX && idle.sender.ready().await.is_ok() {
                 return Some(idle.sender);
             }
@@ -40,15 +40,11 @@ impl Pool {
         if sender.is_closed() {
             return;
         }
-        let mut kept = self.lock();
+        let mut kept = self.0.lock();
         let idle = kept.entry(origin.clone()).or_default();
         idle.retain(|idle| idle.since.elapsed() < IDLE_MAX && !idle.sender.is_closed());
         if idle.len() < KEPT_MAX {
             idle.push(Idle { sender, since: Instant::now() });
         }
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<Origin, Vec<Idle>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

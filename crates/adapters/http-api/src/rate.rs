@@ -1,7 +1,8 @@
 //! Limits the rate of all calls of a kind once the server has throttled one, and adapts to what it allows.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// Calls wait in one queue, so that hundred refused calls do not come back at once. The interval between calls grows with
 /// refusals and shrinks with successes.
@@ -50,7 +51,7 @@ impl AdaptiveRateLimit {
         let _first = self.queue.lock().await;
         loop {
             // A refusal meanwhile may have put it off.
-            let wait = self.pace().begin(Instant::now());
+            let wait = self.pace.lock().begin(Instant::now());
             match wait {
                 Ok(turn) => return turn,
                 Err(pause) => tokio::time::sleep(pause).await,
@@ -60,15 +61,11 @@ impl AdaptiveRateLimit {
 
     /// The server has refused the call because there were too many, and may have said how long to wait.
     pub fn refused(&self, turn: Turn, wait: Option<Duration>) {
-        self.pace().refused(turn, wait, Instant::now());
+        self.pace.lock().refused(turn, wait, Instant::now());
     }
 
     pub fn accepted(&self) {
-        self.pace().accepted();
-    }
-
-    fn pace(&self) -> MutexGuard<'_, Pace> {
-        self.pace.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pace.lock().accepted();
     }
 }
 

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -19,6 +19,7 @@ use muster_http_api::{
     RetryPolicy, StatusCode, Trust, Verdict, header,
 };
 use muster_stdx::{OnError, Supervisor};
+use parking_lot::Mutex;
 use rcgen::{CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
@@ -87,8 +88,8 @@ where
             let (head, body) = request.into_parts();
             let body = body.collect().await.map(http_body_util::Collected::to_bytes).unwrap_or_default();
             let line = format!("{} {} {}", head.method, head.uri, String::from_utf8_lossy(&body));
-            seen.lock().expect("it works on loopback").push(line.trim_end().to_owned());
-            let answer = answers.lock().expect("it works on loopback").pop_front().unwrap_or(Answer::Body(0));
+            seen.lock().push(line.trim_end().to_owned());
+            let answer = answers.lock().pop_front().unwrap_or(Answer::Body(0));
             let response = match answer {
                 Answer::Status(status, headers) => {
                     let builder = hyper::Response::builder().status(status);
@@ -183,7 +184,7 @@ async fn connections_are_kept_and_renewed() {
     assert_eq!(server.connections.load(Ordering::Relaxed), 1);
     client.clone().send(get(&server.url("/d"))).await.expect("it works on loopback");
     assert_eq!(server.connections.load(Ordering::Relaxed), 2);
-    assert_eq!(*server.seen.lock().expect("it works on loopback"), ["POST /a?b=c text", "GET /", "GET /d"]);
+    assert_eq!(*server.seen.lock(), ["POST /a?b=c text", "GET /", "GET /d"]);
 }
 
 #[tokio::test]
@@ -229,7 +230,7 @@ async fn proxy(to: SocketAddr, tasks: &Supervisor) -> (SocketAddr, Arc<Mutex<Str
         while !head.ends_with(b"\r\n\r\n") {
             head.push(client.read_u8().await?);
         }
-        *seen.lock().expect("it works on loopback") = String::from_utf8_lossy(&head).into_owned();
+        *seen.lock() = String::from_utf8_lossy(&head).into_owned();
         let mut server = TcpStream::connect(to).await?;
         client.write_all(b"HTTP/1.1 200 Connection established\r\n\r\n").await?;
         tokio::io::copy_bidirectional(&mut client, &mut server).await.map(drop)
@@ -253,12 +254,12 @@ async fn proxies_lead_to_names_that_only_they_know() {
     let trust = Trust::Files(vec![certificates.file("ca.pem")]);
     let client = HttpClient::new(ClientSettings { trust, proxies, ..Default::default() });
     assert_eq!(client.send(get("https://api.test/a")).await.expect("it works on loopback").status, StatusCode::OK);
-    let heads = heads.lock().expect("it works on loopback").clone();
+    let heads = heads.lock().clone();
     assert!(heads.starts_with("CONNECT api.test:443 HTTP/1.1\r\n"), "{heads}");
     assert!(heads.contains("Proxy-Authorization: Basic bWU6c2VjcmV0\r\n"), "{heads}");
     assert_eq!(client.send(get("http://api.test/b")).await.expect("it works on loopback").status, StatusCode::OK);
-    assert_eq!(*secure.seen.lock().expect("it works on loopback"), ["GET /a"]);
-    assert_eq!(*plain.seen.lock().expect("it works on loopback"), ["GET http://api.test/b"]);
+    assert_eq!(*secure.seen.lock(), ["GET /a"]);
+    assert_eq!(*plain.seen.lock(), ["GET http://api.test/b"]);
 }
 
 #[tokio::test]
@@ -296,7 +297,7 @@ async fn calls_are_repeated_as_the_policy_says() {
         get(&server.url(&format!("/{count}")))
     });
     assert_eq!(done.await.expect("it works on loopback").status, StatusCode::OK);
-    assert_eq!(*server.seen.lock().expect("it works on loopback"), ["GET /1", "GET /2", "GET /3", "GET /4"]);
+    assert_eq!(*server.seen.lock(), ["GET /1", "GET /2", "GET /3", "GET /4"]);
     assert!(start.elapsed() >= Duration::from_secs(1), "{:?}", start.elapsed());
 
     let answers = (0..2).map(|_| Answer::Status(500, &[])).chain([Answer::Status(503, &[("retry-after", "3600")])]);
@@ -321,7 +322,7 @@ async fn all_calls_slow_down_after_a_refusal() {
     for result in <[_; 8]>::from(results) {
         assert_eq!(result.expect("it works on loopback").status, StatusCode::OK);
     }
-    assert_eq!(server.seen.lock().expect("it works on loopback").len(), 13);
+    assert_eq!(server.seen.lock().len(), 13);
     assert!(start.elapsed() >= Duration::from_millis(160), "{:?}", start.elapsed());
 }
 

@@ -1,10 +1,11 @@
 //! Prometheus metrics of the queue.
 
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use muster_queue::{BOUNDS_S, Histogram, Now, Queue, Totals};
 use muster_task::QueueStats;
+use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, MetricEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
@@ -37,7 +38,7 @@ impl Figures {
 
 impl Collector for QueueMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
-        let figures = self.0.lock().expect("no thread panics with it");
+        let figures = self.0.lock();
         let gauges: [Figure<QueueStats, f64>; 3] = [
             ("tasks_waiting", "Runs that wait, for whatever reason", |stats| number(stats.waiting)),
             ("tasks_running", "Runs that workers hold", |stats| number(stats.running)),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -13,6 +13,7 @@ use muster_task::{
     TaskView, WorkerId,
 };
 use muster_types::Timestamp;
+use parking_lot::Mutex;
 use rusqlite::Connection;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -263,7 +264,7 @@ impl TaskQueue {
     /// Updates the data that `metrics` exposes.
     pub async fn count(&self) -> Result<(), QueueError> {
         let figures = self.query(Figures::of).await?;
-        *self.shared.figures.lock().expect("no thread panics with it") = figures;
+        *self.shared.figures.lock() = figures;
         Ok(())
     }
 
@@ -303,7 +304,7 @@ impl TaskQueue {
         F: FnOnce(&Connection) -> Result<T, Fault> + Send + 'static,
     {
         let reader = Arc::clone(&self.shared.reader);
-        self.blocking(move || look(&reader.lock().expect("no thread panics with it"))).await
+        self.blocking(move || look(&reader.lock())).await
     }
 
     pub(crate) async fn blocking<T, F>(&self, work: F) -> Result<T, QueueError>

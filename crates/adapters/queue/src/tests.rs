@@ -1,7 +1,7 @@
 //! Tests the queue on a real disk, with simulated workers.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use muster_queue::{Now, Settings};
@@ -11,6 +11,7 @@ use muster_task::{
     TaskSpec, TaskState, WorkerId,
 };
 use muster_types::Timestamp;
+use parking_lot::Mutex;
 use tempfile::TempDir;
 
 use crate::{Filter, ScheduleEntry, Submission, TaskQueue};
@@ -41,7 +42,7 @@ impl Bench {
         self.queue = None;
         let (passed, gate) = (Arc::clone(&self.passed_ms), Arc::clone(&self.gate));
         let clock = move || {
-            drop(gate.lock().unwrap());
+            drop(gate.lock());
             let steady_ms = passed.load(Ordering::Relaxed);
             Now { steady_ms, wall_ms: START_MS + i64::try_from(steady_ms).unwrap() }
         };
@@ -327,7 +328,7 @@ async fn an_order_about_many_tasks_holds_up_nobody_else() {
         is_cancelled.load(Ordering::Relaxed)
     };
     // Both are requested before either is done.
-    let held = bench.gate.lock().unwrap();
+    let held = bench.gate.lock();
     let (cancelled, was_cancelled, ()) = tokio::join!(cancel, submit, async move { drop(held) });
     assert_eq!((cancelled, was_cancelled), (all.clone(), false));
 

@@ -110,14 +110,14 @@ struct Shared {
     settings: Settings,
     folder: TempDir,
     /// The session of each host. The lock allows one log-in to a host at a time.
-    sessions: std::sync::Mutex<HashMap<Target, Arc<Mutex<WeakSession>>>>,
+    sessions: parking_lot::Mutex<HashMap<Target, Arc<Mutex<WeakSession>>>>,
     logins: Semaphore,
 }
 
 impl Client {
     pub fn new(settings: Settings) -> std::io::Result<Self> {
         let folder = make_folder(&settings.runtime_dir)?;
-        let (sessions, logins) = (std::sync::Mutex::default(), Semaphore::new(LOGINS_MAX));
+        let (sessions, logins) = (parking_lot::Mutex::default(), Semaphore::new(LOGINS_MAX));
         Ok(Self(Arc::new(Shared { settings, folder, sessions, logins })))
     }
 
@@ -138,7 +138,7 @@ impl Client {
 
     async fn connect_within(&self, target: &Target, jumps: usize) -> Result<Session, SshError> {
         let slot = {
-            let mut sessions = self.0.sessions.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+            let mut sessions = self.0.sessions.lock();
             Arc::clone(sessions.entry(target.clone()).or_default())
         };
         let mut slot = slot.lock().await;

@@ -37,7 +37,7 @@ pub(crate) struct Connection {
     pub(crate) sockets: Sockets,
     /// The address that the host itself has in this connection.
     pub(crate) address: Option<IpAddr>,
-    child: std::sync::Mutex<Child>,
+    child: parking_lot::Mutex<Child>,
     _input: Option<ChildStdin>,
 }
 
@@ -56,7 +56,7 @@ impl Connection {
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(words).spawn().map_err(no_program)?;
         let answer = tokio::time::timeout(limit, first_answer(&mut child)).await;
         let input = child.stdin.take();
-        let mut connection = Self { address: None, child: std::sync::Mutex::new(child), _input: input, sockets };
+        let mut connection = Self { address: None, child: parking_lot::Mutex::new(child), _input: input, sockets };
         match answer {
             Ok(Some(line)) => {
                 connection.address = server_address(&line);
@@ -71,7 +71,7 @@ impl Connection {
     }
 
     pub(crate) fn is_alive(&self) -> bool {
-        let mut child = self.child.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut child = self.child.lock();
         matches!(child.try_wait(), Ok(None))
     }
 

@@ -2,8 +2,8 @@
 
 use std::error::Error as _;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
@@ -15,6 +15,7 @@ use muster_api::{AgentRoute, ApiError, GENERATION_HEADER};
 use muster_provider::Dialer;
 use muster_stdx::{OnError, Supervisor};
 use muster_types::{NodeName, Redacted};
+use parking_lot::Mutex;
 use rustls::CertificateError;
 use rustls_pki_types::CertificateDer;
 use serde::Serialize;
@@ -125,16 +126,16 @@ pub(crate) struct Pool(Arc<Mutex<Option<Connection>>>);
 
 impl Pool {
     pub(crate) fn put(&self, connection: Connection) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(connection);
+        *self.0.lock() = Some(connection);
     }
 
     pub(crate) fn take(&self) -> Option<Connection> {
-        let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let kept = self.0.lock().take();
         kept.filter(|connection| !connection.sender.is_closed())
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).is_none()
+        self.0.lock().is_none()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use hyper::Method;
@@ -85,7 +85,7 @@ impl ControllerClient {
         let tcp = dial(host, port, &limits).await?;
         // The handshake fails, since nothing is trusted, but the certificate is recorded.
         let failed = shake(tls, tcp, &limits).await.err();
-        let shown = pinned.shown.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let shown = pinned.shown.lock().take();
         shown.ok_or_else(|| {
             failed.unwrap_or_else(|| TransportError::NoController { place, source: io::ErrorKind::InvalidData.into() })
         })

@@ -1,8 +1,9 @@
 //! Verifies a server whose CA is known by its fingerprint.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use aws_lc_rs::digest;
+use parking_lot::Mutex;
 use rustls::{CertificateError, ClientConfig, Error, RootCertStore};
 
 use crate::TlsError;
@@ -55,7 +56,7 @@ impl Judge for Pinned {
         let authority = shown.others.last().ok_or_else(unknown)?;
         let found = fingerprint(authority);
         let known = self.wanted.as_ref().is_some_and(|wanted| wanted.eq_ignore_ascii_case(&found));
-        *self.shown.lock().unwrap_or_else(PoisonError::into_inner) = Some(found);
+        *self.shown.lock() = Some(found);
         if !known {
             return Err(unknown());
         }

@@ -1,9 +1,10 @@
 //! TLS for the agent: version 1.3, client certificates signed by the cluster's CA, and a server certificate that
 //! can be replaced while connections are open.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use muster_types::Redacted;
+use parking_lot::RwLock;
 use rustls::crypto::aws_lc_rs;
 use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
@@ -39,7 +40,7 @@ struct Shown {
 impl Shown {
     /// The value is always replaced as a whole, so a panic elsewhere cannot leave it inconsistent.
     fn current(&self) -> Arc<CertifiedKey> {
-        Arc::clone(&self.current.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.current.read())
     }
 }
 
@@ -92,7 +93,7 @@ impl ServerTls {
     /// Uses another certificate from the next handshake on. Cannot fail, so that a certificate that was already stored
     /// takes effect.
     pub fn show(&self, certificate: ServerCertificate) {
-        *self.shown.current.write().unwrap_or_else(PoisonError::into_inner) = certificate.0;
+        *self.shown.current.write() = certificate.0;
     }
 
     pub fn acceptor(&self) -> TlsAcceptor {

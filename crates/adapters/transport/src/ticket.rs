@@ -7,13 +7,13 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, NONCE_LEN, Nonce, RandomizedNonceKey};
 use aws_lc_rs::{hmac, rand};
 use muster_api::Ticket;
 use muster_stdx::write_whole;
 use muster_types::{NodeName, Redacted, SignedDuration, Timestamp};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
@@ -150,14 +150,14 @@ impl Tickets {
     }
 
     fn held(&self) -> MutexGuard<'_, Held> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+        self.held.lock()
     }
 }
 
 impl Drop for Tickets {
     fn drop(&mut self) {
         let now = Timestamp::now();
-        let held = self.held.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let held = self.held.get_mut();
         if let (Some(file), true) = (&self.file, held.changed) {
             held.by_node.retain(|_, ticket| ticket.until > now);
             // The folder may have been deleted with its cluster.

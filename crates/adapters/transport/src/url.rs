@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::io;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -11,6 +11,7 @@ use http_body_util::Empty;
 use hyper::client::conn::http1;
 use hyper::{Method, Request, Uri, header};
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use rustls::crypto::aws_lc_rs;
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::ServerName;
@@ -156,7 +157,7 @@ where
 /// later checks must see certificates that were installed meanwhile.
 async fn public_tls() -> Result<Arc<ClientConfig>, UrlError> {
     static KEPT: Mutex<Option<(Instant, Arc<ClientConfig>)>> = Mutex::new(None);
-    if let Some((made, config)) = &*KEPT.lock().unwrap_or_else(PoisonError::into_inner)
+    if let Some((made, config)) = &*KEPT.lock()
         && made.elapsed() < ROOTS_KEPT
     {
         return Ok(Arc::clone(config));
@@ -176,7 +177,7 @@ async fn public_tls() -> Result<Arc<ClientConfig>, UrlError> {
         .with_root_certificates(roots)
         .with_no_client_auth();
     let config = Arc::new(config);
-    *KEPT.lock().unwrap_or_else(PoisonError::into_inner) = Some((Instant::now(), Arc::clone(&config)));
+    *KEPT.lock() = Some((Instant::now(), Arc::clone(&config)));
     Ok(config)
 }
 

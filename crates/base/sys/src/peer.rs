@@ -3,9 +3,9 @@
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd, OwnedFd};
-use std::sync::{Mutex, PoisonError};
 
 use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, recv, send, socket};
+use parking_lot::Mutex;
 
 /// From `linux/sock_diag.h` and `linux/inet_diag.h`.
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
@@ -61,7 +61,7 @@ impl SocketOwners {
     /// The user id of the program with the end `local` of the connection to `remote`. `None` if no process on this machine has it
     /// (any more). Such a socket would be reported as root's.
     fn owner(&self, local: SocketAddr, remote: SocketAddr) -> io::Result<Option<u32>> {
-        let socket = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let socket = self.0.lock();
         send(socket.as_raw_fd(), &request(local, remote), MsgFlags::empty())?;
         let mut buffer = [0; BUFFER_BYTES];
         // The kernel has responded when `send` returns.
@@ -71,7 +71,7 @@ impl SocketOwners {
 
     /// Duplicates the socket for another process, whose queries then count as this process's.
     pub fn try_clone(&self) -> io::Result<OwnedFd> {
-        let socket = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let socket = self.0.lock();
         let socket: BorrowedFd<'_> = socket.as_fd();
         socket.try_clone_to_owned()
     }

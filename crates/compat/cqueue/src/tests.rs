@@ -1,7 +1,7 @@
 //! Tests requests as `CQueue`'s clients send them, and the responses.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use axum::Router;
@@ -12,6 +12,7 @@ use hyper_util::service::TowerToHyperService;
 use muster_queue_port::{Frontend, QueueError, TaskStatus};
 use muster_server::{Access, OrderLog};
 use muster_task::{Outcome, Output, TaskSpec, TaskState};
+use parking_lot::Mutex;
 
 use super::routes::{Options, router};
 use super::submission::words;
@@ -24,14 +25,14 @@ struct Fake(Mutex<BTreeMap<String, TaskStatus>>);
 
 impl Fake {
     fn set(&self, state: TaskState, outcome: Option<Outcome>, stdout: &str) {
-        let mut tasks = self.0.lock().unwrap();
+        let mut tasks = self.0.lock();
         let task = tasks.get_mut(ID).unwrap();
         (task.state, task.outcome, task.stdout) = (state, outcome, Output(stdout.into()));
         task.stderr = Output(b"a complaint\n".to_vec());
     }
 
     fn spec(&self) -> TaskSpec {
-        (*self.0.lock().unwrap()[ID].spec).clone()
+        (*self.0.lock()[ID].spec).clone()
     }
 }
 
@@ -49,12 +50,12 @@ impl Frontend for Fake {
             stderr: Output::default(),
             reason: None,
         };
-        self.0.lock().unwrap().insert(ID.to_owned(), task);
+        self.0.lock().insert(ID.to_owned(), task);
         Ok(ID.to_owned())
     }
 
     async fn status(&self, id: &str) -> Result<TaskStatus, QueueError> {
-        self.0.lock().unwrap().get(id).cloned().ok_or_else(|| QueueError::NotFound { id: id.to_owned() })
+        self.0.lock().get(id).cloned().ok_or_else(|| QueueError::NotFound { id: id.to_owned() })
     }
 
     async fn result(&self, id: &str) -> Result<TaskStatus, QueueError> {
@@ -66,7 +67,7 @@ impl Frontend for Fake {
     }
 
     async fn forget(&self, id: &str) -> Result<(), QueueError> {
-        let forgotten = self.0.lock().unwrap().remove(id);
+        let forgotten = self.0.lock().remove(id);
         forgotten.map(drop).ok_or_else(|| QueueError::NotFound { id: id.to_owned() })
     }
 }

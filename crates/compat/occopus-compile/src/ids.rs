@@ -1,10 +1,10 @@
 //! Caches the ids of an infrastructure's nodes, since every rendering needs some of them.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Mutex, PoisonError};
 
 use muster_engine::compile::node_id;
 use muster_types::NodeName;
+use parking_lot::Mutex;
 
 #[derive(Debug)]
 pub(crate) struct Ids {
@@ -24,7 +24,7 @@ impl Ids {
     }
 
     pub(crate) fn of(&self, node: &NodeName) -> String {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.lock();
         if let Some(id) = known.ids.get(node) {
             return id.clone();
         }
@@ -36,6 +36,6 @@ impl Ids {
 
     /// The node with an id that was returned by `of`.
     pub(crate) fn node(&self, id: &str) -> Option<NodeName> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner).names.get(id).cloned()
+        self.known.lock().names.get(id).cloned()
     }
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
 use muster_cluster::context::Running;
 use muster_cluster::file::local_commands::output;
@@ -11,6 +10,7 @@ use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
 use muster_console::output::Printer;
 use muster_occopus_compile::Commands;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 /// File name in the cluster's state folder.
@@ -52,7 +52,7 @@ impl Remembered {
 impl Commands for Remembered {
     fn output(&self, command: &str) -> Option<Result<String, String>> {
         // Locked while the command runs: nodes are rendered in parallel, and one run is enough for all.
-        let mut outputs = self.outputs.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut outputs = self.outputs.lock();
         if let Some(output) = outputs.get(command) {
             return Some(Ok(output.clone()));
         }

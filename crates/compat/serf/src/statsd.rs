@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use muster_gossip::{Event, MemberEvent, Stats, Warning};
 use muster_stdx::{OnError, Supervisor};
+use parking_lot::Mutex;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpStream, UdpSocket, lookup_host};
 
@@ -41,7 +42,7 @@ impl Counts {
 
     fn with(&self, act: impl FnOnce(&mut Waiting)) {
         if let Some(waiting) = &self.0 {
-            act(&mut waiting.lock().unwrap_or_else(PoisonError::into_inner));
+            act(&mut waiting.lock());
         }
     }
 

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::iter::Peekable;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use muster_doc::suggest;
 use muster_doc::template::{Kwargs, Rest, TemplateError, TemplateErrorKind, Value, ValueKind};
+use parking_lot::Mutex;
 
 use crate::lookup::{Instance, Instances, Lookup, Missing, PLACEHOLDER};
 use crate::model::Infrastructure;
@@ -98,7 +99,7 @@ impl World {
     }
 
     fn command(&self, command: &str) -> Result<String, TemplateError> {
-        self.commands.lock().unwrap_or_else(PoisonError::into_inner).insert(command.to_owned());
+        self.commands.lock().insert(command.to_owned());
         self.lookup.command(command).map_err(|reason| {
             error(&format!("`cmd` cannot run `{command}`: {reason}; write its output into a variable instead"))
         })
@@ -106,7 +107,7 @@ impl World {
 
     /// The commands that templates requested by `cmd`.
     pub(crate) fn commands(&self) -> BTreeSet<String> {
-        std::mem::take(&mut self.commands.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.commands.lock())
     }
 
     /// Queries of the information broker that are useful in templates.

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::sync::{Mutex, PoisonError};
 
 use muster_doc::Tree;
+use parking_lot::Mutex;
 
 /// One machine of a node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -61,10 +61,10 @@ pub(crate) struct Missing(Mutex<BTreeSet<String>>);
 
 impl Missing {
     pub(crate) fn note(&self, instance: &Instance) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(instance.node_id.clone());
+        self.0.lock().insert(instance.node_id.clone());
     }
 
     pub(crate) fn take(&self) -> BTreeSet<String> {
-        std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.0.lock())
     }
 }

@@ -4,12 +4,13 @@ use std::fmt;
 use std::io::{BufRead as _, BufReader, Read};
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{Id, WaitPidFlag, waitid};
 use nix::unistd::Pid;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use serde_json::Value;
 
 use crate::schema;
@@ -103,7 +104,7 @@ struct Board {
 
 impl Board {
     fn lock(&self) -> MutexGuard<'_, Seen> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+        self.seen.lock()
     }
 
     fn change(&self, change: impl FnOnce(&mut Seen)) {
@@ -113,8 +114,8 @@ impl Board {
 
     /// Returns false if the time limit is reached before the condition holds.
     fn wait(&self, timeout: Duration, mut holds: impl FnMut(&mut Seen) -> bool) -> bool {
-        let waited = self.changed.wait_timeout_while(self.lock(), timeout, |seen| !holds(seen));
-        !waited.unwrap_or_else(PoisonError::into_inner).1.timed_out()
+        let mut seen = self.seen.lock();
+        !self.changed.wait_while_for(&mut seen, |seen| !holds(seen), timeout).timed_out()
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -18,6 +18,7 @@ use muster_provider_docker::DockerFactory;
 use muster_testkit::Server;
 use muster_transport::{AgentClient, TransportError};
 use muster_types::{ClientToken, NodeName};
+use parking_lot::Mutex;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -44,7 +45,7 @@ pub(crate) struct Bench {
 /// One for all tests that run at the same time; it ends with the last of them. `None`, with a reason, where it cannot be had.
 pub(crate) fn bench(kind: Kind) -> Option<Arc<Bench>> {
     static BENCHES: [Mutex<Weak<Bench>>; 2] = [Mutex::new(Weak::new()), Mutex::new(Weak::new())];
-    let mut bench = BENCHES[kind as usize].lock().unwrap_or_else(PoisonError::into_inner);
+    let mut bench = BENCHES[kind as usize].lock();
     if let Some(running) = bench.upgrade() {
         return Some(running);
     }

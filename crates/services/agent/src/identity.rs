@@ -11,13 +11,13 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 
 use muster_api::{Bootstrap, EnrolOffer, EnrolRequest, RenewOffer, RenewRequest};
 use muster_pki::{NodeKey, PkiError, certificate_validity, proof, token_matches};
 use muster_stdx::{create_private_dir, write_atomic};
 use muster_transport::{ServerCertificate, ServerTls, TlsError};
 use muster_types::{ClusterName, NodeName, Redacted, Timestamp};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use serde::{Deserialize, Serialize};
 
 use crate::AgentError;
@@ -109,7 +109,7 @@ impl Identity {
     }
 
     pub(crate) fn summary(&self) -> Summary {
-        self.summary.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.summary.read().clone()
     }
 
     pub(crate) fn offer(&self) -> Result<EnrolOffer, IdentityError> {
@@ -206,7 +206,7 @@ impl Identity {
 
     /// The state is assigned last, so a panic while the lock was held cannot have left it half changed.
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn summarise(&self, state: &State) {
@@ -218,7 +218,7 @@ impl Identity {
                 token_reuses: record.token_reuses,
             },
         };
-        *self.summary.write().unwrap_or_else(PoisonError::into_inner) = summary;
+        *self.summary.write() = summary;
     }
 }
 

@@ -2,10 +2,10 @@
 //! only read on request, so that this costs an idle node nothing.
 
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use muster_types::Timestamp;
+use parking_lot::Mutex;
 
 use crate::boot::ticks_per_second;
 
@@ -35,11 +35,11 @@ impl Usage {
 
     /// Called for each request of an operator, and while a requested operation is in progress.
     pub(crate) fn touch(&self) {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner).used_at = Timestamp::now();
+        self.last.lock().used_at = Timestamp::now();
     }
 
     pub(crate) fn used_at(&self) -> Timestamp {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock();
         let since = last.at.elapsed();
         let mut is_used = terminals(Path::new("/dev/pts"));
         if since >= APART {
@@ -104,9 +104,9 @@ mod tests {
     #[test]
     fn orders_and_work_are_use() {
         let usage = Usage::new();
-        let before = usage.last.lock().unwrap().used_at;
+        let before = usage.last.lock().used_at;
         usage.touch();
-        let touched = usage.last.lock().unwrap().used_at;
+        let touched = usage.last.lock().used_at;
         assert!(touched > before && usage.used_at() >= touched);
     }
 

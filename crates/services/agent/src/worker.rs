@@ -7,7 +7,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::rejection::QueryRejection;
@@ -18,6 +18,7 @@ use hyper_util::rt::TokioIo;
 use muster_stdx::{OnError, chain};
 use muster_sys::session::{Session, SessionError};
 use muster_types::GroupName;
+use parking_lot::Mutex;
 use serde::Deserialize;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{OnceCell, watch};
@@ -118,7 +119,7 @@ impl Worker {
     async fn connection(self: &Arc<Self>, wanted: Wanted) -> Result<Option<UnixStream>, WorkerError> {
         let is_off = self.folder.join(OFF).exists();
         // A draining worker still has to report the results of its tasks.
-        if is_off && !*self.is_running() {
+        if is_off && !*self.is_running.lock() {
             return Err(WorkerError::Drained);
         }
         let listener = self.listener.get_or_try_init(async || self.listen()).await?;
@@ -130,10 +131,6 @@ impl Worker {
             Ok(accepted) => Ok(Some(accepted?.0)),
             Err(_) => Ok(None),
         }
-    }
-
-    fn is_running(&self) -> MutexGuard<'_, bool> {
-        self.is_running.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn listen(&self) -> io::Result<UnixListener> {
@@ -148,7 +145,7 @@ impl Worker {
     }
 
     fn start(self: &Arc<Self>, wanted: Wanted) -> Result<(), WorkerError> {
-        let mut is_running = self.is_running();
+        let mut is_running = self.is_running.lock();
         if *is_running {
             return Ok(());
         }
@@ -191,7 +188,7 @@ impl Worker {
             }
         };
         remove(&self.folder.join(PID))?;
-        *self.is_running() = false;
+        *self.is_running.lock() = false;
         match exit_code(end?) {
             0 => tracing::info!("the task worker has ended"),
             code => tracing::warn!(code, "the task worker has failed; it is restarted at the next request"),

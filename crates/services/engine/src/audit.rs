@@ -1,13 +1,14 @@
 //! Logs every change that is requested from a provider: operation, machine and result. Reads are not logged.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use muster_api::EventBody;
 use muster_provider::Machine;
 use muster_stdx::chain;
 use muster_types::{MachineId, NodeName};
+use parking_lot::Mutex;
 
 use crate::events::Emitter;
 use crate::inspect::observe::node_of;
@@ -25,16 +26,14 @@ pub(crate) struct AuditLog {
 #[async_trait]
 impl CallLog for AuditLog {
     fn seen(&self, machine: &Machine) {
-        let mut nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut nodes = self.nodes.lock();
         nodes.insert(machine.id.clone(), node_of(machine));
     }
 
     async fn called(&self, call: Call<'_>) {
-        let voice = self.voice.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let voice = self.voice.lock().clone();
         let Some(voice) = voice else { return };
-        let node = call
-            .machine
-            .and_then(|machine| self.nodes.lock().unwrap_or_else(PoisonError::into_inner).get(machine).cloned());
+        let node = call.machine.and_then(|machine| self.nodes.lock().get(machine).cloned());
         let body = EventBody::Called {
             order: call.order.to_owned(),
             node,

@@ -37,7 +37,7 @@ pub struct Engine {
 impl Engine {
     pub fn new(mut config: EngineConfig) -> Self {
         let voice = CurrentRun::default();
-        let log = AuditLog { voice: Arc::clone(&voice), nodes: std::sync::Mutex::default() };
+        let log = AuditLog { voice: Arc::clone(&voice), nodes: parking_lot::Mutex::default() };
         config.providers = config.providers.logged(Arc::new(log));
         Self { config, voice, hold: Mutex::default(), prepared: Mutex::default(), wishes: Mutex::default() }
     }

@@ -1,12 +1,13 @@
 //! Emits the events of a run: immediately to its caller, and in batches to the event log.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use muster_api::{EVENT_VERSION, Event, EventBody};
 use muster_plan::{Plan, Verb};
 use muster_stdx::chain;
 use muster_store::Store;
 use muster_types::{ClusterName, NodeName, Phase, RunId, Timestamp};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use crate::config::EngineConfig;
@@ -56,7 +57,7 @@ impl Emitter {
     pub(crate) async fn emit(&self, mut body: EventBody) {
         self.redactor.clean_event(&mut body);
         if let EventBody::Warning { node, message } = &body {
-            let mut warnings = self.warnings.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut warnings = self.warnings.lock();
             let words = node.as_ref().map_or_else(|| message.clone(), |node| format!("{node}: {message}"));
             if warnings.len() < WARNINGS_MAX && !warnings.contains(&words) {
                 warnings.push(words);
@@ -66,7 +67,7 @@ impl Emitter {
         // The output of steps is not logged here; the nodes keep it.
         let logged = !matches!(event.body, EventBody::Output { .. });
         let full = logged && {
-            let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut pending = self.pending.lock();
             pending.push(event.clone());
             pending.len() >= PENDING_MAX
         };
@@ -114,7 +115,7 @@ impl Emitter {
 
     /// The warnings so far.
     pub(crate) fn warnings(&self) -> Vec<String> {
-        self.warnings.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.warnings.lock().clone()
     }
 
     /// Returns when all earlier events are in the log. If the log cannot be written, this is reported and the run continues.
@@ -131,7 +132,7 @@ impl Emitter {
     }
 
     async fn write(&self) {
-        let pending = std::mem::take(&mut *self.pending.lock().unwrap_or_else(PoisonError::into_inner));
+        let pending = std::mem::take(&mut *self.pending.lock());
         if pending.is_empty() {
             return;
         }

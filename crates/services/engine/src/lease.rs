@@ -1,12 +1,13 @@
 //! Holds the lease that makes this process the only writer of a cluster. It is renewed in the background and checked before
 //! each provider call.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use muster_stdx::{OnError, Supervisor, chain};
 use muster_store::{Lease, Store, StoreError};
 use muster_types::{ClusterName, Generation, SignedDuration, Timestamp};
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::EngineConfig;
@@ -115,7 +116,7 @@ impl LeaseGuard {
         let raised = self.shared.store.raise(&lease, newest).await;
         let raised = raised.map_err(EngineError::store("raise the generation of the cluster's lease"))?;
         config.links.under(raised.generation);
-        self.shared.held.lock().unwrap_or_else(PoisonError::into_inner).lease = raised;
+        self.shared.held.lock().lease = raised;
         Ok(())
     }
 
@@ -144,7 +145,7 @@ impl Drop for LeaseGuard {
 
 impl Shared {
     fn held(&self) -> Held {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.held.lock().clone()
     }
 
     fn error(&self, reason: &str) -> EngineError {
@@ -163,7 +164,7 @@ impl Shared {
             }
             match renewed {
                 Ok(lease) => {
-                    let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
+                    let mut held = self.held.lock();
                     *held = Held { lease, until: asked + self.limits.lease_ttl };
                 }
                 Err(StoreError::Fenced { .. }) => {

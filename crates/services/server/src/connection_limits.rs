@@ -1,7 +1,9 @@
 //! Limits how many connections, requests or commands each client has open at once, so that no client uses up the total.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 /// Cheap to clone; clones share their counters.
 #[derive(Debug, Clone)]
@@ -45,7 +47,7 @@ impl ConnectionLimits {
     }
 
     fn taken(&self) -> MutexGuard<'_, BTreeMap<String, usize>> {
-        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
+        self.taken.lock()
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::State;
@@ -15,6 +15,7 @@ use axum::{Extension, Json, Router, middleware};
 use muster_api::{Health, Permission};
 use muster_stdx::{OnError, Supervisor};
 use muster_types::Timestamp;
+use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 use tokio_util::sync::CancellationToken;
 
@@ -150,7 +151,7 @@ impl Controller {
                 let _ended = ended.drop_guard();
                 if let Err(error) = running.await {
                     token.cancel();
-                    failed.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(error);
+                    failed.lock().get_or_insert(error);
                 }
                 Ok::<(), std::convert::Infallible>(())
             });
@@ -165,7 +166,7 @@ impl Controller {
             }
         }
         supervisor.shutdown(Duration::ZERO).await;
-        let failed = failed.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let failed = failed.lock().take();
         failed.map_or(Ok(()), Err)
     }
 }

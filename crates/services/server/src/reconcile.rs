@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use muster_stdx::{OnError, Supervisor};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
@@ -54,7 +55,7 @@ impl Reconciler {
     }
 
     fn kept(&self) -> MutexGuard<'_, BTreeMap<String, Kept>> {
-        self.inner.kept.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.kept.lock()
     }
 
     pub fn keeps(&self, id: &str) -> bool {

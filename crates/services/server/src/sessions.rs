@@ -1,8 +1,8 @@
 //! Ends an operator's open shells, commands and streams when the operator is removed or gets another role.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -56,7 +56,7 @@ impl Invitations {
     }
 
     fn look(&self) -> Result<(), OperatorError> {
-        let _reading = self.reading.lock().unwrap_or_else(PoisonError::into_inner);
+        let _reading = self.reading.lock();
         let now = self.operators.all()?;
         self.known.send_if_modified(|known| {
             let is_news = *known != now;

@@ -1,10 +1,10 @@
 //! Buffers the output of running tasks and sends it to the task queue.
 
 use std::collections::BTreeMap;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 
 use muster_executor::Sink;
 use muster_task::{OutputChunk, RunId};
+use parking_lot::{Condvar, Mutex};
 use tokio::sync::Notify;
 
 /// When this much is buffered, programs wait until the task queue has accepted some of it.
@@ -34,23 +34,19 @@ struct State {
 }
 
 impl Outbox {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn open(&self) {
-        self.state().is_open = true;
+        self.state.lock().is_open = true;
     }
 
     /// Discards the buffered output and accepts no more.
     pub(crate) fn close(&self) {
-        *self.state() = State::default();
+        *self.state.lock() = State::default();
         self.arrived.notify_all();
     }
 
     /// The oldest chunks that fit into one message; at least one if there is any.
     pub(crate) fn next_message(&self) -> Vec<OutputChunk> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let mut bytes = 0;
         let fitting = state.chunks.iter().take_while(|chunk| {
             bytes += chunk.data.0.len();
@@ -63,7 +59,7 @@ impl Outbox {
     }
 
     pub(crate) fn put_back(&self, mut chunks: Vec<OutputChunk>) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.bytes += size(&chunks);
         chunks.append(&mut state.chunks);
         state.chunks = chunks;
@@ -71,7 +67,7 @@ impl Outbox {
 
     /// Marks chunks as done: the task queue has accepted them, or never will.
     pub(crate) fn settle(&self, chunks: &[OutputChunk]) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         for chunk in chunks {
             if let Some(count) = state.missing.get_mut(&chunk.run) {
                 *count -= 1;
@@ -85,18 +81,17 @@ impl Outbox {
 
     /// Waits until the task queue has all output of this run, so that it is complete when the run is reported as ended.
     pub(crate) fn until_arrived(&self, run: RunId) {
-        let waited = self.arrived.wait_while(self.state(), |state| state.missing.contains_key(&run));
-        drop(waited.unwrap_or_else(PoisonError::into_inner));
+        self.arrived.wait_while(&mut self.state.lock(), |state| state.missing.contains_key(&run));
     }
 }
 
 impl Sink for Outbox {
     fn has_room(&self) -> bool {
-        self.state().bytes < BYTES_MAX
+        self.state.lock().bytes < BYTES_MAX
     }
 
     fn take(&self, chunk: OutputChunk) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if !state.is_open {
             return;
         }

@@ -1,12 +1,13 @@
 //! The list of runs that the worker's threads share with its session with the task queue.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use muster_executor::{Assignment, Halt, StopSignal};
 use muster_task::{Ended, Outcome, Reply, Resources, RunId, TaskId, TaskSpec};
 use muster_types::Timestamp;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use crate::prefetch::Prefetch;
@@ -104,7 +105,7 @@ impl RunQueue {
 
     fn state(&self) -> MutexGuard<'_, State> {
         // A panic in a slot is handled by that slot; the others continue.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Waits for the next run and takes it; `None` if there are no more. `ended` is the result of the previous run.
@@ -127,7 +128,7 @@ impl RunQueue {
                 return Some(assignment);
             }
             state.idle += 1;
-            state = self.work.wait(state).unwrap_or_else(PoisonError::into_inner);
+            self.work.wait(&mut state);
             state.idle -= 1;
         }
     }

@@ -1,10 +1,11 @@
 //! The threads that run tasks: as many as can run at once, started when first needed.
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use muster_executor::{Shared, Slot};
+use parking_lot::Mutex;
 
 use crate::output::Outbox;
 use crate::run_queue::RunQueue;
@@ -26,7 +27,7 @@ impl Slots {
 
     /// Starts one more thread, unless the limit is reached.
     pub(crate) fn grow(self: &Arc<Self>) -> io::Result<()> {
-        let mut threads = self.threads.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut threads = self.threads.lock();
         if threads.len() < SLOTS_MAX {
             let slot = Slot::new(Arc::clone(&self.shared), threads.len())?;
             let own = Arc::clone(self);
@@ -53,7 +54,7 @@ impl Slots {
 
     /// Waits for all threads to end; call it after the run queue is closed.
     pub(crate) fn join(&self) {
-        let threads = std::mem::take(&mut *self.threads.lock().unwrap_or_else(PoisonError::into_inner));
+        let threads = std::mem::take(&mut *self.threads.lock());
         for thread in threads {
             if thread.join().is_err() {
                 tracing::error!("a thread for tasks has panicked");

@@ -1,7 +1,7 @@
 //! Tests workers with real programs and a fake task queue in memory that can fail on demand.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -10,6 +10,7 @@ use muster_task::{
     Attach, Attached, Ended, Exchange, Outcome, OutputChunk, Reply, Resources, Run, RunId, Stop, TaskId, TaskSpec,
     WorkerId,
 };
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::{Config, Notice, Stops, Worker, WorkerError};
@@ -46,7 +47,7 @@ impl Fake {
     }
 
     fn submit_spec(&self, spec: TaskSpec) -> TaskId {
-        let mut state = self.state.lock().unwrap();
+        let mut state = self.state.lock();
         let id = TaskId(state.tasks.len() as u64 + 1);
         state.tasks.insert(id, Arc::new(spec));
         state.waiting.push_back(id);
@@ -56,7 +57,7 @@ impl Fake {
     }
 
     fn change(&self, change: impl FnOnce(&mut State)) {
-        change(&mut self.state.lock().unwrap());
+        change(&mut self.state.lock());
         self.changed.notify_waiters();
     }
 
@@ -64,7 +65,7 @@ impl Fake {
         let asked = async {
             loop {
                 let changed = self.changed.notified();
-                let answer = ask(&self.state.lock().unwrap());
+                let answer = ask(&self.state.lock());
                 match answer {
                     Some(answer) => return answer,
                     None => changed.await,
@@ -82,7 +83,7 @@ impl Fake {
 #[async_trait]
 impl WorkSource for Fake {
     async fn attach(&self, _: &Attach) -> Result<Attached, QueueError> {
-        let mut state = self.state.lock().unwrap();
+        let mut state = self.state.lock();
         if state.is_away {
             return Err(QueueError::Unavailable("it is away".into()));
         }
@@ -99,7 +100,7 @@ impl WorkSource for Fake {
 
     async fn exchange(&self, worker: WorkerId, request: &Exchange) -> Result<Reply, QueueError> {
         {
-            let mut state = self.state.lock().unwrap();
+            let mut state = self.state.lock();
             if state.is_away {
                 return Err(QueueError::Unavailable("it is away".into()));
             }
@@ -123,11 +124,11 @@ impl WorkSource for Fake {
         let until = tokio::time::Instant::now() + Duration::from_millis(request.wait_ms);
         loop {
             let changed = self.changed.notified();
-            if let Some(reply) = self.state.lock().unwrap().answer(request) {
+            if let Some(reply) = self.state.lock().answer(request) {
                 return Ok(reply);
             }
             if tokio::time::timeout_at(until, changed).await.is_err() {
-                let number = self.state.lock().unwrap().number;
+                let number = self.state.lock().number;
                 return Ok(Reply { number, ..Reply::default() });
             }
         }
@@ -180,7 +181,7 @@ fn start(cpus: u64) -> Running {
         environment: BTreeMap::from([("PATH".to_owned(), "/usr/bin:/bin".to_owned())]),
         containers: None,
         lease: Arc::new(|_| {}),
-        tell: Arc::new(move |notice| told.lock().unwrap().push(notice)),
+        tell: Arc::new(move |notice| told.lock().push(notice)),
     };
     let worker = Worker::new(config, Arc::clone(&fake) as Arc<dyn WorkSource>);
     let work = tokio::spawn(worker.run(stops.clone()));
@@ -197,7 +198,7 @@ async fn a_thousand_short_tasks_cost_few_exchanges() {
     running.fake.until(|state| (state.ended.len() == 1000).then_some(())).await;
     let ended = running.fake.ended(last).await;
     assert_eq!(ended.outcome, Outcome::Exited { code: 0 });
-    let exchanges = running.fake.state.lock().unwrap().exchanges;
+    let exchanges = running.fake.state.lock().exchanges;
     assert!(exchanges < 500, "{exchanges}");
     running.stops.drain.cancel();
     running.work.await.unwrap().unwrap();
@@ -227,7 +228,6 @@ async fn a_worker_that_drains_ends_what_runs_and_gives_the_rest_back() {
         .fake
         .state
         .lock()
-        .unwrap()
         .ended
         .iter()
         .any(|ended| ended.run.task == later && ended.outcome != Outcome::Returned);
@@ -252,7 +252,7 @@ async fn what_runs_is_killed_before_the_lease_is_over_and_done_again() {
     let task = running.fake.submit(&["sh", "-c", "echo $MUSTER_ATTEMPT; test $MUSTER_ATTEMPT = 2 || exec sleep 1000"]);
     running.fake.until(|state| (!state.held.is_empty()).then_some(())).await;
     running.fake.change(|state| state.is_away = true);
-    let lost = || running.notices.lock().unwrap().contains(&Notice::LeaseLost);
+    let lost = || running.notices.lock().contains(&Notice::LeaseLost);
     let begun = tokio::time::Instant::now();
     while !lost() {
         assert!(begun.elapsed() < LEASE, "the lost lease was noticed too late");

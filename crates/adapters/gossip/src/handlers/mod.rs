@@ -3,11 +3,12 @@
 mod run;
 
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use muster_gossip::{Event, EventScript};
 use muster_stdx::{OnError, Supervisor};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 pub use run::{Own, Ran, RunError};
@@ -64,7 +65,7 @@ impl<L: Listener> Handlers<L> {
     /// The previous handlers finish their current and queued events.
     pub fn replace(&self, entries: Vec<EventScript>) {
         let handlers = entries.into_iter().map(|entry| self.start(entry)).collect();
-        *self.current.lock().unwrap_or_else(PoisonError::into_inner) = handlers;
+        *self.current.lock() = handlers;
     }
 
     fn start(&self, entry: EventScript) -> Handler {
@@ -81,7 +82,7 @@ impl<L: Listener> Handlers<L> {
     }
 
     pub fn dispatch(&self, event: &Arc<Event>, own: &Own) -> Dispatched {
-        let current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let current = self.current.lock();
         let mut dispatched = Dispatched::default();
         for handler in current.iter().filter(|handler| handler.entry.filter.takes(event)) {
             match handler.queue.try_send((event.clone(), own.clone())) {
@@ -94,7 +95,7 @@ impl<L: Listener> Handlers<L> {
 
     /// The configured events and scripts.
     pub fn entries(&self) -> Vec<EventScript> {
-        let current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let current = self.current.lock();
         current.iter().map(|handler| handler.entry.clone()).collect()
     }
 }

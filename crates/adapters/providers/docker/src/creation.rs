@@ -1,12 +1,13 @@
 //! Creates a machine: prepares its image, the network and the program, then creates and starts the container.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use muster_containers::{Call, ContainerError, Engine};
 use muster_provider::{Machine, MachineRequest, ProviderError};
 use muster_stdx::percent_encode;
 use muster_types::MachineId;
+use parking_lot::Mutex;
 use serde_json::json;
 use tokio::sync::OnceCell;
 
@@ -31,7 +32,7 @@ pub(crate) struct Images(Mutex<HashMap<String, Arc<OnceCell<Init>>>>);
 
 impl Images {
     fn of(&self, name: &str) -> Arc<OnceCell<Init>> {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         Arc::clone(known.entry(name.to_owned()).or_default())
     }
 }

@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -14,6 +14,7 @@ use muster_provider::Dialer;
 use muster_stdx::{OnError, Supervisor};
 use muster_task::Stream;
 use nix::ifaddrs::getifaddrs;
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -58,27 +59,27 @@ impl NetworkDialer {
         if !engine.host().is_here() {
             return Ok(false);
         }
-        let known = self.network.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let known = self.network.lock().clone();
         let network = match known.filter(|network| has_bridge(network, engine.is_podman())) {
             Some(network) => Some(network),
             None => network::find(engine, &self.connection.scope).await.map_err(io::Error::other)?,
         };
         let Some(network) = network else { return Err(io::ErrorKind::NetworkUnreachable.into()) };
         let is_here = network.subnet.contains(address) && has_bridge(&network, engine.is_podman());
-        *self.network.lock().unwrap_or_else(PoisonError::into_inner) = Some(network);
+        *self.network.lock() = Some(network);
         Ok(is_here)
     }
 
     /// The running container that has this address.
     async fn container(&self, address: IpAddr) -> io::Result<String> {
-        if let Some(known) = self.containers.lock().unwrap_or_else(PoisonError::into_inner).get(&address) {
+        if let Some(known) = self.containers.lock().get(&address) {
             return Ok(known.clone());
         }
         let labels = [format!("{SCOPE}={}", self.connection.scope.id), format!("{ADDRESS}={address}")];
         let found = list(self.engine().await?, &labels).await.map_err(io::Error::other)?;
         let found = found.iter().filter(|listed| listed.is_machine()).find_map(Listed::container);
         let container = found.ok_or(io::ErrorKind::HostUnreachable)?.to_owned();
-        self.containers.lock().unwrap_or_else(PoisonError::into_inner).insert(address, container.clone());
+        self.containers.lock().insert(address, container.clone());
         Ok(container)
     }
 
@@ -90,7 +91,7 @@ impl NetworkDialer {
             Ok(io) => io,
             Err(error) => {
                 // Another container may have the address now.
-                self.containers.lock().unwrap_or_else(PoisonError::into_inner).remove(&address);
+                self.containers.lock().remove(&address);
                 return Err(io::Error::other(error));
             }
         };

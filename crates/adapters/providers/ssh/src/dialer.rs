@@ -3,12 +3,13 @@
 use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use muster_provider::Dialer;
 use muster_ssh::{Client, Session, SshDialer, Target};
+use parking_lot::Mutex;
 use tokio::net::TcpStream;
 
 use crate::record::Records;
@@ -39,15 +40,15 @@ impl HostDialer {
 
     /// Must be called when hosts have changed.
     pub(crate) fn forget(&self) {
-        self.ways.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.ways.lock().clear();
     }
 
     fn remember(&self, address: IpAddr, way: Way) {
-        self.ways.lock().unwrap_or_else(PoisonError::into_inner).insert(address, way);
+        self.ways.lock().insert(address, way);
     }
 
     fn known(&self, address: IpAddr) -> Option<Way> {
-        let ways = self.ways.lock().unwrap_or_else(PoisonError::into_inner);
+        let ways = self.ways.lock();
         ways.get(&address).filter(|way| !matches!(way, Way::Through(session) if !session.is_alive())).cloned()
     }
 

@@ -44,9 +44,9 @@ pub(crate) struct SshProvider {
     owner: Owner,
     dialer: Arc<HostDialer>,
     /// One order at a time for each host.
-    busy: std::sync::Mutex<HashMap<MachineId, Arc<Mutex<()>>>>,
+    busy: parking_lot::Mutex<HashMap<MachineId, Arc<Mutex<()>>>>,
     /// Kept open, so that later calls need no new log-in.
-    sessions: std::sync::Mutex<HashMap<Target, Session>>,
+    sessions: parking_lot::Mutex<HashMap<Target, Session>>,
     /// Whether removed hosts keep the files that the cluster has written, whatever the settings say.
     keeps_files: AtomicBool,
 }
@@ -63,14 +63,14 @@ impl SshProvider {
             records,
             owner,
             dialer,
-            busy: std::sync::Mutex::default(),
-            sessions: std::sync::Mutex::default(),
+            busy: parking_lot::Mutex::default(),
+            sessions: parking_lot::Mutex::default(),
             keeps_files: AtomicBool::new(false),
         }
     }
 
     fn lock(&self, id: &MachineId) -> Arc<Mutex<()>> {
-        let mut busy = self.busy.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut busy = self.busy.lock();
         Arc::clone(busy.entry(id.clone()).or_default())
     }
 
@@ -79,18 +79,18 @@ impl SshProvider {
         let own = self.client.connect(target).await?;
         let known =
             |sessions: &HashMap<Target, Session>| sessions.get(target).filter(|known| known.is_same(&own)).cloned();
-        if let Some(session) = known(&self.sessions.lock().unwrap_or_else(std::sync::PoisonError::into_inner)) {
+        if let Some(session) = known(&self.sessions.lock()) {
             return Ok(session);
         }
         let root = own.as_root(self.owner.password.as_ref()).await?;
-        let mut sessions = self.sessions.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut sessions = self.sessions.lock();
         sessions.insert(target.clone(), root.clone());
         Ok(root)
     }
 
     /// Closes the connections to a host that no longer belongs to the cluster.
     fn forget(&self, target: &Target) {
-        self.sessions.lock().unwrap_or_else(std::sync::PoisonError::into_inner).remove(target);
+        self.sessions.lock().remove(target);
         self.dialer.forget();
     }
 

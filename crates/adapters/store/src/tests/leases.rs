@@ -1,10 +1,11 @@
 //! Tests leases: one writer at a time, and fencing of earlier ones.
 
 use std::process::{Command, Stdio};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use muster_store::{ClusterRecord, LeaseHolder, Store as _, StoreError};
 use muster_types::{Generation, SignedDuration, Timestamp};
+use parking_lot::Mutex;
 
 use super::{LONG_MS, Place, assert_fenced, cluster, demo, here, intent, lease, node, node_name};
 use crate::SqliteStore;
@@ -18,11 +19,11 @@ struct Hand {
 impl Hand {
     fn open(&self, place: &Place) -> SqliteStore {
         let hand = self.clone();
-        SqliteStore::open_with_clock(&place.path(), Arc::new(move || *hand.now.lock().unwrap())).unwrap()
+        SqliteStore::open_with_clock(&place.path(), Arc::new(move || *hand.now.lock())).unwrap()
     }
 
     fn pass(&self, milliseconds: i64) {
-        *self.now.lock().unwrap() += SignedDuration::from_millis(milliseconds);
+        *self.now.lock() += SignedDuration::from_millis(milliseconds);
     }
 }
 

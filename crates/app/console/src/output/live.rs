@@ -1,9 +1,8 @@
 //! The live display on a terminal: one line for each node that is not ready yet, and a summary line.
 
-use std::sync::{Mutex, PoisonError};
-
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use muster_types::{Phase, natural_order};
+use parking_lot::Mutex;
 
 use crate::output::Printer;
 use crate::output::events::{Baking, Board, Seen, tone};
@@ -18,7 +17,7 @@ static DRAWN: Mutex<Option<ProgressBar>> = Mutex::new(None);
 
 /// Writes to stderr above the display, if there is one, without disturbing it.
 pub(super) fn above(write: impl FnOnce()) {
-    let drawn = DRAWN.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let drawn = DRAWN.lock().clone();
     match drawn {
         Some(bar) => bar.suspend(write),
         None => write(),
@@ -37,7 +36,7 @@ impl Live {
         if let Ok(style) = ProgressStyle::with_template("{msg}") {
             bar.set_style(style);
         }
-        *DRAWN.lock().unwrap_or_else(PoisonError::into_inner) = Some(bar.clone());
+        *DRAWN.lock() = Some(bar.clone());
         Self { bar, printer: printer.clone() }
     }
 
@@ -47,7 +46,7 @@ impl Live {
     }
 
     pub(super) fn finish(self) {
-        DRAWN.lock().unwrap_or_else(PoisonError::into_inner).take();
+        DRAWN.lock().take();
         self.bar.finish_and_clear();
     }
 }

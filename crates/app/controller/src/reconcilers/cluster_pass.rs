@@ -2,7 +2,7 @@
 //! log.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use muster_cluster::audit;
@@ -18,6 +18,7 @@ use muster_engine::{Engine, EngineError, Exit, NodeOperation, NodeOrder};
 use muster_spec::ClusterSpec;
 use muster_store::{ClusterRecord, Revision};
 use muster_types::{ClusterName, NodeName};
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use super::Clusters;
@@ -105,7 +106,7 @@ struct SavedSpec {
 impl SavedSpecs {
     fn of(&self, record: &ClusterRecord, context: &Context) -> Option<Arc<ClusterSpec>> {
         let (revision, saved_at) = (record.revision, saved_files::kept_at(&record.name, context));
-        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&record.name).cloned();
+        let known = self.0.lock().get(&record.name).cloned();
         if let Some(known) = known.filter(|known| (known.revision, known.saved_at) == (revision, saved_at)) {
             return known.spec;
         }
@@ -117,11 +118,11 @@ impl SavedSpecs {
             }
         };
         let saved = SavedSpec { revision, saved_at, spec: spec.clone() };
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(record.name.clone(), saved);
+        self.0.lock().insert(record.name.clone(), saved);
         spec
     }
 
     pub(super) fn forget(&self, cluster: &ClusterName) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(cluster);
+        self.0.lock().remove(cluster);
     }
 }

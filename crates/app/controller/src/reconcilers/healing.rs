@@ -1,7 +1,6 @@
 //! Repairs clusters: restores nodes that have failed, and logs each decision with its evidence.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
@@ -16,6 +15,7 @@ use muster_plan::Policy;
 use muster_plan::healing::{Help, Moment, Rules};
 use muster_server::{Controller, Next};
 use muster_types::{ClusterName, NodeName, Phase};
+use parking_lot::Mutex;
 
 use super::ClusterReconciler;
 use super::cluster_pass::{COMMAND, Change, ClusterPass};
@@ -133,7 +133,7 @@ impl ClusterReconciler for Healing {
 
     fn forget(&self, cluster: &ClusterName) {
         self.figures.nodes(cluster, &[]);
-        self.states.lock().unwrap_or_else(PoisonError::into_inner).remove(cluster);
+        self.states.lock().remove(cluster);
     }
 }
 
@@ -148,7 +148,7 @@ impl Healing {
     }
 
     fn with_state<T>(&self, cluster: &ClusterName, work: impl FnOnce(&mut HealingState) -> T) -> T {
-        let mut states = self.states.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut states = self.states.lock();
         work(states.entry(cluster.clone()).or_default())
     }
 

@@ -12,7 +12,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
@@ -28,6 +28,7 @@ use muster_server::{Controller, Next, Reconciler};
 use muster_stdx::{OnError, Supervisor};
 use muster_store::ClusterRecord;
 use muster_types::ClusterName;
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::state_watch::Watched;
@@ -150,7 +151,7 @@ fn passes(clusters: &Arc<Clusters>, reconciler: &Arc<dyn ClusterReconciler>) -> 
 /// Stops the passes over a cluster at points where they can be resumed, and releases the cluster to the caller for a moment.
 async fn step_aside(State(reconcilers): State<Arc<Reconcilers>>, Path(name): Path<String>) -> Json<serde_json::Value> {
     let until = Instant::now() + ASIDE;
-    reconcilers.clusters.aside.lock().unwrap_or_else(PoisonError::into_inner).insert(name.clone(), until);
+    reconcilers.clusters.aside.lock().insert(name.clone(), until);
     join_all(reconcilers.all.iter().map(|running| running.passes.detach(&name))).await;
     Json(serde_json::json!({ "version": 1, "aside_ms": ASIDE.as_millis() }))
 }
@@ -191,13 +192,13 @@ impl Clusters {
     }
 
     fn is_released(&self, name: &str) -> bool {
-        let mut aside = self.aside.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut aside = self.aside.lock();
         aside.retain(|_, until| *until > Instant::now());
         aside.contains_key(name)
     }
 
     fn turn(&self, cluster: &ClusterName) -> Arc<tokio::sync::Mutex<()>> {
-        let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut turns = self.turns.lock();
         turns.retain(|_, turn| Arc::strong_count(turn) > 1);
         Arc::clone(turns.entry(cluster.clone()).or_default())
     }

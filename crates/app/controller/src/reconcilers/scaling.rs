@@ -1,7 +1,6 @@
 //! Scales groups to the number of nodes that the queued tasks need.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
@@ -17,6 +16,7 @@ use muster_spec::{ClusterSpec, Count, ScaleSpec};
 use muster_store::NodeRecord;
 use muster_task::{Attach, QueueName, Resources};
 use muster_types::{ClusterName, GroupName, NodeName};
+use parking_lot::Mutex;
 
 use super::ClusterReconciler;
 use super::cluster_pass::{COMMAND, Change, ClusterPass};
@@ -119,7 +119,7 @@ impl ClusterReconciler for Scaling {
 
     /// A new cluster with the same name starts without the history.
     fn forget(&self, cluster: &ClusterName) {
-        self.scalers.lock().unwrap_or_else(PoisonError::into_inner).retain(|(known, _), _| known != cluster);
+        self.scalers.lock().retain(|(known, _), _| known != cluster);
     }
 }
 
@@ -147,7 +147,7 @@ impl Scaling {
             let now_ms = u64::try_from(self.begun.elapsed().as_millis()).unwrap_or(u64::MAX);
             let idle_ms = u64::try_from(scaled.idle().as_millis()).unwrap_or(u64::MAX);
             let deadline_s = scale.deadline.map(|deadline| deadline.as_secs_f64());
-            let mut scalers = self.scalers.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut scalers = self.scalers.lock();
             let scaler = scalers.entry((cluster.clone(), group.clone())).or_default();
             wishes
                 .extend(scaler.wish(now_ms, (&load, &crew), deadline_s, idle_ms).map(|number| (group.clone(), number)));

@@ -1,7 +1,7 @@
 //! Tests all routes against infrastructures in memory.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use axum::body::Body;
@@ -9,6 +9,7 @@ use axum::http::{Request, StatusCode};
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
 use muster_server::Access;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
@@ -22,11 +23,11 @@ struct Memory {
 
 impl Memory {
     fn say(&self, text: String) {
-        self.said.lock().unwrap().push(text);
+        self.said.lock().push(text);
     }
 
     fn check(&self, id: &str) -> Result<(), Refusal> {
-        let known = self.known.lock().unwrap().iter().any(|known| known == id);
+        let known = self.known.lock().iter().any(|known| known == id);
         if known { Ok(()) } else { Err(Refusal::NoInfrastructure(id.to_owned())) }
     }
 }
@@ -37,12 +38,12 @@ impl Infrastructures for Memory {
         if !description.contains("infra_name") {
             return Err(Refusal::Bad("infra_name is missing".to_owned()));
         }
-        self.known.lock().unwrap().push("id-1".to_owned());
+        self.known.lock().push("id-1".to_owned());
         Ok("id-1".to_owned())
     }
 
     async fn list(&self) -> Result<Vec<String>, Refusal> {
-        Ok(self.known.lock().unwrap().clone())
+        Ok(self.known.lock().clone())
     }
 
     async fn maintained(&self) -> Result<Vec<String>, Refusal> {
@@ -88,10 +89,10 @@ impl Infrastructures for Memory {
 
     async fn destroy(&self, id: &str, _: CancellationToken) -> Result<(), Refusal> {
         self.check(id)?;
-        if self.said.lock().unwrap().iter().any(|said| said == "stuck") {
+        if self.said.lock().iter().any(|said| said == "stuck") {
             return Err(Refusal::Failed("machine m1 is still listed".to_owned()));
         }
-        self.known.lock().unwrap().clear();
+        self.known.lock().clear();
         Ok(())
     }
 
@@ -173,7 +174,7 @@ async fn answers_are_those_of_occopus() {
     for (line, expected) in table {
         assert_eq!(ask(&memory, line, "").await, (StatusCode::OK, expected), "{line}");
     }
-    let said = memory.said.lock().unwrap().join("; ");
+    let said = memory.said.lock().join("; ");
     assert_eq!(said, "; More(1); More(3); Fewer(None); Fewer(Some(\"n2\")); To(4); maintained false");
     assert_eq!(ask(&memory, "GET /nothing", "").await.0, StatusCode::NOT_FOUND);
     assert_eq!(ask(&memory, "POST /infrastructures/", "nodes: []").await.1["status_code"], 400);

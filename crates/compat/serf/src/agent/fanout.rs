@@ -1,8 +1,9 @@
 //! Distributes events to RPC clients that subscribed to them.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use muster_gossip::{Event, EventFilter};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 /// Events that wait for one client; further ones are dropped.
@@ -20,13 +21,13 @@ impl Fanout {
     /// The subscription ends when the receiver is dropped.
     pub(crate) fn listen(&self, filters: Vec<EventFilter>) -> mpsc::Receiver<Arc<Event>> {
         let (sender, events) = mpsc::channel(WAITING_MAX);
-        self.listeners.lock().unwrap_or_else(PoisonError::into_inner).push((filters, sender));
+        self.listeners.lock().push((filters, sender));
         events
     }
 
     /// Returns how many clients were too slow for it.
     pub(crate) fn tell(&self, event: &Arc<Event>) -> usize {
-        let mut listeners = self.listeners.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut listeners = self.listeners.lock();
         let mut lost = 0;
         listeners.retain(|(filters, sender)| {
             if filters.iter().any(|filter| filter.takes(event)) {

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use muster_gossip::{
     ConfigError, Coordinate, EventError, JoinOptions, KeyOperation, KeyReport, Member, QueryError, QueryId,
@@ -12,6 +12,7 @@ use muster_gossip::{
 };
 use muster_gossip_net::{Answers, Own, Reason, Stopped};
 use muster_types::Redacted;
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use super::addresses;
@@ -101,7 +102,7 @@ impl Handle {
     }
 
     pub(crate) fn own(&self) -> Own {
-        let tags = self.0.tags.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let tags = self.0.tags.lock().clone();
         Own { name: self.0.name.clone(), tags }
     }
 
@@ -177,7 +178,7 @@ impl Handle {
             files::write_tags(path, &tags)?;
         }
         let told = self.0.gossip.set_tags(tags.clone()).await??;
-        *self.0.tags.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(tags);
+        *self.0.tags.lock() = Arc::new(tags);
         if told { Ok(()) } else { Err(HandleError::TagsLate) }
     }
 

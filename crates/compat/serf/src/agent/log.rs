@@ -5,8 +5,9 @@ use std::fmt;
 use std::io::Write;
 use std::os::unix::net::UnixDatagram;
 use std::str::FromStr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 /// How many previous lines a new monitor receives.
@@ -83,27 +84,23 @@ impl Log {
         Self { inner: Arc::new(Mutex::new(inner)) }
     }
 
-    fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub fn set_level(&self, level: Level) {
-        self.inner().level = level;
+        self.inner.lock().level = level;
     }
 
     pub(crate) fn set_syslog(&self, syslog: Syslog) {
-        self.inner().syslog = Some(syslog);
+        self.inner.lock().syslog = Some(syslog);
     }
 
     /// Prints a message for the user, before or between log lines. An error of the output cannot be reported.
     pub fn say(&self, text: &str) {
-        let mut inner = self.inner();
+        let mut inner = self.inner.lock();
         inner.output.write_all(format!("{text}\n").as_bytes()).and_then(|()| inner.output.flush()).ok();
     }
 
     /// From now on lines are printed at once.
     pub fn release(&self) {
-        let mut inner = self.inner();
+        let mut inner = self.inner.lock();
         for line in inner.held.take().unwrap_or_default() {
             inner.write(&line);
         }
@@ -116,7 +113,7 @@ impl Log {
             text.truncate(text.floor_char_boundary(LINE_MAX));
         }
         let line: Arc<str> = format!("{} [{level}] {text}", jiff::Zoned::now().strftime("%Y/%m/%d %H:%M:%S")).into();
-        let mut inner = self.inner();
+        let mut inner = self.inner.lock();
         if inner.kept.len() >= KEPT_MAX {
             inner.kept.pop_front();
         }
@@ -142,7 +139,7 @@ impl Log {
     /// The last lines, followed by new ones.
     pub(crate) fn monitor(&self, level: Level) -> mpsc::Receiver<Arc<str>> {
         let (sender, lines) = mpsc::channel(KEPT_MAX + MONITOR_MAX);
-        let mut inner = self.inner();
+        let mut inner = self.inner.lock();
         for (_, line) in inner.kept.iter().filter(|(of, _)| *of >= level) {
             sender.try_send(line.clone()).ok();
         }
@@ -215,7 +212,7 @@ mod tests {
 
     impl Write for Shared {
         fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-            self.0.lock().unwrap().extend_from_slice(bytes);
+            self.0.lock().extend_from_slice(bytes);
             Ok(bytes.len())
         }
 
@@ -233,7 +230,7 @@ mod tests {
         log.say("==> Serf agent running!");
         log.release();
         log.line(Level::Err, "agent: three");
-        let text = String::from_utf8(output.0.lock().unwrap().clone()).unwrap();
+        let text = String::from_utf8(output.0.lock().clone()).unwrap();
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines.len(), 3, "{text}");
         assert_eq!(lines[0], "==> Serf agent running!");

@@ -1,9 +1,10 @@
 //! A proxy in front of an agent, which can be closed to simulate partitions, and which records the traffic.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::task::JoinSet;
@@ -42,11 +43,11 @@ pub(crate) struct Taped {
 
 impl Tape {
     pub(crate) fn so_far(&self) -> Taped {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().clone()
     }
 
     fn keep(&self, part: fn(&mut Taped) -> &mut Vec<Vec<u8>>, bytes: Vec<u8>) {
-        part(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner)).push(bytes);
+        part(&mut self.0.lock()).push(bytes);
     }
 }
 

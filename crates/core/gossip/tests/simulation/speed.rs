@@ -24,13 +24,13 @@ fn join_all(seed: u64, count: usize, tuning: Tuning) -> Duration {
 #[test]
 fn joins_have_no_stragglers() {
     let runs = muster_testkit::count(3, 100);
-    let mut times = std::sync::Mutex::new(Vec::new());
+    let mut times = parking_lot::Mutex::new(Vec::new());
     with_seeds("joins_have_no_stragglers", runs, |seed| {
         let took = join_all(seed, 30, Tuning::ours());
         assert!(took < Duration::from_secs(5), "the last one was told after {took:?}");
-        times.lock().unwrap().push(took);
+        times.lock().push(took);
     });
-    let times = times.get_mut().unwrap();
+    let times = times.get_mut();
     let (median, last) = (percentile(times, 50), percentile(times, 100));
     muster_testkit::figure("join-30-median-ms", median.as_millis());
     muster_testkit::figure("join-30-slowest-ms", last.as_millis());
@@ -218,7 +218,7 @@ fn a_burst_of_events_reaches_all() {
 #[test]
 fn lost_events_are_requested() {
     let (count, burst) = (10, 100);
-    let mut slowest = std::sync::Mutex::new(Vec::new());
+    let mut slowest = parking_lot::Mutex::new(Vec::new());
     with_seeds("lost_events_are_requested", muster_testkit::count(3, 100), |seed| {
         let mut world = World::new(seed);
         cluster(&mut world, count);
@@ -229,9 +229,9 @@ fn lost_events_are_requested() {
         }
         let told = |world: &mut World| world.told.iter().filter(|(.., told)| matches!(told, Told::User(_))).count();
         let took = world.run_until(Duration::from_secs(30), |world| told(world) >= burst * count);
-        slowest.lock().unwrap().push(took.expect("all events reach all members"));
+        slowest.lock().push(took.expect("all events reach all members"));
     });
-    let slowest = percentile(slowest.get_mut().unwrap(), 100);
+    let slowest = percentile(slowest.get_mut(), 100);
     muster_testkit::figure("burst-100-events-at-30%-loss-slowest-ms", slowest.as_millis());
     assert!(slowest < Duration::from_secs(8), "{slowest:?}");
 }
@@ -277,14 +277,14 @@ fn kill_one(seed: u64, count: usize) -> (Duration, Duration) {
 #[test]
 fn a_killed_member_is_seen_as_failed_by_all() {
     for count in muster_testkit::count(vec![10, 30], vec![10, 30, 100, 500]) {
-        let mut times = std::sync::Mutex::new((Vec::new(), Vec::new()));
+        let mut times = parking_lot::Mutex::new((Vec::new(), Vec::new()));
         with_seeds("a_killed_member_is_seen_as_failed_by_all", muster_testkit::count(2, 20), |seed| {
             let (first, last) = kill_one(seed, count);
-            let mut times = times.lock().unwrap();
+            let mut times = times.lock();
             times.0.push(first);
             times.1.push(last);
         });
-        let (first, last) = times.get_mut().unwrap();
+        let (first, last) = times.get_mut();
         let (first, median, slowest) = (percentile(first, 50), percentile(last, 50), percentile(last, 100));
         muster_testkit::figure(&format!("kill-{count}-first-ms"), first.as_millis());
         muster_testkit::figure(&format!("kill-{count}-all-ms"), median.as_millis());

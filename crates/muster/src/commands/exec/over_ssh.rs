@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::{self, Seek as _};
 use std::os::fd::AsFd as _;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use muster_api::LogStream;
@@ -12,6 +12,7 @@ use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
 use muster_ssh::{Client, Program, Settings, SshError, Stream, Target};
 use muster_types::natural_order;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
@@ -71,7 +72,7 @@ async fn on_host(
     let started = Instant::now();
     let outputs = Mutex::new([Output::new(LogStream::Stdout), Output::new(LogStream::Stderr)]);
     let tell = |stream, bytes: &[u8]| {
-        let mut outputs = outputs.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut outputs = outputs.lock();
         teller.take(bytes, &mut outputs[usize::from(stream == Stream::Stderr)]);
     };
     let work = client.run_once(target, program, &tell);
@@ -87,7 +88,7 @@ async fn on_host(
             End { code: CODE_TIMED_OUT, error: Some(reason), is_gone: false }
         }
     };
-    teller.finish(outputs.into_inner().unwrap_or_else(PoisonError::into_inner), end, started)
+    teller.finish(outputs.into_inner(), end, started)
 }
 
 fn words_of(error: &SshError) -> String {

@@ -1,7 +1,6 @@
 //! Shows the progress of image builds: live on a terminal, a line for each step in logs, events for programs.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
@@ -10,6 +9,7 @@ use muster_console::output::printer::{Tone, shown, terminal_size};
 use muster_console::output::table::duration;
 use muster_console::output::{Format, Printer};
 use muster_provider::BakeProgress;
+use parking_lot::Mutex;
 
 pub(super) struct Progress {
     printer: Printer,
@@ -40,7 +40,7 @@ impl Progress {
     }
 
     pub(super) fn show(&self, image: &str, now: &BakeProgress) {
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = self.seen.lock();
         seen.now.insert(image.to_owned(), now.clone());
         let elapsed = duration(self.start.elapsed().as_millis());
         if self.printer.format == Format::JsonLines {

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use muster_types::{ClientToken, MachineId, NodeName};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::bakery::Images;
@@ -201,7 +202,7 @@ impl FakeCloud {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use muster_stdx::Supervisor;
 use muster_types::{MachineId, Timestamp};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -22,11 +23,11 @@ pub struct Disk {
 
 impl Disk {
     pub fn put(&self, name: impl Into<String>, text: impl Into<String>) {
-        self.files.lock().unwrap_or_else(PoisonError::into_inner).insert(name.into(), text.into());
+        self.files.lock().insert(name.into(), text.into());
     }
 
     pub fn get(&self, name: &str) -> Option<String> {
-        self.files.lock().unwrap_or_else(PoisonError::into_inner).get(name).cloned()
+        self.files.lock().get(name).cloned()
     }
 }
 

@@ -1,8 +1,8 @@
 //! Lets a handle die at a chosen call, as if its process were killed.
 
 use std::future::pending;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 /// Whether a handle dies before or after a call takes effect.
@@ -28,11 +28,11 @@ struct Plan {
 
 impl Life {
     pub(super) fn die_at(&self, call: u64, edge: Edge) {
-        self.plan.lock().unwrap_or_else(PoisonError::into_inner).death = Some((call, edge));
+        self.plan.lock().death = Some((call, edge));
     }
 
     pub(super) fn calls(&self) -> u64 {
-        self.plan.lock().unwrap_or_else(PoisonError::into_inner).calls
+        self.plan.lock().calls
     }
 
     pub(super) async fn died(&self) {
@@ -44,7 +44,7 @@ impl Life {
     pub(super) async fn enter(&self) -> u64 {
         self.hang_if_dead().await;
         let (number, dies) = {
-            let mut plan = self.plan.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut plan = self.plan.lock();
             plan.calls += 1;
             (plan.calls, plan.death == Some((plan.calls, Edge::Before)))
         };
@@ -57,7 +57,7 @@ impl Life {
 
     /// Completes a call that has taken effect; does not return if the handle is dead or dies here.
     pub(super) async fn leave(&self, number: u64) {
-        let dies = self.plan.lock().unwrap_or_else(PoisonError::into_inner).death == Some((number, Edge::After));
+        let dies = self.plan.lock().death == Some((number, Edge::After));
         if dies {
             self.dead.send_replace(true);
         }

@@ -35,12 +35,13 @@ mod tests;
 use std::convert::Infallible;
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use muster_api::{ConfigPhase, ConfigState, LogLine};
 use muster_cloudinit::{Document, parse_document};
 use muster_stdx::{OnError, Supervisor, create_private_dir};
 use muster_types::{Generation, NodeName};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc;
 
 pub use error::{ApplyError, ApplyRefusal};
@@ -105,7 +106,7 @@ struct State {
 impl Shared {
     /// Code that holds the lock neither panics nor waits.
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn journal<T>(&self, with: impl FnOnce(&mut Journal) -> T) -> T {

@@ -1,10 +1,10 @@
 //! Tracks the progress of each step while a document is applied.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use muster_api::{ConfigPhase, ConfigState, LogLine, StepOutcome, StepState};
 use muster_cloudinit::{Class, Document, Section, Step, StepKind};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -148,7 +148,7 @@ impl Run {
 
     /// Code that holds the lock cannot panic, so a poisoned lock still contains a valid state.
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {

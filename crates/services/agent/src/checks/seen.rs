@@ -1,11 +1,11 @@
 //! Remembers the results of the last health checks, which are part of the node's status.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use muster_api::{CheckEvent, CheckState, HealthReport};
 use muster_types::Timestamp;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// A check without any result after this time counts as failing when its owner gives up.
@@ -16,11 +16,11 @@ pub(crate) struct LastHealth(Mutex<Option<HealthReport>>);
 
 impl LastHealth {
     pub(crate) fn report(&self) -> Option<HealthReport> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().clone()
     }
 
     fn keep(&self, failing: Vec<String>) {
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.0.lock();
         *last = Some(HealthReport::after(last.take(), Timestamp::now(), failing));
     }
 }
@@ -41,12 +41,12 @@ impl Outcomes {
 
     pub(super) fn take(&self, event: &CheckEvent) {
         let reason = (event.state != CheckState::Passed).then(|| event.reason.clone().unwrap_or_default());
-        self.reasons.lock().unwrap_or_else(PoisonError::into_inner).insert(event.index, reason);
+        self.reasons.lock().insert(event.index, reason);
     }
 
     /// Stores nothing if the checks were cancelled before any of them had a result.
     pub(super) fn keep(&self, seen: &LastHealth) {
-        let reasons = self.reasons.lock().unwrap_or_else(PoisonError::into_inner);
+        let reasons = self.reasons.lock();
         let waited = self.begun.elapsed();
         let failing = self.names.iter().enumerate().filter_map(|(index, name)| match reasons.get(&index) {
             Some(reason) => reason.as_ref().map(|reason| format!("{name}: {reason}")),

@@ -18,7 +18,7 @@ use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use muster_api::{HandlerReply, JoinRequest, MonitorEvent, TagsRequest, View};
@@ -28,6 +28,7 @@ use muster_gossip::{Coalescing, Config, ConfigError, JoinOptions, SerfSettings, 
 use muster_gossip_net::{BindError, Handle, Joined, SnapshotFile, Sockets};
 use muster_stdx::{Backoff, OnError, chain};
 use muster_types::Timestamp;
+use parking_lot::{Mutex, RwLock};
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::CancellationToken;
@@ -153,7 +154,7 @@ impl Membership {
     }
 
     pub(crate) fn member(&self) -> Option<Member> {
-        self.0.member.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.member.read().clone()
     }
 
     pub(crate) async fn view(&self) -> View {
@@ -203,7 +204,7 @@ impl Membership {
     }
 
     fn set_member(&self, member: &Member) {
-        *self.0.member.write().unwrap_or_else(PoisonError::into_inner) = Some(member.clone());
+        *self.0.member.write() = Some(member.clone());
     }
 
     fn setup_path(&self) -> PathBuf {
@@ -321,7 +322,7 @@ impl Member {
         let (setup, metrics, folded) = (Arc::clone(&self.setup), self.handle.clone(), Arc::clone(&self.folded));
         let view = move |gossip: &mut _, now| view::view(gossip, now, (&setup, metrics.metrics()), &folded);
         let view = self.handle.with(view).await;
-        let alone = self.alone.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let alone = self.alone.lock().clone();
         Some(View { alone, ..view.ok()? })
     }
 
@@ -358,14 +359,14 @@ impl Member {
                 let Ok(joined) = joined else { return };
                 let reason = joined.failures.last().map(ToString::to_string).filter(|_| joined.contacted == 0);
                 let found = reason.is_none();
-                *self.alone.lock().unwrap_or_else(PoisonError::into_inner) = reason;
+                *self.alone.lock() = reason;
                 if found {
                     return;
                 }
             }
             tokio::time::sleep(backoff.pause()).await;
         }
-        *self.alone.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.alone.lock() = None;
     }
 
     async fn end(&self) {

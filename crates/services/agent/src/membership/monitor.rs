@@ -1,9 +1,10 @@
 //! Streams gossip events of this member to operators.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use muster_api::MonitorEvent;
 use muster_types::Timestamp;
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 /// Maximum number of events that wait for one client; further ones are lost for that client.
@@ -17,12 +18,12 @@ impl Monitor {
     /// The subscription ends when the receiver is dropped.
     pub(crate) fn watch(&self) -> mpsc::Receiver<MonitorEvent> {
         let (sender, events) = mpsc::channel(WAITING_MAX);
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(sender);
+        self.0.lock().push(sender);
         events
     }
 
     pub(super) fn tell(&self, event: &str, text: impl FnOnce() -> String) {
-        let mut watching = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut watching = self.0.lock();
         watching.retain(|sender| !sender.is_closed());
         if watching.is_empty() {
             return;

@@ -1,11 +1,12 @@
 //! Describes the cluster as this member sees it.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use muster_api::{Doubt, MemberStatus, View};
 use muster_gossip::{Gossip, Member, Peer, PeerState, Status, Time};
 use muster_gossip_net::Metrics;
 use muster_types::fold_names;
+use parking_lot::Mutex;
 
 use super::Setup;
 
@@ -18,7 +19,7 @@ pub(super) struct Folded(Mutex<(Vec<Arc<str>>, String)>);
 
 impl Folded {
     fn of(&self, names: &[&Arc<str>]) -> String {
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.0.lock();
         if !names.iter().copied().eq(&last.0) {
             *last = (names.iter().copied().cloned().collect(), fold_names(names.iter().map(|name| &***name)));
         }

@@ -8,12 +8,13 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use muster_api::NodeFacts;
 use muster_doc::template::{Enumerator, Object, Value};
 use muster_spec::RecipeRef;
 use muster_types::{GroupName, NodeName};
+use parking_lot::Mutex;
 
 use super::ids::node_id;
 use super::{Member, Members, functions};
@@ -216,7 +217,7 @@ pub(super) struct LastView(Mutex<Option<(Members, Arc<ClusterView>)>>);
 
 impl LastView {
     pub(super) fn get(&self, members: &Members, make: impl FnOnce() -> ClusterView) -> Arc<ClusterView> {
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.0.lock();
         if let Some((of, view)) = &*last
             && of == members
         {

@@ -2,11 +2,11 @@
 
 use std::net::IpAddr;
 use std::slice;
-use std::sync::{Mutex, PoisonError};
 
 use futures_util::future::join_all;
 use muster_api::{FORGET_NODES, Place, View};
 use muster_types::NodeName;
+use parking_lot::Mutex;
 use rand::seq::IndexedRandom as _;
 
 use crate::agents::link::Replies;
@@ -39,7 +39,7 @@ impl SeedNodes {
         address: IpAddr,
         provider_of: impl Fn(&NodeName) -> Option<&'p str>,
     ) -> Vec<IpAddr> {
-        let mut members = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut members = self.0.lock();
         let before = members.iter().position(|(name, _)| name == node).unwrap_or(members.len());
         if members.get(before).is_none_or(|(_, known)| *known != address) {
             members.retain(|(name, _)| name != node);
@@ -56,12 +56,12 @@ impl SeedNodes {
     }
 
     fn some(&self) -> Vec<(NodeName, IpAddr)> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).sample(&mut rand::rng(), CONTACTS).cloned().collect()
+        self.0.lock().sample(&mut rand::rng(), CONTACTS).cloned().collect()
     }
 
     /// The node is no longer used as a seed.
     pub(crate) fn leave(&self, node: &NodeName) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).retain(|(name, _)| name != node);
+        self.0.lock().retain(|(name, _)| name != node);
     }
 }
 
@@ -109,7 +109,7 @@ mod tests {
         }
         assert!(!circle.enter(&first, address, alike).contains(&address), "the first one, when it joins again");
         circle.leave(&first);
-        assert_eq!(circle.0.lock().unwrap().len(), 18);
+        assert_eq!(circle.0.lock().len(), 18);
         // The last node is on another provider.
         let provider = |name: &NodeName| Some(if name.index() == Some(19) { "docker" } else { "local" });
         let (last, last_address) = node(19);

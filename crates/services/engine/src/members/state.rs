@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use muster_api::NodeFacts;
 use muster_types::{GroupName, MachineId, NodeName, Phase};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::compile::{DesiredNode, Member, Members};
@@ -139,7 +140,7 @@ impl RunState {
 
     /// Calls a pure function with the current members.
     pub(crate) fn with_members<T>(&self, read: impl FnOnce(&Members) -> T) -> T {
-        read(&self.members.lock().unwrap_or_else(PoisonError::into_inner))
+        read(&self.members.lock())
     }
 
     pub(crate) fn facts(&self, node: &NodeName) -> Option<NodeFacts> {
@@ -148,7 +149,7 @@ impl RunState {
 
     /// The address at which peers reach a node, even if it is being removed.
     pub(crate) fn address_of(&self, node: &NodeName) -> Option<IpAddr> {
-        let leaving = self.leaving.lock().unwrap_or_else(PoisonError::into_inner).get(node).cloned();
+        let leaving = self.leaving.lock().get(node).cloned();
         let member = leaving.or_else(|| self.with_members(|members| members.0.get(node).cloned()))?;
         member.addresses.first().copied()
     }
@@ -169,17 +170,17 @@ impl RunState {
     }
 
     pub(crate) fn stand(&self, node: &NodeName, change: impl FnOnce(&mut Standing)) {
-        let mut standings = self.standings.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut standings = self.standings.lock();
         change(standings.entry(node.clone()).or_default());
     }
 
     pub(crate) fn standing(&self, node: &NodeName) -> Standing {
-        let standings = self.standings.lock().unwrap_or_else(PoisonError::into_inner);
+        let standings = self.standings.lock();
         standings.get(node).cloned().unwrap_or_default()
     }
 
     pub(crate) fn set_address(&self, node: &NodeName, found: &[IpAddr]) {
-        let mut members = self.members.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut members = self.members.lock();
         let Some(member) = members.0.get_mut(node) else { return };
         let is_other = member.addresses != found;
         if is_other && !member.addresses.is_empty() {
@@ -198,7 +199,7 @@ impl RunState {
 
     /// Stores the facts that a node reports.
     pub(crate) fn set_facts(&self, node: &NodeName, facts: &NodeFacts) {
-        let mut members = self.members.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut members = self.members.lock();
         let Some(member) = members.0.get_mut(node) else { return };
         let is_other = member.facts.as_ref() != Some(facts);
         member.facts = Some(facts.clone());
@@ -218,7 +219,7 @@ impl RunState {
             return;
         };
         self.moved.store(true, Ordering::Relaxed);
-        if let Some(member) = self.members.lock().unwrap_or_else(PoisonError::into_inner).0.get_mut(node) {
+        if let Some(member) = self.members.lock().0.get_mut(node) {
             member.addresses.clear();
             member.facts = None;
         }
@@ -236,7 +237,7 @@ impl RunState {
         if state != Address::Unknown {
             return false;
         }
-        self.members.lock().unwrap_or_else(PoisonError::into_inner).0.remove(node);
+        self.members.lock().0.remove(node);
         address.send_replace(Address::Dropped);
         true
     }
@@ -327,7 +328,7 @@ impl RunState {
     /// Records that `node` waits for the address of `wanted`. Fails if `wanted` in turn waits until `node` is ready.
     fn check_wait(&self, node: &NodeName, wanted: &NodeName) -> Result<(), Blocked> {
         let (Some(own), Some(other)) = (self.group_of.get(node), self.group_of.get(wanted)) else { return Ok(()) };
-        let mut wants = self.wants.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut wants = self.wants.lock();
         if let Some(path) = self.path(&wants, other, own) {
             let path: Vec<String> = path.iter().map(ToString::to_string).collect();
             let reason = format!(

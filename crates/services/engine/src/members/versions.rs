@@ -2,7 +2,7 @@
 //! that occur together are applied at once. A node waits until the nodes that it depends on have it in their configuration.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use muster_types::{GroupName, NodeName};
@@ -81,7 +81,7 @@ impl RunState {
     /// Calls a pure function with the members as followers see them, including those that are being removed. `None` if there
     /// are none of these.
     pub(crate) fn with_leaving<T>(&self, read: impl Fn(&Members) -> T) -> Option<T> {
-        let leaving = self.leaving.lock().unwrap_or_else(PoisonError::into_inner);
+        let leaving = self.leaving.lock();
         if leaving.is_empty() {
             return None;
         }
@@ -119,7 +119,7 @@ impl RunState {
 
     /// Removes the node from the members that followers see.
     pub(crate) fn leave(&self, node: &NodeName) {
-        let was = self.leaving.lock().unwrap_or_else(PoisonError::into_inner).remove(node);
+        let was = self.leaving.lock().remove(node);
         if was.is_some() {
             self.change(node);
         }
@@ -127,7 +127,7 @@ impl RunState {
 
     /// Whether followers still see a node whose machine will be removed.
     pub(crate) fn is_leaving(&self, node: &NodeName) -> bool {
-        self.leaving.lock().unwrap_or_else(PoisonError::into_inner).contains_key(node)
+        self.leaving.lock().contains_key(node)
     }
 
     /// Returns true when the members have changed since `seen`, and false when they will not change any more.

@@ -1,7 +1,7 @@
 //! Builds the images of a run, each once, before the first machine that needs it. Only nodes that need an image wait for it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use muster_api::EventBody;
@@ -9,6 +9,7 @@ use muster_doc::{SourceMap, Tree};
 use muster_provider::{BakeProgress, BakeRequest, Bakery, Provider as _};
 use muster_stdx::chain;
 use muster_types::{NodeName, Phase};
+use parking_lot::Mutex;
 use tokio::sync::{OnceCell, watch};
 
 use crate::compile::DesiredNode;
@@ -66,7 +67,7 @@ impl ImageBuilds {
     /// Returns `None` if the provider does not build images.
     fn image(&self, desired: &DesiredNode) -> Option<(Arc<dyn Bakery>, Arc<Image>)> {
         let builder = self.builders.get(&desired.provider)?;
-        let mut images = self.images.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut images = self.images.lock();
         let image = images.entry(ImageKey::of(desired)).or_insert_with(|| {
             Arc::new(Image {
                 request: builder.request(desired),

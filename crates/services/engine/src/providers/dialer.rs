@@ -2,7 +2,7 @@
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
@@ -15,7 +15,7 @@ pub(super) struct ClusterDialer(pub(super) Providers);
 
 impl ClusterDialer {
     fn known(&self, address: IpAddr) -> Option<usize> {
-        self.0.addresses.lock().unwrap_or_else(PoisonError::into_inner).get(&address).copied()
+        self.0.addresses.lock().get(&address).copied()
     }
 
     /// Lists the machines if the address was not seen yet. One that no machine has is left to the first provider.

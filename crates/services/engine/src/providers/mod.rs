@@ -8,12 +8,13 @@ mod routing;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use muster_provider::{Machine, Provider, ProviderError};
 use muster_types::MachineId;
+use parking_lot::Mutex;
 
 use crate::EngineError;
 
@@ -152,7 +153,7 @@ impl Providers {
         };
         let machine = Machine { id, ..machine };
         if self.are_several() {
-            let mut addresses = self.addresses.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut addresses = self.addresses.lock();
             addresses.extend(machine.addresses.iter().map(|address| (*address, index)));
         }
         if let Some(log) = &self.log {

@@ -1,6 +1,6 @@
 //! Implements the interface of a provider for all providers of a cluster.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
 use async_trait::async_trait;
@@ -149,7 +149,7 @@ impl Provider for Providers {
             return self.one().provider.changed(seen).await;
         }
         let before = {
-            let mut changes = self.changes.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut changes = self.changes.lock();
             if seen == 0 {
                 changes.clear();
             }
@@ -160,7 +160,7 @@ impl Provider for Providers {
         let mut changes: FuturesUnordered<_> = changes.collect();
         while let Some(Change { index, state }) = changes.next().await {
             if state != before[index] {
-                self.changes.lock().unwrap_or_else(PoisonError::into_inner)[index] = state;
+                self.changes.lock()[index] = state;
                 return Ok(Some(seen + 1));
             }
         }

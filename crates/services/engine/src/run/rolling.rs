@@ -1,9 +1,8 @@
 //! Changes nodes in batches; when one fails, the remaining ones are not changed.
 
-use std::sync::{Mutex, PoisonError};
-
 use muster_plan::{Action, Policy, Verb};
 use muster_types::NodeName;
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// Limits how many existing nodes are changed at once.
@@ -28,7 +27,7 @@ impl Rolling {
         let Some(turns) = self.turns.as_ref().filter(|_| is_change(action)) else { return Ok(None) };
         // The semaphore is never closed.
         let turn = turns.acquire().await.ok();
-        match self.failed.lock().unwrap_or_else(PoisonError::into_inner).clone() {
+        match self.failed.lock().clone() {
             Some(failed) => Err(failed),
             None => Ok(turn),
         }
@@ -36,7 +35,7 @@ impl Rolling {
 
     pub(crate) fn fail(&self, action: &Action) {
         if is_change(action) {
-            self.failed.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_with(|| action.node.clone());
+            self.failed.lock().get_or_insert_with(|| action.node.clone());
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
@@ -123,7 +123,7 @@ impl Engine {
     /// Creates the emitter of a run, to which provider calls are logged, too.
     pub(crate) fn emitter(&self, cluster: &muster_types::ClusterName) -> Arc<Emitter> {
         let emitter = Arc::new(Emitter::new(cluster.clone(), &self.config));
-        *self.voice.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&emitter));
+        *self.voice.lock() = Some(Arc::clone(&emitter));
         emitter
     }
 }

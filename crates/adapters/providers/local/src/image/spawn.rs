@@ -4,11 +4,12 @@ use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use muster_sys::process::kill_pidfd;
 use muster_sys::spawn::NamespaceCommand;
 use nix::fcntl::OFlag;
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use crate::host::rootless::id_map;
@@ -32,8 +33,8 @@ struct LeashState {
 }
 
 impl Leash {
-    fn lock(&self) -> std::sync::MutexGuard<'_, LeashState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> parking_lot::MutexGuard<'_, LeashState> {
+        self.state.lock()
     }
 
     fn let_go(&self) {

@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener as Socket};
 use std::os::fd::OwnedFd;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use muster_provider::{MachineState, ProviderError, Publication};
 use muster_stdx::OnError;
 use muster_sys::peer::SocketOwners;
+use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, Semaphore};
 
@@ -34,10 +35,6 @@ struct Port {
     /// Selects the next node, round-robin.
     turn: AtomicUsize,
     closed: Notify,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Opens a port on the machine's loopback interface.
@@ -71,7 +68,7 @@ pub(crate) fn owners(port: &Socket) -> Result<OwnedFd, ProviderError> {
 impl Port {
     /// Allows root and the owner of the cluster, or every account if the file says so. Rejects callers that already hung up.
     fn lets_in(&self, call: &TcpStream) -> bool {
-        if lock(&self.leads).anyone {
+        if self.leads.lock().anyone {
             return true;
         }
         let Some(owners) = &self.owners else { return false };
@@ -85,13 +82,13 @@ impl Port {
 
 impl Shepherd {
     pub(crate) fn published(&self) -> Reply {
-        Reply::Ports(lock(&self.ports.0).keys().copied().collect())
+        Reply::Ports(self.ports.0.lock().keys().copied().collect())
     }
 
     /// Publishes exactly these ports. Existing connections continue. The last file is used to find the owners of
     /// connecting programs.
     pub(crate) fn publish(self: &Arc<Self>, wanted: Vec<Publication>, mut files: Vec<OwnedFd>) -> io::Result<Reply> {
-        let mut ports = lock(&self.ports.0);
+        let mut ports = self.ports.0.lock();
         ports.retain(|number, port| {
             let stays = wanted.iter().any(|wanted| wanted.port == *number);
             if !stays {
@@ -105,7 +102,7 @@ impl Shepherd {
         let mut sockets = files.into_iter();
         for publication in wanted {
             if let Some(port) = ports.get(&publication.port) {
-                *lock(&port.leads) = publication;
+                *port.leads.lock() = publication;
                 continue;
             }
             let socket =
@@ -153,7 +150,7 @@ impl Shepherd {
 
     /// Connects to the next node that answers; `None` if none does, and the caller's connection is closed.
     async fn reach(&self, port: &Port) -> Option<TcpStream> {
-        let leads = lock(&port.leads).clone();
+        let leads = port.leads.lock().clone();
         let addresses: Vec<SocketAddr> = self
             .machines()
             .values()

@@ -2,12 +2,13 @@
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use muster_provider::{Machine as Listed, MachineState, Size, Tags};
 use nix::sys::signal::Signal;
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus};
+use parking_lot::Mutex;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::watch;
 
@@ -83,11 +84,6 @@ pub(crate) struct Machine {
     changes: watch::Sender<u64>,
 }
 
-/// A panic while a lock was held is a bug that was reported; the data are single values and remain consistent.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
-}
-
 impl Machine {
     pub(crate) fn new(record: Record, state: MachineState, changes: watch::Sender<u64>) -> Arc<Self> {
         let detail = record.detail.clone();
@@ -111,7 +107,7 @@ impl Machine {
     /// Its record, including later changes.
     pub(crate) fn current(&self) -> Record {
         let mut record = self.record.clone();
-        if let Some(Resized { size, tags }) = &*lock(&self.resized) {
+        if let Some(Resized { size, tags }) = &*self.resized.lock() {
             record.size.clone_from(size);
             record.tags.extend(tags.clone());
         }
@@ -119,12 +115,12 @@ impl Machine {
     }
 
     pub(crate) fn resize(&self, size: Size, tags: Tags) {
-        *lock(&self.resized) = Some(Resized { size, tags });
+        *self.resized.lock() = Some(Resized { size, tags });
     }
 
     /// Compares the number of processes killed for lack of memory with the previous one.
     pub(crate) fn note_kills(&self, count: u64) -> KillCounts {
-        let mut killed = lock(&self.killed);
+        let mut killed = self.killed.lock();
         if count > killed.count {
             *killed = Killed { count, last: Some(Instant::now()) };
             return KillCounts::More;
@@ -164,17 +160,17 @@ impl Machine {
     }
 
     pub(crate) fn wish(&self) -> Wish {
-        *lock(&self.wish)
+        *self.wish.lock()
     }
 
     pub(crate) fn set_wish(&self, wish: Wish) {
-        *lock(&self.wish) = wish;
+        *self.wish.lock() = wish;
     }
 
     /// Records that a process runs for this machine.
     pub(crate) fn began(&self, pidfd: OwnedFd) -> Arc<OwnedFd> {
         let pidfd = Arc::new(pidfd);
-        *lock(&self.process) = Some(Arc::clone(&pidfd));
+        *self.process.lock() = Some(Arc::clone(&pidfd));
         self.view.send_modify(|view| {
             view.state = MachineState::Creating;
             view.detail = None;
@@ -185,7 +181,7 @@ impl Machine {
 
     /// Records that its process has exited and been reaped.
     pub(crate) fn ended(&self, state: MachineState, detail: Option<String>) {
-        *lock(&self.process) = None;
+        *self.process.lock() = None;
         self.view.send_modify(|view| {
             view.state = state;
             view.detail = detail;
@@ -207,7 +203,7 @@ impl Machine {
     }
 
     fn signal(&self, signal: i32) -> io::Result<()> {
-        let process = lock(&self.process).clone();
+        let process = self.process.lock().clone();
         match process {
             Some(pidfd) => muster_sys::process::signal_pidfd(pidfd.as_fd(), signal),
             None => Ok(()),

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use muster_provider::{MachineState, Size, Tags};
@@ -22,6 +22,7 @@ use muster_stdx::{OnError, Supervisor, chain};
 use muster_sys::cgroup::Limits;
 use muster_sys::kernel_log;
 use muster_types::{ByteSize, MachineId};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 
 use crate::host::rootless;
@@ -109,7 +110,7 @@ impl Shepherd {
     }
 
     pub(crate) fn machines(&self) -> MutexGuard<'_, BTreeMap<MachineId, Arc<Machine>>> {
-        self.machines.lock().unwrap_or_else(PoisonError::into_inner)
+        self.machines.lock()
     }
 
     pub(crate) fn list(&self) -> Reply {

@@ -1,7 +1,6 @@
 //! Executes requests.
 
 use std::collections::BTreeMap;
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use muster_gossip::{EventFilter, Filter, KeyOperation, Member, QueryRequest};
@@ -159,7 +158,7 @@ impl Connection {
 
     async fn respond(&self, seq: u64, respond: types::Respond) -> Flow {
         let pending = {
-            let mut queries = self.queries.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut queries = self.queries.0.lock();
             queries.pending.remove(&respond.id).filter(|(_, deadline)| *deadline > Instant::now())
         };
         match pending {

@@ -1,7 +1,7 @@
 //! Sends events, log lines and responses to queries, while other requests are handled.
 
 use std::convert::Infallible;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -109,7 +109,7 @@ impl Connection {
 impl Queries {
     /// Returns the number with which the client must respond.
     fn add(&self, query: QueryId, left: Duration) -> u64 {
-        let mut inner = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = self.0.lock();
         let now = Instant::now();
         inner.pending.retain(|_, (_, deadline)| *deadline > now);
         if inner.pending.len() >= PENDING_MAX {

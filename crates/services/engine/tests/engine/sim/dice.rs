@@ -1,9 +1,10 @@
 //! Chance that can be had again: the same seed gives the same story.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use muster_provider::fake::Edge;
+use parking_lot::Mutex;
 
 /// Shared by everything that is left to chance in one story.
 #[derive(Clone)]
@@ -16,7 +17,7 @@ impl Dice {
 
     /// 0 to `sides` - 1.
     pub(crate) fn roll(&self, sides: usize) -> usize {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.lock();
         // splitmix64.
         *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = *state;

@@ -2,11 +2,12 @@
 
 use std::future::{pending, poll_fn};
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
 use muster_provider::fake::Edge;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -49,7 +50,7 @@ impl Life {
     }
 
     pub(crate) fn calls(&self) -> Vec<&'static str> {
-        self.plan().calls.clone()
+        self.shared.plan.lock().calls.clone()
     }
 
     pub(crate) async fn died(&self) {
@@ -65,14 +66,10 @@ impl Life {
         self.shared.asleep.borrow().is_some()
     }
 
-    fn plan(&self) -> MutexGuard<'_, Plan> {
-        self.shared.plan.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) async fn call<T>(&self, what: &'static str, call: impl Future<Output = T> + Send) -> T {
         self.hang_if_dead().await;
         let mishap = {
-            let mut plan = self.plan();
+            let mut plan = self.shared.plan.lock();
             plan.calls.push(what);
             let number = plan.calls.len();
             plan.mishap.filter(|(at, _)| *at == number).map(|(_, mishap)| mishap)

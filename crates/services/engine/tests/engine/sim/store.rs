@@ -2,13 +2,14 @@
 //! died is there or not, whatever others are.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use muster_api::Event;
 use muster_store::{ClusterRecord, Intent, IntentId, Lease, LeaseHolder, NodeRecord, Revision, Store, StoreError};
 use muster_types::{ClusterName, Generation, NodeName, SignedDuration, Timestamp};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::dice::Dice;
 use super::life::Life;
@@ -33,7 +34,7 @@ struct Rows {
 
 impl Disk {
     fn rows(&self) -> MutexGuard<'_, Rows> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(crate) fn born(&self, pid: u32) {

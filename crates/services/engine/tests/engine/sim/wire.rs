@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -15,6 +15,7 @@ use muster_provider::{
 };
 use muster_stdx::{OnError, Supervisor};
 use muster_types::{ClusterName, MachineId, NodeName, Redacted};
+use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -68,22 +69,18 @@ impl Exchange {
         Self { cloud, dice: dice.clone(), disk: Disk::default(), cluster, server, state }
     }
 
-    fn state(&self) -> std::sync::MutexGuard<'_, Counter> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn set_rate(&self, rate: Option<u32>) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         (state.rate, state.next) = (rate, None);
     }
 
     /// What was seen that must never be.
     pub(crate) fn wrongs(&self) -> Vec<String> {
-        self.state().wrongs.clone()
+        self.state.lock().wrongs.clone()
     }
 
     pub(crate) fn note(&self, line: &str) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.log.len() == LOG_LINES_MAX {
             state.log.pop_front();
         }
@@ -92,12 +89,12 @@ impl Exchange {
     }
 
     pub(crate) fn log(&self) -> Vec<String> {
-        self.state().log.iter().cloned().collect()
+        self.state.lock().log.iter().cloned().collect()
     }
 
     /// Whether a call is turned away for coming too soon.
     fn throttles(&self) -> bool {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let Some(rate) = state.rate else { return false };
         let now = Instant::now();
         if state.next.is_some_and(|next| now < next) {
@@ -112,7 +109,7 @@ impl Exchange {
         let node = made.tags.get(NODE_TAG);
         let machines = self.cloud.machines();
         let twins: Vec<&Machine> = machines.iter().filter(|machine| machine.tags.get(NODE_TAG) == node).collect();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if twins.len() > 1 && !state.strange {
             let ids: Vec<&str> = twins.iter().map(|machine| machine.id.as_str()).collect();
             state.wrongs.push(format!("{} has machines {}", made.name, ids.join(" and ")));
@@ -122,7 +119,10 @@ impl Exchange {
     fn check_writer(&self, what: &str, life: &Life) {
         let holder = self.disk.holder(&self.cluster);
         if holder != Some(life.pid) {
-            self.state().wrongs.push(format!("process {} gives the order to {what}, and {holder:?} owns", life.pid));
+            self.state
+                .lock()
+                .wrongs
+                .push(format!("process {} gives the order to {what}, and {holder:?} owns", life.pid));
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures_util::{StreamExt as _, stream};
@@ -14,6 +14,7 @@ use muster_engine::{AgentLink, AgentLinks, Invitation, LinkError, LinkStream, Ru
 use muster_provider::fake::FakeCloud;
 use muster_provider::{Machine, MachineState};
 use muster_types::{Generation, MachineId, NodeName, Redacted, Timestamp};
+use parking_lot::{Mutex, MutexGuard};
 
 /// What goes wrong on a node, once each.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -197,7 +198,7 @@ impl Agents {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::future::pending;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use muster_api::Event;
@@ -16,6 +16,7 @@ use muster_provider::{
 use muster_store::{ClusterRecord, Intent, IntentId, Lease, LeaseHolder, NodeRecord, Revision, Store, StoreError};
 use muster_store_sqlite::SqliteStore;
 use muster_types::{ClusterName, Generation, MachineId, NodeName, Redacted};
+use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 
@@ -55,8 +56,8 @@ impl Mortality {
         self.shared.dead.subscribe().wait_for(|dead| *dead).await.unwrap();
     }
 
-    fn plan(&self) -> std::sync::MutexGuard<'_, Plan> {
-        self.shared.plan.lock().unwrap_or_else(PoisonError::into_inner)
+    fn plan(&self) -> parking_lot::MutexGuard<'_, Plan> {
+        self.shared.plan.lock()
     }
 
     async fn call<T>(&self, what: &'static str, call: impl Future<Output = T> + Send) -> T {
