@@ -1,8 +1,9 @@
 //! Limits the rate of all calls of a kind once the server has throttled one, and adapts to what it allows.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 /// Calls wait in one queue, so that hundred refused calls do not come back at once. The interval between calls grows with
 /// refusals and shrinks with successes.

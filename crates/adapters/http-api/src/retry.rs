@@ -43,6 +43,42 @@ impl RetryPolicy {
             pause_max: Duration::from_secs(30),
         }
     }
+
+    /// Calls `send` until its result is final, and returns that result.
+    pub async fn run<F>(
+        &self,
+        rate: &AdaptiveRateLimit,
+        mut send: impl FnMut() -> F + Send,
+    ) -> Result<Response, HttpError>
+    where
+        F: Future<Output = Result<Response, HttpError>> + Send,
+    {
+        let mut pauses = Backoff::new(self.pause_first, self.pause_max);
+        let (mut tries, mut throttled) = (0, 0);
+        loop {
+            let turn = rate.turn().await;
+            let result = send().await;
+            let verdict = (self.judge)(&result);
+            let wait = result.as_ref().ok().and_then(|response| retry_after(&response.headers));
+            match verdict {
+                Verdict::Final => rate.accepted(),
+                Verdict::Retry => tries += 1,
+                Verdict::Throttled => {
+                    rate.refused(turn, wait.filter(|wait| *wait <= self.pause_max));
+                    throttled += 1;
+                }
+            }
+            let is_over = tries >= self.tries_max || throttled > self.throttled_max;
+            if verdict == Verdict::Final || is_over || wait.is_some_and(|wait| wait > self.pause_max) {
+                return result;
+            }
+            if verdict == Verdict::Retry {
+                // Callers that failed together do not return together.
+                let pause = pauses.pause().mul_f64(rand::random_range(0.5..1.0));
+                tokio::time::sleep(pause.max(wait.unwrap_or_default())).await;
+            }
+        }
+    }
 }
 
 impl HttpClient {
@@ -54,31 +90,7 @@ impl HttpClient {
         rate: &AdaptiveRateLimit,
         mut prepare: impl FnMut() -> Request + Send,
     ) -> Result<Response, HttpError> {
-        let mut pauses = Backoff::new(policy.pause_first, policy.pause_max);
-        let (mut tries, mut throttled) = (0, 0);
-        loop {
-            let turn = rate.turn().await;
-            let result = self.send(prepare()).await;
-            let verdict = (policy.judge)(&result);
-            let wait = result.as_ref().ok().and_then(|response| retry_after(&response.headers));
-            match verdict {
-                Verdict::Final => rate.accepted(),
-                Verdict::Retry => tries += 1,
-                Verdict::Throttled => {
-                    rate.refused(turn, wait.filter(|wait| *wait <= policy.pause_max));
-                    throttled += 1;
-                }
-            }
-            let is_over = tries >= policy.tries_max || throttled > policy.throttled_max;
-            if verdict == Verdict::Final || is_over || wait.is_some_and(|wait| wait > policy.pause_max) {
-                return result;
-            }
-            if verdict == Verdict::Retry {
-                // Callers that failed together do not return together.
-                let pause = pauses.pause().mul_f64(rand::random_range(0.5..1.0));
-                tokio::time::sleep(pause.max(wait.unwrap_or_default())).await;
-            }
-        }
+        policy.run(rate, || self.send(prepare())).await
     }
 }
 

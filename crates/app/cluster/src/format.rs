@@ -18,6 +18,9 @@ pub trait Format: Send + Sync {
     /// The cluster that a file describes, without reading what it refers to; `None` if that is not possible.
     fn cluster_name(&self, source: &Source) -> Option<ClusterName>;
 
+    /// The providers that only the other program has.
+    fn missing_providers(&self) -> &'static [&'static str];
+
     /// Compiles a file. `nodes` is the value of `--nodes`.
     fn compile(
         &self,

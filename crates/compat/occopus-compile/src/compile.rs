@@ -9,6 +9,7 @@ use muster_engine::compile::{self, ClusterBuilder, Compiled, Options, Rejected, 
 use muster_occopus::{Cluster, Implementation, Plugin, to_cluster};
 use muster_spec::{GroupSpec, Variant};
 
+use crate::clouds::Clouds;
 use crate::cluster::{OccopusParts, Origin};
 use crate::refuse::Machines;
 use crate::{is_infrastructure, read, refuse};
@@ -33,11 +34,13 @@ pub struct Occopus<'a> {
     pub infra_id: Option<&'a str>,
     /// Whether the description may import files of this machine.
     pub imports: bool,
+    /// The absolute path of `auth_data.yaml`; `None`: providers search it where Occopus does.
+    pub auth_data: Option<&'a str>,
 }
 
 impl Default for Occopus<'_> {
     fn default() -> Self {
-        Self { definitions: NodeDefinitions::Beside { imported: &[] }, infra_id: None, imports: true }
+        Self { definitions: NodeDefinitions::Beside { imported: &[] }, infra_id: None, imports: true, auth_data: None }
     }
 }
 
@@ -75,6 +78,7 @@ fn infrastructure(source: &Source, options: &Options<'_>, occopus: Occopus<'_>) 
     let provider = wanted.map_or_else(|| common_provider(&cluster, &known), str::to_owned);
     let mut origins = BTreeMap::new();
     let mut engine = None;
+    let mut clouds = Clouds::default();
     for group in &cluster.spec.groups {
         let Some(origin) = cluster.origins.get(&group.name) else { continue };
         // A group that does not support the common provider is reported when that provider is opened.
@@ -86,12 +90,13 @@ fn infrastructure(source: &Source, options: &Options<'_>, occopus: Occopus<'_>) 
         let ways: Vec<Implementation> = ways.collect();
         let machines = Machines { provider, image: options.image };
         builder.diagnostics.extend(ways.iter().flat_map(|way| refuse::unsupported(&group.name, machines, way)));
+        builder.diagnostics.extend(ways.iter().filter_map(|way| clouds.add(provider, &way.resource)));
         engine = engine.or_else(|| ways.iter().find_map(|way| engine_of(way, provider)));
         origins.insert(group.name.clone(), Origin { node: origin.node, ways });
         builder.place(group, provider, &variants);
     }
     builder.diagnostics.extend(refuse::mappings(&infrastructure));
-    cluster.spec.blocks.extend(engine);
+    cluster.spec.blocks.extend(engine.into_iter().chain(clouds.settings(occopus.auth_data)));
     if let NodeDefinitions::File(path) = occopus.definitions {
         builder.definitions = Some(path.display().to_string());
     }

@@ -2,6 +2,7 @@
 //!
 //! `core/occopus` interprets the files; this crate turns the result into groups, documents and checks.
 
+mod clouds;
 mod cluster;
 mod compare;
 mod compile;

@@ -20,10 +20,11 @@ use crate::settings;
 
 pub(crate) async fn run(args: Build, context: &Context, voice: &OccopusLog) -> Result<ExitStatus, Failure> {
     let configuration = settings::configuration(args.files.config.as_deref(), voice)?;
-    settings::check_credentials(args.auth.auth_data.as_deref(), voice)?;
+    let auth_data = settings::check_credentials(args.auth.auth_data.as_deref(), voice)?;
     let session = Session::open(context, voice)?;
     let id = args.infra_id.clone().unwrap_or_else(new_id);
-    let record = described(&args, &id, &session)?;
+    let mut record = described(&args, &id, &session)?;
+    record.auth_data = auth_data.or(record.auth_data);
     let compiled = compile_record(&record, context)?;
     if !compiled.warnings.is_empty() {
         context.printer.diagnostics(&compiled.warnings, &compiled.sources);

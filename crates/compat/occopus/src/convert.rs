@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use muster_cluster::context::Context;
 use muster_cluster::file::read::{folder, source};
@@ -16,7 +15,6 @@ use muster_occopus::Imported;
 use muster_occopus_compile::{
     CompiledExt as _, DEFINITIONS_FILE, NodeDefinitions, Occopus, compile, differences, is_infrastructure,
 };
-use muster_provider::Factory;
 use muster_stdx::write_atomic;
 use muster_types::ClusterName;
 use schemars::JsonSchema;
@@ -76,8 +74,7 @@ pub fn run(args: &Args, context: &Context) -> Result<ExitStatus, Failure> {
         Some(path) => NodeDefinitions::File(path),
         None => NodeDefinitions::Beside { imported: imported.as_slice() },
     };
-    let factories = context.factories()?;
-    let mut original = compiled(source, definitions, args.provider.as_deref(), &factories)?;
+    let mut original = compiled(&source, definitions, args.provider.as_deref(), context)?;
     let (imported, found) = original.import(args.provider.as_deref(), !show);
     let warnings: Vec<_> = original.warnings.iter().cloned().chain(found.iter().cloned()).collect();
     let Some(imported) = imported else {
@@ -86,7 +83,7 @@ pub fn run(args: &Args, context: &Context) -> Result<ExitStatus, Failure> {
     if context.printer.is_text() && !warnings.is_empty() {
         context.printer.diagnostics(&warnings, &original.sources);
     }
-    let nodes = compare(&original, &imported, &factories)?;
+    let nodes = compare(&original, &imported, context)?;
     if show && context.printer.is_text() {
         context.printer.data(&imported.cluster);
         return Ok(ExitStatus::DONE);
@@ -154,18 +151,24 @@ fn infrastructure(from: &Path) -> Result<PathBuf, Failure> {
 }
 
 fn compiled(
-    source: Source,
+    source: &Source,
     definitions: NodeDefinitions<'_>,
     provider: Option<&str>,
-    factories: &[Arc<dyn Factory>],
+    context: &Context,
 ) -> Result<Compiled, Failure> {
     let occopus = Occopus { definitions, ..Occopus::default() };
-    compile(source, &Options { provider, image: None, name: None, agent: None, profiles: &[], factories }, occopus)
+    context.allowing_missing_providers(|factories| {
+        compile(
+            source.clone(),
+            &Options { provider, image: None, name: None, agent: None, profiles: &[], factories },
+            occopus,
+        )
         .map_err(|rejected| Failure::Rejected { sources: rejected.sources, diagnostics: rejected.diagnostics })
+    })
 }
 
 /// Reads the cluster file as `up` will, and compares it with the original. Returns the number of its nodes.
-fn compare(original: &Compiled, imported: &Imported, factories: &[Arc<dyn Factory>]) -> Result<usize, Failure> {
+fn compare(original: &Compiled, imported: &Imported, context: &Context) -> Result<usize, Failure> {
     let trial = tempfile::tempdir()?;
     put(imported, trial.path(), Path::new(paths::DEFAULT_FILE))?;
     let source = Source {
@@ -173,7 +176,7 @@ fn compare(original: &Compiled, imported: &Imported, factories: &[Arc<dyn Factor
         text: imported.cluster.clone().into_bytes(),
         folder: trial.path().to_owned(),
     };
-    let native = compiled(source, NodeDefinitions::Given(&[]), None, factories)?;
+    let native = compiled(&source, NodeDefinitions::Given(&[]), None, context)?;
     let differences = differences(original, &native);
     let Some(first) = differences.first() else {
         return Ok(native.desired(&BTreeMap::new(), &BTreeMap::new()).len());

@@ -29,6 +29,10 @@ impl Format for OccopusFormat {
         compile::cluster_name(source)
     }
 
+    fn missing_providers(&self) -> &'static [&'static str] {
+        &["azure_vm", "azure_aci", "cloudsigma", "cloudbroker"]
+    }
+
     fn compile(
         &self,
         source: Source,

@@ -36,6 +36,9 @@ pub(crate) struct Record {
     pub description: String,
     pub definitions: String,
     pub provider: Option<String>,
+    /// The absolute path of the file with the credentials.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub auth_data: Option<String>,
     pub submitted_at: Timestamp,
     /// Whether the REST service maintains it.
     pub(crate) maintained: bool,
@@ -71,6 +74,7 @@ impl Record {
             description: String::new(),
             definitions: String::new(),
             provider: None,
+            auth_data: None,
             submitted_at: Timestamp::now(),
             maintained: false,
             destroying: false,

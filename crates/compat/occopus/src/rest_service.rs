@@ -33,11 +33,12 @@ const SHUTDOWN: Duration = Duration::from_mins(1);
 
 pub(crate) async fn run(args: RestService, context: &Context, voice: &OccopusLog) -> Result<ExitStatus, Failure> {
     let configuration = settings::configuration(args.files.config.as_deref(), voice)?;
-    settings::check_credentials(args.auth.auth_data.as_deref(), voice)?;
+    let auth_data = settings::check_credentials(args.auth.auth_data.as_deref(), voice)?;
     let host = args.host.or(configuration.host).unwrap_or_else(|| "127.0.0.1".to_owned());
     let port = args.port.or(configuration.port).unwrap_or(PORT);
     let address = SocketAddr::new(address(&host).await?, port);
-    let served = Served { address, names: Vec::new(), for_anyone: args.anyone, provider: args.ours.provider };
+    let served =
+        Served { address, names: Vec::new(), for_anyone: args.anyone, provider: args.ours.provider, auth_data };
     serve_with(served, context, voice).await
 }
 
@@ -50,6 +51,7 @@ pub struct Served {
     pub for_anyone: bool,
     /// The provider for submitted infrastructures.
     pub provider: Option<String>,
+    pub auth_data: Option<String>,
 }
 
 async fn address(host: &str) -> Result<IpAddr, Failure> {
@@ -65,11 +67,11 @@ pub async fn serve(served: Served, context: &Context) -> Result<ExitStatus, Fail
 }
 
 async fn serve_with(served: Served, context: &Context, voice: &OccopusLog) -> Result<ExitStatus, Failure> {
-    let Served { address, names, for_anyone, provider } = served;
+    let Served { address, names, for_anyone, provider, auth_data } = served;
     let mut own = context.clone();
     // Otherwise, posted descriptions could run commands on this machine.
     own.running = Running::Refused;
-    let session = Session::open(&own, voice)?;
+    let session = Session { auth_data, ..Session::open(&own, voice)? };
     let failed =
         |error: &dyn std::error::Error, hint: &str| Failure::new(muster_stdx::chain(error), hint, ExitStatus::FAILED);
     let (listening, address) = Listening::bind(address)
@@ -133,6 +135,7 @@ impl Rest {
         let mut record = Record::new(&id, &infra_name(description))?;
         "the description".clone_into(&mut record.path);
         description.clone_into(&mut record.description);
+        record.auth_data.clone_from(&self.session.auth_data);
         record.definitions = self.session.imported()?;
         record.provider.clone_from(&self.provider);
         record.maintained = true;

@@ -33,6 +33,8 @@ pub(crate) struct Session {
     pub place: state_dir::Place,
     pub(crate) records: Records,
     pub(crate) voice: OccopusLog,
+    /// The file of credentials for infrastructures that are posted.
+    pub(crate) auth_data: Option<String>,
 }
 
 /// The settings of a pass.
@@ -50,7 +52,7 @@ impl Session {
     pub(crate) fn open(context: &Context, voice: &OccopusLog) -> Result<Self, Failure> {
         let place = state_dir::Place::open(&context.paths)?;
         let records = Records::new(place.clone())?;
-        Ok(Self { context: context.clone(), place, records, voice: voice.clone() })
+        Ok(Self { context: context.clone(), place, records, voice: voice.clone(), auth_data: None })
     }
 
     /// The text of the imported node definitions.
@@ -253,7 +255,8 @@ pub(crate) fn compile_record(record: &Record, context: &Context) -> Result<Compi
     let given: &[Source] = if record.definitions.is_empty() { &[] } else { &given };
     let definitions = NodeDefinitions::Given(given);
     // Imports were resolved when the infrastructure was built; posted descriptions must not read files of this machine.
-    let occopus = Occopus { definitions, infra_id: Some(&record.id), imports: false };
+    let occopus =
+        Occopus { definitions, infra_id: Some(&record.id), imports: false, auth_data: record.auth_data.as_deref() };
     let factories = context.factories()?;
     let provider = record.provider.as_deref();
     // Several infrastructures may have the same `infra_name`.

@@ -58,9 +58,9 @@ pub(crate) fn configuration(named: Option<&Path>, voice: &OccopusLog) -> Result<
     }
 }
 
-/// Checks the syntax of the credentials file. No provider here needs credentials, and its content is never shown.
-pub(crate) fn check_credentials(named: Option<&Path>, voice: &OccopusLog) -> Result<(), Failure> {
-    let Some(path) = find(&AUTHENTICATION, named, voice)? else { return Ok(()) };
+/// Checks the syntax of the credentials file, and returns its absolute path. Providers read the credentials themselves.
+pub(crate) fn check_credentials(named: Option<&Path>, voice: &OccopusLog) -> Result<Option<String>, Failure> {
+    let Some(path) = find(&AUTHENTICATION, named, voice)? else { return Ok(None) };
     let mode = fs_err::metadata(&path)?.permissions().mode();
     if mode & 0o077 != 0 {
         voice.note(&format!("warning: other users can read {}; to fix: chmod 600 {}", path.display(), path.display()));
@@ -77,7 +77,10 @@ pub(crate) fn check_credentials(named: Option<&Path>, voice: &OccopusLog) -> Res
             }
         }
     }
-    if out.diagnostics.is_empty() { Ok(()) } else { Err(Failure::Rejected { sources, diagnostics: out.diagnostics }) }
+    if !out.diagnostics.is_empty() {
+        return Err(Failure::Rejected { sources, diagnostics: out.diagnostics });
+    }
+    Ok(Some(std::path::absolute(path)?.display().to_string()))
 }
 
 /// Returns the given file, else the first one that exists in the default locations of Occopus.

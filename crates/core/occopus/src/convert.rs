@@ -20,7 +20,7 @@ const INDEX_MAX: u32 = 99_999;
 pub struct Options<'a> {
     /// Replaces every resource section.
     pub provider: Option<&'a str>,
-    /// The names of existing providers; a plug-in has the same name as its provider.
+    /// The names of existing providers.
     pub known: &'a [&'a str],
 }
 
@@ -120,12 +120,15 @@ fn check_choice(node: &NodeEntry, definition: &Definition, options: &Options<'_>
         return;
     }
     let candidates: Vec<&Implementation> = candidates.collect();
-    if candidates.iter().any(|candidate| options.known.contains(&candidate.resource.plugin.name())) {
+    if candidates.iter().any(|candidate| options.known.contains(&candidate.resource.plugin.provider())) {
         return;
     }
     let resource = &candidates[0].resource;
-    let message =
-        format!("`{}` needs the provider `{}`, which is not available here", node.name.value, resource.plugin.name());
+    let message = format!(
+        "`{}` needs the provider `{}`, which is not available here",
+        node.name.value,
+        resource.plugin.provider()
+    );
     let hint =
         format!("choose another with `--provider`, which replaces the resource sections: {}", options.known.join(", "));
     let found = Diagnostic::error(codes::PROVIDER_UNKNOWN, message, hint).at(resource.span, "no such provider");
@@ -171,7 +174,7 @@ fn group(
 
 fn variant(found: &Implementation, options: &Options<'_>) -> Variant {
     let resource = &found.resource;
-    let own = resource.plugin.name();
+    let own = resource.plugin.provider();
     let provider = options.provider.unwrap_or(own);
     let cloud_init = match &found.contextualisation {
         Contextualisation::CloudInit { template, .. } if template.as_map().is_some() => {

@@ -1,6 +1,7 @@
 //! Reads files of Occopus: converts infrastructure descriptions and node definitions to a typed model, and renders their
 //! templates with the same results as Occopus' own pipeline. Pure: access to other files and to nodes is passed in.
 
+mod cloud;
 mod convert;
 mod definitions;
 mod dump;

@@ -207,7 +207,12 @@ impl Plugin {
     pub const ALL: [Self; 7] =
         [Self::Ec2, Self::Nova, Self::AzureVm, Self::AzureAci, Self::Docker, Self::CloudSigma, Self::CloudBroker];
 
-    /// The value of `type:`; also the provider's name.
+    /// The name of the provider that replaces it.
+    pub fn provider(self) -> &'static str {
+        if self == Self::Nova { "openstack" } else { self.name() }
+    }
+
+    /// The value of `type:`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Ec2 => "ec2",

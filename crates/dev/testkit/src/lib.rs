@@ -2,6 +2,7 @@
 //!
 //! All functions panic when they fail: a test that cannot be set up has failed.
 
+mod cloud_machines;
 pub mod guide;
 mod machine;
 mod network;
@@ -12,10 +13,12 @@ mod scale;
 mod schema;
 mod servers;
 mod ssh_hosts;
+mod stripped;
 mod traces;
 mod user;
 mod wait;
 
+pub use cloud_machines::{Boot, CloudMachines};
 pub use machine::{can_make_networks, can_make_nodes, can_make_nodes_as_plain_user, free_port};
 pub use network::{Inside, Network};
 pub use python::python;
@@ -24,5 +27,6 @@ pub use sandbox::{Sandbox, images};
 pub use scale::{count, figure, skipped};
 pub use servers::{Certificate, Server};
 pub use ssh_hosts::SshHosts;
+pub use stripped::stripped;
 pub use traces::Traces;
 pub use wait::wait_for;

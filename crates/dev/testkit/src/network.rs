@@ -32,6 +32,11 @@ impl Network {
         Self(fs_err::File::open(format!("/proc/{process}/ns/net")).expect("it runs").into_parts().0)
     }
 
+    /// A path by which other programs can name it.
+    pub(crate) fn path(&self) -> String {
+        format!("/proc/{}/fd/{}", std::process::id(), std::os::fd::AsRawFd::as_raw_fd(&self.0))
+    }
+
     pub fn enter(&self) -> Inside {
         let inside = Inside { before: current() };
         setns(&self.0, CloneFlags::CLONE_NEWNET).expect("root may enter a network");

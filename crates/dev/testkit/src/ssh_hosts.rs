@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use crate::network::Network;
 use crate::{Inside, can_make_networks, skipped, wait_for};
 
-const TOOLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../target/tools");
+pub(crate) const TOOLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../target/tools");
 const SCRIPT: &str = include_str!("ssh_hosts.sh");
 const START_TIMEOUT: Duration = Duration::from_mins(1);
 /// What the account `asked` has to say to `sudo`.

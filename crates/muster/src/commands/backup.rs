@@ -97,6 +97,10 @@ fn files(state: &Path) -> io::Result<Vec<KeptFile>> {
         for part in OF_A_CLUSTER {
             gather(&cluster.join(part), &mut paths)?;
         }
+        // Machines in clouds outlive this machine, and the folders of their providers have the keys to them.
+        for provider in entries(&cluster)?.iter().filter(|folder| folder.join(muster_cloud::SCOPE_FILE).is_file()) {
+            gather(provider, &mut paths)?;
+        }
     }
     let mut files = Vec::new();
     for path in paths {

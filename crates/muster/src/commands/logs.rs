@@ -155,6 +155,7 @@ pub(crate) fn words(body: &EventBody) -> String {
             format!("provider: {order} {}: {end}, {duration_ms} ms", subject.join(" ")).replace(" :", ":")
         }
         EventBody::Intent { node, action, token } => format!("{node}: about to {action} ({token})"),
+        EventBody::Checked { provider, topic, found } => format!("{provider}: {topic}: {found}"),
         EventBody::Recorded { node, action } => format!("{node}: {action} recorded"),
         EventBody::Phase { node, phase, waiting_for, reason } => {
             let why = if reason.is_empty() { waiting_for } else { reason };

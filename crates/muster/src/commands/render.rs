@@ -104,7 +104,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 };
 
 async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
-    let mut compiled = context.compile(args.file.as_deref(), &args.reading)?;
+    let mut compiled = context.compile_to_read(args.file.as_deref(), &args.reading)?;
     give_secrets(args.show_secrets, &mut compiled, context)?;
     context.give_commands(&mut compiled, None)?;
     let (order, members) = members(&args, &compiled, context).await?;

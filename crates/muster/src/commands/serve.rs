@@ -63,7 +63,13 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     let names = args.controller.names().to_vec();
     if let Some(address) = args.occopus {
-        let served = rest_service::Served { address, names, for_anyone: args.occopus_anyone, provider: args.provider };
+        let served = rest_service::Served {
+            address,
+            names,
+            for_anyone: args.occopus_anyone,
+            provider: args.provider,
+            auth_data: None,
+        };
         return rest_service::serve(served, context).await;
     }
     match (args.compat.compat, args.broker.queue()?) {

@@ -32,7 +32,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 };
 
 fn run(args: &Args, context: &Context) -> Result<ExitStatus, Failure> {
-    let compiled = context.compile(args.file.as_deref(), &args.reading)?;
+    let compiled = context.compile_to_read(args.file.as_deref(), &args.reading)?;
     let nodes = compiled.desired(&BTreeMap::new(), &BTreeMap::new()).len();
     if context.printer.is_text() {
         let noun = if nodes == 1 { "node" } else { "nodes" };

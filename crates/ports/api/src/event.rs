@@ -56,6 +56,13 @@ pub enum EventBody {
         error: Option<String>,
         duration_ms: u64,
     },
+    /// A provider has checked a condition for creating machines, and it holds.
+    Checked {
+        provider: String,
+        /// `credentials`, `quota`.
+        topic: String,
+        found: String,
+    },
     /// An image is being built; nodes that need it are waiting.
     Image {
         image: String,

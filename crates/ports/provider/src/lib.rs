@@ -4,6 +4,7 @@
 //! machine and creates none. `destroy`, `start` and `stop` succeed if there is nothing to do. An error says whether a
 //! retry can help. Every provider must pass the contract suite (`contract`).
 
+mod account;
 mod bakery;
 #[cfg(feature = "contract")]
 pub mod contract;
@@ -14,6 +15,7 @@ pub mod fake;
 mod helper;
 mod types;
 
+pub use account::{Account, Resource};
 pub use bakery::{BakeProgress, BakeRequest, BakedImage, Bakery, BakeryContext, ImageId};
 pub use diagnosis::{Finding, Verdict};
 pub use error::{ProviderError, Status};
@@ -30,7 +32,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use muster_doc::{Diagnostic, Tree};
-use muster_types::{MachineId, Redacted};
+use muster_types::{MachineId, Redacted, Timestamp};
 use tokio::net::TcpStream;
 
 /// A registered provider: its name, its settings, and how to open it.
@@ -132,6 +134,36 @@ pub trait Provider: Send + Sync {
     /// error says which resource is short, with numbers, and how to fix it.
     async fn preflight(&self, _wanted: &[MachineBatch]) -> Result<(), ProviderError> {
         Ok(())
+    }
+
+    /// The same, with the result of each check, which is shown to the user. Providers implement one of the two.
+    async fn preflight_report(&self, wanted: &[MachineBatch]) -> Result<Vec<Finding>, ProviderError> {
+        self.preflight(wanted).await.map(|()| Vec::new())
+    }
+
+    /// Whether machines boot without using this host. Then any number may boot at once, and only requests are limited.
+    fn boots_remotely(&self) -> bool {
+        false
+    }
+
+    /// What `wait_running` is waiting for, if the machine boots remotely.
+    fn waiting_for(&self, _id: &MachineId) -> Option<String> {
+        None
+    }
+
+    /// Makes existing and future machines end by themselves after this time, if they can. Called in each run.
+    async fn expire_at(&self, _time: Option<Timestamp>) -> Result<(), ProviderError> {
+        Ok(())
+    }
+
+    /// Running machines that the provider has announced to take back, such as spot instances.
+    async fn interrupted(&self) -> Result<Vec<MachineId>, ProviderError> {
+        Ok(Vec::new())
+    }
+
+    /// The account that its machines are in, if it is a cloud.
+    fn account(&self) -> Option<&dyn Account> {
+        None
     }
 
     /// Requests a machine. Returns when the provider has accepted the request; the machine may still be starting.

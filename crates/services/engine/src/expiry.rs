@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
-use muster_provider::MachineState;
+use muster_provider::{MachineState, Provider as _};
 use muster_spec::Lifetime;
 use muster_store::{ClusterRecord, Term};
 use muster_types::{ClusterName, SignedDuration, Timestamp};
 
+use crate::config::EngineConfig;
 use crate::inspect::observe::observe;
+use crate::lease::LeaseGuard;
 use crate::{Engine, EngineError};
 
 /// How the expiry of a cluster is changed.
@@ -34,6 +36,24 @@ pub(crate) fn from_now(lifetime: Lifetime, now: Timestamp) -> Option<Term> {
     }
     let idle_ms = idle.map(|idle| u64::try_from(idle.as_millis()).unwrap_or(u64::MAX));
     Some(Term { wanted_at: now, ends_at: expires.map(|expires| later(now, expires)), idle_ms })
+}
+
+/// Passes the expiry on to machines that end by themselves. Called before it is recorded: a cluster must not seem to be
+/// extended while its machines still have the old time.
+pub(crate) async fn tell_providers(
+    config: &EngineConfig,
+    hold: &LeaseGuard,
+    term: Option<Term>,
+) -> Result<(), EngineError> {
+    for provider in config.providers.each() {
+        hold.check()?;
+        provider.expire_at(term.and_then(|term| term.ends_at)).await.map_err(|source| EngineError::Provider {
+            provider: provider.name().to_owned(),
+            operation: "set the expiry of the machines",
+            source: Box::new(source),
+        })?;
+    }
+    Ok(())
 }
 
 fn later(from: Timestamp, by: Duration) -> Timestamp {
@@ -67,6 +87,7 @@ impl Engine {
                 ..term
             }),
         };
+        tell_providers(&self.config, &hold, record.term).await?;
         let written = store.put_cluster(&record, hold.check()?).await;
         record.revision = written.map_err(EngineError::store("record the cluster's expiry"))?;
         Ok(Some(record))

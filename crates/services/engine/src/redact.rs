@@ -74,7 +74,7 @@ impl Redactor {
                 self.clean(text);
                 self.clean(step);
             }
-            EventBody::Warning { message, .. } => self.clean(message),
+            EventBody::Warning { message, .. } | EventBody::Checked { found: message, .. } => self.clean(message),
             EventBody::Decided { reason, .. } => self.clean(reason),
             EventBody::Called { error, .. } => error.iter_mut().for_each(|error| self.clean(error)),
             EventBody::Failed { step, message, log, hint, .. } => {

@@ -1,6 +1,7 @@
 //! Loads an existing cluster together with the file that it was created from.
 
 pub mod local_commands;
+mod missing_providers;
 pub mod read;
 pub mod saved_files;
 pub mod secrets;

@@ -1,11 +1,13 @@
 //! Reads and checks cluster files.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
 use muster_console::paths;
 use muster_engine::compile::{self, Compiled, Reach};
+use muster_provider::Factory;
 use muster_store::{ClusterRecord, Reading};
 use muster_types::ClusterName;
 
@@ -60,30 +62,48 @@ impl Context {
         self.compile_source(source(file, self.reach.as_ref())?, reading)
     }
 
+    /// The same for commands that only read the file, which need not have its provider.
+    pub fn compile_to_read(&self, file: Option<&Path>, reading: &ReadingArgs) -> Result<Compiled, Failure> {
+        let source = source(file, self.reach.as_ref())?;
+        let compiled =
+            self.allowing_missing_providers(|factories| self.compile_with(source.clone(), reading, factories));
+        compiled.inspect(|compiled| self.show_warnings(compiled))
+    }
+
     pub fn compile_source(&self, source: compile::Source, reading: &ReadingArgs) -> Result<Compiled, Failure> {
+        self.compile_with(source, reading, &self.factories()?).inspect(|compiled| self.show_warnings(compiled))
+    }
+
+    fn compile_with(
+        &self,
+        source: compile::Source,
+        reading: &ReadingArgs,
+        factories: &[Arc<dyn Factory>],
+    ) -> Result<Compiled, Failure> {
         let format = self.format(&source);
         if reading.nodes.is_some() && format.is_none() {
             let message = format!("`--nodes` is for Occopus node definitions, but {} is a cluster file", source.path);
             return Err(Failure::usage(message, "omit it, or give an Occopus infrastructure description"));
         }
-        let factories = self.factories()?;
         let options = compile::Options {
             provider: reading.provider.as_deref(),
             image: reading.image.as_deref(),
             name: reading.name.as_ref(),
             agent: reading.agent_wish(),
             profiles: &reading.profiles,
-            factories: &factories,
+            factories,
         };
-        let compiled = compile::within(self.reach.clone(), || match format {
+        compile::within(self.reach.clone(), || match format {
             Some(format) => format.compile(source, &options, reading.nodes.as_deref(), &self.paths),
             None => compile::compile(source, &options)
                 .map_err(|rejected| Failure::Rejected { sources: rejected.sources, diagnostics: rejected.diagnostics }),
-        })?;
+        })
+    }
+
+    fn show_warnings(&self, compiled: &Compiled) {
         if !compiled.warnings.is_empty() && self.printer.is_text() {
             self.printer.diagnostics(&compiled.warnings, &compiled.sources);
         }
-        Ok(compiled)
     }
 
     /// Reads the file that a cluster was created from again, with the same options as then.

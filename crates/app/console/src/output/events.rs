@@ -121,7 +121,10 @@ impl Board {
                 baking.detail.clone_from(detail);
                 true
             }
-            EventBody::RunFinished { .. } | EventBody::Warning { .. } | EventBody::Failed { .. } => true,
+            EventBody::RunFinished { .. }
+            | EventBody::Checked { .. }
+            | EventBody::Warning { .. }
+            | EventBody::Failed { .. } => true,
             _ => false,
         }
     }
@@ -204,6 +207,7 @@ pub async fn show(mut events: mpsc::Receiver<Event>, printer: &Printer, paths: &
 /// Returns messages that stay visible above the live display.
 pub(super) fn aside(event: &EventBody, printer: &Printer) -> Option<String> {
     match event {
+        EventBody::Checked { provider, topic, found } => Some(format!("{provider}  {topic:<13}  {}", one_line(found))),
         EventBody::Warning { node, message } => {
             let node = node.as_ref().map(|node| format!("{node}: ")).unwrap_or_default();
             Some(format!("{} {node}{}", printer.tone("warning:", Tone::Busy), one_line(message)))

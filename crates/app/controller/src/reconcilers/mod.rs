@@ -5,6 +5,7 @@ mod cluster_pass;
 mod expiry;
 mod healing;
 mod healing_state;
+mod interruptions;
 mod scaling;
 
 #[cfg(test)]
@@ -77,6 +78,7 @@ pub(super) fn add(controller: &mut Controller, context: &Context, state: &Watche
     let all: Vec<Arc<dyn ClusterReconciler>> = vec![
         Arc::new(expiry::Expiry { paths: context.paths.clone() }),
         Arc::new(scaling::Scaling::new(queue.clone())),
+        Arc::new(interruptions::Interruptions),
         Arc::new(healing::Healing::new(controller, context, state)),
     ];
     run(controller, Clusters::new(context, state, dry_run), all);

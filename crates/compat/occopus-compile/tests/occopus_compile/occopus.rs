@@ -140,7 +140,7 @@ fn infrastructures_of_one_name_live_side_by_side() {
     let definitions = [file("definitions.yaml", definitions)];
     let factories: [Arc<dyn Factory>; 1] = [Arc::new(Local)];
     let compile_as = |name: Option<&ClusterName>, infra_id: Option<&str>| {
-        let occopus = Occopus { definitions: NodeDefinitions::Given(&definitions), infra_id, imports: true };
+        let occopus = Occopus { definitions: NodeDefinitions::Given(&definitions), infra_id, ..Occopus::default() };
         let source = file("infra.yaml", "infra_name: a\nuser_id: u\nnodes: [{ name: n, type: t }]\n");
         let provider = Some("local");
         let options = Options { provider, image: None, name, agent: None, profiles: &[], factories: &factories };

@@ -3,6 +3,7 @@
 mod accounts;
 mod commands;
 mod files;
+mod handover;
 mod host_keys;
 mod packages;
 mod passwords;
@@ -29,6 +30,7 @@ pub(crate) fn steps(fields: &mut Fields, tree: &Tree) -> Vec<Draft> {
     drafts.extend(system::timezone(fields, tree));
     drafts.extend(packages::read(fields, tree));
     drafts.extend(deferred);
+    drafts.extend(handover::read(fields, tree));
     drafts.extend(commands::read(fields, tree, Section::Run));
     drafts.extend(accounts::ssh_reload(&drafts));
     let reloads = vendor::reloads(fields, tree, &drafts);

@@ -99,6 +99,7 @@ pub(super) fn write(import: &Import<'_>, groups: &[Group<'_>], told: &Told<'_>) 
     if let Some(provider) = common_provider(import) {
         entries.push((key("provider", NOWHERE), Tree::text(provider, NOWHERE)));
     }
+    entries.extend(clouds(import).into_iter().map(|(provider, settings)| (key(provider, NOWHERE), settings)));
     if infrastructure.variables.as_map().is_some_and(|vars| !vars.is_empty()) {
         entries.push((key("vars", NOWHERE), folded.apply(&infrastructure.variables)));
     }
@@ -123,10 +124,17 @@ pub(super) fn write(import: &Import<'_>, groups: &[Group<'_>], told: &Told<'_>) 
     Imported { cluster: text, files: files.collect() }
 }
 
+/// The settings of cloud providers, from the first resource section of each.
+fn clouds(import: &Import<'_>) -> BTreeMap<&'static str, Tree> {
+    let resources = import.groups.iter().rev().map(|group| &group.implementation.resource);
+    let kept = resources.filter(|_| import.provider.is_none());
+    kept.filter_map(|resource| Some((resource.plugin.provider(), resource.cloud_settings(None)?))).collect()
+}
+
 /// The provider, if all groups have the same one.
 fn common_provider<'a>(import: &'a Import<'_>) -> Option<&'a str> {
     import.provider.or_else(|| {
-        let mut names = import.groups.iter().map(|group| group.implementation.resource.plugin.name());
+        let mut names = import.groups.iter().map(|group| group.implementation.resource.plugin.provider());
         let first = names.next()?;
         names.all(|name| name == first).then_some(first)
     })
@@ -144,7 +152,7 @@ fn describe(
     let mut entries = Vec::new();
     let resource = &group.of.implementation.resource;
     if common_provider(import).is_none() {
-        entries.push((key("provider", NOWHERE), Tree::text(resource.plugin.name(), NOWHERE)));
+        entries.push((key("provider", NOWHERE), Tree::text(resource.plugin.provider(), NOWHERE)));
     }
     if let Some(needs) = needs(infrastructure, at) {
         entries.push(needs);
@@ -154,7 +162,7 @@ fn describe(
         entries.push((key("vars", NOWHERE), folded.apply(&node.variables)));
     }
     if import.provider.is_none() {
-        entries.push((key(resource.plugin.name(), resource.span), resource.tree.clone()));
+        entries.push((key(resource.plugin.provider(), resource.span), resource.tree.clone()));
     }
     if let Some(tree) = &group.cloud_init {
         let place = if import.files { own_file(&group.of.name, tree, files) } else { None };

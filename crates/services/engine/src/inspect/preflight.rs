@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use muster_api::EventBody;
 use muster_plan::{Plan, Verb};
-use muster_provider::{MachineBatch, Provider as _, Publication};
+use muster_provider::{Finding, MachineBatch, Provider as _, Publication, Verdict};
 use muster_types::NodeName;
 
 use crate::EngineError;
@@ -19,23 +20,29 @@ use crate::providers::Providers;
 /// date, and certificates that it issues would have expired as soon as its clock is set.
 const CLOCK_AT_LEAST: i64 = 1_735_689_600;
 
-/// Checks everything that can fail in advance, before anything is created.
+/// Checks everything that can fail in advance, before anything is created. Returns the events that report it.
 pub(crate) async fn check(
     config: &EngineConfig,
     desired_state: &dyn DesiredState,
     plan: &Plan,
     desired: &[DesiredNode],
-) -> Result<(), EngineError> {
-    make_room(config, plan, desired).await?;
-    publish(config, &desired_state.publications(), desired).await
+) -> Result<Vec<EventBody>, EngineError> {
+    let report = make_room(config, plan, desired).await?;
+    publish(config, &desired_state.publications(), desired).await?;
+    Ok(report)
 }
 
 /// Checks the clock and the networks, and asks the providers whether they have room. Running machines count with their actual
 /// usage.
-pub(crate) async fn make_room(config: &EngineConfig, plan: &Plan, desired: &[DesiredNode]) -> Result<(), EngineError> {
+pub(crate) async fn make_room(
+    config: &EngineConfig,
+    plan: &Plan,
+    desired: &[DesiredNode],
+) -> Result<Vec<EventBody>, EngineError> {
     let batches = batches(&config.providers, plan, desired);
+    let mut report = Vec::new();
     if batches.is_empty() {
-        return Ok(());
+        return Ok(report);
     }
     let now = config.clock.now();
     if now.as_second() < CLOCK_AT_LEAST {
@@ -45,15 +52,25 @@ pub(crate) async fn make_room(config: &EngineConfig, plan: &Plan, desired: &[Des
     for (name, batches) in batches {
         let provider = config.providers.named(name)?;
         // A provider that does not answer in time reports the problem at the first machine.
-        if let Ok(checked) = tokio::time::timeout(config.limits.list, provider.preflight(&batches)).await {
-            checked.map_err(|source| EngineError::Provider {
+        if let Ok(checked) = tokio::time::timeout(config.limits.list, provider.preflight_report(&batches)).await {
+            let findings = checked.map_err(|source| EngineError::Provider {
                 provider: name.to_owned(),
                 operation: "provide the machines of this plan",
                 source: Box::new(source),
             })?;
+            report.extend(findings.into_iter().map(|finding| event(name, finding)));
         }
     }
-    Ok(())
+    Ok(report)
+}
+
+fn event(provider: &str, finding: Finding) -> EventBody {
+    let Finding { topic, verdict, found, costs, remedy } = finding;
+    if verdict == Verdict::Good {
+        return EventBody::Checked { provider: provider.to_owned(), topic: topic.to_owned(), found };
+    }
+    let parts: Vec<String> = [Some(found), costs, remedy].into_iter().flatten().collect();
+    EventBody::Warning { node: None, message: format!("{provider}: {topic}: {}", parts.join("; ")) }
 }
 
 /// Publishes ports before the first node exists, so that a port that is in use is reported at once.

@@ -15,15 +15,19 @@ use crate::providers::Providers;
 use crate::run::fault::{Fault, LOG_LINES_MAX, Stop};
 use crate::run::{ProviderCall, ask};
 
+/// How often a provider is asked what a booting machine waits for.
+const PROGRESS_EVERY: Duration = Duration::from_secs(1);
+
 impl NodeRun<'_> {
     /// Creates a machine, or finds the one that an earlier attempt with the same token created.
     pub(crate) async fn create(&mut self) -> Result<(), Stop> {
         let provider = self.provider()?;
-        let _slot = self.run.machine_slots.take(&provider).await;
+        let slot = self.run.machine_slots.take(&provider).await;
         self.run.board.coming(self.name());
         let intent = self.begin_create(&provider).await?;
         let request = self.request()?;
         let machine = self.run.ask("create a machine", || provider.create(&request)).await?;
+        let _slot = (!provider.boots_remotely()).then_some(slot);
         self.record.machine = Some(machine.id.clone());
         self.record.addresses.clone_from(&machine.addresses);
         self.intent = None;
@@ -157,7 +161,7 @@ impl NodeRun<'_> {
     pub(crate) async fn start(&mut self) -> Result<(), Stop> {
         let machine = self.machine_id()?;
         let provider = self.run.config.providers.of(&machine);
-        let _slot = self.run.machine_slots.take(&provider).await;
+        let slot = self.run.machine_slots.take(&provider).await;
         self.run.board.coming(self.name());
         let intent = self.begin(IntentAction::Start, Some(machine.clone())).await?;
         self.intent = Some(intent.clone());
@@ -168,6 +172,7 @@ impl NodeRun<'_> {
             Some(faults) => self.run.ask("resume the machine", || faults.resume(&machine)).await?,
             None => self.run.ask("start the machine", || provider.start(&machine)).await?,
         }
+        let _slot = (!provider.boots_remotely()).then_some(slot);
         let booted = self.wait_running(&machine).await?;
         self.intent = None;
         self.finish(&intent).await?;
@@ -198,7 +203,20 @@ impl NodeRun<'_> {
     async fn wait_running(&self, id: &MachineId) -> Result<Machine, Stop> {
         let provider = &self.run.config.providers;
         let call = ProviderCall { operation: "wait for the machine", limit: self.run.config.limits.boot };
-        ask(self.run.config, self.run.hold, call, || provider.wait_running(id)).await
+        let mut running = Box::pin(ask(self.run.config, self.run.hold, call, || provider.wait_running(id)));
+        if !provider.of(id).boots_remotely() {
+            return running.await;
+        }
+        let mut told = String::new();
+        loop {
+            if let Ok(result) = tokio::time::timeout(PROGRESS_EVERY, &mut running).await {
+                return result;
+            }
+            if let Some(reason) = provider.waiting_for(id).filter(|reason| *reason != told) {
+                self.run.emitter.phase(self.name(), Phase::Booting, &reason, "").await;
+                told = reason;
+            }
+        }
     }
 
     /// Waits before an agent that does not answer is queried again. Fails if its machine has gone down.

@@ -145,13 +145,13 @@ impl Providers {
         Located { index, provider: self.members[index].provider.as_ref(), id }
     }
 
+    fn id_in_cluster(&self, index: usize, own: MachineId) -> MachineId {
+        if index == 0 { own } else { MachineId::new(format!("{}{SEPARATOR}{own}", self.members[index].name)) }
+    }
+
     /// Gives a machine of this provider its id in the cluster, and remembers its addresses.
     fn found(&self, index: usize, machine: Machine) -> Machine {
-        let id = match index {
-            0 => machine.id,
-            _ => MachineId::new(format!("{}{SEPARATOR}{}", self.members[index].name, machine.id)),
-        };
-        let machine = Machine { id, ..machine };
+        let machine = Machine { id: self.id_in_cluster(index, machine.id), ..machine };
         if self.are_several() {
             let mut addresses = self.addresses.lock();
             addresses.extend(machine.addresses.iter().map(|address| (*address, index)));

@@ -8,10 +8,10 @@ use futures_util::StreamExt as _;
 use futures_util::future::try_join_all;
 use futures_util::stream::FuturesUnordered;
 use muster_provider::{
-    Bakery, Capabilities, Dialer, Faults, Machine, MachineBatch, MachineRequest, PrivateNetwork, Provider,
+    Bakery, Capabilities, Dialer, Faults, Finding, Machine, MachineBatch, MachineRequest, PrivateNetwork, Provider,
     ProviderError, Publication, Size, Tags,
 };
-use muster_types::MachineId;
+use muster_types::{MachineId, Timestamp};
 
 use super::dialer::ClusterDialer;
 use super::{Call, Member, Providers};
@@ -103,6 +103,32 @@ impl Provider for Providers {
 
     async fn preflight(&self, wanted: &[MachineBatch]) -> Answer<()> {
         self.one().provider.preflight(wanted).await
+    }
+
+    async fn preflight_report(&self, wanted: &[MachineBatch]) -> Answer<Vec<Finding>> {
+        self.one().provider.preflight_report(wanted).await
+    }
+
+    fn boots_remotely(&self) -> bool {
+        self.one().provider.boots_remotely()
+    }
+
+    fn waiting_for(&self, id: &MachineId) -> Option<String> {
+        let at = self.locate(id);
+        at.provider.waiting_for(&at.id)
+    }
+
+    async fn expire_at(&self, time: Option<Timestamp>) -> Answer<()> {
+        self.one().provider.expire_at(time).await
+    }
+
+    async fn interrupted(&self) -> Answer<Vec<MachineId>> {
+        let mut all = Vec::new();
+        for index in self.selection() {
+            let own = self.members[index].provider.interrupted().await?;
+            all.extend(own.into_iter().map(|id| self.id_in_cluster(index, id)));
+        }
+        Ok(all)
     }
 
     async fn create(&self, request: &MachineRequest) -> Answer<Machine> {

@@ -147,7 +147,9 @@ async fn execute(
     token: &CancellationToken,
 ) -> Result<Parts, EngineError> {
     let Prepared { plan, desired, observation, mut known, renewals, wishes, is_partial, replies, .. } = prepared;
-    preflight::check(context.config, desired_state, &plan, &desired).await?;
+    for event in preflight::check(context.config, desired_state, &plan, &desired).await? {
+        context.emitter.emit(event).await;
+    }
     // A replaced node is not reconfigured for member changes before its new machine is configured.
     for action in plan.actions().iter().filter(|action| action.verb == Verb::Replace) {
         known.followers.remove(&action.node);
@@ -260,6 +262,7 @@ pub(crate) async fn note_cluster(
     let Overrides { scaled, leaving, lifetime } = wishes;
     (record.scaled, record.leaving) = (scaled, leaving);
     record.term = lifetime.map_or(record.term, |lifetime| expiry::from_now(lifetime, Timestamp::now()));
+    expiry::tell_providers(config, hold, record.term).await?;
     if observation.cluster.as_ref() == Some(&record) {
         return Ok(());
     }

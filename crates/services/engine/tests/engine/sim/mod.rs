@@ -1,8 +1,5 @@
 //! Simulated days: processes that die, sleep and overlap, in clouds that lie, in time that is not real.
 
-mod dice;
-mod life;
-mod store;
 mod story;
 mod wire;
 mod world;

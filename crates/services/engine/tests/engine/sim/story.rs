@@ -13,9 +13,9 @@ use muster_store::{NodeRecord, Store as _};
 use muster_testkit::figure;
 use muster_types::{ClientToken, GroupName, MachineId, NodeName, Phase};
 
-use super::life::Mishap;
 use super::world::{LAG_MAX, SimProcess, SimWorld};
 use crate::support::{TestBlueprint, TestGroup, Trouble, Wants, name};
+use muster_cloud_sim::life::Mishap;
 
 /// Calls of a process after which nothing happens to it any more; most runs make about as many.
 const CALLS_MAX: usize = 45;

@@ -20,9 +20,9 @@ use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::dice::Dice;
-use super::life::Life;
-use super::store::Disk;
+use muster_cloud_sim::dice::Dice;
+use muster_cloud_sim::life::Life;
+use muster_cloud_sim::store::Disk;
 
 /// Lines of the log that a story which fails shows.
 const LOG_LINES_MAX: usize = 120;

@@ -5,41 +5,23 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use muster_api::Event;
-use muster_engine::{Clock, Drain, Engine, EngineConfig, Limits, Providers};
+use muster_cloud_sim::clock::SimClock;
+use muster_engine::{Clock as _, Drain, Engine, EngineConfig, Limits, Providers};
 use muster_plan::Policy;
 use muster_provider::{Capabilities, Provider as _};
 use muster_store::LeaseHolder;
-use muster_types::{ClusterName, SignedDuration, Timestamp};
+use muster_types::ClusterName;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::dice::Dice;
-use super::life::{Life, Mishap};
-use super::store::{SimStore, Wall};
 use super::wire::{Exchange, Links, TRANSIT_MAX, Wire};
 use crate::support::Agents;
+use muster_cloud_sim::dice::Dice;
+use muster_cloud_sim::life::{Life, Mishap};
+use muster_cloud_sim::store::{SimStore, Wall};
 
 /// How long the cloud's lists may lag behind.
 pub(crate) const LAG_MAX: Duration = Duration::from_secs(20);
-
-/// What the wall clock says when a story begins, in seconds since 1970: some day after 2025.
-const BEGUN_AT: i64 = 1_800_000_000;
-
-/// The clocks of one machine, both driven by the runtime's time.
-#[derive(Clone, Copy)]
-struct SimClock {
-    start: Instant,
-}
-
-impl Clock for SimClock {
-    fn since_boot(&self) -> Option<Duration> {
-        Some(self.start.elapsed())
-    }
-
-    fn now(&self) -> Timestamp {
-        Timestamp::from_second(BEGUN_AT).unwrap() + SignedDuration::try_from(self.start.elapsed()).unwrap()
-    }
-}
 
 pub(crate) struct SimWorld {
     pub(crate) dice: Dice,

@@ -2,11 +2,10 @@
 //! outlive any one engine.
 
 mod agents;
-mod desired_state;
 mod mortal;
 mod world;
 
 pub(crate) use agents::{Agents, Trouble};
-pub(crate) use desired_state::{TestBlueprint, TestGroup, Wants, name};
 pub(crate) use mortal::Mortality;
+pub(crate) use muster_cloud_sim::desired_state::{TestBlueprint, TestGroup, Wants, name};
 pub(crate) use world::{Process, World};

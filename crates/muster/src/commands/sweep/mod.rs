@@ -1,5 +1,7 @@
 //! `muster sweep`: finds and removes machines and data that belong to no known cluster.
 
+mod account;
+
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -23,6 +25,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
+use account::{AccountArgs, Found};
 
 /// A folder that was modified this recently may belong to a cluster that is being created.
 const FRESH: Duration = Duration::from_secs(10);
@@ -34,11 +37,14 @@ const LEASE_MS: u64 = 600_000;
 /// Such leftovers remain when the state is lost or files are deleted by hand. To keep a cluster whose state was lost, do
 /// not use this command: `muster up FILE` takes over its machines.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  muster sweep --dry-run       only list them\n  muster sweep --yes --json")]
+#[command(after_help = "Examples:\n  muster sweep --dry-run       only list them\n  muster sweep --yes --json\n  \
+                        muster sweep --provider ec2  search the account of a cloud")]
 pub(crate) struct Args {
     /// Only list what would be removed; exit with 2 if there is something
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    account: AccountArgs,
 }
 
 /// Machines and data that belong to no known cluster.
@@ -65,6 +71,25 @@ struct Stray {
     forsaken: Option<Scope>,
     /// Why it was not removed.
     error: Option<String>,
+    /// With `--provider`: the tag of its resources in the cloud.
+    scope: Option<String>,
+    /// With `--provider`: those resources, as in `volume vol-0a1b`.
+    resources: Vec<String>,
+}
+
+impl Stray {
+    fn new(provider: &'static str, cluster: ClusterName, machines: Vec<(MachineId, String)>) -> Self {
+        Self {
+            provider,
+            cluster,
+            machines,
+            folder: None,
+            forsaken: None,
+            error: None,
+            scope: None,
+            resources: Vec::new(),
+        }
+    }
 }
 
 documents! {
@@ -82,7 +107,18 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     let printer = &context.printer;
     let store = context.store()?;
-    let mut strays = find(context, store.as_ref()).await?;
+    let mut strays = match &args.account.provider {
+        Some(name) => {
+            let provider = context.factory(name)?.name();
+            let stray = |Found { cluster, scope, resources }| Stray {
+                scope: Some(scope),
+                resources,
+                ..Stray::new(provider, cluster, Vec::new())
+            };
+            args.account.find(context, store.as_ref()).await?.into_iter().map(stray).collect()
+        }
+        None => find(context, store.as_ref()).await?,
+    };
     if printer.is_text() {
         show(&strays, context);
     }
@@ -98,7 +134,7 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
         return Ok(ExitStatus::FAILED);
     }
     for stray in &mut strays {
-        if let Err(failure) = remove(stray, context, store.as_ref()).await {
+        if let Err(failure) = remove(stray, &args.account, context, store.as_ref()).await {
             stray.error = Some(failure.words());
         }
     }
@@ -134,7 +170,7 @@ async fn find(context: &Context, store: &dyn Store) -> Result<Vec<Stray>, Failur
             let machines: Vec<_> = machines.iter().filter(|machine| foreign(machine)).map(named).collect();
             if !machines.is_empty() {
                 let (provider, cluster) = (context.factory(provider.name())?.name(), record.name.clone());
-                strays.push(Stray { provider, cluster, machines, folder: None, forsaken: None, error: None });
+                strays.push(Stray::new(provider, cluster, machines));
             }
         }
     }
@@ -165,12 +201,12 @@ async fn unknown(context: &Context, cluster: &ClusterName) -> Result<Vec<Stray>,
             let provider = context.provider(cluster, factory.name(), None, &Secrets::default()).await?;
             let machines = provider.list(&Tags::new()).await?.iter().map(named).collect();
             let (provider, cluster) = (factory.name(), cluster.clone());
-            strays.push(Stray { provider, cluster, machines, folder: Some(folder), forsaken: None, error: None });
+            strays.push(Stray { folder: Some(folder), ..Stray::new(provider, cluster, machines) });
         }
     }
     if let (true, Some(factory)) = (strays.is_empty(), factories.first()) {
         let (provider, cluster, machines) = (factory.name(), cluster.clone(), Vec::new());
-        strays.push(Stray { provider, cluster, machines, folder: None, forsaken: None, error: None });
+        strays.push(Stray::new(provider, cluster, machines));
     }
     // The rest of the folder, such as the keys, is removed with the machines of the last provider.
     if let Some(last) = strays.last_mut() {
@@ -191,7 +227,7 @@ async fn forsaken(context: &Context, known: &[ClusterRecord]) -> Result<Vec<Stra
             let machines = open(context, factory.name(), &scope).await?.list(&Tags::new()).await?;
             let machines = machines.iter().map(named).collect();
             let provider = factory.name();
-            strays.push(Stray { provider, cluster, machines, folder: None, forsaken: Some(scope), error: None });
+            strays.push(Stray { forsaken: Some(scope), ..Stray::new(provider, cluster, machines) });
         }
     }
     Ok(strays)
@@ -221,7 +257,8 @@ fn show(strays: &[Stray], context: &Context) {
             .forsaken
             .iter()
             .map(|scope| ("process", format!("runs machines whose folder was deleted: {}", scope.data_dir.display())));
-        let rows: Vec<_> = machines.chain(folder).chain(forsaken).collect();
+        let resources = stray.resources.iter().map(|resource| ("resource", resource.clone()));
+        let rows: Vec<_> = machines.chain(resources).chain(folder).chain(forsaken).collect();
         rows.into_iter()
             .map(|(kind, what)| vec![stray.cluster.to_string(), stray.provider.to_owned(), kind.to_owned(), what])
     });
@@ -241,9 +278,12 @@ fn show(strays: &[Stray], context: &Context) {
 }
 
 /// Takes the cluster's lease, so that no cluster of this name is created meanwhile.
-async fn remove(stray: &Stray, context: &Context, store: &dyn Store) -> Result<(), Failure> {
+async fn remove(stray: &Stray, account: &AccountArgs, context: &Context, store: &dyn Store) -> Result<(), Failure> {
     let lease = store.acquire(&stray.cluster, &holder("muster sweep")?, LEASE_MS).await?;
-    let removed = remove_held(stray, context, store).await;
+    let removed = match &stray.scope {
+        Some(scope) => account.remove(context, &stray.cluster, scope).await,
+        None => remove_held(stray, context, store).await,
+    };
     store.release(&lease).await?;
     removed
 }

@@ -15,11 +15,11 @@ use super::dice::Dice;
 use super::life::Life;
 
 /// Tells the wall clock's time.
-pub(crate) type Wall = Arc<dyn Fn() -> Timestamp + Send + Sync>;
+pub type Wall = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 
 /// What has reached the disk. Cheap to clone.
 #[derive(Clone, Default)]
-pub(crate) struct Disk(Arc<Mutex<Rows>>);
+pub struct Disk(Arc<Mutex<Rows>>);
 
 #[derive(Default)]
 struct Rows {
@@ -37,16 +37,16 @@ impl Disk {
         self.0.lock()
     }
 
-    pub(crate) fn born(&self, pid: u32) {
+    pub fn born(&self, pid: u32) {
         self.rows().alive.insert(pid);
     }
 
-    pub(crate) fn buried(&self, pid: u32) {
+    pub fn buried(&self, pid: u32) {
         self.rows().alive.remove(&pid);
     }
 
     /// The process that holds a cluster's lease, be it still in time or not.
-    pub(crate) fn holder(&self, cluster: &ClusterName) -> Option<u32> {
+    pub fn holder(&self, cluster: &ClusterName) -> Option<u32> {
         let rows = self.rows();
         rows.leases.get(cluster)?.1.as_ref().map(|lease| lease.holder.pid)
     }
@@ -125,11 +125,11 @@ fn intent_conflict(cluster: &ClusterName, id: &IntentId, expected: Revision, fou
 
 /// One process's way to the disk.
 #[derive(Clone)]
-pub(crate) struct SimStore {
-    pub(crate) disk: Disk,
-    pub(crate) life: Life,
-    pub(crate) dice: Dice,
-    pub(crate) wall: Wall,
+pub struct SimStore {
+    pub disk: Disk,
+    pub life: Life,
+    pub dice: Dice,
+    pub wall: Wall,
 }
 
 /// A write that was handed over. It happens when its time comes, or perhaps when its process dies before.

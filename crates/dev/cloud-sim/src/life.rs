@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 /// What happens to a process at one of its calls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Mishap {
+pub enum Mishap {
     Dies(Edge),
     /// It stands still, as one that got SIGSTOP or whose machine was suspended.
     Sleeps(Duration),
@@ -23,9 +23,9 @@ pub(crate) enum Mishap {
 
 /// One process's life, counted in calls. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Life {
-    pub(crate) pid: u32,
-    pub(crate) token: CancellationToken,
+pub struct Life {
+    pub pid: u32,
+    pub token: CancellationToken,
     shared: Arc<Shared>,
 }
 
@@ -43,30 +43,30 @@ struct Plan {
 }
 
 impl Life {
-    pub(crate) fn new(pid: u32, mishap: Option<(usize, Mishap)>) -> Self {
+    pub fn new(pid: u32, mishap: Option<(usize, Mishap)>) -> Self {
         let plan = Mutex::new(Plan { calls: Vec::new(), mishap });
         let shared = Shared { plan, dead: watch::Sender::new(false), asleep: watch::Sender::new(None) };
         Self { pid, token: CancellationToken::new(), shared: Arc::new(shared) }
     }
 
-    pub(crate) fn calls(&self) -> Vec<&'static str> {
+    pub fn calls(&self) -> Vec<&'static str> {
         self.shared.plan.lock().calls.clone()
     }
 
-    pub(crate) async fn died(&self) {
+    pub async fn died(&self) {
         self.shared.dead.subscribe().wait_for(|dead| *dead).await.unwrap();
     }
 
     /// Returns when it has been put to sleep.
-    pub(crate) async fn slept(&self) {
+    pub async fn slept(&self) {
         self.shared.asleep.subscribe().wait_for(Option::is_some).await.unwrap();
     }
 
-    pub(crate) fn was_asleep(&self) -> bool {
+    pub fn was_asleep(&self) -> bool {
         self.shared.asleep.borrow().is_some()
     }
 
-    pub(crate) async fn call<T>(&self, what: &'static str, call: impl Future<Output = T> + Send) -> T {
+    pub async fn call<T>(&self, what: &'static str, call: impl Future<Output = T> + Send) -> T {
         self.hang_if_dead().await;
         let mishap = {
             let mut plan = self.shared.plan.lock();
@@ -89,7 +89,7 @@ impl Life {
         result
     }
 
-    pub(crate) async fn hang_if_dead(&self) {
+    pub async fn hang_if_dead(&self) {
         if *self.shared.dead.borrow() {
             pending::<()>().await;
         }
@@ -100,7 +100,7 @@ impl Life {
     }
 
     /// For what runs beside the process's own course.
-    pub(crate) async fn be_awake(&self) {
+    pub async fn be_awake(&self) {
         self.hang_if_dead().await;
         if let Some(until) = self.asleep() {
             tokio::time::sleep_until(until).await;
@@ -108,7 +108,7 @@ impl Life {
     }
 
     /// Runs the process's own course: nothing of it moves while it sleeps.
-    pub(crate) async fn run<T>(&self, course: impl Future<Output = T>) -> T {
+    pub async fn run<T>(&self, course: impl Future<Output = T>) -> T {
         let mut course = pin!(course);
         loop {
             let step = poll_fn(|context| match course.as_mut().poll(context) {

@@ -14,41 +14,41 @@ use sha2::{Digest as _, Sha256};
 
 /// Whose addresses the nodes of a group are told.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Wants {
+pub enum Wants {
     Nothing,
     Everybody,
     Group(&'static str),
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct TestGroup {
-    pub(crate) name: &'static str,
-    pub(crate) count: u32,
-    pub(crate) needs: Vec<&'static str>,
-    pub(crate) wants: Wants,
+pub struct TestGroup {
+    pub name: &'static str,
+    pub count: u32,
+    pub needs: Vec<&'static str>,
+    pub wants: Wants,
     /// Groups of which the nodes are told those that have joined.
-    pub(crate) follows: Vec<&'static str>,
+    pub follows: Vec<&'static str>,
     /// The group whose nodes run its hooks.
-    pub(crate) drained_by: Option<&'static str>,
-    pub(crate) provider: &'static str,
-    pub(crate) machine: &'static str,
-    pub(crate) image: Option<&'static str>,
-    pub(crate) packages: Vec<&'static str>,
+    pub drained_by: Option<&'static str>,
+    pub provider: &'static str,
+    pub machine: &'static str,
+    pub image: Option<&'static str>,
+    pub packages: Vec<&'static str>,
     /// A file on each node.
-    pub(crate) motd: &'static str,
+    pub motd: &'static str,
     /// A command on each node.
-    pub(crate) command: &'static str,
+    pub command: &'static str,
     /// Its nodes run a service that follows the file.
-    pub(crate) service: bool,
-    pub(crate) on_failure: OnFailure,
+    pub service: bool,
+    pub on_failure: OnFailure,
     /// Its machines hold data.
-    pub(crate) keep: bool,
-    pub(crate) timeout: Option<Duration>,
-    pub(crate) checks: Vec<Check>,
+    pub keep: bool,
+    pub timeout: Option<Duration>,
+    pub checks: Vec<Check>,
 }
 
 impl TestGroup {
-    pub(crate) fn new(name: &'static str, count: u32) -> Self {
+    pub fn new(name: &'static str, count: u32) -> Self {
         Self {
             name,
             count,
@@ -72,19 +72,19 @@ impl TestGroup {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct TestBlueprint {
-    pub(crate) cluster: ClusterName,
-    pub(crate) groups: Vec<TestGroup>,
+pub struct TestBlueprint {
+    pub cluster: ClusterName,
+    pub groups: Vec<TestGroup>,
     /// Of a group with a number of its own, those that are there stay.
-    pub(crate) existing: bool,
+    pub existing: bool,
 }
 
 impl TestBlueprint {
-    pub(crate) fn new(groups: Vec<TestGroup>) -> Self {
+    pub fn new(groups: Vec<TestGroup>) -> Self {
         Self { cluster: ClusterName::new("demo").unwrap(), groups, existing: false }
     }
 
-    pub(crate) fn with(&self, change: impl FnOnce(&mut Vec<TestGroup>)) -> Self {
+    pub fn with(&self, change: impl FnOnce(&mut Vec<TestGroup>)) -> Self {
         let mut changed = self.clone();
         change(&mut changed.groups);
         changed
@@ -204,6 +204,6 @@ impl DesiredState for TestBlueprint {
     }
 }
 
-pub(crate) fn name(node: &str) -> NodeName {
+pub fn name(node: &str) -> NodeName {
     NodeName::new(node).unwrap()
 }

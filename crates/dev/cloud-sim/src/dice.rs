@@ -8,15 +8,15 @@ use parking_lot::Mutex;
 
 /// Shared by everything that is left to chance in one story.
 #[derive(Clone)]
-pub(crate) struct Dice(Arc<Mutex<u64>>);
+pub struct Dice(Arc<Mutex<u64>>);
 
 impl Dice {
-    pub(crate) fn new(seed: u64) -> Self {
+    pub fn new(seed: u64) -> Self {
         Self(Arc::new(Mutex::new(seed)))
     }
 
     /// 0 to `sides` - 1.
-    pub(crate) fn roll(&self, sides: usize) -> usize {
+    pub fn roll(&self, sides: usize) -> usize {
         let mut state = self.0.lock();
         // splitmix64.
         *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -26,20 +26,20 @@ impl Dice {
         usize::try_from((mixed ^ (mixed >> 31)) % sides as u64).unwrap()
     }
 
-    pub(crate) fn once_in(&self, sides: usize) -> bool {
+    pub fn once_in(&self, sides: usize) -> bool {
         self.roll(sides) == 0
     }
 
-    pub(crate) fn edge(&self) -> Edge {
+    pub fn edge(&self) -> Edge {
         if self.once_in(2) { Edge::Before } else { Edge::After }
     }
 
     /// At least one, less than `limit`.
-    pub(crate) fn milliseconds(&self, limit: usize) -> Duration {
+    pub fn milliseconds(&self, limit: usize) -> Duration {
         Duration::from_millis(1 + self.roll(limit - 1) as u64)
     }
 
-    pub(crate) fn pick<T: Copy>(&self, of: &[T]) -> T {
+    pub fn pick<T: Copy>(&self, of: &[T]) -> T {
         of[self.roll(of.len())]
     }
 }

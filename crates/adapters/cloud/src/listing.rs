@@ -1,0 +1,200 @@
+//! Lists the machines of a cluster with one call for all who wait, and hides the delay of the cloud's lists.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use muster_provider::{Machine, ProviderError, Tags};
+use muster_types::MachineId;
+use tokio::sync::{Mutex, watch};
+use tokio::time::Instant;
+
+use crate::Result;
+
+/// Pauses between listings double from the first to the longest.
+const PAUSE_FIRST: Duration = Duration::from_millis(700);
+const PAUSE_LONGEST: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Clone)]
+pub struct CloudMachine {
+    /// Has the private address only: the public one may change with each start.
+    pub machine: Machine,
+    pub public: Option<IpAddr>,
+    /// Whether its image has the agent.
+    pub brings_agent: bool,
+}
+
+#[async_trait]
+pub trait Source: Send + Sync {
+    /// All machines of the scope, without deleted ones.
+    async fn machines(&self) -> Result<Vec<CloudMachine>>;
+
+    /// Why a machine no longer exists, if a listing has said so.
+    fn ended(&self, _id: &MachineId) -> Option<String> {
+        None
+    }
+}
+
+pub struct Listing {
+    source: Arc<dyn Source>,
+    visible_within: Duration,
+    state: watch::Sender<State>,
+    /// Held during a call.
+    calling: Mutex<()>,
+}
+
+struct State {
+    machines: BTreeMap<MachineId, CloudMachine>,
+    /// New machines that were never listed, with the time until which that is normal.
+    unlisted: BTreeMap<MachineId, Instant>,
+    removed: BTreeSet<MachineId>,
+    /// Numbers of calls: the last that has begun, the last that has succeeded, and the first that shows all orders.
+    begun: u64,
+    finished: u64,
+    current_from: u64,
+    listed_at: Option<Instant>,
+    next: Instant,
+    pause: Duration,
+}
+
+impl State {
+    fn list_soon(&mut self) {
+        let now = Instant::now();
+        if !(now..now + PAUSE_FIRST).contains(&self.next) {
+            self.next = now + PAUSE_FIRST;
+        }
+        self.pause = PAUSE_FIRST;
+    }
+}
+
+impl Listing {
+    pub fn new(source: Arc<dyn Source>, visible_within: Duration) -> Arc<Self> {
+        let state = State {
+            machines: BTreeMap::new(),
+            unlisted: BTreeMap::new(),
+            removed: BTreeSet::new(),
+            begun: 0,
+            finished: 0,
+            current_from: 1,
+            listed_at: None,
+            next: Instant::now(),
+            pause: PAUSE_FIRST,
+        };
+        Arc::new(Self { source, visible_within, state: watch::Sender::new(state), calling: Mutex::new(()) })
+    }
+
+    /// The machines according to a call that begins after this one.
+    pub async fn fresh(&self) -> Result<Vec<CloudMachine>> {
+        let wanted = self.state.borrow().begun + 1;
+        self.list_if(|state| state.finished < wanted).await?;
+        Ok(self.all())
+    }
+
+    /// The machines according to a call of the last seconds.
+    pub async fn recent(&self) -> Result<Vec<CloudMachine>> {
+        self.list_if(|state| state.listed_at.is_none_or(|at| at.elapsed() > PAUSE_LONGEST)).await?;
+        Ok(self.all())
+    }
+
+    /// The machines that are known without a call.
+    pub fn all(&self) -> Vec<CloudMachine> {
+        self.state.borrow().machines.values().cloned().collect()
+    }
+
+    pub fn known(&self, id: &MachineId) -> Option<CloudMachine> {
+        self.state.borrow().machines.get(id).cloned()
+    }
+
+    /// Adds a machine that the cloud may not list yet.
+    pub fn created(&self, created: CloudMachine) {
+        self.state.send_modify(|state| {
+            let id = created.machine.id.clone();
+            state.unlisted.insert(id.clone(), Instant::now() + self.visible_within);
+            state.machines.entry(id).or_insert(created);
+            state.list_soon();
+        });
+    }
+
+    /// Removes a machine that the cloud may still list.
+    pub fn removed(&self, id: &MachineId) {
+        self.state.send_modify(|state| {
+            state.machines.remove(id);
+            state.removed.insert(id.clone());
+        });
+    }
+
+    /// Must be called after an order that changes a machine.
+    pub fn hurry(&self) {
+        self.state.send_modify(|state| {
+            state.current_from = state.begun + 1;
+            state.list_soon();
+        });
+    }
+
+    /// Waits until the machine, or its absence, meets a condition. The caller sets the time limit.
+    pub async fn until(
+        &self,
+        id: &MachineId,
+        condition: impl Fn(Option<&CloudMachine>) -> bool + Send,
+    ) -> Result<Option<CloudMachine>> {
+        let mut changes = self.state.subscribe();
+        let current_from = changes.borrow().current_from;
+        loop {
+            let next = {
+                let state = changes.borrow_and_update();
+                let machine = state.machines.get(id);
+                if state.finished >= current_from && condition(machine) {
+                    return Ok(machine.cloned());
+                }
+                state.next
+            };
+            if tokio::time::timeout_at(next, changes.changed()).await.is_err() {
+                self.list_if(|state| state.next <= Instant::now()).await?;
+            }
+        }
+    }
+
+    /// The error for a machine that does not exist.
+    pub fn missing(&self, operation: &'static str, id: &MachineId) -> ProviderError {
+        let reason = self.source.ended(id).map(|reason| format!("it has ended: {reason}"));
+        ProviderError::permanent(operation, reason.unwrap_or_else(|| "there is no such machine".to_owned()))
+            .machine(id)
+            .hint("`muster up` creates a new one")
+    }
+
+    pub(crate) fn find(&self, condition: impl Fn(&CloudMachine) -> bool) -> Option<CloudMachine> {
+        self.state.borrow().machines.values().find(|found| condition(found)).cloned()
+    }
+
+    pub(crate) async fn with_tags(&self, tags: &Tags) -> Result<Vec<Machine>> {
+        let machines = self.fresh().await?.into_iter().map(|found| found.machine);
+        Ok(machines.filter(|machine| tags.iter().all(|(key, value)| machine.tags.get(key) == Some(value))).collect())
+    }
+
+    async fn list_if(&self, is_needed: impl Fn(&State) -> bool + Send) -> Result<()> {
+        let _calling = self.calling.lock().await;
+        if !is_needed(&self.state.borrow()) {
+            return Ok(());
+        }
+        self.state.send_modify(|state| {
+            state.begun += 1;
+            state.pause = (state.pause * 2).min(PAUSE_LONGEST);
+            state.next = Instant::now() + state.pause;
+        });
+        let listed = self.source.machines().await?;
+        self.state.send_modify(|state| {
+            let now = Instant::now();
+            state.unlisted.retain(|id, until| now < *until && self.source.ended(id).is_none());
+            state.machines.retain(|id, _| state.unlisted.contains_key(id));
+            for found in listed.into_iter().filter(|found| !state.removed.contains(&found.machine.id)) {
+                state.unlisted.remove(&found.machine.id);
+                state.machines.insert(found.machine.id.clone(), found);
+            }
+            state.finished = state.begun;
+            state.listed_at = Some(now);
+        });
+        Ok(())
+    }
+}

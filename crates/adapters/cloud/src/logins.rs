@@ -1,0 +1,111 @@
+//! Logs in to machines with the cluster's key, and to jump hosts with the user's own settings.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+
+use muster_provider::ProviderError;
+use muster_ssh::{Client, Problem, Session, Settings, SshError, Target};
+use muster_stdx::{create_private_dir, percent_encode, write_atomic, write_whole};
+use muster_types::MachineId;
+use parking_lot::Mutex;
+use tempfile::TempDir;
+use tokio::sync::OnceCell;
+
+use crate::Result;
+use crate::scope::{if_exists, on_disk};
+use crate::user_data::ACCOUNT;
+
+pub(crate) struct Logins {
+    /// The provider's folder, which has the key and the host keys.
+    folder: PathBuf,
+    runtime_dir: PathBuf,
+    user_config: Option<PathBuf>,
+    /// Created by the first log-in, with the folder of its configuration file.
+    client: OnceCell<(Client, TempDir)>,
+    /// The section of each machine in that file.
+    hosts: Mutex<BTreeMap<String, String>>,
+    creating_key: tokio::sync::Mutex<()>,
+}
+
+impl Logins {
+    pub(crate) fn new(folder: &Path, runtime_dir: PathBuf, user_config: Option<PathBuf>) -> Self {
+        Self {
+            folder: folder.to_owned(),
+            runtime_dir,
+            user_config: user_config.or_else(|| Some(std::env::home_dir()?.join(".ssh/config"))),
+            client: OnceCell::new(),
+            hosts: Mutex::default(),
+            creating_key: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// Creates the cluster's key pair if there is none.
+    pub(crate) async fn public_key(&self) -> Result<String> {
+        let _creating = self.creating_key.lock().await;
+        let public = self.folder.join("key.pub");
+        if let Some(key) = if_exists(fs_err::read_to_string(&public))? {
+            return Ok(key);
+        }
+        create_private_dir(&self.folder).map_err(on_disk)?;
+        let new = tempfile::tempdir_in(&self.folder).map_err(on_disk)?;
+        let mut command = tokio::process::Command::new("ssh-keygen");
+        command.args(["-q", "-t", "ed25519", "-N", "", "-C", "muster", "-f"]).arg(new.path().join("key"));
+        let failed = |reason: String| {
+            ProviderError::permanent("create a key", format!("ssh-keygen: {reason}")).hint(Problem::NoProgram.hint())
+        };
+        let output = command.stdin(Stdio::null()).output().await.map_err(|error| failed(error.to_string()))?;
+        if !output.status.success() {
+            return Err(failed(String::from_utf8_lossy(&output.stderr).into_owned()));
+        }
+        for name in ["key", "key.pub"] {
+            let content = fs_err::read(new.path().join(name)).map_err(on_disk)?;
+            write_atomic(&self.folder.join(name), &content, 0o600).map_err(on_disk)?;
+        }
+        fs_err::read_to_string(public).map_err(on_disk)
+    }
+
+    /// Clouds reuse addresses, so host keys are stored by machine.
+    pub(crate) fn host_key(&self, id: &MachineId) -> PathBuf {
+        self.folder.join(format!("host-key-{}", percent_encode(id.as_str())))
+    }
+
+    /// Makes a machine known to `ssh`. `jump` has the format of `ProxyJump`.
+    pub(crate) fn target(&self, id: &MachineId, address: IpAddr, jump: Option<&str>) -> Target {
+        let name = format!("{id}.{address}").replace(':', "-").to_lowercase();
+        let path = |path: PathBuf| path.display().to_string().replace('%', "%%");
+        let section = format!(
+            "Host {name}\nHostName {address}\nPort 22\nUser {ACCOUNT}\nIdentityFile \"{}\"\nIdentitiesOnly yes\n\
+             HostKeyAlias machine\nUserKnownHostsFile \"{}\"\nGlobalKnownHostsFile /dev/null\nCheckHostIP no\n\
+             StrictHostKeyChecking accept-new\nProxyJump {}\n",
+            path(self.folder.join("key")),
+            path(self.host_key(id)),
+            jump.unwrap_or("none"),
+        );
+        self.hosts.lock().insert(name.clone(), section);
+        Target::new(name)
+    }
+
+    pub(crate) async fn connect(&self, target: &Target) -> std::result::Result<Session, SshError> {
+        let client = self.configured().await;
+        client.map_err(|error| SshError::new(target, Problem::Settings, error.to_string()))?.connect(target).await
+    }
+
+    async fn configured(&self) -> std::io::Result<&Client> {
+        let create = async || {
+            create_private_dir(&self.runtime_dir)?;
+            let folder = tempfile::Builder::new().prefix("ssh-").tempdir_in(&self.runtime_dir)?;
+            let settings = Settings { config: Some(folder.path().join("config")), ..Settings::new(&self.runtime_dir) };
+            Ok::<_, std::io::Error>((Client::new(settings)?, folder))
+        };
+        let (client, folder) = self.client.get_or_try_init(create).await?;
+        let own = self.user_config.as_ref().map(std::path::absolute).transpose()?;
+        let own = own.map(|path| format!("Include \"{}\"\n", path.display())).unwrap_or_default();
+        let hosts = self.hosts.lock();
+        let sections: String = hosts.values().map(String::as_str).collect();
+        let text = format!("{sections}Host *\n{own}Include /etc/ssh/ssh_config\n");
+        write_whole(&folder.path().join("config"), text.as_bytes(), 0o600)?;
+        Ok(client)
+    }
+}

@@ -1,0 +1,92 @@
+//! Finds the resources of unknown clusters in the account of a cloud, by their tags alone.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use muster_cluster::context::Context;
+use muster_console::error::Failure;
+use muster_doc::SourceMap;
+use muster_pki::Secrets;
+use muster_provider::{Account, Provider};
+use muster_store::Store;
+use muster_types::ClusterName;
+
+/// Providers are opened for a cluster. This one only stands for the account.
+const NO_CLUSTER: &str = "muster-sweep";
+
+#[derive(Debug, clap::Args)]
+pub(super) struct AccountArgs {
+    /// Search the account of this cloud instead of this machine
+    #[arg(long, value_name = "NAME")]
+    pub(super) provider: Option<String>,
+    /// The provider's settings, as in a cluster file: '{ region: eu-west-1 }'
+    #[arg(long, value_name = "YAML", requires = "provider")]
+    settings: Option<String>,
+    /// Remove the resources of this scope only, even if it was created from another machine
+    #[arg(long = "scope", value_name = "SCOPE", requires = "provider")]
+    scopes: Vec<String>,
+}
+
+/// The resources of one cluster.
+pub(super) struct Found {
+    pub(super) cluster: ClusterName,
+    pub(super) scope: String,
+    pub(super) resources: Vec<String>,
+}
+
+impl AccountArgs {
+    /// Clusters from other machines may be in use by colleagues, so they are only mentioned unless they are named.
+    pub(super) async fn find(&self, context: &Context, store: &dyn Store) -> Result<Vec<Found>, Failure> {
+        let mut scopes: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for resource in account(&*self.open(context, NO_CLUSTER).await?)?.resources().await? {
+            scopes.entry(resource.scope.clone()).or_default().push(resource.to_string());
+        }
+        let mut found = Vec::new();
+        for (scope, resources) in scopes {
+            let Some(Ok(cluster)) = scope.rsplit_once('-').map(|(name, _)| name.parse::<ClusterName>()) else {
+                continue;
+            };
+            let is_from_here = account(&*self.open(context, cluster.as_str()).await?)?.scope() == scope;
+            let is_named = self.scopes.contains(&scope);
+            if is_from_here && store.cluster(&cluster).await?.is_some() {
+                context.printer.note(&format!("{scope}: in use; `muster down {cluster}` removes it"));
+            } else if is_named || (is_from_here && self.scopes.is_empty()) {
+                found.push(Found { cluster, scope, resources });
+            } else if self.scopes.is_empty() {
+                context.printer.note(&format!(
+                    "{scope}: {} resources, created from another machine or state folder; if nobody uses them, add `--scope {scope}`",
+                    resources.len()
+                ));
+            }
+        }
+        Ok(found)
+    }
+
+    /// The caller holds the cluster's lease.
+    pub(super) async fn remove(&self, context: &Context, cluster: &ClusterName, scope: &str) -> Result<(), Failure> {
+        let is_from_here = account(&*self.open(context, cluster.as_str()).await?)?.scope() == scope;
+        if is_from_here && context.store()?.cluster(cluster).await?.is_some() {
+            return Err(Failure::usage("the cluster was created again meanwhile", "`muster ls` lists it"));
+        }
+        Ok(account(&*self.open(context, NO_CLUSTER).await?)?.purge(scope).await?)
+    }
+
+    async fn open(&self, context: &Context, cluster: &str) -> Result<Arc<dyn Provider>, Failure> {
+        let name = self.provider.as_deref().unwrap_or_default();
+        let mut sources = SourceMap::default();
+        let parsed = self.settings.as_ref().map(|text| muster_doc::parse(&mut sources, "--settings", text));
+        let (settings, mut diagnostics) = parsed.unwrap_or_default();
+        diagnostics.extend(context.factory(name)?.check(settings.as_ref()));
+        if diagnostics.iter().any(muster_doc::Diagnostic::is_error) {
+            return Err(Failure::Rejected { sources, diagnostics });
+        }
+        let cluster = cluster.parse::<ClusterName>().map_err(|error| Failure::usage(error, ""))?;
+        context.provider(&cluster, name, settings, &Secrets::default()).await
+    }
+}
+
+fn account(provider: &dyn Provider) -> Result<&dyn Account, Failure> {
+    provider
+        .account()
+        .ok_or_else(|| Failure::usage("this provider is not a cloud", "run `muster sweep` without `--provider`"))
+}
