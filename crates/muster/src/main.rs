@@ -50,6 +50,9 @@ fn main() -> ExitCode {
         Command::NodeInit { .. } => ExitCode::from(commands::node_init::run()),
         Command::NodeAgent => ExitCode::from(commands::node_init::run_unit()),
         Command::MachineAgent { bootstrap } => ExitCode::from(commands::node_init::run_on_machine(&bootstrap)),
+        Command::ServeProgram { address, sha256 } => {
+            muster_ssh::install::serve_program(address, &sha256).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+        }
         Command::Container { words } => ExitCode::from(commands::node_init::run_in_container(&words)),
         Command::ImageWorker { .. } => ExitCode::from(commands::image_worker::run()),
         Command::ProviderHelper { provider, helper, arguments } => {

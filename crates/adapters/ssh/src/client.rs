@@ -2,6 +2,8 @@
 
 use std::collections::HashMap;
 use std::ffi::OsString;
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +23,7 @@ const LOGINS_MAX: usize = 32;
 /// The maximum length of a chain of jump hosts.
 const JUMPS_MAX: usize = 8;
 /// Paths of Unix sockets have at most 107 bytes; `ssh` needs 17 of them for a temporary name, and the file names need some.
-const FOLDER_LENGTH_MAX: usize = 70;
+const FOLDER_LENGTH_MAX: usize = 62;
 
 /// Options for all calls of `ssh`.
 #[derive(Debug, Clone)]
@@ -183,12 +185,26 @@ fn last_jump(jump: &str, target: &Target) -> Result<Target, SshError> {
 /// Creates a folder for sockets: in the runtime folder, or in `/tmp` if that path is too long.
 fn make_folder(runtime_dir: &Path) -> std::io::Result<TempDir> {
     let mut builder = tempfile::Builder::new();
-    builder.prefix("ssh-");
+    let prefix = format!("ssh-{}-", std::process::id());
+    builder.prefix(&prefix).permissions(Permissions::from_mode(0o700));
     if runtime_dir.as_os_str().len() > FOLDER_LENGTH_MAX {
         return builder.tempdir_in("/tmp");
     }
     create_private_dir(runtime_dir)?;
+    remove_stale_folders(runtime_dir);
     builder.tempdir_in(runtime_dir)
+}
+
+/// Removes the folders of processes that were killed.
+fn remove_stale_folders(runtime_dir: &Path) {
+    for entry in fs_err::read_dir(runtime_dir).into_iter().flatten().flatten() {
+        let name = entry.file_name();
+        let owner = name.to_str().and_then(|name| name.strip_prefix("ssh-")?.split_once('-')?.0.parse::<u32>().ok());
+        if owner.is_some_and(|process| !Path::new(&format!("/proc/{process}")).exists()) {
+            // Another process may be removing it, too.
+            fs_err::remove_dir_all(entry.path()).ok();
+        }
+    }
 }
 
 #[cfg(test)]

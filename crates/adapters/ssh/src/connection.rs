@@ -11,7 +11,7 @@ use tokio::process::{Child, ChildStdin, Command};
 
 use crate::{Problem, SshError, Target};
 
-const READY: &str = "muster:ready ";
+pub(crate) const READY: &str = "muster:ready ";
 /// `cat` exits when its standard input is closed, also because this process was killed. That ends the connection.
 const HOLD: &str = "exec /bin/sh -c 'echo muster:ready $SSH_CONNECTION; exec cat >/dev/null'";
 
@@ -92,11 +92,12 @@ impl Drop for Connection {
     }
 }
 
-/// Waits for the shell's first line; greetings may precede it. `None`: `ssh` has exited.
-async fn first_answer(child: &mut Child) -> Option<String> {
-    let mut lines = BufReader::new(child.stdout.take()?).lines();
-    while let Ok(Some(line)) = lines.next_line().await {
-        if let Some((_, rest)) = line.split_once(READY) {
+/// Waits for the line that starts with `READY`, and returns its rest. Greetings in any encoding may precede it. `None`: `ssh` has
+/// exited.
+pub(crate) async fn first_answer(child: &mut Child) -> Option<String> {
+    let mut lines = BufReader::new(child.stdout.take()?).split(b'\n');
+    while let Ok(Some(line)) = lines.next_segment().await {
+        if let Some((_, rest)) = String::from_utf8_lossy(&line).split_once(READY) {
             return Some(rest.to_owned());
         }
     }

@@ -132,7 +132,9 @@ impl Problem {
             Self::TooFewSessions => "set `MaxSessions` in sshd_config to 10, the default",
             Self::NoShell => "log in as an account that may run commands",
             Self::NoSudo => "log in as root, or install `sudo` there",
-            Self::SudoPassword => "give the password as a secret, or allow the account `NOPASSWD` in its sudoers",
+            Self::SudoPassword => {
+                "run the command in a terminal, or name a secret with the password as `sudo_password`"
+            }
             Self::SudoPasswordWrong => "test it with `sudo -v` on the host",
             Self::SudoRefused => "allow the account `ALL` in the host's sudoers, or log in as root",
             Self::DiskFull => "free disk space on the host: `df -h` shows the usage",

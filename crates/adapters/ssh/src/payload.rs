@@ -1,6 +1,7 @@
 //! Sends files to hosts: hashes and compresses each file once for all hosts.
 
 use std::fs::File;
+use std::net::SocketAddr;
 use std::os::fd::AsRawFd as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -15,6 +16,8 @@ use crate::{Problem, SshError};
 /// Smaller files are not compressed.
 const PACKED_FROM: u64 = 16 << 10;
 
+const DOWNLOAD: &str = include_str!("download.sh");
+
 /// A file of this machine.
 pub struct Payload {
     path: PathBuf,
@@ -25,27 +28,38 @@ pub struct Payload {
     packed: OnceCell<Option<File>>,
 }
 
-/// `hash FILE` prints the SHA-256, with any program that the host has.
+/// `hash FILE` prints the SHA-256, with any program that the host has. OpenSSL is several times as fast as the others.
 const HASH: &str = r#"hash() {
-    if command -v sha256sum >/dev/null 2>&1; then sha256sum <"$1" | cut -c1-64
-    elif command -v shasum >/dev/null 2>&1; then shasum -a 256 <"$1" | cut -c1-64
-    else openssl dgst -sha256 -r <"$1" | cut -c1-64; fi
+    { openssl dgst -sha256 -r <"$1" || sha256sum <"$1" || shasum -a 256 <"$1"; } 2>/dev/null | cut -c1-64
 }
 "#;
 
 /// Prints `there` if the host has the file, or else how to unpack it and the free disk space in KiB.
-const LOOK: &str = r#"if [ -f "$f" ] && [ "$(hash "$f")" = "$sha" ]; then chmod "$mode" "$f"; echo there; exit; fi
-d=$(dirname "$f"); mkdir -p "$d" || exit 1
+const LOOK: &str = r#"if [ -f "$f" ] && [ "$(hash "$f")" = "$sha" ]; then
+    [ "$(stat -c %a "$f")" = "$mode" ] || chmod "$mode" "$f"; echo there; exit
+fi
+umask 022; d=$(dirname "$f"); mkdir -p "$d" || exit 1
+rm -f "$f".new.[0-9]*
 if command -v gzip >/dev/null 2>&1; then printf 'gzip '; else printf 'plain '; fi
 df -Pk "$d" | awk 'NR == 2 { print $4 }'
 "#;
 
-/// Reads the file from standard input, and replaces the old one atomically.
+/// Verifies the output of the function `content`, and replaces the old file with it atomically.
 const TAKE: &str = r#"umask 077; new=$f.new.$$
-if $unpack >"$new" && [ "$(hash "$new")" = "$sha" ] && chmod "$mode" "$new" && mv -f "$new" "$f"
-then exit 0; fi
-rm -f "$new"; exit 1
+trap 'rm -f "$new"' EXIT; trap 'exit 1' HUP PIPE TERM
+content >"$new" || exit 1
+[ "$(hash "$new")" = "$sha" ] || { echo "the SHA-256 of the copy of $f is wrong" >&2; exit 1; }
+chmod "$mode" "$new" && mv -f "$new" "$f"
 "#;
+
+/// A file that a host lacks and has room for.
+pub(crate) struct Transfer<'a> {
+    session: &'a Session,
+    payload: &'a Payload,
+    /// The start of each script.
+    head: String,
+    has_gzip: bool,
+}
 
 impl Payload {
     /// Reads the file once, for its hash.
@@ -100,11 +114,21 @@ fn hash(path: &Path) -> std::io::Result<(String, u64)> {
 impl Session {
     /// Copies a file to the host atomically, and creates its folders. Returns false if the host already had the file.
     pub async fn send(&self, payload: &Payload, to: &RemoteFile) -> Result<bool, SshError> {
+        let Some(transfer) = self.prepare(payload, to).await? else { return Ok(false) };
+        transfer.upload().await.map(|()| true)
+    }
+
+    /// `None` if the host already has the file.
+    pub(crate) async fn prepare<'a>(
+        &'a self,
+        payload: &'a Payload,
+        to: &RemoteFile,
+    ) -> Result<Option<Transfer<'a>>, SshError> {
         let head = format!("{HASH}f={}; sha={}; mode={:o}\n", quote(&to.path), payload.sha256, to.mode);
         let answer = self.run(&format!("{head}{LOOK}")).await?.text()?;
         let words: Vec<&str> = answer.split_whitespace().collect();
         let (unpack, free) = match words[..] {
-            ["there"] => return Ok(false),
+            ["there"] => return Ok(None),
             [unpack, free] => (unpack, free.parse::<u64>().ok()),
             _ => return Err(SshError::new(self.name(), Problem::Failed, format!("it said `{}`", answer.trim()))),
         };
@@ -112,11 +136,27 @@ impl Session {
             let detail = format!("{} MB are free for {}, which has {} MB", free >> 10, to.path, payload.size >> 20);
             return Err(SshError::new(self.name(), Problem::DiskFull, detail));
         }
-        let packed = if unpack == "gzip" && payload.size >= PACKED_FROM { payload.packed().await } else { None };
+        Ok(Some(Transfer { session: self, payload, head, has_gzip: unpack == "gzip" }))
+    }
+}
+
+impl Transfer<'_> {
+    /// Sends the file from this machine.
+    pub(crate) async fn upload(&self) -> Result<(), SshError> {
+        let Self { session, payload, head, has_gzip } = self;
+        let packed = if *has_gzip && payload.size >= PACKED_FROM { payload.packed().await } else { None };
         let (path, unpack) = packed.map_or_else(|| (payload.path.clone(), "cat"), |path| (path, "gzip -dc"));
-        let unreadable = |error: std::io::Error| SshError::new(self.name(), Problem::Failed, error.to_string());
+        let unreadable = |error: std::io::Error| SshError::new(session.name(), Problem::Failed, error.to_string());
         let file = fs_err::tokio::File::open(path).await.map_err(unreadable)?;
-        self.feed(&format!("{head}unpack='{unpack}'\n{TAKE}"), file).await?.text()?;
-        Ok(true)
+        let file = tokio::io::BufReader::with_capacity(1 << 20, file);
+        session.feed(&format!("{head}content() {{ {unpack}; }}\n{TAKE}"), file).await?.text().map(drop)
+    }
+
+    /// Makes the host fetch the file from an HTTP server that has it under its hash.
+    pub(crate) async fn download(&self, server: SocketAddr) -> Result<(), SshError> {
+        let Self { session, payload, head, .. } = self;
+        let variables =
+            format!("server='{server}'; ip={}; port={}; size={}\n", server.ip(), server.port(), payload.size);
+        session.run(&format!("{head}{variables}{DOWNLOAD}{TAKE}")).await?.text().map(drop)
     }
 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 
 use muster_types::Redacted;
 use tokio::io::{AsyncRead, AsyncWriteExt as _};
-use tokio::process::Command;
+use tokio::process::{Child, Command};
 use tokio::sync::Semaphore;
 
 use crate::connection::Connection;
@@ -114,6 +114,11 @@ impl Session {
         }
     }
 
+    /// Starts a script with the rights of the account. Its standard input ends when the returned process is dropped.
+    pub(crate) fn spawn(&self, script: &str) -> std::io::Result<Child> {
+        self.multiplexed().arg(format!("exec {}", as_argument(script))).stderr(Stdio::null()).spawn()
+    }
+
     /// A `ProxyCommand` that connects another `ssh` through this host.
     pub(crate) fn proxy_command(&self) -> String {
         let control = self.shared.connection.sockets.control.display().to_string().replace('%', "%%");
@@ -139,7 +144,7 @@ impl Session {
     /// The reason why a program was interrupted.
     fn interrupted(&self, raw: &Raw) -> SshError {
         if !self.shared.connection.is_alive() {
-            return self.shared.connection.error(&self.shared.target);
+            return SshError { problem: Problem::Lost, ..self.shared.connection.error(&self.shared.target) };
         }
         let (problem, detail) =
             if raw.code == Some(255) { Problem::of_connection(&raw.stderr) } else { Problem::of_command(&raw.stderr) };

@@ -89,6 +89,16 @@ pub(crate) enum Command {
         #[arg(hide = true, default_value = muster_api::BOOTSTRAP_FILE)]
         bootstrap: std::path::PathBuf,
     },
+    /// Serves this program to another host, until standard input ends
+    #[command(hide = true)]
+    ServeProgram {
+        /// The address to listen on
+        #[arg(hide = true)]
+        address: std::net::IpAddr,
+        /// The hash that a client must know
+        #[arg(hide = true)]
+        sha256: String,
+    },
     /// Runs in a container that is a node: as its first process, as its agent, or as a connection to it
     #[command(hide = true)]
     Container {

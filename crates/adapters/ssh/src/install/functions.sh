@@ -12,6 +12,18 @@ ensure_init() {
     else init=none; fi
 }
 
+# Waits for other scripts that change the host: those of a killed command run to their end. The lock is on a folder that only
+# root can open, so that no file is left.
+lock_host() {
+    if [ -d /root ] && command -v flock >/dev/null 2>&1; then exec 9</root; flock 9 || :; fi
+}
+
+# Whether an agent runs from a program that has been replaced since, as after an interrupted update.
+agent_is_outdated() {
+    ls -l /proc/[0-9]*/exe 2>/dev/null | sed -n "s|.* \\(/proc/[0-9]*\\)/exe -> $program (deleted)\$|\\1/cmdline|p" |
+        xargs grep -qs machine-agent /dev/null
+}
+
 # Prints the process that starts the agent again on hosts without services, if it runs.
 supervisor() {
     [ -e "$supervisor_pid" ] || return 0
@@ -33,11 +45,11 @@ start_agent() {
     if agent_runs; then return; fi
     case $init in
     systemd) systemctl start muster-agent ;;
-    openrc) rc-service -q muster-agent start >/dev/null ;;
+    openrc) rc-service -q muster-agent start >/dev/null 9<&- ;;
     none)
-        setsid "$supervisor_file" </dev/null >>"$data/agent.log" 2>&1 &
+        setsid "$supervisor_file" </dev/null >>"$data/agent.log" 2>&1 9<&- &
         tries=0
-        until [ -n "$(supervisor)" ] || [ $tries -gt 100 ]; do tries=$((tries + 1)); sleep 0.05; done ;;
+        until [ -n "$(supervisor)" ] || [ $tries -gt 1200 ]; do tries=$((tries + 1)); sleep 0.05; done ;;
     esac
 }
 
@@ -50,7 +62,12 @@ stop_agent() {
         process=$(supervisor)
         if [ -n "$process" ]; then
             kill "$process"
-            while [ -n "$(supervisor)" ]; do sleep 0.1; done
+            tries=0
+            while [ -n "$(supervisor)" ] && [ $tries -lt 600 ]; do
+                tries=$((tries + 1)); sleep 0.05
+                # The agent hangs. It is in the supervisor's process group.
+                if [ $tries = 100 ]; then kill -KILL "-$process" || :; fi
+            done
             if [ "${1:-}" = all ] && command -v pkill >/dev/null 2>&1; then pkill -KILL -s "$process" || :; fi
         fi
         rm -f "$supervisor_pid" ;;

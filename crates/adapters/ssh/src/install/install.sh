@@ -2,6 +2,9 @@
 # program is a new one.
 set -eu
 umask 022
+lock_host
+# With SELinux, systemd would otherwise run the agent in its own, restricted domain.
+if selinuxenabled 2>/dev/null; then chcon -t bin_t "$program" || :; fi
 "$program" --version >/dev/null || exit $?
 
 # FILE MODE TEXT: whole or not at all, and only if it is not there yet.
@@ -18,12 +21,12 @@ ensure_init
 case $init in
 systemd)
     put "$unit_file" 644 "${unit%?}"
-    systemctl daemon-reload; systemctl -q enable muster-agent ;;
+    systemctl -q --no-reload enable muster-agent; systemctl daemon-reload ;;
 openrc)
     put "$openrc_file" 755 "${openrc%?}"
     rc-update -q add muster-agent default >/dev/null ;;
 none)
     put "$supervisor_file" 755 "${supervise%?}" ;;
 esac
-if [ "$changed" = yes ] && agent_runs; then stop_agent; fi
+if agent_runs && { [ "$changed" = yes ] || agent_is_outdated; }; then stop_agent; fi
 start_agent

@@ -1,12 +1,15 @@
 //! Installs the agent on a host over `ssh`, with a service that starts it at boot, and removes both.
 
+mod distribution;
 mod programs;
+mod server;
 
 use muster_types::Redacted;
 
 pub use programs::Programs;
+pub use server::serve_program;
 
-use crate::session::{RemoteFile, Session};
+use crate::session::Session;
 use crate::{Problem, SshError, quote};
 
 /// The agent's program on a host.
@@ -38,10 +41,7 @@ pub async fn install(
     programs: &Programs,
     bootstrap: Option<&Redacted<String>>,
 ) -> Result<(), SshError> {
-    let machine = session.run("uname -m").await?.text()?;
-    let program = programs.for_machine(machine.trim()).await;
-    let program = program.map_err(|reason| SshError::new(session.target(), Problem::Architecture, reason))?;
-    let sent = session.send(&program, &RemoteFile { path: PROGRAM.to_owned(), mode: 0o755 }).await?;
+    let sent = programs.deliver(session).await?;
     let variables = [
         ("changed", if sent { "yes" } else { "no" }),
         ("bootstrap", bootstrap.map_or("", |text| text.expose())),
@@ -74,5 +74,5 @@ pub async fn state(session: &Session) -> Result<AgentState, SshError> {
 /// Stops the agent and its processes, and removes it with its service and data. Succeeds if there is no agent; an error names what
 /// could not be removed.
 pub async fn remove(session: &Session) -> Result<(), SshError> {
-    session.run(&format!("{FUNCTIONS}{REMOVE}")).await?.text().map(drop)
+    session.run(&format!("{FUNCTIONS}lock_host\n{REMOVE}")).await?.text().map(drop)
 }

@@ -6,13 +6,15 @@ use std::sync::Arc;
 
 use tokio::sync::Mutex;
 
-use crate::Payload;
+use super::distribution::Distribution;
+use crate::{Payload, Problem, Session, SshError};
 
-/// This program, which is also the agent, and builds for other architectures next to it, such as `muster-aarch64`.
+/// This program, which is also the agent, and builds for other architectures next to it, such as `muster-aarch64`. Hosts that are
+/// installed with the same instance get the program from each other.
 pub struct Programs {
     own: PathBuf,
     /// By the output of `uname -m`; read when the first host needs it.
-    ready: Mutex<HashMap<String, Arc<Payload>>>,
+    ready: Mutex<HashMap<String, Arc<Distribution>>>,
 }
 
 impl Programs {
@@ -22,9 +24,20 @@ impl Programs {
 
     /// An error contains the path of the missing program.
     pub async fn for_machine(&self, machine: &str) -> Result<Arc<Payload>, String> {
+        Ok(Arc::clone(&self.distribution(machine).await?.payload))
+    }
+
+    /// Copies the matching program to a host. Needs root's rights. Returns false if the host already had it.
+    pub async fn deliver(&self, session: &Session) -> Result<bool, SshError> {
+        let machine = session.run("uname -m").await?.text()?;
+        let missing = |reason| SshError::new(session.target(), Problem::Architecture, reason);
+        Box::pin(self.distribution(machine.trim()).await.map_err(missing)?.deliver(session)).await
+    }
+
+    async fn distribution(&self, machine: &str) -> Result<Arc<Distribution>, String> {
         let mut ready = self.ready.lock().await;
-        if let Some(payload) = ready.get(machine) {
-            return Ok(Arc::clone(payload));
+        if let Some(known) = ready.get(machine) {
+            return Ok(Arc::clone(known));
         }
         let path = if machine == std::env::consts::ARCH {
             // An update may have replaced the file since this program was started.
@@ -36,8 +49,8 @@ impl Programs {
             return Err(format!("{machine}: {} is missing", path.display()));
         }
         let payload = Payload::of_file(&path).await.map_err(|error| error.to_string())?;
-        let payload = Arc::new(payload);
-        ready.insert(machine.to_owned(), Arc::clone(&payload));
-        Ok(payload)
+        let distribution = Arc::new(Distribution::new(payload));
+        ready.insert(machine.to_owned(), Arc::clone(&distribution));
+        Ok(distribution)
     }
 }

@@ -5,13 +5,13 @@ systemd)
     if [ -e "$unit_file" ]; then
         # Otherwise what the agent has started would go on.
         sed -i 's/^KillMode=.*/KillMode=mixed/' "$unit_file"
-        systemctl daemon-reload; systemctl -q disable muster-agent; stop_agent
+        systemctl daemon-reload; systemctl -q --no-reload disable muster-agent; stop_agent
         rm -f "$unit_file"
         systemctl daemon-reload; systemctl reset-failed muster-agent 2>/dev/null
     fi ;;
 openrc)
     if [ -e "$openrc_file" ]; then
-        stop_agent; rc-update -q del muster-agent default >/dev/null; rm -f "$openrc_file"
+        stop_agent; rc-update -q del muster-agent default >/dev/null; rm -f "$openrc_file" /var/log/muster-agent.log
     fi ;;
 none) stop_agent all ;;
 esac
