@@ -7,7 +7,8 @@ for name; do
     said=$(scontrol ping 2>&1) || { echo "$said" | head -n 1; exit 1; }
     ;;
   registered)
-    state=$(sinfo -h -N -n "$(hostname)" -o '%T %E' | head -n 1)
+    node=$(sed -n 's/.* -N \([^ "]*\).*/\1/p' /etc/default/slurmd)
+    state=$(sinfo -h -N -n "${node:-$(hostname)}" -o '%T %E' | head -n 1)
     case $state in
     idle\ * | mixed\ * | allocated\ * | completing\ * | planned\ * | reserved\ * | maint\ *) ;;
     # By slurm-drain, on request. Whatever else drains it is wrong with it.
