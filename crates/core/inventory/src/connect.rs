@@ -37,11 +37,27 @@ fn jump_of_option(option: &str) -> Option<String> {
     match key.to_ascii_lowercase().as_str() {
         "proxyjump" => Some(value.trim().to_owned()),
         // The older equivalent of `ProxyJump`.
-        "proxycommand" if value.contains("-W %h:%p") || value.contains("-W '[%h]:%p'") => {
-            value.split_whitespace().rfind(|word| !word.starts_with('-') && !word.contains('%')).map(str::to_owned)
-        }
+        "proxycommand" if value.contains("-W %h:%p") || value.contains("-W '[%h]:%p'") => jump_of_command(value),
         _ => None,
     }
+}
+
+/// Converts `ssh -W %h:%p -p 2222 -l ops gate` into `ops@gate:2222`.
+fn jump_of_command(command: &str) -> Option<String> {
+    let (mut host, mut user, mut port) = (None, String::new(), String::new());
+    let mut words = crate::words::split(command)?.into_iter().skip(1);
+    while let Some(word) = words.next() {
+        let (flag, attached) = word.split_at_checked(2).unwrap_or_default();
+        let mut value = || if attached.is_empty() { words.next() } else { Some(attached.to_owned()) };
+        match flag {
+            "-p" => port = format!(":{}", value()?),
+            "-l" => user = format!("{}@", value()?),
+            "-W" | "-i" | "-o" | "-F" => drop(value()),
+            _ if word.starts_with('-') => {}
+            _ => host = Some(word),
+        }
+    }
+    Some(format!("{user}{}{port}", host?))
 }
 
 impl Inventory {
@@ -95,6 +111,7 @@ mod tests {
         };
         assert_eq!(jump("-o ProxyJump=a@b:22 -o X=no").as_deref(), Some("a@b:22"));
         assert_eq!(jump("-o ProxyCommand=\"ssh -W %h:%p -q a@b\"").as_deref(), Some("a@b"));
+        assert_eq!(jump("-o 'ProxyCommand=ssh b -W %h:%p -p2222 -l a -i key'").as_deref(), Some("a@b:2222"));
         assert_eq!(jump("-J gate").as_deref(), Some("gate"));
         assert_eq!(jump(""), None);
     }
