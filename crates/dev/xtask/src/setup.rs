@@ -116,7 +116,7 @@ pub(crate) fn run() -> Result<()> {
     Ok(())
 }
 
-fn is_there(program: &str) -> bool {
+pub(crate) fn is_there(program: &str) -> bool {
     FOLDERS.iter().any(|folder| Path::new(folder).join(program).exists())
 }
 
@@ -139,7 +139,7 @@ pub(crate) fn is_root() -> Result<bool> {
 }
 
 /// Installs with apt, as root or through sudo. A new machine must download the package lists first.
-fn install(packages: &[&str]) -> Result<()> {
+pub(crate) fn install(packages: &[&str]) -> Result<()> {
     if !is_there("apt-get") {
         bail!("this machine has no apt-get\nhint: install with its own package manager: {}", packages.join(" "));
     }

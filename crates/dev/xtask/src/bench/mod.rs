@@ -4,6 +4,7 @@ mod banners;
 mod cli;
 mod docker;
 mod gossip;
+mod hosts;
 mod http;
 mod measure;
 mod nodes;
@@ -39,6 +40,10 @@ enum Name {
     Slurm(slurm::Args),
     /// `--help`, `status` of 100 nodes and `nodes fold` of 10,000 names, compared with `nodeset`
     Cli(cli::Args),
+    /// A command on 20 and 200 hosts, with and without agents; compared with pssh, pdsh, clush and Ansible
+    Exec(hosts::ExecArgs),
+    /// `up` on 20 existing hosts, and adding a host to 1 and to 100
+    Hosts(hosts::UpArgs),
     /// Our gossip agent compared with Serf's: memory, joins, events, failures and queries, with 10 and 30 agents
     Gossip(gossip::Args),
     /// Tasks per second, latency, and a million waiting tasks; compared with Celery, `xargs` and plain spawning
@@ -63,6 +68,8 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     let (section, figures) = match &args.name {
         Name::Nodes(nodes) => ("nodes", nodes::run(nodes, &program)?),
         Name::Cli(cli) => ("cli", cli::run(cli, &program)?),
+        Name::Exec(exec) => ("exec", hosts::exec(exec, &program)?),
+        Name::Hosts(up) => ("hosts", hosts::up(up, &program)?),
         Name::Slurm(slurm) => ("slurm", slurm::run(slurm, &program)?),
         Name::Gossip(gossip) => ("gossip", gossip::run(gossip, &program)?),
         Name::Tasks(tasks) => ("tasks", tasks::run(tasks, &program)?),
