@@ -123,7 +123,15 @@ impl Context {
         if opened.authority.is_none() {
             lost_keys::refuse(&opened).await?;
         }
-        self.with_keys(compiled, opened)
+        let mut opened = self.with_keys(compiled, opened)?;
+        // Secrets from commands and from remote clients are only known now, and providers may need them.
+        if compiled.brought_secrets().next().is_some() {
+            let record = opened.store.cluster(&opened.name).await?;
+            let secrets = Secrets::read(&self.paths.pki(&opened.name))?;
+            opened.providers = self.providers(&opened.name, wanted(compiled, record.as_ref()), &secrets).await?;
+            opened.provider = Arc::new(opened.providers.clone());
+        }
+        Ok(opened)
     }
 
     /// Like `create`, for clusters that exist. Fails if the cluster has just been removed, instead of creating new keys for it.

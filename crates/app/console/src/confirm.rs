@@ -2,12 +2,14 @@
 
 use std::io::{BufRead as _, IsTerminal as _, Write as _};
 
-use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
+use nix::sys::termios::{LocalFlags, SetArg, Termios, tcgetattr, tcsetattr};
 
 use crate::error::Failure;
 
 /// The end of a prompt that waits for an answer.
 pub const PROMPT_END: &str = " [y/N] ";
+/// The same for an answer that must not be shown.
+pub const HIDDEN_PROMPT_END: &str = " (input is hidden): ";
 
 /// Returns true if the user agrees. Without a terminal and without `--yes`, fails with exit code 64.
 pub fn confirm(question: &str, yes: bool) -> Result<bool, Failure> {
@@ -30,17 +32,30 @@ pub fn confirm(question: &str, yes: bool) -> Result<bool, Failure> {
 
 /// Reads a line from the terminal without echo.
 pub fn ask_unseen(question: &str, line: &mut String) -> Result<(), Failure> {
-    let stdin = std::io::stdin();
-    let before = tcgetattr(&stdin).map_err(std::io::Error::from)?;
-    let mut unseen = before.clone();
-    unseen.local_flags.remove(LocalFlags::ECHO);
+    let _no_echo = NoEcho::enter()?;
     let mut stderr = std::io::stderr().lock();
     write!(stderr, "{question}")?;
     stderr.flush()?;
-    tcsetattr(&stdin, SetArg::TCSANOW, &unseen).map_err(std::io::Error::from)?;
-    let read = stdin.lock().read_line(line);
-    tcsetattr(&stdin, SetArg::TCSANOW, &before).map_err(std::io::Error::from)?;
-    writeln!(stderr)?;
-    read?;
-    Ok(())
+    std::io::stdin().lock().read_line(line)?;
+    Ok(writeln!(stderr)?)
+}
+
+/// The terminal does not show what is typed until this is dropped.
+pub struct NoEcho(Termios);
+
+impl NoEcho {
+    pub fn enter() -> std::io::Result<Self> {
+        let before = tcgetattr(std::io::stdin())?;
+        let mut unseen = before.clone();
+        unseen.local_flags.remove(LocalFlags::ECHO);
+        tcsetattr(std::io::stdin(), SetArg::TCSANOW, &unseen)?;
+        Ok(Self(before))
+    }
+}
+
+impl Drop for NoEcho {
+    fn drop(&mut self) {
+        // Nothing can be done if the terminal has gone.
+        tcsetattr(std::io::stdin(), SetArg::TCSANOW, &self.0).ok();
+    }
 }

@@ -16,7 +16,6 @@ impl Document for muster_api::LogLine {}
 impl Document for muster_api::MonitorEvent {}
 impl Document for muster_api::StatusDocument {}
 impl Document for muster_engine::DriftReport {}
-impl Document for muster_plan::Plan {}
 impl Document for muster_task::LogEvent {}
 impl Document for outcome::Document<'_> {}
 impl Document for Vec<muster_doc::DiagnosticDocument<'_>> {}

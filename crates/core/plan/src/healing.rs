@@ -171,6 +171,11 @@ impl Healer {
         verdicts
     }
 
+    /// Since when a node has been missing without interruption.
+    pub fn missed_since(&self, node: &NodeName) -> Option<Moment> {
+        self.nodes.get(node)?.missed_since
+    }
+
     /// Records that a repair was started.
     pub fn helped(&mut self, now: Moment, node: &NodeName, Repair { help, replaces }: Repair) {
         let past = self.nodes.entry(node.clone()).or_default();

@@ -248,7 +248,8 @@ impl<'a> Known<'a> {
             return Some("requested".to_owned());
         }
         if self.is_being_removed(name, machine) {
-            return Some("an earlier run started removing its machine".to_owned());
+            let detail = machine.detail.clone().filter(|_| machine.state == MachineState::Removing);
+            return Some(detail.unwrap_or_else(|| "an earlier run started removing its machine".to_owned()));
         }
         if !recorded && facts.is_none_or(|facts| facts.health != Health::Answers) {
             return Some("its machine is not recorded, and no agent of this cluster answers on it".to_owned());

@@ -15,11 +15,13 @@ pub(crate) fn read(name: GroupName, span: Span, tree: &Tree, context: &Context<'
     let what = format!("the group `{name}`");
     let Some(mut map) = MapReader::new(tree, &what, out) else { return empty(name, span) };
     let mut population = population(&mut map, out);
+    let spares = hosts::split_spares(&mut map, &mut population, out);
     let scale = work::scale(&mut map, &mut population, out);
     let group = GroupSpec {
         recipe: map.field("recipe").and_then(|field| values::recipe(&field, out)),
         population_span: map.get("count").or_else(|| map.get("hosts")).map_or(span, |tree| tree.span),
         population,
+        spares,
         needs: needs(&mut map, out),
         providers: values::providers(&mut map, context, out),
         image: map.optional("image", out),
@@ -73,6 +75,7 @@ fn empty(name: GroupName, span: Span) -> GroupSpec {
         span,
         recipe: None,
         population: Population::Count(Count { min: 1, max: 1 }),
+        spares: Vec::new(),
         population_span: span,
         needs: Vec::new(),
         providers: Vec::new(),

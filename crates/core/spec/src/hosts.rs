@@ -6,7 +6,7 @@ use muster_doc::read::{Field, Findings, MapReader};
 use muster_doc::{Diagnostic, Key, Node, Span, Tree, codes};
 use muster_types::NodeSet;
 
-use crate::model::HostSpec;
+use crate::model::{HostSpec, Population};
 use crate::values;
 
 const HINT: &str = "write an address or a host name, as in `10.0.0.7` or `cn7.example.org`";
@@ -29,14 +29,30 @@ pub(crate) fn read(key: &Key, tree: &Tree, out: &mut Findings) -> Vec<HostSpec> 
     hosts
 }
 
-/// Assigns node numbers to hosts, in the order of the list. A host that was a node `before` keeps its number. A new host gets the
-/// lowest number that was not in use, so that a node never changes its host while another one is being removed.
-pub fn number_hosts(places: &[String], before: &BTreeMap<u32, String>) -> Vec<u32> {
+/// Reads `spares`, and takes that many hosts from the end of the list.
+pub(crate) fn split_spares(map: &mut MapReader<'_>, population: &mut Population, out: &mut Findings) -> Vec<HostSpec> {
+    let Some(span) = map.get("spares").map(|tree| tree.span) else { return Vec::new() };
+    let count = usize::from(map.optional::<u16>("spares", out).unwrap_or(0));
+    let (message, hint) = match population {
+        _ if count == 0 => return Vec::new(),
+        Population::Hosts(hosts) if count < hosts.len() => return hosts.split_off(hosts.len() - count),
+        Population::Hosts(_) => ("`spares` leaves no host for a node", "list more hosts than spares"),
+        Population::Count(_) => ("`spares` needs `hosts`", "remove it: a provider creates replacements on demand"),
+    };
+    out.push(Diagnostic::error(codes::READ_NUMBER, message, hint).at(span, "too many"));
+    Vec::new()
+}
+
+/// Assigns node numbers to hosts, in the order of the list; spares get none. A host that was a node `before` keeps its number. A
+/// new host gets the lowest number that was not in use, so that a node never changes its host while another one is being removed.
+pub fn number_hosts(places: &[String], spares: usize, before: &BTreeMap<u32, String>) -> Vec<Option<u32>> {
     let known: BTreeMap<&str, u32> = before.iter().map(|(number, place)| (place.as_str(), *number)).collect();
-    let taken: BTreeSet<u32> = before.keys().copied().collect();
-    let mut free = (1..).filter(|number| !taken.contains(number));
-    let number = |place: &String| known.get(place.as_str()).copied().or_else(|| free.next()).unwrap_or(u32::MAX);
-    places.iter().map(number).collect()
+    let mut nodes_first: Vec<&str> = places.iter().map(String::as_str).collect();
+    nodes_first.sort_by_key(|place| !known.contains_key(place));
+    let spares: BTreeSet<&str> = nodes_first.into_iter().rev().take(spares).collect();
+    let mut free = (1..).filter(|number| !before.contains_key(number));
+    let number = |place| if spares.contains(place) { None } else { known.get(place).copied().or_else(|| free.next()) };
+    places.iter().map(String::as_str).map(number).collect()
 }
 
 /// Reads one host, or a set such as `n[01-16]`.
@@ -138,7 +154,17 @@ mod tests {
 
     fn number(places: &[&str], before: &[(u32, &str)]) -> Vec<u32> {
         let places: Vec<String> = places.iter().map(|place| (*place).to_owned()).collect();
-        number_hosts(&places, &before.iter().map(|(number, place)| (*number, (*place).to_owned())).collect())
+        let before = before.iter().map(|(number, place)| (*number, (*place).to_owned())).collect();
+        number_hosts(&places, 0, &before).into_iter().flatten().collect()
+    }
+
+    #[test]
+    fn spares_are_the_last_hosts_that_are_not_nodes() {
+        let places = ["a", "b", "c"].map(str::to_owned);
+        assert_eq!(number_hosts(&places, 1, &BTreeMap::new()), [Some(1), Some(2), None]);
+        let replaced = BTreeMap::from([(1, "c".to_owned()), (2, "b".to_owned())]);
+        assert_eq!(number_hosts(&places, 1, &replaced), [None, Some(2), Some(1)]);
+        assert_eq!(number_hosts(&places, 2, &replaced), [None, Some(2), None]);
     }
 
     #[test]

@@ -100,6 +100,8 @@ pub struct GroupSpec {
     pub span: Span,
     pub recipe: Option<Spanned<RecipeRef>>,
     pub population: Population,
+    /// The last entries of `hosts`, which are not part of `population`: replacements for the others.
+    pub spares: Vec<HostSpec>,
     /// Position of `count` or `hosts`; that of the group if neither is set.
     pub population_span: Span,
     /// Groups that must be ready before a node of this one is created.
@@ -142,6 +144,15 @@ pub struct GroupSpec {
 }
 
 impl GroupSpec {
+    /// All existing machines, including spares, in the order of the file.
+    pub fn hosts(&self) -> impl Iterator<Item = &HostSpec> {
+        let first = match &self.population {
+            Population::Hosts(hosts) => hosts.as_slice(),
+            Population::Count(_) => &[],
+        };
+        first.iter().chain(&self.spares)
+    }
+
     /// The variants that pass the filter.
     pub fn candidates(&self) -> impl Iterator<Item = &Variant> {
         self.variants.iter().filter(|variant| self.filter.as_ref().is_none_or(|filter| variant.passes(filter)))

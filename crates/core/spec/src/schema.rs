@@ -317,18 +317,8 @@ fn group(context: &SchemaContext<'_>) -> Entries {
     all.extend(entries([
         ("recipe", recipe),
         ("count", count()),
-        (
-            "hosts",
-            one_or_many(
-                "Existing machines, instead of `count`: names, sets of names, or mappings",
-                json!({"anyOf": [
-                    {"type": "string"},
-                    object("", host()),
-                    object("Hosts from a list of another tool", inventory()),
-                ]}),
-            )
-            .example(json!(["n[01-16].example.org"])),
-        ),
+        ("hosts", hosts()),
+        ("spares", number("How many of the last `hosts` are kept as replacements", 0).defaults_to(0).example(0)),
         ("needs", one_or_many("Groups that must be ready first", json!({"type": "string"})).example(json!(["db"]))),
         (
             "agent",
@@ -379,6 +369,13 @@ fn group(context: &SchemaContext<'_>) -> Entries {
         ),
     ]));
     all
+}
+
+fn hosts() -> Value {
+    let forms =
+        [json!({"type": "string"}), object("", host()), object("Hosts from a list of another tool", inventory())];
+    one_or_many("Existing machines, instead of `count`: names, sets of names, or mappings", json!({"anyOf": forms}))
+        .example(json!(["n[01-16].example.org"]))
 }
 
 fn count() -> Value {

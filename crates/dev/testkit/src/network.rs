@@ -28,7 +28,7 @@ impl Network {
     }
 
     /// The one that a process is in.
-    pub(crate) fn of(process: u32) -> Self {
+    pub fn of(process: u32) -> Self {
         Self(fs_err::File::open(format!("/proc/{process}/ns/net")).expect("it runs").into_parts().0)
     }
 

@@ -20,6 +20,7 @@ for library in "$tools"/usr/lib/*/libwrap.so.0*; do
 done
 mkdir -p "$layer/etc/pam.d"; cp "$tools/etc/pam.d/sudo" "$layer/etc/pam.d"
 if [ -e "$tools/bin/tcsh" ]; then cp "$tools/bin/tcsh" "$layer/usr/bin"; fi
+if [ -e "$tools/bin/busybox" ]; then cp "$tools/bin/busybox" "$layer/usr/bin"; fi
 if [ -e "$folder/program" ]; then
     mkdir -p "$layer/usr/local/lib/muster"; cp "$folder/program" "$layer/usr/local/lib/muster/muster"
 fi
@@ -55,6 +56,8 @@ PermitRootLogin prohibit-password
 PasswordAuthentication no
 UsePAM no
 UseDNS no
+# The default key exchange takes ten times the processor time.
+KexAlgorithms curve25519-sha256
 SETTINGS
 
 ip link set lo up

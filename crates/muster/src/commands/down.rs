@@ -67,11 +67,16 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     }
     // A node that was never created has no data to lose.
     let made = opened.nodes().await?.iter().filter(|node| node.machine.is_some()).count();
-    let nodes = made.max(opened.provider.list(&Tags::new()).await?.len());
+    let listed: Vec<_> = opened.provider.list(&Tags::new()).await?.into_iter().map(|machine| machine.name).collect();
+    let nodes = made.max(listed.len());
     let noun = if nodes == 1 { "node" } else { "nodes" };
     if !confirm(&format!("Remove cluster {name} with its {nodes} {noun} and all their data?"), context.yes)? {
         printer.note("Nothing was changed.");
         return Ok(ExitStatus::FAILED);
+    }
+    let hosts = opened.hosts(printer);
+    if let Some(hosts) = &hosts {
+        hosts.ask_password(&[], &listed).await?;
     }
     let interrupt = Interrupt::listen(printer, format!("muster down {name}"))?;
     let Ready { engine, events } = opened.engine("down", Orders::default())?;
@@ -79,13 +84,14 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     let working = remove(&name, engine, interrupt.token.clone(), context);
     let (outcome, shown) = tokio::join!(working, show(events, &context.printer, &context.paths));
     shown?;
+    let left = if hosts.is_some_and(|hosts| hosts.show_remains()) { "nothing else" } else { "nothing" };
     let outcome = outcome?;
     if outcome.exit == Exit::Done {
         remove_expired::settle(context).await?;
     }
     if printer.is_text() && outcome.exit == Exit::Done {
         let took = muster_console::output::table::duration(outcome.took.as_millis());
-        printer.note(&format!("{name}: {} removed, nothing is left, in {took}", outcome.removed.len()));
+        printer.note(&format!("{name}: {} removed, {left} is left, in {took}", outcome.removed.len()));
     } else {
         summary(&outcome, printer)?;
     }

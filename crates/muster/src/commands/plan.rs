@@ -7,15 +7,22 @@ use muster_cluster::context::Context;
 use muster_cluster::expiry::text;
 use muster_cluster::file;
 use muster_cluster::file::read::ReadingArgs;
+use muster_cluster::hosts;
 use muster_cluster::open::Orders;
 use muster_cluster::run::apply::usually;
 use muster_cluster::run::plan_file::{self, Made, PlanFile};
+use muster_console::documents;
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
-use muster_console::output::DocumentType;
+use muster_console::output::Printer;
 use muster_console::output::printer::Tone;
+use muster_engine::FileChange;
 use muster_engine::compile::Compiled;
+use muster_plan::Plan;
 use muster_stdx::chain;
+use muster_types::{NodeName, fold_names};
+use schemars::JsonSchema;
+use serde::Serialize;
 
 use crate::commands::up::policy;
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
@@ -24,7 +31,7 @@ use crate::declaration::{Declaration, Execution, Route, Run, Section};
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  muster plan cluster.yaml\n  muster plan --detailed-exitcode   exit with 2 if something would change\n  \
-                        muster plan --json\n  muster plan -o monday.plan        then, if nothing has changed: muster up monday.plan"
+                        muster plan --diff                with the changes in the files of nodes\n  muster plan --json\n  muster plan -o monday.plan        then, if nothing has changed: muster up monday.plan"
 )]
 pub(crate) struct Args {
     /// The cluster file; default: cluster.yaml in this folder, or the file that the cluster was created from
@@ -34,6 +41,9 @@ pub(crate) struct Args {
     /// Plan to replace the machines of these nodes
     #[arg(long, value_name = "NODES")]
     replace: Option<String>,
+    /// Also show the changes in files, compared with their current content on the nodes
+    #[arg(long)]
+    diff: bool,
     /// Exit with 2 if something would change
     #[arg(long)]
     detailed_exitcode: bool,
@@ -42,9 +52,24 @@ pub(crate) struct Args {
     output: Option<PathBuf>,
 }
 
+/// What `muster up` would do.
+#[derive(Debug, Serialize, JsonSchema)]
+struct Document<'a> {
+    #[serde(flatten)]
+    plan: &'a Plan,
+    /// The changes in files; only with `--diff`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    files: Option<Vec<FileChange>>,
+}
+
+documents! {
+    const DOCUMENTS:
+    "plan" => Document<'_>,
+}
+
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: Some(Section::Build(2)),
-    documents: &[&[DocumentType::of::<muster_plan::Plan>("plan")]],
+    documents: &[DOCUMENTS],
     execution: |args| Execution { reading: args.reading.clone(), ..Execution::new(Route::Look(Permission::Operate)) },
     run: Run::Command(|args, context| Box::pin(run(args, context))),
 };
@@ -61,8 +86,11 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     let opened = context.look_at(&mut compiled).await?;
     let policy = policy(args.replace.as_deref(), &opened).await?;
     let replace = policy.replace.clone();
+    hosts::replace(&replace, &mut compiled, &opened, &context.printer).await?;
     let engine = opened.engine("plan", Orders { policy, ..Orders::default() })?.engine;
-    let plan = engine.plan(&compiled).await?;
+    let hosts = opened.hosts(&context.printer);
+    let plan = hosts::plan(&engine, &compiled, hosts.as_ref()).await?;
+    let files = if args.diff { Some(engine.file_changes(&compiled).await) } else { None };
     if let Some(path) = &args.output {
         check_output(path, &compiled)?;
         let reality = engine.preconditions().await.unwrap_or_default();
@@ -72,6 +100,9 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     }
     if context.printer.is_text() {
         context.printer.line(plan.to_string().trim_end());
+        for change in files.iter().flatten() {
+            show_change(change, &context.printer);
+        }
         if let Some(words) = &text::planned(compiled.spec.lifetime) {
             context.printer.line(words);
         }
@@ -79,15 +110,29 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
             context.printer.line(&format!("\n{words}"));
         }
     } else {
-        context.printer.json(&plan)?;
+        context.printer.json(&Document { plan: &plan, files })?;
     }
     if let Some(error) = engine.obstacle().await {
         let words = format!("{} `up` will be refused: {}", context.printer.tone("warning:", Tone::Busy), chain(&error));
         context.printer.note(&words);
         context.printer.hint(&error.hint());
+    } else if let Some(hosts) = &hosts {
+        hosts.warn_of_problems(&plan, &compiled).await;
     }
     let pending = args.detailed_exitcode && !plan.is_empty();
     Ok(if pending { ExitStatus::PENDING } else { ExitStatus::DONE })
+}
+
+fn show_change(change: &FileChange, printer: &Printer) {
+    let nodes = fold_names(change.nodes.iter().map(NodeName::as_str));
+    printer.line(&format!("\n{} on {nodes}: {}", change.path.as_deref().unwrap_or("files"), change.summary));
+    for line in change.diff.lines() {
+        printer.line(&match line.chars().next() {
+            Some('+') => printer.data_tone(line, Tone::Good),
+            Some('-') => printer.data_tone(line, Tone::Bad),
+            _ => line.to_owned(),
+        });
+    }
 }
 
 /// Whether the plan can be saved to this file, and applied later.

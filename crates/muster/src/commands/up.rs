@@ -7,6 +7,7 @@ use muster_cluster::context::Context;
 use muster_cluster::file;
 use muster_cluster::file::ClusterFile;
 use muster_cluster::file::read::ReadingArgs;
+use muster_cluster::hosts;
 use muster_cluster::open::Opened;
 use muster_cluster::run::apply::{Order, RemovalOrder, Work};
 use muster_cluster::run::plan_file::PlanFile;
@@ -77,6 +78,7 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
         Some(kept) => Policy { replace: kept.replace.clone(), ..Policy::default() },
         None => policy(args.replace.as_deref(), &opened).await?,
     };
+    hosts::replace(&policy.replace, &mut compiled, &opened, &context.printer).await?;
     policy.batch = args.batch;
     let order = Order { command: "up", again, policy, scale: Vec::new(), victims: RemovalOrder::Highest, kept };
     args.work.carry_out(order, &ClusterFile { compiled, opened }, context).await

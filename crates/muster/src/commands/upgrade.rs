@@ -25,7 +25,7 @@ pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 ///
 /// Each node is drained, restarted with this program, checked and put back into service, as by `muster node reboot`. Stops
 /// at the first failure and leaves the other nodes unchanged. Older agents work with a newer program, so the update is not
-/// urgent.
+/// urgent. On existing hosts, only the agent is restarted: the machine and its services keep running.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  muster upgrade\n  muster upgrade demo --batch 10%")]
 pub(crate) struct Args {
@@ -56,7 +56,7 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
         context.printer.note(&format!("{}: all agents are up to date ({VERSION})", opened.name));
         return Ok(ExitStatus::DONE);
     }
-    let order = Operation { kind: NodeOperation::Reboot, nodes, again: format!("muster upgrade {}", opened.name) };
+    let order = Operation { kind: NodeOperation::Upgrade, nodes, again: format!("muster upgrade {}", opened.name) };
     let rolling = OperationOptions { draining: args.draining, batch: Some(args.batch) };
     let done = node_operations::carry_out(order, rolling, &cluster, context).await?;
     let left = behind(&status(opened).await?);

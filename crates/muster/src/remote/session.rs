@@ -3,7 +3,7 @@
 use std::io::IsTerminal as _;
 
 use muster_api::{ExecExit, Frame, FrameKind, WindowSize};
-use muster_console::confirm::PROMPT_END;
+use muster_console::confirm::{HIDDEN_PROMPT_END, NoEcho, PROMPT_END};
 use muster_console::error::Failure;
 use muster_console::exit::CODE_BROKEN_PIPE;
 use muster_console::exit::ExitStatus;
@@ -61,7 +61,12 @@ async fn show(
     ends_with_reader: bool,
 ) -> Result<ExecExit, Failure> {
     let printer = Printer::new(Format::Text);
+    let mut no_echo = None;
     while let Some(frame) = receiver.recv().await.map_err(|error| unreachable(error, process))? {
+        drop(no_echo.take());
+        if frame.payload.ends_with(HIDDEN_PROMPT_END.as_bytes()) {
+            no_echo = NoEcho::enter().ok();
+        }
         match frame.kind {
             FrameKind::Stdout => printer.raw(&frame.payload),
             FrameKind::Stderr => printer.raw_error(&frame.payload),
@@ -71,7 +76,7 @@ async fn show(
         if ends_with_reader && !printer.is_read() {
             return Ok(ExecExit { code: CODE_BROKEN_PIPE, error: None, stdin_bytes: None });
         }
-        if frame.payload.ends_with(PROMPT_END.as_bytes()) {
+        if no_echo.is_some() || frame.payload.ends_with(PROMPT_END.as_bytes()) {
             asked.notify_one();
         }
     }

@@ -23,7 +23,8 @@ fn hosts_become_nodes_and_are_left_as_they_were() {
     let _inside = hosts.enter();
     let sandbox = Sandbox::new(crate::program());
     let names = ["a1", "a2", "a3"];
-    let look = "hostname; cat /etc/motd; stat -c %a /etc/motd; find /etc /usr/local /var/lib -name '*muster*'";
+    let look =
+        "hostname; cat /etc/motd; stat -c %a /etc/motd; find /etc /usr/local /var/lib -maxdepth 3 -name '*muster*'";
     for name in names {
         hosts.run(name, "echo 'how it was' >/etc/motd; chmod 640 /etc/motd");
     }

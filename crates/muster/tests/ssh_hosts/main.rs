@@ -7,8 +7,16 @@ mod commands;
 mod contract;
 #[path = "../contract_agent/mod.rs"]
 mod contract_agent;
+mod faults;
 mod guide;
+mod kills;
+mod lab;
+mod machines;
+mod operation;
 mod refusals;
+mod slurm;
+mod spares;
+mod transfer;
 
 use std::path::PathBuf;
 

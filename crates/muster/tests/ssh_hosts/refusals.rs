@@ -2,9 +2,11 @@
 
 use muster_testkit::{Sandbox, SshHosts};
 
+use crate::lab::{Lab, TRACES, assert_says};
+
 #[test]
 fn hosts_of_another_cluster_are_left_to_it() {
-    let Some(hosts) = SshHosts::new(3, 0) else { return };
+    let Some(hosts) = SshHosts::with_program(3, &crate::program()) else { return };
     let _inside = hosts.enter();
     let sandbox = Sandbox::new(crate::program());
     let file = |name: &str, more: &str| {
@@ -35,33 +37,16 @@ fn hosts_of_another_cluster_are_left_to_it() {
 }
 
 #[test]
-fn each_host_that_cannot_be_used_is_named_with_the_cause_and_the_fix() {
-    let Some(hosts) = SshHosts::new(5, 0) else { return };
-    let _inside = hosts.enter();
-    let sandbox = Sandbox::new(crate::program());
-    hosts.run("a1", "printf '#!/bin/sh\necho 1000000000\n' >/usr/bin/date");
-    hosts.run("a2", "rm /usr/bin/apt-get");
-    hosts.run("a3", "mount -t tmpfs -o noexec tmpfs /usr/local");
-    hosts.run("a4", "mount -t tmpfs -o ro tmpfs /var/lib");
-    let up = |settings: &str| {
-        let config = hosts.config().display().to_string();
-        let file = format!("cluster: lab\nssh: {{ config: {config} }}\ngroups: {{ web: {{ {settings} }} }}\n");
-        sandbox.write("cluster.yaml", &file);
-        sandbox.muster(&["up", "--yes"])
-    };
-
-    // What can be seen before the first change.
-    let refused = up("hosts: [a1, a2, a5], cloud_init: { packages: [htop] }").exits(1);
-    for words in
-        ["2 of 3 hosts cannot be used", "a1: the clock is wrong", "a2: packages can only be installed with apt", "htop"]
-    {
-        assert!(refused.stderr.contains(words), "{words}: {refused}");
-    }
-    // What only the change itself shows. The others go on.
-    let partly = up("hosts: [a3, a4, a5]").exits(3);
-    for words in ["a3: the agent's file system does not allow running programs", "a4: read-only file system"] {
-        assert!(partly.stderr.contains(words), "{words}: {partly}");
-    }
-    sandbox.muster(&["exec", "web-3", "--", "true"]).success();
-    sandbox.muster(&["down", "lab", "--yes"]).success();
+fn a_file_that_does_not_fit_its_hosts_changes_none_of_them() {
+    let Some(lab) = SshHosts::new(3, 0).map(Lab::on) else { return };
+    lab.replace_program("a1", "uname", "echo riscv64");
+    lab.hosts.run("a2", "rm /usr/bin/apt-get; echo 'PRETTY_NAME=\"Rocky Linux 9\"' >/etc/os-release");
+    lab.describe("hosts: [a1, a2, a3], cloud_init: { packages: [htop] }");
+    let expected = [
+        "2 of 3 hosts cannot be used",
+        "/muster-riscv64 is missing",
+        "a2: packages can only be installed with apt (Rocky Linux 9: htop)",
+    ];
+    assert_says(&lab.muster("up").exits(1), &expected);
+    assert_eq!(lab.hosts.run("a3", TRACES), "");
 }

@@ -13,6 +13,7 @@ mod error;
 #[cfg(feature = "fake")]
 pub mod fake;
 mod helper;
+mod hosts;
 mod types;
 
 pub use account::{Account, Resource};
@@ -20,6 +21,7 @@ pub use bakery::{BakeProgress, BakeRequest, BakedImage, Bakery, BakeryContext, I
 pub use diagnosis::{Finding, Verdict};
 pub use error::{ProviderError, Status};
 pub use helper::{Helper, HelperError, find_helper, helper_command};
+pub use hosts::{ExistingHosts, Remains};
 pub use types::{
     Capabilities, HostFolder, Machine, MachineBatch, MachineRequest, MachineState, PrivateNetwork, Publication, Repair,
     Size, Tags,
@@ -127,6 +129,11 @@ pub trait Provider: Send + Sync {
     /// Machines that existed before keep the files that their nodes' configuration has written, when they are removed from now on.
     fn keep_files(&self) {}
 
+    /// Further operations, if its machines exist independently of clusters.
+    fn existing_hosts(&self) -> Option<&dyn ExistingHosts> {
+        None
+    }
+
     /// Lists all machines with all of `tags`, in any state.
     async fn list(&self, tags: &Tags) -> Result<Vec<Machine>, ProviderError>;
 
@@ -182,6 +189,16 @@ pub trait Provider: Send + Sync {
     async fn stop(&self, id: &MachineId) -> Result<(), ProviderError>;
 
     async fn reboot(&self, id: &MachineId) -> Result<(), ProviderError>;
+
+    /// Whether `update_agent` works for this machine. Other machines get the current program when they boot.
+    fn updates_agent(&self, _id: &MachineId) -> bool {
+        false
+    }
+
+    /// Replaces the agent by this program and restarts it, while the machine keeps running.
+    async fn update_agent(&self, id: &MachineId) -> Result<(), ProviderError> {
+        Err(ProviderError::permanent("update the agent", "this provider does not support it").machine(id))
+    }
 
     /// Changes a machine's resources, even while it is running, and adds these tags to its own. Only called for machines that are
     /// listed with their size.

@@ -29,7 +29,7 @@ pub struct Engine {
     pub(crate) config: EngineConfig,
     pub(crate) voice: CurrentRun,
     hold: Mutex<Option<Arc<LeaseGuard>>>,
-    prepared: Mutex<Option<Prepared>>,
+    pub(crate) prepared: Mutex<Option<Prepared>>,
     /// Recorded when a plan is executed.
     pub(crate) wishes: Mutex<Overrides>,
 }

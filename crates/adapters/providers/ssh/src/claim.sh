@@ -9,28 +9,51 @@ look() {
     if [ -e "$claim_file" ]; then cat "$claim_file"; fi
 }
 
-# CLAIM BOOTSTRAP REMOVAL: takes the host if nobody has it. A link is made or fails, whoever else tries at the same time.
-take() {
-    umask 077
-    mkdir -p "$home" || return 1
-    printf '%s\n' "$1" >"$claim_file.$$" || return 1
-    if ln "$claim_file.$$" "$claim_file" 2>/dev/null; then
-        mkdir -p "$home/files" "$data" && printf '%s\n' "$2" >"$data/bootstrap.json" && printf '%s\n' "$3" >"$home/remove"
-    fi
-    rm -f "$claim_file.$$"
-    [ -e "$claim_file" ]
+# TOKEN: whether the claim has this token, which is given as JSON.
+is_claimed_by() {
+    grep -qsF "\"token\":$1" "$claim_file"
 }
 
-# Brings back files that the node's configuration has overwritten, and removes those that it has made.
+# Prints the packages and users of the host.
+inventory() {
+    awk '/^Package:/ { name = $2 } /^Status:.* installed$/ { print "package", name }' /var/lib/dpkg/status 2>/dev/null
+    sed 's/:.*//; s/^/user /' /etc/passwd
+}
+
+# CLAIM TOKEN SPARE BOOTSTRAP REMOVAL: takes the host if nobody has it, or if it is claimed with the token SPARE. A link is made or
+# fails, whoever else tries at the same time. `cat` writes the files, because shells do not name the cause of a failure.
+take() {
+    lock_host
+    umask 077
+    mkdir -p "$home" || return 1
+    if ! printf '%s\n' "$1" | cat >"$claim_file.$$"; then rm -f "$claim_file.$$"; rmdir "$home" 2>/dev/null; return 1; fi
+    if is_claimed_by "$3"; then mv -f "$claim_file.$$" "$claim_file"; else ln "$claim_file.$$" "$claim_file"; fi
+    rm -f "$claim_file.$$"
+    [ -e "$claim_file" ] || return 1
+    is_claimed_by "$2" || return 0
+    printf '%s\n' "$5" | cat >"$home/remove" || return 1
+    [ -n "$4" ] || return 0
+    [ -s "$home/inventory" ] || inventory >"$home/inventory" || return 1
+    mkdir -p "$home/files" "$data" && printf '%s\n' "$4" | cat >"$data/bootstrap.json"
+}
+
+# Removes the files that the node's configuration has made, and brings back those that it has overwritten.
 restore_files() {
-    if [ -d "$home/files" ]; then
-        (cd "$home/files" && find . ! -type d) | while IFS= read -r file; do
-            file=${file#./}
-            mkdir -p "/$(dirname "$file")"
-            cp -a "$home/files/$file" "/$file.muster-old" && mv -f "/$file.muster-old" "/$file"
-        done
-    fi
     if [ -f "$home/made" ]; then
-        while IFS= read -r file; do rm -f "$file"; done <"$home/made"
+        while IFS= read -r file; do [ -d "$file" ] || rm -f "$file" || return 1; done <"$home/made"
     fi
+    [ -d "$home/files" ] || return 0
+    (cd "$home/files" && find . ! -type d) | while IFS= read -r file; do
+        file=${file#.}
+        mkdir -p "$(dirname "$file")" && cp -p "$home/files$file" "$file.muster-old" && mv -f "$file.muster-old" "$file" ||
+            { rm -f "$file.muster-old"; cp -p "$home/files$file" "$file"; } || exit 1
+        restorecon "$file" 2>/dev/null || :
+    done || return 1
+    if [ -d /run/systemd/system ]; then systemctl daemon-reload || :; fi
+}
+
+# Removes the claim, and prints the packages and users that were added since it was made.
+release() {
+    added=$([ -s "$home/inventory" ] && inventory | grep -vxFf "$home/inventory")
+    rm -rf "$home/files" "$home/made" && rm -rf "$home" && echo "$added"
 }

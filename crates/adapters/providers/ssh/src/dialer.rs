@@ -3,48 +3,80 @@
 use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use muster_api::AGENT_PORT;
 use muster_provider::Dialer;
-use muster_ssh::{Client, Session, SshDialer, Target};
+use muster_ssh::{Client, Resolved, Session, SshDialer, SshError};
 use parking_lot::Mutex;
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, ToSocketAddrs, lookup_host};
+use tokio::time::timeout;
 
-use crate::record::Records;
+use crate::record::{Record, Records, Route};
 
-/// The timeout of a direct connection, in case a firewall drops packets. Applies once per host.
-const DIRECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeout of a connection by a way that is not known to work, in case a firewall drops packets.
+const TRIAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) struct HostDialer {
     client: Client,
     records: Records,
-    /// By the hosts' own addresses; cleared when hosts are added or removed.
+    /// Both by the hosts' own addresses.
+    hosts: Mutex<HashMap<IpAddr, Record>>,
     ways: Mutex<HashMap<IpAddr, Way>>,
 }
 
 /// How a host is reached.
 #[derive(Clone)]
 enum Way {
-    /// At this name or address, which with NAT differs from the host's own.
-    Direct(Arc<str>),
+    /// At this address, which with NAT differs from the host's own.
+    Direct(IpAddr),
     /// Through this session: with the host itself, or with its jump host.
     Through(Session),
 }
 
+impl Way {
+    async fn connect(&self, address: SocketAddr) -> io::Result<TcpStream> {
+        match self {
+            Self::Direct(ip) => direct((*ip, address.port())).await,
+            Self::Through(session) => SshDialer::new(session.clone()).connect(address).await,
+        }
+    }
+}
+
 impl HostDialer {
     pub(crate) fn new(client: Client, records: Records) -> Self {
-        Self { client, records, ways: Mutex::default() }
+        Self { client, records, hosts: Mutex::default(), ways: Mutex::default() }
     }
 
-    /// Must be called when hosts have changed.
-    pub(crate) fn forget(&self) {
-        self.ways.lock().clear();
+    /// Must be called when a host has left or changed.
+    pub(crate) fn forget(&self, record: &Record) {
+        if let Some(address) = &record.address {
+            self.hosts.lock().remove(address);
+            self.ways.lock().remove(address);
+        }
     }
 
-    fn remember(&self, address: IpAddr, way: Way) {
-        self.ways.lock().insert(address, way);
+    /// Whether the agent accepts connections by the recorded route. Needs no log-in to the host.
+    pub(crate) async fn reaches_agent(&self, record: &Record) -> bool {
+        let (Some(route), Some(ip)) = (&record.route, record.address) else { return false };
+        self.follow(route, SocketAddr::new(ip, AGENT_PORT)).await.is_ok()
+    }
+
+    /// Whether the agent accepts connections by any way.
+    pub(crate) async fn finds_agent(&self, record: &Record) -> bool {
+        let Some(ip) = record.address else { return false };
+        self.connect(SocketAddr::new(ip, AGENT_PORT)).await.is_ok()
+    }
+
+    /// Connects to the agent by the best way. `None`: only through the host's own `sshd`.
+    pub(crate) async fn find_route(&self, session: &Session, ip: IpAddr) -> io::Result<Option<Route>> {
+        self.find_way(session, SocketAddr::new(ip, AGENT_PORT)).await?;
+        Ok(match self.known(ip) {
+            Some(Way::Direct(ip)) => Some(Route::Direct(ip)),
+            Some(Way::Through(jump)) if !jump.is_same(session) => Some(Route::Jump(jump.target().clone())),
+            _ => None,
+        })
     }
 
     fn known(&self, address: IpAddr) -> Option<Way> {
@@ -52,60 +84,90 @@ impl HostDialer {
         ways.get(&address).filter(|way| !matches!(way, Way::Through(session) if !session.is_alive())).cloned()
     }
 
-    fn target(&self, address: IpAddr) -> io::Result<Target> {
-        let records = self.records.all()?;
-        let found = records.into_iter().find(|record| record.address == Some(address));
-        let unknown = || {
+    fn record(&self, address: IpAddr) -> io::Result<Record> {
+        let mut hosts = self.hosts.lock();
+        if !hosts.contains_key(&address) {
+            *hosts = self.records.all()?.into_iter().filter_map(|record| Some((record.address?, record))).collect();
+        }
+        hosts.get(&address).cloned().ok_or_else(|| {
             io::Error::new(io::ErrorKind::HostUnreachable, format!("no host of this cluster has the address {address}"))
-        };
-        found.map(|record| record.target).ok_or_else(unknown)
+        })
     }
 
-    /// Tries a direct connection first, and remembers what worked.
-    async fn find_way(&self, address: SocketAddr) -> io::Result<TcpStream> {
-        let target = self.target(address.ip())?;
-        let failed = |error: muster_ssh::SshError| io::Error::new(io::ErrorKind::HostUnreachable, error);
-        let resolved = self.client.resolve(&target).await.map_err(failed)?;
-        if resolved.is_direct() {
-            let host: Arc<str> = resolved.host.into();
-            if let Ok(stream) = direct(&host, address.port()).await {
-                self.remember(address.ip(), Way::Direct(host));
-                return Ok(stream);
-            }
-        }
-        let session = self.client.connect(&target).await.map_err(failed)?;
-        // Hosts behind the same jump host share its connection.
-        let session = session.jump().cloned().unwrap_or(session);
-        let stream = SshDialer::new(session.clone()).connect(address).await?;
-        self.remember(address.ip(), Way::Through(session));
+    async fn follow(&self, route: &Route, address: SocketAddr) -> io::Result<TcpStream> {
+        let way = match route {
+            Route::Direct(ip) => Way::Direct(*ip),
+            Route::Jump(jump) => Way::Through(self.client.connect(jump).await.map_err(unreachable)?),
+        };
+        timeout(TRIAL_TIMEOUT, self.try_way(way, address)).await?
+    }
+
+    /// Remembers the way if it works.
+    async fn try_way(&self, way: Way, address: SocketAddr) -> io::Result<TcpStream> {
+        let stream = way.connect(address).await?;
+        self.ways.lock().insert(address.ip(), way);
         Ok(stream)
+    }
+
+    async fn find_way(&self, session: &Session, address: SocketAddr) -> io::Result<TcpStream> {
+        // The last resort is tried first: otherwise it would be chosen for an agent that starts between two attempts.
+        let tunnel = self.try_way(Way::Through(session.clone()), address).await;
+        let better = async {
+            if let Some(jump) = session.jump() {
+                // Hosts behind the same jump host share its connection.
+                return self.try_way(Way::Through(jump.clone()), address).await;
+            }
+            let stream = direct((session.resolved().host.as_str(), address.port())).await?;
+            self.ways.lock().insert(address.ip(), Way::Direct(stream.peer_addr()?.ip()));
+            Ok(stream)
+        };
+        // If only the port of `sshd` is forwarded to the host, other ports of that address belong to another machine.
+        if session.resolved().has_proxy_command || (session.jump().is_none() && is_port_forwarded(session).await) {
+            return tunnel;
+        }
+        timeout(TRIAL_TIMEOUT, better).await.map_err(io::Error::from).and_then(|stream| stream).or(tunnel)
     }
 }
 
-async fn direct(host: &str, port: u16) -> io::Result<TcpStream> {
-    let stream = tokio::time::timeout(DIRECT_TIMEOUT, TcpStream::connect((host, port))).await??;
+/// Whether the host is reached at an unusual port of an address that is not its own.
+async fn is_port_forwarded(session: &Session) -> bool {
+    let Resolved { host, port, .. } = session.resolved();
+    let is_own = |found: SocketAddr| Some(found.ip()) == session.address();
+    *port != 22 && !lookup_host((host.as_str(), *port)).await.is_ok_and(|mut all| all.any(is_own))
+}
+
+async fn direct(address: impl ToSocketAddrs) -> io::Result<TcpStream> {
+    let stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
     Ok(stream)
+}
+
+fn unreachable(error: SshError) -> io::Error {
+    io::Error::new(io::ErrorKind::HostUnreachable, error)
 }
 
 #[async_trait]
 impl Dialer for HostDialer {
     async fn connect(&self, address: SocketAddr) -> io::Result<TcpStream> {
-        match self.known(address.ip()) {
-            Some(Way::Direct(host)) => direct(&host, address.port()).await,
-            Some(Way::Through(session)) => SshDialer::new(session).connect(address).await,
-            None => self.find_way(address).await,
+        if let Some(way) = self.known(address.ip()) {
+            return way.connect(address).await;
         }
+        let record = self.record(address.ip())?;
+        if let Some(route) = &record.route
+            && let Ok(stream) = self.follow(route, address).await
+        {
+            return Ok(stream);
+        }
+        self.find_way(&self.client.connect(&record.target).await.map_err(unreachable)?, address).await
     }
 
     /// Sends the ping from the jump host. Without one, a command on the host is the test.
     async fn ping(&self, address: IpAddr) -> io::Result<()> {
-        let target = self.target(address)?;
-        let failed = |error: muster_ssh::SshError| io::Error::new(io::ErrorKind::HostUnreachable, error);
-        let session = self.client.connect(&target).await.map_err(failed)?;
+        let target = self.record(address)?.target;
+        let session = self.client.connect(&target).await.map_err(unreachable)?;
         match session.jump() {
             Some(jump) => SshDialer::new(jump.clone()).ping(address).await,
-            None => session.run(":").await.map(drop).map_err(failed),
+            None => session.run(":").await.map(drop).map_err(unreachable),
         }
     }
 }

@@ -1,18 +1,26 @@
-//! Claims a host, installs and observes its agent, and restores the host.
+//! Claims a host, observes its agent, and restores the host.
 
-use muster_provider::{Machine, MachineState};
-use muster_ssh::install::{self, Programs};
-use muster_ssh::{Problem, Session, SshError, quote};
-use muster_types::Redacted;
+use muster_provider::{ProviderError, Remains};
+use muster_ssh::install;
+use muster_ssh::{Problem, Session, SshError, Target, quote};
+use muster_types::ClientToken;
+use serde_json::json;
 
 use crate::claim::{Claim, FREE_IT, FUNCTIONS, Found, parse};
 use crate::record::Record;
 
-/// Claims the host for a node, unless it is claimed for it already. Needs root's rights, like all functions here.
-pub(crate) async fn take(session: &Session, claim: &Claim, user_data: &Redacted<String>) -> Result<(), Refusal> {
+/// Claims the host, unless it has this claim already. Replaces a claim with the token `spare`. Needs root's rights, like all
+/// functions here.
+pub(crate) async fn take(
+    session: &Session,
+    claim: &Claim,
+    spare: Option<&ClientToken>,
+    user_data: &str,
+) -> Result<(), Refusal> {
     let text = serde_json::to_string(claim).map_err(|error| Refusal::Unreadable(error.to_string()))?;
-    let removal = removal(false);
-    let arguments = [text.as_str(), user_data.expose(), &removal].map(quote).join(" ");
+    let (token, spare) = (json!(claim.token).to_string(), json!(spare).to_string());
+    let removal = removal(&claim.token, false);
+    let arguments = [text.as_str(), &token, &spare, user_data, &removal].map(quote).join(" ");
     let found = look_after(session, &format!("take {arguments} || exit 1")).await?;
     match found.claim {
         Some(found) if found.token == claim.token => Ok(()),
@@ -36,6 +44,14 @@ impl From<SshError> for Refusal {
 }
 
 impl Refusal {
+    pub(crate) fn for_provider(self, operation: &'static str, target: &Target) -> ProviderError {
+        let (message, hint) = self.words(&target.to_string());
+        match self {
+            Self::Ssh(error) => error.for_provider(operation),
+            _ => ProviderError::permanent(operation, message).hint(hint),
+        }
+    }
+
     /// The error message and a hint.
     pub(crate) fn words(&self, host: &str) -> (String, String) {
         match self {
@@ -57,42 +73,33 @@ async fn look_after(session: &Session, script: &str) -> Result<Found, Refusal> {
         .ok_or_else(|| Refusal::Unreadable("cannot parse its claim (/var/lib/muster-host/claim.json)".to_owned()))
 }
 
-/// Installs the agent if it is missing, and starts it.
-pub(crate) async fn start(session: &Session, programs: &Programs) -> Result<(), SshError> {
-    install::install(session, programs, None).await
-}
-
-/// Converts the state of a host into a machine. `None` if the host does not have the cluster's claim.
-pub(crate) fn machine(record: &Record, found: &Result<Found, Refusal>) -> Option<Machine> {
-    let (state, detail) = match found {
-        Ok(Found { claim: Some(claim), runs, is_installed }) if claim.token == record.token => {
-            match (runs, is_installed) {
-                (true, _) => (MachineState::Running, None),
-                (false, true) => (MachineState::Stopped, Some("the agent does not run".to_owned())),
-                (false, false) => (MachineState::Creating, None),
-            }
-        }
-        Ok(_) => return None,
-        Err(refusal) => (MachineState::Stopped, Some(refusal.words(&record.target.to_string()).0)),
-    };
-    Some(record.machine(state, detail))
-}
-
 /// Removes the agent and its data from the host, and restores overwritten files. Removes the claim last, so that an interrupted
 /// removal can be repeated. Does nothing if another cluster has claimed the host.
-pub(crate) async fn give_back(session: &Session, record: &Record) -> Result<(), Refusal> {
-    match look(session).await?.claim {
-        Some(claim) if claim.token == record.token => {}
-        _ => return Ok(()),
-    }
-    session.run(&removal(record.keep_files)).await?.text()?;
-    Ok(())
+pub(crate) async fn give_back(session: &Session, record: &Record) -> Result<Remains, SshError> {
+    let added = session.run(&removal(&record.token, record.keep_files)).await?.text()?;
+    let named = |kind: &str| added.lines().filter_map(|line| line.strip_prefix(kind)).map(str::to_owned).collect();
+    Ok(Remains { host: record.target.host.clone(), packages: named("package "), users: named("user ") })
 }
 
 /// A self-contained script. A copy on the host allows removing the node without this program.
-fn removal(keep_files: bool) -> String {
+fn removal(token: &ClientToken, keep_files: bool) -> String {
+    let check = format!("lock_host\nis_claimed_by {} || exit 0\n", quote(&json!(token).to_string()));
     let restore = if keep_files { "" } else { "restore_files || exit 1\n" };
-    format!("{}{FUNCTIONS}(\n{}) || exit 1\n{restore}rm -rf \"$home\"", install::FUNCTIONS, install::REMOVE)
+    format!("{}{FUNCTIONS}{check}(\n{}) || exit 1\n{restore}release", install::FUNCTIONS, install::REMOVE)
+}
+
+/// Stops the agent and deletes its gossip settings, which contain the address. The owner then sends them again.
+pub(crate) async fn forget_address(session: &Session) -> Result<(), SshError> {
+    let script =
+        format!("{}ensure_init; if agent_runs; then stop_agent; fi; rm -f $data/gossip.json", install::FUNCTIONS);
+    session.run(&script).await?.text().map(drop)
+}
+
+/// Restarts the agent if it runs.
+pub(crate) async fn restart_agent(session: &Session) -> Result<(), SshError> {
+    let script =
+        format!("{}lock_host; ensure_init; if agent_runs; then stop_agent; start_agent; fi", install::FUNCTIONS);
+    session.run(&script).await?.text().map(drop)
 }
 
 /// Starts a reboot of the host; does not wait for it.

@@ -4,8 +4,12 @@
 
 mod claim;
 mod dialer;
+mod existing;
 mod factory;
 mod host;
+mod listing;
+mod logins;
+mod ownership;
 mod preflight;
 mod provider;
 mod record;

@@ -1,16 +1,19 @@
 //! Checks all hosts before the first is changed, and reports all problems at once.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use muster_provider::{MachineBatch, ProviderError};
 use muster_ssh::install::Programs;
 use muster_ssh::{Problem, Session, SshError, Target};
 
 use crate::host::{Refusal, look};
+use crate::provider::SshProvider;
 use crate::record::Record;
 
-/// The maximum number of hosts in an error message.
-const SHOWN_MAX: usize = 20;
+/// Less than callers wait for all checks, so that a host that hangs does not hide the conflicts of others.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// Prints the processor architecture, whether there is apt, the time, and the name of the distribution.
 const LOOK: &str = r#"uname -m
@@ -22,13 +25,55 @@ echo "${PRETTY_NAME:-an unknown system}""#;
 /// The maximum difference to this machine's clock. Certificates allow for an hour between two nodes.
 const CLOCK_MAX: Duration = Duration::from_mins(20);
 
-/// Whether a host can become a node. Changes nothing.
-pub(crate) async fn check(
-    session: &Session,
-    programs: &Programs,
-    wanted: &MachineBatch,
-    ours: &[Record],
-) -> Result<(), Refusal> {
+/// A host that cannot become a node.
+pub(crate) struct Refused {
+    pub(crate) target: Target,
+    pub(crate) refusal: Refusal,
+}
+
+impl Refused {
+    /// Whether the cluster file asks for something impossible, as opposed to a fault of this one host.
+    pub(crate) fn stops_all(&self) -> bool {
+        match &self.refusal {
+            Refusal::Ssh(error) => matches!(error.problem, Problem::Architecture | Problem::Packages),
+            Refusal::Taken(_) => true,
+            Refusal::Unreadable(_) => false,
+        }
+    }
+}
+
+impl SshProvider {
+    /// Checks all hosts. Changes nothing.
+    pub(crate) async fn refused(&self, hosts: &[MachineBatch]) -> Vec<Refused> {
+        // Callers report records that cannot be read.
+        let ours = self.records.all().unwrap_or_default();
+        join_all(hosts.iter().map(|host| self.refusal(host, &ours))).await.into_iter().flatten().collect()
+    }
+
+    async fn refusal(&self, host: &MachineBatch, ours: &[Record]) -> Option<Refused> {
+        let target = self.target(host.settings.as_ref()).ok()?;
+        let checked = async {
+            self.check(&target, &host.packages).await?;
+            match look(&self.logins.root(&target).await?).await?.claim {
+                // The claim may be that of a spare, or from a removal by this cluster that is not finished.
+                Some(claim) if !ours.iter().any(|record| record.token == claim.token) => {
+                    Err(Refusal::Taken(Box::new(claim)))
+                }
+                _ => Ok(()),
+            }
+        };
+        // A slow host is checked when its node is created.
+        let refusal = tokio::time::timeout(CHECK_TIMEOUT, checked).await.ok()?.err()?;
+        Some(Refused { target, refusal })
+    }
+
+    /// Whether the host's system can run a node with these packages.
+    pub(crate) async fn check(&self, target: &Target, packages: &BTreeSet<String>) -> Result<(), Refusal> {
+        check_system(&self.logins.root(target).await?, &self.owner.programs, packages).await
+    }
+}
+
+async fn check_system(session: &Session, programs: &Programs, wanted: &BTreeSet<String>) -> Result<(), Refusal> {
     let text = session.run(LOOK).await?.text()?;
     let lines: Vec<&str> = text.lines().map(str::trim).collect();
     let [machine, packages, time, system] = lines[..] else {
@@ -37,19 +82,15 @@ pub(crate) async fn check(
     if let Err(reason) = programs.for_machine(machine).await {
         return Err(SshError::new(session.target(), Problem::Architecture, reason).into());
     }
-    if packages != "apt" && !wanted.packages.is_empty() {
-        let names: Vec<&str> = wanted.packages.iter().map(String::as_str).collect();
+    if packages != "apt" && !wanted.is_empty() {
+        let names: Vec<&str> = wanted.iter().map(String::as_str).collect();
         let detail = format!("{system}: {}", names.join(", "));
         return Err(SshError::new(session.target(), Problem::Packages, detail).into());
     }
     if let Some(detail) = time.parse().ok().and_then(wrong_clock) {
         return Err(SshError::new(session.target(), Problem::Clock, detail).into());
     }
-    match look(session).await?.claim {
-        // The claim may be from a removal by this cluster that is in progress or was interrupted.
-        Some(claim) if !ours.iter().any(|record| record.token == claim.token) => Err(Refusal::Taken(Box::new(claim))),
-        _ => Ok(()),
-    }
+    Ok(())
 }
 
 /// How far the host's clock is off, if that matters.
@@ -61,23 +102,13 @@ fn wrong_clock(seconds: i64) -> Option<String> {
 }
 
 /// Combines the errors of all hosts.
-pub(crate) fn all<'a>(
-    results: impl ExactSizeIterator<Item = (&'a Target, &'a Result<(), Refusal>)>,
-) -> Result<(), ProviderError> {
-    let hosts = results.len();
-    let refused = results.filter_map(|(target, result)| {
-        let (message, hint) = result.as_ref().err()?.words(&target.to_string());
-        Some(if hint.is_empty() { message } else { format!("{message}: {hint}") })
+pub(crate) fn combined(refused: &[Refused], hosts: usize) -> ProviderError {
+    let lines = refused.iter().map(|Refused { target, refusal }| {
+        let (message, hint) = refusal.words(&target.to_string());
+        if hint.is_empty() { message } else { format!("{message}: {hint}") }
     });
-    let mut lines: Vec<String> = refused.collect();
+    let lines: Vec<String> = lines.collect();
     let count = lines.len();
-    if count == 0 {
-        return Ok(());
-    }
-    if count > SHOWN_MAX {
-        lines.truncate(SHOWN_MAX);
-        lines.push(format!("and {} more", count - SHOWN_MAX));
-    }
     let message = format!("{count} of {} hosts cannot be used:\n  {}", hosts, lines.join("\n  "));
-    Err(ProviderError::permanent("look at the hosts", message).hint("nothing was changed on any of them"))
+    ProviderError::permanent("look at the hosts", message).hint("nothing was changed on any of them")
 }

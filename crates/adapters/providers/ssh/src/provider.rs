@@ -7,9 +7,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures_util::stream::{self, StreamExt as _};
+use muster_api::AGENT_PORT;
+use muster_doc::Tree;
 use muster_provider::{
-    Capabilities, Dialer, Machine, MachineBatch, MachineRequest, MachineState, Provider, ProviderError, Repair, Tags,
+    Capabilities, Dialer, ExistingHosts, Machine, MachineBatch, MachineRequest, MachineState, Provider, ProviderError,
+    Remains, Repair, Tags,
 };
 use muster_ssh::install::{self, Programs};
 use muster_ssh::{Client, Session, SshError, Target};
@@ -17,17 +19,20 @@ use muster_stdx::Backoff;
 use muster_types::{MachineId, Redacted, Timestamp};
 use tokio::sync::Mutex;
 
-use crate::claim::Claim;
 use crate::dialer::HostDialer;
-use crate::host::{self, Refusal};
+use crate::host;
+use crate::logins::Logins;
 use crate::preflight;
-use crate::record::{Record, Records};
+use crate::record::{Record, Records, Role, Route};
 use crate::settings::{self, Settings};
 
 /// The maximum number of hosts in parallel: each needs one or two local processes of `ssh`.
 const CONCURRENCY_MAX: usize = 32;
 /// Servers with much memory take long to boot, because they test it.
 const REBOOT_TIMEOUT: Duration = Duration::from_mins(15);
+
+/// How long an agent may take from its start until it accepts connections.
+pub(crate) const LISTEN_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The cluster that hosts are used for, and its settings.
 pub(crate) struct Owner {
@@ -39,19 +44,22 @@ pub(crate) struct Owner {
 }
 
 pub(crate) struct SshProvider {
-    client: Client,
-    records: Records,
-    owner: Owner,
-    dialer: Arc<HostDialer>,
+    pub(crate) logins: Logins,
+    pub(crate) records: Records,
+    pub(crate) owner: Owner,
+    pub(crate) dialer: Arc<HostDialer>,
     /// One order at a time for each host.
     busy: parking_lot::Mutex<HashMap<MachineId, Arc<Mutex<()>>>>,
-    /// Kept open, so that later calls need no new log-in.
-    sessions: parking_lot::Mutex<HashMap<Target, Session>>,
+    pub(crate) remains: parking_lot::Mutex<Vec<Remains>>,
     /// Whether removed hosts keep the files that the cluster has written, whatever the settings say.
-    keeps_files: AtomicBool,
+    pub(crate) keeps_files: AtomicBool,
+    /// Set by `ExistingHosts::check_logins`.
+    pub(crate) checks_logins: AtomicBool,
+    /// Set by `ExistingHosts::abandon_offline`.
+    pub(crate) abandons: AtomicBool,
 }
 
-fn on_disk(operation: &'static str) -> impl Fn(io::Error) -> ProviderError {
+pub(crate) fn on_disk(operation: &'static str) -> impl Fn(io::Error) -> ProviderError {
     move |source| ProviderError::permanent(operation, "cannot access the cluster's list of hosts").source(source)
 }
 
@@ -59,12 +67,14 @@ impl SshProvider {
     pub(crate) fn new(client: Client, records: Records, owner: Owner) -> Self {
         let dialer = Arc::new(HostDialer::new(client.clone(), records.clone()));
         Self {
-            client,
+            logins: Logins::new(client, owner.password.clone()),
             records,
             owner,
             dialer,
             busy: parking_lot::Mutex::default(),
-            sessions: parking_lot::Mutex::default(),
+            remains: parking_lot::Mutex::default(),
+            checks_logins: AtomicBool::new(false),
+            abandons: AtomicBool::new(false),
             keeps_files: AtomicBool::new(false),
         }
     }
@@ -74,37 +84,14 @@ impl SshProvider {
         Arc::clone(busy.entry(id.clone()).or_default())
     }
 
-    /// A session with root's rights.
-    async fn root(&self, target: &Target) -> Result<Session, SshError> {
-        let own = self.client.connect(target).await?;
-        let known =
-            |sessions: &HashMap<Target, Session>| sessions.get(target).filter(|known| known.is_same(&own)).cloned();
-        if let Some(session) = known(&self.sessions.lock()) {
-            return Ok(session);
-        }
-        let root = own.as_root(self.owner.password.as_ref()).await?;
-        let mut sessions = self.sessions.lock();
-        sessions.insert(target.clone(), root.clone());
-        Ok(root)
-    }
-
-    /// Closes the connections to a host that no longer belongs to the cluster.
-    fn forget(&self, target: &Target) {
-        self.sessions.lock().remove(target);
-        self.dialer.forget();
-    }
-
-    /// `None` if the host no longer belongs to the cluster, for example after it was reinstalled.
-    async fn look(&self, record: &Record) -> Option<Machine> {
-        let found = match self.root(&record.target).await {
-            Ok(session) => host::look(&session).await,
-            Err(error) => Err(Refusal::Ssh(error)),
-        };
-        host::machine(record, &found)
-    }
-
-    async fn check(&self, target: &Target, wanted: &MachineBatch, ours: &[Record]) -> Result<(), Refusal> {
-        preflight::check(&self.root(target).await?, &self.owner.programs, wanted, ours).await
+    /// The host in the settings of a machine.
+    pub(crate) fn target(&self, settings: Option<&Tree>) -> Result<Target, ProviderError> {
+        let hint = "list existing machines, such as `hosts: [n1.example.org]`";
+        let refused = |message: &str| ProviderError::permanent("create", message).hint(hint);
+        let target = settings::read(settings).0.target(&self.owner.settings);
+        let target = target.ok_or_else(|| refused("the provider `ssh` cannot create machines"))?;
+        target.check().map_err(|error| refused(&error.to_string()))?;
+        Ok(target)
     }
 
     fn known(&self, operation: &'static str, id: &MachineId) -> Result<Record, ProviderError> {
@@ -114,38 +101,61 @@ impl SshProvider {
 
     /// Creates the record for the host of a request.
     fn record(&self, request: &MachineRequest) -> Result<Record, ProviderError> {
-        let refused = |message: &str, hint: &str| ProviderError::permanent("create", message).hint(hint);
         if !request.shared_folders.is_empty() || !request.host_folders.is_empty() {
-            let hint = "export the folder by NFS and mount it, as the recipe `nfs` does";
-            return Err(refused("the provider `ssh` does not support shared folders", hint));
+            let error = ProviderError::permanent("create", "the provider `ssh` does not support shared folders");
+            return Err(error.hint("export the folder by NFS, and add it to `mounts` in `cloud_init`"));
         }
-        let settings = settings::read(request.settings.as_ref()).0;
-        let hint = "list existing machines, such as `hosts: [n1.example.org]`";
-        let target = settings.target(&self.owner.settings);
-        let target = target.ok_or_else(|| refused("the provider `ssh` cannot create machines", hint))?;
-        target.check().map_err(|error| refused(&error.to_string(), hint))?;
         Ok(Record {
-            target,
+            target: self.target(request.settings.as_ref())?,
             name: request.name.clone(),
             token: request.token.clone(),
             tags: request.tags.clone(),
             created_at: Timestamp::now(),
             address: None,
-            keep_files: settings.keep_files || self.owner.settings.keep_files,
+            keep_files: settings::read(request.settings.as_ref()).0.keep_files || self.owner.settings.keep_files,
+            role: Role::Node,
+            route: None,
+            first_id: None,
         })
     }
 
-    fn claim(&self, record: &Record) -> Claim {
-        let user = nix::unistd::User::from_uid(nix::unistd::getuid()).ok().flatten();
-        let user = user.map_or_else(|| nix::unistd::getuid().to_string(), |user| user.name);
-        let here = nix::unistd::gethostname().unwrap_or_default();
-        Claim {
-            owner: format!("{user}@{}", here.to_string_lossy()),
-            cluster: self.owner.scope.clone(),
-            node: record.name.clone(),
-            token: record.token.clone(),
-            tags: record.tags.clone(),
-            since: record.created_at,
+    /// Installs and starts the agent, and records how to reach it.
+    async fn run_agent(&self, id: &MachineId) -> Result<Machine, ProviderError> {
+        let lock = self.lock(id);
+        let _one = lock.lock().await;
+        let mut record = self.known("install", id)?;
+        let failed = |error: SshError| error.for_provider("install");
+        let session = self.logins.root(&record.target).await.map_err(failed)?;
+        let found = host::look(&session).await.map_err(|refusal| refusal.for_provider("install", &record.target))?;
+        if found.claim.is_none_or(|claim| claim.token != record.token) {
+            let message = format!("{} no longer belongs to this cluster", record.target);
+            return Err(ProviderError::permanent("install", message).hint("run `muster up` again"));
+        }
+        if record.address != session.address() {
+            host::forget_address(&session).await.map_err(failed)?;
+        }
+        install::install(&session, &self.owner.programs, None).await.map_err(failed)?;
+        self.dialer.forget(&record);
+        record.address = session.address();
+        let route = tokio::time::timeout(LISTEN_TIMEOUT, self.wait_route(&session)).await;
+        record.route = route.as_ref().ok().cloned().flatten();
+        self.records.write(&record).map_err(on_disk("install"))?;
+        if route.is_err() {
+            let detail =
+                format!("port {AGENT_PORT} of {} is reachable neither directly nor through ssh", record.target);
+            return Ok(record.machine(MachineState::Failed, Some(detail)));
+        }
+        Ok(record.machine(MachineState::Running, None))
+    }
+
+    /// Waits until the agent accepts connections.
+    pub(crate) async fn wait_route(&self, session: &Session) -> Option<Route> {
+        let mut backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
+        loop {
+            if let Ok(route) = self.dialer.find_route(session, session.address()?).await {
+                return route;
+            }
+            tokio::time::sleep(backoff.pause()).await;
         }
     }
 
@@ -156,7 +166,7 @@ impl SshProvider {
             loop {
                 tokio::time::sleep(backoff.pause()).await;
                 let booted = async {
-                    let session = self.root(&record.target).await?;
+                    let session = self.logins.root(&record.target).await?;
                     let state = install::state(&session).await?;
                     Ok::<_, SshError>((state.boot_id != before).then_some(session))
                 };
@@ -173,15 +183,6 @@ impl SshProvider {
             ProviderError::permanent("reboot", message).machine(&record.id()).hint("check its console")
         };
         tokio::time::timeout(REBOOT_TIMEOUT, waiting).await.map_err(late)?
-    }
-}
-
-/// Converts a refusal into an error of the provider.
-fn refused(operation: &'static str, id: &MachineId, refusal: Refusal, target: &Target) -> ProviderError {
-    let (message, hint) = refusal.words(&target.to_string());
-    match refusal {
-        Refusal::Ssh(error) => error.for_provider(operation).machine(id),
-        _ => ProviderError::permanent(operation, message).machine(id).hint(hint),
     }
 }
 
@@ -202,87 +203,69 @@ impl Provider for SshProvider {
         self.keeps_files.store(true, Ordering::Relaxed);
     }
 
-    async fn list(&self, tags: &Tags) -> Result<Vec<Machine>, ProviderError> {
-        let mut records = self.records.all().map_err(on_disk("list"))?;
-        records.retain(|record| tags.iter().all(|(key, value)| record.tags.get(key) == Some(value)));
-        let looks: Vec<_> = records.iter().map(|record| self.look(record)).collect();
-        let machines: Vec<Option<Machine>> = stream::iter(looks).buffered(CONCURRENCY_MAX).collect().await;
-        Ok(machines.into_iter().flatten().collect())
+    fn existing_hosts(&self) -> Option<&dyn ExistingHosts> {
+        Some(self)
     }
 
+    async fn list(&self, tags: &Tags) -> Result<Vec<Machine>, ProviderError> {
+        let mut records = self.records.all().map_err(on_disk("list"))?;
+        records.retain(|record| {
+            record.is_machine() && tags.iter().all(|(key, value)| record.tags.get(key) == Some(value))
+        });
+        Ok(self.machines(&records).await)
+    }
+
+    /// Faults of single hosts are left to `create`, so that the other hosts continue.
     async fn preflight(&self, wanted: &[MachineBatch]) -> Result<(), ProviderError> {
-        let target = |batch: &MachineBatch| settings::read(batch.settings.as_ref()).0.target(&self.owner.settings);
-        let hosts: Vec<(Target, &MachineBatch)> =
-            wanted.iter().filter_map(|batch| Some((target(batch)?, batch))).collect();
-        let ours = self.records.all().map_err(on_disk("look at the hosts"))?;
-        let looks: Vec<_> = hosts.iter().map(|(target, batch)| self.check(target, batch, &ours)).collect();
-        let results: Vec<Result<(), Refusal>> = stream::iter(looks).buffered(CONCURRENCY_MAX).collect().await;
-        preflight::all(hosts.iter().map(|(target, _)| target).zip(&results))
+        let is_new = self.records.all().map_err(on_disk("look at the hosts"))?.is_empty();
+        let refused = self.refused(wanted).await;
+        let is_none_usable = is_new && refused.len() == wanted.len();
+        if refused.iter().any(|host| is_none_usable || host.stops_all()) {
+            return Err(preflight::combined(&refused, wanted.len()));
+        }
+        Ok(())
     }
 
     async fn create(&self, request: &MachineRequest) -> Result<Machine, ProviderError> {
-        let mut record = self.record(request)?;
-        let id = record.id();
-        let lock = self.lock(&id);
+        let record = self.record(request)?;
+        let lock = self.lock(&record.id());
         let _one = lock.lock().await;
-        if let Some(known) = self.records.read(&id).map_err(on_disk("create"))? {
-            record = known;
-        } else {
-            // Stored before the host is changed, so that an interrupted call can be repeated or undone.
-            self.records.write(&record).map_err(on_disk("create"))?;
-        }
-        let taken = async {
-            let session = self.root(&record.target).await?;
-            record.address = session.address();
-            host::take(&session, &self.claim(&record), &request.user_data).await
-        };
-        if let Err(refusal) = taken.await {
-            if !matches!(&refusal, Refusal::Ssh(error) if error.problem.is_temporary()) {
-                self.records.remove(&id).map_err(on_disk("create"))?;
-                self.forget(&record.target);
-            }
-            return Err(refused("create", &id, refusal, &record.target));
-        }
-        self.records.write(&record).map_err(on_disk("create"))?;
-        self.dialer.forget();
+        let mut known = self.records.all().map_err(on_disk("create"))?.into_iter();
+        let mut record = known.find(|known| known.token == record.token && known.is_machine()).unwrap_or(record);
+        let checked = self.check(&record.target, &request.packages).await;
+        checked.map_err(|refusal| refusal.for_provider("create", &record.target))?;
+        self.acquire(&mut record, request.user_data.expose()).await?;
         Ok(record.machine(MachineState::Creating, None))
     }
 
     async fn wait_running(&self, id: &MachineId) -> Result<Machine, ProviderError> {
-        let mut record = self.known("wait for", id)?;
-        let lock = self.lock(id);
-        let _one = lock.lock().await;
-        let session = self.root(&record.target).await.map_err(|error| error.for_provider("wait for").machine(id))?;
-        host::start(&session, &self.owner.programs).await.map_err(|error| error.for_provider("install").machine(id))?;
-        if record.address != session.address() {
-            record.address = session.address();
-            self.records.write(&record).map_err(on_disk("wait for"))?;
-            self.dialer.forget();
+        let record = self.known("wait for", id)?;
+        if self.dialer.reaches_agent(&record).await {
+            return Ok(record.machine(MachineState::Running, None));
         }
-        Ok(record.machine(MachineState::Running, None))
+        self.run_agent(id).await
     }
 
     async fn destroy(&self, id: &MachineId) -> Result<(), ProviderError> {
         let lock = self.lock(id);
         let _one = lock.lock().await;
-        let Some(mut record) = self.records.read(id).map_err(on_disk("destroy"))? else { return Ok(()) };
-        record.keep_files |= self.keeps_files.load(Ordering::Relaxed);
-        let given = async { host::give_back(&self.root(&record.target).await?, &record).await };
-        given.await.map_err(|refusal| {
-            let is_away = matches!(&refusal, Refusal::Ssh(error) if error.problem.is_temporary());
-            let error = refused("destroy", id, refusal, &record.target);
-            let path = self.records.path(id);
-            let hint = format!("if the host no longer exists, delete {} and run the command again", path.display());
-            if is_away { error.hint(hint) } else { error }
-        })?;
-        self.records.remove(id).map_err(on_disk("destroy"))?;
-        self.forget(&record.target);
-        Ok(())
+        match self.records.read(id).map_err(on_disk("destroy"))? {
+            Some(record) if record.is_machine() => self.give_back(record).await,
+            _ => Ok(()),
+        }
     }
 
     /// Starts the agent: in this provider a stopped machine is a host whose agent does not run.
     async fn start(&self, id: &MachineId) -> Result<(), ProviderError> {
-        self.wait_running(id).await.map(drop)
+        self.run_agent(id).await.map(drop)
+    }
+
+    fn updates_agent(&self, _id: &MachineId) -> bool {
+        true
+    }
+
+    async fn update_agent(&self, id: &MachineId) -> Result<(), ProviderError> {
+        self.start(id).await
     }
 
     async fn stop(&self, id: &MachineId) -> Result<(), ProviderError> {
@@ -296,7 +279,7 @@ impl Provider for SshProvider {
         let lock = self.lock(id);
         let _one = lock.lock().await;
         let failed = |error: SshError| error.for_provider("reboot").machine(id);
-        let session = self.root(&record.target).await.map_err(failed)?;
+        let session = self.logins.root(&record.target).await.map_err(failed)?;
         let before = install::state(&session).await.map_err(failed)?.boot_id;
         host::order_reboot(&session).await.map_err(failed)?;
         drop(session);
@@ -317,13 +300,18 @@ impl Provider for SshProvider {
             "if [ -d /run/systemd/system ]; then journalctl -q -o cat -u muster-agent -n {lines}
              else tail -q -n {lines} /var/lib/muster/agent.log /var/log/muster-agent.log 2>/dev/null; fi; exit 0"
         );
-        let text = async { self.root(&record.target).await?.run(&script).await?.text() };
+        let text = async { self.logins.root(&record.target).await?.run(&script).await?.text() };
         let text = text.await.map_err(|error| error.for_provider("read the console").machine(id))?;
         let all: Vec<String> = text.lines().map(str::to_owned).collect();
         Ok(all[all.len().saturating_sub(lines)..].to_vec())
     }
 
     async fn release(&self) -> Result<(), ProviderError> {
+        if self.list(&Tags::new()).await?.is_empty()
+            && let Some(error) = self.give_back_all(|_| true).await.pop()
+        {
+            return Err(error);
+        }
         self.records.release().map_err(on_disk("release"))
     }
 }

@@ -130,7 +130,9 @@ impl Work {
         // Running this command postpones the expiry of the cluster.
         let Lifetime { expires, idle } = compiled.spec.lifetime;
         engine.live(Lifetime { expires: self.expires.or(expires), idle }).await;
-        let plan = engine.plan(compiled).await?;
+        let hosts = opened.hosts(printer);
+        hosts.iter().try_for_each(|hosts| hosts.begin(compiled))?;
+        let plan = crate::hosts::plan(&engine, compiled, hosts.as_ref()).await?;
         announce(&plan, context);
         if let Some(kept) = &order.kept {
             let reality = engine.preconditions().await.unwrap_or_default();
@@ -150,6 +152,9 @@ impl Work {
             let result = engine.up(compiled, plan, interrupt.token.clone()).await;
             if let Err(EngineError::Provider { .. } | EngineError::Clock { .. }) = &result {
                 forget_unmade(opened, context).await;
+            }
+            if let (Some(hosts), Ok(_)) = (&hosts, &result) {
+                interrupt.token.run_until_cancelled(hosts.finish(compiled)).await;
             }
             // The engine holds the sender of the event channel; dropping it ends the display.
             drop(engine);

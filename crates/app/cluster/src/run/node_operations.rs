@@ -47,6 +47,9 @@ pub async fn carry_out(
     let Operation { kind, nodes, again } = operation;
     let ClusterFile { compiled, opened } = cluster;
     let printer = &context.printer;
+    if let (Some(hosts), NodeOperation::Reboot | NodeOperation::Upgrade) = (opened.hosts(printer), kind) {
+        hosts.ask_password(&[], &Vec::from_iter(nodes.clone())).await?;
+    }
     let interrupt = Interrupt::listen(printer, again)?;
     let policy = Policy { batch: manner.batch, ..Policy::default() };
     let orders = Orders { drain: manner.draining.drain(), policy, ..Orders::default() };
@@ -76,6 +79,7 @@ fn summary(outcome: &Outcome, operation: NodeOperation, printer: &Printer) -> Re
         NodeOperation::Resume => "back in service",
         NodeOperation::Stop => "stopped",
         NodeOperation::Reboot => "rebooted",
+        NodeOperation::Upgrade => "upgraded",
     };
     let done = outcome.nodes.iter().filter(|node| node.phase == operation.aim()).count();
     let tone = if outcome.exit == Exit::Done { Tone::Good } else { Tone::Bad };

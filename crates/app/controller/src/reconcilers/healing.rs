@@ -8,8 +8,9 @@ use muster_api::{Event, EventBody};
 use muster_cluster::context::Context;
 use muster_cluster::controller_dir::HOLDER;
 use muster_cluster::file::saved_files;
-use muster_cluster::open::Orders;
+use muster_cluster::open::{Opened, Orders};
 use muster_console::error::Failure;
+use muster_engine::compile::Compiled;
 use muster_engine::{Drain, EngineError, HealthDecision};
 use muster_plan::Policy;
 use muster_plan::healing::{Help, Moment, Rules};
@@ -101,7 +102,12 @@ impl ClusterReconciler for Healing {
         engine.note(name, judgements).await;
         drop(engine);
         if !helps.is_empty() && !cluster.clusters.dry_run {
-            Box::pin(self.help(cluster, helps)).await?;
+            let lost = self.with_state(name, |state| state.lost_hosts(now, &cluster_health, &rules));
+            Box::pin(self.help(cluster, helps, &lost)).await?;
+        }
+        if let Some(hosts) = opened.provider.existing_hosts().filter(|_| !cluster.clusters.dry_run) {
+            // A host that returns must not keep running a node that has moved. Errors are expected until then.
+            hosts.restore_abandoned().await;
         }
         Ok(self.with_state(name, |state| state.pause(self.now())).map_or(Next::Again, Next::Within))
     }
@@ -152,12 +158,33 @@ impl Healing {
         work(states.entry(cluster.clone()).or_default())
     }
 
+    /// Moves nodes without data from lost hosts to spares, and returns them.
+    async fn use_spares(
+        &self,
+        opened: &Opened,
+        compiled: &mut Compiled,
+        lost: &BTreeSet<NodeName>,
+    ) -> BTreeSet<NodeName> {
+        let Some(hosts) = opened.hosts(&self.context.printer) else { return BTreeSet::new() };
+        let movable = compiled.hosts().into_iter().filter(|host| !host.holds_data).filter_map(|host| host.node);
+        let nodes = movable.filter(|node| lost.contains(node)).collect();
+        opened.provider.existing_hosts().inspect(|provider| provider.abandon_offline());
+        hosts.use_spares(compiled, &nodes).await
+    }
+
     /// Carries out the decisions, according to the files that the cluster was created from.
-    async fn help(&self, cluster: &ClusterPass<'_>, mut helps: Helps) -> Result<(), Failure> {
+    async fn help(
+        &self,
+        cluster: &ClusterPass<'_>,
+        mut helps: Helps,
+        lost: &BTreeSet<NodeName>,
+    ) -> Result<(), Failure> {
         let name = &cluster.record.name;
         let mut compiled = saved_files::compile(&cluster.record, &self.context)?;
         let opened = self.context.remembering().reopen(&mut compiled).await?;
         let helping = self.with_state(name, |state| state.helping.clone());
+        let moved = self.use_spares(&opened, &mut compiled, lost).await;
+        helps.extend(moved.iter().map(|node| (node.clone(), Order { help: Help::Replace, replaces: true })));
         let (ready, reboot) = loop {
             let (orders, reboot) = orders(&helps);
             let ready = opened.engine(COMMAND, orders)?;
@@ -174,7 +201,7 @@ impl Healing {
                 break (ready, reboot);
             }
             ready.engine.release().await?;
-            if helps.is_empty() {
+            if helps.is_empty() || moved.iter().any(|node| !helps.contains_key(node)) {
                 return Ok(());
             }
         };

@@ -79,6 +79,18 @@ impl HealingState {
         (judgements, helps)
     }
 
+    /// Nodes on existing machines that are out of reach for the provider and for their peers, and have been for the whole
+    /// quarantine. They may move to spares.
+    pub(super) fn lost_hosts(&self, now: Moment, cluster_health: &ClusterHealth, rules: &Rules) -> BTreeSet<NodeName> {
+        let lost = cluster_health.statements.iter().filter(|(node, said)| {
+            said.help_max < Help::Replace
+                && matches!((&said.machine, &said.peers), (MachineWitness::Stopped(_), Witness::Misses(_)))
+                && self.helping.contains(*node)
+                && self.healer.missed_since(node).is_some_and(|since| since + rules.quarantine <= now)
+        });
+        lost.map(|(node, _)| node.clone()).take(rules.replacements_per_hour as usize).collect()
+    }
+
     /// Time after which a verdict may change without any event.
     pub(super) fn pause(&self, now: Moment) -> Option<Duration> {
         let until = |verdict: &Verdict| if let Verdict::Wait { until, .. } = verdict { *until } else { None };

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use muster_api::Permission;
 use muster_cluster::context::Context;
 use muster_cluster::file::{self, ClusterFile};
+use muster_cluster::hosts;
 use muster_cluster::run::apply::{Order, RemovalOrder, Work};
 use muster_cluster::run::node_operations::{self, Operation, OperationOptions};
 use muster_cluster::run::scale::Wanted;
@@ -116,7 +117,7 @@ async fn operate(kind: NodeOperation, tended: Tended, context: &Context) -> Resu
 }
 
 async fn work(verb: &'static str, worked: Worked, context: &Context) -> Result<ExitStatus, Failure> {
-    let (cluster, nodes) = worked.chosen.open(context).await?;
+    let (mut cluster, nodes) = worked.chosen.open(context).await?;
     let names: BTreeSet<NodeName> = nodes.iter().map(|node| node.name.clone()).collect();
     let mut policy = Policy { only: Some(names.clone()), ..Policy::default() };
     let (mut scale, mut victims) = (Vec::new(), RemovalOrder::Highest);
@@ -130,6 +131,7 @@ async fn work(verb: &'static str, worked: Worked, context: &Context) -> Result<E
         }
         _ => {}
     }
+    hosts::replace(&policy.replace, &mut cluster.compiled, &cluster.opened, &context.printer).await?;
     let again = format!("muster node {verb} {}", worked.chosen.nodes);
     let order = Order { command: "node", again, policy, scale, victims, kept: None };
     worked.work.carry_out(order, &cluster, context).await

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use muster_api::{GOSSIP_PORT, Place};
 use muster_doc::{Key, Node, Tree, emit};
 use muster_provider::{HostFolder, Publication, Size, Tags};
-use muster_spec::{Count, GroupSpec, HostSpec, Population, PublishSpec, is_memory, number_hosts};
+use muster_spec::{Count, GroupSpec, PublishSpec, is_memory};
 use muster_types::{GroupName, NodeName};
 
 use super::{Compiled, DesiredNode};
@@ -36,7 +36,7 @@ impl Compiled {
             let there = existing.get(&group.name).unwrap_or(&none);
             let hosts = self.groups.get(&group.name).filter(|found| found.has_hosts());
             let indices = match hosts {
-                Some(found) => found.numbers.iter().copied().collect(),
+                Some(found) => found.numbers.iter().flatten().copied().collect(),
                 None => indices(group, there, scaled.get(&group.name).copied()),
             };
             for index in indices {
@@ -44,23 +44,6 @@ impl Compiled {
             }
         }
         nodes
-    }
-
-    /// Keeps the node number of each existing machine, even if its position in the file has changed, and records the numbers.
-    pub fn keep_hosts(&mut self, before: &BTreeMap<NodeName, String>) {
-        let mut hosts = BTreeMap::new();
-        for spec in &self.spec.groups {
-            let (Population::Hosts(listed), Some(group)) = (&spec.population, self.groups.get_mut(&spec.name)) else {
-                continue;
-            };
-            let places: Vec<String> = listed.iter().map(HostSpec::place).collect();
-            let own = before.iter().filter(|(name, _)| name.group() == spec.name);
-            let own = own.filter_map(|(name, place)| Some((name.index()?, place.clone()))).collect();
-            group.numbers = number_hosts(&places, &own);
-            let names = group.numbers.iter().filter_map(|number| NodeName::of(&spec.name, *number).ok());
-            hosts.extend(names.zip(places));
-        }
-        self.reading.hosts = hosts;
     }
 
     fn node(&self, spec: &GroupSpec, index: u32) -> Option<DesiredNode> {

@@ -9,7 +9,7 @@ use muster_doc::template::{Prepared, Templates, Value, is_template, to_plain_val
 use muster_doc::{Diagnostic, Key, Node, SourceMap, Spanned, Tree, codes};
 use muster_provider::HostFolder;
 use muster_recipe::HookSpec;
-use muster_spec::{CloudInit, ClusterSpec, Content, FileSpec, GroupSpec, HostSpec, Population};
+use muster_spec::{CloudInit, ClusterSpec, Content, FileSpec, GroupSpec, HostSpec};
 
 use super::context::Origin;
 use super::from_recipe::{FromRecipe, Piece, RecipeInputs, from_recipe};
@@ -50,8 +50,8 @@ pub(super) struct Group {
     /// The variables that its recipe declares, if nothing else uses variables.
     pub(super) known_vars: Option<BTreeSet<String>>,
     hosts: Vec<Tree>,
-    /// The node numbers of `hosts`, in the same order.
-    pub(super) numbers: Vec<u32>,
+    /// The node numbers of `hosts`, in the same order; `None` for spares.
+    pub(super) numbers: Vec<Option<u32>>,
 }
 
 /// A cloud-config with the variable that it depends on.
@@ -110,7 +110,7 @@ impl Group {
 
     /// The position of a node's host in the file.
     fn position(&self, index: u32) -> usize {
-        let known = self.numbers.iter().position(|number| *number == index);
+        let known = self.numbers.iter().position(|number| *number == Some(index));
         known.unwrap_or(index.saturating_sub(1) as usize)
     }
 
@@ -154,7 +154,12 @@ impl Group {
 
     /// The group's provider settings; for existing machines with their own settings under `host`.
     pub(super) fn settings(&self, index: u32) -> Option<Tree> {
-        let host = self.hosts.get(self.position(index));
+        self.settings_on(index, self.position(index))
+    }
+
+    /// The same, if the node were on the host at this position in the file.
+    pub(super) fn settings_on(&self, index: u32, position: usize) -> Option<Tree> {
+        let host = self.hosts.get(position);
         match (&self.choice(index).settings, host) {
             (Some(settings), Some(host)) => Some(settings.merged(host)),
             (settings, host) => settings.as_ref().or(host).cloned(),
@@ -179,10 +184,7 @@ pub(super) struct GroupBuilder<'a, 'f> {
 impl GroupBuilder<'_, '_> {
     pub(super) fn group(&mut self, spec: &GroupSpec, choice: Placement) -> Group {
         let shared = self.spec.vars.merged(&spec.vars);
-        let hosts = match &spec.population {
-            Population::Hosts(hosts) => hosts.as_slice(),
-            Population::Count(_) => &[],
-        };
+        let hosts: Vec<&HostSpec> = spec.hosts().collect();
         let mut vars: Vec<Tree> = hosts.iter().map(|host| shared.merged(&host.vars)).collect();
         if vars.is_empty() {
             vars.push(shared);
@@ -235,8 +237,12 @@ impl GroupBuilder<'_, '_> {
             keep: spec.keep.unwrap_or(given.keep),
             needs: given.needs,
             known_vars: given.known_vars,
-            numbers: (1..).take(hosts.len()).collect(),
-            hosts: hosts.iter().map(host_tree).collect(),
+            numbers: (1..)
+                .map(Some)
+                .take(hosts.len() - spec.spares.len())
+                .chain(spec.spares.iter().map(|_| None))
+                .collect(),
+            hosts: hosts.into_iter().map(host_tree).collect(),
             choices: vec![choice],
         }
     }

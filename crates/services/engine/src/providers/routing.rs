@@ -8,8 +8,8 @@ use futures_util::StreamExt as _;
 use futures_util::future::try_join_all;
 use futures_util::stream::FuturesUnordered;
 use muster_provider::{
-    Bakery, Capabilities, Dialer, Faults, Finding, Machine, MachineBatch, MachineRequest, PrivateNetwork, Provider,
-    ProviderError, Publication, Size, Tags,
+    Bakery, Capabilities, Dialer, ExistingHosts, Faults, Finding, Machine, MachineBatch, MachineRequest,
+    PrivateNetwork, Provider, ProviderError, Publication, Size, Tags,
 };
 use muster_types::{MachineId, Timestamp};
 
@@ -96,6 +96,10 @@ impl Provider for Providers {
         self.members.iter().for_each(|member| member.provider.keep_files());
     }
 
+    fn existing_hosts(&self) -> Option<&dyn ExistingHosts> {
+        self.members[self.selection()].iter().find_map(|member| member.provider.existing_hosts())
+    }
+
     async fn list(&self, tags: &Tags) -> Answer<Vec<Machine>> {
         let lists = try_join_all(self.selection().map(|index| self.list_of(index, tags))).await?;
         Ok(lists.into_iter().flatten().collect())
@@ -162,6 +166,16 @@ impl Provider for Providers {
     async fn reboot(&self, id: &MachineId) -> Answer<()> {
         let at = self.locate(id);
         self.order("reboot", Some(id), at.provider.reboot(&at.id)).await
+    }
+
+    fn updates_agent(&self, id: &MachineId) -> bool {
+        let at = self.locate(id);
+        at.provider.updates_agent(&at.id)
+    }
+
+    async fn update_agent(&self, id: &MachineId) -> Answer<()> {
+        let at = self.locate(id);
+        self.order("update the agent", Some(id), at.provider.update_agent(&at.id)).await
     }
 
     async fn resize(&self, id: &MachineId, size: &Size, tags: &Tags) -> Answer<()> {

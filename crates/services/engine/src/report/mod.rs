@@ -2,5 +2,7 @@
 
 pub(crate) mod drift;
 pub(crate) mod explain;
+pub(crate) mod file_changes;
+mod file_diff;
 pub(crate) mod last_run;
 pub(crate) mod status;

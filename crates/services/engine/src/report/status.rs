@@ -163,6 +163,10 @@ fn recorded(observation: &Observation, record: &NodeRecord, replies: &Replies) -
         None => absent(record),
         Some(machine) => match machine.state {
             MachineState::Running => running_view(record, &record.name, replies),
+            // No run removes it, and the provider knows why it is lost.
+            MachineState::Removing if record.phase == Phase::Ready && machine.detail.is_some() => {
+                View { phase: Phase::Failed, ..not_running(machine) }
+            }
             _ => not_running(machine),
         },
     };

@@ -34,6 +34,8 @@ pub enum NodeOperation {
     Stop,
     /// Drained, rebooted, checked, resumed.
     Reboot,
+    /// Their agents are replaced by this program: in place if the provider can, or else by a reboot.
+    Upgrade,
 }
 
 impl NodeOperation {
@@ -43,6 +45,7 @@ impl NodeOperation {
             Self::Resume => "resume",
             Self::Stop => "stop",
             Self::Reboot => "reboot",
+            Self::Upgrade => "upgrade",
         }
     }
 
@@ -51,7 +54,7 @@ impl NodeOperation {
         match self {
             Self::Drain => Phase::Draining,
             Self::Stop => Phase::Stopped,
-            Self::Resume | Self::Reboot => Phase::Ready,
+            Self::Resume | Self::Reboot | Self::Upgrade => Phase::Ready,
         }
     }
 }
@@ -206,6 +209,7 @@ impl NodeRun<'_> {
                 NodeOperation::Resume => self.take_back().await,
                 NodeOperation::Stop => self.stop(state).await,
                 NodeOperation::Reboot => self.reboot().await,
+                NodeOperation::Upgrade => self.upgrade().await,
             },
         };
         match done {
@@ -261,6 +265,21 @@ impl NodeRun<'_> {
         Ok(self.finish_as(&intent, Phase::Stopped).await?)
     }
 
+    async fn upgrade(&mut self) -> Result<(), Stop> {
+        let providers = &self.run.config.providers;
+        let machine = self.machine.as_ref().map(|machine| machine.id.clone());
+        let Some(machine) = machine.filter(|id| providers.updates_agent(id)) else { return self.reboot().await };
+        let before = self.record.phase;
+        let intent = self.begin(IntentAction::Start, Some(machine.clone())).await?;
+        self.enter(Phase::Joining, "the transfer of the program").await;
+        self.run.ask("update the agent", || providers.update_agent(&machine)).await?;
+        self.come_back(None).await?;
+        let (_, rendered) = self.render().await?;
+        let link = self.link()?;
+        self.check(&link, &rendered).await?;
+        Ok(self.finish_as(&intent, before).await?)
+    }
+
     async fn reboot(&mut self) -> Result<(), Stop> {
         let before = self.record.phase;
         let link = self.link()?;
@@ -288,7 +307,7 @@ impl NodeRun<'_> {
 
     /// Returns when its agent answers after the reboot.
     async fn come_back(&mut self, before: Option<String>) -> Result<(), Stop> {
-        self.enter(Phase::Joining, "its agent, after the reboot").await;
+        self.enter(Phase::Joining, "its agent, after the restart").await;
         let limits = &self.run.config.limits;
         let deadline = tokio::time::Instant::now() + limits.reach;
         let mut backoff = Backoff::new(Duration::from_millis(10).min(limits.pause_first), limits.pause_longest);

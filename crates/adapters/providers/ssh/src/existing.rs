@@ -1,0 +1,126 @@
+//! Implements the operations that only existing hosts have: passwords, spares, and restoring hosts later.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+
+use async_trait::async_trait;
+use futures_util::future::join_all;
+use muster_doc::Tree;
+use muster_provider::{ExistingHosts, MachineBatch, ProviderError, Remains, Tags};
+use muster_ssh::{Problem, Target};
+use muster_types::{ClientToken, NodeName, Redacted, Timestamp};
+
+use crate::provider::{SshProvider, on_disk};
+use crate::record::{Record, Role};
+
+impl SshProvider {
+    fn targets(&self, hosts: &[MachineBatch]) -> BTreeSet<Target> {
+        hosts.iter().filter_map(|host| self.target(host.settings.as_ref()).ok()).collect()
+    }
+
+    /// Checks and claims the host, and copies the program to it.
+    async fn prepare_spare(&self, host: &MachineBatch) -> Result<(), ProviderError> {
+        let target = self.target(host.settings.as_ref())?;
+        let ours = self.records.all().map_err(on_disk("prepare"))?;
+        let known = ours.iter().find(|record| record.is_at(&target)).cloned();
+        if known.as_ref().is_some_and(|record| record.role != Role::Spare) {
+            // Its removal has failed, which is reported elsewhere.
+            return Ok(());
+        }
+        self.check(&target, &host.packages).await.map_err(|refusal| refusal.for_provider("prepare", &target))?;
+        let created_at = Timestamp::now();
+        let mut record = known.unwrap_or_else(|| Record {
+            token: ClientToken::new(format!("spare-{target}-{}", created_at.as_nanosecond())),
+            target,
+            name: NodeName::new("spare").expect("it is a valid name"),
+            tags: Tags::new(),
+            created_at,
+            address: None,
+            keep_files: false,
+            role: Role::Spare,
+            route: None,
+            first_id: None,
+        });
+        self.acquire(&mut record, "").await?;
+        let delivered = async { self.owner.programs.deliver(&self.logins.root(&record.target).await?).await };
+        delivered.await.map(drop).map_err(|error| error.for_provider("prepare"))
+    }
+}
+
+#[async_trait]
+impl ExistingHosts for SshProvider {
+    fn check_logins(&self) {
+        self.checks_logins.store(true, Ordering::Relaxed);
+    }
+
+    fn abandon_offline(&self) {
+        self.abandons.store(true, Ordering::Relaxed);
+    }
+
+    fn update_logins(&self, hosts: &[MachineBatch]) -> Result<(), ProviderError> {
+        let (targets, on_disk) = (self.targets(hosts), on_disk("store the log-ins"));
+        for record in
+            self.records.all().map_err(&on_disk)?.into_iter().filter(|record| !targets.contains(&record.target))
+        {
+            let mut same = targets.iter().filter(|target| record.is_at(target));
+            if let (Some(target), None) = (same.next(), same.next()) {
+                let route = record.route.clone().filter(|_| target.jump == record.target.jump);
+                let changed = Record { target: target.clone(), first_id: Some(record.id()), route, ..record };
+                self.records.write(&changed).map_err(&on_disk)?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn lacking_password(&self, hosts: &[MachineBatch], nodes: &[NodeName]) -> Option<String> {
+        if self.logins.has_password() {
+            return None;
+        }
+        let mut targets = self.targets(hosts);
+        let mut records = self.records.all().ok()?;
+        records.retain(|record| !record.is_machine() || nodes.contains(&record.name));
+        targets.extend(records.into_iter().map(|record| record.target));
+        let logins = join_all(targets.iter().map(|target| self.logins.root(target))).await;
+        let mut errors = logins.into_iter().filter_map(Result::err);
+        errors.find(|error| error.problem == Problem::SudoPassword).map(|error| error.host)
+    }
+
+    fn set_password(&self, password: Redacted<String>) {
+        self.logins.set_password(password);
+    }
+
+    async fn problems(&self, hosts: &[MachineBatch]) -> Vec<ProviderError> {
+        let refused = self.refused(hosts).await.into_iter();
+        refused.map(|host| host.refusal.for_provider("look at the hosts", &host.target)).collect()
+    }
+
+    async fn run(&self, host: &Tree, script: &str) -> Result<String, ProviderError> {
+        let target = self.target(Some(host))?;
+        let text = async { self.logins.root(&target).await?.run(script).await?.text() };
+        text.await.map_err(|error| error.for_provider("run a command"))
+    }
+
+    async fn keep_spares(&self, spares: &[MachineBatch]) -> Vec<ProviderError> {
+        let wanted = self.targets(spares);
+        let is_surplus =
+            |record: &Record| record.role == Role::Spare && !wanted.iter().any(|spare| record.is_at(spare));
+        let mut errors = self.give_back_all(is_surplus).await;
+        let prepared = join_all(spares.iter().map(|spare| self.prepare_spare(spare))).await;
+        errors.extend(prepared.into_iter().filter_map(Result::err));
+        errors
+    }
+
+    async fn is_spare(&self, host: &MachineBatch) -> bool {
+        let (Ok(target), Ok(ours)) = (self.target(host.settings.as_ref()), self.records.all()) else { return false };
+        ours.iter().any(|record| record.role == Role::Spare && record.is_at(&target))
+            && self.refused(std::slice::from_ref(host)).await.is_empty()
+    }
+
+    async fn restore_abandoned(&self) -> Vec<ProviderError> {
+        self.give_back_all(|record| record.role == Role::Abandoned).await
+    }
+
+    fn take_remains(&self) -> Vec<Remains> {
+        std::mem::take(&mut self.remains.lock())
+    }
+}

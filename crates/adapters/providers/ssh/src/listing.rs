@@ -1,0 +1,72 @@
+//! Finds the state of hosts. Logs in only where the agent is not reachable, because log-ins are the main cost of a large cluster.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use muster_provider::{Machine, MachineState};
+use muster_ssh::{Problem, SshError};
+use tokio::time::{Instant, timeout_at};
+
+use crate::claim::Found;
+use crate::host::{self, Refusal};
+use crate::provider::SshProvider;
+use crate::record::{Record, Role};
+
+/// Less than callers wait for a list, so that a host that hangs does not hide all others.
+const LIST_TIMEOUT: Duration = Duration::from_secs(25);
+
+impl SshProvider {
+    pub(crate) async fn machines(&self, records: &[Record]) -> Vec<Machine> {
+        let deadline = Instant::now() + LIST_TIMEOUT;
+        join_all(records.iter().map(|record| self.machine(record, deadline))).await.into_iter().flatten().collect()
+    }
+
+    async fn machine(&self, record: &Record, deadline: Instant) -> Option<Machine> {
+        if record.role == Role::Leaving {
+            return Some(record.machine(MachineState::Removing, None));
+        }
+        let is_reachable = timeout_at(deadline, self.dialer.reaches_agent(record)).await.unwrap_or(false);
+        let running = record.machine(MachineState::Running, None);
+        if is_reachable && !self.checks_logins.load(Ordering::Relaxed) {
+            return Some(running);
+        }
+        let refusal = match timeout_at(deadline, self.look(record)).await {
+            Ok(Ok(machine)) => return machine,
+            Ok(Err(refusal)) => refusal,
+            Err(_) if is_reachable => return Some(running),
+            Err(_) => {
+                let detail = format!("no answer within {} s", LIST_TIMEOUT.as_secs());
+                SshError::new(&record.target, Problem::Unreachable, detail).into()
+            }
+        };
+        // Commands that change nothing do not ask for the password.
+        let lacks_password = matches!(&refusal, Refusal::Ssh(error) if error.problem == Problem::SudoPassword);
+        if lacks_password && (is_reachable || timeout_at(deadline, self.dialer.finds_agent(record)).await == Ok(true)) {
+            return Some(running);
+        }
+        let state = if is_reachable { MachineState::Running } else { MachineState::Stopped };
+        Some(record.machine(state, Some(refusal.words(&record.target.to_string()).0)))
+    }
+
+    /// `None` if the host was never claimed.
+    async fn look(&self, record: &Record) -> Result<Option<Machine>, Refusal> {
+        let host = &record.target;
+        let session = self.logins.root(host).await?;
+        let Found { claim, runs, is_installed } = host::look(&session).await?;
+        if claim.as_ref().is_none_or(|claim| claim.token != record.token) {
+            let owner = claim.map(|claim| format!(", and is {}", claim.conflict())).unwrap_or_default();
+            let detail = format!("{host} was reinstalled or released by hand{owner}");
+            return Ok(record.address.map(|_| record.machine(MachineState::Removing, Some(detail))));
+        }
+        let stopped = |detail| record.machine(MachineState::Stopped, Some(detail));
+        Ok(Some(match (record.address, session.address()) {
+            (Some(old), Some(new)) if old != new => {
+                stopped(format!("{host} has a new address, {new} instead of {old}"))
+            }
+            (Some(_), _) if runs => record.machine(MachineState::Running, None),
+            _ if is_installed => stopped(format!("the agent does not run on {host}")),
+            _ => record.machine(MachineState::Creating, None),
+        }))
+    }
+}

@@ -1,0 +1,186 @@
+//! The steps of commands that only clusters of existing machines need: the password for `sudo`, spares, and what remains on hosts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::IsTerminal as _;
+use std::time::Duration;
+
+use muster_console::confirm::{HIDDEN_PROMPT_END, ask_unseen};
+use muster_console::error::Failure;
+use muster_console::output::Printer;
+use muster_console::output::printer::Tone;
+use muster_engine::Engine;
+use muster_engine::compile::{Compiled, ListedHost};
+use muster_plan::{Plan, Verb};
+use muster_provider::{ExistingHosts, MachineBatch, ProviderError, Remains};
+use muster_types::{NodeName, Redacted, fold_names};
+
+use crate::open::Opened;
+
+/// Longer waits are announced.
+const SILENT_MAX: Duration = Duration::from_secs(1);
+
+/// The existing machines of a cluster.
+pub struct Hosts<'a> {
+    provider: &'a dyn ExistingHosts,
+    printer: &'a Printer,
+}
+
+impl Opened {
+    /// `None` if the cluster has no existing machines.
+    pub fn hosts<'a>(&'a self, printer: &'a Printer) -> Option<Hosts<'a>> {
+        Some(Hosts { provider: self.provider.existing_hosts()?, printer })
+    }
+}
+
+impl Hosts<'_> {
+    /// Asks for the password if there is a terminal and one of these hosts or nodes needs it. Returns whether it has asked.
+    pub async fn ask_password(&self, hosts: &[MachineBatch], nodes: &[NodeName]) -> Result<bool, Failure> {
+        if !std::io::stdin().is_terminal() {
+            return Ok(false);
+        }
+        let lacking = self.announced("logging in to the hosts", self.provider.lacking_password(hosts, nodes));
+        let Some(host) = lacking.await else { return Ok(false) };
+        let mut line = String::new();
+        ask_unseen(&format!("Password for sudo on {host} and the other hosts{HIDDEN_PROMPT_END}"), &mut line)?;
+        let password = line.trim_end_matches(['\r', '\n']);
+        if password.is_empty() {
+            return Err(Failure::usage("no password was entered", "enter it, or name a secret as `sudo_password`"));
+        }
+        self.provider.set_password(Redacted::new(password.to_owned()));
+        Ok(true)
+    }
+
+    /// Warns of hosts on which a plan would fail.
+    pub async fn warn_of_problems(&self, plan: &Plan, compiled: &Compiled) {
+        let hosts = with_spares(compiled, &needing_login(plan));
+        self.warn("cannot use", self.announced("checking the hosts", self.provider.problems(&hosts)).await);
+    }
+
+    /// Moves nodes to the spares of their groups, as far as there are usable ones. Returns the nodes that move.
+    pub async fn use_spares(&self, compiled: &mut Compiled, nodes: &BTreeSet<NodeName>) -> BTreeSet<NodeName> {
+        let mut moved = BTreeSet::new();
+        for spare in spares(compiled) {
+            let is_waiting = |node: &&NodeName| !moved.contains(*node) && compiled.reading.hosts.contains_key(*node);
+            let Some(node) = nodes.iter().filter(is_waiting).find(|node| node.group() == spare.group) else { continue };
+            if self.provider.is_spare(&spare.machine).await {
+                self.note(&format!("{node} moves from {} to the spare {}", compiled.reading.hosts[node], spare.place));
+                compiled.move_node(node, &spare);
+                moved.insert(node.clone());
+            } else {
+                self.note(&format!("the spare {} is not ready for {node}", spare.place));
+            }
+        }
+        moved
+    }
+
+    /// Before a run, under its lease: uses the log-ins of the file, and lets the run remove nodes whose hosts are offline.
+    pub fn begin(&self, compiled: &Compiled) -> Result<(), Failure> {
+        self.provider.abandon_offline();
+        let hosts: Vec<MachineBatch> = compiled.hosts().into_iter().map(|host| host.machine).collect();
+        Ok(self.provider.update_logins(&hosts)?)
+    }
+
+    /// Prints what is not part of a plan: limits that do not apply, and the spares.
+    fn describe(&self, compiled: &Compiled) {
+        for group in compiled.spec.groups.iter().filter(|group| group.hosts().next().is_some()) {
+            if group.size.memory.is_some() || group.size.cpus.is_some() {
+                let warning = self.printer.tone("warning:", Tone::Busy);
+                self.note(&format!(
+                    "{warning} `size` of group {} has no effect: its nodes use their whole hosts",
+                    group.name
+                ));
+            }
+        }
+        for spare in spares(compiled) {
+            self.note(&format!("spare of group {}: {}", spare.group, spare.place));
+        }
+    }
+
+    /// After a run: restores hosts that were offline earlier, and prepares the spares.
+    pub async fn finish(&self, compiled: &Compiled) {
+        let restored = self.announced("restoring hosts that were offline", self.provider.restore_abandoned()).await;
+        self.warn("the agent and the files of a removed node are still on", restored);
+        let spares = with_spares(compiled, &[]);
+        self.warn("spare", self.announced("preparing the spares", self.provider.keep_spares(&spares)).await);
+        self.show_remains();
+    }
+
+    /// Lists what remains on the hosts that have left. Returns whether there is anything.
+    pub fn show_remains(&self) -> bool {
+        let mut hosts: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for Remains { host, packages, users } in self.provider.take_remains() {
+            for (kind, names) in [("packages", packages), ("users", users)] {
+                if !names.is_empty() {
+                    hosts.entry(format!("{kind} {}", names.join(" "))).or_default().push(host.clone());
+                }
+            }
+        }
+        for (what, hosts) in &hosts {
+            self.printer.note(&format!("remaining on {}: {what}", fold_names(hosts.iter().map(String::as_str))));
+        }
+        !hosts.is_empty()
+    }
+
+    async fn announced<T>(&self, what: &str, mut work: impl Future<Output = T> + Unpin) -> T {
+        if let Ok(result) = tokio::time::timeout(SILENT_MAX, &mut work).await {
+            return result;
+        }
+        self.note(what);
+        work.await
+    }
+
+    fn note(&self, text: &str) {
+        if self.printer.is_text() {
+            self.printer.note(text);
+        }
+    }
+
+    /// The messages start with the name of the host.
+    fn warn(&self, start: &str, errors: Vec<ProviderError>) {
+        for error in errors {
+            self.printer.note(&format!("{} {start} {}", self.printer.tone("warning:", Tone::Busy), error.message));
+            self.printer.hint(&error.hint);
+        }
+    }
+}
+
+/// Makes a plan, and asks for the password if the hosts that it logs in to need one.
+pub async fn plan(engine: &Engine, compiled: &Compiled, hosts: Option<&Hosts<'_>>) -> Result<Plan, Failure> {
+    let Some(hosts) = hosts else { return Ok(engine.plan(compiled).await?) };
+    hosts.describe(compiled);
+    let plan = hosts.announced("waiting for the hosts to report their state", Box::pin(engine.plan(compiled))).await?;
+    let nodes = needing_login(&plan);
+    // The state of some hosts is only known with the password.
+    let has_asked = hosts.ask_password(&with_spares(compiled, &nodes), &nodes).await?;
+    Ok(if has_asked { engine.plan(compiled).await? } else { plan })
+}
+
+/// Prepares the replacement of nodes that the user has named: they move to spares if their groups have some.
+pub async fn replace(
+    nodes: &BTreeSet<NodeName>,
+    compiled: &mut Compiled,
+    opened: &Opened,
+    printer: &Printer,
+) -> Result<(), Failure> {
+    if let Some(hosts) = opened.hosts(printer).filter(|_| !nodes.is_empty()) {
+        hosts.ask_password(&[], &[]).await?;
+        hosts.use_spares(compiled, nodes).await;
+    }
+    Ok(())
+}
+
+fn spares(compiled: &Compiled) -> Vec<ListedHost> {
+    compiled.hosts().into_iter().filter(|host| host.node.is_none()).collect()
+}
+
+/// The hosts of these nodes, and all spares.
+fn with_spares(compiled: &Compiled, nodes: &[NodeName]) -> Vec<MachineBatch> {
+    let hosts = compiled.hosts().into_iter().filter(|host| host.node.as_ref().is_none_or(|node| nodes.contains(node)));
+    hosts.map(|host| host.machine).collect()
+}
+
+/// Nodes for which their agent is not enough.
+fn needing_login(plan: &Plan) -> Vec<NodeName> {
+    let actions = plan.actions().iter().filter(|action| !matches!(action.verb, Verb::Keep | Verb::Configure));
+    actions.map(|action| action.node.clone()).collect()
+}

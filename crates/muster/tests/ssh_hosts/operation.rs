@@ -1,0 +1,112 @@
+//! Daily work with hosts: the password, differences of files, updates of agents, and systems without GNU tools.
+
+use muster_testkit::SshHosts;
+
+use crate::lab::{Lab, PATIENCE, TRACES, assert_says};
+
+#[test]
+fn the_password_is_asked_once_and_is_neither_shown_nor_stored() {
+    let Some(lab) = Lab::new(2) else { return };
+    lab.describe("hosts: ['asked@a[1-2]']");
+    let password = lab.hosts.password();
+    let prompts = |command: &str| {
+        let program = lab.sandbox.program().to_str().unwrap();
+        let shown = lab.run(&["python3", "-c", include_str!("terminal.py"), password, program, command, "--yes"]);
+        assert!(!shown.stdout.contains(password), "{shown}");
+        shown.success().stdout.matches("Password for sudo").count()
+    };
+    assert_says(&lab.muster("up").exits(1), &["`sudo` requires a password", "sudo_password"]);
+    assert_eq!([prompts("up"), prompts("up"), prompts("status")], [1, 0, 0]);
+    lab.run(&["grep", "-r", password, lab.sandbox.root().to_str().unwrap()]).exits(1);
+    let mut controller = lab.sandbox.start(&["serve", "--jsonl", "--listen", "127.0.0.1:0"]);
+    controller.wait_line(PATIENCE, |_| true).unwrap();
+    assert_eq!(prompts("down"), 1);
+    controller.kill();
+}
+
+#[test]
+fn a_plan_shows_the_changes_against_the_files_on_the_hosts() {
+    let Some(lab) = Lab::new(2) else { return };
+    lab.hosts.run("a1", "echo old >/etc/lab; echo old key >/etc/key; chmod 600 /etc/key");
+    lab.describe(
+        r#"hosts: [a1, a2], files: { /etc/lab: "new\n", /etc/key: new key, /etc/own: "at {{ node.address }}\n" }"#,
+    );
+    let plan = lab.muster("plan --diff").success();
+    let expected = [
+        "/etc/lab on web-1: changed\n@@ -1 +1 @@\n-old\n+new\n",
+        "/etc/lab on web-2: new, mode 0644\n",
+        "/etc/key on web-1: changed, mode 0600 to 0644; not shown",
+        "/etc/own on web-[1-2]: new, mode 0644\n@@ -0,0 +1 @@\n+at <known later>\n",
+    ];
+    assert_says(&plan, &expected);
+    assert_eq!(lab.hosts.run("a1", "cat /etc/lab"), "old\n");
+    lab.muster("up").success();
+    lab.hosts.run("a2", "echo edited >/etc/own");
+    let diff = "@@ -1 +1 @@\n-edited\n+at 10.91.0.12\n";
+    let expected = serde_json::json!([{ "nodes": ["web-2"], "path": "/etc/own", "summary": "changed", "diff": diff }]);
+    assert_eq!(lab.muster("plan --diff --json").success().json()["files"], expected);
+    lab.muster("down --yes --keep-files").success();
+    assert_eq!(lab.hosts.run("a1", "cat /etc/lab"), "new\n");
+}
+
+#[test]
+fn adding_a_host_needs_no_login_to_the_others() {
+    let Some(lab) = Lab::new(2) else { return };
+    lab.describe("hosts: [a1]");
+    lab.muster("up").success();
+    lab.hosts.run("a1", "echo 'echo >>/srv/logins' >/etc/ssh/sshrc");
+    lab.describe("hosts: [a1, a2]");
+    lab.muster("up").success();
+    lab.muster("exec web-1 -- test ! -e /srv/logins").success();
+    lab.hosts.run("a1", "test -e /srv/logins");
+
+    // Another account in the file applies to a host that is a node already.
+    lab.hosts.run("a1", "usermod -s /usr/sbin/nologin root");
+    lab.describe("hosts: [admin@a1, a2]");
+    lab.muster("up").success();
+    lab.muster("down --yes").success();
+}
+
+#[test]
+fn an_upgrade_restarts_the_agent_and_nothing_else() {
+    let folder = tempfile::tempdir().unwrap();
+    let older = folder.path().join("muster");
+    // The same program with a lower version of the same length.
+    let version = env!("CARGO_PKG_VERSION");
+    let change = format!("s/{}/{}/g", version.replace('.', "\\."), version.replace(char::is_numeric, "0"));
+    fs_err::copy(crate::program(), &older).unwrap();
+    assert!(
+        std::process::Command::new("sed")
+            .env("LC_ALL", "C")
+            .args(["-i", &change])
+            .arg(&older)
+            .status()
+            .unwrap()
+            .success()
+    );
+    let Some(lab) = SshHosts::with_program(1, &older).map(Lab::on) else { return };
+    lab.describe("hosts: [a1], cloud_init: { runcmd: ['sleep 900 >/dev/null 2>&1 &'] }");
+    lab.run(&[older.to_str().unwrap(), "up"]).success();
+    let machine = || lab.hosts.run("a1", "cat /proc/sys/kernel/random/boot_id; pgrep -xf 'sleep 900'");
+    let before = machine();
+    assert_says(&lab.muster("upgrade").success(), &["1 of 1 upgraded"]);
+    assert_eq!(lab.muster("status --json").success().json()["nodes"][0]["agent"], version);
+    assert_eq!(machine(), before);
+}
+
+#[test]
+fn a_host_with_only_busybox_gets_files_users_and_commands() {
+    let Some(lab) = SshHosts::new(1, 0).map(Lab::on) else { return };
+    let script = "echo old >/etc/motd; rm -f /usr/sbin/useradd /usr/sbin/groupadd /usr/bin/openssl /usr/bin/apt-get \
+                  /var/lib/dpkg/status; /usr/bin/busybox --install -s /usr/local/bin; ln -sf /usr/bin/busybox /bin/sh";
+    lab.hosts.run("a1", script);
+    lab.describe(
+        "hosts: [a1], files: { /etc/motd: new }, \
+         cloud_init: { hostname: other, users: [{ name: student }], runcmd: ['id -un student >/srv/made'] }",
+    );
+    assert_says(&lab.muster("plan --diff").success(), &["-old"]);
+    lab.muster("up").success();
+    assert_eq!(lab.hosts.run("a1", "hostname; cat /srv/made /etc/motd"), "a1\nstudent\nnew");
+    assert_says(&lab.muster("down --yes").success(), &["remaining on a1: users student"]);
+    assert_eq!(lab.hosts.run("a1", &format!("cat /etc/motd; {TRACES}")), "old\n");
+}

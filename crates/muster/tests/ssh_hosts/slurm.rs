@@ -1,0 +1,63 @@
+//! The Slurm example on hosts with systemd, which are added and removed while jobs run.
+
+use muster_testkit::{Sandbox, can_make_nodes, wait_for};
+
+use crate::lab::{PATIENCE, TRACES, assert_says};
+use crate::machines::Machines;
+
+const EXAMPLE: &str = include_str!("../../../../examples/slurm.yaml");
+/// With the packages of the recipe, because the hosts have no access to a mirror.
+const GROUPS: &str = "
+  front:
+    image: debian-12
+    cloud_init: { packages: [munge, slurm-client, iproute2, slurmctld, slurmdbd, mariadb-server] }
+  rack:
+    image: debian-12
+    count: 3
+    cloud_init: { packages: [munge, slurm-client, iproute2, slurmd] }
+";
+
+#[test]
+fn hosts_are_added_and_removed_while_jobs_run() {
+    if !can_make_nodes() {
+        return;
+    }
+    let machines = Machines::local(GROUPS);
+    let sandbox = Sandbox::new(crate::program());
+    let up = |compute: &str| {
+        let file = EXAMPLE.replace("slurm/head\n", "slurm/head\n    hosts: [front-1]\n");
+        let file = file.replace("count: 2..10", &format!("hosts: [{compute}]"));
+        sandbox.write("cluster.yaml", &format!("{file}ssh: {{ config: {} }}\n", machines.config.display()));
+        sandbox.start(&["up", "--yes"])
+    };
+    let student = |script: &str| {
+        sandbox.muster(&["exec", "head-1", "--user", "student", "--", "sh", "-c", script]).success().stdout
+    };
+    let until =
+        |script: &str, expected: &str| wait_for(script, PATIENCE, || (student(script) == expected).then_some(()));
+    let key = machines.run("rack-1", "md5sum /etc/munge/munge.key; stat -c '%U %a' /etc/munge/munge.key");
+
+    up("rack-1, rack-2").wait_within(PATIENCE).success();
+    assert_eq!(student("srun -N 2 hostname | sort"), "rack-1\nrack-2\n");
+    for node in ["compute-1", "compute-2"] {
+        student(&format!("sbatch --no-requeue -J long -w {node} --wrap 'until [ -e /tmp/go ]; do sleep 0.2; done'"));
+    }
+    until("squeue -h -o %T", "RUNNING\nRUNNING\n");
+
+    up("rack-3, rack-1, rack-2").wait_within(PATIENCE).success();
+    assert_eq!(student("srun -w compute-3 hostname"), "rack-3\n");
+
+    let removal = up("rack-3, rack-2");
+    until("sinfo -h -n compute-1 -o %T", "draining\n");
+    machines.run("rack-1", "touch /tmp/go");
+    assert_says(&removal.wait_within(PATIENCE).success(), &["remaining on rack-1: users student tutor"]);
+    assert_eq!(student("squeue -h -n long -o '%N %T'"), "compute-2 RUNNING\n");
+    machines.run("rack-2", "touch /tmp/go");
+    until("sacct -nXP --name long -o state", "COMPLETED\nCOMPLETED\n");
+
+    sandbox.muster(&["down", "--yes"]).success();
+    assert_eq!(machines.run("rack-1", "md5sum /etc/munge/munge.key; stat -c '%U %a' /etc/munge/munge.key"), key);
+    for host in ["front-1", "rack-1", "rack-2"] {
+        assert_eq!(machines.run(host, TRACES), "", "{host}");
+    }
+}

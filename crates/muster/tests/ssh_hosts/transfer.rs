@@ -1,0 +1,41 @@
+//! The way of the program to hosts: one upload, then from host to host.
+
+use muster_testkit::SshHosts;
+
+use crate::lab::{GO_OFFLINE, Lab, TRACES, assert_says};
+
+#[test]
+fn the_program_is_uploaded_once_and_passed_on_with_any_client() {
+    let Some(lab) = SshHosts::new(4, 0).map(Lab::on) else { return };
+    let names = ["a1", "a2", "a3", "a4"];
+    lab.hosts.run("a2", "rm -f /usr/bin/curl");
+    for host in ["a3", "a4"] {
+        lab.hosts.run(host, "rm -f /usr/bin/curl /usr/bin/wget");
+    }
+    for host in names {
+        lab.replace_program(host, "gzip", "touch /srv/uploaded; exec /bin/gzip \"$@\"");
+    }
+    lab.describe("hosts: ['a[1-4]']");
+    let up = lab.muster("up").success();
+    let uploads = names.iter().filter(|host| lab.try_on(host, "test -e /srv/uploaded")).count();
+    // Hosts wait 20 s for each other.
+    assert!(uploads as u64 <= 1 + up.elapsed.as_secs() / 20, "{uploads} uploads: {up}");
+    assert!(!names.iter().any(|host| lab.try_on(host, "pgrep -f 'serve-[p]rogram'")));
+}
+
+#[test]
+fn wrong_downloads_and_lost_hosts_do_not_stop_the_others() {
+    let Some(lab) = SshHosts::new(3, 0).map(Lab::on) else { return };
+    for host in ["a1", "a2"] {
+        lab.replace_program(host, "curl", "echo another program");
+    }
+    for name in ["curl", "gzip"] {
+        lab.replace_program("a3", name, &format!("head -c 100000; {GO_OFFLINE}; sleep 600"));
+    }
+    lab.describe("hosts: ['a[1-3]']");
+    assert_says(&lab.muster("up").exits(3), &["a3: host unreachable", "switched on"]);
+    lab.muster("exec web-[1-2] -- true").success();
+    lab.bring_online("a3");
+    lab.muster("down --yes").success();
+    assert_eq!(lab.hosts.run("a3", TRACES), "");
+}

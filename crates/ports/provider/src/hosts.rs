@@ -1,0 +1,53 @@
+//! The additional interface of a provider whose machines exist before and after their time in a cluster.
+
+use async_trait::async_trait;
+use muster_doc::Tree;
+use muster_types::{NodeName, Redacted};
+
+use crate::{MachineBatch, ProviderError};
+
+/// Hosts that are not nodes yet are identified by their settings, as in `MachineRequest::settings`.
+#[async_trait]
+pub trait ExistingHosts: Send + Sync {
+    /// From now on, `list` also logs in to hosts whose agent is reachable, and reports problems of the log-in.
+    fn check_logins(&self);
+
+    /// From now on, `destroy` succeeds for a host that is offline, and leaves its restoration to `restore_abandoned`.
+    fn abandon_offline(&self);
+
+    /// Stores the account, key and jump host of those of these hosts that the cluster has already.
+    fn update_logins(&self, hosts: &[MachineBatch]) -> Result<(), ProviderError>;
+
+    /// The name of a host that needs a password which is not known, among these hosts, those of these nodes, and those that the
+    /// cluster holds without a node.
+    async fn lacking_password(&self, hosts: &[MachineBatch], nodes: &[NodeName]) -> Option<String>;
+
+    /// Sets the password for all hosts. It is kept in memory only.
+    fn set_password(&self, password: Redacted<String>);
+
+    /// Why some of these hosts cannot become nodes. Changes nothing.
+    async fn problems(&self, hosts: &[MachineBatch]) -> Vec<ProviderError>;
+
+    /// Runs a shell script as root, and returns its output.
+    async fn run(&self, host: &Tree, script: &str) -> Result<String, ProviderError>;
+
+    /// Reserves and prepares exactly these hosts as spares. Returns the errors of single hosts.
+    async fn keep_spares(&self, spares: &[MachineBatch]) -> Vec<ProviderError>;
+
+    /// Whether the host is a prepared spare that can become a node now.
+    async fn is_spare(&self, host: &MachineBatch) -> bool;
+
+    /// Restores hosts that were offline when their nodes were removed. Returns the errors of single hosts.
+    async fn restore_abandoned(&self) -> Vec<ProviderError>;
+
+    /// What remains on the hosts that were restored since the last call.
+    fn take_remains(&self) -> Vec<Remains>;
+}
+
+/// What was added to a host during its time in a cluster, and is not removed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Remains {
+    pub host: String,
+    pub packages: Vec<String>,
+    pub users: Vec<String>,
+}

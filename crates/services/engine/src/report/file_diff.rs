@@ -1,0 +1,131 @@
+//! Compares the files of a configuration with their current content. Pure.
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use muster_cloudinit::FileStep;
+use similar::TextDiff;
+
+use crate::Redactor;
+
+/// Larger files are not read completely.
+const BYTES_MAX: usize = 256 << 10;
+const MODE_DEFAULT: u32 = 0o644;
+const READABLE_BY_ALL: u32 = 0o004;
+/// After this time, the result is correct but may be longer than necessary.
+const DIFF_TIMEOUT: Duration = Duration::from_secs(1);
+const UNKNOWN: &str = "<known later>";
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct File {
+    mode: u32,
+    content: Vec<u8>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Difference {
+    pub(super) summary: String,
+    pub(super) diff: String,
+}
+
+/// A script that prints for each path `:`, and for an existing file its mode and its content in base64.
+pub(super) fn read_script(paths: &[&str]) -> String {
+    let words: Vec<String> = paths.iter().map(|path| format!("'{}'", path.replace('\'', r"'\''"))).collect();
+    let print = format!(r#"stat -L -c %a "$f" && head -c {} "$f" | base64 || exit 1"#, BYTES_MAX + 1);
+    format!(r#"for f in {}; do echo :; if [ -f "$f" ]; then {print}; fi; done"#, words.join(" "))
+}
+
+/// Parses the output of that script.
+pub(super) fn parse_files(output: &str) -> Vec<Option<File>> {
+    let file = |text: &str| {
+        let mut words = text.split_whitespace();
+        let mode = u32::from_str_radix(words.next()?, 8).ok()?;
+        Some(File { mode, content: STANDARD.decode(words.collect::<String>()).ok()? })
+    };
+    output.split(':').skip(1).map(file).collect()
+}
+
+/// The file after a step.
+pub(super) fn written(before: Option<File>, step: &FileStep) -> File {
+    let Some(File { mode, mut content }) = before.filter(|_| step.append) else {
+        return File { mode: step.mode.unwrap_or(MODE_DEFAULT), content: step.content.clone() };
+    };
+    if !String::from_utf8_lossy(&content).contains(&*String::from_utf8_lossy(&step.content)) {
+        content.extend(&step.content);
+    }
+    File { mode: step.mode.unwrap_or(mode), content }
+}
+
+/// Merges two renderings with different guesses for unknown values, and marks the words that depend on them.
+pub(super) fn mark_unknown(one: &[u8], other: &[u8]) -> Vec<u8> {
+    if one == other {
+        return one.to_vec();
+    }
+    let (one, other) = (String::from_utf8_lossy(one), String::from_utf8_lossy(other));
+    let is_separator = |letter: char| letter.is_whitespace() || "=,;()\"'".contains(letter);
+    let [one, other] = [&one, &other].map(|text| text.split_inclusive(is_separator).collect::<Vec<_>>());
+    if one.len() != other.len() {
+        return format!("{UNKNOWN}\n").into_bytes();
+    }
+    let words = one.into_iter().zip(other).flat_map(|(one, other)| {
+        if one == other { [one, ""] } else { [UNKNOWN, one.trim_start_matches(|letter| !is_separator(letter))] }
+    });
+    words.collect::<String>().into_bytes()
+}
+
+/// `None` if nothing changes.
+pub(super) fn compare(old: Option<&File>, new: &File, redactor: &Redactor) -> Option<Difference> {
+    let summary = match old {
+        None => format!("new, mode {:04o}", new.mode),
+        Some(old) if old == new => return None,
+        Some(old) if old.mode == new.mode => "changed".to_owned(),
+        Some(old) => format!("changed, mode {:04o} to {:04o}", old.mode, new.mode),
+    };
+    if old.is_some_and(|old| old.content.len() > BYTES_MAX) {
+        return Some(Difference { summary: "too large to compare".to_owned(), diff: String::new() });
+    }
+    let texts = text(new, redactor).and_then(|new| Ok((old.map_or(Ok(""), |old| text(old, redactor))?, new)));
+    Some(match texts {
+        Ok((old, new)) => {
+            let diff = TextDiff::configure().timeout(DIFF_TIMEOUT).diff_lines(old, new);
+            Difference { summary, diff: diff.unified_diff().to_string() }
+        }
+        Err(reason) => Difference { summary: format!("{summary}; not shown: {reason}"), diff: String::new() },
+    })
+}
+
+/// The content, or why it is not shown. Redacting is not enough, because the secrets that are being replaced are not known.
+fn text<'a>(file: &'a File, redactor: &Redactor) -> Result<&'a str, &'static str> {
+    match std::str::from_utf8(&file.content) {
+        _ if file.mode & READABLE_BY_ALL == 0 => Err("not readable by all users"),
+        Ok(text) if redactor.cleaned(text) != text => Err("contains a secret"),
+        Ok(text) if !text.contains('\0') => Ok(text),
+        _ => Err("not UTF-8 text"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use muster_types::Redacted;
+
+    use super::*;
+
+    #[test]
+    fn content_that_may_be_secret_is_not_shown() {
+        let file = |mode, text: &str| File { mode, content: text.into() };
+        let redactor = Redactor::new(vec![Redacted::new("the new password".to_owned())]);
+        let diff = |old: File, new: File| compare(Some(&old), &new, &redactor).unwrap().diff;
+        assert_eq!(diff(file(0o644, "a\n"), file(0o644, "b\n")), "@@ -1 +1 @@\n-a\n+b\n");
+        assert_eq!(diff(file(0o600, "a\n"), file(0o644, "b\n")), "");
+        assert_eq!(diff(file(0o644, "the old password"), file(0o644, "the new password")), "");
+    }
+
+    #[test]
+    fn only_words_that_depend_on_guesses_are_marked() {
+        assert_eq!(
+            mark_unknown(b"head(192.0.2.1) CPUs=2\n", b"head(198.51.100.2) CPUs=64\n"),
+            b"head(<known later>) CPUs=<known later>\n"
+        );
+    }
+}
