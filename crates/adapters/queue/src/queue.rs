@@ -221,6 +221,11 @@ impl TaskQueue {
         }
     }
 
+    /// The last runs of the items that have failed, starting with item `from`.
+    pub async fn failed_runs(&self, task: TaskId, from: u64, limit: usize) -> Result<Vec<RunView>, QueueError> {
+        self.read(move |connection| read::failed_runs(connection, task, from, limit)).await
+    }
+
     async fn add_live(&self, views: &mut [TaskView]) -> Result<(), QueueError> {
         let ids: Vec<TaskId> = views.iter().filter(|view| !view.state.is_final()).map(|view| view.id).collect();
         if ids.is_empty() {

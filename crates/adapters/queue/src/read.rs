@@ -25,6 +25,10 @@ pub struct Filter {
     pub name: Option<String>,
     /// Only tasks older than this one: for the next page.
     pub before: Option<TaskId>,
+    /// Only tasks that had not ended before this time.
+    pub since: Option<Timestamp>,
+    /// Only tasks that were submitted before this time.
+    pub until: Option<Timestamp>,
 }
 
 /// Most ranges of numbers in one query.
@@ -38,6 +42,16 @@ pub(crate) fn list(connection: &Connection, filter: &Filter, limit: usize) -> Re
         Some(state) if state.is_final() => write!(sql, " AND state = '{}'", state.as_str()).expect("a string takes it"),
         Some(_) => sql.push_str(" AND state IS NULL"),
         None => {}
+    }
+    if filter.state.is_some_and(|state| state.is_final() && state != TaskState::Succeeded) {
+        // SQLite uses a partial index only if the query repeats its condition.
+        sql.push_str(" AND state != 'succeeded'");
+    }
+    if let Some(since) = filter.since {
+        write!(sql, " AND (state IS NULL OR ended_ms >= {})", since.as_millisecond()).expect("a string takes it");
+    }
+    if let Some(until) = filter.until {
+        write!(sql, " AND accepted_ms < {}", until.as_millisecond()).expect("a string takes it");
     }
     if let Some(ids) = &filter.ids {
         let between =
@@ -146,6 +160,22 @@ pub(crate) fn add_live(view: &mut TaskView, live: Live) {
             wait => wait.to_string(),
         });
     }
+}
+
+/// Like `runs`, but only of items that have failed.
+pub(crate) fn failed_runs(
+    connection: &Connection,
+    task: TaskId,
+    from: u64,
+    limit: usize,
+) -> Result<Vec<RunView>, Fault> {
+    let sql = "SELECT item FROM item WHERE task = ?1 AND item >= ?2 AND result = 2 ORDER BY item LIMIT ?3";
+    let mut statement = connection.prepare_cached(sql)?;
+    let mut failed = Vec::new();
+    for item in statement.query_map((integer(task.0), integer(from), integer(limit as u64)), |row| row.get(0))? {
+        failed.extend(runs(connection, task, natural(item?), 1)?);
+    }
+    Ok(failed)
 }
 
 /// Runs of a task, starting with item `from`.

@@ -205,6 +205,17 @@ impl Connection {
         Err(TransportError::Refused { node: node.clone(), operation, status: status.as_u16(), error })
     }
 
+    /// Sends a request of another client, and returns the response whatever its status is. That client sets the time limit.
+    pub(crate) async fn forward(
+        &mut self,
+        node: &NodeName,
+        request: Request<Bytes>,
+    ) -> Result<Response<Incoming>, TransportError> {
+        let failed = |error| call_error(node, "the request", error);
+        self.sender.ready().await.map_err(failed)?;
+        self.sender.send_request(request.map(Full::new)).await.map_err(failed)
+    }
+
     /// Sends a request with a short response.
     pub(crate) async fn bytes(
         &mut self,

@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use hyper::Method;
+use hyper::body::Incoming;
+use hyper::header::{AUTHORIZATION, HeaderValue};
+use hyper::{Method, Request, Response};
 use muster_api::{COMMAND_BYTES_MAX, CommandRequest, FRAME_BYTES_MAX, Frame, FrameKind};
 use muster_stdx::Supervisor;
 use muster_types::{NodeName, Redacted};
@@ -161,6 +163,16 @@ impl ControllerClient {
         }
         stream.send(Frame::new(FrameKind::Request, Bytes::new())).await?;
         Ok(stream)
+    }
+
+    /// Passes on the request of a browser with this client's credentials, over a connection of its own.
+    pub async fn forward(&self, mut request: Request<Bytes>) -> Result<Response<Incoming>, TransportError> {
+        if let Way::Https { token: Some(token), .. } = &self.shared.way
+            && let Ok(value) = HeaderValue::try_from(format!("Bearer {}", token.expose()))
+        {
+            request.headers_mut().insert(AUTHORIZATION, value);
+        }
+        self.open().await?.forward(&self.shared.name, request).await
     }
 
     async fn json<T: DeserializeOwned>(&self, call: Call, may_repeat: bool) -> Result<T, TransportError> {

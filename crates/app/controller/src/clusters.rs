@@ -12,12 +12,14 @@ use muster_server::{Controller, Problem};
 use muster_types::ClusterName;
 
 use crate::events::events;
+use crate::nodes;
 use crate::state_watch::Watched;
 
 pub(super) fn add(controller: &mut Controller, context: &Context, state: Watched) {
     let routes = Router::new()
         .route("/api/v1/clusters", get(list_clusters))
         .route("/api/v1/clusters/{name}", get(show))
+        .route("/api/v1/clusters/{name}/nodes/{node}", get(nodes::show))
         .with_state(context.clone());
     controller.routes(Permission::Read, routes);
     let routes = Router::new().route("/api/v1/clusters/{name}/events", get(events));

@@ -1,4 +1,4 @@
-//! Runs commands for clients (`POST /api/v1/commands`), each in its own process with the client's terminal.
+//! Runs commands for clients (`/api/v1/commands`), each in its own process with the client's terminal.
 
 use std::collections::BTreeMap;
 use std::os::fd::AsFd as _;
@@ -25,7 +25,7 @@ use muster_console::env::FROM_ELSEWHERE;
 use muster_console::env::{ABROAD, DIRECT};
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
-use muster_server::{Caller, ConnectionLimits, Controller, LimitReached, Problem, Session};
+use muster_server::{Caller, ConnectionLimits, Controller, Duplex, LimitReached, Problem, Session};
 use muster_stdx::{OnError, Supervisor, chain};
 use nix::sys::termios::{LocalFlags, OutputFlags, SetArg, tcgetattr, tcsetattr};
 use serde::Deserialize;
@@ -34,6 +34,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_util::io::{ReaderStream, StreamReader};
 
 use crate::files::unpack;
+use crate::web_socket;
 
 const PROTOCOL: &str = "muster-command";
 /// Maximum number of concurrent commands, each of which is a process. The owner of the controller has a separate limit.
@@ -82,7 +83,7 @@ pub(super) fn add(controller: &mut Controller, context: &Context, parse: Parse) 
     // Deletes files that a killed controller left behind.
     fs_err::remove_dir_all(ControllerDir::of(&context.paths).files()).ok();
     // The permission depends on the command, so it is checked after parsing.
-    let routes = Router::new().route("/api/v1/commands", post(take)).with_state(commands);
+    let routes = Router::new().route("/api/v1/commands", post(take).get(take)).with_state(commands);
     controller.routes(Permission::Read, routes);
     controller.service("commands", |token| async move {
         token.cancelled().await;
@@ -107,9 +108,11 @@ async fn take(
         let message = format!("this controller manages the state in {}", commands.context.paths.state.display());
         return Err(Problem::new(StatusCode::MISDIRECTED_REQUEST, "other_state", message, ""));
     }
-    let wanted = request.headers().get(header::UPGRADE).is_some_and(|protocol| protocol == PROTOCOL);
+    let web_socket = web_socket::accept(request.headers(), PROTOCOL);
+    let is_browser = web_socket.is_some();
+    let wanted = is_browser || request.headers().get(header::UPGRADE).is_some_and(|protocol| protocol == PROTOCOL);
     let upgrade = request.extensions_mut().remove::<OnUpgrade>().filter(|_| wanted).ok_or_else(|| {
-        let message = format!("this route requires an upgrade to {PROTOCOL}");
+        let message = format!("this route requires an upgrade to {PROTOCOL} or to a WebSocket");
         Problem::new(StatusCode::UPGRADE_REQUIRED, "upgrade_required", message, "")
     })?;
     let places = if is_owner(&caller) { &commands.owner_places } else { &commands.places };
@@ -124,14 +127,19 @@ async fn take(
     let serving = Arc::clone(&commands);
     let work = async move {
         let _place = place;
-        let stream = upgrade.await.map_err(|error| chain(&error))?;
-        serving.serve(TokioIo::new(stream), &caller, session).await
+        let stream = TokioIo::new(upgrade.await.map_err(|error| chain(&error))?);
+        if !is_browser {
+            return serving.serve(Box::new(stream), &caller, session).await;
+        }
+        let (stream, moving) = web_socket::bytes(stream);
+        tokio::join!(serving.serve(Box::new(stream), &caller, session), moving).0
     };
     commands.supervisor.spawn("command", OnError::Log, Box::pin(work));
     let mut response = Response::new(Body::empty());
     *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
     response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("upgrade"));
     response.headers_mut().insert(header::UPGRADE, HeaderValue::from_static(PROTOCOL));
+    response.headers_mut().extend(web_socket.unwrap_or_default());
     Ok(response)
 }
 
@@ -143,12 +151,7 @@ fn is_owner(caller: &Caller) -> bool {
 type Prepared = (ExecRequest, Pipes, Option<TempDir>);
 
 impl Commands {
-    async fn serve(
-        &self,
-        stream: TokioIo<hyper::upgrade::Upgraded>,
-        caller: &Caller,
-        session: Session,
-    ) -> Result<(), String> {
+    async fn serve(&self, stream: Box<dyn Duplex>, caller: &Caller, session: Session) -> Result<(), String> {
         let (reader, mut writer) = tokio::io::split(stream);
         // When the caller is removed, the input ends as if the client had disconnected, which ends the command.
         let mut reader = StreamReader::new(ReaderStream::new(reader).take_until(Box::pin(session.ended())));
@@ -187,7 +190,14 @@ impl Commands {
         if let Some((message, hint)) = caller.refusal(needed) {
             return Err(refused(ExitStatus::NO_PERMISSION, format!("{message}; {hint}")));
         }
-        let is_own = is_owner(caller);
+        // The owner sends files only from a browser; they are treated like those of a remote client.
+        let is_own = is_owner(caller) && request.files.is_empty();
+        if is_own && request.env.is_empty() {
+            // Browsers have no environment, but secrets and providers may need one.
+            let ours =
+                std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+            request.env = ours.filter(|(name, _)| !ABROAD.contains(&name.as_str())).collect();
+        }
         // Remote clients may only refer to files that they sent, not to files of the controller's machine.
         let root = if is_own {
             None

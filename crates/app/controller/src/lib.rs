@@ -7,9 +7,12 @@ pub mod files;
 mod identity;
 pub mod interfaces;
 mod metrics;
+mod monitoring;
+mod nodes;
 mod reconcilers;
 mod state_watch;
 mod tasks;
+mod web_socket;
 mod workers;
 
 use std::net::SocketAddr;

@@ -13,6 +13,7 @@ mod test;
 mod tidy;
 mod verify;
 mod watch;
+mod web;
 mod workspace;
 
 use std::process::ExitCode;

@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, bail};
 
 use crate::out::{say, seconds};
 use crate::shell::{self, command};
-use crate::workspace;
+use crate::{web, workspace};
 
 struct Need {
     /// The program that shows whether the package is installed; searched for in the usual folders.
@@ -19,9 +19,11 @@ struct Need {
 }
 
 /// Packages that not every Debian system has. Remove an entry with the last test that needs it.
-const NEEDS: [Need; 17] = [
+const NEEDS: [Need; 19] = [
     Need { program: "curl", package: "curl", why: "runs the commands of tutorials unchanged" },
     Need { program: "git", package: "git", why: "lists the project's files for the tidy test" },
+    Need { program: "npm", package: "npm", why: "builds the web interface, with Node.js" },
+    Need { program: "chromium", package: "chromium", why: "runs the tests of the web interface" },
     Need { program: "cc", package: "gcc", why: "builds SQLite and AWS-LC, which are written in C" },
     Need { program: "c++", package: "g++", why: "builds libFuzzer, which is written in C++" },
     Need { program: "unshare", package: "util-linux", why: "creates namespaces in the testkit's own tests" },
@@ -87,6 +89,7 @@ const SETTINGS: [(&str, u64); 2] = [("fs.inotify.max_user_instances", 8192), ("f
 pub(crate) fn ensure() -> Result<()> {
     raise_settings()?;
     install_missing()?;
+    web::install()?;
     PEERS.iter().try_for_each(unpack)
 }
 

@@ -42,7 +42,7 @@ enum Work {
     Upgrade,
 }
 
-const SOAKS: [Soak; 12] = [
+const SOAKS: [Soak; 13] = [
     Soak {
         name: "kills",
         what: "Kills `up`, `scale`, `up --replace` and `down` of the real program on sandbox nodes (SIGKILL) at a \
@@ -104,6 +104,14 @@ const SOAKS: [Soak; 12] = [
                (SIGKILL) at random. Each task holds a lock while it runs. All accepted tasks must succeed, and none \
                may find its lock taken.",
         work: Work::Tests(&["--workspace", "--test", "cqueue", "killed"]),
+    },
+    Soak {
+        name: "web",
+        what: "Keeps the web interface open in Chromium for an hour, changing between nodes, events, charts and tasks. A \
+               proxy multiplies the nodes of a real cluster to 500, and sends updates and events at 24 times the normal \
+               rates of one update in 5 seconds and one event a second. After a warm-up, the heap may not grow by \
+               more than a tenth, nor may the numbers of elements and listeners.",
+        work: Work::Tests(&["--workspace", "--test", "controller", "web::a_busy"]),
     },
     Soak {
         name: "install",

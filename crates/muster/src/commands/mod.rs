@@ -31,6 +31,7 @@ pub(crate) mod node;
 pub(crate) mod node_init;
 pub(crate) mod nodes;
 pub(crate) mod occopus;
+pub(crate) mod open;
 pub(crate) mod operator;
 pub(crate) mod plan;
 pub(crate) mod query;
@@ -165,6 +166,7 @@ commands! {
     Explain(explain),
     Serf(serf),
     Serve(serve),
+    Open(open),
     Operator(operator),
     Context(context),
     Worker(worker),

@@ -36,6 +36,9 @@ use crate::declaration::{Declaration, Execution, Route, Run, Section};
 pub(crate) struct Args {
     /// The cluster file; default: cluster.yaml in this folder, or the file that the cluster was created from
     file: Option<PathBuf>,
+    /// Use the copy of the cluster's file and the secrets of the last `up`, without later edits
+    #[arg(long, conflicts_with_all = ["file", "ReadingArgs", "output"])]
+    saved: bool,
     #[command(flatten)]
     pub(crate) reading: ReadingArgs,
     /// Plan to replace the machines of these nodes
@@ -82,7 +85,12 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
             hint,
         ));
     }
-    let mut compiled = file::compile(context, args.file.as_deref(), &args.reading).await?;
+    let context = &if args.saved { context.remembering() } else { context.clone() };
+    let mut compiled = if args.saved {
+        file::compile_saved(context).await?
+    } else {
+        file::compile(context, args.file.as_deref(), &args.reading).await?
+    };
     let opened = context.look_at(&mut compiled).await?;
     let policy = policy(args.replace.as_deref(), &opened).await?;
     let replace = policy.replace.clone();

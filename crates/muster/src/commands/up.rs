@@ -33,6 +33,9 @@ pub(crate) struct Args {
     /// The cluster file, - for standard input, or FILE.plan from `muster plan -o`; default: cluster.yaml in this folder, or the
     /// file that the cluster was created from
     file: Option<PathBuf>,
+    /// Use the copy of the cluster's file and the secrets of the last `up`, without later edits
+    #[arg(long, conflicts_with_all = ["file", "ReadingArgs"])]
+    saved: bool,
     #[command(flatten)]
     pub(crate) reading: ReadingArgs,
     /// Replace the machines of these nodes, whatever their state: web-1, web-[1-3], @group
@@ -70,10 +73,20 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
         Some(kept) => (Some(kept.file.as_path()), kept.reading()),
         None => (args.file.as_deref(), args.reading),
     };
-    let mut compiled = file::compile(context, file, &reading).await?;
-    let again =
-        format!("muster up {}", args.file.as_ref().map_or(compiled.path.clone(), |file| file.display().to_string()));
-    let opened = context.create(&mut compiled).await?;
+    let (compiled, opened, again) = if args.saved {
+        let mut compiled = file::compile_saved(context).await?;
+        let opened = context.remembering().reopen(&mut compiled).await?;
+        let again = format!("muster up --saved -c {}", opened.name);
+        (compiled, opened, again)
+    } else {
+        let mut compiled = file::compile(context, file, &reading).await?;
+        let again = format!(
+            "muster up {}",
+            args.file.as_ref().map_or(compiled.path.clone(), |file| file.display().to_string())
+        );
+        let opened = context.create(&mut compiled).await?;
+        (compiled, opened, again)
+    };
     let mut policy = match &kept {
         Some(kept) => Policy { replace: kept.replace.clone(), ..Policy::default() },
         None => policy(args.replace.as_deref(), &opened).await?,

@@ -100,6 +100,9 @@ fn whatever_is_printed_is_as_published() {
     let mut forward = place.start(&["forward", "web-1", "0:80", "--json"]);
     forward.wait_line(LINE_TIMEOUT, |_| true).unwrap();
     forward.kill().json();
+    let mut open = place.start(&["open", "--no-browser", "--json"]);
+    open.wait_line(LINE_TIMEOUT, |_| true).unwrap();
+    open.kill().json();
     place.muster(&["status", "nowhere", "--json"]).exits(1).json();
     place.muster(&["down", "--yes", "--json"]).success().json();
     place.muster(&["restore", "kept.muster-backup", "--json"]).success().json();
@@ -112,6 +115,7 @@ fn whatever_is_printed_is_as_published() {
         "forward",
         "logs",
         "monitor",
+        "open",
         "restore",
         "rtt",
         "serve",

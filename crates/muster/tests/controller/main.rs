@@ -11,6 +11,7 @@ mod healing;
 mod openapi;
 mod permissions;
 mod tasks;
+mod web;
 mod workers;
 
 use std::path::Path;

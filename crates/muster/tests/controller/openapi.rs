@@ -14,7 +14,7 @@ pub(crate) const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
 /// The route paths in the source of the controller.
 fn served() -> BTreeSet<String> {
-    let folders = ["crates/app/controller/src", "crates/services/server/src"];
+    let folders = ["crates/app/controller/src", "crates/app/controller/src/monitoring", "crates/services/server/src"];
     let files = folders.iter().flat_map(|folder| fs_err::read_dir(Path::new(ROOT).join(folder)).unwrap());
     let files = files.map(|entry| entry.unwrap().path()).filter(|path| path.extension().is_some_and(|end| end == "rs"));
     let texts: Vec<String> = files.map(|path| fs_err::read_to_string(path).unwrap()).collect();
@@ -40,7 +40,7 @@ fn what_is_served_is_as_the_document_says() {
     // Routes of tasks are tested in their own crate.
     for (path, _) in paths.iter().filter(|(path, methods)| served.contains(*path) && methods.get("get").is_some()) {
         for name in ["described", "nowhere"] {
-            let asked = path.replace("{name}", name);
+            let asked = path.replace("{name}", name).replace("{node}", "web-1");
             let (status, rest) = serving.ask(&["-D", "-"], &asked);
             let (head, body) = rest.split_once("\r\n\r\n").unwrap();
             let head = head.to_ascii_lowercase();

@@ -56,7 +56,7 @@ fn each_route_takes_the_permission_that_the_document_names() {
     let authority = place.state().join("controller/pki/ca.crt");
     let tokens = ROLES.map(|(role, _)| place.muster(&["operator", "add", role, "--role", role]).success().stdout);
     let fill = |path: &str| {
-        let path = path.replace("{name}", "nowhere").replace("{stream}", "stdout");
+        let path = path.replace("{name}", "nowhere").replace("{node}", "web-1").replace("{stream}", "stdout");
         path.replace("{ids}", "1").replace("{id}", "1")
     };
     let ask = |method: &str, path: &str, token: &str| {

@@ -5,6 +5,7 @@ mod bootstrap;
 mod controller;
 mod event;
 mod frame;
+mod load;
 mod membership;
 mod route;
 mod status;
@@ -19,6 +20,7 @@ pub use bootstrap::{AGENT_PORT, BOOTSTRAP_FILE, BOOTSTRAP_VERSION, Bootstrap};
 pub use controller::{COMMAND_BYTES_MAX, CONTROLLER_PORT, CommandRequest, Health, Permission, Role, SentFile};
 pub use event::{EVENT_VERSION, Event, EventBody};
 pub use frame::{FRAME_BYTES_MAX, Frame, FrameError, FrameKind, WORDS_BYTES_MAX};
+pub use load::{LOAD, LoadReply};
 pub use membership::{
     Answer, Doubt, FORGET_NODES, GOSSIP_PORT, HandlerReply, InfoReply, JoinRequest, KeyReply, KeysReply, KeysRequest,
     MemberReply, MemberStatus, MembersReply, MonitorEvent, OrderRequest, PeerReport, Place, QueryEvent, TagsRequest,

@@ -15,7 +15,9 @@ use crate::node::Node;
 use crate::parts::Parts;
 use crate::serve::Service;
 use crate::status::Status;
-use crate::{AgentConfig, AgentError, apply, boot, checks, exec, facts, membership, routes, serve, status, worker};
+use crate::{
+    AgentConfig, AgentError, apply, boot, checks, exec, facts, load, membership, routes, serve, status, worker,
+};
 
 /// An agent that is set up and listening, but does not answer requests yet.
 pub struct Agent {
@@ -28,6 +30,7 @@ pub struct Agent {
 /// Adds the parts of the agent: each adds its routes, its fields of the status and its background tasks here.
 fn add_parts(parts: &mut Parts, tickets: &Arc<TicketOffice>) -> Result<(), AgentError> {
     status::add(parts);
+    load::add(parts);
     routes::identity::add(parts, tickets);
     let applier = apply::routes::add(parts)?;
     checks::routes::add(parts, &applier);

@@ -1,7 +1,7 @@
 //! Determines when this node was last in use: by its processors, at a terminal, or by an operator's request. Values are
 //! only read on request, so that this costs an idle node nothing.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use muster_types::Timestamp;
@@ -64,12 +64,17 @@ fn terminals(folder: &Path) -> bool {
     entries.into_iter().any(|entry| entry.file_name().to_string_lossy().bytes().all(|byte| byte.is_ascii_digit()))
 }
 
-/// Processor time of all processes, including terminated children that their parents have waited for.
-fn taken() -> Duration {
+/// The folders of all processes in /proc.
+pub(crate) fn processes() -> impl Iterator<Item = PathBuf> {
     let entries = fs_err::read_dir("/proc").into_iter().flatten().flatten();
     let pids = entries.filter(|entry| entry.file_name().to_string_lossy().bytes().all(|byte| byte.is_ascii_digit()));
+    pids.map(|entry| entry.path())
+}
+
+/// Processor time of all processes, including terminated children that their parents have waited for.
+pub(crate) fn taken() -> Duration {
     // The time of a process that has ended since it was listed is included in its parent's.
-    let ticks: u64 = pids.filter_map(|entry| ticks(&fs_err::read(entry.path().join("stat")).ok()?)).sum();
+    let ticks: u64 = processes().filter_map(|process| ticks(&fs_err::read(process.join("stat")).ok()?)).sum();
     Duration::from_millis(ticks.saturating_mul(1000) / ticks_per_second().unwrap_or(100))
 }
 

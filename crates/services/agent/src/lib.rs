@@ -10,6 +10,7 @@ pub mod exec;
 mod facts;
 mod identity;
 mod idle;
+mod load;
 mod membership;
 mod node;
 mod parts;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
+use axum::http::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL, WWW_AUTHENTICATE};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
@@ -16,6 +16,7 @@ use crate::listen::Origin;
 use crate::operators::Operator;
 use crate::request_body;
 use crate::sessions::{Invitations, Session};
+use crate::sign_in::Browsers;
 
 /// Open requests of all read-only callers together, such as screens that follow events: half of the port's limit.
 const READERS_MAX: usize = 512;
@@ -59,12 +60,17 @@ impl Caller {
 #[derive(Clone)]
 pub(crate) struct Door {
     pub(crate) invitations: Arc<Invitations>,
+    pub(crate) browsers: Browsers,
     places: ConnectionLimits,
 }
 
 impl Door {
     pub(crate) fn new(invitations: Invitations) -> Self {
-        Self { invitations: Arc::new(invitations), places: ConnectionLimits::new(READERS_MAX, READER_EACH_MAX) }
+        Self {
+            invitations: Arc::new(invitations),
+            browsers: Browsers::default(),
+            places: ConnectionLimits::new(READERS_MAX, READER_EACH_MAX),
+        }
     }
 }
 
@@ -76,7 +82,7 @@ pub(crate) struct Guard {
 }
 
 pub(crate) async fn check(State(guard): State<Guard>, mut request: Request, next: Next) -> Result<Response, Problem> {
-    let (caller, session) = identify(&request, &guard.door.invitations)?;
+    let (caller, session) = identify(&request, &guard.door)?;
     if let Some(needed) = guard.needed
         && let Some((message, hint)) = caller.refusal(needed)
     {
@@ -94,7 +100,7 @@ pub(crate) async fn check(State(guard): State<Guard>, mut request: Request, next
     let answer = tokio::select! {
         answer = next.run(request) => answer,
         // Has the same effect as a client that disconnects: work in progress stays as it is.
-        () = session.clone().ended() => return Err(unauthorized("the operator was removed or has another role")),
+        () = session.clone().ended() => return Err(unauthorized("the operator was removed, has another role, or has signed out")),
     };
     let ended = async move {
         let _place = place;
@@ -118,7 +124,9 @@ fn unauthorized(message: &str) -> Problem {
     Problem::new(StatusCode::UNAUTHORIZED, "unauthorized", message, hint)
 }
 
-fn identify(request: &Request, invitations: &Invitations) -> Result<(Caller, Session), Problem> {
+fn identify(request: &Request, door: &Door) -> Result<(Caller, Session), Problem> {
+    let invitations = &door.invitations;
+    let mut browser = None;
     let found = match request.extensions().get::<Origin>() {
         Some(Origin::Process { uid }) => return Ok((process(*uid), Session::default())),
         // Limited to work, so that a compromised node can do no more than that.
@@ -131,13 +139,20 @@ fn identify(request: &Request, invitations: &Invitations) -> Result<(Caller, Ses
             invitations.find(|operator| operator.has_certificate(shown))
         }
         Some(Origin::Tls { certificate: None, .. }) => match bearer(request.headers()) {
-            Some(token) => invitations.find(|operator| operator.has_token(token)),
+            Some(token) => {
+                browser = door.browsers.find(token);
+                match &browser {
+                    Some(browser) => invitations.find(|operator| *operator == browser.operator),
+                    None => invitations.find(|operator| operator.has_token(token)),
+                }
+            }
             None => return Err(unauthorized("the request has no token")),
         },
     };
     let found = found.map_err(|error| Problem::internal(&error))?;
-    let (operator, session): (Operator, _) =
+    let (operator, mut session): (Operator, _) =
         found.ok_or_else(|| unauthorized("the token or certificate is unknown"))?;
+    session.browser = browser;
     Ok((Caller { name: operator.name, role: operator.role, uid: None }, session))
 }
 
@@ -149,7 +164,12 @@ fn process(uid: u32) -> Caller {
     Caller { name: format!("user {uid}"), role, uid: Some(uid) }
 }
 
-fn bearer(headers: &HeaderMap) -> Option<&str> {
+/// Browsers cannot add headers to the request for a WebSocket, so they offer the token as the protocol `bearer.TOKEN`.
+pub(crate) fn bearer(headers: &HeaderMap) -> Option<&str> {
+    let protocols = headers.get(SEC_WEBSOCKET_PROTOCOL).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    if let Some(token) = protocols.split(',').find_map(|protocol| protocol.trim().strip_prefix("bearer.")) {
+        return Some(token);
+    }
     let (scheme, token) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then_some(token.trim())
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
-use axum::response::IntoResponse;
+use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Json, Router, middleware};
 use muster_api::{Health, Permission};
@@ -24,6 +24,7 @@ use crate::errors::Problem;
 use crate::listen::Listening;
 use crate::operators::Operators;
 use crate::sessions::Invitations;
+use crate::web_page;
 
 /// Time that services have to reach a point where they can resume later.
 const SHUTDOWN: Duration = Duration::from_mins(1);
@@ -68,6 +69,7 @@ impl Controller {
         let started_at = Timestamp::now();
         // All authenticated callers may see their own name and role.
         controller.guard(None, Router::new().route("/api/v1/health", get(health)).with_state(started_at));
+        controller.routes(Permission::Read, controller.door.browsers.routes());
         controller.service("operator sessions", |token| async move {
             invitations.watch(token).await;
             Ok::<(), std::convert::Infallible>(())
@@ -128,7 +130,11 @@ impl Controller {
     pub async fn run(mut self, sockets: Vec<Listening>, token: CancellationToken) -> Result<(), ServiceError> {
         let metrics = Arc::new((std::mem::take(&mut self.metrics), std::mem::take(&mut self.refreshes)));
         self.routes(Permission::Read, Router::new().route("/metrics", get(show_metrics)).with_state(metrics));
-        let router = self.api.route("/health", get(async || "ok\n")).fallback(not_found);
+        let router = self
+            .api
+            .route("/health", get(async || "ok\n"))
+            .fallback(page_or_not_found)
+            .layer(middleware::from_fn(web_page::for_browsers));
         let services = sockets.into_iter().map(|listening| {
             let router = router.clone();
             let run = |token| -> Running {
@@ -199,7 +205,9 @@ async fn show_metrics(State(metrics): State<Arc<(Registry, Vec<Refresh>)>>) -> R
     Ok(([(CONTENT_TYPE, METRICS_TYPE)], text))
 }
 
-async fn not_found(request: axum::extract::Request) -> Problem {
-    let message = format!("there is no path {}", request.uri().path());
-    Problem::new(StatusCode::NOT_FOUND, "not_found", message, "the API is described in openapi/controller.json")
+async fn page_or_not_found(request: axum::extract::Request) -> Result<Response, Problem> {
+    web_page::file(&request).ok_or_else(|| {
+        let message = format!("there is no path {}", request.uri().path());
+        Problem::new(StatusCode::NOT_FOUND, "not_found", message, "the API is described in openapi/controller.json")
+    })
 }

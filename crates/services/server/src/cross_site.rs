@@ -69,7 +69,9 @@ impl Pages {
         match origin {
             Some(origin) => {
                 let origin = authority(origin).ok_or(Refused::Site)?;
-                let both_here = |host: &Authority| is_loopback(host.host()) && is_loopback(origin.host());
+                // A page on another port of this machine cannot know a token, but would get the use of a certificate.
+                let both_here =
+                    |host: &Authority| !shows_certificate && is_loopback(host.host()) && is_loopback(origin.host());
                 if !host.is_some_and(|host| same(&host, &origin) || both_here(&host)) {
                     return Err(Refused::Site);
                 }

@@ -7,6 +7,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::operators::{Operator, OperatorError, Operators};
+use crate::sign_in::Browser;
 
 /// How often the file is checked while there are open sessions: a removed operator's session lasts at most this much
 /// longer.
@@ -22,12 +23,29 @@ pub(crate) struct Invitations {
 
 /// An operator's open request. An extension of each request; for local callers it never ends.
 #[derive(Debug, Clone, Default)]
-pub struct Session(Option<(Operator, watch::Receiver<Vec<Operator>>)>);
+pub struct Session {
+    invited: Option<(Operator, watch::Receiver<Vec<Operator>>)>,
+    /// Set if the request has the token of a browser that signed in.
+    pub(crate) browser: Option<Browser>,
+}
 
 impl Session {
-    /// Waits until the operator is removed or gets another role.
-    pub async fn ended(self) {
-        match self.0 {
+    /// Waits until the operator is removed, gets another role, or signs out.
+    pub async fn ended(mut self) {
+        let Some(browser) = self.browser.take() else { return self.revoked().await };
+        tokio::select! {
+            // Both only wait.
+            () = browser.ended() => {}
+            () = self.revoked() => {}
+        }
+    }
+
+    pub(crate) fn operator(&self) -> Option<&Operator> {
+        self.invited.as_ref().map(|(operator, _)| operator)
+    }
+
+    async fn revoked(self) {
+        match self.invited {
             None => std::future::pending().await,
             Some((operator, mut known)) => {
                 let was_removed = known.wait_for(|known| !known.contains(&operator)).await.is_ok();
@@ -52,7 +70,9 @@ impl Invitations {
     ) -> Result<Option<(Operator, Session)>, OperatorError> {
         self.look()?;
         let found = self.known.borrow().iter().find(|operator| is_shown(operator)).cloned();
-        Ok(found.map(|operator| (operator.clone(), Session(Some((operator, self.known.subscribe()))))))
+        Ok(found.map(|operator| {
+            (operator.clone(), Session { invited: Some((operator, self.known.subscribe())), browser: None })
+        }))
     }
 
     fn look(&self) -> Result<(), OperatorError> {

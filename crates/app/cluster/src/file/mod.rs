@@ -39,6 +39,16 @@ pub async fn compile(context: &Context, file: Option<&Path>, reading: &ReadingAr
     context.compile(file, reading)
 }
 
+/// Reads the copy of the selected cluster's file that was saved at the last `up`.
+pub async fn compile_saved(context: &Context) -> Result<Compiled, Failure> {
+    let store = context.store()?;
+    let name = context.choose(store.as_ref(), None).await?;
+    match store.cluster(&name).await? {
+        Some(record) => saved_files::compile(&record, context),
+        None => Err(context.unknown_cluster(store.as_ref(), &name).await?),
+    }
+}
+
 /// Reads the file of a recorded cluster: the given one, else the one that it was created from, else the copy that was saved at
 /// the last `up`.
 pub async fn open(context: &Context, cluster: Option<&str>, file: Option<&Path>) -> Result<ClusterFile, Failure> {

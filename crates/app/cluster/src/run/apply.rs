@@ -45,6 +45,9 @@ pub struct Work {
     /// Remove the cluster automatically after this time, regardless of its file: 8h, 2d
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     expires: Option<Duration>,
+    /// Change nothing unless the plan has this hash, as printed by `muster plan --json`
+    #[arg(long, value_name = "HASH")]
+    expect_plan: Option<String>,
     #[command(flatten)]
     draining: DrainOptions,
 }
@@ -137,6 +140,10 @@ impl Work {
         if let Some(kept) = &order.kept {
             let reality = engine.preconditions().await.unwrap_or_default();
             kept.check(&Made { plan: &plan, reality: &reality, sources: &compiled.sources })?;
+        }
+        if self.expect_plan.as_ref().is_some_and(|hash| !hash.eq_ignore_ascii_case(plan.hash())) {
+            let message = "the plan has changed since it was reviewed, so nothing was done";
+            return Err(Failure::new(message, "review the new plan: `muster plan`", ExitStatus::FAILED));
         }
         check_protected(&plan, &asked)?;
         self.check_losses(&plan, &asked)?;

@@ -6,6 +6,7 @@ mod expiry;
 mod healing;
 mod healing_state;
 mod interruptions;
+mod history;
 mod scaling;
 
 #[cfg(test)]
@@ -32,6 +33,7 @@ use muster_types::ClusterName;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
+use crate::monitoring;
 use crate::state_watch::Watched;
 use cluster_pass::{ClusterPass, SavedSpecs};
 
@@ -80,6 +82,7 @@ pub(super) fn add(controller: &mut Controller, context: &Context, state: &Watche
         Arc::new(scaling::Scaling::new(queue.clone())),
         Arc::new(interruptions::Interruptions),
         Arc::new(healing::Healing::new(controller, context, state)),
+        Arc::new(history::History(monitoring::add(controller, context, state, queue))),
     ];
     run(controller, Clusters::new(context, state, dry_run), all);
 }

@@ -11,6 +11,7 @@ mod nodes;
 mod slurm;
 mod ssh;
 mod tasks;
+mod web;
 
 use std::path::PathBuf;
 
@@ -48,6 +49,8 @@ enum Name {
     Gossip(gossip::Args),
     /// Tasks per second, latency, and a million waiting tasks; compared with Celery, `xargs` and plain spawning
     Tasks(tasks::Args),
+    /// The web interface with 500 nodes and a million tasks: time to the first view, size, and processor use
+    Web(web::Args),
     /// Read SSH banners; the other benchmarks start it inside a network
     #[command(hide = true)]
     Banners(banners::Args),
@@ -73,6 +76,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         Name::Slurm(slurm) => ("slurm", slurm::run(slurm, &program)?),
         Name::Gossip(gossip) => ("gossip", gossip::run(gossip, &program)?),
         Name::Tasks(tasks) => ("tasks", tasks::run(tasks, &program)?),
+        Name::Web(web) => ("web", web::run(web, &program)?),
         Name::Banners(_) => return Ok(()),
     };
     let body = format!("{}\n\n{figures}", occasion()?);

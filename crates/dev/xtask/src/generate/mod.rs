@@ -7,7 +7,7 @@ mod reference;
 use anyhow::{Context as _, Result, bail};
 
 use crate::out::say;
-use crate::workspace;
+use crate::{web, workspace};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -38,7 +38,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         fs_err::write(&whole, text)?;
         say(&format!("written: {path}"));
     }
-    Ok(())
+    web::build()
 }
 
 pub(crate) fn check() -> Result<()> {
@@ -46,7 +46,7 @@ pub(crate) fn check() -> Result<()> {
     if !stale.is_empty() {
         bail!("not up to date: {}\nhint: run `cargo xtask generate` and commit what it writes", stale.join(", "));
     }
-    Ok(())
+    web::check()
 }
 
 /// Files that are not up to date, with their correct content.

@@ -3,7 +3,7 @@
 use muster_cluster::context::Context;
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
-use muster_task::{CancelRequest, TaskSet, TaskView, Tasks};
+use muster_task::{CancelRequest, TaskSet, TaskSpec, TaskView, Tasks};
 
 use super::ChangedDocument;
 use super::client::{Client, parse_selector};
@@ -24,11 +24,14 @@ pub(super) struct CancelArgs {
 ///
 /// For an array, runs the items that failed or never started. Task numbers stay the same.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  muster task rerun 5\n  muster task rerun 1-100")]
+#[command(after_help = "Examples:\n  muster task rerun 5\n  muster task rerun 1-100\n  muster task rerun --copy 5")]
 pub(super) struct RerunArgs {
     /// The tasks
     #[arg(value_name = "TASKS", value_parser = parse_selector)]
     ids: String,
+    /// Submit a copy of one task instead, even if it succeeded; without its dependencies, delay and deadline
+    #[arg(long)]
+    copy: bool,
 }
 
 pub(super) async fn cancel(args: CancelArgs, client: &Client, context: &Context) -> Result<ExitStatus, Failure> {
@@ -39,6 +42,14 @@ pub(super) async fn cancel(args: CancelArgs, client: &Client, context: &Context)
 
 pub(super) async fn rerun(args: RerunArgs, client: &Client, context: &Context) -> Result<ExitStatus, Failure> {
     let request = Tasks { ids: set(&args.ids, client).await? };
+    if args.copy {
+        let id =
+            request.ids.single().ok_or_else(|| Failure::usage("`--copy` takes one task", "run it once for each"))?;
+        let task: TaskView = client.get(&format!("/api/v1/tasks/{id}")).await?;
+        let copy = TaskSpec { after: Vec::new(), not_before: None, deadline: None, ..TaskSpec::clone(&task.spec) };
+        let done: Tasks = client.post("/api/v1/tasks", &copy).await?;
+        return tell(&done.ids, "submitted", "", context);
+    }
     let done: Tasks = client.post("/api/v1/tasks/rerun", &request).await?;
     tell(&done.ids, "queued again", "they succeeded, have not finished, or do not exist", context)
 }

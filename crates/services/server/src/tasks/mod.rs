@@ -78,7 +78,7 @@ fn routes(queue: &TaskQueue, log: OrderLog) -> [(Permission, Router); 4] {
 }
 
 /// Converts axum's plain-text errors for invalid requests into the API's JSON errors, which clients expect.
-async fn errors_as_json(request: Request, next: Next) -> Response {
+pub async fn errors_as_json(request: Request, next: Next) -> Response {
     let response = next.run(request).await;
     let kind = response.headers().get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
     if !response.status().is_client_error() || !kind.is_some_and(|kind| kind.starts_with("text/plain")) {

@@ -7,6 +7,7 @@ use axum::{Extension, Json};
 use muster_queue_port::QueueError;
 use muster_queue_sqlite::{Filter, TaskQueue};
 use muster_task::{ForecastView, Progress, QueueName, QueueStats, RunView, TaskId, TaskPage, TaskState, TaskView};
+use muster_types::Timestamp;
 use serde::Deserialize;
 
 use crate::tasks::errors::{tasks, unreadable};
@@ -25,6 +26,8 @@ pub(super) struct ListQuery {
     queue: Option<QueueName>,
     name: Option<String>,
     before: Option<u64>,
+    since: Option<Timestamp>,
+    until: Option<Timestamp>,
     limit: Option<usize>,
 }
 
@@ -38,8 +41,15 @@ pub(super) async fn list(
         Some(ids) => Some(tasks(&queue, ids).await?),
         None => None,
     };
-    let filter =
-        Filter { ids, state: query.state, queue: query.queue, name: query.name, before: query.before.map(TaskId) };
+    let filter = Filter {
+        ids,
+        state: query.state,
+        queue: query.queue,
+        name: query.name,
+        before: query.before.map(TaskId),
+        since: query.since,
+        until: query.until,
+    };
     let tasks = queue.list(filter, limit).await?;
     let next = (tasks.len() == limit).then(|| tasks.last().map(|task| task.id)).flatten();
     let visible = visible_to(&caller);
@@ -87,6 +97,8 @@ pub(super) async fn progress(
 pub(super) struct RunsQuery {
     #[serde(default)]
     from: u64,
+    #[serde(default)]
+    failed: bool,
     limit: Option<usize>,
 }
 
@@ -97,7 +109,12 @@ pub(super) async fn runs(
     Query(query): Query<RunsQuery>,
 ) -> Result<Json<Vec<RunView>>, Problem> {
     let task = one(&queue, &id).await?.id;
-    let runs = queue.runs(task, query.from, query.limit.unwrap_or(100).clamp(1, PAGE_MAX)).await?;
+    let limit = query.limit.unwrap_or(100).clamp(1, PAGE_MAX);
+    let runs = if query.failed {
+        queue.failed_runs(task, query.from, limit).await?
+    } else {
+        queue.runs(task, query.from, limit).await?
+    };
     let visible = visible_to(&caller);
     Ok(Json(runs.into_iter().map(|run| visible.run(run)).collect()))
 }

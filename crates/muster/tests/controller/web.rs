@@ -1,0 +1,37 @@
+//! Runs the tests of the web interface, which are in `web/test`, in Chromium with real nodes.
+
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use muster_testkit::{Running, can_make_nodes, count, figure, skipped};
+
+use crate::openapi::ROOT;
+use crate::sandbox;
+
+fn run(script: &str, arguments: &[&str]) {
+    let web = Path::new(ROOT).join("web");
+    if !web.join("node_modules").exists() {
+        return skipped("the libraries of the web interface are missing: run `cargo xtask setup`");
+    }
+    if !can_make_nodes() {
+        return;
+    }
+    let place = sandbox();
+    let mut node = Command::new("node");
+    node.arg(script).arg(place.program()).arg(place.root()).args(arguments).current_dir(web);
+    let output = Running::start(node).wait_within(Duration::from_mins(count(10, 90))).success();
+    for (name, value) in output.stdout.lines().filter_map(|line| line.strip_prefix("figure: ")?.split_once(' ')) {
+        figure(name, value);
+    }
+}
+
+#[test]
+fn operators_manage_a_cluster_in_the_browser() {
+    run("test/journey.js", &[]);
+}
+
+#[test]
+fn a_busy_page_of_500_nodes_does_not_grow() {
+    run("test/busy.js", &[count("0", "60")]);
+}

@@ -1,0 +1,24 @@
+//! The use of a node's processors, memory, network and disk, as its agent reports it.
+
+use serde::{Deserialize, Serialize};
+
+use crate::AgentRoute;
+
+/// Agents of earlier versions do not have this route.
+pub const LOAD: AgentRoute<(), LoadReply> = AgentRoute::get("its load", "/v1/load");
+
+/// Times and traffic are totals, which start again when the node boots.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoadReply {
+    pub cpus: u32,
+    /// Processor time in use, summed over all processors.
+    pub cpu_ms: u64,
+    pub memory_bytes: u64,
+    /// Without caches.
+    pub memory_used_bytes: u64,
+    pub received_bytes: u64,
+    pub sent_bytes: u64,
+    /// Of the root file system.
+    pub disk_used_bytes: u64,
+    pub disk_free_bytes: u64,
+}

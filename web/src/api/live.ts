@@ -1,0 +1,94 @@
+// Keeps data of the controller up to date while a view is shown. Hidden tabs send no requests.
+
+import { useEffect, useState } from "preact/hooks";
+import { type Problem, request, withQuery } from "./client";
+import type { Api } from "./types";
+
+const RETRY_MS = 3000;
+/** Pauses last this many times as long as the request, so that slow ones do not keep the controller busy. */
+const PAUSE_FACTOR = 5;
+
+/** After an error, `data` is what was known before. */
+export interface Live<T> {
+  data?: T;
+  error?: Problem;
+}
+
+export const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms));
+
+/** Loads everything again that is kept up to date: after an action. */
+export const refresh = () => dispatchEvent(new Event("refresh"));
+
+export function useEvent<E extends Event>(name: string, listener: (event: E) => void) {
+  useEffect(() => {
+    addEventListener(name, listener as EventListener);
+    return () => removeEventListener(name, listener as EventListener);
+  }, [name, listener]);
+}
+
+/** Shows each value that `source` yields, and starts it again after an error. `key` identifies the data. */
+export function useStream<T>(key: string, source: (signal: AbortSignal) => AsyncIterable<T>): Live<T> {
+  const [state, setState] = useState<Live<T> & { key?: string }>({});
+  const [round, setRound] = useState(0);
+  useEvent("refresh", () => setRound((round) => round + 1));
+  useEvent("visibilitychange", () => setRound((round) => round + 1));
+  useEffect(() => {
+    if (document.hidden) return;
+    const shown = new AbortController();
+    const { signal } = shown;
+    (async () => {
+      while (!signal.aborted) {
+        try {
+          for await (const data of source(signal)) {
+            if (signal.aborted) break;
+            setState({ key, data });
+          }
+          return;
+        } catch (error) {
+          if (signal.aborted) return;
+          setState((old) => ({ key, data: old.key === key ? old.data : undefined, error: error as Problem }));
+          await sleep(RETRY_MS);
+        }
+      }
+    })();
+    return () => shown.abort();
+  }, [key, round]);
+  return state.key === key ? state : {};
+}
+
+export function usePoll<T>(key: string, everyMs: number, load: (signal: AbortSignal) => Promise<T>) {
+  return useStream<T>(key, async function* (signal) {
+    while (!signal.aborted) {
+      const start = performance.now();
+      yield await load(signal);
+      await sleep(Math.max(everyMs, (performance.now() - start) * PAUSE_FACTOR));
+    }
+  });
+}
+
+export const useGet = <T>(path: string, everyMs: number) =>
+  usePoll(path, everyMs, (signal) => request<T>(path, { signal }));
+
+/** Loads once for each key: for what must not change while it is read. */
+export function useOnce<T>(key: string, load: (signal: AbortSignal) => Promise<T>): Live<T> {
+  const [state, setState] = useState<Live<T> & { key?: string }>({});
+  useEffect(() => {
+    const shown = new AbortController();
+    const show = (result: Live<T>) => shown.signal.aborted || setState({ key, ...result });
+    load(shown.signal).then(
+      (data) => show({ data }),
+      (error) => show({ error }),
+    );
+    return () => shown.abort();
+  }, [key]);
+  return state.key === key ? state : {};
+}
+
+export const useOverview = (cluster: string) =>
+  useStream(cluster, async function* (signal) {
+    let last: Api["Overview"] | undefined;
+    while (!signal.aborted) {
+      last = await request<Api["Overview"]>(withQuery(`clusters/${cluster}/overview`, { after: last?.at }), { signal });
+      yield last;
+    }
+  });

@@ -1,0 +1,80 @@
+// Lets the user write or load a cluster file, with the files that it refers to.
+
+import { useEffect, useState } from "preact/hooks";
+import { Problem } from "../api/client";
+import type { CommandLine } from "../api/command";
+import { bytes, plural } from "../format";
+import { Card, Failure } from "../parts/basics";
+
+const NAME = "cluster.yaml";
+const BYTES_MAX = 16 << 20;
+
+async function encode(path: string, file: Blob) {
+  const content = new Uint8Array(await file.arrayBuffer());
+  return { path: `/${path}`, content: btoa(Array.from(content, (byte) => String.fromCharCode(byte)).join("")) };
+}
+
+async function readText(file: File) {
+  const content = new Uint8Array(await file.arrayBuffer());
+  return new TextDecoder({ 0xff: "utf-16le", 0xfe: "utf-16be" }[content[0]]).decode(content);
+}
+
+/** The path of a file within the chosen folder. */
+const pathOf = (file: File) => file.webkitRelativePath.replace(/^[^/]*\//, "") || file.name;
+
+/** `review` gets the files when their plan is wanted, and nothing as soon as they change. */
+export function Editor({ example, review }: { example: string; review(source?: CommandLine): void }) {
+  const [text, setText] = useState(example);
+  const [others, setOthers] = useState<NonNullable<CommandLine["files"]>>([]);
+  const [error, setError] = useState<Problem>();
+  useEffect(() => () => review(undefined), []);
+
+  function change(text: string) {
+    setText(text);
+    setError(undefined);
+    review(undefined);
+  }
+  async function load(picked: File[]) {
+    const files = picked.filter((file) => !/(^|\/)\./.test(pathOf(file)));
+    if (files.reduce((sum, file) => sum + file.size, 0) > BYTES_MAX) {
+      throw new Problem(
+        `the files are larger than ${bytes(BYTES_MAX)}`,
+        "use `muster up`, which sends only what is needed",
+      );
+    }
+    const main = files.length === 1 ? files[0] : files.find((file) => pathOf(file) === NAME);
+    if (!main) throw new Problem(`the folder has no ${NAME}`, "give the cluster file this name");
+    setOthers(await Promise.all(files.filter((file) => file !== main).map((file) => encode(pathOf(file), file))));
+    change(await readText(main));
+  }
+  function pick(webkitdirectory: boolean) {
+    const input = Object.assign(document.createElement("input"), { type: "file", webkitdirectory });
+    input.onchange = () => load([...input.files!]).catch(setError);
+    input.click();
+  }
+  const submit = async () => review({ words: [NAME], files: [await encode(NAME, new Blob([text])), ...others] });
+
+  return (
+    <Card title="Cluster file">
+      <textarea
+        aria-label="Cluster file"
+        placeholder="Paste a cluster file, or load one."
+        rows={14}
+        wrap="off"
+        spellcheck={false}
+        autocapitalize="off"
+        value={text}
+        onInput={(event) => change(event.currentTarget.value)}
+      />
+      {error && <Failure error={error} />}
+      <div class="row">
+        <button onClick={() => pick(false)}>Load file</button>
+        <button onClick={() => pick(true)}>Load folder</button>
+        <small class="grow">{others.length > 0 && `With ${plural(others.length, "other file")}`}</small>
+        <button class="primary" disabled={!text.trim()} onClick={submit}>
+          Show plan
+        </button>
+      </div>
+    </Card>
+  );
+}

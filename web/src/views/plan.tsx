@@ -1,0 +1,235 @@
+// Shows plans for review and approval, and the drift of a cluster next to them.
+
+import { useState } from "preact/hooks";
+import { type CommandLine, output, printed } from "../api/command";
+import { useGet, useOnce } from "../api/live";
+import type { Api, Printed } from "../api/types";
+import { useCaller } from "../caller";
+import { plural } from "../format";
+import { CommandDialog, Field, Opens } from "../parts/action";
+import { Badge, Card, Choice, chosen, Empty, Heading, Loaded, Message, Table } from "../parts/basics";
+import { Editor } from "./editor";
+import { groupBy } from "./nodes";
+
+const EXAMPLE = "cluster: demo\ngroups:\n  web: { recipe: hello, count: 3 }\n";
+const NAMES_SHOWN_MAX = 8;
+
+export function NewCluster() {
+  const [source, setSource] = useState<CommandLine>();
+  return (
+    <>
+      <Heading
+        title="New cluster"
+        above={{ "#/clusters": "Clusters" }}
+        detail="Nothing is created until you approve the plan."
+      />
+      <div class="columns">
+        <Editor example={EXAMPLE} review={setSource} />
+        {source && (
+          <Plan
+            source={source}
+            applied={(cluster, succeeded) =>
+              succeeded ? location.assign(`#/clusters/${cluster}`) : setSource(undefined)
+            }
+          />
+        )}
+      </div>
+    </>
+  );
+}
+
+export function PlanAndDrift({ cluster }: { cluster: string }) {
+  const live = useGet<Api["Clusters"]>("clusters", 60_000);
+  const { isOwner } = useCaller();
+  const [edited, setEdited] = useState<CommandLine>();
+  const [round, setRound] = useState(0);
+  const file = live.data?.clusters.find(({ name }) => name === cluster)?.file;
+  const options: Record<string, string> = {
+    ...(isOwner && file?.startsWith("/") && { disk: "File on the controller" }),
+    saved: "File as last applied",
+    other: "Another file",
+  };
+  const choice = chosen("file", options);
+  const source = choice === "other" ? edited : { words: ["-c", cluster, ...(choice === "saved" ? ["--saved"] : [])] };
+  const again = () => setRound((round) => round + 1);
+  return (
+    <Loaded live={live} waiting="Looking for its file">
+      {() => (
+        <>
+          <div class="row">
+            <Choice label="File to compare with" name="file" options={options} />
+            <code class="grow quiet">{choice === "disk" && file}</code>
+            <button onClick={again}>Check again</button>
+          </div>
+          {choice === "other" && <Editor example="" review={setEdited} />}
+          <div class="columns" key={round}>
+            {source && <Plan source={source} applied={again} />}
+            <Drift cluster={cluster} />
+          </div>
+        </>
+      )}
+    </Loaded>
+  );
+}
+
+interface PlanProps {
+  /** The arguments and files that `plan` and `up` have in common. */
+  source: CommandLine;
+  applied(cluster: string, succeeded: boolean): void;
+}
+
+function Plan({ source, applied }: PlanProps) {
+  const line = { ...source, words: ["plan", ...source.words] };
+  const live = useOnce(JSON.stringify(line), (signal) =>
+    // Without --json, mistakes come with excerpts of the file.
+    printed<"plan">(line, signal).catch(async (error) => {
+      if (!signal.aborted) await output(line, signal);
+      throw error;
+    }),
+  );
+  return (
+    <Card title={live.data ? `Plan for ${live.data.cluster}` : "Plan"} words={line.words}>
+      <Loaded live={live} waiting="Comparing the file with the machines">
+        {(plan) => (
+          <>
+            {plan.images.map((image) => (
+              <p>Image {image} is built first.</p>
+            ))}
+            <Actions actions={plan.actions} />
+            {plan.actions.every(({ verb }) => verb === "keep") ? (
+              <Empty text="There is nothing to do." />
+            ) : (
+              <div class="row spread">
+                <span>{summary(plan)}</span>
+                <Opens label="Approve plan" kind="primary">
+                  <Approval plan={plan} source={source} applied={applied} />
+                </Opens>
+              </div>
+            )}
+          </>
+        )}
+      </Loaded>
+    </Card>
+  );
+}
+
+const summary = (plan: Printed["plan"]) =>
+  Object.entries(plan.summary)
+    .filter(([, count]) => count > 0)
+    .map(([verb, count]) => `${count} to ${verb}`)
+    .join(", ");
+
+function Names({ of }: { of: { node: string }[] }) {
+  const names = of.map(({ node }, index) => (
+    <>
+      {index > 0 && ", "}
+      <span class="name">{node}</span>
+    </>
+  ));
+  return of.length > NAMES_SHOWN_MAX ? (
+    <details>
+      <summary>{plural(of.length, "node")}</summary>
+      {names}
+    </details>
+  ) : (
+    <>{names}</>
+  );
+}
+
+const remarks = (action: Printed["Action"]) =>
+  [
+    action.steps.length > 0 && `Steps: ${action.steps.join(", ")}`,
+    action.verb !== "keep" && action.needs.length > 0 && `After: ${action.needs.join(", ")}`,
+    action.extra && `Only the surplus machine ${action.machine}`,
+    action.spared && `Keeps its machine, although ${action.spared}`,
+    action.protected && "Protected by keep: true",
+    ...(action.failing ?? []).filter((check) => !action.reason.includes(check)),
+  ].filter(Boolean);
+
+/** Nodes with the same action share a row. What destroys data comes first. */
+function Actions({ actions }: { actions: Printed["Action"][] }) {
+  const order = ["remove", "replace", "create", "start", "configure", "keep"];
+  const sorted = actions.toSorted((a, b) => order.indexOf(a.verb) - order.indexOf(b.verb));
+  return (
+    <Table columns={["Action", "Nodes and reason"]}>
+      {groupBy(sorted, (action) => `${action.verb} ${action.reason} ${remarks(action)}`).map(([, same]) => (
+        <tr>
+          <td>
+            <Badge state={same[0].verb} />
+          </td>
+          <td class="text">
+            <Names of={same} />
+            <p>
+              <Message text={same[0].reason} />
+            </p>
+            {remarks(same[0]).map((remark) => (
+              <p>
+                <small>{remark}</small>
+              </p>
+            ))}
+          </td>
+        </tr>
+      ))}
+    </Table>
+  );
+}
+
+function Approval({ plan, source, applied }: PlanProps & { plan: Printed["plan"] }) {
+  const [losses, setLosses] = useState("");
+  const allowed = losses
+    .split(" ")
+    .filter(Boolean)
+    .map((loss) => `--allow-destroy=${loss}`);
+  const words = ["up", ...source.words, "--expect-plan", plan.hash, ...allowed];
+  return (
+    <CommandDialog
+      title={`Apply the plan for ${plan.cluster}`}
+      verb="Apply"
+      words={words}
+      files={source.files}
+      after={(succeeded) => applied(plan.cluster, succeeded)}
+    >
+      <p>{summary(plan)}. If the plan has changed since you saw it, nothing is done.</p>
+      {plan.summary.remove + plan.summary.replace > 0 && (
+        <Field
+          label="Allowed losses"
+          value={losses}
+          set={setLosses}
+          help="Only needed for protected nodes (enter their names), or to destroy more than a third of the cluster (enter the number)."
+        />
+      )}
+    </CommandDialog>
+  );
+}
+
+function Drift({ cluster }: { cluster: string }) {
+  const words = ["drift", cluster];
+  const live = useOnce(cluster, (signal) => printed<"drift">({ words }, signal));
+  return (
+    <Card title="Drift" words={words}>
+      <p class="quiet">What has changed on the nodes since the file was applied.</p>
+      <Loaded live={live} waiting="Examining the nodes">
+        {({ findings, nodes }) => (
+          <Table columns={["Level", "Nodes and difference"]} empty={`No drift on ${plural(nodes, "node")}.`}>
+            {groupBy(findings, ({ what, remedy }) => what + remedy).map(([, same]) => (
+              <tr>
+                <td>
+                  <Badge state={same[0].level} tone={same[0].level === "configuration" ? "warn" : "bad"} />
+                </td>
+                <td class="text">
+                  <Names of={same} />
+                  <p>
+                    <Message text={same[0].what} />
+                  </p>
+                  <small>
+                    <Message text={same[0].remedy} />
+                  </small>
+                </td>
+              </tr>
+            ))}
+          </Table>
+        )}
+      </Loaded>
+    </Card>
+  );
+}

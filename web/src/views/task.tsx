@@ -1,0 +1,197 @@
+// Shows one task: its progress or why it waits, the items of an array, and its output as it is written.
+
+import { follow, unreachable, withQuery } from "../api/client";
+import { useGet, useStream } from "../api/live";
+import type { Api, Task } from "../api/types";
+import { useCaller } from "../caller";
+import { between, count, duration, plural } from "../format";
+import {
+  appendLog,
+  Badge,
+  Bar,
+  Card,
+  Choice,
+  Empty,
+  Facts,
+  Heading,
+  Loaded,
+  Log,
+  Message,
+  Table,
+  Time,
+  toneOf,
+} from "../parts/basics";
+import { linkWith, route } from "../route";
+import { commandOf, TaskActions } from "./task-actions";
+
+const PAGE_ROWS = 25;
+/** Larger arrays show the output of one item at a time. */
+const ITEMS_TOGETHER_MAX = 1000;
+
+const outcomeText = ({ how, code, signal, message }: Api["Outcome"]) =>
+  ({
+    exited: `exit code ${code}`,
+    signalled: `killed by signal ${signal}`,
+    out_of_memory: "out of memory",
+    timed_out: "time limit exceeded",
+    not_started: `could not be started: ${message}`,
+    no_resources: `given back by its worker: ${message}`,
+    stopped: "stopped",
+    returned: "given back by its worker",
+    lost: "lost with its worker",
+  })[how];
+
+export const runTime = ({ started_at, ended_at, state }: Task) =>
+  started_at && state !== "waiting" && duration(between(started_at, ended_at));
+
+/** How the command line names an item: by its number in the range, or by its line. */
+function itemName({ spec: { items } }: Task, index: number): number {
+  return items && !Array.isArray(items) ? items.first + index * (items.step ?? 1) : index + 1;
+}
+
+export function Progress({ task: { items, reason, outcome, worker } }: { task: Task }) {
+  const text =
+    reason ?? (!items && [outcome && outcomeText(outcome), worker && `on ${worker}`].filter(Boolean).join(" "));
+  return (
+    <>
+      {items && (
+        <p class="progress">
+          {count(items.succeeded)} of {plural(items.total, "item")} succeeded
+          {items.failed > 0 && `, ${count(items.failed)} failed`}
+          {items.running > 0 && `, ${count(items.running)} running`}
+          <Bar total={items.total} parts={{ good: items.succeeded, bad: items.failed, busy: items.running }} />
+        </p>
+      )}
+      {text && <Message text={text} />}
+    </>
+  );
+}
+
+export function TaskView({ id }: { id: string }) {
+  const live = useGet<Task>(`tasks/${id}`, 1000);
+  const { mayOperate } = useCaller();
+  const task = live.data;
+  return (
+    <>
+      <Heading
+        title={`Task #${id} ${task?.spec.name ?? ""}`}
+        above={{ "#/tasks": "Tasks" }}
+        badge={<span role="status">{task && <Badge state={task.state} />}</span>}
+      >
+        {task && <TaskActions task={task} />}
+      </Heading>
+      <Loaded live={live} waiting="Reading the task">
+        {(task) => (
+          <>
+            <Card
+              title={task.state === "waiting" ? "Why it waits" : task.ended_at ? "Result" : "Progress"}
+              words={["task", "explain", id]}
+              tone={toneOf(task.state)}
+            >
+              <div>
+                <Progress task={task} />
+              </div>
+              <Facts
+                facts={{
+                  Command: <code>{commandOf(task.spec)}</code>,
+                  Queue: task.spec.queue ?? "default",
+                  Submitted: <Time at={task.submitted_at} />,
+                  Started: task.started_at && <Time at={task.started_at} />,
+                  Took: runTime(task),
+                  Attempts: task.attempts > 1 && task.attempts,
+                }}
+              />
+            </Card>
+            <div class="columns">
+              {task.items && <Items task={task} />}
+              {mayOperate ? (
+                <Output task={task} />
+              ) : (
+                <Empty text="Output may contain secrets: it needs the role `operate`." />
+              )}
+            </div>
+          </>
+        )}
+      </Loaded>
+    </>
+  );
+}
+
+function Items({ task }: { task: Task }) {
+  const { page: from, items, item: shown } = route().query;
+  const query = { from, failed: items === "failed", limit: PAGE_ROWS + 1 };
+  const live = useGet<Api["RunView"][]>(withQuery(`tasks/${task.id}/runs`, query), 2000);
+  return (
+    <Card title="Items">
+      <Choice label="Items" name="items" options={{ all: "All that started", failed: "Failed" }} />
+      <Loaded live={live} waiting="Reading the items">
+        {(runs) => (
+          <>
+            <Table columns={["Item", "Result", "Worker", "Took"]} empty="There are none.">
+              {runs.slice(0, PAGE_ROWS).map(({ run: { item = 0 }, outcome, worker, duration_us }) => (
+                <tr key={item} aria-current={`${item}` === shown}>
+                  <td>
+                    <a href={linkWith({ item })}>Item {itemName(task, item)}</a>
+                  </td>
+                  <td class={`text marked ${outcome ? (outcome.code === 0 ? "good" : "bad") : "busy"}`}>
+                    {outcome ? outcomeText(outcome) : "running"}
+                  </td>
+                  <td>{worker}</td>
+                  <td>{outcome && duration(duration_us / 1000)}</td>
+                </tr>
+              ))}
+            </Table>
+            <div class="row end">
+              {from && (
+                <a class="button" href={linkWith({ page: undefined })}>
+                  First
+                </a>
+              )}
+              {runs[PAGE_ROWS] && (
+                <a class="button" href={linkWith({ page: runs[PAGE_ROWS].run.item })}>
+                  Next
+                </a>
+              )}
+            </div>
+          </>
+        )}
+      </Loaded>
+    </Card>
+  );
+}
+
+function Output({ task }: { task: Task }) {
+  const isLarge = (task.items?.total ?? 1) > ITEMS_TOGETHER_MAX;
+  const item = route().query.item ?? (isLarge ? "0" : undefined);
+  const path = withQuery(`tasks/${task.id}/logs`, { item, follow: true });
+  // A task that is rerun has new output.
+  const live = useStream(`${path} ${task.ended_at}`, async function* (signal) {
+    const decoder = new TextDecoder();
+    const decode = (data: Api["Output"] = "") =>
+      typeof data === "string"
+        ? data
+        : decoder.decode(
+            Uint8Array.from(atob(data.base64), (letter) => letter.charCodeAt(0)),
+            { stream: true },
+          );
+    let log = "";
+    for await (const events of follow<Api["LogEvent"]>(path, signal)) {
+      log = appendLog(log, events.map((event) => decode(event.data)).join(""));
+      if (events.some((event) => event.type === "end")) return yield log || "[no output]";
+      if (log) yield log;
+    }
+    throw unreachable();
+  });
+  const name = item && `${itemName(task, Number(item))}`;
+  return (
+    <Card
+      title={name ? `Output of item ${name}` : "Output"}
+      words={["task", "logs", "-f", name ? `${task.id}.${name}` : `${task.id}`]}
+    >
+      <Loaded live={live} waiting="Waiting for output">
+        {(text) => <Log text={text} label="Output" />}
+      </Loaded>
+      {item && !isLarge && <a href={linkWith({ item: undefined })}>Output of all items</a>}
+    </Card>
+  );
+}

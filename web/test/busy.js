@@ -1,0 +1,117 @@
+// Shows 500 nodes that keep changing, and checks that the page does not grow. Argument: minutes; 0 for a few quick rounds.
+// A proxy multiplies the nodes and events of a real cluster.
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { request } from "node:http";
+import { setTimeout as sleep } from "node:timers/promises";
+import {
+  ask,
+  go,
+  listen,
+  muster,
+  openPage,
+  parameters,
+  screenshot,
+  see,
+  serve,
+  startServer,
+  test,
+  write,
+} from "./support.js";
+
+const SPEED = 24;
+/** Normal intervals. */
+const [UPDATE_MS, EVENT_MS] = [5000, 1000];
+const GROUPS = { compute: 440, gpu: 56, store: 4 };
+/** The views of one round, with a text of each. */
+const VIEWS = {
+  "clusters/farm/events": "Show more",
+  "clusters/farm/charts": "Gossip",
+  tasks: "Older",
+  "clusters/farm": "Arrow keys",
+};
+const minutes = Number(parameters[0]);
+
+function multiply(overview, round) {
+  const [real] = overview.status.nodes;
+  const nodes = Object.entries(GROUPS).flatMap(([group, count]) =>
+    Array.from({ length: count }, (_, index) => ({ ...real, group, name: `${group}-${index + 1}` })),
+  );
+  Object.assign(nodes[(round + 136) % 440], { phase: "failed", reason: "its agent does not answer" });
+  Object.assign(nodes[(round + 300) % 440], { phase: "configuring" });
+  const load = nodes.map(({ name }, index) => [
+    name,
+    { ...overview.load[real.name], cpus: 8, cpus_busy: (index ** 2 + ((round + index) >> 3)) % 9 },
+  ]);
+  return { at: new Date(), status: { ...overview.status, nodes }, load: Object.fromEntries(load) };
+}
+
+async function startProxy(controller, port) {
+  const events = (await ask(controller, "/api/v1/clusters/farm/events")).trim().split("\n");
+  let round = 0;
+  return listen(async (incoming, response) => {
+    const { url: path, method, headers } = incoming;
+    if (path.includes("/overview")) {
+      await sleep(UPDATE_MS / SPEED);
+      const real = await ask(controller, "/api/v1/clusters/farm/overview").catch(() => {});
+      response.end(real && JSON.stringify(multiply(JSON.parse(real), round++)));
+    } else if (path.includes("/events")) {
+      for (let index = 0; !response.destroyed; index++) {
+        response.write(`${events[index % events.length]}\n`);
+        if (index > 5000) await sleep(EVENT_MS / SPEED);
+      }
+    } else {
+      const passed = request({ host: "127.0.0.1", port, path, method, headers }, (answer) =>
+        answer.pipe(response.writeHead(answer.statusCode, answer.headers)),
+      );
+      incoming.pipe(passed).on("error", () => response.destroy());
+    }
+  });
+}
+
+await test(async (browser) => {
+  write("cluster.yaml", "cluster: farm\ngroups:\n  compute: { worker: true }\n");
+  await muster("up");
+  const controller = await serve();
+  const url = new URL((await startServer(["open", "farm", "--no-browser"])).url);
+  url.port = await startProxy(controller, url.port);
+  const page = await openPage(browser, url.href);
+  await see(page, "498 of 500 nodes ready");
+  await screenshot(page, "large");
+  await page.evaluate(() => document.querySelector(".small-tiles a").focus());
+  await page.keyboard.press("ArrowRight");
+  assert.match(await page.evaluate(() => document.activeElement.ariaLabel), /^compute-2, /);
+
+  const devTools = await page.context().newCDPSession(page);
+  await devTools.send("Performance.enable");
+  const rounds = minutes ? 12 : 3;
+  const samples = [];
+  while (samples.length < rounds) {
+    await ask(controller, "/api/v1/tasks", JSON.stringify(Array(60).fill({ command: ["true"] })));
+    for (const [view, text] of Object.entries(VIEWS)) {
+      await go(page, view);
+      // Locators would keep the elements that they have seen alive.
+      await page.waitForFunction((text) => document.body.textContent.includes(text), text);
+      await sleep((minutes * 60_000) / rounds / Object.keys(VIEWS).length);
+    }
+    await devTools.send("HeapProfiler.collectGarbage");
+    const { metrics } = await devTools.send("Performance.getMetrics");
+    const metric = (wanted) => metrics.find(({ name }) => name === wanted).value;
+    const controllerKib = Number(readFileSync(`/proc/${controller.pid}/status`, "utf8").match(/RssAnon:\s*(\d+)/)[1]);
+    samples.push({
+      "heap-kib": metric("JSHeapUsedSize") >> 10,
+      elements: metric("Nodes"),
+      listeners: metric("JSEventListeners"),
+      "controller-kib": controllerKib,
+    });
+    console.log(JSON.stringify(samples.at(-1)));
+  }
+  // The first third warms up. Minima leave out what an update has just allocated.
+  const lowest = (name, third) =>
+    Math.min(...samples.slice((third * rounds) / 3, ((third + 1) * rounds) / 3).map((sample) => sample[name]));
+  for (const name of Object.keys(samples[0]))
+    console.log(`figure: ${name} ${samples.map((sample) => sample[name]).join(", ")}`);
+  for (const name of ["elements", "listeners", ...(minutes ? ["heap-kib"] : [])])
+    assert(lowest(name, 2) <= 1.1 * lowest(name, 1), `${name} grew`);
+});

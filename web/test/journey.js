@@ -1,0 +1,282 @@
+// Operates a cluster of sandbox nodes in the browser, from building it to signing out, and takes the guide's screenshots.
+
+import assert from "node:assert/strict";
+import { existsSync, readFileSync } from "node:fs";
+import axe from "axe-core";
+import { invitedOperators, markupStaysText, otherSitesCanDoNothing } from "./guards.js";
+import {
+  ask,
+  go,
+  muster,
+  openPage,
+  press,
+  root,
+  screenshot,
+  see,
+  serve,
+  startServer,
+  test,
+  visit,
+  write,
+} from "./support.js";
+
+const FILE = `cluster: studio
+groups:
+  store:
+    cloud_init:
+      write_files: [{ path: /etc/motd, content: Frames are in /srv/frames }]
+  render:
+    count: 4
+    needs: [store]
+    worker: true
+    cloud_init:
+      runcmd: [mkdir -pv /srv/scratch]
+    health: { command: ls /srv/scratch }
+`;
+const HOUR_MS = 3_600_000;
+
+/** Checks the view against the rules of WCAG 2.1 AA and at the width of a phone, and takes its screenshot. */
+async function inspect(page, name) {
+  await page.waitForFunction(() => !document.querySelector(".waiting"));
+  if (name) await screenshot(page, name);
+  if (!(await page.evaluate("'axe' in window"))) await page.evaluate(axe.source);
+  const { violations } = await page.evaluate(() =>
+    axe.run({ runOnly: ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa"], preload: false }),
+  );
+  assert.deepEqual(
+    violations.flatMap(({ nodes }) => nodes.map((node) => `${node.html}: ${node.failureSummary}`)),
+    [],
+  );
+  const size = page.viewportSize();
+  await page.setViewportSize({ width: 360, height: 740 });
+  assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 360);
+  await page.setViewportSize(size);
+}
+
+async function finish(dialog) {
+  await see(dialog.getByRole("status"), "done");
+  await press(dialog, "Close");
+}
+
+async function buildCluster({ page, dialog }) {
+  await see(page, "There are no clusters yet");
+  await visit(page, "New cluster");
+  await page.getByRole("textbox").fill(FILE.replace("count", "cuont"));
+  await press(page, "Show plan");
+  await see(page.getByRole("alert"), /cluster.yaml:7/);
+  const [chooser] = await Promise.all([page.waitForEvent("filechooser"), press(page, "Load file")]);
+  const buffer = Buffer.from(`\ufeff${FILE.replaceAll("\n", "\r\n")}`, "utf16le");
+  await chooser.setFiles({ name: "studio.yml", mimeType: "text/yaml", buffer });
+  await page.getByRole("alert").waitFor({ state: "detached" });
+  await press(page, "Show plan");
+  await see(page, "5 to create");
+  await press(page, "Approve plan");
+  await press(dialog, "Apply");
+  await finish(dialog);
+  await see(page, "5 of 5 nodes ready");
+}
+
+async function runCommandByKeyboard({ page, dialog }) {
+  await page.keyboard.press("Tab");
+  await page.keyboard.press("Enter");
+  await dialog.waitFor();
+  await page.keyboard.type("echo $(hostname) says $((6*7))\n");
+  await see(dialog, "render-4 says 42");
+  await press(dialog, "Copy");
+  await see(dialog, "Copied");
+  const copied = await page.evaluate(() => navigator.clipboard.readText());
+  assert.equal(copied, "muster exec -n -c studio '*' -- sh -c 'echo $(hostname) says $((6*7))'");
+  await finish(dialog);
+}
+
+async function useTerminal({ page }) {
+  await visit(page, "store-1");
+  await visit(page, "Terminal");
+  await press(page, "Open shell");
+  await see(page.locator(".xterm-rows"), /[#$]/);
+  await page.keyboard.type("printf '\\033[38;2;90;200;250m%s\\n' $(hostname | tr a-z A-Z)\n");
+  const coloured = page.locator(".xterm-rows").getByText("STORE-1");
+  await coloured.and(page.locator('[style*="90, 200, 250"]')).waitFor();
+  await page.keyboard.type("exit 3\n");
+  await see(page, "The shell ended with exit code 3");
+}
+
+async function runTasks({ page, dialog }) {
+  await muster("task", "submit", "--wait", "--name=backup", "--", "tar", "-cf", "/tmp/backup.tar", "/etc/hosts");
+  await muster(
+    "exec",
+    "@render",
+    "--",
+    "sh",
+    "-c",
+    "cd /srv; for n in $(seq 12); do echo frame $n > scene-$n; done; rm scene-[47]",
+  );
+  await visit(page, "Tasks");
+  await press(page, "Submit task");
+  await dialog.getByLabel("Command", { exact: true }).fill("cat /srv/scene-{{.}}");
+  await dialog.getByLabel("Name").fill("render trailer");
+  await dialog.getByLabel("Array").fill("1-12");
+  await press(dialog, "Submit");
+  await see(page, "10 of 12 items succeeded, 2 failed");
+  await press(page, "Failed");
+  await page.getByRole("link", { name: "Item 12" }).waitFor({ state: "detached" });
+  await visit(page, "Item 7");
+  await see(page.getByRole("log"), /^cat: .*scene-7/);
+  await inspect(page);
+  await muster("task", "submit", "--name=denoise", "--gpus=1", "--", "denoise", "/srv/frames");
+
+  // The next morning.
+  await page.clock.setSystemTime(Date.now() + 7 * HOUR_MS);
+  await visit(page, "Tasks");
+  await press(page, "Yesterday");
+  await see(page, "No tasks match");
+  await press(page, "Last night");
+  await see(page.getByRole("row", { name: "denoise" }), /GPU/i);
+  await inspect(page, "tasks");
+  await muster("exec", "@render", "--", "touch", "/srv/scene-4", "/srv/scene-7");
+  await press(page, "Rerun task 2");
+  await see(dialog, "muster task rerun 2");
+  await inspect(page, "rerun");
+  await press(dialog, "Rerun");
+  await see(page, "12 of 12 items succeeded");
+  await page.clock.setSystemTime(Date.now());
+  await press(page, "Rerun task 1");
+  await press(dialog, "Rerun");
+  await see(page, "Task #4 backup");
+  assert.equal(JSON.parse(await muster("task", "rerun", "--copy", "1", "--json")).ids, "5");
+
+  await muster("task", "submit", "--", "sh", "-c", "echo begun; sleep 600");
+  await go(page, "tasks/6");
+  await see(page.getByRole("log"), "begun");
+  await press(page, "Cancel task 6");
+  await press(dialog, "Cancel task");
+  await see(page.getByRole("status"), "cancelled");
+}
+
+async function seeFailureAndRecovery({ page }) {
+  await go(page, "clusters/studio");
+  await see(page, "all ready");
+  await muster("exec", "render-3", "--", "rmdir", "/srv/scratch");
+  await see(page, "render-3 failed");
+  await inspect(page, "cluster");
+  await visit(page, "Cause and remedy");
+  await see(page.locator("strong"), "/srv/scratch");
+  await see(page, "4 of 4 peers");
+  await page.locator("summary", { hasText: "runcmd[0]" }).click();
+  await see(page.getByRole("log"), "created directory");
+  await inspect(page, "node");
+  await muster("exec", "render-3", "--", "mkdir", "/srv/scratch");
+  await see(page, "Nothing is wrong with it");
+
+  await go(page, "clusters/studio/events?kind=problems");
+  // The connection breaks with the node.
+  await muster("exec", "render-2", "--", "kill", "1").catch(() => {});
+  await see(page, "decided to heal");
+  await go(page, "clusters/studio/events?find=finished");
+  await page.getByText("finished in").nth(1).waitFor();
+  await see(page, "all ready");
+}
+
+async function approvePlans({ page, dialog }) {
+  await muster("exec", "store-1", "--", "rm", "/etc/motd");
+  await visit(page, "Plan and drift");
+  await see(page, "1 to configure");
+  await press(page, "Approve plan");
+  await see(dialog, "muster up -c studio --saved");
+  await press(dialog, "Apply");
+  await finish(dialog);
+  await see(page, "No drift on 5 nodes");
+
+  write("studio.yaml", FILE);
+  await muster("up", "studio.yaml");
+  write("studio.yaml", FILE.replace("count: 4", "count: 3"));
+  await page.reload();
+  await see(page, "1 to remove");
+  await muster("exec", "store-1", "--", "rm", "/etc/motd");
+  await press(page, "Approve plan");
+  await press(dialog, "Apply");
+  await see(dialog, "the plan has changed since it was reviewed");
+  await press(dialog, "Close");
+  await see(page, "1 to configure");
+  await page.getByLabel("Theme").selectOption("dark");
+  await inspect(page, "plan");
+  await press(page, "Approve plan");
+  await press(dialog, "Apply");
+  await see(dialog, "Replace or remove the nodes above?");
+  await press(dialog, "Yes");
+  await finish(dialog);
+  await see(page, "4 of 4 nodes ready");
+}
+
+async function readCharts({ page, controller }) {
+  await go(page, "clusters/studio/charts");
+  await see(page, /In use [\d.]+ MiB/);
+  await press(page, "6 weeks");
+  await see(page, "One point every 1 h");
+  await see(page, /Processors in use \d/);
+  await inspect(page);
+  await go(page, "tasks/charts");
+  await see(page, /Waiting \d/);
+  assert.match(
+    await ask(controller, "/metrics"),
+    /muster_node_memory_used_bytes\{cluster="studio",node="store-1"\} [1-9]/,
+  );
+}
+
+async function outlastRestart({ page, controller }) {
+  const history = async () => JSON.parse(await ask(controller, "/api/v1/clusters/studio/history")).times[0];
+  const first = await history();
+  await go(page, "clusters/studio");
+  await see(page, "all ready");
+  await controller.stop();
+  await see(page, "last known state");
+  await serve();
+  await page.getByRole("alert").waitFor({ state: "detached" });
+  assert.equal(await history(), first);
+}
+
+async function removeAndSignOut({ page, dialog, gateway }) {
+  await press(page, "Remove");
+  await press(dialog, "Continue");
+  await see(dialog, "Remove cluster studio with its 4 nodes and all their data?");
+  await page.keyboard.press("Enter");
+  await see(dialog, "Nothing was changed");
+  await press(dialog, "Continue");
+  await press(dialog, "Yes");
+  await finish(dialog);
+  await see(page, "There are no clusters yet");
+  assert(!existsSync(`${root}/state/muster/clusters/studio`));
+  await press(page, "Sign out");
+  await see(page, "You are signed out");
+  assert.equal(await gateway.exit, 0);
+}
+
+await test(async (browser) => {
+  await assert.rejects(muster("open"), /muster serve/);
+  const controller = await serve();
+  write("browser", '#!/bin/sh\nprintf %s "$1" > opened\n');
+  const gateway = await startServer(["open"], { BROWSER: "./browser" });
+  // A time zone in which it is between two and three at night.
+  const behind = ((new Date().getUTCHours() + 10) % 24) - 12;
+  const timezoneId = `Etc/GMT${behind < 0 ? "" : "+"}${behind}`;
+  const page = await openPage(browser, gateway.url, { timezoneId, permissions: ["clipboard-read", "clipboard-write"] });
+  const steps = [
+    buildCluster,
+    runCommandByKeyboard,
+    useTerminal,
+    runTasks,
+    seeFailureAndRecovery,
+    approvePlans,
+    markupStaysText,
+    otherSitesCanDoNothing,
+    invitedOperators,
+    readCharts,
+    outlastRestart,
+    removeAndSignOut,
+  ];
+  for (const step of steps) {
+    console.log(`${process.uptime().toFixed(1)} s: ${step.name}`);
+    await step({ browser, page, dialog: page.getByRole("dialog"), controller, gateway });
+  }
+  assert.equal(readFileSync(`${root}/work/opened`, "utf8"), gateway.url);
+});
