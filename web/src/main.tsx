@@ -76,8 +76,8 @@ function Header({ health, signOut }: { health: Api["Health"]; signOut(): void })
         }}
       >
         <option value="auto">Auto theme</option>
-        <option value="light">Light</option>
-        <option value="dark">Dark</option>
+        <option value="light">Light theme</option>
+        <option value="dark">Dark theme</option>
       </select>
       {sessionToken() && <button onClick={signOut}>Sign out</button>}
     </header>

@@ -70,6 +70,41 @@ async function startProxy(controller, port) {
   });
 }
 
+/** Shows the views in turn, for a third of the whole time. */
+async function watchMemory({ page, devTools, controller }, part, views) {
+  const rounds = minutes ? 9 : 3;
+  const samples = { "heap-kib": [], elements: [], listeners: [], "controller-kib": [] };
+  for (let round = 0; round < rounds; round++) {
+    await ask(controller, "/api/v1/tasks", JSON.stringify(Array(60).fill({ command: ["true"] })));
+    for (const view of views) {
+      await go(page, view);
+      await page.waitForFunction((text) => document.body.textContent.includes(text), VIEWS[view]);
+      await sleep((minutes * 60_000) / 3 / rounds / views.length);
+    }
+    const metric = await afterCollecting(devTools);
+    samples["heap-kib"].push(metric("JSHeapUsedSize") >> 10);
+    samples.elements.push(metric("Nodes"));
+    samples.listeners.push(metric("JSEventListeners"));
+    samples["controller-kib"].push(readFileSync(`/proc/${controller.pid}/status`, "utf8").match(/RssAnon:\s*(\d+)/)[1]);
+  }
+  for (const [name, values] of Object.entries(samples)) console.log(`figure: ${part}-${name} ${values.join(", ")}`);
+  // The first third warms up.
+  const lowest = (name, third) => Math.min(...samples[name].slice((third * rounds) / 3, ((third + 1) * rounds) / 3));
+  for (const name of ["elements", "listeners", ...(minutes ? ["heap-kib"] : [])]) {
+    assert(lowest(name, 2) <= 1.1 * lowest(name, 1), `${part}: ${name} grew`);
+  }
+}
+
+/** Measures twice: the lower value leaves out what an update has just allocated. */
+async function afterCollecting(devTools) {
+  const metrics = [];
+  for (let time = 0; time < 2; time++) {
+    await devTools.send("HeapProfiler.collectGarbage");
+    metrics.push(...(await devTools.send("Performance.getMetrics")).metrics);
+  }
+  return (wanted) => Math.min(...metrics.filter(({ name }) => name === wanted).map(({ value }) => value));
+}
+
 await test(async (browser) => {
   write("cluster.yaml", "cluster: farm\ngroups:\n  compute: { worker: true }\n");
   await muster("up");
@@ -85,33 +120,9 @@ await test(async (browser) => {
 
   const devTools = await page.context().newCDPSession(page);
   await devTools.send("Performance.enable");
-  const rounds = minutes ? 12 : 3;
-  const samples = [];
-  while (samples.length < rounds) {
-    await ask(controller, "/api/v1/tasks", JSON.stringify(Array(60).fill({ command: ["true"] })));
-    for (const [view, text] of Object.entries(VIEWS)) {
-      await go(page, view);
-      // Locators would keep the elements that they have seen alive.
-      await page.waitForFunction((text) => document.body.textContent.includes(text), text);
-      await sleep((minutes * 60_000) / rounds / Object.keys(VIEWS).length);
-    }
-    await devTools.send("HeapProfiler.collectGarbage");
-    const { metrics } = await devTools.send("Performance.getMetrics");
-    const metric = (wanted) => metrics.find(({ name }) => name === wanted).value;
-    const controllerKib = Number(readFileSync(`/proc/${controller.pid}/status`, "utf8").match(/RssAnon:\s*(\d+)/)[1]);
-    samples.push({
-      "heap-kib": metric("JSHeapUsedSize") >> 10,
-      elements: metric("Nodes"),
-      listeners: metric("JSEventListeners"),
-      "controller-kib": controllerKib,
-    });
-    console.log(JSON.stringify(samples.at(-1)));
-  }
-  // The first third warms up. Minima leave out what an update has just allocated.
-  const lowest = (name, third) =>
-    Math.min(...samples.slice((third * rounds) / 3, ((third + 1) * rounds) / 3).map((sample) => sample[name]));
-  for (const name of Object.keys(samples[0]))
-    console.log(`figure: ${name} ${samples.map((sample) => sample[name]).join(", ")}`);
-  for (const name of ["elements", "listeners", ...(minutes ? ["heap-kib"] : [])])
-    assert(lowest(name, 2) <= 1.1 * lowest(name, 1), `${name} grew`);
+  const context = { page, devTools, controller };
+  await watchMemory(context, "all-views", Object.keys(VIEWS));
+  if (!minutes) return;
+  await watchMemory(context, "nodes", ["clusters/farm"]);
+  await watchMemory(context, "events", ["clusters/farm/events"]);
 });

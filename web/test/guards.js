@@ -134,7 +134,16 @@ export async function invitedOperators({ browser, controller, gateway }) {
   assert.equal(await status(`${origin}/api/v1/clusters`, session), 401);
   await page.context().close();
 
-  await musterWithInput(token, "context", "add", "office", "--server", controller.address, "--fingerprint", controller.fingerprint);
+  await musterWithInput(
+    token,
+    "context",
+    "add",
+    "office",
+    "--server",
+    controller.address,
+    "--fingerprint",
+    controller.fingerprint,
+  );
   await muster("context", "use", "local");
   const remote = await openPage(
     browser,

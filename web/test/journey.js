@@ -95,7 +95,7 @@ async function useTerminal({ page }) {
   await press(page, "Open shell");
   await see(page.locator(".xterm-rows"), /[#$]/);
   await page.keyboard.type("printf '\\033[38;2;90;200;250m%s\\n' $(hostname | tr a-z A-Z)\n");
-  const coloured = page.locator(".xterm-rows").getByText("STORE-1");
+  const coloured = page.locator(".xterm-rows").getByText(/STORE-1/);
   await coloured.and(page.locator('[style*="90, 200, 250"]')).waitFor();
   await page.keyboard.type("exit 3\n");
   await see(page, "The shell ended with exit code 3");
@@ -133,6 +133,9 @@ async function runTasks({ page, dialog }) {
   await press(page, "Last night");
   await see(page.getByRole("row", { name: "denoise" }), /GPU/i);
   await inspect(page, "tasks");
+  const listing = (await page.locator(".command code").innerText()).split(" ").slice(1);
+  assert.match(await muster(...listing), /backup/);
+  assert.doesNotMatch(await muster("task", "ls", "--until=1h"), /backup/);
   await muster("exec", "@render", "--", "touch", "/srv/scene-4", "/srv/scene-7");
   await press(page, "Rerun task 2");
   await see(dialog, "muster task rerun 2");

@@ -122,7 +122,7 @@ export async function test(work) {
     assert.deepEqual(complaints, []);
   } catch (error) {
     for (const page of browser.contexts().flatMap((context) => context.pages())) {
-      console.error(`--- ${page.url()}\n${await page.locator("body").innerText()}`, complaints);
+      console.error("%s", `--- ${page.url()}\n${await page.locator("body").innerText()}`, complaints);
     }
     throw error;
   } finally {

@@ -40,7 +40,7 @@ export const Message = ({ text }: { text: string }) => (
   <>
     {sentence(text)
       .split(/`([^`]+)`/)
-      .map((part, index) => (index % 2 ? <code>{part}</code> : part))}
+      .map((part, index) => (index % 2 ? <code class="quoted">{part}</code> : part))}
   </>
 );
 

@@ -107,7 +107,7 @@ export function Entries({ entries, subject }: { entries: Entry[]; subject: strin
           .slice(-rows)
           .reverse()
           .map(({ key, at, subject, text, tone }) => (
-            <tr key={key}>
+            <tr key={key} class="wraps">
               <td class="quiet">
                 <Time at={at} />
               </td>

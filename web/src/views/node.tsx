@@ -101,6 +101,7 @@ function State({ cluster, node, load }: Props & { load?: Api["Load"] }) {
 function Explanation({ cluster, node }: Props) {
   const words = ["explain", `${cluster}:${node.name}`];
   const tone = nodeTone(node);
+  const { mayOperate } = useCaller();
   const live = usePoll(node.phase + tone, tone === "busy" ? 5000 : 60_000, (signal) =>
     printed<"Explanation">({ words }, signal),
   );
@@ -116,11 +117,22 @@ function Explanation({ cluster, node }: Props) {
                 </strong>
               ),
               "Waiting for": waiting_for,
-              Remedy: <Message text={remedy} />,
-              "Evidence (UTC)": (
+              Remedy: (
+                <>
+                  <Message text={remedy} />
+                  {mayOperate && remedy.includes("`muster up`") && (
+                    <p>
+                      <a href={`#/clusters/${cluster}/plan`}>Review what muster up would do</a>
+                    </p>
+                  )}
+                </>
+              ),
+              Evidence: (
                 <ul class="quiet">
                   {evidence.map((line) => (
-                    <li>{line}</li>
+                    <li>
+                      <Evidence line={line} />
+                    </li>
                   ))}
                 </ul>
               ),
@@ -129,6 +141,19 @@ function Explanation({ cluster, node }: Props) {
         )}
       </Loaded>
     </Card>
+  );
+}
+
+/** `muster explain` writes its own times in UTC, at the start of a line or after the result of a health check. */
+function Evidence({ line }: { line: string }) {
+  const [, before, at, after] = line.match(/^(?:([a-z ]+ )at )?(\d{4}-\d\d-\d\d [\d:]{8})(.*)/s) ?? [];
+  return at ? (
+    <>
+      <Time at={`${at.replace(" ", "T")}Z`} /> {before?.trim()}
+      {after}
+    </>
+  ) : (
+    <>{line}</>
   );
 }
 
@@ -177,7 +202,7 @@ function Phases({ node, recorded }: { node: Node; recorded: Api["NodeDetails"]["
           .map(({ phase, at, reason }, index) => (
             <tr>
               <td class="text">
-                <Badge state={phase} /> <small>{reason}</small>
+                {index === phases.length - 1 ? <Badge state={phase} /> : phase} <small>{reason}</small>
               </td>
               <td>{at ? <Time at={at} /> : "unknown"}</td>
               <td>{at && lasted(at, phases[index + 1])}</td>

@@ -153,7 +153,7 @@ function Actions({ actions }: { actions: Printed["Action"][] }) {
   return (
     <Table columns={["Action", "Nodes and reason"]}>
       {groupBy(sorted, (action) => `${action.verb} ${action.reason} ${remarks(action)}`).map(([, same]) => (
-        <tr>
+        <tr class="wraps">
           <td>
             <Badge state={same[0].verb} />
           </td>
@@ -212,7 +212,7 @@ function Drift({ cluster }: { cluster: string }) {
         {({ findings, nodes }) => (
           <Table columns={["Level", "Nodes and difference"]} empty={`No drift on ${plural(nodes, "node")}.`}>
             {groupBy(findings, ({ what, remedy }) => what + remedy).map(([, same]) => (
-              <tr>
+              <tr class="wraps">
                 <td>
                   <Badge state={same[0].level} tone={same[0].level === "configuration" ? "warn" : "bad"} />
                 </td>

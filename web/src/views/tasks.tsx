@@ -51,19 +51,10 @@ function List({ queues }: { queues: string[] }) {
     night: [hourOfDay(1, 18), hourOfDay(0, 8)],
     yesterday: [hourOfDay(1, 0), hourOfDay(0, 0)],
   }[chosen("period", PERIODS)];
-  const query = {
-    state,
-    queue,
-    name,
-    before,
-    since: since?.toISOString(),
-    until: until?.toISOString(),
-    limit: PAGE_ROWS,
-  };
-  const live = useGet<Api["TaskPage"]>(withQuery("tasks", query), 2000);
-  const flags = Object.entries({ state, queue, name }).flatMap(([flag, value]) =>
-    value ? [`--${flag}=${value}`] : [],
-  );
+  const utc = (at?: Date) => at?.toISOString().replace(":00.000", "");
+  const filters = { state, queue, name, since: utc(since), until: utc(until) };
+  const live = useGet<Api["TaskPage"]>(withQuery("tasks", { ...filters, before, limit: PAGE_ROWS }), 2000);
+  const flags = Object.entries(filters).flatMap(([flag, value]) => (value ? [`--${flag}=${value}`] : []));
   return (
     <>
       <div class="row">
@@ -81,7 +72,7 @@ function List({ queues }: { queues: string[] }) {
                 empty="No tasks match."
               >
                 {tasks.map((task) => (
-                  <tr key={task.id}>
+                  <tr key={task.id} class="wraps">
                     <td class="text half">
                       <a class="name" href={`#/tasks/${task.id}`}>
                         #{task.id} {task.spec.name}

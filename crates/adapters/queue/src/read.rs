@@ -130,6 +130,11 @@ fn add_run(connection: &Connection, view: &mut TaskView) -> Result<(), Fault> {
     let Some((attempts, outcome, started_ms, ran_on)) = run.optional()? else { return Ok(()) };
     view.attempts = attempts;
     view.started_at = started_ms.map(timestamp);
+    if failed.is_some_and(|failed| failed > 0) {
+        // The array started with its first item, not with the one that failed.
+        let first = runs(connection, view.id, 0, 1)?.pop().map(|run| run.started_at);
+        view.started_at = first.filter(|first| *first != Timestamp::UNIX_EPOCH).or(view.started_at);
+    }
     if failed != Some(0) {
         view.outcome = outcome.map(|outcome| serde_json::from_str(&outcome)).transpose()?;
         view.worker = ran_on;

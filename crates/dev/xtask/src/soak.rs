@@ -107,7 +107,7 @@ const SOAKS: [Soak; 13] = [
     },
     Soak {
         name: "web",
-        what: "Keeps the web interface open in Chromium for an hour, changing between nodes, events, charts and tasks. A \
+        what: "Keeps the web interface open in Chromium for 20 minutes each: changing views, on the nodes, on the events. A \
                proxy multiplies the nodes of a real cluster to 500, and sends updates and events at 24 times the normal \
                rates of one update in 5 seconds and one event a second. After a warm-up, the heap may not grow by \
                more than a tenth, nor may the numbers of elements and listeners.",

@@ -6,7 +6,9 @@ use muster_console::exit::ExitStatus;
 use muster_console::output::printer::{Tone, one_line};
 use muster_console::output::table::{age, duration, table};
 use muster_console::output::{VERSION, Version};
+use muster_console::values::parse_duration;
 use muster_task::{QueueName, RunView, TaskId, TaskPage, TaskState, TaskView};
+use muster_types::Timestamp;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -17,7 +19,7 @@ const COMMAND_CHARS: usize = 60;
 /// List tasks, newest first
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Examples:\n  muster task ls\n  muster task ls --state failed --queue render\n  muster task ls 5-20 --json"
+    after_help = "Examples:\n  muster task ls\n  muster task ls --state failed --queue render --since 12h\n  muster task ls 5-20 --json"
 )]
 pub(super) struct ListArgs {
     /// Only these tasks
@@ -32,6 +34,12 @@ pub(super) struct ListArgs {
     /// Only tasks with this text in their name
     #[arg(long, value_name = "TEXT")]
     name: Option<String>,
+    /// Only tasks that had not ended by then: 12h for twelve hours ago, or 2026-03-01T18:00Z
+    #[arg(long, value_name = "TIME", value_parser = parse_moment)]
+    since: Option<Timestamp>,
+    /// Only tasks that were submitted before then
+    #[arg(long, value_name = "TIME", value_parser = parse_moment)]
+    until: Option<Timestamp>,
     /// Maximum number of tasks
     #[arg(short = 'n', long, default_value_t = 30, value_parser = clap::value_parser!(u16).range(1..=1000))]
     limit: u16,
@@ -87,11 +95,25 @@ pub(crate) struct ExplainedDocument {
     why: String,
 }
 
+fn parse_moment(text: &str) -> Result<Timestamp, String> {
+    let ago = || Timestamp::now().checked_sub(parse_duration(text).ok()?).ok();
+    let hint = "use a duration such as 12h, or a time with its offset such as 2026-03-01T18:00+01:00";
+    text.parse().ok().or_else(ago).ok_or_else(|| hint.to_owned())
+}
+
 pub(super) async fn list(args: ListArgs, client: &Client, context: &Context) -> Result<ExitStatus, Failure> {
     let mut path = format!("/api/v1/tasks?limit={}", args.limit);
     let state = args.state.map(TaskState::as_str);
     let (queue, name) = (args.queue.map(String::from), args.name);
-    for (key, value) in [("ids", args.ids), ("state", state.map(str::to_owned)), ("queue", queue), ("name", name)] {
+    let [since, until] = [args.since, args.until].map(|at| at.map(|at| at.to_string()));
+    for (key, value) in [
+        ("ids", args.ids),
+        ("state", state.map(str::to_owned)),
+        ("queue", queue),
+        ("name", name),
+        ("since", since),
+        ("until", until),
+    ] {
         if let Some(value) = value {
             path.extend(["&", key, "=", &muster_stdx::percent_encode(&value)]);
         }
