@@ -8,7 +8,7 @@ import { useEffect, useErrorBoundary, useState } from "preact/hooks";
 import { forgetSession, type Problem, request, sessionToken, signIn } from "./api/client";
 import { useEvent } from "./api/live";
 import type { Api } from "./api/types";
-import { Caller } from "./caller";
+import { Caller, useCaller } from "./caller";
 import { Dialogs } from "./parts/action";
 import { Failure, Heading } from "./parts/basics";
 import { isName, route, setQuery } from "./route";
@@ -65,7 +65,7 @@ function Header({ health, signOut }: { health: Api["Health"]; signOut(): void })
         ))}
       </nav>
       <span class="quiet caller">
-        {health.caller} · {health.role}
+        {useCaller().isOwner ? "Owner" : health.caller} · {health.role}
       </span>
       <select
         aria-label="Theme"

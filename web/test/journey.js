@@ -139,6 +139,7 @@ async function runTasks({ page, dialog }) {
   await muster("exec", "@render", "--", "touch", "/srv/scene-4", "/srv/scene-7");
   await press(page, "Rerun task 2");
   await see(dialog, "muster task rerun 2");
+  await see(dialog, "Item 7 failed");
   await inspect(page, "rerun");
   await press(dialog, "Rerun");
   await see(page, "12 of 12 items succeeded");
@@ -241,7 +242,7 @@ async function outlastRestart({ page, controller }) {
 async function removeAndSignOut({ page, dialog, gateway }) {
   await press(page, "Remove");
   await press(dialog, "Continue");
-  await see(dialog, "Remove cluster studio with its 4 nodes and all their data?");
+  await see(dialog.getByRole("alert"), "Remove cluster studio with its 4 nodes and all their data?");
   await page.keyboard.press("Enter");
   await see(dialog, "Nothing was changed");
   await press(dialog, "Continue");

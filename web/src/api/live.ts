@@ -1,10 +1,11 @@
 // Keeps data of the controller up to date while a view is shown. Hidden tabs send no requests.
 
-import { useEffect, useState } from "preact/hooks";
+import { useEffect, useRef, useState } from "preact/hooks";
 import { type Problem, request, withQuery } from "./client";
 import type { Api } from "./types";
 
 const RETRY_MS = 3000;
+const DRAW_PAUSE_MS = 150;
 /** Pauses last this many times as long as the request, so that slow ones do not keep the controller busy. */
 const PAUSE_FACTOR = 5;
 
@@ -14,7 +15,7 @@ export interface Live<T> {
   error?: Problem;
 }
 
-export const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms));
+const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms));
 
 /** Loads everything again that is kept up to date: after an action. */
 export const refresh = () => dispatchEvent(new Event("refresh"));
@@ -26,9 +27,29 @@ export function useEvent<E extends Event>(name: string, listener: (event: E) => 
   }, [name, listener]);
 }
 
+/** Like `useState`, but bursts of changes are drawn together: drawing each line of a long output would freeze the page. */
+export function useThrottled<T>(initial: T): [T, (change: (old: T) => T) => void] {
+  const [, draw] = useState({});
+  const state = useRef({ value: initial, isPausing: false }).current;
+  async function update(change: (old: T) => T) {
+    state.value = change(state.value);
+    if (state.isPausing) return;
+    state.isPausing = true;
+    for (let drawn; drawn !== state.value;) {
+      drawn = state.value;
+      draw({});
+      // The pause begins after drawing, however long that takes.
+      await sleep(0);
+      await sleep(DRAW_PAUSE_MS);
+    }
+    state.isPausing = false;
+  }
+  return [state.value, update];
+}
+
 /** Shows each value that `source` yields, and starts it again after an error. `key` identifies the data. */
 export function useStream<T>(key: string, source: (signal: AbortSignal) => AsyncIterable<T>): Live<T> {
-  const [state, setState] = useState<Live<T> & { key?: string }>({});
+  const [state, setState] = useThrottled<Live<T> & { key?: string }>({});
   const [round, setRound] = useState(0);
   useEvent("refresh", () => setRound((round) => round + 1));
   useEvent("visibilitychange", () => setRound((round) => round + 1));
@@ -41,7 +62,7 @@ export function useStream<T>(key: string, source: (signal: AbortSignal) => Async
         try {
           for await (const data of source(signal)) {
             if (signal.aborted) break;
-            setState({ key, data });
+            setState(() => ({ key, data }));
           }
           return;
         } catch (error) {

@@ -4,7 +4,7 @@ import { type ComponentChildren as Children, createContext, type InputHTMLAttrib
 import { useContext, useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { Problem } from "../api/client";
 import { Command, type CommandLine } from "../api/command";
-import { refresh, useEvent } from "../api/live";
+import { refresh, useEvent, useThrottled } from "../api/live";
 import { useCaller } from "../caller";
 import { appendLog, Badge, Copyable, Failure, Log } from "./basics";
 
@@ -139,7 +139,7 @@ interface CommandProps extends Props, CommandLine {
 /** An action that is a command: shows its output, and passes on its questions. */
 export function CommandDialog({ title, verb, words, files, repeats, after, children }: CommandProps) {
   const [{ running, exit, error }, setState] = useState<{ running?: Command; exit?: number; error?: Problem }>({});
-  const [log, setLog] = useState("");
+  const [log, setLog] = useThrottled("");
   const print = (text: string) => setLog((log) => appendLog(log, text));
   useEffect(() => running?.close, [running]);
   const lastLine = log.lastIndexOf("\n") + 1;
@@ -150,7 +150,7 @@ export function CommandDialog({ title, verb, words, files, repeats, after, child
   function start() {
     if (isFinished) return;
     const running = new Command({ words, files }, { stdout: print, stderr: print });
-    setLog("");
+    setLog(() => "");
     setState({ running });
     running.exit
       .then(
@@ -162,6 +162,8 @@ export function CommandDialog({ title, verb, words, files, repeats, after, child
   function answer(text: string) {
     running?.type(`${text}\n`);
     print(`${text}\n`);
+    // Removes the question at once, so that it is not answered twice.
+    setState({ running });
   }
 
   return (
@@ -176,7 +178,8 @@ export function CommandDialog({ title, verb, words, files, repeats, after, child
           <button type="button" ref={focus} onClick={() => answer("no")}>
             No
           </button>
-          <button type="button" class="danger" onClick={() => answer("yes")}>
+          {/* The second half of a double click on the previous button is no answer. */}
+          <button type="button" class="danger" onClick={(event) => event.detail < 2 && answer("yes")}>
             Yes
           </button>
         </div>

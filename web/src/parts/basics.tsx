@@ -35,14 +35,22 @@ export const Badge = ({ state, tone = toneOf(state) }: { state: string; tone?: T
   <span class={`badge marked ${tone}`}>{state}</span>
 );
 
-/** A message of the program, in which commands are between backticks. */
-export const Message = ({ text }: { text: string }) => (
-  <>
-    {sentence(text)
-      .split(/`([^`]+)`/)
-      .map((part, index) => (index % 2 ? <code class="quoted">{part}</code> : part))}
-  </>
-);
+/** A message of the program, in which commands are between backticks. A failed check and its output are set apart. */
+export function Message({ text }: { text: string }) {
+  const [, prose = text, check, output] = text.match(/^(.*?health check fails): (?:command )?(.+?): (.*)/s) ?? [];
+  return (
+    <>
+      {sentence(prose)
+        .split(/`([^`]+)`/)
+        .map((part, index) => (index % 2 ? <code class="quoted">{part}</code> : part))}
+      {check && (
+        <>
+          : <code class="quoted">{check}</code> <samp>{output}</samp>
+        </>
+      )}
+    </>
+  );
+}
 
 export const Time = ({ at }: { at: string }) => (
   <time dateTime={at} title={at}>
@@ -258,7 +266,7 @@ const LOG_CHARS_MAX = 200_000;
 
 export const appendLog = (log: string, text: string) =>
   log.length + text.length > LOG_CHARS_MAX
-    ? `[earlier output is not shown]\n${(log + text).slice(-LOG_CHARS_MAX)}`
+    ? `[earlier output is not shown]\n${(log + text).slice(-LOG_CHARS_MAX / 2)}`
     : log + text;
 
 interface FilterProps {

@@ -2,7 +2,7 @@
 
 import { useState } from "preact/hooks";
 import { follow, unreachable } from "../api/client";
-import { sleep, useStream } from "../api/live";
+import { useStream } from "../api/live";
 import type { Printed } from "../api/types";
 import { count, duration } from "../format";
 import { Card, Choice, chosen, Loaded, matches, Search, Table, Time, type Tone, toneOf } from "../parts/basics";
@@ -12,8 +12,6 @@ type Event = Printed["Event"];
 
 const EVENTS_MAX = 5000;
 const PAGE_ROWS = 100;
-/** Bursts of events are drawn together. */
-const PAUSE_MS = 250;
 const KINDS = { main: "Main events", problems: "Problems", all: "Everything" };
 const DETAILS: Event["type"][] = ["intent", "recorded", "called", "step", "output"];
 
@@ -43,6 +41,8 @@ function words(event: Event): (string | null | undefined)[] {
       return [`decided to ${event.verb}`, event.reason];
     case "called":
       return ["provider", event.order, event.error ?? `done in ${duration(event.duration_ms)}`];
+    case "checked":
+      return [event.provider, event.topic, event.found];
     case "image":
       return [`image ${event.image}`, event.step || "ready", event.detail];
     case "intent":
@@ -128,7 +128,6 @@ export function Events({ cluster, node }: { cluster: string; node?: string }) {
     for await (const events of follow<Event>(`clusters/${cluster}/events?follow=true&lines=${EVENTS_MAX}`, signal)) {
       const added = events.map((event) => entryOf(event, key++)).filter(({ subject }) => !node || subject === node);
       yield (entries = [...entries, ...added].slice(-EVENTS_MAX));
-      if (events.length < PAGE_ROWS) await sleep(PAUSE_MS);
     }
     throw unreachable();
   });

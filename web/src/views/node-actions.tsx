@@ -87,7 +87,7 @@ export function Scale({ cluster, nodes }: { cluster: string; nodes: Node[] }) {
       </datalist>
       <Field
         label="Number of nodes"
-        help="You are asked to confirm before nodes are removed."
+        help="Within the range of its count in the cluster file. You are asked to confirm before nodes are removed."
         type="number"
         min={0}
         required

@@ -75,7 +75,9 @@ function State({ cluster, node, load }: Props & { load?: Api["Load"] }) {
             <div class="columns">
               <div class="stack">
                 <Card title="Configuration steps" words={["logs", node.name, "-c", cluster]}>
-                  {details.steps.length === 0 && (
+                  {details.steps.length > 0 ? (
+                    <small>As they ran when the node was last configured. The node may have changed since.</small>
+                  ) : (
                     <Empty text={details.agent_error ?? "Its configuration has no steps."} />
                   )}
                   <div>

@@ -36,7 +36,8 @@ const isDoubted = ({ phase, peers }: Node) =>
   phase === "ready" && !!peers && peers.suspect + peers.failed + peers.stream_only > 0;
 const needsAttention = (node: Node) => node.phase === "failed" || node.phase === "stopped" || isDoubted(node);
 export const nodeTone = (node: Node): Tone => (isDoubted(node) ? "warn" : toneOf(node.phase));
-const why = (node: Node) => node.reason || (node.waiting_for && `waiting for ${node.waiting_for}`);
+const why = (node: Node) =>
+  (node.reason !== node.phase && node.reason) || (node.waiting_for && `waiting for ${node.waiting_for}`);
 const cpuRatio = (load: Api["Load"]) => (load.cpus_busy ?? 0) / (load.cpus || 1);
 export const cpuText = (load: Api["Load"]) => (load.cpus_busy === null ? "…" : percent(cpuRatio(load)));
 
@@ -156,11 +157,12 @@ export function Nodes({ overview: { status, load } }: { overview: Api["Overview"
 }
 
 const LargeTile = ({ href, node, load }: TileProps) => (
-  <a class={`tile ${nodeTone(node)}`} href={href}>
+  <a title={why(node)} class={`tile ${nodeTone(node)}`} href={href}>
     <span class="row spread">
       <strong>{node.name}</strong> <Badge state={node.phase} tone={nodeTone(node)} />
     </span>
-    <small class="clamped">{why(node) || node.addresses[0]}</small>
+    <small>{node.addresses[0]}</small>
+    {!needsAttention(node) && why(node) && <small class="clamped">{why(node)}</small>}
     {load && (
       <small class="meters">
         CPU <Bar total={1} parts={{ busy: cpuRatio(load) }} /> <span>{cpuText(load)}</span>

@@ -7,11 +7,11 @@ import type { Api, Printed } from "../api/types";
 import { useCaller } from "../caller";
 import { plural } from "../format";
 import { CommandDialog, Field, Opens } from "../parts/action";
-import { Badge, Card, Choice, chosen, Empty, Heading, Loaded, Message, Table } from "../parts/basics";
+import { Badge, Card, Choice, chosen, Heading, Loaded, Message, Table } from "../parts/basics";
 import { Editor } from "./editor";
 import { groupBy } from "./nodes";
 
-const EXAMPLE = "cluster: demo\ngroups:\n  web: { recipe: hello, count: 3 }\n";
+const EXAMPLE = "cluster: demo\ngroups:\n  web: { recipe: hello, count: 3..10 }\n";
 const NAMES_SHOWN_MAX = 8;
 
 export function NewCluster() {
@@ -96,22 +96,24 @@ function Plan({ source, applied }: PlanProps) {
               <p>Image {image} is built first.</p>
             ))}
             <Actions actions={plan.actions} />
-            {plan.actions.every(({ verb }) => verb === "keep") ? (
-              <Empty text="There is nothing to do." />
-            ) : (
-              <div class="row spread">
-                <span>{summary(plan)}</span>
-                <Opens label="Approve plan" kind="primary">
-                  <Approval plan={plan} source={source} applied={applied} />
-                </Opens>
-              </div>
-            )}
+            <div class="row spread">
+              <span>{isEmpty(plan) ? "There is nothing to do on the nodes." : summary(plan)}</span>
+              {/* Settings such as `healing` change no node, but apply only after `up`. */}
+              <Opens
+                label={isEmpty(plan) ? "Apply anyway" : "Approve plan"}
+                kind={isEmpty(plan) ? undefined : "primary"}
+              >
+                <Approval plan={plan} source={source} applied={applied} />
+              </Opens>
+            </div>
           </>
         )}
       </Loaded>
     </Card>
   );
 }
+
+const isEmpty = (plan: Printed["plan"]) => plan.actions.every(({ verb }) => verb === "keep");
 
 const summary = (plan: Printed["plan"]) =>
   Object.entries(plan.summary)

@@ -4,7 +4,7 @@ import { follow, unreachable, withQuery } from "../api/client";
 import { useGet, useStream } from "../api/live";
 import type { Api, Task } from "../api/types";
 import { useCaller } from "../caller";
-import { between, count, duration, plural } from "../format";
+import { count, duration, plural } from "../format";
 import {
   appendLog,
   Badge,
@@ -19,37 +19,16 @@ import {
   Message,
   Table,
   Time,
-  toneOf,
 } from "../parts/basics";
 import { linkWith, route } from "../route";
-import { commandOf, TaskActions } from "./task-actions";
+import { TaskActions } from "./task-actions";
+import { commandOf, itemName, outcomeText, runTime, taskTone } from "./task-text";
 
 const PAGE_ROWS = 25;
 /** Larger arrays show the output of one item at a time. */
 const ITEMS_TOGETHER_MAX = 1000;
 
-const outcomeText = ({ how, code, signal, message }: Api["Outcome"]) =>
-  ({
-    exited: `exit code ${code}`,
-    signalled: `killed by signal ${signal}`,
-    out_of_memory: "out of memory",
-    timed_out: "time limit exceeded",
-    not_started: `could not be started: ${message}`,
-    no_resources: `given back by its worker: ${message}`,
-    stopped: "stopped",
-    returned: "given back by its worker",
-    lost: "lost with its worker",
-  })[how];
-
-export const runTime = ({ started_at, ended_at, state }: Task) =>
-  started_at && state !== "waiting" && duration(between(started_at, ended_at));
-
-/** How the command line names an item: by its number in the range, or by its line. */
-function itemName({ spec: { items } }: Task, index: number): number {
-  return items && !Array.isArray(items) ? items.first + index * (items.step ?? 1) : index + 1;
-}
-
-export function Progress({ task: { items, reason, outcome, worker } }: { task: Task }) {
+export function Progress({ task: { id, items, reason, outcome, worker } }: { task: Task }) {
   const text =
     reason ?? (!items && [outcome && outcomeText(outcome), worker && `on ${worker}`].filter(Boolean).join(" "));
   return (
@@ -57,7 +36,11 @@ export function Progress({ task: { items, reason, outcome, worker } }: { task: T
       {items && (
         <p class="progress">
           {count(items.succeeded)} of {plural(items.total, "item")} succeeded
-          {items.failed > 0 && `, ${count(items.failed)} failed`}
+          {items.failed > 0 && (
+            <>
+              , <a href={`#/tasks/${id}?items=failed`}>{count(items.failed)} failed</a>
+            </>
+          )}
           {items.running > 0 && `, ${count(items.running)} running`}
           <Bar total={items.total} parts={{ good: items.succeeded, bad: items.failed, busy: items.running }} />
         </p>
@@ -76,7 +59,7 @@ export function TaskView({ id }: { id: string }) {
       <Heading
         title={`Task #${id} ${task?.spec.name ?? ""}`}
         above={{ "#/tasks": "Tasks" }}
-        badge={<span role="status">{task && <Badge state={task.state} />}</span>}
+        badge={<span role="status">{task && <Badge state={task.state} tone={taskTone(task)} />}</span>}
       >
         {task && <TaskActions task={task} />}
       </Heading>
@@ -86,7 +69,7 @@ export function TaskView({ id }: { id: string }) {
             <Card
               title={task.state === "waiting" ? "Why it waits" : task.ended_at ? "Result" : "Progress"}
               words={["task", "explain", id]}
-              tone={toneOf(task.state)}
+              tone={taskTone(task)}
             >
               <div>
                 <Progress task={task} />

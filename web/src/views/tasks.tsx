@@ -8,8 +8,9 @@ import { Opens } from "../parts/action";
 import { Badge, Card, Choice, chosen, Heading, Loaded, Search, Select, Table, Tabs, Time } from "../parts/basics";
 import { Charts, TASK_CHARTS } from "../parts/charts";
 import { linkWith, route } from "../route";
-import { Progress, runTime } from "./task";
-import { commandOf, Submit, TaskActions } from "./task-actions";
+import { Progress } from "./task";
+import { Submit, TaskActions } from "./task-actions";
+import { commandOf, runTime, taskTone } from "./task-text";
 
 const PAGE_ROWS = 50;
 const STATES = ["waiting", "running", "succeeded", "failed", "cancelled", "expired"];
@@ -80,7 +81,7 @@ function List({ queues }: { queues: string[] }) {
                       <code class="clamped quiet">{commandOf(task.spec)}</code>
                     </td>
                     <td>
-                      <Badge state={task.state} />
+                      <Badge state={task.state} tone={taskTone(task)} />
                     </td>
                     <td class="text half">
                       <Progress task={task} />

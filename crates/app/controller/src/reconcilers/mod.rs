@@ -5,8 +5,8 @@ mod cluster_pass;
 mod expiry;
 mod healing;
 mod healing_state;
-mod interruptions;
 mod history;
+mod interruptions;
 mod scaling;
 
 #[cfg(test)]

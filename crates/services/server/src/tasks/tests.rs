@@ -134,7 +134,8 @@ async fn the_description_of_the_api_is_true() {
     let places = ["/tasks", "/workers", "/schedules", "/queues", "/forecast"].map(|place| format!("/api/v1{place}"));
     let mut seen = 0;
     for (path, methods) in document["paths"].as_object().unwrap() {
-        if !places.iter().any(|place| path.starts_with(place)) {
+        // The history belongs to the controller's monitoring.
+        if !places.iter().any(|place| path.starts_with(place)) || path.ends_with("/history") {
             continue;
         }
         let path = path.replace("{stream}", "stdout").replace("{ids}", "1").replace("{id}", "1").replace("{name}", "n");

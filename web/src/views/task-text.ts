@@ -1,0 +1,36 @@
+// Describes tasks and their runs in words.
+
+import { quote } from "../api/command";
+import type { Api, Task } from "../api/types";
+import { between, duration } from "../format";
+import { toneOf } from "../parts/basics";
+
+/** A task that no worker can run waits until somebody helps. */
+export const taskTone = ({ state, reason = "" }: Task) =>
+  state === "waiting" && /none of \d+ workers|no worker is connected|was drained or stopped/.test(reason)
+    ? "warn"
+    : toneOf(state);
+
+export const commandOf = ({ command = [], container }: Api["TaskSpec"]) =>
+  (container ? `[${container.image}] ` : "") + command.map(quote).join(" ");
+
+export const outcomeText = ({ how, code, signal, message }: Api["Outcome"]) =>
+  ({
+    exited: `exit code ${code}`,
+    signalled: `killed by signal ${signal}`,
+    out_of_memory: "out of memory",
+    timed_out: "time limit exceeded",
+    not_started: `could not be started: ${message}`,
+    no_resources: `given back by its worker: ${message}`,
+    stopped: "stopped",
+    returned: "given back by its worker",
+    lost: "lost with its worker",
+  })[how];
+
+export const runTime = ({ started_at, ended_at, state }: Task) =>
+  started_at && state !== "waiting" && duration(between(started_at, ended_at));
+
+/** How the command line names an item: by its number in the range, or by its line. */
+export function itemName({ spec: { items } }: Task, index: number): number {
+  return items && !Array.isArray(items) ? items.first + index * (items.step ?? 1) : index + 1;
+}
