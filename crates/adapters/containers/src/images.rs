@@ -1,4 +1,4 @@
-//! Pulls images that are missing.
+//! Pulls, imports and builds images that are missing.
 
 use std::time::Duration;
 
@@ -29,12 +29,24 @@ fn parts(image: &str) -> (&str, &str) {
 }
 
 impl Engine {
-    /// Pulls an image if it is missing.
-    pub async fn have(&self, image: &str) -> Result<(), ContainerError> {
+    pub async fn has_image(&self, image: &str) -> Result<bool, ContainerError> {
         let look = Call::get("look for an image", format!("/images/{}/json", percent_encode(image)));
         match self.ask::<Value>(look).await {
-            Err(error) if error.is_missing() => {}
-            result => return result.map(drop),
+            Err(error) if error.is_missing() => Ok(false),
+            result => result.map(|_| true),
+        }
+    }
+
+    /// Builds an image from a tar archive with a Dockerfile. The containers of its steps are removed even if it fails.
+    pub async fn build(&self, image: &str, archive: Vec<u8>) -> Result<(), ContainerError> {
+        let path = format!("/build?t={}&rm=true&forcerm=true", percent_encode(image));
+        self.follow(Call::post("build an image", path).tar(archive.into())).await
+    }
+
+    /// Pulls an image if it is missing.
+    pub async fn have(&self, image: &str) -> Result<(), ContainerError> {
+        if self.has_image(image).await? {
+            return Ok(());
         }
         let (credentials, note) = match credentials::find(&self.settings, image).await {
             Ok(found) => (found, String::new()),
@@ -54,10 +66,8 @@ impl Engine {
 
     /// Imports an image from a file that the engine downloads, if the image is missing.
     pub async fn import(&self, image: &str, address: &str) -> Result<(), ContainerError> {
-        let look = Call::get("look for an image", format!("/images/{}/json", percent_encode(image)));
-        match self.ask::<Value>(look).await {
-            Err(error) if error.is_missing() => {}
-            result => return result.map(drop),
+        if self.has_image(image).await? {
+            return Ok(());
         }
         // Podman ignores a tag in a parameter of its own.
         let (name, tag) = parts(image);

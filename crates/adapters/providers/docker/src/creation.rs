@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 use tokio::sync::OnceCell;
 
+use crate::debian;
 use crate::errors::{failed, failed_for};
 use crate::machine::{Listed, find};
 use crate::network::{self, Network};
@@ -48,7 +49,7 @@ impl Docker {
             return self.go_on(engine, &id, found).await;
         }
         let network = self.prepare(engine, request).await?;
-        let image = request::image(request, &settings);
+        let image = self.image(engine, request, &settings).await?;
         let init = self.init(engine, image, &settings).await?;
         let mut refusal = ProviderError::permanent("create", "the cluster's network has no free address");
         for _ in 0..TRIES_MAX {
@@ -95,8 +96,26 @@ impl Docker {
         known.clone().ok_or_else(|| ProviderError::temporary("create", "the network has just been removed"))
     }
 
-    /// Chooses the first process: from the settings of the group or the cluster, or by the content of the image. Pulls the image.
-    async fn init(&self, engine: &Engine, image: &str, settings: &Settings) -> Result<Init, ProviderError> {
+    /// The image of the container; builds it if the request needs systemd in Debian's own.
+    async fn image<'a>(
+        &self,
+        engine: &Engine,
+        request: &'a MachineRequest,
+        settings: &'a Settings,
+    ) -> Result<&'a str, ProviderError> {
+        let image = request::image(request, settings);
+        let needs_systemd =
+            request.image.as_deref() == Some(debian::NAME) && settings.init.or(self.settings.init) != Some(Init::Agent);
+        if !needs_systemd || self.init_of(engine, image, settings).await? == Init::Systemd {
+            return Ok(image);
+        }
+        let built = self.images.of(debian::WITH_SYSTEMD);
+        built.get_or_try_init(|| async { debian::ensure(engine).await.map(|()| Init::Systemd) }).await?;
+        Ok(debian::WITH_SYSTEMD)
+    }
+
+    /// The init system in an image. Pulls the image.
+    async fn init_of(&self, engine: &Engine, image: &str, settings: &Settings) -> Result<Init, ProviderError> {
         let cell = self.images.of(image);
         let own = cell.get_or_try_init(|| async {
             let foreign = settings.image.as_ref().and_then(|image| image.source.as_ref());
@@ -106,7 +125,12 @@ impl Docker {
             }
             self.look_into(engine, image).await
         });
-        let own = *own.await.map_err(failed("get the image"))?;
+        own.await.copied().map_err(failed("get the image"))
+    }
+
+    /// Chooses the first process: from the settings of the group or the cluster, or by the content of the image.
+    async fn init(&self, engine: &Engine, image: &str, settings: &Settings) -> Result<Init, ProviderError> {
+        let own = self.init_of(engine, image, settings).await?;
         let wanted = settings.init.or(self.settings.init).unwrap_or(own);
         if wanted == Init::Systemd && own == Init::Agent {
             return Err(ProviderError::permanent("create", format!("the image {image} has no systemd"))

@@ -8,24 +8,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
-use muster_containers::{Engine, Frames};
+use muster_containers::Engine;
 use muster_provider::Dialer;
 use muster_stdx::{OnError, Supervisor};
-use muster_task::Stream;
 use nix::ifaddrs::getifaddrs;
 use parking_lot::Mutex;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::connection::Connection;
-use crate::inside::{CONNECTED, DIAL, PING};
+use crate::inside::{DIAL, PING};
 use crate::machine::{ADDRESS, Listed, SCOPE, list};
 use crate::network::{self, Network};
 use crate::ping::ping;
 use crate::program::PROGRAM;
+use crate::relay::Relay;
 
-const BUFFER_BYTES: usize = 32 * 1024;
 /// The timeout of one attempt; the caller limits the total time.
 const PING_LIMIT: Duration = Duration::from_secs(1);
 
@@ -35,13 +34,6 @@ pub(crate) struct NetworkDialer {
     /// Set when a network was found; read again if its bridge is gone.
     network: Mutex<Option<Network>>,
     containers: Mutex<HashMap<IpAddr, String>>,
-}
-
-/// A program in a container that has connected, and the data that it has already sent.
-struct Relay {
-    io: TokioIo<hyper::upgrade::Upgraded>,
-    frames: Frames,
-    early: Vec<u8>,
 }
 
 impl NetworkDialer {
@@ -84,7 +76,7 @@ impl NetworkDialer {
     }
 
     /// Runs this program in the container; returns when it has reported success.
-    async fn run(&self, address: IpAddr, action: &str, target: &str) -> io::Result<Relay> {
+    async fn run(&self, address: IpAddr, action: &str, target: &str) -> io::Result<Relay<TokioIo<Upgraded>>> {
         let container = self.container(address).await?;
         let command = [PROGRAM, "container", action, target];
         let io = match self.engine().await?.exec(&container, &command).await {
@@ -95,27 +87,11 @@ impl NetworkDialer {
                 return Err(io::Error::other(error));
             }
         };
-        let mut relay = Relay { io, frames: Frames::default(), early: Vec::new() };
-        let mut complaint = Vec::new();
-        let mut buffer = vec![0; BUFFER_BYTES];
-        loop {
-            let length = relay.io.read(&mut buffer).await?;
-            relay.frames.feed(&buffer[..length], |stream, data| match stream {
-                Stream::Stdout => relay.early.extend_from_slice(data),
-                Stream::Stderr => complaint.extend_from_slice(data),
-            });
-            if relay.early.first() == Some(&CONNECTED) {
-                relay.early.remove(0);
-                return Ok(relay);
-            }
-            if length == 0 {
-                return Err(refusal(&String::from_utf8_lossy(&complaint)));
-            }
-        }
+        Relay::open(io).await
     }
 
     /// Creates a local connection whose other end is forwarded to the container.
-    async fn hand_over(&self, relay: Relay) -> io::Result<TcpStream> {
+    async fn hand_over(&self, relay: Relay<TokioIo<Upgraded>>) -> io::Result<TcpStream> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let ours = TcpStream::connect(listener.local_addr()?).await?;
         // Another process on this machine may have connected first.
@@ -127,7 +103,7 @@ impl NetworkDialer {
         };
         ours.set_nodelay(true)?;
         theirs.set_nodelay(true)?;
-        self.supervisor.spawn("connection into a container", OnError::Log, carry(theirs, relay));
+        self.supervisor.spawn("connection into a container", OnError::Log, relay.carry(theirs));
         Ok(ours)
     }
 }
@@ -170,52 +146,4 @@ fn has_bridge(network: &Network, is_podman: bool) -> bool {
             device.address.as_ref().and_then(|address| address.as_sockaddr_in()).map(nix::sys::socket::SockaddrIn::ip);
         is_it(&device.interface_name) && own == Some(gateway)
     })
-}
-
-async fn carry(owner: TcpStream, relay: Relay) -> io::Result<()> {
-    let Relay { io, mut frames, early } = relay;
-    let (mut from_container, mut to_container) = tokio::io::split(io);
-    let (mut from_owner, mut to_owner) = owner.into_split();
-    let up = async {
-        tokio::io::copy(&mut from_owner, &mut to_container).await?;
-        to_container.shutdown().await?;
-        // The response may still be incomplete.
-        std::future::pending::<io::Result<()>>().await
-    };
-    let down = async {
-        to_owner.write_all(&early).await?;
-        let mut buffer = vec![0; BUFFER_BYTES];
-        let mut data = Vec::with_capacity(BUFFER_BYTES);
-        loop {
-            let length = from_container.read(&mut buffer).await?;
-            if length == 0 {
-                return to_owner.shutdown().await;
-            }
-            frames.feed(&buffer[..length], |stream, part| {
-                if stream == Stream::Stdout {
-                    data.extend_from_slice(part);
-                }
-            });
-            to_owner.write_all(&data).await?;
-            data.clear();
-        }
-    };
-    tokio::select! {
-        // The connection ends when one side fails, or the container closes it.
-        result = up => result,
-        result = down => result,
-    }
-}
-
-/// Turns the message of the program in the container into the error that a direct connection would return.
-fn refusal(complaint: &str) -> io::Error {
-    let said = complaint.trim().trim_start_matches("agent: ");
-    let kinds = [
-        ("refused", io::ErrorKind::ConnectionRefused),
-        ("unreachable", io::ErrorKind::HostUnreachable),
-        ("timed out", io::ErrorKind::TimedOut),
-    ];
-    let kind = kinds.iter().find(|(word, _)| said.contains(word)).map_or(io::ErrorKind::Other, |(_, kind)| *kind);
-    let words = if said.is_empty() { "the container ended the connection" } else { said };
-    io::Error::new(kind, words.to_owned())
 }

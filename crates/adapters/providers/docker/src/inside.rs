@@ -7,8 +7,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{TryRecvError, sync_channel};
 use std::time::Duration;
 
 use muster_provider::Size;
@@ -26,9 +25,11 @@ pub(crate) const DIAL: &str = "dial";
 pub(crate) const PING: &str = "ping";
 /// The byte that both send on success; the connection's own data follows.
 pub(crate) const CONNECTED: u8 = b'+';
+/// Starts the line on stderr with the number of bytes that have followed it.
+pub(crate) const LENGTH: &str = "length ";
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
 const PING_LIMIT: Duration = Duration::from_secs(5);
-/// How long to wait for more data after the owner has closed its side.
+/// How long to wait for more data after one side has closed the connection.
 const LAST_WORDS: Duration = Duration::from_mins(1);
 
 /// `/run` is empty at each start of a container.
@@ -173,30 +174,35 @@ fn dial(address: SocketAddr) -> io::Result<()> {
     stream.set_nodelay(true)?;
     stream.set_read_timeout(Some(LAST_WORDS))?;
     pass(io::stdout(), &[CONNECTED])?;
-    let (up, is_over) = (stream.try_clone()?, Arc::new(AtomicBool::new(false)));
-    let said = Arc::clone(&is_over);
-    let sending = std::thread::spawn(move || {
-        let sent = copy(io::stdin(), &up);
-        said.store(true, Ordering::Relaxed);
-        up.shutdown(Shutdown::Write).and(sent)
+    let up = stream.try_clone()?;
+    // Nothing is sent: the channel is closed when the owner has closed its side.
+    let (is_open, owner) = sync_channel::<()>(0);
+    std::thread::spawn(move || {
+        // If the other end takes no more data, the rest is discarded.
+        copy(io::stdin(), &up, &mut 0).and_then(|()| up.shutdown(Shutdown::Write)).ok();
+        io::copy(&mut io::stdin(), &mut io::sink()).ok();
+        drop(is_open);
     });
-    // Does not wait for the owner: its data could not be delivered any more.
-    drop(sending);
-    loop {
-        match copy(&stream, io::stdout()) {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock && !is_over.load(Ordering::Relaxed) => {}
-            received => return received,
-        }
+    let mut length = 0;
+    let is_idle = |error: io::Error| error.kind() == io::ErrorKind::WouldBlock;
+    while copy(&stream, io::stdout(), &mut length).is_err_and(is_idle) && owner.try_recv() == Err(TryRecvError::Empty) {
     }
+    // See `relay` for why it does not exit yet.
+    pass(io::stderr(), format!("{LENGTH}{length}\n").as_bytes())?;
+    owner.recv_timeout(LAST_WORDS).ok();
+    Ok(())
 }
 
-/// Copies all data, and flushes after each read.
-fn copy(mut from: impl Read, mut to: impl Write) -> io::Result<()> {
+/// Copies and counts all data, and flushes after each read.
+fn copy(mut from: impl Read, mut to: impl Write, total: &mut usize) -> io::Result<()> {
     let mut buffer = vec![0; 32 * 1024];
     loop {
         match from.read(&mut buffer)? {
             0 => return Ok(()),
-            length => pass(&mut to, &buffer[..length])?,
+            length => {
+                pass(&mut to, &buffer[..length])?;
+                *total += length;
+            }
         }
     }
 }

@@ -7,6 +7,7 @@
 mod addresses;
 mod connection;
 mod creation;
+mod debian;
 mod dialer;
 mod errors;
 mod events;
@@ -18,6 +19,7 @@ mod ping;
 mod preflight;
 mod program;
 mod provider;
+mod relay;
 mod request;
 mod scope;
 mod settings;

@@ -7,6 +7,7 @@ use muster_provider::{MachineRequest, ProviderError};
 use muster_types::MachineId;
 use serde_json::{Value, json};
 
+use crate::debian;
 use crate::inside::Start;
 use crate::machine::{ADDRESS, FOLDER, INIT, MACHINE, NAME, SCOPE, TOKEN};
 use crate::program;
@@ -14,8 +15,6 @@ use crate::scope::Scope;
 use crate::settings::{Init, Settings};
 use crate::volumes;
 
-/// The default image; also used for `debian-12`, its name at other providers.
-const DEBIAN_12: &str = "debian:12";
 /// Capabilities that containers have by default in Docker but not in Podman; sshd and ping need them.
 const CAPABILITIES: [&str; 3] = ["AUDIT_WRITE", "MKNOD", "NET_RAW"];
 /// systemd mounts file systems and starts its services in namespaces.
@@ -39,7 +38,7 @@ pub(crate) struct Order<'a> {
 pub(crate) fn image<'a>(request: &'a MachineRequest, settings: &'a Settings) -> &'a str {
     let chosen = request.image.as_deref().or(settings.image.as_ref().map(|image| image.name.as_str()));
     match chosen {
-        None | Some("debian-12") => DEBIAN_12,
+        None | Some(debian::NAME) => debian::OFFICIAL,
         Some(image) => image,
     }
 }
