@@ -49,6 +49,7 @@ fn main() -> ExitCode {
         Command::Shepherd(args) => commands::shepherd::run(&args).into(),
         Command::NodeInit { .. } => ExitCode::from(commands::node_init::run()),
         Command::NodeAgent => ExitCode::from(commands::node_init::run_unit()),
+        Command::VmAgent => ExitCode::from(commands::node_init::run_in_vm()),
         Command::MachineAgent { bootstrap } => ExitCode::from(commands::node_init::run_on_machine(&bootstrap)),
         Command::ServeProgram { address, sha256 } => {
             muster_ssh::install::serve_program(address, &sha256).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)

@@ -19,9 +19,11 @@ fn factories(paths: &Paths) -> Result<Vec<Arc<dyn Factory>>, Failure> {
     let program = std::env::current_exe()?;
     let images = paths.images().images_dir;
     let ssh_config = std::env::var_os(SSH_CONFIG).map(Into::into);
+    let local = muster_provider_local::LocalFactory { program: program.clone(), images };
     Ok(vec![
-        Arc::new(muster_provider_local::LocalFactory { program: program.clone(), images }),
+        Arc::new(local.clone()),
         Arc::new(muster_provider_docker::DockerFactory::new(program.clone())),
+        Arc::new(muster_provider_local::QemuFactory(local)),
         Arc::new(muster_provider_ssh::SshFactory { program, config: ssh_config }),
     ])
 }

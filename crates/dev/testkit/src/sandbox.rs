@@ -26,6 +26,8 @@ pub struct Sandbox {
     /// The user that runs the program, if it is not the test's own user.
     user: Option<u32>,
     accounts: bool,
+    /// Further environment variables of the program.
+    variables: Vec<(&'static str, String)>,
     /// Released when the nodes are gone: declared last, so that it is dropped last.
     _turn: Flock<File>,
 }
@@ -71,7 +73,7 @@ impl Sandbox {
             fs_err::copy(&program, &lent).expect("there is room for the program");
             lent
         };
-        Self { program, root, images: None, user, accounts: true, _turn: turn }
+        Self { program, root, images: None, user, accounts: true, variables: Vec::new(), _turn: turn }
     }
 
     /// Uses the images shared by all tests. They are kept, so a test must only create images with names of its own.
@@ -83,6 +85,11 @@ impl Sandbox {
     /// Runs as a plain user without subordinate ids, whose nodes have only the user root.
     pub fn with_one_account(mut self) -> Self {
         self.accounts = false;
+        self
+    }
+
+    pub fn with_variable(mut self, name: &'static str, value: String) -> Self {
+        self.variables.push((name, value));
         self
     }
 
@@ -139,6 +146,7 @@ impl Sandbox {
         if let Some(images) = &self.images {
             command.env("MUSTER_IMAGES", images.join("images")).env("XDG_CACHE_HOME", images.join("cache"));
         }
+        command.envs(self.variables.iter().cloned());
         command
     }
 

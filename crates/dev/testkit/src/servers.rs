@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use crate::{Network, can_make_nodes, free_port, skipped, wait_for};
 
-const TOOLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../target/tools");
+pub(crate) const TOOLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../target/tools");
 const START_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// `$1`: the folder with the unpacked packages, mounted over the machine's own files; then the command.

@@ -13,13 +13,14 @@ use crate::{web, workspace};
 struct Need {
     /// The program that shows whether the package is installed; searched for in the usual folders.
     program: &'static str,
-    /// The Debian package; for unpacked programs, several are possible, separated by spaces.
+    /// The Debian package; for unpacked programs, several are possible, separated by spaces. A name with `+`
+    /// stands for the first dependency of that package, whose own name changes with each update.
     package: &'static str,
     why: &'static str,
 }
 
 /// Packages that not every Debian system has. Remove an entry with the last test that needs it.
-const NEEDS: [Need; 19] = [
+const NEEDS: [Need; 22] = [
     Need { program: "curl", package: "curl", why: "runs the commands of tutorials unchanged" },
     Need { program: "git", package: "git", why: "lists the project's files for the tidy test" },
     Need { program: "npm", package: "npm", why: "builds the web interface, with Node.js" },
@@ -35,6 +36,9 @@ const NEEDS: [Need; 19] = [
     Need { program: "python3", package: "python3-venv", why: "runs a web server in a container, and test peers" },
     Need { program: "strace", package: "strace", why: "records the writes and flushes of the store" },
     Need { program: "newuidmap", package: "uidmap", why: "maps users into the nodes of plain users" },
+    Need { program: "qemu-img", package: "qemu-utils", why: "creates disks of virtual machines" },
+    Need { program: "lz4", package: "lz4", why: "unpacks the kernel of the small guest" },
+    Need { program: "mke2fs", package: "e2fsprogs", why: "creates the disk of the small guest" },
     Need { program: "nft", package: "nftables", why: "gives nodes access to outside networks" },
     Need { program: "iptables", package: "iptables", why: "lets traffic of nodes pass a firewall such as Docker's" },
     Need { program: "pasta", package: "passt", why: "gives a plain user's nodes access to outside networks" },
@@ -43,7 +47,7 @@ const NEEDS: [Need; 19] = [
 
 /// Programs for tests that would start as services if they were installed, so they are only unpacked,
 /// below `target/tools`.
-const PEERS: [Need; 13] = [
+const PEERS: [Need; 14] = [
     Need { program: "serf", package: "serf", why: "tests our gossip against Serf's own agent" },
     Need { program: "mariadbd", package: "mariadb-server-core", why: "tests logins of health checks" },
     Need { program: "libaio.so.1", package: "libaio1", why: "mariadbd needs it" },
@@ -65,6 +69,13 @@ const PEERS: [Need; 13] = [
         program: "dockerd",
         package: "docker.io containerd runc tini iptables libip4tc2 libip6tc2 libnftnl11 libxtables12",
         why: "runs tasks in containers",
+    },
+    Need {
+        program: "qemu-system-x86_64",
+        package: "qemu-system-x86 qemu-system-common qemu-system-data seabios ovmf libbpf1 libcapstone4 libdaxctl1 \
+                  libexecs0 libfdt1 libibverbs1 libjpeg62-turbo libkmod2 libndctl6 libnl-3-200 libnl-route-3-200 \
+                  libpixman-1-0 libpmem1 libpng16-16 librdmacm1 libslirp0 libvdeplug2 linux-image-cloud-amd64+",
+        why: "runs virtual machines; installing it would remove a newer qemu-utils",
     },
     Need {
         program: "podman",
@@ -182,7 +193,7 @@ fn unpack(need: &Need) -> Result<()> {
     let fetch = || {
         // apt's own user may not have access to the folder.
         let mut fetch = command("apt-get", &["-qq", "-o", "APT::Sandbox::User=root", "download"]);
-        fetch.args(need.package.split_whitespace());
+        fetch.args(need.package.split_whitespace().map(package_name));
         fetch.current_dir(&tools);
         fetch
     };
@@ -198,6 +209,15 @@ fn unpack(need: &Need) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// See `Need::package`. Without package lists the name stays unknown, and the download fails.
+fn package_name(word: &str) -> String {
+    let depends = word
+        .strip_suffix('+')
+        .and_then(|name| shell::read(command("env", &["LC_ALL=C", "apt-cache", "depends", name])).ok());
+    let first = depends.as_deref().and_then(|text| text.lines().find_map(|line| line.trim().strip_prefix("Depends: ")));
+    first.map_or_else(|| word.replace('+', "-unknown"), str::to_owned)
 }
 
 #[cfg(test)]

@@ -42,7 +42,7 @@ enum Work {
     Upgrade,
 }
 
-const SOAKS: [Soak; 13] = [
+const SOAKS: [Soak; 15] = [
     Soak {
         name: "kills",
         what: "Kills `up`, `scale`, `up --replace` and `down` of the real program on sandbox nodes (SIGKILL) at a \
@@ -69,6 +69,18 @@ const SOAKS: [Soak; 13] = [
                disconnected from all nodes of a cluster for more than a minute: it must replace nothing, and the \
                cluster must be healthy afterwards.",
         work: Work::Tests(&["--workspace", "--test", "controller", "healing"]),
+    },
+    Soak {
+        name: "vms",
+        what: "Runs virtual machines of QEMU. With a small guest: the provider contract, and kills of `up`, the shepherd \
+               and QEMU at each step of a creation. With Debian: the commands of the guide (LVM, kernel NFS, snapshots), \
+               jobs of the Slurm example, and an imported image with cloud-init and UEFI.",
+        work: Work::Tests(&["--workspace", "--test", "local", "--", "qemu::", "--test-threads=1"]),
+    },
+    Soak {
+        name: "containers",
+        what: "Runs jobs of the Slurm example on Docker, from a Debian image without systemd, like the official one.",
+        work: Work::Tests(&["--workspace", "--test", "docker", "guide::slurm"]),
     },
     Soak {
         name: "store",

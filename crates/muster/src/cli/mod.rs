@@ -82,6 +82,9 @@ pub(crate) enum Command {
     /// The agent of a local node that runs systemd
     #[command(hide = true)]
     NodeAgent,
+    /// The agent of a virtual machine of QEMU
+    #[command(hide = true)]
+    VmAgent,
     /// The agent of a machine with an operating system of its own
     #[command(hide = true)]
     MachineAgent {

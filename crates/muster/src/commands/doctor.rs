@@ -85,29 +85,13 @@ fn machine() -> Result<Vec<Finding>, Failure> {
         let costs = "certificates may appear not yet valid, and log times of machines may differ";
         Finding::gap("clock", "not synchronised", costs).remedy("sudo apt-get install systemd-timesyncd")
     };
-    let docker = match std::os::unix::net::UnixStream::connect("/var/run/docker.sock") {
-        Ok(_) => Finding::good("docker", "running; `docker save` exports images for `muster image import`"),
-        Err(error) => {
-            let (found, remedy) = match error.kind() {
-                std::io::ErrorKind::PermissionDenied => {
-                    ("running, but you have no permission to use it", "sudo usermod -aG docker $USER")
-                }
-                _ => ("not running", "sudo apt-get install docker.io"),
-            };
-            Finding::gap("docker", found, "images from registries cannot be exported with `docker save`").remedy(remedy)
-        }
+    let ssh = if in_path("ssh") {
+        Finding::good("ssh", "`ssh` found")
+    } else {
+        let costs = "nodes can be reached only with `muster shell` and `muster exec`";
+        Finding::gap("ssh", "not installed", costs).remedy("sudo apt-get install openssh-client")
     };
-    let tool = |topic, programs: &[&str], costs: &str, package: &str| match programs.iter().find(|name| in_path(name)) {
-        Some(program) => Finding::good(topic, format!("`{program}` found")),
-        None => Finding::gap(topic, "not installed", costs).remedy(format!("sudo apt-get install {package}")),
-    };
-    let qemu = ["qemu-system-x86_64", "qemu-system-aarch64"];
-    Ok(vec![
-        clock,
-        docker,
-        tool("qemu", &qemu, "virtual machines cannot be tested here", "qemu-system"),
-        tool("ssh", &["ssh"], "nodes can be reached only with `muster shell` and `muster exec`", "openssh-client"),
-    ])
+    Ok(vec![clock, ssh])
 }
 
 fn in_path(program: &str) -> bool {

@@ -7,7 +7,7 @@ use std::path::Path;
 use muster_agent::{Agent, AgentConfig, NodeLimits};
 use muster_console::output::{Format, Printer};
 use muster_provider_docker::ContainerStart;
-use muster_provider_local::{NodeContext, node_agent_context, run_node_init};
+use muster_provider_local::{NodeContext, node_agent_context, run_node_init, vm_agent_context};
 use muster_stdx::chain;
 
 const FAILED: u8 = 70;
@@ -23,6 +23,11 @@ pub(crate) fn run() -> u8 {
 /// Runs as a systemd unit.
 pub(crate) fn run_unit() -> u8 {
     node_agent_context().map_or_else(|error| complain(&error), agent)
+}
+
+/// Runs in a virtual machine of QEMU.
+pub(crate) fn run_in_vm() -> u8 {
+    vm_agent_context().map_or_else(|error| complain(&error), agent)
 }
 
 /// On a machine that no sandbox limits; its own init starts the agent again where it ends.

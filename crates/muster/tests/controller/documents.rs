@@ -16,7 +16,7 @@ groups:
 const PUBLISHED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/output.schema.json");
 
 /// Commands that return immediately, in an order in which all of them succeed.
-const COMMANDS: [(&str, &str); 46] = [
+const COMMANDS: [(&str, &str); 47] = [
     ("audit", "audit"),
     ("backup", "backup kept.muster-backup"),
     ("context-ls", "context ls"),
@@ -38,6 +38,7 @@ const COMMANDS: [(&str, &str); 46] = [
     ("keys-rotate", "keys rotate"),
     ("ls", "ls"),
     ("members", "members"),
+    ("node-snapshot-ls", "node snapshot ls web-1"),
     ("nodes-expand", "nodes expand web-[1-3]"),
     ("operator-add", "operator add laptop"),
     ("operator-ls", "operator ls"),

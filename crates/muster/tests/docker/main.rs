@@ -6,6 +6,7 @@
 mod clusters;
 #[path = "../contract_agent/mod.rs"]
 mod contract_agent;
+mod guide;
 mod machines;
 mod support;
 

@@ -49,6 +49,13 @@ pub(crate) fn bench(kind: Kind) -> Option<Arc<Bench>> {
     if let Some(running) = bench.upgrade() {
         return Some(running);
     }
+    let made = Arc::new(own_bench(kind)?);
+    *bench = Arc::downgrade(&made);
+    Some(made)
+}
+
+/// For a test that needs other images under the usual names.
+pub(crate) fn own_bench(kind: Kind) -> Option<Bench> {
     let server = match kind {
         Kind::Docker => Server::docker()?,
         Kind::Podman => Server::podman()?,
@@ -57,9 +64,7 @@ pub(crate) fn bench(kind: Kind) -> Option<Arc<Bench>> {
     let program = folder.path().join("muster");
     let stripped = Command::new("strip").arg("-o").arg(&program).arg(env!("CARGO_BIN_EXE_muster")).status();
     assert!(stripped.unwrap().success());
-    let made = Arc::new(Bench { server, program, _folder: folder });
-    *bench = Arc::downgrade(&made);
-    Some(made)
+    Some(Bench { server, program, _folder: folder })
 }
 
 impl Bench {

@@ -8,6 +8,7 @@ mod contract_agent;
 mod network;
 mod outward;
 mod plain;
+mod qemu;
 mod support;
 mod systemd;
 mod two_providers;

@@ -14,6 +14,7 @@ mod error;
 pub mod fake;
 mod helper;
 mod hosts;
+mod snapshots;
 mod types;
 
 pub use account::{Account, Resource};
@@ -22,6 +23,7 @@ pub use diagnosis::{Finding, Verdict};
 pub use error::{ProviderError, Status};
 pub use helper::{Helper, HelperError, find_helper, helper_command};
 pub use hosts::{ExistingHosts, Remains};
+pub use snapshots::{Snapshot, SnapshotAction, Snapshots};
 pub use types::{
     Capabilities, HostFolder, Machine, MachineBatch, MachineRequest, MachineState, PrivateNetwork, Publication, Repair,
     Size, Tags,
@@ -55,7 +57,17 @@ pub trait Factory: Send + Sync {
         None
     }
 
-    /// Whether its machines run on this host: then they can mount its folders, and its ports can be forwarded to them.
+    /// Whether this file is an image for it, rather than for the default provider.
+    fn recognises_image(&self, _file: &Path) -> bool {
+        false
+    }
+
+    /// Whether its machines can mount folders of this host.
+    fn mounts_folders(&self) -> bool {
+        self.is_here()
+    }
+
+    /// Whether its machines run on this host: then its ports can be forwarded to them.
     fn is_here(&self) -> bool {
         false
     }
@@ -153,7 +165,7 @@ pub trait Provider: Send + Sync {
         false
     }
 
-    /// What `wait_running` is waiting for, if the machine boots remotely.
+    /// What `wait_running` is waiting for, if a boot takes long.
     fn waiting_for(&self, _id: &MachineId) -> Option<String> {
         None
     }
@@ -234,6 +246,10 @@ pub trait Provider: Send + Sync {
 
     /// The last `lines` lines of the machine's console, as far as they are stored.
     async fn console(&self, id: &MachineId, lines: usize) -> Result<Vec<String>, ProviderError>;
+
+    fn snapshots(&self) -> Option<&dyn Snapshots> {
+        None
+    }
 
     /// Fault injection for tests, if the provider supports it.
     fn faults(&self) -> Option<&dyn Faults> {

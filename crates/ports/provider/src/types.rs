@@ -34,7 +34,7 @@ pub struct MachineRequest {
     pub packages: BTreeSet<String>,
     /// Folders shared between all machines of the scope that request them.
     pub shared_folders: BTreeSet<PathBuf>,
-    /// Folders of the host that it can access, if machines run on this host (`Factory::is_here`).
+    /// Folders of the host that it can access, if the provider supports that (`Factory::mounts_folders`).
     pub host_folders: Vec<HostFolder>,
     /// The group's settings for this provider, already checked.
     pub settings: Option<Tree>,

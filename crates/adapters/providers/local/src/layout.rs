@@ -120,6 +120,15 @@ impl MachineFolder {
         self.0.join("ready")
     }
 
+    /// The disk from which a virtual machine gets its agent.
+    pub(crate) fn seed(&self) -> PathBuf {
+        self.0.join("seed.iso")
+    }
+
+    pub(crate) fn snapshots(&self) -> PathBuf {
+        self.0.join("snapshots.json")
+    }
+
     pub(crate) fn console(&self) -> PathBuf {
         self.0.join("console.log")
     }

@@ -2,9 +2,11 @@
 //!
 //! The provider is a client of the shepherd (`shepherd`), which starts nodes (`node_init` runs first in them) and
 //! operates the switch. If no shepherd runs, the state on disk (`layout`) is valid, and every machine is stopped.
+//! The provider `qemu` (`vm`) is a client of the same shepherd.
 
 #[cfg(test)]
 mod compatibility;
+mod factory;
 mod host;
 mod image;
 mod layout;
@@ -14,10 +16,13 @@ mod provider;
 mod request;
 mod settings;
 mod supervisor;
+mod vm;
 
+pub use factory::LocalFactory;
 pub use image::run_image_worker;
 pub use layout::scope_name;
 pub use node::init::{NodeContext, run as run_node_init};
 pub use node::systemd::context as node_agent_context;
-pub use provider::LocalFactory;
 pub use supervisor::{ShepherdOptions, run as run_shepherd};
+pub use vm::factory::QemuFactory;
+pub use vm::guest::context as vm_agent_context;

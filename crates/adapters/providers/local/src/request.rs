@@ -24,17 +24,23 @@ pub(crate) fn order(
             .hint("give the group `local: { init: agent }`"));
     }
     check_shared(request.shared_folders.iter().map(PathBuf::as_path))?;
-    Ok(CreateRequest {
+    Ok(CreateRequest { lower, init, ..common(request) })
+}
+
+/// What requests for sandbox nodes and for virtual machines have in common.
+pub(crate) fn common(request: &MachineRequest) -> CreateRequest {
+    CreateRequest {
         name: request.name.clone(),
         token: request.token.clone(),
         tags: request.tags.clone(),
         size: request.size.clone(),
-        lower,
-        init,
+        lower: Vec::new(),
+        init: Init::Agent,
         shared_folders: request.shared_folders.clone(),
         host_folders: request.host_folders.clone(),
         user_data: request.user_data.clone(),
-    })
+        vm: None,
+    }
 }
 
 /// The PID 1 of a machine: as configured for the group, else for the cluster, else the default of the image.

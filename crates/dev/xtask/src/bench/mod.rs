@@ -11,6 +11,7 @@ mod nodes;
 mod slurm;
 mod ssh;
 mod tasks;
+mod vms;
 mod web;
 
 use std::path::PathBuf;
@@ -39,6 +40,8 @@ enum Name {
     Nodes(nodes::Args),
     /// Slurm from the example: without caches, with caches, adding a node, and down
     Slurm(slurm::Args),
+    /// Time until a virtual machine is ready, compared with the login prompt of the same image without an agent
+    Vms(vms::Args),
     /// `--help`, `status` of 100 nodes and `nodes fold` of 10,000 names, compared with `nodeset`
     Cli(cli::Args),
     /// A command on 20 and 200 hosts, with and without agents; compared with pssh, pdsh, clush and Ansible
@@ -74,6 +77,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         Name::Exec(exec) => ("exec", hosts::exec(exec, &program)?),
         Name::Hosts(up) => ("hosts", hosts::up(up, &program)?),
         Name::Slurm(slurm) => ("slurm", slurm::run(slurm, &program)?),
+        Name::Vms(vms) => ("vms", vms::run(vms, &program)?),
         Name::Gossip(gossip) => ("gossip", gossip::run(gossip, &program)?),
         Name::Tasks(tasks) => ("tasks", tasks::run(tasks, &program)?),
         Name::Web(web) => ("web", web::run(web, &program)?),

@@ -10,9 +10,9 @@ use muster_console::output::VERSION;
 use muster_console::output::table::bytes;
 
 use super::progress::Progress;
-use super::{ImportedDocument, OnProvider, bakery, permitted};
+use super::{ImportedDocument, bakery, permitted};
 
-/// Import an image from an archive, under a name that cluster files can use
+/// Import an image from an archive or a disk, under a name that cluster files can use
 ///
 /// If this machine has no apt, build the image on one that has, or export it from a registry: `docker save fedora -o
 /// fedora.tar`. Nodes run the agent as their first process; `local: { init: systemd }` starts an image with systemd instead.
@@ -20,16 +20,21 @@ use super::{ImportedDocument, OnProvider, bakery, permitted};
 pub(crate) struct Args {
     /// The name for cluster files: `image: NAME`
     name: String,
-    /// A tar archive of a root file system, or an OCI image archive; optionally compressed with gzip, zstd, xz or bzip2
+    /// A tar archive of a root file system, or an OCI image archive; optionally compressed with gzip, zstd, xz or bzip2. Or the disk of a
+    /// virtual machine with cloud-init: qcow2, raw, vmdk, vdi, vhd or vhdx
     file: PathBuf,
-    #[command(flatten)]
-    provider: OnProvider,
+    /// The provider of the image; default: `qemu` for disks, else `local`
+    #[arg(long, value_name = "NAME")]
+    provider: Option<String>,
 }
 
 pub(crate) async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     let printer = &context.printer;
-    permitted(&args.provider.provider, context)?;
-    let bakery = bakery(&args.provider.provider, context)?;
+    let recognised = context.factories()?.into_iter().find(|factory| factory.recognises_image(&args.file));
+    let other = args.provider.as_deref().or(recognised.map(|factory| factory.name()));
+    let provider = other.unwrap_or(muster_spec::DEFAULT_PROVIDER);
+    permitted(provider, context)?;
+    let bakery = bakery(provider, context)?;
     let interrupt = Interrupt::listen(printer, "the same command".to_owned())?;
     let progress = Progress::new(printer);
     let show = |now| progress.show(&args.name, &now);
@@ -42,7 +47,8 @@ pub(crate) async fn run(args: Args, context: &Context) -> Result<ExitStatus, Fai
     let Some(image) = image.transpose()? else { return Ok(ExitStatus::INTERRUPTED) };
     if printer.is_text() {
         printer.note(&format!("{}: {} ({})", args.name, image.id, bytes(image.bytes)));
-        printer.hint(&format!("use it in a cluster file: `image: {}`", args.name));
+        let with = other.map(|name| format!(" with `provider: {name}`")).unwrap_or_default();
+        printer.hint(&format!("use it in a cluster file{with}: `image: {}`", args.name));
     } else {
         printer.json(&ImportedDocument { version: VERSION, image: &image })?;
     }

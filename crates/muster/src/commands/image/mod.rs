@@ -34,6 +34,8 @@ use crate::declaration::{Declaration, Execution, Route, Run, Section};
                   muster image build -f cluster.yaml               all images that a file needs\n  \
                   muster image build -f cluster.yaml --refresh     again, with current packages\n  \
                   muster image import fedora fedora.tar            import a tar or OCI archive\n  \
+                  muster image build --provider qemu               Debian for virtual machines\n  \
+                  muster image import rocky rocky.qcow2            import a disk for virtual machines\n  \
                   muster image rm 3fa94c01b2d7                     remove an unused image\n  \
                   muster image prune                               remove all unused images"
 )]
@@ -157,6 +159,13 @@ async fn list(provider: &OnProvider, context: &Context) -> Result<ExitStatus, Fa
         printer.note("There are no images. Build one with: muster image build debian-12");
     } else {
         printer.line(&shown(printer, &images));
+    }
+    for other in context.factories()?.iter().filter(|other| printer.is_text() && other.name() != provider.provider) {
+        if let Some(bakery) = other.bakery(context.paths.images())?
+            && !bakery.list().await?.is_empty()
+        {
+            printer.hint(&format!("another provider has images: `muster image ls --provider {}`", other.name()));
+        }
     }
     Ok(ExitStatus::DONE)
 }

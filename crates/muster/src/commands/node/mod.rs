@@ -1,5 +1,7 @@
 //! `muster node`: operations on single nodes, while the others keep running.
 
+mod snapshot;
+
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
@@ -29,7 +31,8 @@ use crate::declaration::{Declaration, Execution, Route, Run, Section};
     after_help = "Examples:\n  muster node drain compute-3            finish running jobs, start no new ones\n  \
                         muster node resume compute-3\n  muster node reboot @web --batch 1      one at a time\n  \
                         muster node replace web-2 --yes        new machine with the same name\n  \
-                        muster node rm slurm:compute-2         the group then has one node fewer"
+                        muster node snapshot create @db clean  save the disks of virtual machines\n  \
+                  muster node rm slurm:compute-2         the group then has one node fewer"
 )]
 pub(crate) struct Args {
     #[command(subcommand)]
@@ -52,6 +55,7 @@ enum Verb {
     Replace(Worked),
     /// Remove exactly these nodes; reduces the node count of their group
     Rm(Worked),
+    Snapshot(snapshot::Args),
 }
 
 #[derive(Debug, clap::Args)]
@@ -81,15 +85,19 @@ struct Worked {
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: Some(Section::Build(5)),
-    documents: &[&[
-        DocumentType::of::<muster_console::output::outcome::Document<'_>>("node-drain"),
-        DocumentType::of::<muster_console::output::outcome::Document<'_>>("node-reboot"),
-        DocumentType::of::<muster_console::output::outcome::Document<'_>>("node-replace"),
-        DocumentType::of::<muster_console::output::outcome::Document<'_>>("node-resume"),
-        DocumentType::of::<muster_console::output::outcome::Document<'_>>("node-rm"),
-        DocumentType::of::<muster_console::output::outcome::Document<'_>>("node-start"),
-        DocumentType::of::<muster_console::output::outcome::Document<'_>>("node-stop"),
-    ]],
+    documents: &[
+        snapshot::DOCUMENTS,
+        &[
+            DocumentType::of::<muster_console::output::outcome::Document<'_>>("node-drain"),
+            DocumentType::of::<muster_console::output::outcome::Document<'_>>("node-reboot"),
+            DocumentType::of::<muster_console::output::outcome::Document<'_>>("node-replace"),
+            DocumentType::of::<muster_console::output::outcome::Document<'_>>("node-resume"),
+            DocumentType::of::<muster_console::output::outcome::Document<'_>>("node-rm"),
+            DocumentType::of::<muster_console::output::outcome::Document<'_>>("node-snapshot-restore"),
+            DocumentType::of::<muster_console::output::outcome::Document<'_>>("node-start"),
+            DocumentType::of::<muster_console::output::outcome::Document<'_>>("node-stop"),
+        ],
+    ],
     execution: |_| Execution { needs_secrets: true, ..Execution::new(Route::Change(Permission::Operate)) },
     run: Run::Command(|args, context| Box::pin(run(args, context))),
 };
@@ -104,6 +112,7 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
         Verb::Reboot(tended) => operate(NodeOperation::Reboot, tended, context).await,
         Verb::Start(worked) => work("start", worked, context).await,
         Verb::Replace(worked) => work("replace", worked, context).await,
+        Verb::Snapshot(args) => snapshot::run(args, context).await,
         Verb::Rm(worked) => work("rm", worked, context).await,
     }
 }

@@ -195,7 +195,8 @@ async fn find(context: &Context, store: &dyn Store) -> Result<Vec<Stray>, Failur
 async fn unknown(context: &Context, cluster: &ClusterName) -> Result<Vec<Stray>, Failure> {
     let mut strays = Vec::new();
     let factories = context.factories()?;
-    for factory in &factories {
+    // A provider may keep machines in the folder of one that is listed before it.
+    for factory in factories.iter().rev() {
         let folder = context.paths.provider(cluster, factory.name());
         if folder.exists() {
             let provider = context.provider(cluster, factory.name(), None, &Secrets::default()).await?;

@@ -244,18 +244,17 @@ fn without_type(group: &GroupSpec, choice: &Placement, options: &Options<'_>) ->
 
 /// Refuses mounted folders and published ports for nodes that are not on this machine.
 fn unreachable(group: &GroupSpec, choice: &Placement, options: &Options<'_>) -> Vec<Diagnostic> {
-    if factory(options, &choice.provider).is_none_or(Factory::is_here) {
-        return Vec::new();
-    }
+    let Some(factory) = factory(options, &choice.provider) else { return Vec::new() };
+    let reason = if factory.is_here() { "virtual machines" } else { "not on this machine" };
     let provider = &choice.provider;
     let refuse = |what: &str, hint: &str, span| {
-        let message = format!("nodes of `{provider}` are not on this machine, so `{}` can have no {what}", group.name);
-        Diagnostic::error(codes::UNSUPPORTED, message, hint).at(span, "not on this machine")
+        let message = format!("nodes of `{provider}` are {reason}, so `{}` can have no {what}", group.name);
+        Diagnostic::error(codes::UNSUPPORTED, message, hint).at(span, reason)
     };
-    let ports = group.publish.iter().map(|port| {
+    let ports = group.publish.iter().filter(|_| !factory.is_here()).map(|port| {
         refuse("published ports", "remove it; `muster forward` forwards a port of this machine to a node", port.span)
     });
-    let mounts = group.mounts.iter().map(|mount| {
+    let mounts = group.mounts.iter().filter(|_| !factory.mounts_folders()).map(|mount| {
         refuse("folders of this machine", "remove it; use `files` to copy single files to the nodes", mount.target.span)
     });
     ports.chain(mounts).collect()

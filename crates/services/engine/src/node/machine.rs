@@ -204,7 +204,7 @@ impl NodeRun<'_> {
         let provider = &self.run.config.providers;
         let call = ProviderCall { operation: "wait for the machine", limit: self.run.config.limits.boot };
         let mut running = Box::pin(ask(self.run.config, self.run.hold, call, || provider.wait_running(id)));
-        if !provider.of(id).boots_remotely() {
+        if !provider.of(id).boots_remotely() && provider.waiting_for(id).is_none() {
             return running.await;
         }
         let mut told = String::new();

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use muster_provider::{Machine, Provider, ProviderError};
+use muster_provider::{Machine, Provider, ProviderError, Snapshots};
 use muster_types::MachineId;
 use parking_lot::Mutex;
 
@@ -122,6 +122,12 @@ impl Providers {
     /// Selects the provider that has this machine.
     pub fn of(&self, machine: &MachineId) -> Self {
         self.select(self.locate(machine).index)
+    }
+
+    /// The snapshots of the provider that has this machine, and its own id of the machine.
+    pub fn snapshots_of(&self, machine: &MachineId) -> Option<(&dyn Snapshots, MachineId)> {
+        let at = self.locate(machine);
+        Some((at.provider.snapshots()?, at.id))
     }
 
     fn select(&self, index: usize) -> Self {

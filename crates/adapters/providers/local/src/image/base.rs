@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use crate::image::lists;
 use crate::image::order::Order;
 use crate::image::prepare::{self, prepare};
+use crate::image::report::{WorkError, system, tell};
 use crate::image::runner::Runner;
 use crate::image::sources::SUITE;
-use crate::image::worker::{WorkError, system, tell};
 
 /// Beyond Debian's required packages: what systemd nodes need, and what people expect on a server.
 const PACKAGES: &str = "systemd,systemd-sysv,libpam-systemd,dbus,openssh-server,sudo,ca-certificates,curl,iproute2,\

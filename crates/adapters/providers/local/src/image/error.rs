@@ -15,6 +15,8 @@ pub(crate) enum BakeError {
     OneAccount,
     #[error("mmdebstrap is missing; it builds the base image")]
     NoMmdebstrap,
+    #[error("qemu-img is missing; it writes the disks of virtual machines")]
+    NoQemuImg,
     #[error("cannot read the archive")]
     Archive(#[source] io::Error),
     #[error("`{0}` is not a valid image name")]
@@ -46,7 +48,10 @@ impl BakeError {
         let hint = match self {
             Self::OneAccount => return rootless::more_accounts(),
             Self::NoMmdebstrap => "install it: apt-get install mmdebstrap",
-            Self::Archive(_) => "pass a tar of a root file system, or the output of `docker save IMAGE -o FILE`",
+            Self::NoQemuImg => crate::vm::programs::INSTALL,
+            Self::Archive(_) => {
+                "pass a tar of a root file system, the output of `docker save IMAGE -o FILE`, or a disk"
+            }
             Self::NoImageName(_) => {
                 "use letters, digits, dots and dashes, as in `fedora-40`; `host` is reserved for this machine"
             }

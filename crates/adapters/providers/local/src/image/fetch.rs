@@ -8,8 +8,8 @@ use crate::image::apt::Places;
 use crate::image::lists;
 use crate::image::order::Order;
 use crate::image::output::Cause;
+use crate::image::report::{WorkError, system, tell};
 use crate::image::runner::Runner;
-use crate::image::worker::{WorkError, system, tell};
 
 /// `status` is the machine's dpkg status file. Returns the names of the downloaded files, one per line.
 pub(crate) fn fetch(

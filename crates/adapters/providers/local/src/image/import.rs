@@ -15,8 +15,8 @@ use tar::Archive;
 
 use crate::host::rootless::remove_tree;
 use crate::image::order::Order;
+use crate::image::report::{WorkError, system, tell};
 use crate::image::store::short;
-use crate::image::worker::{WorkError, system, tell};
 
 /// A file that only an archive of layers has at its top level.
 const INDEXES: [&str; 2] = ["manifest.json", "index.json"];

@@ -15,18 +15,21 @@ use crate::image::lists;
 use crate::image::order::Order;
 use crate::image::output::Cause;
 use crate::image::prepare::empty;
+use crate::image::report::{WorkError, system, tell};
 use crate::image::runner::Runner;
-use crate::image::worker::{WorkError, system, tell};
 use crate::node::root::make_manual_folders;
 
 /// Tells maintainer scripts not to start services.
 const POLICY: &str = "#!/bin/sh\nexit 101\n";
 
 pub(crate) struct Plan<'a> {
-    pub(crate) base: &'a Path,
+    /// The layers below it, top first.
+    pub(crate) lower: &'a [PathBuf],
     pub(crate) packages: &'a BTreeSet<String>,
     /// Whether the package lists have just been fetched.
     pub(crate) fetched: bool,
+    /// Whether recommended packages are installed, too.
+    pub(crate) recommended: bool,
 }
 
 /// Installs the packages; returns the layer's files and the list of all installed packages.
@@ -40,18 +43,19 @@ pub(crate) fn build(order: &Order, runner: &Runner<'_>, plan: &Plan<'_>) -> Resu
     fs_err::set_permissions(&upper, std::fs::Permissions::from_mode(0o755)).map_err(system("make a folder"))?;
     let helpers = part("helpers");
     helper_files(&helpers).map_err(system("write the files that a bake needs"))?;
-    mount::overlay_for_layer(&[&helpers, plan.base], &upper, &part("overlay"), &root)?;
+    let lower: Vec<&Path> = std::iter::once(&helpers).chain(plan.lower).map(PathBuf::as_path).collect();
+    mount::overlay_for_layer(&lower, &upper, &part("overlay"), &root)?;
     make_manual_folders(&root).map_err(system("make the folders of manuals"))?;
     kernel_file_systems(&root)?;
     let archives = root.join("run/archives");
     fs_err::create_dir(&archives).map_err(system("make a folder"))?;
     mount::bind(&order.archives, &archives)?;
     let target = Target { root: &root, archives: &archives };
-    match install(order, runner, &target, plan.packages) {
+    match install(order, runner, &target, plan) {
         // Servers delete superseded packages. Nothing was installed yet: packages are downloaded first.
         Err(WorkError::Run { cause: Cause::Unreachable(_) | Cause::UnknownPackages(_), .. }) if !plan.fetched => {
             lists::update(order, runner, true)?;
-            install(order, runner, &target, plan.packages)?;
+            install(order, runner, &target, plan)?;
         }
         result => result?,
     }
@@ -66,20 +70,17 @@ struct Target<'a> {
 }
 
 /// Runs this machine's apt, with its proxies; dpkg and its scripts run inside the new system.
-fn install(
-    order: &Order,
-    runner: &Runner<'_>,
-    target: &Target<'_>,
-    packages: &BTreeSet<String>,
-) -> Result<(), WorkError> {
+fn install(order: &Order, runner: &Runner<'_>, target: &Target<'_>, plan: &Plan<'_>) -> Result<(), WorkError> {
     let folder = lists::apt_folder(order);
     let snapshot = lists::snapshot(order);
     let places = Places { folder: &folder, lists: &snapshot, archives: target.archives, root: Some(target.root) };
     let configuration = folder.join("install.conf");
     let text = order.apt.configuration(&places);
     fs_err::write(&configuration, text).map_err(system("write a configuration for apt"))?;
-    let mut arguments: Vec<OsString> = vec!["install".into(), "--".into()];
-    arguments.extend(packages.iter().map(OsString::from));
+    let mut arguments: Vec<OsString> = vec!["install".into()];
+    arguments.extend((!plan.recommended).then(|| "--no-install-recommends".into()));
+    arguments.push("--".into());
+    arguments.extend(plan.packages.iter().map(OsString::from));
     let arguments: Vec<&OsStr> = arguments.iter().map(OsString::as_os_str).collect();
     tell("installing packages", "");
     runner.run("apt-get", "installing packages", &arguments, &[("APT_CONFIG", configuration.as_os_str())])
@@ -102,7 +103,7 @@ fn helper_files(helpers: &Path) -> io::Result<()> {
 }
 
 /// Mounts the file systems that maintainer scripts expect, with only six of this machine's devices.
-fn kernel_file_systems(root: &Path) -> Result<(), WorkError> {
+pub(crate) fn kernel_file_systems(root: &Path) -> Result<(), WorkError> {
     let plain = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
     mount::pseudo("proc", &root.join("proc"), plain | MsFlags::MS_NOEXEC, "")?;
     // The kernel allows a new sysfs only with one's own network namespace, but packages need the machine's network.

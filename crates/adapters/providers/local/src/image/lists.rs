@@ -10,8 +10,8 @@ use nix::fcntl::{Flock, FlockArg};
 use crate::host::rootless::remove_tree;
 use crate::image::apt::Places;
 use crate::image::order::Order;
+use crate::image::report::{WorkError, system, tell};
 use crate::image::runner::Runner;
-use crate::image::worker::{WorkError, system, tell};
 
 /// Older lists are fetched again, because servers delete superseded packages.
 const AGE_MAX: Duration = Duration::from_mins(10);

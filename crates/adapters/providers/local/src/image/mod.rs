@@ -5,6 +5,7 @@
 mod apt;
 mod baker;
 mod base;
+mod disk;
 mod downloads;
 mod error;
 mod fetch;
@@ -17,6 +18,7 @@ mod output;
 mod prepare;
 mod refs;
 mod removal;
+mod report;
 mod runner;
 mod sources;
 mod spawn;
@@ -24,6 +26,9 @@ mod store;
 mod worker;
 
 pub(crate) use baker::Baker;
+pub(crate) use disk::BYTES as DISK_BYTES;
+pub(crate) use disk::import::is_disk;
+pub(crate) use disk::store::{DISKS_FOLDER, DiskImage};
 pub(crate) use refs::MachineRef;
 pub(crate) use removal::sweep_refs_if_idle;
 pub(crate) use store::{Layers, Store, StoreError, imported};

@@ -42,6 +42,21 @@ pub(crate) enum What {
         status: PathBuf,
         packages: BTreeSet<String>,
     },
+    /// The layer with the kernel of virtual machines.
+    BootLayer {
+        base: PathBuf,
+    },
+    /// A bootable disk with these layers, top first, and these packages.
+    Disk {
+        lower: Vec<PathBuf>,
+        packages: BTreeSet<String>,
+        qemu_img: PathBuf,
+    },
+    ImportDisk {
+        name: String,
+        file: PathBuf,
+        qemu_img: PathBuf,
+    },
     /// An archive to import.
     Import {
         file: PathBuf,

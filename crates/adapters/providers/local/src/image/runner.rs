@@ -11,7 +11,7 @@ use muster_provider::BakeProgress;
 
 use crate::image::order::Order;
 use crate::image::output::{Follower, cause};
-use crate::image::worker::{WorkError, system, tell};
+use crate::image::report::{WorkError, system, tell};
 
 /// A program without output for this long is considered hung.
 const SILENCE_MAX: Duration = Duration::from_mins(15);

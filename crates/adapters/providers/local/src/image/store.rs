@@ -51,6 +51,8 @@ pub(crate) struct Layers {
 pub(crate) enum StoreError {
     #[error("there is no image `{0}`")]
     Unknown(String),
+    #[error("there is no image `{0}` for virtual machines")]
+    UnknownDisk(String),
     #[error("cannot read the image folder")]
     Read(#[source] io::Error),
     #[error("cannot write to the image folder")]
@@ -64,6 +66,9 @@ impl StoreError {
         match self {
             Self::Unknown(_) => {
                 format!("available are {}, and images imported by `muster image import NAME FILE`", IMAGES.join(", "))
+            }
+            Self::UnknownDisk(name) => {
+                format!("use {DEBIAN_12}, or import it: `muster image import {name} FILE.qcow2`")
             }
             Self::Read(_) | Self::Write(_) => "check that the folder is writable and its disk is not full".to_owned(),
             Self::Busy(_) => "try again when that is finished".to_owned(),

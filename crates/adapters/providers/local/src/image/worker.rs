@@ -1,104 +1,15 @@
 //! The process that builds one image, as PID 1 of its own namespaces, so that its mounts and processes end with it.
 
-use std::io::{self, Read as _, Write as _};
-use std::path::{Path, PathBuf};
+use std::io::{self, Read as _};
+use std::path::Path;
 
-use muster_stdx::chain;
-use muster_sys::mount::{self, MountError};
+use muster_sys::mount;
 use nix::mount::MsFlags;
 
-use crate::image::order::{BuildFailure, Order, What, WorkerLine};
-use crate::image::output::Cause;
+use crate::image::order::{Order, What, WorkerLine};
+use crate::image::report::{WorkError, say, system, tell};
 use crate::image::runner::Runner;
-use crate::image::{base, fetch, import, layer, lists};
-
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum WorkError {
-    #[error("cannot {operation}")]
-    System {
-        operation: &'static str,
-        #[source]
-        source: io::Error,
-    },
-    #[error("cannot set up the build environment")]
-    Mount(#[from] MountError),
-    #[error("{}", describe(.what, .cause))]
-    Run { what: &'static str, cause: Cause },
-    #[error("cannot run `{program}`")]
-    NoProgram {
-        program: &'static str,
-        #[source]
-        source: io::Error,
-    },
-    #[error("`{0}` was killed after 15 minutes without output")]
-    Silent(&'static str),
-    #[error("the archive does not contain a system: /etc/passwd is missing")]
-    NoSystem,
-    #[error("the archive is damaged, or incomplete: {0}")]
-    Damaged(String),
-    #[error("the image needs {needed_mb} MB at {}, where only {free_mb} MB are free", .folder.display())]
-    NoRoom { needed_mb: u64, free_mb: u64, folder: PathBuf },
-}
-
-pub(crate) fn system(operation: &'static str) -> impl FnOnce(io::Error) -> WorkError {
-    move |source| WorkError::System { operation, source }
-}
-
-fn describe(what: &str, cause: &Cause) -> String {
-    match cause {
-        Cause::UnknownPackages(names) if names.len() == 1 => format!("Debian 12 has no package `{}`", names[0]),
-        Cause::UnknownPackages(names) => format!("Debian 12 has no packages `{}`", names.join("`, `")),
-        Cause::Package { name, said } => format!("cannot install the package `{name}`: {said}"),
-        Cause::Unreachable(said) => format!("cannot reach the package servers: {said}"),
-        Cause::Untrusted(said) => format!("cannot verify the package servers' signatures: {said}"),
-        Cause::DiskFull => format!("{what} failed: no space left"),
-        Cause::Other(said) => format!("{what} failed: {said}"),
-    }
-}
-
-impl WorkError {
-    fn is_disk_full(&self) -> bool {
-        match self {
-            Self::System { source, .. } => source.kind() == io::ErrorKind::StorageFull,
-            Self::Run { cause, .. } => *cause == Cause::DiskFull,
-            _ => false,
-        }
-    }
-
-    fn trouble(&self, order: &Order) -> BuildFailure {
-        let log = order.log.display();
-        let full = self.is_disk_full();
-        let hint = match self {
-            Self::NoRoom { folder, .. } => format!("make room at {}: `muster image prune`, `df -h`", folder.display()),
-            _ if full => {
-                let images = order.target.parent().unwrap_or(&order.target).display();
-                format!("make room at {images} and {}: `muster image prune`, `df -h`", order.archives.display())
-            }
-            Self::NoSystem => "use a tar of a whole root file system, or the output of `docker save IMAGE`".to_owned(),
-            Self::Damaged(_) => "compare its size or checksum with the original".to_owned(),
-            Self::NoProgram { program, .. } => format!("install it: apt-get install {program}"),
-            Self::Run { cause: Cause::UnknownPackages(_), .. } => {
-                format!("correct the name; packages come from: {}", first_server(&order.apt.sources))
-            }
-            Self::Run { cause: Cause::Unreachable(_), .. } => {
-                "check the network, the proxy in this machine's apt settings, or name a mirror: \
-                 `local: { mirror: URL }` in the file, or `--mirror URL`"
-                    .to_owned()
-            }
-            Self::Run { cause: Cause::Untrusted(_), .. } => {
-                "check that the keyring has the server's key and that this machine's clock is correct".to_owned()
-            }
-            _ => format!("see the complete output in {log}"),
-        };
-        let temporary = matches!(self, Self::Run { cause: Cause::Unreachable(_), .. } | Self::Silent(_));
-        let memory_full = full && order.memory.is_some() && !order.target.exists();
-        BuildFailure { message: chain(self), hint, temporary, memory_full }
-    }
-}
-
-fn first_server(sources: &str) -> &str {
-    sources.split_whitespace().find(|word| word.contains(":/")).unwrap_or("nowhere")
-}
+use crate::image::{base, disk, fetch, import, layer, lists};
 
 /// Builds the image that standard input describes; returns the exit code. The calling process must be PID 1 of its own
 /// mount namespace, and have only one thread.
@@ -109,7 +20,7 @@ pub fn run() -> io::Result<i32> {
     let (said, code) = match work(&order) {
         Ok(said) => (said, 0),
         Err(error) => {
-            if !matches!(order.what, What::Import { .. }) {
+            if !matches!(order.what, What::Import { .. } | What::ImportDisk { .. }) {
                 lists::distrust(&order);
             }
             (WorkerLine::Failed(error.trouble(&order)), 1)
@@ -117,19 +28,6 @@ pub fn run() -> io::Result<i32> {
     };
     say(&said)?;
     Ok(code)
-}
-
-fn say(said: &WorkerLine) -> io::Result<()> {
-    let mut line = serde_json::to_vec(said).map_err(io::Error::other)?;
-    line.push(b'\n');
-    let mut stdout = io::stdout().lock();
-    stdout.write_all(&line)?;
-    stdout.flush()
-}
-
-pub(crate) fn tell(step: &str, detail: &str) {
-    // If this fails, the receiver is gone, and the kernel kills this process.
-    say(&WorkerLine::Progress { step: step.to_owned(), detail: detail.to_owned() }).ok();
 }
 
 fn work(order: &Order) -> Result<WorkerLine, WorkError> {
@@ -149,7 +47,26 @@ fn work(order: &Order) -> Result<WorkerLine, WorkError> {
         }
         What::Layer { base, packages } => {
             let fetched = lists::update(order, &runner, order.refresh)?;
-            layer::build(order, &runner, &layer::Plan { base, packages, fetched })?
+            layer::build(
+                order,
+                &runner,
+                &layer::Plan { lower: std::slice::from_ref(base), packages, fetched, recommended: true },
+            )?
+        }
+        What::BootLayer { base } => {
+            let fetched = lists::update(order, &runner, order.refresh)?;
+            let (lower, packages) = (std::slice::from_ref(base), &disk::boot_packages());
+            disk::boot_layer(order, &runner, &layer::Plan { lower, packages, fetched, recommended: false })?
+        }
+        What::Disk { lower, packages, qemu_img } => {
+            let fetched = !packages.is_empty() && lists::update(order, &runner, order.refresh)?;
+            let (raw, content) =
+                disk::build(order, &runner, &layer::Plan { lower, packages, fetched, recommended: true })?;
+            return Ok(WorkerLine::Done { bytes: disk::import::place(order, &runner, qemu_img, &raw)?, content });
+        }
+        What::ImportDisk { name, file, qemu_img } => {
+            let content = format!("{name} {}", disk::import::check(qemu_img, file)?);
+            return Ok(WorkerLine::Done { bytes: disk::import::place(order, &runner, qemu_img, file)?, content });
         }
         What::Packages { status, packages } => {
             let content = fetch::fetch(order, &runner, status, packages)?;

@@ -20,6 +20,7 @@ use rtnetlink::{Handle, LinkBridge, LinkMessageBuilder, LinkUnspec, LinkVeth, Ro
 
 use crate::node::init::NodeStart;
 use crate::settings::Subnet;
+use crate::vm::channel::GuestStart;
 
 pub(crate) const BRIDGE: &str = "switch";
 /// Locally administered. Without a fixed address, a bridge takes the lowest of its ports', which changes as nodes are
@@ -150,6 +151,14 @@ impl Switch {
         self.know(address).await
     }
 
+    /// Connects the interface that QEMU has created for a virtual machine. It vanishes with QEMU.
+    pub(crate) async fn attach(&self, port: &str, address: Ipv4Addr) -> Result<(), NetworkError> {
+        let message =
+            LinkUnspec::new_with_index(index_of(&self.handle, port).await?).controller(self.bridge).up().build();
+        self.handle.link().set(message).execute().await.map_err(link_error("connect", port))?;
+        self.know(address).await
+    }
+
     /// Adds a permanent neighbour entry for a node, so that the switch need not resolve its address.
     async fn know(&self, address: Ipv4Addr) -> Result<(), NetworkError> {
         let added = add_neighbour(&self.handle, self.bridge, address, &hardware_address(address)).await;
@@ -210,6 +219,11 @@ fn hardware_address(address: Ipv4Addr) -> Vec<u8> {
     [NODE_ADDRESS_PREFIX.as_slice(), address.octets().as_slice()].concat()
 }
 
+/// The same as `02:6d:0a:4d:00:02`.
+pub(crate) fn hardware_address_text(address: Ipv4Addr) -> String {
+    hardware_address(address).iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join(":")
+}
+
 fn is_refused_with(error: &rtnetlink::Error, errno: i32) -> bool {
     let rtnetlink::Error::NetlinkError(message) = error else { return false };
     message.code.is_some_and(|code| -code.get() == errno)
@@ -245,4 +259,19 @@ pub(crate) async fn configure_node(start: &NodeStart, supervisor: &Supervisor) -
     let Some(gateway) = start.gateway else { return Ok(()) };
     let route = RouteMessageBuilder::<Ipv4Addr>::new().gateway(gateway).build();
     handle.route().add(route).execute().await.map_err(link_error("route by", NODE_LINK))
+}
+
+/// Runs in a virtual machine, where cloud-init may have done the same already. The machine has a neighbour table of its own, so
+/// it needs no route through the switch.
+pub(crate) async fn configure_guest(start: &GuestStart, name: &str) -> Result<(), NetworkError> {
+    let supervisor = Supervisor::new();
+    let handle = connect(&supervisor)?;
+    set_up(&handle, index_of(&handle, "lo").await?, "lo").await?;
+    let link = index_of(&handle, name).await?;
+    let address = handle.address().add(link, start.address.into(), start.prefix).replace();
+    address.execute().await.map_err(link_error("assign an address to", name))?;
+    set_up(&handle, link, name).await?;
+    let Some(gateway) = start.gateway else { return Ok(()) };
+    let route = RouteMessageBuilder::<Ipv4Addr>::new().gateway(gateway).build();
+    handle.route().add(route).replace().execute().await.map_err(link_error("route by", name))
 }

@@ -17,7 +17,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, Semaphore};
 
 use crate::supervisor::Shepherd;
-use crate::supervisor::protocol::Reply;
+use crate::supervisor::protocol::{Kind, Reply};
 
 /// Concurrent connections per port; further ones wait in the kernel's backlog.
 const CALLS_MAX: usize = 1024;
@@ -29,6 +29,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) struct Ports(Mutex<BTreeMap<u16, Arc<Port>>>);
 
 struct Port {
+    /// The provider that has published it.
+    kind: Kind,
     leads: Mutex<Publication>,
     /// Finds owners of connections in the machine's network; not passed by a provider of an older version.
     owners: Option<Arc<SocketOwners>>,
@@ -81,16 +83,23 @@ impl Port {
 }
 
 impl Shepherd {
-    pub(crate) fn published(&self) -> Reply {
-        Reply::Ports(self.ports.0.lock().keys().copied().collect())
+    pub(crate) fn published(&self, kind: Kind) -> Reply {
+        Reply::Ports(
+            self.ports.0.lock().iter().filter(|(_, port)| port.kind == kind).map(|(number, _)| *number).collect(),
+        )
     }
 
     /// Publishes exactly these ports. Existing connections continue. The last file is used to find the owners of
     /// connecting programs.
-    pub(crate) fn publish(self: &Arc<Self>, wanted: Vec<Publication>, mut files: Vec<OwnedFd>) -> io::Result<Reply> {
+    pub(crate) fn publish(
+        self: &Arc<Self>,
+        kind: Kind,
+        wanted: Vec<Publication>,
+        mut files: Vec<OwnedFd>,
+    ) -> io::Result<Reply> {
         let mut ports = self.ports.0.lock();
         ports.retain(|number, port| {
-            let stays = wanted.iter().any(|wanted| wanted.port == *number);
+            let stays = port.kind != kind || wanted.iter().any(|wanted| wanted.port == *number);
             if !stays {
                 port.closed.notify_one();
             }
@@ -111,6 +120,7 @@ impl Shepherd {
             let listener = TcpListener::from_std(socket)?;
             let number = publication.port;
             let port = Arc::new(Port {
+                kind,
                 leads: Mutex::new(publication),
                 owners: owners.clone(),
                 turn: AtomicUsize::new(0),

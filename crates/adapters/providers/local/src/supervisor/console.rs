@@ -16,7 +16,7 @@ const BYTES_MAX: u64 = 1 << 20;
 const SIZE: Size = Size { columns: 160, rows: 50 };
 const READ_BYTES: usize = 4 << 10;
 /// The last lines are searched only in this many bytes at the end of the file.
-const TAIL_BYTES: u64 = 64 << 10;
+const TAIL_BYTES: u64 = 256 << 10;
 
 /// Opens a console file for appending.
 pub(crate) fn open(path: &Path) -> io::Result<File> {
@@ -34,7 +34,8 @@ pub(crate) fn tail(path: &Path, lines: usize) -> io::Result<Vec<String>> {
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes)?;
     let text = String::from_utf8_lossy(&bytes);
-    let all: Vec<&str> = text.lines().collect();
+    // The first line is incomplete if the file is longer.
+    let all: Vec<&str> = text.lines().skip((length > TAIL_BYTES).into()).collect();
     Ok(all[all.len().saturating_sub(lines)..].iter().map(|line| (*line).to_owned()).collect())
 }
 

@@ -20,6 +20,11 @@ pub(crate) fn lines<'a>(scope: &str, machines: impl Iterator<Item = (&'a str, Ip
     text
 }
 
+/// The content of `/etc/resolv.conf`.
+pub(crate) fn resolvers(addresses: &[Ipv4Addr]) -> String {
+    addresses.iter().fold(String::new(), |lines, address| lines + &format!("nameserver {address}\n"))
+}
+
 pub(crate) fn update(path: &Path, lines: &str) -> io::Result<()> {
     SECTION.keep(path, lines, FIRST_LINES)
 }

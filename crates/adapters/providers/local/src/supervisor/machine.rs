@@ -5,6 +5,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::future::join;
 use muster_provider::{Machine as Listed, MachineState, Size, Tags};
 use nix::sys::signal::Signal;
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus};
@@ -14,11 +15,14 @@ use tokio::sync::watch;
 
 use crate::settings::Init;
 use crate::supervisor::record::Record;
+use crate::vm::control::Vm;
 
 /// How long PID 1 may take to stop a node's processes before it is killed. Muster's own init allows them 3 s; services
 /// of systemd may have data to write.
 const STOP_TIMEOUT: Duration = Duration::from_secs(6);
 const STOP_TIMEOUT_SYSTEMD: Duration = Duration::from_secs(30);
+/// systemd in a virtual machine waits 90 s for a service that does not stop.
+const STOP_TIMEOUT_VM: Duration = Duration::from_mins(2);
 /// The signals for systemd's `poweroff.target` and `reboot.target`: SIGRTMIN+4 and SIGRTMIN+5 (systemd(1)).
 const POWER_OFF_SYSTEMD: i32 = 38;
 const REBOOT_SYSTEMD: i32 = 39;
@@ -77,6 +81,8 @@ pub(crate) struct Machine {
     view: watch::Sender<View>,
     wish: Mutex<Wish>,
     process: Mutex<Option<Arc<OwnedFd>>>,
+    /// The connection to its process, if that is QEMU.
+    vm: Mutex<Option<Arc<Vm>>>,
     /// Changes of its size and tags since it was created.
     resized: Mutex<Option<Resized>>,
     killed: Mutex<Killed>,
@@ -93,6 +99,7 @@ impl Machine {
             view: watch::Sender::new(View { state, detail, alive: false }),
             wish: Mutex::new(Wish::Run),
             process: Mutex::new(None),
+            vm: Mutex::new(None),
             resized: Mutex::new(None),
             killed: Mutex::default(),
             changes,
@@ -179,9 +186,27 @@ impl Machine {
         pidfd
     }
 
+    pub(crate) fn vm(&self) -> Option<Arc<Vm>> {
+        self.vm.lock().clone()
+    }
+
+    pub(crate) fn set_vm(&self, vm: Arc<Vm>) {
+        *self.vm.lock() = Some(vm);
+    }
+
+    /// Powers off a virtual machine that is still booting, which may otherwise hold the gate for minutes.
+    pub(crate) fn interrupt_boot(&self) -> io::Result<()> {
+        if self.record.vm.is_none() || self.state() != MachineState::Creating {
+            return Ok(());
+        }
+        self.set_wish(Wish::Kill);
+        self.kill()
+    }
+
     /// Records that its process has exited and been reaped.
     pub(crate) fn ended(&self, state: MachineState, detail: Option<String>) {
         *self.process.lock() = None;
+        *self.vm.lock() = None;
         self.view.send_modify(|view| {
             view.state = state;
             view.detail = detail;
@@ -230,9 +255,14 @@ impl Machine {
     pub(crate) async fn end(&self, wish: Wish) -> io::Result<()> {
         self.set_wish(wish);
         if wish == Wish::Stop || wish == Wish::Reboot {
-            let (signal, patience) = self.request(wish);
-            self.signal(signal)?;
-            if tokio::time::timeout(patience, self.wait_ended()).await.is_ok() {
+            let ended = if let Some(vm) = self.vm() {
+                tokio::time::timeout(STOP_TIMEOUT_VM, join(vm.power_off(), self.wait_ended())).await.is_ok()
+            } else {
+                let (signal, patience) = self.request(wish);
+                self.signal(signal)?;
+                tokio::time::timeout(patience, self.wait_ended()).await.is_ok()
+            };
+            if ended {
                 return Ok(());
             }
         }
@@ -287,5 +317,16 @@ pub(crate) fn ending(status: &WaitStatus) -> Ending {
         }
         WaitStatus::Exited(_, code) => Ending::Failed(format!("its PID 1 exited with code {code}")),
         other => Ending::Failed(format!("its PID 1 exited: {other:?}")),
+    }
+}
+
+/// The same for QEMU, with the reason that it has reported.
+pub(crate) fn ending_of_vm(status: &WaitStatus, reason: Option<&str>) -> Ending {
+    match (reason, status) {
+        (Some("guest-reset"), _) => Ending::Reboot,
+        (Some("guest-shutdown"), _) => Ending::Stopped("powered off from inside".to_owned()),
+        (Some(reason), _) => Ending::Stopped(format!("QEMU exited: {reason}")),
+        (None, WaitStatus::Signaled(_, signal, _)) => Ending::Stopped(format!("QEMU was killed by {signal}")),
+        (None, _) => Ending::Failed("QEMU failed; its message is on the console".to_owned()),
     }
 }

@@ -8,6 +8,7 @@ pub(crate) mod machine;
 pub(crate) mod process;
 pub(crate) mod protocol;
 pub(crate) mod record;
+mod vms;
 pub(crate) mod wire;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,8 +33,8 @@ use crate::network::ports::Ports;
 use crate::network::uplink;
 use crate::settings::Subnet;
 use crate::supervisor::launch::{Launched, Launcher};
-use crate::supervisor::machine::{Ending, KillCounts, Machine, Wish, ending, reap};
-use crate::supervisor::protocol::{CreateRequest, Reply, Verb};
+use crate::supervisor::machine::{Ending, KillCounts, Machine, Wish, ending, ending_of_vm, reap};
+use crate::supervisor::protocol::{CreateRequest, Kind, Reply, Verb};
 use crate::supervisor::record::{NewRecord, Record};
 
 /// The shepherd's own cgroup.
@@ -113,10 +114,13 @@ impl Shepherd {
         self.machines.lock()
     }
 
-    pub(crate) fn list(&self) -> Reply {
+    pub(crate) fn list(&self, kind: Kind) -> Reply {
         // A client that asks right after a failure needs the reason.
         self.look_at_memory();
-        Reply::Machines(self.machines().values().map(|machine| machine.listed()).collect())
+        // If the cluster's folder was deleted, `sweep` finds this process through the provider `local` only.
+        let is_forsaken = kind == Kind::Sandbox && !self.layout.data.exists();
+        let is_wanted = |machine: &&Arc<Machine>| is_forsaken || machine.record.kind() == kind;
+        Reply::Machines(self.machines().values().filter(is_wanted).map(|machine| machine.listed()).collect())
     }
 
     /// Returns at once if the number is outdated or comes from an earlier shepherd.
@@ -162,6 +166,15 @@ impl Shepherd {
     /// The machine exists from the moment of the rename.
     fn make_folder(&self, record: &Record) -> io::Result<()> {
         let making = self.layout.making(&record.id);
+        fs_err::create_dir_all(&making.0)?;
+        if record.kind() == Kind::Sandbox {
+            self.make_root(record, &making)?;
+        }
+        record.write(&making)?;
+        fs_err::rename(making.0, self.layout.machine(&record.id).0)
+    }
+
+    fn make_root(&self, record: &Record, making: &MachineFolder) -> io::Result<()> {
         for folder in [making.upper(), making.work(), making.root()] {
             fs_err::create_dir_all(folder)?;
         }
@@ -171,8 +184,7 @@ impl Shepherd {
         if self.launcher.gateway.is_some() {
             write_resolvers(&making.upper(), &self.launcher.resolvers)?;
         }
-        record.write(&making)?;
-        fs_err::rename(making.0, self.layout.machine(&record.id).0)
+        Ok(())
     }
 
     fn start_in_background(self: &Arc<Self>, machine: Arc<Machine>, rebooted: bool) {
@@ -192,6 +204,9 @@ impl Shepherd {
         }
         machine.set_wish(Wish::Run);
         machine.set(MachineState::Creating, None);
+        if let Some(spec) = &machine.record.vm {
+            return Box::pin(self.start_vm(machine, spec, rebooted)).await;
+        }
         let folder = self.layout.machine(&machine.record.id);
         // The file must exist to be mounted; it is complete before the node counts as ready.
         if let Err(error) = hosts_files::update(&folder.hosts(), &self.hosts_lines()) {
@@ -238,7 +253,11 @@ impl Shepherd {
             let status = reap(pidfd).await?;
             // Waiting clients are notified even if cleaning up fails.
             let cleared = shepherd.clear_away(&machine).await;
-            let (state, detail, again) = match (machine.wish(), ending(&status)) {
+            let ending = match machine.vm() {
+                Some(vm) => ending_of_vm(&status, vm.wait_closed().await.as_deref()),
+                None => ending(&status),
+            };
+            let (state, detail, again) = match (machine.wish(), ending) {
                 (Wish::Destroy, _) => (MachineState::Removing, None, None),
                 (Wish::Stop, _) => (MachineState::Stopped, Some("stopped".to_owned()), None),
                 (Wish::Fail, _) => (MachineState::Failed, machine.detail(), None),
@@ -275,11 +294,18 @@ impl Shepherd {
             Verb::Start => {
                 let _gate = machine.gate.lock().await;
                 if machine.state() == MachineState::Paused {
-                    self.freeze(&machine, false)?;
+                    self.freeze(&machine, false).await?;
                 }
-                self.start(&machine, false).await;
+                if machine.record.kind() == Kind::Vm && !machine.is_alive() {
+                    // A boot takes long, and the client shows its progress.
+                    machine.set(MachineState::Creating, None);
+                    self.start_in_background(Arc::clone(&machine), false);
+                } else {
+                    self.start(&machine, false).await;
+                }
             }
             Verb::Stop | Verb::Kill => {
+                machine.interrupt_boot()?;
                 let _gate = machine.gate.lock().await;
                 if machine.is_alive() {
                     self.thaw_before_end(&machine)?;
@@ -287,6 +313,7 @@ impl Shepherd {
                 }
             }
             Verb::Reboot => {
+                machine.interrupt_boot()?;
                 {
                     let _gate = machine.gate.lock().await;
                     self.thaw_before_end(&machine)?;
@@ -297,13 +324,9 @@ impl Shepherd {
                     self.start_in_background(Arc::clone(&machine), false);
                 }
             }
-            Verb::Pause => {
+            Verb::Pause | Verb::Resume => {
                 let _gate = machine.gate.lock().await;
-                return self.freeze(&machine, true);
-            }
-            Verb::Resume => {
-                let _gate = machine.gate.lock().await;
-                return self.freeze(&machine, false);
+                return self.freeze(&machine, verb == Verb::Pause).await;
             }
             Verb::Starve | Verb::Feed => {
                 let _gate = machine.gate.lock().await;
@@ -341,7 +364,13 @@ impl Shepherd {
         let _gate = machine.gate.lock().await;
         let (group, cgroups) = (machine.record.id.as_str(), &self.launcher.cgroups);
         let limits = Limits { memory_bytes: size.memory.map(|memory| memory.0), cpus: size.cpus };
-        if limits != Limits::default() && !cgroups.can_limit() {
+        if machine.vm().is_some() {
+            return Ok(Reply::Failed {
+                message: "a virtual machine must be stopped for that".to_owned(),
+                hint: format!("run `muster node stop {}`, then `muster up`; its data is kept", machine.record.name),
+            });
+        }
+        if machine.record.kind() == Kind::Sandbox && limits != Limits::default() && !cgroups.can_limit() {
             return Ok(Reply::Failed {
                 message: "this machine cannot limit what nodes use".to_owned(),
                 hint: "`muster doctor` shows which cgroup controllers are missing".to_owned(),
@@ -432,7 +461,7 @@ impl Shepherd {
         Ok(())
     }
 
-    fn freeze(&self, machine: &Machine, frozen: bool) -> io::Result<Reply> {
+    async fn freeze(&self, machine: &Machine, frozen: bool) -> io::Result<Reply> {
         let (from, to) = if frozen {
             (MachineState::Running, MachineState::Paused)
         } else {
@@ -447,7 +476,9 @@ impl Shepherd {
                 hint: "only a running machine can be paused, and a paused one continued".to_owned(),
             });
         }
-        if !self.launcher.cgroups.freeze(machine.record.id.as_str(), frozen)? {
+        if let Some(vm) = machine.vm() {
+            vm.execute(if frozen { "stop" } else { "cont" }, serde_json::json!({})).await?;
+        } else if !self.launcher.cgroups.freeze(machine.record.id.as_str(), frozen)? {
             return Ok(Reply::Failed {
                 message: "this machine cannot freeze processes".to_owned(),
                 hint: "no cgroup freezer is available".to_owned(),
@@ -509,8 +540,7 @@ fn make_own(upper: &Path) -> io::Result<()> {
 fn write_resolvers(upper: &Path, resolvers: &[Ipv4Addr]) -> io::Result<()> {
     let etc = upper.join("etc");
     fs_err::create_dir_all(&etc)?;
-    let lines = resolvers.iter().fold(String::new(), |lines, resolver| lines + &format!("nameserver {resolver}\n"));
-    fs_err::write(etc.join("resolv.conf"), lines)
+    fs_err::write(etc.join("resolv.conf"), hosts_files::resolvers(resolvers))
 }
 
 /// Removes everything of the scope that a dead shepherd may have left outside its folder.

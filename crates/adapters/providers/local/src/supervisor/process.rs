@@ -22,7 +22,7 @@ use crate::network::uplink::{Connected, Uplink};
 use crate::node::host_rootfs;
 use crate::settings::Subnet;
 use crate::supervisor::launch::Launcher;
-use crate::supervisor::protocol::{Identity, Reply, Request};
+use crate::supervisor::protocol::{Identity, Kind, Reply, Request};
 use crate::supervisor::record;
 use crate::supervisor::wire::{bind, hear, say};
 use crate::supervisor::{OWN_GROUP, Shepherd, ShepherdOptions, remove_traces};
@@ -161,7 +161,8 @@ fn listen(path: &Path) -> io::Result<UnixListener> {
 
 fn write_identity(layout: &Layout, routes: bool) -> io::Result<()> {
     let pid = std::process::id();
-    let identity = Identity { pid, start_ticks: process::start_ticks(pid)?, boot_id: process::boot_id()?, routes };
+    let identity =
+        Identity { pid, start_ticks: process::start_ticks(pid)?, boot_id: process::boot_id()?, routes, vms: true };
     record::write_json(&layout.identity(), &identity)
 }
 
@@ -171,18 +172,24 @@ async fn answer(stream: UnixStream, shepherd: Arc<Shepherd>, supervisor: Supervi
         return Err(io::Error::other("a client of another user was rejected"));
     }
     let Some((request, files)) = hear::<Request>(&stream).await? else { return Ok(()) };
+    let (kind, request) = match request {
+        Request::Vms(request) => (Kind::Vm, *request),
+        request => (Kind::Sandbox, request),
+    };
     let shutdown = matches!(request, Request::Shutdown);
     let result = match request {
         Request::Socket(wanted) => match make(wanted) {
             Ok(socket) => return say(&stream, &Reply::Done, &[socket.as_fd()]).await,
             Err(error) => Err(error),
         },
-        Request::List => Ok(shepherd.list()),
+        Request::List => Ok(shepherd.list(kind)),
         Request::Create(request) => shepherd.create(&request),
-        Request::Published => Ok(shepherd.published()),
-        Request::Publish(wanted) => shepherd.publish(wanted, files),
+        Request::Published => Ok(shepherd.published(kind)),
+        Request::Publish(wanted) => shepherd.publish(kind, wanted, files),
         Request::Machine { verb, id } => shepherd.order(verb, &id).await,
         Request::Resize { id, size, tags } => shepherd.resize(&id, size, tags).await,
+        Request::Snapshot { id, action, name } => shepherd.snapshot(&id, action, &name).await,
+        Request::Vms(_) => Err(io::ErrorKind::InvalidData.into()),
         Request::Changed { seen } => Ok(Reply::Changed(shepherd.changed(seen).await)),
         Request::Shutdown => Ok(if shepherd.is_empty() { Reply::Done } else { Reply::Busy }),
     };

@@ -4,11 +4,19 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use muster_provider::{HostFolder, Machine, Publication, Size, Tags};
+use muster_provider::{HostFolder, Machine, Publication, Size, SnapshotAction, Tags};
 use muster_types::{ClientToken, MachineId, NodeName, Redacted};
 use serde::{Deserialize, Serialize};
 
 use crate::settings::Init;
+use crate::vm::spec::VmSpec;
+
+/// Each kind of machine belongs to one provider.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Sandbox,
+    Vm,
+}
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct CreateRequest {
@@ -22,6 +30,8 @@ pub(crate) struct CreateRequest {
     pub(crate) shared_folders: BTreeSet<PathBuf>,
     pub(crate) host_folders: Vec<HostFolder>,
     pub(crate) user_data: Redacted<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) vm: Option<Box<VmSpec>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,6 +79,13 @@ pub(crate) enum Request {
     Socket(Wanted),
     /// Shuts the shepherd down if it has no machines.
     Shutdown,
+    /// The same request, about virtual machines instead of sandbox nodes.
+    Vms(Box<Request>),
+    Snapshot {
+        id: MachineId,
+        action: SnapshotAction,
+        name: String,
+    },
 }
 
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
@@ -106,4 +123,7 @@ pub(crate) struct Identity {
     /// Whether its switch routes between nodes; false for older versions.
     #[serde(default)]
     pub(crate) routes: bool,
+    /// Whether it can run virtual machines; false for older versions.
+    #[serde(default)]
+    pub(crate) vms: bool,
 }

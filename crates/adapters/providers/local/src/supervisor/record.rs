@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 use crate::host::rootless::remove_tree;
 use crate::layout::{Layout, MachineFolder};
 use crate::settings::Init;
+use crate::supervisor::protocol::Kind;
+use crate::vm::spec::VmSpec;
 
 const VERSION: u32 = 1;
 
@@ -40,6 +42,9 @@ pub(crate) struct Record {
     pub(crate) created_at: Timestamp,
     /// The reason of its last stop, for the user.
     pub(crate) detail: Option<String>,
+    /// `None` for sandbox nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) vm: Option<Box<VmSpec>>,
 }
 
 /// The init of machines whose record was written by an older version.
@@ -79,7 +84,12 @@ impl Record {
             address: new.address,
             created_at: Timestamp::now(),
             detail: None,
+            vm: request.vm.clone(),
         }
+    }
+
+    pub(crate) fn kind(&self) -> Kind {
+        if self.vm.is_some() { Kind::Vm } else { Kind::Sandbox }
     }
 
     pub(crate) fn machine(&self, state: MachineState, detail: Option<String>) -> Machine {

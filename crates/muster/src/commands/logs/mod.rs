@@ -1,5 +1,7 @@
 //! `muster logs`: shows the events of a cluster, or the output of a node's configuration.
 
+mod console;
+
 use muster_api::Permission;
 use muster_api::{EventBody, LogStream};
 use muster_cluster::agents::{Agents, NodeUnavailable};
@@ -20,7 +22,7 @@ const LINES_MAX: u32 = 100_000;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  muster logs                        events of the cluster\n  \
                         muster logs web-1 --follow         output of its configuration, live\n  \
-                        muster logs web-1 --step 'runcmd[0]'\n  muster logs web-1 --console        console of the machine")]
+                        muster logs web-1 --step 'runcmd[0]'\n  muster logs web-1 --console        console of the machine; also with --follow")]
 pub(crate) struct Args {
     /// The node; default: the events of the cluster, which are kept after `down`
     node: Option<NodeName>,
@@ -31,7 +33,7 @@ pub(crate) struct Args {
     #[arg(long, requires = "node", value_name = "STEP")]
     step: Option<String>,
     /// Keep printing new lines
-    #[arg(short, long, requires = "node", conflicts_with = "console")]
+    #[arg(short, long, requires = "node")]
     follow: bool,
     /// Show the machine's console instead
     #[arg(long, requires = "node")]
@@ -104,11 +106,7 @@ async fn console(args: &Args, node: &NodeName, opened: &Opened, context: &Contex
         return Err(Failure::new(format!("{node} has no machine yet"), "create it: `muster up`", ExitStatus::FAILED));
     };
     let lines = usize::try_from(args.lines).unwrap_or(usize::MAX);
-    let redactor = opened.redactor();
-    for mut line in opened.provider.console(machine, lines).await? {
-        redactor.clean(&mut line);
-        context.printer.line(&line);
-    }
+    console::show(opened, machine, console::Extent { lines, follow: args.follow }, context).await?;
     Ok(ExitStatus::DONE)
 }
 

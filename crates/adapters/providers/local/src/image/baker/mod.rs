@@ -1,5 +1,7 @@
 //! Builds images for the local provider: decides what to build, one build at a time per image, and publishes it.
 
+mod disks;
+
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -17,8 +19,9 @@ use crate::image::error::BakeError;
 use crate::image::lock::{Held, Mode, try_lock};
 use crate::image::order::{Order, What, WorkerLine};
 use crate::image::store::{LayerRecord, NewLayer, Store, StoreError, base_key, imported_key, layer_key, packages_key};
-use crate::image::{HOST, IMAGES, removal, spawn};
+use crate::image::{HOST, IMAGES, disk, removal, spawn};
 use crate::settings;
+use crate::vm::programs::{self, QEMU_IMG};
 
 /// Concurrent bakes: installing packages keeps a processor busy.
 const BAKES_MAX: usize = 2;
@@ -36,7 +39,9 @@ type Progress<'a> = &'a (dyn Fn(BakeProgress) + Send + Sync);
 pub(crate) struct Baker {
     /// The program that has the hidden command `image-worker`.
     program: PathBuf,
-    store: Store,
+    pub(crate) store: Store,
+    /// If this builds disks for virtual machines: the builder of the layers that they are made of.
+    layers: Option<Box<Baker>>,
     /// Used unless a request names another.
     mirror: Option<String>,
     at_once: Semaphore,
@@ -49,6 +54,7 @@ impl Baker {
         Self {
             program: program.to_owned(),
             store: Store::new(context),
+            layers: None,
             mirror,
             at_once: Semaphore::new(BAKES_MAX),
             opened_at: Timestamp::now(),
@@ -56,6 +62,9 @@ impl Baker {
     }
 
     async fn make(&self, request: &BakeRequest, progress: Progress<'_>) -> Result<Option<BakedImage>, BakeError> {
+        if let Some(layers) = &self.layers {
+            return Box::pin(self.make_disk(layers, request, progress)).await.map(Some);
+        }
         let Some(image) = named(request) else { return Ok(None) };
         if !rootless::has_accounts() {
             return Err(BakeError::OneAccount);
@@ -64,8 +73,7 @@ impl Baker {
         self.store.prepare()?;
         removal::sweep_if_idle(&self.store).await?;
         let _held = self.store.hold().await?;
-        let (settings, _) = settings::read(request.settings.as_ref());
-        let wish = Wish { image, mirror: settings.mirror.or_else(|| self.mirror.clone()), refresh: request.refresh };
+        let wish = self.wish(image, request);
         if !IMAGES.contains(&image) {
             // An imported image cannot be rebuilt here; its nodes install their packages themselves.
             let found = self.store.current(&imported_key(image))?;
@@ -79,6 +87,11 @@ impl Baker {
         let over = Over { base: &base.id, packages: &request.packages };
         let layer = self.ensure(&layer_key(&base.id, &request.packages), &wish, Make::Over(&over), progress).await?;
         Ok(Some(self.store.describe(&layer, &[])?))
+    }
+
+    fn wish<'a>(&self, image: &'a str, request: &BakeRequest) -> Wish<'a> {
+        let (settings, _) = settings::read(request.settings.as_ref());
+        Wish { image, mirror: settings.mirror.or_else(|| self.mirror.clone()), refresh: request.refresh }
     }
 
     /// Returns the image of this key; builds it if it does not exist.
@@ -117,12 +130,12 @@ impl Baker {
         status: &str,
         progress: Progress<'_>,
     ) -> Result<Vec<PathBuf>, BakeError> {
-        let Some(image) = named(request).filter(|image| IMAGES.contains(image)) else { return Ok(Vec::new()) };
+        let image = if self.layers.is_some() { Some(disks::named(request)) } else { named(request) };
+        let Some(image) = image.filter(|image| IMAGES.contains(image)) else { return Ok(Vec::new()) };
         check_names(&request.packages)?;
         self.store.prepare()?;
         let _held = self.store.hold().await?;
-        let (settings, _) = settings::read(request.settings.as_ref());
-        let wish = Wish { image, mirror: settings.mirror.or_else(|| self.mirror.clone()), refresh: request.refresh };
+        let wish = self.wish(image, request);
         let key = packages_key(status, &request.packages);
         let _one = self.wait_turn(&key, progress).await?;
         let _place = self.at_once.acquire().await.map_err(|_| BakeError::Ended)?;
@@ -230,10 +243,18 @@ impl Baker {
         // The log covers only this bake.
         fs_err::write(&log, "").map_err(BakeError::Cache)?;
         let making = self.store.making(key);
+        let qemu_img = || programs::find(QEMU_IMG).map_err(|_| BakeError::NoQemuImg);
         let what = match make {
             Make::Base if !is_there("mmdebstrap") => return Err(BakeError::NoMmdebstrap),
             Make::Base => What::Base,
             Make::Over(over) => What::Layer { base: self.store.root(over.base), packages: over.packages.clone() },
+            Make::BootLayer(base) => What::BootLayer { base: self.store.root(base) },
+            Make::Disk(lower, packages) => {
+                What::Disk { lower: lower.to_vec(), packages: packages.clone(), qemu_img: qemu_img()? }
+            }
+            Make::Import(file) if self.layers.is_some() => {
+                What::ImportDisk { name: wish.image.to_owned(), file: file.to_owned(), qemu_img: qemu_img()? }
+            }
             Make::Import(file) => What::Import { file: file.to_owned() },
             Make::Packages(status, packages) => {
                 What::Packages { status: status.to_owned(), packages: packages.clone() }
@@ -275,6 +296,10 @@ enum Make<'a> {
     Base,
     Over(&'a Over<'a>),
     Import(&'a Path),
+    /// The kernel of virtual machines, on this base.
+    BootLayer(&'a ImageId),
+    /// A bootable disk of these layers and packages.
+    Disk(&'a [PathBuf], &'a BTreeSet<String>),
     /// No image, only the packages that a machine with this dpkg status file lacks.
     Packages(&'a Path, &'a BTreeSet<String>),
 }
@@ -284,6 +309,8 @@ impl Make<'_> {
         match self {
             Self::Base | Self::Packages(..) => LayerRecord::new(image, None, None, bytes),
             Self::Over(over) => LayerRecord::new(image, Some(over.base), Some(over.packages), bytes),
+            Self::BootLayer(base) => LayerRecord::new(image, Some(base), Some(&disk::boot_packages()), bytes),
+            Self::Disk(_, packages) => LayerRecord::new(image, None, Some(packages), bytes),
             Self::Import(_) => LayerRecord { imported: true, ..LayerRecord::new(image, None, None, bytes) },
         }
     }
@@ -342,6 +369,9 @@ fn memory_to_use(meminfo: &str) -> Option<u64> {
 impl Bakery for Baker {
     async fn is_baked(&self, request: &BakeRequest) -> Result<bool, ProviderError> {
         let look = || -> Result<bool, BakeError> {
+            if self.layers.is_some() {
+                return Ok(!request.refresh && self.store.disk(disks::named(request), &request.packages)?.is_some());
+            }
             let Some(image) = named(request) else { return Ok(true) };
             Ok(!request.refresh && self.store.layers(image, &request.packages)?.is_some())
         };
@@ -373,7 +403,7 @@ impl Bakery for Baker {
         progress: &(dyn Fn(BakeProgress) + Send + Sync),
     ) -> Result<BakedImage, ProviderError> {
         let importing = async {
-            if !rootless::has_accounts() {
+            if self.layers.is_none() && !rootless::has_accounts() {
                 return Err(BakeError::OneAccount);
             }
             let is_name = |letter: char| letter.is_ascii_alphanumeric() || "-._".contains(letter);
@@ -390,7 +420,8 @@ impl Bakery for Baker {
             removal::sweep_if_idle(&self.store).await?;
             let _held = self.store.hold().await?;
             let wish = Wish { image, mirror: None, refresh: true };
-            let key = if IMAGES.contains(&image) { base_key(image) } else { imported_key(image) };
+            let is_base = self.layers.is_none() && IMAGES.contains(&image);
+            let key = if is_base { base_key(image) } else { imported_key(image) };
             let record = self.ensure(&key, &wish, Make::Import(&file), progress).await?;
             Ok(self.store.describe(&record, &[])?)
         };

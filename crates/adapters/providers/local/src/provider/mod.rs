@@ -1,5 +1,7 @@
 //! The local provider: a client of the cluster's shepherd, which it starts on demand.
 
+mod vms;
+
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::{Path, PathBuf};
@@ -8,12 +10,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use muster_doc::{Diagnostic, Tree};
 use muster_provider::{
-    Bakery, BakeryContext, Capabilities, Dialer, Factory, Faults, Finding, Machine, MachineBatch, MachineRequest,
-    MachineState, OpenContext, PrivateNetwork, Provider, ProviderError, Publication, Repair, Scope, Size, Tags,
+    Bakery, Capabilities, Dialer, Faults, Finding, Machine, MachineBatch, MachineRequest, MachineState, OpenContext,
+    PrivateNetwork, Provider, ProviderError, Publication, Repair, Size, Snapshots, Tags,
 };
 use muster_stdx::create_private_dir;
+use muster_sys::cgroup::Cgroups;
 use muster_sys::process;
 use muster_sys::user::is_root_of_machine;
 use muster_types::MachineId;
@@ -21,18 +23,19 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 
 use crate::host::capacity::Capacity;
 use crate::host::rootless::remove_tree;
-use crate::host::{capacity, doctor, orphans, rootless};
-use crate::image::{Baker, IMAGES, Layers, MachineRef, Store, StoreError, imported, sweep_refs_if_idle};
+use crate::host::{capacity, rootless};
+use crate::image::{Baker, IMAGES, Layers, MachineRef, Store, StoreError, sweep_refs_if_idle};
 use crate::layout::Layout;
 use crate::network::dialer::SwitchDialer;
 use crate::network::{ports, uplink};
 use crate::node::program;
 use crate::settings::{Init, Subnet};
 use crate::supervisor::process::{READY_LINE, UNMAPPED_LINE};
-use crate::supervisor::protocol::{Identity, Reply, Request, Verb};
+use crate::supervisor::protocol::{Identity, Kind, Reply, Request, Verb};
 use crate::supervisor::remove_traces;
 use crate::supervisor::wire::{connect, hear, say};
 use crate::supervisor::{console, record};
+use crate::vm::requests::{Vms, check_size};
 use crate::{request, settings};
 
 /// Nodes that are started at once: more would only compete for the processors.
@@ -44,80 +47,8 @@ const REMOVALS_MAX: usize = 100;
 /// A request is carried out or lost with its connection; a busy shepherd may take this long to read it.
 const VISIBLE_WITHIN: Duration = Duration::from_secs(2);
 
-/// Registers the provider.
-#[derive(Debug, Clone)]
-pub struct LocalFactory {
-    /// The program that has the hidden commands `shepherd` and `node-init`: the running one, except in tests.
-    pub program: PathBuf,
-    /// The image folder, which may contain images imported by the user.
-    pub images: PathBuf,
-}
-
-#[async_trait]
-impl Factory for LocalFactory {
-    fn name(&self) -> &'static str {
-        "local"
-    }
-
-    fn check(&self, block: Option<&Tree>) -> Vec<Diagnostic> {
-        settings::read(block).1
-    }
-
-    fn images(&self) -> Option<Vec<String>> {
-        Some(IMAGES.into_iter().map(str::to_owned).chain(imported(&self.images)).collect())
-    }
-
-    fn is_here(&self) -> bool {
-        true
-    }
-
-    fn permitted(&self) -> Result<(), ProviderError> {
-        rootless::refusal().map_or(Ok(()), |refusal| {
-            let message = format!("unprivileged users cannot create nodes here: {}", refusal.reason);
-            Err(ProviderError::permanent("create a machine", message).hint(refusal.remedy))
-        })
-    }
-
-    fn examine(&self, state: &Path, images: &BakeryContext) -> Result<Vec<Finding>, ProviderError> {
-        let unreadable =
-            |source| ProviderError::permanent("examine this machine", "cannot read its state").source(source);
-        doctor::examine(state, images).map_err(unreadable)
-    }
-
-    fn forsaken(&self, state: &Path) -> Result<Vec<Scope>, ProviderError> {
-        orphans::find(state).map_err(io_error("find orphaned nodes", "cannot list processes"))
-    }
-
-    async fn open(&self, context: OpenContext) -> Result<Arc<dyn Provider>, ProviderError> {
-        let (settings, diagnostics) = settings::read(context.settings.as_ref());
-        if let Some(diagnostic) = diagnostics.first() {
-            return Err(ProviderError::permanent("open", &diagnostic.message).hint(&diagnostic.hint));
-        }
-        let layout = Layout::new(&context.scope, &context.data_dir, &context.runtime_dir);
-        // systemd exits at once if it may not use cgroups; nodes then run only the agent, without systemd.
-        let plain =
-            || !is_root_of_machine() && rootless::cgroups(&layout).is_ok_and(|cgroups| !cgroups.can_run_systemd());
-        let init = settings.init.or_else(|| plain().then_some(Init::Agent));
-        Ok(Arc::new(Local {
-            program: self.program.clone(),
-            scope: context.scope,
-            subnet: settings.subnet,
-            uplink: settings.uplink,
-            init,
-            dialer: Arc::new(SwitchDialer::new(layout.clone())),
-            store: Store::new(&context.images),
-            baker: Arc::new(Baker::new(&self.program, &context.images, settings.mirror)),
-            layout,
-            starting: tokio::sync::Mutex::new(()),
-        }))
-    }
-
-    fn bakery(&self, context: BakeryContext) -> Result<Option<Arc<dyn Bakery>>, ProviderError> {
-        Ok(Some(Arc::new(Baker::new(&self.program, &context, None))))
-    }
-}
-
-struct Local {
+pub(crate) struct Local {
+    vms: Option<Vms>,
     program: PathBuf,
     scope: String,
     subnet: Subnet,
@@ -132,7 +63,7 @@ struct Local {
     starting: tokio::sync::Mutex<()>,
 }
 
-fn io_error(operation: &'static str, message: &str) -> impl FnOnce(io::Error) -> ProviderError {
+pub(crate) fn io_error(operation: &'static str, message: &str) -> impl FnOnce(io::Error) -> ProviderError {
     let message = message.to_owned();
     move |source| ProviderError::permanent(operation, message).source(source)
 }
@@ -142,6 +73,42 @@ fn image_error(error: StoreError) -> ProviderError {
 }
 
 impl Local {
+    /// With `vms`, this is the provider `qemu`.
+    pub(crate) fn open(program: &Path, context: OpenContext, vms: Option<Vms>) -> Result<Self, ProviderError> {
+        let (settings, diagnostics) = settings::read(context.settings.as_ref());
+        if let Some(diagnostic) = diagnostics.first() {
+            return Err(ProviderError::permanent("open", &diagnostic.message).hint(&diagnostic.hint));
+        }
+        let layout = Layout::new(&context.scope, &context.data_dir, &context.runtime_dir);
+        // systemd exits at once if it may not use cgroups; nodes then run only the agent, without systemd.
+        let plain =
+            || !is_root_of_machine() && rootless::cgroups(&layout).is_ok_and(|cgroups| !cgroups.can_run_systemd());
+        let init = settings.init.or_else(|| plain().then_some(Init::Agent));
+        let baker = Baker::new(program, &context.images, settings.mirror);
+        let baker = if vms.is_some() { baker.for_disks() } else { baker };
+        Ok(Self {
+            program: program.to_owned(),
+            vms,
+            scope: context.scope,
+            subnet: settings.subnet,
+            uplink: settings.uplink,
+            init,
+            dialer: Arc::new(SwitchDialer::new(layout.clone())),
+            store: baker.store.clone(),
+            baker: Arc::new(baker),
+            layout,
+            starting: tokio::sync::Mutex::new(()),
+        })
+    }
+
+    fn kind(&self) -> Kind {
+        if self.vms.is_some() { Kind::Vm } else { Kind::Sandbox }
+    }
+
+    fn cgroups(&self) -> Result<Cgroups, ProviderError> {
+        rootless::cgroups(&self.layout).map_err(io_error("read this machine's limits", "cannot read its cgroups"))
+    }
+
     /// The layers for a new machine; records that the machine uses them.
     fn layers(&self, request: &MachineRequest) -> Result<Layers, ProviderError> {
         let image = request.image.as_deref().unwrap_or(IMAGES[0]);
@@ -152,12 +119,16 @@ impl Local {
             ProviderError::permanent("create", format!("the image `{image}` has not been built"))
                 .hint(format!("build it: `muster image build {image}{with}`"))
         })?;
+        self.refer(&layers, request)?;
+        Ok(layers)
+    }
+
+    fn refer(&self, layers: &Layers, request: &MachineRequest) -> Result<(), ProviderError> {
         let id = record::machine_id(&request.name, &request.token);
         let folder = self.layout.machine(&id).0;
         let shown = format!("{}:{}", self.scope, request.name);
         let machine = MachineRef { scope: self.layout.name.clone(), machine: id.to_string(), shown, folder };
-        self.store.refer(&layers, &machine).map_err(image_error)?;
-        Ok(layers)
+        self.store.refer(layers, &machine).map_err(image_error)
     }
 
     /// Sends one request to the shepherd; `None` if none runs.
@@ -167,6 +138,10 @@ impl Local {
 
     /// Like `ask`, and passes open files along.
     async fn ask_with(&self, request: &Request, files: &[BorrowedFd<'_>]) -> io::Result<Option<Reply>> {
+        // A shepherd of an older version has no virtual machines.
+        if self.older_shepherd().is_some() {
+            return Ok(None);
+        }
         let stream = match connect(&self.layout.socket()).await {
             Ok(stream) => stream,
             Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused) => {
@@ -174,7 +149,10 @@ impl Local {
             }
             Err(error) => return Err(error),
         };
-        say(&stream, request, files).await?;
+        match self.kind() {
+            Kind::Sandbox => say(&stream, request, files).await?,
+            Kind::Vm => say(&stream, &Request::Vms(Box::new(request.clone())), files).await?,
+        }
         let ended = || io::Error::new(io::ErrorKind::ConnectionReset, "the shepherd exited during a request");
         hear(&stream).await?.map(|(reply, _)| Some(reply)).ok_or_else(ended)
     }
@@ -247,7 +225,11 @@ impl Local {
     fn list_from_disk(&self) -> io::Result<Vec<Machine>> {
         let records = record::read_all(&self.layout)?;
         let detail = || Some("stopped when this machine or the cluster's shepherd stopped".to_owned());
-        Ok(records.iter().map(|record| record.machine(MachineState::Stopped, detail())).collect())
+        Ok(records
+            .iter()
+            .filter(|record| record.kind() == self.kind())
+            .map(|record| record.machine(MachineState::Stopped, detail()))
+            .collect())
     }
 
     async fn order(&self, operation: &'static str, verb: Verb, id: &MachineId) -> Result<Reply, ProviderError> {
@@ -297,8 +279,7 @@ impl Local {
 
     fn remove_all(&self) -> io::Result<()> {
         remove_traces(&self.layout)?;
-        remove_tree(&self.layout.data)?;
-        sweep_refs_if_idle(&self.store)
+        remove_tree(&self.layout.data)
     }
 }
 
@@ -308,8 +289,8 @@ impl Provider for Local {
         Capabilities {
             stop_start: true,
             faults: true,
-            shared_folders: true,
-            concurrency_max: CONCURRENCY_MAX,
+            shared_folders: self.vms.is_none(),
+            concurrency_max: if self.vms.is_some() { vms::boots_max() } else { CONCURRENCY_MAX },
             visible_within: VISIBLE_WITHIN,
             repair_max: Repair::Replace,
         }
@@ -331,25 +312,38 @@ impl Provider for Local {
     }
 
     async fn preflight(&self, wanted: &[MachineBatch]) -> Result<(), ProviderError> {
-        let cgroups = rootless::cgroups(&self.layout)
-            .map_err(io_error("read this machine's limits", "cannot read its cgroups"))?;
+        self.preflight_report(wanted).await.map(drop)
+    }
+
+    async fn preflight_report(&self, wanted: &[MachineBatch]) -> Result<Vec<Finding>, ProviderError> {
+        let cgroups = self.cgroups()?;
         if let Some((message, hint)) = self.uplink.then(uplink::missing).flatten() {
             return Err(ProviderError::permanent("set up outbound network access", message).hint(hint));
+        }
+        if let Some(vms) = &self.vms {
+            self.check_for_vms()?;
+            return vms.preflight(&self.store, &cgroups, wanted).await;
         }
         wanted.iter().try_for_each(|batch| program::check(&self.program, batch.image.as_deref()))?;
         let machines = self.list(&Tags::new()).await?.len();
         let routes = self.identity().is_none_or(|shepherd| shepherd.routes);
         let room = Capacity { cgroups: &cgroups, data: &self.layout.data, subnet: &self.subnet, machines, routes };
-        capacity::check(wanted, self.init, &room)
+        capacity::check(wanted, self.init, &room).map(|()| Vec::new())
+    }
+
+    fn waiting_for(&self, id: &MachineId) -> Option<String> {
+        self.vms.as_ref().map(|_| self.boot_progress(id))
     }
 
     async fn create(&self, request: &MachineRequest) -> Result<Machine, ProviderError> {
         program::check(&self.program, request.image.as_deref())?;
-        let is_baked = request.image.as_deref().is_some_and(|image| image != IMAGES[0]);
+        let is_baked = self.vms.is_some() || request.image.as_deref().is_some_and(|image| image != IMAGES[0]);
         // Held until the machine's folder exists: from then on its reference to the image is valid.
         let _held = if is_baked { Some(self.store.hold().await.map_err(image_error)?) } else { None };
-        let layers = self.layers(request)?;
-        let request = request::order(request, layers.lower, self.init)?;
+        let request = match &self.vms {
+            Some(vms) => self.vm_order(vms, request)?,
+            None => request::order(request, self.layers(request)?.lower, self.init)?,
+        };
         match self.ask_or_start("create", (&Request::Create(request), &[])).await? {
             Reply::Machine(machine) => Ok(machine),
             Reply::Failed { message, hint } => Err(ProviderError::permanent("create", message).hint(hint)),
@@ -391,6 +385,9 @@ impl Provider for Local {
     }
 
     async fn resize(&self, id: &MachineId, size: &Size, tags: &Tags) -> Result<(), ProviderError> {
+        if self.vms.is_some() {
+            check_size(size, &self.cgroups()?)?;
+        }
         let request = Request::Resize { id: id.clone(), size: size.clone(), tags: tags.clone() };
         self.request("change the size", request, id).await.map(drop)
     }
@@ -410,8 +407,10 @@ impl Provider for Local {
 
     /// Also with `uplink`: nothing outside can connect to the nodes.
     fn private_network(&self) -> Option<PrivateNetwork> {
-        let id = self.layout.data.display().to_string();
-        Some(PrivateNetwork { id, description: "a private network on this machine".to_owned() })
+        let id = format!("{} {} {}", self.layout.data.display(), self.subnet, self.uplink);
+        let description = "a private network on this machine, which only `local` and `qemu` with the same `subnet` and \
+                           `uplink` share";
+        Some(PrivateNetwork { id, description: description.to_owned() })
     }
 
     async fn publish(&self, wanted: &[Publication]) -> Result<(), ProviderError> {
@@ -445,6 +444,10 @@ impl Provider for Local {
             .map_err(|error| ProviderError::permanent("read the console", "cannot read it").source(error).machine(id))
     }
 
+    fn snapshots(&self) -> Option<&dyn Snapshots> {
+        self.vms.as_ref().map(|_| self as &dyn Snapshots)
+    }
+
     fn faults(&self) -> Option<&dyn Faults> {
         Some(self)
     }
@@ -453,19 +456,29 @@ impl Provider for Local {
         Some(Arc::clone(&self.baker) as Arc<dyn Bakery>)
     }
 
+    /// The shepherd stays while the other provider has machines.
     async fn release(&self) -> Result<(), ProviderError> {
+        // Both providers of a cluster are released at once, and remove the same files.
+        static RELEASING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+        let _one = RELEASING.lock().await;
         let failed = || io_error("release", "cannot remove the shared files of the cluster's machines");
         let identity = self.identity();
-        if let Some(Reply::Busy) = self.ask(&Request::Shutdown).await.map_err(failed())? {
-            return Err(ProviderError::permanent("release", "there are still machines"));
-        }
-        if let Some(identity) = identity {
+        let reply = self.ask(&Request::Shutdown).await.map_err(failed())?;
+        let stays = matches!(reply, Some(Reply::Busy)) || self.older_shepherd().is_some();
+        if let Some(identity) = identity.filter(|_| !stays) {
             self.wait_end(&identity).await.map_err(failed())?;
         }
-        if record::read_all(&self.layout).map_err(failed())?.is_empty() {
-            return self.remove_all().map_err(failed());
+        if !self.list(&Tags::new()).await?.is_empty() {
+            return Err(ProviderError::permanent("release", "there are still machines"));
         }
-        Err(ProviderError::permanent("release", "there are still machines"))
+        if !stays && record::read_all(&self.layout).map_err(failed())?.is_empty() {
+            self.remove_all().map_err(failed())?;
+        }
+        self.vms
+            .as_ref()
+            .map_or(Ok(()), |vms| remove_tree(&vms.folder))
+            .and_then(|()| sweep_refs_if_idle(&self.store))
+            .map_err(failed())
     }
 }
 

@@ -1,0 +1,65 @@
+//! Registers the provider `local`.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use muster_doc::{Diagnostic, Tree};
+use muster_provider::{Bakery, BakeryContext, Factory, Finding, OpenContext, Provider, ProviderError, Scope};
+
+use crate::host::{doctor, orphans, rootless};
+use crate::image::{Baker, IMAGES, imported};
+use crate::provider::{Local, io_error};
+use crate::settings;
+
+#[derive(Debug, Clone)]
+pub struct LocalFactory {
+    /// The program that has the hidden commands `shepherd` and `node-init`: the running one, except in tests.
+    pub program: PathBuf,
+    /// The image folder, which may contain images imported by the user.
+    pub images: PathBuf,
+}
+
+#[async_trait]
+impl Factory for LocalFactory {
+    fn name(&self) -> &'static str {
+        "local"
+    }
+
+    fn check(&self, block: Option<&Tree>) -> Vec<Diagnostic> {
+        settings::read(block).1
+    }
+
+    fn images(&self) -> Option<Vec<String>> {
+        Some(IMAGES.into_iter().map(str::to_owned).chain(imported(&self.images)).collect())
+    }
+
+    fn is_here(&self) -> bool {
+        true
+    }
+
+    fn permitted(&self) -> Result<(), ProviderError> {
+        rootless::refusal().map_or(Ok(()), |refusal| {
+            let message = format!("unprivileged users cannot create nodes here: {}", refusal.reason);
+            Err(ProviderError::permanent("create a machine", message).hint(refusal.remedy))
+        })
+    }
+
+    fn examine(&self, state: &Path, images: &BakeryContext) -> Result<Vec<Finding>, ProviderError> {
+        let unreadable =
+            |source| ProviderError::permanent("examine this machine", "cannot read its state").source(source);
+        doctor::examine(state, images).map_err(unreadable)
+    }
+
+    fn forsaken(&self, state: &Path) -> Result<Vec<Scope>, ProviderError> {
+        orphans::find(state).map_err(io_error("find orphaned nodes", "cannot list processes"))
+    }
+
+    async fn open(&self, context: OpenContext) -> Result<Arc<dyn Provider>, ProviderError> {
+        Ok(Arc::new(Local::open(&self.program, context, None)?))
+    }
+
+    fn bakery(&self, context: BakeryContext) -> Result<Option<Arc<dyn Bakery>>, ProviderError> {
+        Ok(Some(Arc::new(Baker::new(&self.program, &context, None))))
+    }
+}

@@ -1,0 +1,55 @@
+//! Decides what to build for the image of a virtual machine.
+
+use muster_provider::{BakeRequest, BakedImage, BakeryContext};
+
+use super::{Baker, Make, Progress, check_names};
+use crate::host::rootless;
+use crate::image::error::BakeError;
+use crate::image::store::{base_key, layer_key};
+use crate::image::{DEBIAN_12, DISKS_FOLDER, disk, removal};
+use crate::vm::programs::{self, QEMU_IMG};
+
+pub(super) fn named(request: &BakeRequest) -> &str {
+    request.image.as_deref().unwrap_or(DEBIAN_12)
+}
+
+impl Baker {
+    /// A builder of disks that gets its layers from this one.
+    pub(crate) fn for_disks(self) -> Self {
+        let context =
+            BakeryContext { images_dir: self.store.folder.join(DISKS_FOLDER), cache_dir: self.store.cache.clone() };
+        let disks = Self::new(&self.program, &context, self.mirror.clone());
+        Self { layers: Some(Box::new(self)), ..disks }
+    }
+
+    pub(super) async fn make_disk(
+        &self,
+        layers: &Self,
+        request: &BakeRequest,
+        progress: Progress<'_>,
+    ) -> Result<BakedImage, BakeError> {
+        let (image, packages) = (named(request), &request.packages);
+        if let Some(found) = self.store.disk(image, packages)?.filter(|found| found.imported || !request.refresh)
+            && let Some(record) = self.store.record(&found.id)?
+        {
+            return Ok(self.store.describe(&record, &[])?);
+        }
+        check_names(packages)?;
+        programs::find(QEMU_IMG).map_err(|_| BakeError::NoQemuImg)?;
+        if !rootless::has_accounts() {
+            return Err(BakeError::OneAccount);
+        }
+        for store in [&self.store, &layers.store] {
+            store.prepare()?;
+            removal::sweep_if_idle(store).await?;
+        }
+        let _held = (self.store.hold().await?, layers.store.hold().await?);
+        let wish = self.wish(image, request);
+        let base = layers.ensure(&base_key(image), &wish, Make::Base, progress).await?.id;
+        let key = format!("boot-{}", layer_key(&base, &disk::boot_packages()));
+        let boot = layers.ensure(&key, &wish, Make::BootLayer(&base), progress).await?.id;
+        let lower = [layers.store.root(&boot), layers.store.root(&base)];
+        let record = self.ensure(&disk::store::key(packages), &wish, Make::Disk(&lower, packages), progress).await?;
+        Ok(self.store.describe(&record, &[])?)
+    }
+}

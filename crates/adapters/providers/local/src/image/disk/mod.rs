@@ -1,0 +1,76 @@
+//! Builds bootable disks for virtual machines: the base, a layer with the kernel and cloud-init, and the packages of a group.
+
+pub(crate) mod import;
+pub(crate) mod store;
+
+use std::collections::BTreeSet;
+use std::ffi::OsStr;
+use std::path::{Path, PathBuf};
+
+use muster_sys::mount;
+use muster_types::ByteSize;
+use nix::mount::{MntFlags, umount2};
+
+use crate::image::base::installed;
+use crate::image::layer::{self, Plan};
+use crate::image::order::Order;
+use crate::image::report::{WorkError, system, tell};
+use crate::image::runner::Runner;
+
+/// The name of the disk in the folder of its image.
+pub(crate) const FILE: &str = "disk.qcow2";
+/// The size of built disks.
+pub(crate) const BYTES: ByteSize = ByteSize(8 << 30);
+
+/// What a machine with its own kernel needs in addition to the base, and the tools that `ASSEMBLE` uses.
+const BOOT_PACKAGES: &str =
+    "linux-image-cloud-amd64 tiny-initramfs udev cloud-init grub-pc-bin grub-efi-amd64-bin mtools fdisk e2fsprogs";
+/// By default, the initramfs would get the drivers of the machine that builds it.
+const INITRAMFS: &str = "AUTO_MODULES=no\nMICROCODE=no\nINCLUDE_MODULES=virtio_pci,virtio_blk,virtio_net,virtio_rng\n";
+const ASSEMBLE: &str = include_str!("assemble.sh");
+const MOUNT_SEED: &str = include_str!("../../vm/guest/mount-seed.sh");
+
+pub(crate) fn boot_packages() -> BTreeSet<String> {
+    BOOT_PACKAGES.split(' ').map(str::to_owned).collect()
+}
+
+/// See `base::procedure`.
+pub(crate) fn procedure() -> String {
+    format!("{BYTES} {BOOT_PACKAGES} {INITRAMFS} {ASSEMBLE} {MOUNT_SEED}")
+}
+
+/// Builds the layer with the kernel, which all disks share.
+pub(crate) fn boot_layer(order: &Order, runner: &Runner<'_>, plan: &Plan<'_>) -> Result<(PathBuf, String), WorkError> {
+    let settings = order.work.join("upper/etc/tiny-initramfs");
+    fs_err::create_dir_all(&settings).map_err(system("make a folder"))?;
+    fs_err::write(settings.join("tiny-initramfs.conf"), INITRAMFS).map_err(system("configure the initramfs"))?;
+    layer::build(order, runner, plan)
+}
+
+/// Returns a raw disk in the work folder, and a description of its content.
+pub(crate) fn build(order: &Order, runner: &Runner<'_>, plan: &Plan<'_>) -> Result<(PathBuf, String), WorkError> {
+    let mut lower = plan.lower.to_vec();
+    if !plan.packages.is_empty() {
+        lower.insert(0, layer::build(order, runner, plan)?.0);
+        let unmounted = umount2(&order.work.join("root"), MntFlags::MNT_DETACH);
+        unmounted.map_err(|error| system("unmount the layer")(error.into()))?;
+    }
+    tell("writing the disk", "");
+    let folder = |name: &str| {
+        let path = order.work.join("disk").join(name);
+        fs_err::create_dir_all(&path).map(|()| path).map_err(system("make a folder"))
+    };
+    let (tree, tools, output) = (folder("tree")?, folder("tools")?, folder("output")?);
+    let lower: Vec<&Path> = lower.iter().map(PathBuf::as_path).collect();
+    mount::overlay_for_layer(&lower, &folder("upper")?, &folder("work")?, &tree)?;
+    // The image's own tools write the disk, from a second view of its files in which nothing else is mounted.
+    mount::bind(&tree, &tools)?;
+    layer::kernel_file_systems(&tools)?;
+    mount::bind(&tree, &folder("tools/run/tree")?)?;
+    mount::bind(&output, &folder("tools/run/output")?)?;
+    let bytes = BYTES.0.to_string();
+    let environment = [("MOUNT_SEED", OsStr::new(MOUNT_SEED)), ("DISK_BYTES", bytes.as_ref())];
+    let arguments = [tools.as_os_str(), "sh".as_ref(), "-c".as_ref(), ASSEMBLE.as_ref()];
+    runner.run("chroot", "writing the disk", &arguments, &environment)?;
+    Ok((output.join("disk"), format!("{}\n{}", procedure(), installed(&tree)?)))
+}

@@ -1,0 +1,42 @@
+//! Finds the images of virtual machines. They have a store of their own, in which each image is one file.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use muster_provider::ImageId;
+use muster_types::ByteSize;
+
+use crate::image::store::{Store, StoreError, imported_key, layer_key};
+use crate::image::{DEBIAN_12, disk};
+
+/// The folder of that store, in the one of sandbox nodes.
+pub(crate) const DISKS_FOLDER: &str = "qemu";
+
+#[derive(Debug)]
+pub(crate) struct DiskImage {
+    pub(crate) id: ImageId,
+    pub(crate) file: PathBuf,
+    /// As a machine sees it.
+    pub(crate) size: ByteSize,
+    pub(crate) imported: bool,
+}
+
+/// The key of a built disk. It does not depend on the layers, which may be removed afterwards.
+pub(crate) fn key(packages: &BTreeSet<String>) -> String {
+    layer_key(&ImageId(disk::procedure()), packages)
+}
+
+impl Store {
+    /// The image for a machine; `None` if it has not been built. Machines of imported images install their packages themselves.
+    pub(crate) fn disk(&self, image: &str, packages: &BTreeSet<String>) -> Result<Option<DiskImage>, StoreError> {
+        let record = match self.current(&imported_key(image))? {
+            None if image == DEBIAN_12 => self.current(&key(packages))?,
+            None => return Err(StoreError::UnknownDisk(image.to_owned())),
+            imported => imported,
+        };
+        let Some(record) = record else { return Ok(None) };
+        let file = self.root(&record.id).join(disk::FILE);
+        let size = disk::import::size(&file).map_err(StoreError::Read)?;
+        Ok(Some(DiskImage { id: record.id, file, size, imported: record.imported }))
+    }
+}

@@ -1,0 +1,77 @@
+//! Registers the provider `qemu`.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use muster_doc::{Diagnostic, Tree};
+use muster_provider::{
+    Bakery, BakeryContext, Factory, Finding, Helper, OpenContext, Provider, ProviderError, Size, Verdict,
+};
+
+use crate::factory::LocalFactory;
+use crate::image::{Baker, DEBIAN_12, DISKS_FOLDER, imported, is_disk};
+use crate::provider::Local;
+use crate::vm::preflight::Needs;
+use crate::vm::requests::{self, Vms};
+use crate::vm::spec::{self, Accelerator};
+use crate::vm::{guest, settings};
+
+/// Virtual machines share the shepherd, its folder and the base image with the sandbox nodes of this factory.
+#[derive(Debug, Clone)]
+pub struct QemuFactory(pub LocalFactory);
+
+#[async_trait]
+impl Factory for QemuFactory {
+    fn name(&self) -> &'static str {
+        "qemu"
+    }
+
+    fn check(&self, block: Option<&Tree>) -> Vec<Diagnostic> {
+        settings::read(block).1
+    }
+
+    fn images(&self) -> Option<Vec<String>> {
+        let own = imported(&self.0.images.join(DISKS_FOLDER));
+        Some(std::iter::once(DEBIAN_12.to_owned()).chain(own).collect())
+    }
+
+    fn recognises_image(&self, file: &Path) -> bool {
+        is_disk(file)
+    }
+
+    fn is_here(&self) -> bool {
+        true
+    }
+
+    fn mounts_folders(&self) -> bool {
+        false
+    }
+
+    fn permitted(&self) -> Result<(), ProviderError> {
+        self.0.permitted()
+    }
+
+    fn examine(&self, state: &Path, _images: &BakeryContext) -> Result<Vec<Finding>, ProviderError> {
+        let memory_bytes = spec::memory(&Size::default()).0;
+        let one = Needs { machines: 1, memory_bytes, disk_bytes: 0, uefi: true, accelerators: vec![Accelerator::Auto] };
+        // Most machines have no QEMU, and need none.
+        let optional = |finding: Finding| Finding { verdict: finding.verdict.min(Verdict::Gap), ..finding };
+        Ok(requests::examine(&one, state)?.into_iter().map(optional).collect())
+    }
+
+    async fn open(&self, context: OpenContext) -> Result<Arc<dyn Provider>, ProviderError> {
+        let data_dir = context.data_dir.with_file_name(self.0.name());
+        let settings = settings::shared(context.settings.as_ref());
+        let vms = Vms { settings: context.settings, folder: context.data_dir };
+        Ok(Arc::new(Local::open(&self.0.program, OpenContext { data_dir, settings, ..context }, Some(vms))?))
+    }
+
+    fn helpers(&self) -> &'static [Helper] {
+        &[Helper { name: "prepare-guest", run: guest::run_prepare }]
+    }
+
+    fn bakery(&self, context: BakeryContext) -> Result<Option<Arc<dyn Bakery>>, ProviderError> {
+        Ok(Some(Arc::new(Baker::new(&self.0.program, &context, None).for_disks())))
+    }
+}

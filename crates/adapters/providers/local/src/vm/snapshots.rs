@@ -1,0 +1,125 @@
+//! Takes, restores and removes snapshots of all disks of a virtual machine, inside their qcow2 files.
+//!
+//! A snapshot exists if the machine's index lists it. Parts that a crash has left in the disks are removed with the next change.
+
+use std::io;
+
+use muster_provider::Snapshot;
+use muster_types::Timestamp;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::layout::MachineFolder;
+use crate::vm::control::Vm;
+use crate::vm::disks::{self, qemu_img};
+use crate::vm::spec::VmSpec;
+
+/// Starts the names in the disks, which QEMU would otherwise take for its own numbers if they are digits.
+const PREFIX: &str = "muster-";
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Index {
+    /// Oldest first.
+    pub(crate) snapshots: Vec<Snapshot>,
+    /// Some disks may not have been reset to this snapshot yet.
+    restoring: Option<String>,
+}
+
+impl Index {
+    pub(crate) fn read(folder: &MachineFolder) -> io::Result<Self> {
+        match fs_err::read(folder.snapshots()) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
+            text => Ok(serde_json::from_slice(&text?)?),
+        }
+    }
+
+    fn write(&self, folder: &MachineFolder) -> io::Result<()> {
+        muster_stdx::write_atomic(&folder.snapshots(), &serde_json::to_vec(self)?, 0o600)
+    }
+
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.snapshots.iter().any(|snapshot| snapshot.name == name)
+    }
+}
+
+/// The snapshots of one machine, which must not be started or stopped meanwhile.
+pub(crate) struct Snapshots<'a> {
+    pub(crate) folder: &'a MachineFolder,
+    pub(crate) spec: &'a VmSpec,
+    /// While QEMU runs, nothing else may write to the disks.
+    pub(crate) running: Option<&'a Vm>,
+}
+
+impl Snapshots<'_> {
+    /// Keeps an existing snapshot of this name.
+    pub(crate) async fn create(&self, name: &str) -> io::Result<()> {
+        let mut index = self.finish_restoring().await?;
+        if index.has(name) {
+            return Ok(());
+        }
+        self.remove_unlisted(&index).await?;
+        if let Some(vm) = self.running {
+            let action = |drive: String| {
+                let data = json!({ "device": drive, "name": format!("{PREFIX}{name}") });
+                json!({ "type": "blockdev-snapshot-internal-sync", "data": data })
+            };
+            let actions: Vec<Value> = disks::drives(self.spec).into_iter().map(action).collect();
+            vm.execute("transaction", json!({ "actions": actions })).await?;
+        } else {
+            self.on_each_file("-c", name).await?;
+        }
+        index.snapshots.push(Snapshot { name: name.to_owned(), created_at: Timestamp::now() });
+        index.write(self.folder)
+    }
+
+    pub(crate) async fn remove(&self, name: &str) -> io::Result<()> {
+        let mut index = self.finish_restoring().await?;
+        index.snapshots.retain(|snapshot| snapshot.name != name);
+        index.write(self.folder)?;
+        self.remove_unlisted(&index).await
+    }
+
+    /// The snapshot must exist, and the machine must be stopped.
+    pub(crate) async fn restore(&self, name: &str) -> io::Result<()> {
+        Index { restoring: Some(name.to_owned()), ..Index::read(self.folder)? }.write(self.folder)?;
+        self.finish_restoring().await.map(drop)
+    }
+
+    /// Must be called before the disks are used, so that they are never from different times.
+    pub(crate) async fn finish_restoring(&self) -> io::Result<Index> {
+        let mut index = Index::read(self.folder)?;
+        if let Some(name) = index.restoring.take() {
+            self.on_each_file("-a", &name).await?;
+            index.write(self.folder)?;
+        }
+        Ok(index)
+    }
+
+    async fn on_each_file(&self, action: &str, name: &str) -> io::Result<()> {
+        for drive in disks::drives(self.spec) {
+            qemu_img(&["snapshot", action, &format!("{PREFIX}{name}")], &disks::file(self.folder, &drive)).await?;
+        }
+        Ok(())
+    }
+
+    async fn remove_unlisted(&self, index: &Index) -> io::Result<()> {
+        for drive in disks::drives(self.spec) {
+            let file = disks::file(self.folder, &drive);
+            let info = qemu_img(&["info", "--force-share", "--output=json"], &file).await?;
+            let info: Value = serde_json::from_slice(&info)?;
+            for stored in info["snapshots"].as_array().map(Vec::as_slice).unwrap_or_default() {
+                let stored = stored["name"].as_str().unwrap_or_default();
+                if stored.strip_prefix(PREFIX).is_none_or(|name| index.has(name)) {
+                    continue;
+                }
+                if let Some(vm) = self.running {
+                    let snapshot = json!({ "device": drive, "name": stored });
+                    vm.execute("blockdev-snapshot-delete-internal-sync", snapshot).await?;
+                } else {
+                    qemu_img(&["snapshot", "-d", stored], &file).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,52 @@
+//! Files and images with which virtual machines cannot work.
+
+use std::process::Command;
+
+use muster_testkit::{Running, Sandbox};
+
+use super::{PROGRAM, Place};
+
+#[test]
+fn impossible_machines_are_refused_before_anything_is_created() {
+    let Some(place) = Place::new(Sandbox::new(PROGRAM)) else { return };
+    for (groups, words) in [
+        ("vm: { image: host }", "has no image `host`"),
+        ("vm: { size: { memory: 900T } }", "the virtual machines need 900T"),
+        ("vm: { size: 16M }", "at least 128M"),
+        ("vm: { qemu: { disks: [1G] } }", "`disks: [8G, 1G]`"),
+        ("vm: { qemu: { uplink: true } }", "a setting of the whole cluster"),
+        ("vm: { qemu: { kernel: { file: /no/kernel } } }", "/no/kernel"),
+        ("vm: { mounts: { /srv: /usr } }", "are virtual machines"),
+        ("vm: {}\n  box: { provider: local }\nlocal: { subnet: 10.9.0.0/24 }", "the same `subnet`"),
+    ] {
+        place.groups(groups);
+        place.refuses("up", words);
+        assert_eq!(place.processes(""), [0; 0]);
+    }
+}
+
+#[test]
+fn a_disk_that_does_not_boot_fails_with_the_reason() {
+    let Some(place) = Place::new(Sandbox::new(PROGRAM)) else { return };
+    place.groups("vm: { image: small, size: 128M }");
+    place.refuses("up", "has no boot loader");
+    assert_eq!(place.processes("qemu-system"), [0; 0]);
+}
+
+#[test]
+fn only_complete_disks_are_imported() {
+    let Some(place) = Place::new(Sandbox::new(PROGRAM)) else { return };
+    let script = "for format in raw vdi vmdk; do qemu-img convert -O $format \"$0\" disk.$format; done; echo text >text; \
+                  qemu-img create -f qcow2 -F raw -b disk.raw overlay; head -c 600000 \"$0\" >truncated";
+    let mut make = Command::new("sh");
+    make.args(["-ec", script]).arg(place.qemu.disk()).current_dir(place.sandbox.work());
+    Running::start(make).wait().success();
+    for format in ["raw", "vdi", "vmdk"] {
+        place.muster(&format!("image import {format} disk.{format}")).success();
+    }
+    place.refuses("image import bad overlay", "depends on another file, disk.raw");
+    place.refuses("image import bad truncated", "damaged, or incomplete");
+    place.refuses("image import bad text --provider qemu", "is not a disk");
+    let listed = place.muster("image ls --provider qemu --json").success().json();
+    assert_eq!(listed["images"].as_array().unwrap().len(), 4, "{listed}");
+}
