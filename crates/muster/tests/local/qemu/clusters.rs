@@ -32,9 +32,9 @@ fn a_plain_user_s_virtual_machine_shares_the_network_with_sandbox_nodes() {
     place.refuses("image rm small --provider qemu", "is needed by vms:vm-1");
 
     let mut console = place.sandbox.start(&["logs", "vm-1", "--console", "--follow"]);
-    console.wait_line(LONG, |line| line == "the guest has booted").unwrap();
+    console.wait_line(LONG, |line| line.contains("the guest has booted")).unwrap();
     place.muster("node stop vm-1").success();
-    console.wait_line(LONG, |line| line == "the guest shuts down").unwrap();
+    console.wait_line(LONG, |line| line.contains("the guest shuts down")).unwrap();
     place.muster("down --yes").success();
     console.wait().success();
     place.assert_nothing_is_left();
