@@ -24,7 +24,12 @@ fn factories(paths: &Paths) -> Result<Vec<Arc<dyn Factory>>, Failure> {
         Arc::new(local.clone()),
         Arc::new(muster_provider_docker::DockerFactory::new(program.clone())),
         Arc::new(muster_provider_local::QemuFactory(local)),
-        Arc::new(muster_provider_ssh::SshFactory { program, config: ssh_config }),
+        Arc::new(muster_provider_ssh::SshFactory { program: program.clone(), config: ssh_config.clone() }),
+        Arc::new(muster_provider_ec2::Ec2Factory {
+            program,
+            ssh_config,
+            environment: muster_aws::Environment::of_process(),
+        }),
     ])
 }
 

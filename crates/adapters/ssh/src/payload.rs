@@ -74,6 +74,10 @@ impl Payload {
         &self.sha256
     }
 
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
     pub fn size(&self) -> u64 {
         self.size
     }

@@ -12,9 +12,11 @@ use parking_lot::Mutex;
 use tempfile::TempDir;
 
 use crate::ssh_hosts::TOOLS;
-use crate::{Inside, Network, can_make_networks, skipped, wait_for};
+use crate::{Inside, Network, Sandbox, can_make_networks, skipped, wait_for};
 
 const BOOT: &str = include_str!("cloud_machines.sh");
+const DEBIAN: &str = include_str!("cloud_debian.sh");
+const PACKAGES: &str = "cloud-init,curl,iproute2,mariadb-server,munge,slurm-client,slurmctld,slurmd,slurmdbd,sudo";
 const IMAGE: &str = include_str!("cloud_image.sh");
 const SUPERVISE: &str = include_str!("../../../adapters/ssh/src/install/supervise.sh");
 const BASE: &str = "base";
@@ -72,6 +74,29 @@ impl CloudMachines {
         self.owner.enter()
     }
 
+    /// Makes all machines boot Debian 12 with systemd, cloud-init and the packages of Slurm. Builds that system, so it must be
+    /// called before `enter`, with a sandbox that has the shared images.
+    pub fn use_debian(&self, sandbox: &Sandbox) {
+        let layers = [&["--with", PACKAGES][..], &[]].map(|packages| {
+            let build = sandbox.start(&[&["image", "build", "debian-12", "--json"], packages].concat());
+            let built = build.wait_within(Duration::from_mins(20)).success().json();
+            format!(
+                "{}/images/layers/{}/root",
+                crate::images().display(),
+                built["images"][0]["id"].as_str().unwrap_or_default()
+            )
+        });
+        fs_err::write(self.folder.path().join("layers"), layers.join(":")).expect(WRITABLE);
+        run(Command::new("find").args(["usr", "etc", "-mindepth", "1", "-delete"]).current_dir(self.image(None)));
+    }
+
+    /// Contains the control groups of machines with systemd.
+    fn cgroup(&self) -> PathBuf {
+        let unified = Path::new("/sys/fs/cgroup/unified");
+        let root = if unified.exists() { unified } else { Path::new("/sys/fs/cgroup") };
+        root.join(self.folder.path().file_name().unwrap_or_default())
+    }
+
     /// Lets the owner reach private addresses, as a VPN does.
     pub fn route_private(&self) {
         shell(&self.owner, "ip route add 10.92.0.0/16 via 10.92.0.1 dev cloud onlink");
@@ -111,6 +136,7 @@ impl CloudMachines {
         command.env("place", place).env("image", self.image(boot.image.filter(|_| self.image(boot.image).exists())));
         command.env("router", self.router.path()).env("link", &link).env("private", boot.private.to_string());
         command.env("public", boot.public.map(|address| address.to_string()).unwrap_or_default());
+        command.env("debian", DEBIAN).env("cgroup", self.cgroup().join(&link));
         command.stdin(Stdio::piped()).stdout(console.try_clone().expect(WRITABLE)).stderr(console);
         let process = command.spawn().expect("`unshare` can be started");
         self.running.lock().insert(boot.id.to_owned(), Running { process, link });
@@ -155,6 +181,9 @@ impl CloudMachines {
 impl Drop for CloudMachines {
     fn drop(&mut self) {
         self.running.lock().clear();
+        if self.cgroup().exists() {
+            run(Command::new("find").arg(self.cgroup()).args(["-type", "d", "-delete"]));
+        }
     }
 }
 

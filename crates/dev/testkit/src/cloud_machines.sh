@@ -1,6 +1,6 @@
 #!/bin/sh
 # One boot of a machine. It is the first process of its namespaces, and ends when its standard input is closed.
-# Expects `place`, `image`, `router`, `link`, `private` and `public`.
+# Expects `place`, `image`, `router`, `link`, `private`, `public` and the script `debian`.
 set -eu
 if [ ! -d "$place/upper" ]; then
     mkdir -p "$place/upper" "$place/work" "$place/root"
@@ -10,7 +10,9 @@ if [ ! -d "$place/upper" ]; then
     for folder in "$image"/*; do [ "$folder" = "$image/usr" ] || cp -a "$folder" .; done
     cp "$place/user-data" user-data
 fi
-mount -t overlay overlay -o "lowerdir=/,upperdir=$place/upper,workdir=$place/work" "$place/root"
+layers=/
+if [ -e "$place/../layers" ]; then layers=$(cat "$place/../layers"); fi
+mount -t overlay overlay -o "lowerdir=$layers,upperdir=$place/upper,workdir=$place/work" "$place/root"
 
 ip -batch - <<LINKS
 link add eth0 type veth peer name $link netns $router
@@ -29,8 +31,10 @@ LINKS
 : >"$place/wired"
 
 cd "$place/root"
-mount -t proc proc proc; mount --rbind /dev dev; mount -t tmpfs -o mode=755 tmpfs run; mount -t tmpfs tmpfs tmp
+mount -t proc proc proc; mount -t tmpfs -o mode=755 tmpfs run; mount -t tmpfs tmpfs tmp
 cat /proc/sys/kernel/random/uuid >run/boot_id; mount --bind run/boot_id proc/sys/kernel/random/boot_id
+if [ "$layers" != / ]; then eval "$debian"; fi
+mount --rbind /dev dev
 exec chroot . env -i PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin sh -c '
 trap "exit 0" TERM
 exec 3<&0 </dev/null

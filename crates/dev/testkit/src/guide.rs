@@ -1,8 +1,11 @@
 //! Reads documentation pages whose commands are run by tests.
 
 use std::process::Command;
+use std::time::Duration;
 
-use crate::{Output, Running, Sandbox};
+use crate::{Output, Running, Sandbox, wait_for};
+
+const BLOCK_TIMEOUT: Duration = Duration::from_mins(30);
 
 /// A fenced code block: the words after the opening fence, and the block's lines.
 pub struct Block<'a> {
@@ -39,26 +42,36 @@ pub fn missing<'a>(promised: &'a str, printed: &Output) -> Option<&'a str> {
     lines.find(|words| !printed.stdout.lines().chain(printed.stderr.lines()).any(|line| has(line, words)))
 }
 
-/// Writes the page's blocks `yaml file=NAME`, runs its blocks `sh`, and compares their output with the `text` that follows.
-pub fn follow(sandbox: &Sandbox, page: &str) {
-    let like = sandbox.command::<&str>(&[]);
-    let programs = sandbox.program().parent().expect("a program is in a folder").display();
-    let blocks = blocks(page);
+/// Writes the files of a page, runs its commands, and compares their output with the page. Returns the programs that the reader
+/// would leave running in other terminals.
+pub fn run(sandbox: &Sandbox, page: &str) -> Vec<Running> {
+    let (blocks, mut terminals) = (blocks(page), Vec::new());
     assert!(blocks.iter().any(|block| block.info == ["sh"]), "the page has no commands");
     for (at, block) in blocks.iter().enumerate() {
         match block.info.as_slice() {
             ["yaml", file] => drop(sandbox.write(file.trim_start_matches("file="), &block.text)),
+            ["sh", "terminal"] => {
+                let running = shell(sandbox, &format!("exec {}", block.text));
+                wait_for("its first message", BLOCK_TIMEOUT, || (!running.stderr().is_empty()).then_some(()));
+                terminals.push(running);
+            }
             ["sh"] => {
-                let mut bash = Command::new("bash");
-                bash.args(["-euo", "pipefail", "-c", &format!("PATH='{programs}':$PATH\n{}", block.text)]);
-                bash.current_dir(sandbox.work())
-                    .env_clear()
-                    .envs(like.get_envs().filter_map(|(name, value)| Some((name, value?))));
-                let printed = Running::start(bash).wait_within(std::time::Duration::from_mins(30)).success();
+                let printed = shell(sandbox, &block.text).wait_within(BLOCK_TIMEOUT).success();
                 let promised = blocks.get(at + 1).filter(|next| next.info == ["text"]);
-                assert_eq!(promised.and_then(|promised| missing(&promised.text, &printed)), None, "{printed}");
+                assert_eq!(promised.and_then(|next| missing(&next.text, &printed)), None, "{printed}");
             }
             _ => {}
         }
     }
+    terminals
+}
+
+/// Starts commands as a reader does: in the sandbox's folder, with `muster` on the path.
+pub fn shell(sandbox: &Sandbox, commands: &str) -> Running {
+    let (like, mut bash) = (sandbox.command::<&str>(&[]), Command::new("bash"));
+    bash.env_clear().envs(like.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    let folder = sandbox.program().with_file_name("");
+    bash.env("PATH", format!("{}:{}", folder.display(), std::env::var("PATH").unwrap_or_default()));
+    bash.args(["-euo", "pipefail", "-c", commands]).current_dir(sandbox.work());
+    Running::start(bash)
 }

@@ -3,7 +3,9 @@
 //! All functions panic when they fail: a test that cannot be set up has failed.
 
 mod cloud_machines;
+pub mod ec2;
 pub mod guide;
+mod http_mock;
 mod machine;
 mod network;
 mod python;
@@ -20,6 +22,7 @@ mod user;
 mod wait;
 
 pub use cloud_machines::{Boot, CloudMachines};
+pub use http_mock::{HttpMock, Received};
 pub use machine::{can_make_networks, can_make_nodes, can_make_nodes_as_plain_user, free_port};
 pub use network::{Inside, Network};
 pub use python::python;

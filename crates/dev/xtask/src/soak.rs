@@ -42,7 +42,7 @@ enum Work {
     Upgrade,
 }
 
-const SOAKS: [Soak; 15] = [
+const SOAKS: [Soak; 16] = [
     Soak {
         name: "kills",
         what: "Kills `up`, `scale`, `up --replace` and `down` of the real program on sandbox nodes (SIGKILL) at a \
@@ -81,6 +81,14 @@ const SOAKS: [Soak; 15] = [
         name: "containers",
         what: "Runs jobs of the Slurm example on Docker, from a Debian image without systemd, like the official one.",
         work: Work::Tests(&["--workspace", "--test", "docker", "guide::slurm"]),
+    },
+    Soak {
+        name: "ec2",
+        what: "Runs the contract suite, and the engine with processes that die, against a model of EC2 in simulated time. \
+               Requests and replies are lost, calls fail after their effect or are throttled, capacity comes and goes, and \
+               new resources are unknown and unlisted. No node may have two machines, and nothing may be left. Also runs \
+               the guide to Slurm on EC2, on machines with Debian, systemd and cloud-init.",
+        work: Work::Tests(&["--workspace", "--test", "ec2", "--", "simulated::", "to_slurm"]),
     },
     Soak {
         name: "store",

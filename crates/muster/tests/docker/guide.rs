@@ -38,7 +38,7 @@ fn every_command_of_the_guide_does_what_the_page_says() {
     assert!(Command::new("ip").args(["link", "set", "lo", "up"]).status().unwrap().success());
     let place = sandbox(&bench);
     place.write("examples/quickstart.yaml", include_str!("../../../../examples/quickstart.yaml"));
-    guide::follow(&place, include_str!("../../../../docs/guides/docker.md"));
+    guide::run(&place, include_str!("../../../../docs/guides/docker.md"));
 }
 
 /// Ordinary runs have only the first part.

@@ -216,7 +216,8 @@ fn user_data_is_shown_as_occopus_would_give_it() {
     let both = render(&["--any-address", "192.0.2.7,10.0.0.7", "--json"]).success().json();
     assert_eq!(both["nodes"][0]["user_data"].as_str().unwrap(), shown.stdout);
     assert!(both["nodes"][0]["document"].as_str().unwrap().contains("hostname: ping-sender-1"), "{both}");
-    let refused = place.muster(&["validate", file]).exits(65).stderr;
+    place.muster(&["validate", file]).success();
+    let refused = place.muster(&["plan", set("cloudsigma-ping").to_str().unwrap()]).exits(65).stderr;
     assert!(refused.contains("M0307") && refused.contains("--provider"), "{refused}");
     place.muster(&["validate", file, "--provider", "local", "--nodes", "/nonexistent"]).exits(65);
     let cluster = place.write("cluster.yaml", "cluster: a\ngroups: { web: {} }\n");

@@ -50,8 +50,6 @@ fn what_cannot_be_imported_is_told_with_its_place_and_nothing_is_written() {
     assert!(missing.stderr.contains("--nodes FILE"), "{missing}");
     let refused = place.muster(&[&from[..], &["--nodes", "nodes.yaml"]].concat()).exits(65);
     assert!(refused.stderr.contains("M0720") && refused.stderr.contains("`ibget`"), "{refused}");
-    let unknown = place.muster(&["import", "occopus", "infra.yaml", "--nodes", "nodes.yaml"]).exits(65);
-    assert!(unknown.stderr.contains("`ec2`") && unknown.stderr.contains("--provider"), "{unknown}");
     let none = place.muster(&["import", "occopus", &set(""), "--provider", "local"]).exits(64);
     assert!(none.stderr.contains("no infrastructure description"), "{none}");
     assert!(!place.work().join("cluster.yaml").exists() && !place.work().join("cloud-init").exists());

@@ -3,6 +3,7 @@
 mod banners;
 mod cli;
 mod docker;
+mod ec2;
 mod gossip;
 mod hosts;
 mod http;
@@ -48,6 +49,8 @@ enum Name {
     Exec(hosts::ExecArgs),
     /// `up` on 20 existing hosts, and adding a host to 1 and to 100
     Hosts(hosts::UpArgs),
+    /// 20, 50 and 100 nodes on the test server of EC2: time until ready, and calls
+    Ec2(ec2::Args),
     /// Our gossip agent compared with Serf's: memory, joins, events, failures and queries, with 10 and 30 agents
     Gossip(gossip::Args),
     /// Tasks per second, latency, and a million waiting tasks; compared with Celery, `xargs` and plain spawning
@@ -76,6 +79,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         Name::Cli(cli) => ("cli", cli::run(cli, &program)?),
         Name::Exec(exec) => ("exec", hosts::exec(exec, &program)?),
         Name::Hosts(up) => ("hosts", hosts::up(up, &program)?),
+        Name::Ec2(ec2) => ("ec2", ec2::run(ec2, &program)?),
         Name::Slurm(slurm) => ("slurm", slurm::run(slurm, &program)?),
         Name::Vms(vms) => ("vms", vms::run(vms, &program)?),
         Name::Gossip(gossip) => ("gossip", gossip::run(gossip, &program)?),

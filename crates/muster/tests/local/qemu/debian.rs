@@ -18,7 +18,7 @@ fn soak(file: &str) -> Option<Place> {
 fn the_guide_s_machines_use_lvm_nfs_and_snapshots() {
     let Some(place) = soak(&guide::blocks(GUIDE)[0].text) else { return };
     let begun = std::time::Instant::now();
-    guide::follow(&place.sandbox, GUIDE);
+    guide::run(&place.sandbox, GUIDE);
     figure("guide_s", begun.elapsed().as_secs());
 }
 

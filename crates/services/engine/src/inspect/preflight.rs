@@ -123,20 +123,22 @@ fn batches<'a>(providers: &Providers, plan: &Plan, desired: &'a [DesiredNode]) -
             Verb::Replace => moves(),
             _ => false,
         };
-        if !is_new {
+        // A replacement needs no more room, but a wrong image must be noticed before the old machine is removed.
+        let is_remote = || providers.named(&node.provider).is_ok_and(|provider| provider.boots_remotely());
+        if !(is_new || action.verb == Verb::Replace && is_remote()) {
             continue;
         }
         let batches = all.entry(&node.provider).or_default();
         let batch = MachineBatch {
-            count: 1,
+            count: usize::from(is_new),
             image: node.image.clone(),
             size: node.size.clone(),
             packages: node.packages.clone(),
             shared_folders: node.shared_folders.clone(),
             settings: node.settings.clone(),
         };
-        match batches.iter_mut().find(|known| MachineBatch { count: 1, ..(*known).clone() } == batch) {
-            Some(known) => known.count += 1,
+        match batches.iter_mut().find(|known| MachineBatch { count: batch.count, ..(*known).clone() } == batch) {
+            Some(known) => known.count += batch.count,
             None => batches.push(batch),
         }
     }

@@ -1,0 +1,15 @@
+# Installs the packages in the arguments, and removes what belongs to this one machine. Follows the functions for the agent.
+set -eu
+if command -v cloud-init >/dev/null; then cloud-init status --wait >/dev/null || true; fi
+if [ $# -gt 0 ]; then
+    export DEBIAN_FRONTEND=noninteractive
+    printf '#!/bin/sh\nexit 101\n' >/usr/sbin/policy-rc.d; chmod 755 /usr/sbin/policy-rc.d
+    apt-get -q -o DPkg::Lock::Timeout=300 update
+    apt-get -q -o DPkg::Lock::Timeout=300 install -y --no-install-recommends -- "$@"
+    apt-get clean
+    rm /usr/sbin/policy-rc.d
+fi
+ensure_init; stop_agent
+rm -rf "$data" /var/lib/muster-ssh/.ssh /etc/ssh/ssh_host_* /var/lib/cloud/scripts/per-boot/muster-expiry
+if command -v cloud-init >/dev/null; then cloud-init clean --logs; fi
+if [ -w /etc/machine-id ]; then : >/etc/machine-id; fi

@@ -1,0 +1,95 @@
+//! Makes instances terminate themselves when their cluster has expired.
+//!
+//! The time is a tag, which each instance reads from its metadata. So one call extends all of them, also stopped ones.
+
+use std::sync::Arc;
+
+use muster_cloud::Listing;
+use muster_provider::{Machine, MachineState};
+use muster_types::{SignedDuration, Timestamp};
+use parking_lot::Mutex;
+
+use crate::Result;
+use crate::instances::SPOT_TAG;
+use crate::notes::UNSEEN_MACHINE;
+use crate::query::{Query, one_tag};
+use crate::region::Region;
+
+pub(crate) const EXPIRES_TAG: &str = "muster.expires";
+/// In the user data of all machines, since a cluster can get an expiry later.
+pub(crate) const SCRIPT: &str = include_str!("expiry.sh");
+/// If the owner's machine is on, its complete removal comes first.
+const GRACE: SignedDuration = SignedDuration::from_mins(5);
+/// The tag that all instances have; no note if they have none.
+const NOTE: &str = "expires";
+const IDS_MAX: usize = 500;
+
+pub(crate) struct Expiry {
+    region: Arc<Region>,
+    tag: Mutex<Option<String>>,
+}
+
+impl Expiry {
+    pub(crate) fn new(region: Arc<Region>) -> Self {
+        Self { region, tag: Mutex::default() }
+    }
+
+    pub(crate) fn for_new_machine(&self) -> Result<Option<String>> {
+        let tag = self.tag.lock().clone();
+        if let (Some(tag), None) = (&tag, self.region.notes.get(NOTE)) {
+            self.region.notes.set(NOTE, tag)?;
+        }
+        Ok(tag)
+    }
+
+    pub(crate) async fn set(&self, listing: &Listing, time: Option<Timestamp>) -> Result<()> {
+        let Region { api, notes, .. } = &*self.region;
+        let tag = time.map(|time| format!("{:.0}", time.checked_add(GRACE).unwrap_or(time)));
+        self.tag.lock().clone_from(&tag);
+        if notes.get(NOTE) == tag || !self.region.is_used()? {
+            return Ok(());
+        }
+        notes.set(NOTE, "changing")?;
+        let mut machines: Vec<Machine> = listing.fresh().await?.into_iter().map(|found| found.machine).collect();
+        machines.retain(|machine| machine.state != MachineState::Removing);
+        for machine in &machines {
+            if machine.tags.contains_key(EXPIRES_TAG) != tag.is_some() {
+                self.switch(machine, tag.is_some()).await?;
+            }
+        }
+        for some in machines.chunks(IDS_MAX) {
+            let ids: Vec<&str> = some.iter().map(|machine| machine.id.as_str()).collect();
+            let query = match &tag {
+                Some(tag) => Query::new("CreateTags").tags("Tag", &one_tag(EXPIRES_TAG, tag)),
+                None => Query::new("DeleteTags").with("Tag.1.Key", EXPIRES_TAG),
+            };
+            api.call(&query.list("ResourceId", &ids)).await?;
+        }
+        // The next run repeats this for machines that are not listed yet.
+        match tag {
+            _ if !notes.unseen(UNSEEN_MACHINE).is_empty() => {}
+            Some(tag) => notes.set(NOTE, &tag)?,
+            None => notes.clear(NOTE),
+        }
+        Ok(())
+    }
+
+    /// Without an expiry, `poweroff` on a machine must keep its disk.
+    async fn switch(&self, machine: &Machine, expires: bool) -> Result<()> {
+        let about = |action| Query::new(action).with("InstanceId", &machine.id);
+        if expires {
+            self.region
+                .api
+                .call(&about("ModifyInstanceMetadataOptions").with("InstanceMetadataTags", "enabled"))
+                .await?;
+        }
+        if !machine.tags.contains_key(SPOT_TAG) {
+            let behaviour = if expires { "terminate" } else { "stop" };
+            self.region
+                .api
+                .call(&about("ModifyInstanceAttribute").with("InstanceInitiatedShutdownBehavior.Value", behaviour))
+                .await?;
+        }
+        Ok(())
+    }
+}

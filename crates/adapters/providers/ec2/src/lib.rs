@@ -1,0 +1,25 @@
+//! The provider `ec2`: machines of Amazon EC2, and of clouds with the same API. `docs/decisions/0044-ec2.md` gives the reasons.
+
+mod api;
+mod bakery;
+mod bucket;
+mod catalog;
+mod errors;
+mod expiry;
+mod factory;
+mod firewall;
+mod instances;
+mod launch;
+mod notes;
+mod preflight;
+mod provider;
+mod query;
+mod quota;
+mod region;
+mod resources;
+mod settings;
+
+pub use api::Transport;
+pub use factory::Ec2Factory;
+
+type Result<T> = std::result::Result<T, muster_provider::ProviderError>;

@@ -1,0 +1,139 @@
+//! Connects a cluster to its region and account, which stay the same for its life.
+
+use std::sync::Arc;
+
+use muster_aws::{AwsError, Config, Credentials, Environment, Keys};
+use muster_cloud::{AuthData, SCOPE_TAG, Scope};
+use muster_provider::{ProviderError, Tags};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::sync::OnceCell;
+
+use crate::Result;
+use crate::api::{Api, Transport};
+use crate::errors::ApiError;
+use crate::notes::Notes;
+use crate::query::Query;
+use crate::settings::Settings;
+
+/// Stored before the first resource is created.
+#[derive(Clone, Serialize, Deserialize)]
+struct Place {
+    region: String,
+    endpoint: String,
+    profile: String,
+    auth_data: Option<AuthData>,
+    jump: Option<String>,
+    account: Option<String>,
+}
+
+pub(crate) struct Region {
+    pub(crate) api: Api,
+    pub(crate) scope: Scope,
+    pub(crate) notes: Notes,
+    /// Those of the cluster.
+    pub(crate) settings: Settings,
+    place: Place,
+    account: OnceCell<Option<String>>,
+}
+
+impl Region {
+    /// Sends no request. `settings`: `None` if the cluster's state was lost.
+    pub(crate) fn open(
+        scope: Scope,
+        settings: Option<Settings>,
+        mut environment: Environment,
+        transport: Option<Arc<dyn Transport>>,
+    ) -> Result<Self> {
+        let failed = |error: AwsError| ApiError::unanswered("read the settings of AWS", error).error;
+        let earlier: Option<Place> = scope.recall()?;
+        let (auth_data, jump) = earlier.clone().map(|place| (place.auth_data, place.jump)).unwrap_or_default();
+        let settings =
+            settings.unwrap_or_else(|| Settings { auth_data: auth_data.clone(), jump, ..Settings::default() });
+        let auth_data = settings.auth_data.as_ref().map(|named| named.or_file_of(auth_data.as_ref()).located());
+        if auth_data.is_some() {
+            // Occopus uses neither the variables nor the files of AWS.
+            environment
+                .variables
+                .retain(|name, _| name != "HOME" && (!name.starts_with("AWS_") || name == "AWS_CA_BUNDLE"));
+        } else if let Some(earlier) = &earlier {
+            environment.variables.entry("AWS_PROFILE".to_owned()).or_insert_with(|| earlier.profile.clone());
+        }
+        let config = Config::load(environment, settings.profile.as_deref()).map_err(failed)?;
+        let region = settings.region.as_deref().or(earlier.as_ref().map(|place| place.region.as_str()));
+        let region = region.map_or_else(|| config.region(), Ok).map_err(failed)?.to_owned();
+        if let Some(earlier) = earlier.as_ref().filter(|earlier| earlier.region != region) {
+            let message = format!("the cluster is in {}, and cannot move to {region}", earlier.region);
+            return Err(ProviderError::permanent("open", message).hint("remove it with `muster down` first"));
+        }
+        let endpoint = settings.endpoint.as_deref().map(url).or(earlier.map(|place| place.endpoint));
+        let endpoint = endpoint.unwrap_or_else(|| config.endpoint("ec2", &region));
+        let mut credentials = Credentials::new(config.clone(), &region);
+        if let Some(auth_data) = &auth_data {
+            credentials = credentials.with_keys(keys_of(auth_data)?, "auth_data.yaml");
+        }
+        let transport = match transport {
+            Some(transport) => transport,
+            None => Arc::new(config.http_client().map_err(failed)?),
+        };
+        let (profile, jump) = (config.profile().to_owned(), settings.jump.clone());
+        let place =
+            Place { region: region.clone(), endpoint: endpoint.clone(), profile, auth_data, jump, account: None };
+        let api =
+            Api { transport, config, credentials, region, endpoint, rates: Mutex::default(), clock: Mutex::default() };
+        Ok(Self { api, notes: Notes(scope.folder().to_owned()), scope, settings, place, account: OnceCell::new() })
+    }
+
+    pub(crate) async fn account(&self) -> Option<&str> {
+        self.account.get_or_init(|| self.api.account()).await.as_deref()
+    }
+
+    /// Whether anything may have been created.
+    pub(crate) fn is_used(&self) -> Result<bool> {
+        Ok(self.scope.recall::<Place>()?.is_some())
+    }
+
+    /// Must be called before anything is created.
+    pub(crate) async fn remember(&self) -> Result<()> {
+        let account = match self.scope.recall::<Place>()? {
+            Some(earlier) => earlier.account,
+            None => self.account().await.map(str::to_owned),
+        };
+        self.scope.remember(&Place { account, ..self.place.clone() })
+    }
+
+    /// With the credentials of another account, the cluster would seem to be gone.
+    pub(crate) async fn check_account(&self) -> Result<()> {
+        let Some(expected) = self.scope.recall::<Place>()?.and_then(|place| place.account) else { return Ok(()) };
+        let Some(other) = self.account().await.filter(|found| *found != expected) else { return Ok(()) };
+        let message = format!("the cluster is in the account {expected}, but the credentials belong to {other}");
+        Err(ProviderError::permanent("list", message).hint("check AWS_PROFILE and AWS_ACCESS_KEY_ID"))
+    }
+
+    /// A call that lists only resources of this cluster.
+    pub(crate) fn own(&self, action: &'static str) -> Query {
+        Query::new(action).having_tag(SCOPE_TAG, self.scope.id())
+    }
+
+    /// The tags of all its resources.
+    pub(crate) fn tags(&self) -> Tags {
+        let mut tags = self.settings.tags.clone();
+        tags.insert(SCOPE_TAG.to_owned(), self.scope.id().to_owned());
+        tags
+    }
+}
+
+fn url(endpoint: &str) -> String {
+    if endpoint.contains("://") { endpoint.to_owned() } else { format!("https://{endpoint}") }
+}
+
+fn keys_of(auth_data: &AuthData) -> Result<Keys> {
+    let values = auth_data.credentials()?;
+    let (id, secret) = values.get("accesskey").zip(values.get("secretkey")).ok_or_else(|| {
+        ProviderError::permanent(
+            "read the credentials",
+            "the entry in auth_data.yaml needs `accesskey` and `secretkey`",
+        )
+    })?;
+    Ok(Keys::new(id.expose(), secret.expose(), None))
+}

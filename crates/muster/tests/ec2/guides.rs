@@ -1,0 +1,76 @@
+//! Runs the commands of the guides against the test server.
+
+use std::net::Ipv4Addr;
+use std::process::Command;
+
+use muster_testkit::{Boot, CloudMachines, count, guide, wait_for};
+
+use crate::{LIMIT, User, assert_says, sandbox};
+
+const EC2: &str = include_str!("../../../../docs/guides/ec2.md");
+const HYBRID: &str = include_str!("../../../../docs/guides/hybrid.md");
+/// With a `puppet` that records its arguments.
+const PUPPET: &str = r##"groups:
+  web:
+    cloud_init:
+      puppet: { install: false, start_service: false, exec: true }
+      write_files: [{ path: /usr/bin/puppet, permissions: '0755', content: "#!/bin/sh\necho $* >>/srv/calls\necho /srv\n" }]"##;
+
+/// The image with Slurm and cloud-init takes minutes to build, so only the soak has it. Other runs use a smaller recipe.
+#[test]
+fn from_an_empty_account_to_slurm_and_back() {
+    if count(true, false) {
+        let Some(user) = User::with_image() else { return };
+        let page = EC2.replace("slurm/head", "hello").replace("slurm/compute", "hello");
+        guide::run(&user.sandbox, &page.replace("head-1 -- srun -N 2", "'compute-[1-2]' --"));
+        return user.assert_nothing_left();
+    }
+    let (sandbox, Some(machines)) = (sandbox().with_images(), CloudMachines::new()) else { return };
+    machines.use_debian(&sandbox);
+    let user = User::of(sandbox, machines);
+    guide::run(&user.sandbox, EC2);
+    user.assert_nothing_left();
+
+    // Also on a built image, cloud-init runs the user data, and the modules that are left to it.
+    user.file(PUPPET);
+    user.muster("image build --provider ec2").success();
+    assert_says(&user.muster("up").success(), "with the agent");
+    assert_says(&user.muster("exec web-1 -- cat /srv/calls").success(), "agent --test");
+}
+
+#[test]
+fn workers_join_a_head_on_another_provider_while_tasks_are_queued() {
+    let Some(user) = User::with_image() else { return };
+    assert!(HYBRID.contains(include_str!("../../../../examples/hybrid.yaml")));
+    let work = user.sandbox.work();
+    assert!(
+        Command::new("ssh-keygen")
+            .args(["-qt", "ed25519", "-N", "", "-f"])
+            .arg(work.join("key"))
+            .status()
+            .unwrap()
+            .success()
+    );
+    let key = fs_err::read_to_string(work.join("key.pub")).unwrap();
+    let script =
+        format!("mkdir -p /root/.ssh; : >/root/.bashrc; echo '{key}' >/root/.ssh/authorized_keys; echo prepared");
+    let (private, public) = (Ipv4Addr::new(10, 92, 0, 9), Some(Ipv4Addr::new(10, 91, 0, 9)));
+    let machines = user.cloud.machines();
+    machines.boot(&Boot { id: "head", private, public, user_data: script.as_bytes(), image: Some("ami-agent") });
+    wait_for("the head", LIMIT, || {
+        ["prepared", "listening"].iter().all(|word| machines.console("head").contains(word)).then_some(())
+    });
+    let config = format!(
+        "Host head.example.org\nHostName 10.91.0.9\nUser root\nIdentityFile {0}/key\nUserKnownHostsFile {0}/known\nStrictHostKeyChecking accept-new\n",
+        work.display()
+    );
+    let config = user.sandbox.write("../home/.ssh/config", &config);
+    let page = HYBRID
+        .replace("subnet-0a1b2c3d", "subnet-a\n  jump: head.example.org\n  public_ip: false")
+        .replace("\ngroups:", &format!("\nssh: {{ config: {} }}\ngroups:", config.display()));
+    let (work, removal) = page.split_once("## Remove it").unwrap();
+    let _controller = guide::run(&user.sandbox, &work.replace("idle: 10m", "idle: 1s"));
+    wait_for("the idle worker to be removed", LIMIT, || user.cloud.model().node("burst-1").is_none().then_some(()));
+    guide::run(&user.sandbox, removal);
+    user.assert_nothing_left();
+}

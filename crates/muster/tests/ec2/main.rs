@@ -1,0 +1,65 @@
+//! The provider `ec2`: in simulated time with a failing API, and as the whole program with machines that run real agents.
+
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+
+mod clusters;
+mod credentials;
+mod guides;
+mod occopus;
+mod simulated;
+
+use std::time::Duration;
+
+use muster_testkit::ec2::Ec2Server;
+use muster_testkit::{CloudMachines, Inside, Output, Sandbox};
+
+const LIMIT: Duration = Duration::from_mins(2);
+
+/// A user with an account. The sandbox is dropped first, because it removes its clusters.
+struct User {
+    sandbox: Sandbox,
+    _inside: Inside,
+    cloud: Ec2Server,
+}
+
+fn sandbox() -> Sandbox {
+    Sandbox::new(muster_testkit::stripped(env!("CARGO_BIN_EXE_muster"), env!("CARGO_TARGET_TMPDIR")))
+}
+
+impl User {
+    fn of(sandbox: Sandbox, machines: CloudMachines) -> Self {
+        let cloud = Ec2Server::start(machines);
+        cloud.configure(&sandbox);
+        Self { sandbox, _inside: cloud.machines().enter(), cloud }
+    }
+
+    fn new() -> Option<Self> {
+        Some(Self::of(sandbox(), CloudMachines::new()?))
+    }
+
+    /// Saves the transfers of the agent.
+    fn with_image() -> Option<Self> {
+        Self::new().inspect(|user| user.cloud.add_image_with_agent(user.sandbox.program()))
+    }
+
+    fn file(&self, rest: &str) {
+        self.sandbox.write("cluster.yaml", &format!("cluster: demo\nprovider: ec2\n{rest}\n"));
+    }
+
+    fn muster(&self, words: &str) -> Output {
+        self.sandbox.start(&words.split(' ').collect::<Vec<_>>()).wait_within(LIMIT)
+    }
+
+    fn instance(&self, node: &str) -> muster_testkit::ec2::Resource {
+        self.cloud.model().node(node).unwrap()
+    }
+
+    fn assert_nothing_left(&self) {
+        assert_eq!(self.cloud.model().leftovers(), Vec::<String>::new());
+    }
+}
+
+#[track_caller]
+fn assert_says(output: &Output, lines: &str) {
+    assert_eq!(muster_testkit::guide::missing(lines, output), None, "{output}");
+}

@@ -1,0 +1,208 @@
+//! The contract suite and crashes of the engine, against the model of EC2 in simulated time.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures_util::future::try_join_all;
+use muster_aws::Environment;
+use muster_cloud::NoAccess;
+use muster_cloud_sim::Cloud;
+use muster_cloud_sim::dice::Dice;
+use muster_http_api::{HeaderMap, HttpError, Request, Response};
+use muster_provider::contract::{self, Fixture, Outcome};
+use muster_provider::{BakeryContext, Credentials, MachineRequest, OpenContext, Provider, Size, Tags};
+use muster_provider_ec2::{Ec2Factory, Transport};
+use muster_testkit::ec2::Ec2;
+use muster_testkit::{count, figure};
+use muster_types::{ClientToken, NodeName, Redacted};
+use parking_lot::Mutex;
+use tempfile::TempDir;
+use tokio::time::{Instant, sleep};
+
+#[derive(Clone)]
+struct Simulated(Arc<Shared>);
+
+struct Shared {
+    model: Mutex<Ec2>,
+    dice: Dice,
+    begun: Instant,
+    has_faults: AtomicBool,
+    /// How many more calls may fail.
+    faults_left: AtomicU8,
+    folder: TempDir,
+}
+
+impl Simulated {
+    fn new(seed: u64) -> Self {
+        let (dice, mut model) = (Dice::new(seed), Ec2::default());
+        model.boot = Duration::from_secs(dice.pick(&[0, 2, 15]));
+        model.hidden = Duration::from_millis(dice.pick(&[0, 300, 1000, 20_000]));
+        Self(Arc::new(Shared {
+            model: Mutex::new(model),
+            dice,
+            begun: Instant::now(),
+            has_faults: AtomicBool::new(false),
+            faults_left: AtomicU8::new(u8::MAX),
+            // In memory, since the provider flushes its files.
+            folder: TempDir::new_in("/dev/shm").unwrap(),
+        }))
+    }
+
+    fn provider(&self) -> Arc<dyn Provider> {
+        let folder = self.0.folder.path();
+        let variables = [("AWS_ACCESS_KEY_ID", "id"), ("AWS_SECRET_ACCESS_KEY", "secret")];
+        let environment =
+            Environment { variables: variables.map(|(name, value)| (name.into(), value.into())).into(), dmi: None };
+        let settings =
+            "{ region: test-1, endpoint: 'http://ec2.invalid', instance_type: [t3.small, t3.medium], spot: true }";
+        let context = OpenContext {
+            scope: "demo".to_owned(),
+            settings: muster_doc::parse(&mut muster_doc::SourceMap::default(), "settings", settings).0,
+            credentials: Credentials::new(),
+            data_dir: folder.join("ec2"),
+            runtime_dir: folder.into(),
+            images: BakeryContext { images_dir: folder.into(), cache_dir: folder.into() },
+        };
+        let factory = Ec2Factory { program: "muster".into(), ssh_config: None, environment };
+        factory.open_with(context, Arc::new(self.clone()), |listing| Arc::new(NoAccess(listing))).unwrap()
+    }
+}
+
+#[async_trait]
+impl Transport for Simulated {
+    async fn send(&self, request: Request) -> Result<Response, HttpError> {
+        let Shared { model, dice, begun, has_faults, faults_left, .. } = &*self.0;
+        let is_failing =
+            has_faults.load(Ordering::Relaxed) && faults_left.load(Ordering::Relaxed) > 0 && dice.once_in(6);
+        faults_left.fetch_sub(is_failing.into(), Ordering::Relaxed);
+        let call = || model.lock().call(begun.elapsed(), &request.body);
+        sleep(dice.milliseconds(50)).await;
+        let answer = match is_failing.then(|| dice.roll(4)) {
+            None => Some(call()),
+            Some(0) => Some(Ec2::error("RequestLimitExceeded")),
+            Some(1) => None,
+            Some(fault) => {
+                call();
+                (fault == 2).then(|| Ec2::error("InternalError"))
+            }
+        };
+        sleep(dice.milliseconds(200)).await;
+        let (status, body) =
+            answer.ok_or_else(|| HttpError::Broken { place: "the model".to_owned(), source: "lost".into() })?;
+        Ok(Response { status: status.try_into().unwrap(), headers: HeaderMap::new(), body: body.into() })
+    }
+}
+
+impl Cloud for Simulated {
+    /// Capacity comes and goes between processes. The last alternative always has some.
+    fn open(&self) -> impl Future<Output = Arc<dyn Provider>> {
+        let all = ["t3.small test-1a", "t3.small test-1b", "t3.medium test-1a"].map(str::to_owned);
+        self.0.model.lock().full = all.into_iter().filter(|_| self.0.dice.once_in(2)).collect();
+        std::future::ready(self.provider())
+    }
+
+    fn set_faults(&self, on: bool) {
+        self.0.has_faults.store(on, Ordering::Relaxed);
+    }
+
+    fn machines(&self) -> Vec<String> {
+        self.0.model.lock().instances().map(|found| found.tags["muster.name"].clone()).collect()
+    }
+
+    fn leftovers(&self) -> Vec<String> {
+        self.0.model.lock().leftovers()
+    }
+}
+
+fn request(number: usize) -> MachineRequest {
+    MachineRequest {
+        name: NodeName::new(format!("web-{number}")).unwrap(),
+        token: ClientToken::new(number.to_string()),
+        user_data: Redacted::new(String::new()),
+        tags: Tags::new(),
+        size: Size::default(),
+        image: None,
+        settings: None,
+        packages: BTreeSet::new(),
+        shared_folders: BTreeSet::new(),
+        host_folders: Vec::new(),
+    }
+}
+
+/// `MUSTER_SEED` selects one.
+fn for_seeds<F: Future<Output = ()>>(name: &str, test: impl Fn(u64) -> F) {
+    let seeds =
+        std::env::var("MUSTER_SEED").map_or(0..=count(99, 9999), |seed| seed.parse().map(|seed| seed..=seed).unwrap());
+    for seed in seeds.clone() {
+        tokio::runtime::Builder::new_current_thread()
+            .enable_time()
+            .start_paused(true)
+            .build()
+            .unwrap()
+            .block_on(test(seed));
+    }
+    figure(name, seeds.count());
+}
+
+#[test]
+fn crashes_and_faults_leave_no_duplicate_and_no_leftover() {
+    for_seeds("crash-seeds", async |seed| muster_cloud_sim::run(seed, &Simulated::new(seed)).await);
+}
+
+#[test]
+fn the_contract_holds_with_faults() {
+    // Simulated machines run no programs and cannot be frozen.
+    let mut cases = contract::names();
+    cases.retain(|case| {
+        !["answers", "keep_the_data", "outlives", "killed", "paused", "cut_off"].iter().any(|word| case.contains(word))
+    });
+    for_seeds("contract-seeds", async |seed| {
+        let (cloud, case) = (Simulated::new(seed), cases[usize::try_from(seed).unwrap() % cases.len()]);
+        cloud.set_faults(true);
+        // The suite does not repeat calls as the engine does, and the provider tries each four times.
+        cloud.0.faults_left.store(3, Ordering::Relaxed);
+        let (reopening, left) = (cloud.clone(), cloud.clone());
+        let fixture = Fixture { limit: Duration::from_hours(1), ..Fixture::new(cloud.open().await, request(1)) }
+            .reopen(Arc::new(move || Box::pin(std::future::ready(Ok(reopening.provider())))))
+            .leftovers(move || left.leftovers());
+        let outcome = contract::run_case(case, fixture).await.outcome;
+        assert_eq!((outcome, cloud.leftovers()), (Outcome::Passed, Vec::new()), "seed {seed}: {case}");
+    });
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hundred_machines_run_within_90_simulated_seconds_under_the_rate_limit() {
+    let cloud = Simulated::new(0);
+    {
+        let mut model = cloud.0.model.lock();
+        (model.boot, model.hidden, model.limits_rate) = (Duration::from_secs(15), Duration::ZERO, true);
+    }
+    let provider = cloud.provider();
+    try_join_all(
+        (1..=100).map(async |number| provider.wait_running(&provider.create(&request(number)).await?.id).await),
+    )
+    .await
+    .unwrap();
+    assert_eq!(cloud.machines().len(), 100);
+    assert!(cloud.0.begun.elapsed() < Duration::from_secs(90), "{:?}", cloud.0.begun.elapsed());
+    figure("simulated-seconds-for-100", cloud.0.begun.elapsed().as_secs());
+}
+
+#[tokio::test(start_paused = true)]
+async fn types_and_zones_are_tried_in_order() {
+    let cloud = Simulated::new(0);
+    for (number, expected) in
+        ["t3.small test-1a", "t3.small test-1b", "t3.medium test-1a", "t3.medium test-1b"].iter().enumerate()
+    {
+        let name = cloud.provider().create(&request(number)).await.unwrap().name;
+        let found = cloud.0.model.lock().node(name.as_str()).unwrap();
+        assert_eq!([found.get("instanceType"), found.get("placement/availabilityZone")].join(" "), *expected);
+        assert_eq!(found.get("imageId"), "ami-new");
+        cloud.0.model.lock().full.insert((*expected).to_owned());
+    }
+    let error = cloud.provider().create(&request(9)).await.unwrap_err();
+    assert!(!error.is_temporary() && error.message.starts_with("no capacity for t3.small in test-1a"), "{error}");
+}
