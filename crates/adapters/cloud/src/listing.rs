@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use muster_provider::{Machine, ProviderError, Tags};
+use muster_provider::{Machine, PUBLIC_ADDRESS_TAG, ProviderError, Tags};
 use muster_types::MachineId;
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
@@ -169,7 +169,11 @@ impl Listing {
     }
 
     pub(crate) async fn with_tags(&self, tags: &Tags) -> Result<Vec<Machine>> {
-        let machines = self.fresh().await?.into_iter().map(|found| found.machine);
+        let machines = self.fresh().await?.into_iter().map(|CloudMachine { mut machine, public, .. }| {
+            let public = public.filter(|address| !machine.addresses.contains(address));
+            machine.tags.extend(public.map(|address| (PUBLIC_ADDRESS_TAG.to_owned(), address.to_string())));
+            machine
+        });
         Ok(machines.filter(|machine| tags.iter().all(|(key, value)| machine.tags.get(key) == Some(value))).collect())
     }
 

@@ -132,7 +132,7 @@ impl Routes {
     }
 
     async fn connect_once(&self, address: SocketAddr) -> io::Result<TcpStream> {
-        let (machine, route) = self.locate(address.ip()).await?;
+        let (_, route) = self.locate(address.ip()).await?;
         let mut direct = Box::pin(self.open(&route, address.port()));
         if route.through.is_some() {
             return direct.await;
@@ -140,12 +140,17 @@ impl Routes {
         if let Ok(result) = timeout(DIRECT_FIRST, &mut direct).await {
             return result;
         }
-        let itself = self.logins.target(&machine.machine.id, route.address, None);
-        let forwarded = Route { address: address.ip(), through: Some(itself.host) };
+        let forwarded = async {
+            // An outdated public address is silent, too.
+            self.listing.recent().await.ok();
+            let (machine, route) = self.locate(address.ip()).await?;
+            let itself = self.logins.target(&machine.machine.id, route.address, route.through.as_deref());
+            self.open(&Route { address: address.ip(), through: Some(itself.host) }, address.port()).await
+        };
         tokio::select! {
             // One connection is enough, and the other attempt has sent nothing.
             result = direct => result,
-            result = self.open(&forwarded, address.port()) => result,
+            result = forwarded => result,
         }
     }
 }

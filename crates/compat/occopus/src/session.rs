@@ -207,7 +207,8 @@ impl Session {
         for node in status.nodes.iter().filter(|node| !node.id.is_empty()) {
             instances.entry(node.group.to_string()).or_default().push(InstanceReport {
                 id: node_id(id, &node.name),
-                addresses: node.addresses.clone(),
+                // Occopus lists the public address first.
+                addresses: node.addresses.iter().rev().cloned().collect(),
                 state: state(node.phase),
                 machine: node.id.clone(),
             });

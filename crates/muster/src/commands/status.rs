@@ -66,7 +66,7 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
         vec![
             node.name.to_string(),
             context.printer.data_tone(node.phase.as_str(), tone(node.phase)),
-            node.addresses.first().cloned().unwrap_or_default(),
+            node.addresses.join(","),
             age(node.since),
             why,
         ]

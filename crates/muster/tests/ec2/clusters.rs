@@ -127,6 +127,11 @@ fn expiry_and_firewall_follow_the_file_and_an_expired_machine_ends_by_itself() {
     let rules: String = user.cloud.model().resources.iter().flat_map(|found| found.rules.clone()).collect();
     assert!(rules.contains("10.91.0.0/24") && !rules.contains("0.0.0.0/0"), "{rules}");
 
+    // A mistake in the file is found before the machine is replaced.
+    user.file("expires: 1h\ngroups: { web: { image: ami-typo } }");
+    assert_says(&user.muster("up --yes"), "FAILED image");
+    assert_eq!(user.muster("status --json").json()["nodes"][0]["addresses"][1], first.get("ipAddress"));
+
     // A boot makes it read the time at once.
     user.cloud.model().find(&first.id).unwrap().tags.insert(TAG.to_owned(), "2020-01-01T00:00:00Z".to_owned()).unwrap();
     user.cloud.model().change("RebootInstances", &first.id).unwrap();
@@ -163,4 +168,15 @@ fn an_interruption_notice_drains_and_replaces_the_node() {
     assert_eq!(user.muster("task submit --wait -- hostname").success().stdout, "hand-1\n");
     assert_says(&user.muster("logs").success(), "hand-1: drain: done");
     controller.kill();
+}
+
+#[test]
+fn port_22_is_enough() {
+    let Some(user) = User::with_image() else { return };
+    let environment = user.cloud.machines().image(Some("ami-agent")).join("etc/environment");
+    let firewall = "ip rule add sport 7374 to 10.91.0.1 blackhole\n";
+    fs_err::write(&environment, fs_err::read_to_string(&environment).unwrap() + firewall).unwrap();
+    user.file("groups: { web: }");
+    user.muster("up").success();
+    assert_says(&user.muster("exec web-1 -- ip rule").success(), "7374 blackhole");
 }

@@ -13,6 +13,7 @@ const HYBRID: &str = include_str!("../../../../docs/guides/hybrid.md");
 const PUPPET: &str = r##"groups:
   web:
     cloud_init:
+      packages: [munge]
       puppet: { install: false, start_service: false, exec: true }
       write_files: [{ path: /usr/bin/puppet, permissions: '0755', content: "#!/bin/sh\necho $* >>/srv/calls\necho /srv\n" }]"##;
 
@@ -33,7 +34,7 @@ fn from_an_empty_account_to_slurm_and_back() {
 
     // Also on a built image, cloud-init runs the user data, and the modules that are left to it.
     user.file(PUPPET);
-    user.muster("image build --provider ec2").success();
+    user.muster("image build -f cluster.yaml").success();
     assert_says(&user.muster("up").success(), "with the agent");
     assert_says(&user.muster("exec web-1 -- cat /srv/calls").success(), "agent --test");
 }

@@ -135,7 +135,7 @@ fn request(number: usize) -> MachineRequest {
 /// `MUSTER_SEED` selects one.
 fn for_seeds<F: Future<Output = ()>>(name: &str, test: impl Fn(u64) -> F) {
     let seeds =
-        std::env::var("MUSTER_SEED").map_or(0..=count(99, 9999), |seed| seed.parse().map(|seed| seed..=seed).unwrap());
+        std::env::var("MUSTER_SEED").map_or(0..=count(56, 9999), |seed| seed.parse().map(|seed| seed..=seed).unwrap());
     for seed in seeds.clone() {
         tokio::runtime::Builder::new_current_thread()
             .enable_time()

@@ -25,8 +25,8 @@ pub use helper::{Helper, HelperError, find_helper, helper_command};
 pub use hosts::{ExistingHosts, Remains};
 pub use snapshots::{Snapshot, SnapshotAction, Snapshots};
 pub use types::{
-    Capabilities, HostFolder, Machine, MachineBatch, MachineRequest, MachineState, PrivateNetwork, Publication, Repair,
-    Size, Tags,
+    Capabilities, HostFolder, Machine, MachineBatch, MachineRequest, MachineState, PUBLIC_ADDRESS_TAG, PrivateNetwork,
+    Publication, Repair, Size, Tags,
 };
 
 use std::collections::BTreeMap;
@@ -50,6 +50,11 @@ pub trait Factory: Send + Sync {
     /// The secrets of the cluster file that this block names, such as a password: `open` is given their values.
     fn credentials(&self, _block: Option<&Tree>) -> Vec<String> {
         Vec::new()
+    }
+
+    /// The keys of the cluster's settings that say how to reach machines, not what they are: a change replaces none.
+    fn access_keys(&self) -> &'static [&'static str] {
+        &[]
     }
 
     /// The names of its images, if they are few and known in advance.

@@ -12,6 +12,9 @@ use serde::{Deserialize, Serialize};
 /// Labels of a machine; the ownership tag is one of them.
 pub type Tags = BTreeMap<String, String>;
 
+/// Added by `Provider::list`, for display. It is not among the addresses, because it may change with each start.
+pub const PUBLIC_ADDRESS_TAG: &str = "muster.public-address";
+
 /// The size of a machine. `name` is an instance type of the provider, such as `m5.large`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Size {

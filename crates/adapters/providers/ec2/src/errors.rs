@@ -124,6 +124,7 @@ fn hint(code: &str, action: &str) -> String {
         "VcpuLimitExceeded" | "InstanceLimitExceeded" | "MaxSpotInstanceCountExceeded" => {
             "use fewer or smaller machines, or request a higher quota in the console of Service Quotas"
         }
+        "InvalidInstanceType" => "check `size` and `instance_type`",
         "OptInRequired" => "enable the region for the account, or subscribe to the image",
         "PendingVerification" => "wait until AWS has verified the new account",
         "OperationNotPermitted" => "switch off the machine's termination or stop protection in the console of EC2",

@@ -85,6 +85,10 @@ impl Factory for Ec2Factory {
         settings::read(block).1
     }
 
+    fn access_keys(&self) -> &'static [&'static str] {
+        &settings::OF_THE_CLUSTER
+    }
+
     async fn open(&self, context: OpenContext) -> Result<Arc<dyn Provider>> {
         Ok(Arc::new(self.provider(context, None)?.0))
     }

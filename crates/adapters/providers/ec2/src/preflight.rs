@@ -62,8 +62,15 @@ impl Ec2Provider {
             self.listing.recent().await.map(|_| format!("from {origin}{account}, region {}", api.region)),
         );
         // A cloud that ignores `DryRun` would create what is only asked about.
-        let probe = api.call(&self.region.own("DescribeSecurityGroups").with("DryRun", true)).await;
+        let probe = api.call(&self.region.own("DescribeAddresses").with("DryRun", true)).await;
         let has_dry_run = probe.is_err_and(|error| error.code == "DryRunOperation");
+        if !has_dry_run {
+            report.findings.push(Finding::gap(
+                "permissions",
+                "a dry run of DescribeAddresses has failed",
+                "not checked",
+            ));
+        }
         for batch in wanted {
             let settings = self.settings_of(batch.settings.as_ref())?;
             if let Some(orders) =

@@ -42,7 +42,7 @@ pub(crate) async fn examine(api: &Api, demand: Demand) -> Vec<Finding> {
             |found: &&Xml| code(found.text("instanceType"), found.text("instanceLifecycle") == "spot") == Some(quota);
         let used: usize = running.iter().filter(counts).map(cpus).sum();
         let found = format!("{wanted} vCPUs wanted, {used} of {limit} in use");
-        findings.push(if used + wanted <= limit {
+        findings.push(if wanted == 0 || used + wanted <= limit {
             Finding::good(TOPIC, found)
         } else {
             Finding::bad(TOPIC, found, "EC2 would refuse some of the machines").remedy(format!(

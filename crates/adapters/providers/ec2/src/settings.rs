@@ -11,7 +11,7 @@ use muster_types::ByteSize;
 use crate::Result;
 
 /// Keys that cannot differ between groups.
-const OF_THE_CLUSTER: [&str; 9] =
+pub(crate) const OF_THE_CLUSTER: [&str; 9] =
     ["region", "regionname", "endpoint", "profile", "auth_data", "jump", "bucket", "allow_from", "trust"];
 
 #[derive(Debug, Clone, Default)]

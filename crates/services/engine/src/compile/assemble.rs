@@ -52,7 +52,7 @@ fn assemble(source: Source, options: &Options<'_>) -> Result<Compiled, Rejected>
     let mut loader = Loader::new(&folders);
     let mut groups = BTreeMap::new();
     for group in &spec.groups {
-        let choice = chosen_image(choose(&spec, group, wanted, &known, &mut diagnostics), options);
+        let choice = with_options(choose(&spec, group, wanted, &known, &mut diagnostics), options);
         diagnostics.extend(unknown_image(group, &choice, options));
         diagnostics.extend(unreachable(group, &choice, options));
         diagnostics.extend(without_type(group, &choice, options));
@@ -97,9 +97,10 @@ pub(super) fn reading(options: &Options<'_>) -> Reading {
     Reading { definitions: None, image, name, profiles, provider, hosts: BTreeMap::new() }
 }
 
-pub(super) fn chosen_image(choice: Placement, options: &Options<'_>) -> Placement {
+pub(super) fn with_options(choice: Placement, options: &Options<'_>) -> Placement {
     let image = options.image.map(str::to_owned).or(choice.image);
-    Placement { image, ..choice }
+    let access_keys = factory(options, &choice.provider).map(Factory::access_keys).unwrap_or_default();
+    Placement { image, access_keys, ..choice }
 }
 
 /// Checks the compiled file by a trial rendering.

@@ -95,7 +95,8 @@ impl Compiled {
         part(&mut parts.before_size, "image", choice.image.clone());
         let after = &mut parts.after_size;
         part(after, "settings", settings.map(canonical));
-        part(after, "cluster", self.spec.blocks.get(&choice.provider).map(canonical));
+        let cluster = self.spec.blocks.get(&choice.provider).and_then(|block| without(block, choice.access_keys));
+        part(after, "cluster", cluster.as_ref().map(canonical));
         for folder in shared_folders {
             part(after, "shared folder", Some(folder.to_string_lossy().into_owned()));
         }
@@ -159,6 +160,13 @@ fn indices(group: &GroupSpec, existing: &BTreeSet<NodeName>, scaled: Option<u32>
 /// Returns the same text for equal trees, regardless of the order of keys.
 fn canonical(tree: &Tree) -> String {
     emit(&sorted(tree))
+}
+
+/// `None` if the block has only these keys.
+fn without(block: &Tree, keys: &[&str]) -> Option<Tree> {
+    let Some(entries) = block.as_map().filter(|_| !keys.is_empty()) else { return Some(block.clone()) };
+    let kept: Vec<_> = entries.iter().filter(|(key, _)| !keys.contains(&key.text.as_str())).cloned().collect();
+    (!kept.is_empty()).then_some(Tree { node: Node::Map(kept), span: block.span })
 }
 
 fn sorted(tree: &Tree) -> Tree {

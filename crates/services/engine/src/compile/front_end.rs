@@ -15,7 +15,7 @@ use muster_spec::{ClusterSpec, GroupSpec, Variant};
 use muster_store::Reading;
 use muster_types::GroupName;
 
-use super::assemble::{chosen_image, finish, known, reading, rejected, unknown_image, wanted, without_agent};
+use super::assemble::{finish, known, reading, rejected, unknown_image, wanted, with_options, without_agent};
 use super::context::{ClusterView, LastView, NodeValue, note_missing};
 use super::group::Group;
 use super::layers::{Folders, unknown_profile};
@@ -85,7 +85,7 @@ impl<'a> ClusterBuilder<'a> {
 
     /// Creates the nodes of a group with a provider, and with these of its variants in rotation; there must be at least one.
     pub fn place(&mut self, group: &GroupSpec, provider: &str, variants: &[&Variant]) {
-        let choices = variants.iter().map(|variant| chosen_image(of_variant(group, variant, provider), self.options));
+        let choices = variants.iter().map(|variant| with_options(of_variant(group, variant, provider), self.options));
         let choices: Vec<Placement> = choices.collect();
         self.diagnostics.extend(unknown_image(group, &choices[0], self.options));
         self.diagnostics.extend(without_agent(group, &choices[0], self.options));

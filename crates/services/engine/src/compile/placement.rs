@@ -15,6 +15,8 @@ pub(super) struct Placement {
     pub(super) image: Option<String>,
     pub(super) size: SizeSpec,
     pub(super) settings: Option<Tree>,
+    /// See `Factory::access_keys`.
+    pub(super) access_keys: &'static [&'static str],
     pub(super) tags: BTreeMap<String, String>,
     pub(super) cloud_init: Vec<CloudInit>,
     pub(super) health: Vec<Tree>,
@@ -62,6 +64,7 @@ fn choice(group: &GroupSpec, variant: Option<&Variant>, provider: String) -> Pla
         settings: settings.filter(|block| !block.is_null()),
         image: variant.and_then(|variant| variant.image.clone()).or_else(|| group.image.clone()),
         size: if size.is_empty() { group.size.clone() } else { size },
+        access_keys: &[],
         tags,
         cloud_init: cloud_init.into_iter().flatten().collect(),
         health: health.into_iter().flatten().collect(),

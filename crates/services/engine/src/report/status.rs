@@ -213,7 +213,8 @@ fn with_remark(mut view: View, machine: Option<&Machine>) -> View {
 
 fn addresses(machine: Option<&Machine>, record: &NodeRecord) -> Vec<String> {
     let addresses = machine.map_or(&record.addresses, |machine| &machine.addresses);
-    addresses.iter().map(ToString::to_string).collect()
+    let public = machine.and_then(|machine| machine.tags.get(muster_provider::PUBLIC_ADDRESS_TAG));
+    addresses.iter().map(ToString::to_string).chain(public.cloned()).collect()
 }
 
 fn absent(record: &NodeRecord) -> View {
