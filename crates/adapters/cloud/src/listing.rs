@@ -60,11 +60,11 @@ struct State {
 }
 
 impl State {
+    /// A series of orders is followed by one listing, unless it is long.
     fn list_soon(&mut self) {
         let now = Instant::now();
-        if !(now..now + PAUSE_FIRST).contains(&self.next) {
-            self.next = now + PAUSE_FIRST;
-        }
+        let latest = self.listed_at.map_or(self.next, |at| at + PAUSE_LONGEST);
+        self.next = (now + PAUSE_FIRST).min(latest);
         self.pause = PAUSE_FIRST;
     }
 }

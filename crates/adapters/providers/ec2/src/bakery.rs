@@ -99,7 +99,7 @@ impl Build<'_> {
         let id = self.provider.create(&self.machine().await?).await?.id;
         self.provider.wait_running(&id).await?;
         self.step(&format!("installing the agent and {} packages", self.request.packages.len()));
-        muster_cloud::Access::update_agent(self.access, &id).await?;
+        self.provider.update_agent(&id).await?;
         let packages: Vec<String> = self.request.packages.iter().map(|name| muster_ssh::quote(name)).collect();
         let script = format!("set -- {}\n{FUNCTIONS}{}", packages.join(" "), include_str!("bakery.sh"));
         let output = self.access.root(&id).await?.run(&script).await;

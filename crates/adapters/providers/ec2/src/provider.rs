@@ -169,6 +169,14 @@ impl Provider for Ec2Provider {
         self.access.reboot(id, Box::pin(async { Ok(self.order("RebootInstances", id).await?) })).await
     }
 
+    fn updates_agent(&self, _id: &MachineId) -> bool {
+        true
+    }
+
+    async fn update_agent(&self, id: &MachineId) -> Result<()> {
+        self.access.update_agent(id).await
+    }
+
     fn dialer(&self) -> Arc<dyn Dialer> {
         Arc::clone(&self.access).dialer()
     }
