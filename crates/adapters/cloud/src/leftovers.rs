@@ -25,6 +25,7 @@ pub async fn remove_all(leftovers: &dyn Leftovers) -> Result<()> {
     let begun = Instant::now();
     let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
     loop {
+        let is_last = begun.elapsed() > REMOVAL_TIMEOUT;
         let found = leftovers.find().await?;
         if found.is_empty() {
             return Ok(());
@@ -35,7 +36,7 @@ pub async fn remove_all(leftovers: &dyn Leftovers) -> Result<()> {
             can_succeed |= error.as_ref().is_none_or(ProviderError::is_temporary);
             lines.push(format!("{resource}: {}", error.as_ref().map_or("still listed", |error| &error.message)));
         }
-        if !can_succeed || begun.elapsed() > REMOVAL_TIMEOUT {
+        if !can_succeed || is_last {
             let message = format!("these still exist, and may cost money:\n  {}", lines.join("\n  "));
             return Err(
                 ProviderError::permanent("remove resources", message).hint("fix this and run the command again")

@@ -71,7 +71,7 @@ impl Ec2 {
                 instance
                     .set(STATE, "shutting-down")
                     .set("stateReason/message", "Client.UserInitiatedShutdown")
-                    .changed = now
+                    .changed = now;
             }
             ("Reboot", "running") => instance.boots += 1,
             _ => return Err("IncorrectInstanceState".to_owned()),
