@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use muster_doc::{Diagnostic, Spanned, Tree, codes, suggest};
-use muster_spec::{CloudInit, ClusterSpec, Count, GossipSpec, GroupSpec, HealingSpec, Lifetime, Population, Variant};
+use muster_spec::{CloudInit, ClusterSpec, Count, GroupSpec, HealingSpec, Lifetime, Population, Variant};
 use muster_types::{ClusterName, GroupName, NameError, NodeName};
 
 use crate::model::{
@@ -83,7 +83,6 @@ pub fn to_cluster(
         secrets: Vec::new(),
         groups,
         on: None,
-        gossip: GossipSpec::default(),
         lifetime: Lifetime::default(),
     });
     (spec.map(|spec| Cluster { spec, origins }), out)

@@ -6,7 +6,7 @@ use muster_doc::read::{Field, Findings, MapReader};
 use muster_doc::{Diagnostic, Node, Spanned, Tree, codes};
 use muster_types::{ClusterName, GroupName};
 
-use crate::model::{ClusterSpec, GossipSpec, Lifetime};
+use crate::model::{ClusterSpec, Lifetime};
 use crate::section::KnownSection;
 use crate::{group, healing, names, needs, outward, secrets, values};
 
@@ -58,7 +58,6 @@ fn cluster(tree: &Tree, context: &Context<'_>, sections: &[KnownSection], out: &
     map.get("profiles");
     let groups = groups(&mut map, context, out);
     let on = map.get("on").filter(|tree| !tree.is_null()).cloned();
-    let gossip = map.field("gossip").map_or_else(GossipSpec::default, |field| gossip(&field, out));
     let lifetime =
         Lifetime { expires: values::lifetime(&mut map, "expires", out), idle: values::lifetime(&mut map, "idle", out) };
     map.finish(out);
@@ -68,17 +67,7 @@ fn cluster(tree: &Tree, context: &Context<'_>, sections: &[KnownSection], out: &
         let stand_in = ClusterName::new(STAND_IN).ok()?;
         Some(Spanned { value: stand_in, span: tree.span })
     });
-    Some(ClusterSpec { name: name?, providers, vars, healing, blocks, secrets, groups, on, gossip, lifetime })
-}
-
-fn gossip(field: &Field<'_>, out: &mut Findings) -> GossipSpec {
-    let Some(mut map) = MapReader::new(field.tree, "`gossip`", out) else { return GossipSpec::default() };
-    let spec = GossipSpec {
-        port: map.field("port").and_then(|field| values::port(&field, out)),
-        metrics_port: map.field("metrics_port").and_then(|field| values::port(&field, out)),
-    };
-    map.finish(out);
-    spec
+    Some(ClusterSpec { name: name?, providers, vars, healing, blocks, secrets, groups, on, lifetime })
 }
 
 fn groups(map: &mut MapReader<'_>, context: &Context<'_>, out: &mut Findings) -> Vec<crate::GroupSpec> {

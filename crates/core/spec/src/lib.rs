@@ -22,11 +22,11 @@ pub use health::read_health;
 pub use hosts::number_hosts;
 pub use model::{
     CloudInit, ClusterSpec, Content, Count, DEFAULT_CHECK_TIMEOUT, DEFAULT_PROVIDER, DEFAULT_TIMEOUT, FileSpec,
-    GossipSpec, GroupSpec, HealingSpec, HealthSpec, HostSpec, Lifetime, MountSpec, MysqlDatabase, OnFailure,
-    OutsideSpec, Population, PublishSpec, RecipeRef, ScaleSpec, SecretSource, SecretSpec, SizeSpec, Variant,
-    WorkerSpec,
+    GroupSpec, HealingSpec, HealthSpec, HostSpec, Lifetime, MountSpec, MysqlDatabase, OnFailure, OutsideSpec,
+    Population, PublishSpec, RecipeRef, ScaleSpec, SecretSource, SecretSpec, SizeSpec, Variant, WorkerSpec,
 };
 pub use needs::check_needs;
-pub use schema::{SchemaContext, schema};
+pub use schema::{SchemaContext, port_schema, schema};
 pub use section::{KnownSection, Section, add_sections};
 pub use values::is_memory;
+pub use values::port as read_port;

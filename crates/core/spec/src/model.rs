@@ -32,17 +32,7 @@ pub struct ClusterSpec {
     pub groups: Vec<GroupSpec>,
     /// Event handlers for every node, as written: event types with a command for each.
     pub on: Option<Tree>,
-    pub gossip: GossipSpec,
     pub lifetime: Lifetime,
-}
-
-/// Settings of the membership gossip between nodes; all are optional.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct GossipSpec {
-    /// TCP and UDP.
-    pub port: Option<u16>,
-    /// Port on which nodes serve Prometheus metrics without authentication.
-    pub metrics_port: Option<u16>,
 }
 
 /// When a forgotten cluster is removed automatically.

@@ -176,6 +176,11 @@ fn port() -> Value {
     json!({"type": ["integer", "string"], "minimum": 1, "maximum": 65_535, "pattern": r"^[0-9]+$|\{\{|\{%"})
 }
 
+/// The schema of a port in a section.
+pub fn port_schema(description: &str, example: u16) -> Value {
+    number(description, 1).example(example)
+}
+
 /// Names of clusters and groups become parts of host names.
 const NAME: &str = "^[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?$";
 
@@ -241,13 +246,6 @@ fn healing() -> Value {
 
 fn file(context: &SchemaContext<'_>) -> Entries {
     let providers = "Providers of the machines, in order of preference; the first one that is available is used";
-    let gossip = entries([
-        ("port", number("Port for TCP and UDP", 1).defaults_to(7376).example(7400)),
-        (
-            "metrics_port",
-            number("Port on which nodes serve Prometheus metrics without authentication", 1).example(9400),
-        ),
-    ]);
     let mut all = entries([
         (
             "cluster",
@@ -288,11 +286,6 @@ fn file(context: &SchemaContext<'_>) -> Entries {
             .example(json!({"small": {"groups": {"web": {"count": 1}}}})),
         ),
         ("on", reference("on")),
-        (
-            "gossip",
-            object("Settings of the gossip by which nodes track each other's state", gossip)
-                .example(json!({"port": 7400})),
-        ),
         (
             "groups",
             json!({
@@ -620,7 +613,6 @@ mod tests {
         let group = |text: &str| format!("{{ cluster: a, groups: {{ web: {{ {text} }} }} }}");
         for (text, place) in [
             ("{ @ }".to_owned(), "/properties"),
-            ("{ gossip: { @ } }".to_owned(), "/properties/gossip/properties"),
             (group("@"), "/definitions/group/properties"),
             (group("variants: [{ @ }]"), "/definitions/group/properties/variants/items/properties"),
             (group("count: { @ }"), "/definitions/group/properties/count/anyOf/2/properties"),

@@ -199,7 +199,7 @@ pub(crate) fn ports(map: &mut MapReader<'_>, out: &mut Findings) -> Vec<u16> {
     field.items(true, out).iter().filter_map(|item| port(item, out)).collect()
 }
 
-pub(crate) fn port(field: &Field<'_>, out: &mut Findings) -> Option<u16> {
+pub fn port(field: &Field<'_>, out: &mut Findings) -> Option<u16> {
     const HINT: &str = "write a whole number from 1 to 65535";
     let scalar = field.scalar("a port", HINT, out)?;
     let number = scalar.text.trim().parse::<u16>().ok().filter(|port| *port > 0);

@@ -70,5 +70,7 @@ fn of_cluster_files(context: &Context) -> Result<Value, Failure> {
         let roles: Vec<String> = roles.map(|role| format!("{}/{role}", listed.name)).collect();
         names.extend(if roles.is_empty() { vec![listed.name.clone()] } else { roles });
     }
-    Ok(muster_spec::schema(&SchemaContext { providers: &providers, recipes: &names }))
+    let mut schema = muster_spec::schema(&SchemaContext { providers: &providers, recipes: &names });
+    muster_spec::add_sections(&mut schema, muster_engine::compile::SECTIONS);
+    Ok(schema)
 }

@@ -6,7 +6,7 @@ use muster_doc::template::Templates;
 use muster_doc::{Diagnostic, SourceMap, Span, Spanned, Tree, codes, suggest};
 use muster_pki::Secrets;
 use muster_provider::Factory;
-use muster_spec::{ClusterSpec, Context, GroupSpec, is_memory};
+use muster_spec::{ClusterSpec, Context, GroupSpec, KnownSection, is_memory};
 use muster_store::{ProviderChoice, Reading};
 use muster_types::{ClusterName, GroupName};
 
@@ -16,6 +16,10 @@ use super::load::{Loader, files_of, with_inventories};
 use super::{Compiled, Options, Rejected, Source, functions, layers, secrets};
 use crate::compile::placement::{Placement, choose};
 use crate::compile::render::early::EarlyRender;
+use crate::members::settings::GossipSettings;
+
+/// The sections of cluster files that are read by the code that implements them.
+pub const SECTIONS: &[KnownSection] = &[KnownSection::of::<GossipSettings>()];
 
 /// Reads a cluster file with the recipes and files that it refers to.
 pub fn compile(source: Source, options: &Options<'_>) -> Result<Compiled, Rejected> {
@@ -40,7 +44,7 @@ fn assemble(source: Source, options: &Options<'_>) -> Result<Compiled, Rejected>
         EarlyRender { templates: &mut templates, sources: &sources, diagnostics: &mut diagnostics }.render(&tree);
     let tree = with_inventories(tree, &folders, &mut diagnostics);
     let known = known(options);
-    let (spec, mut found) = muster_spec::read(&tree, &Context { providers: &known });
+    let (spec, mut found) = muster_spec::read_with(&tree, &Context { providers: &known }, SECTIONS);
     diagnostics.append(&mut found);
     let wanted = wanted(options, &known, &mut diagnostics);
     let Some(mut spec) = spec else { return Err(rejected(sources, diagnostics)) };

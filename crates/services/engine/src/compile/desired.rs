@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use muster_api::{GOSSIP_PORT, Place};
+use muster_api::Place;
 use muster_doc::{Key, Node, Tree, emit};
 use muster_provider::{HostFolder, Publication, Size, Tags};
 use muster_spec::{Count, GroupSpec, PublishSpec, is_memory};
@@ -13,6 +13,7 @@ use super::{Compiled, DesiredNode};
 use crate::compile::machine_hash::{MachineParts, part};
 use crate::compile::placement::Placement;
 use crate::inspect::observe::GROUP_TAG;
+use crate::members::settings::GossipSettings;
 
 /// The settings that define a machine.
 struct Machine<'a> {
@@ -61,6 +62,7 @@ impl Compiled {
             }),
         };
         let size = size(choice);
+        let GossipSettings { port, metrics_port } = self.spec.section();
         Some(DesiredNode {
             // Group names are short enough for the number, so this is a valid name.
             name: NodeName::of(&spec.name, index).ok()?,
@@ -76,11 +78,7 @@ impl Compiled {
             host_folders: group.host_folders.clone(),
             settings,
             tags: choice.tags.clone(),
-            place: Place {
-                port: self.spec.gossip.port.unwrap_or(GOSSIP_PORT),
-                metrics_port: self.spec.gossip.metrics_port,
-                tags: member_tags(spec, choice),
-            },
+            place: Place { port, metrics_port, tags: member_tags(spec, choice) },
             on_failure: spec.on_failure.value,
             keep: group.keep,
             timeout: spec.timeout,

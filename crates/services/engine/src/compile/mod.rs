@@ -40,7 +40,7 @@ use muster_types::{ClusterName, GroupName};
 
 use layers::Folders;
 
-pub use assemble::{cluster_name, compile};
+pub use assemble::{SECTIONS, cluster_name, compile};
 pub use catalog::{Listed, find_recipe, recipes};
 pub use context::{ClusterView, NodeValue};
 pub use front_end::{ClusterBuilder, NodeRenderer, NodeRequest};

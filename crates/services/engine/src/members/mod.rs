@@ -1,5 +1,6 @@
 //! Tracks the member list of a run, which templates use, and propagates changes to the nodes.
 
 pub(crate) mod seeds;
+pub(crate) mod settings;
 pub(crate) mod state;
 pub(crate) mod versions;
