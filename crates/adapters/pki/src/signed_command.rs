@@ -96,7 +96,8 @@ impl Order {
     /// Verifies an order, and returns it with the operator who signed it. The caller must check that it is new, and for this node.
     pub fn open(
         signed: &[u8],
-        (ca_pem, cluster): (&str, &ClusterName),
+        ca_pem: &str,
+        cluster: &ClusterName,
         now: Timestamp,
     ) -> Result<(Self, String), OrderError> {
         let (certificate_der, signature, body) = parts(signed).ok_or(OrderError::Unsigned)?;

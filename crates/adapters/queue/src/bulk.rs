@@ -82,8 +82,8 @@ impl Driver {
             && let Some(range) = ordered.rest.pop_front()
         {
             let piece = match &ordered.order {
-                Order::Cancel { reason } => self.cancel(&range, reason, (&mut done, *left)),
-                Order::Rerun => self.rerun(now, &range, (&mut done, *left))?,
+                Order::Cancel { reason } => self.cancel(&range, reason, &mut done, *left),
+                Order::Rerun => self.rerun(now, &range, &mut done, *left)?,
                 Order::Forget => self.forget(&range, *left)?,
             };
             // A set may have many ranges without any tasks.
@@ -96,7 +96,7 @@ impl Driver {
         Ok(())
     }
 
-    fn cancel(&mut self, range: &Range, reason: &str, (done, limit): (&mut Vec<TaskId>, usize)) -> Piece {
+    fn cancel(&mut self, range: &Range, reason: &str, done: &mut Vec<TaskId>, limit: usize) -> Piece {
         let mut start = *range.start();
         for tasks in 0..limit {
             let Some(id) = self.queue.open_within(&(start..=*range.end())) else { return Piece { tasks, until: None } };
@@ -107,7 +107,7 @@ impl Driver {
         Piece { tasks: limit, until: Some(start - 1) }
     }
 
-    fn rerun(&mut self, now: Now, range: &Range, (done, limit): (&mut Vec<TaskId>, usize)) -> Result<Piece, Fault> {
+    fn rerun(&mut self, now: Now, range: &Range, done: &mut Vec<TaskId>, limit: usize) -> Result<Piece, Fault> {
         let found = unsuccessful(&self.connection, range, limit)?;
         for id in &found {
             if rows::reopen(&self.connection, *id, now.wall_ms)? {

@@ -284,7 +284,7 @@ impl Driver {
 
     /// Removes expired data, piece by piece.
     fn upkeep(&mut self, now: Now) -> Result<(), Fault> {
-        self.start.remember_boot(&self.connection, &self.queue, (now, &self.config.boot_id))?;
+        self.start.remember_boot(&self.connection, &self.queue, now, &self.config.boot_id)?;
         let (forgotten, mut is_more) = rows::forget(&self.connection, now.wall_ms)?;
         for id in forgotten {
             self.outputs.remove(id)?;

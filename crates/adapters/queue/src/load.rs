@@ -35,7 +35,8 @@ impl Start {
         &mut self,
         connection: &Connection,
         queue: &Queue,
-        (now, boot_id): (Now, &str),
+        now: Now,
+        boot_id: &str,
     ) -> Result<(), Fault> {
         if self.is_uncertain && !queue.is_quiet(now) {
             set_fact(connection, "boot_id", boot_id)?;
@@ -54,7 +55,7 @@ pub(crate) fn load(connection: &Connection, now: Now, settings: Settings, start:
     for worker in workers {
         let (id, attach, patience_ms) = worker?;
         let attach: Attach = serde_json::from_str(&attach)?;
-        queue.restore_worker(now, start.answers, WorkerId(natural(id)), (attach, natural(patience_ms)));
+        queue.restore_worker(now, start.answers, WorkerId(natural(id)), attach, natural(patience_ms));
     }
     let number = |name| Ok::<_, Fault>(natural(fact(connection, name)?.unwrap_or(0)));
     queue.skip_to(TaskId(number("last_task")?), WorkerId(number("last_worker")?));

@@ -169,7 +169,7 @@ impl Client {
         let direct = Target { jump: None, ..target.clone() };
         command.args(self.0.settings.options(&direct));
         let limit = self.0.settings.login_timeout;
-        let connection = Connection::open((command, sockets), target, limit).await?;
+        let connection = Connection::open(command, sockets, target, limit).await?;
         Ok(Session::new(target, resolved, connection, jump))
     }
 }

@@ -44,7 +44,8 @@ pub(crate) struct Connection {
 impl Connection {
     /// Logs in; returns when a shell has answered.
     pub(crate) async fn open(
-        (mut command, sockets): (Command, Sockets),
+        mut command: Command,
+        sockets: Sockets,
         target: &Target,
         limit: Duration,
     ) -> Result<Self, SshError> {

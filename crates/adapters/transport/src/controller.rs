@@ -134,7 +134,8 @@ impl ControllerClient {
     /// A stream of documents, one per line.
     pub async fn lines<T: DeserializeOwned>(
         &self,
-        (method, operation): (Method, &'static str),
+        method: Method,
+        operation: &'static str,
         path: &str,
     ) -> Result<EventStream<T>, TransportError> {
         let call = Call { method, ..Call::get(operation, path) };

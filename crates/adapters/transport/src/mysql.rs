@@ -44,7 +44,7 @@ pub enum LoginError {
 
 /// Logs in to a database over an open connection, and out again. The password is sent hashed or encrypted, never in
 /// plain text. The caller sets the time limit.
-pub async fn mysql_login<S>(stream: S, (user, password): (&str, &str), database: &str) -> Result<(), LoginError>
+pub async fn mysql_login<S>(stream: S, user: &str, password: &str, database: &str) -> Result<(), LoginError>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {

@@ -58,9 +58,9 @@ async fn start(folder: &Path) -> (Child, PathBuf) {
     (child.expect("the server starts"), socket)
 }
 
-async fn login(socket: &Path, who: (&str, &str), database: &str) -> Result<(), LoginError> {
+async fn login(socket: &Path, user: &str, password: &str, database: &str) -> Result<(), LoginError> {
     let stream = UnixStream::connect(socket).await.expect("the server listens");
-    tokio::time::timeout(PATIENCE, mysql_login(stream, who, database)).await.expect("an answer")
+    tokio::time::timeout(PATIENCE, mysql_login(stream, user, password, database)).await.expect("an answer")
 }
 
 #[tokio::test]
@@ -77,8 +77,8 @@ async fn logins_are_taken_and_refused_as_the_server_says() {
         }
     };
     tokio::time::timeout(PATIENCE, listening).await.expect("the server listens");
-    login(&socket, ("web", "se cret"), "app").await.expect("the right password");
-    login(&socket, ("bare", ""), "app").await.expect("no password");
+    login(&socket, "web", "se cret", "app").await.expect("the right password");
+    login(&socket, "bare", "", "app").await.expect("no password");
     for (who, database, words) in [
         (("web", "wrong"), "app", "Access denied for user 'web'@"),
         (("web", ""), "app", "Access denied for user 'web'@"),
@@ -86,7 +86,7 @@ async fn logins_are_taken_and_refused_as_the_server_says() {
         (("web", "se cret"), "other", "to database 'other'"),
         (("web", "se cret"), "missing", "to database 'missing'"),
     ] {
-        let error = login(&socket, who, database).await.expect_err("refused");
+        let error = login(&socket, who.0, who.1, database).await.expect_err("refused");
         let told = error.to_string();
         assert!(matches!(error, LoginError::Refused { .. }) && told.contains(words), "{told}");
     }
@@ -104,7 +104,7 @@ async fn what_is_no_database_is_told_from_one() {
         let (ours, mut theirs) = tokio::io::duplex(1024);
         theirs.write_all(answer).await.expect("room");
         drop(theirs);
-        let error = mysql_login(ours, ("a", "b"), "c").await.expect_err("no database");
+        let error = mysql_login(ours, "a", "b", "c").await.expect_err("no database");
         assert!(error.to_string().contains(words), "{error}");
     }
 }

@@ -101,7 +101,8 @@ struct Asked {
 async fn take(
     State(commands): State<Arc<Commands>>,
     Query(asked): Query<Asked>,
-    (Extension(caller), Extension(session)): (Extension<Caller>, Extension<Session>),
+    Extension(caller): Extension<Caller>,
+    Extension(session): Extension<Session>,
     mut request: Request,
 ) -> Result<Response, Problem> {
     if asked.state.is_some_and(|state| state != commands.context.paths.state) {

@@ -22,19 +22,28 @@ pub trait Interface {
     ) -> Result<(), Failure>;
 }
 
-/// Adds access control to an interface. `names`: further names of this machine that browsers may use.
+/// Who may use an interface.
+#[derive(Debug, Clone, Copy)]
+pub struct Audience<'a> {
+    pub for_anyone: bool,
+    /// Further names of this machine that browsers may use.
+    pub names: &'a [String],
+}
+
+/// Adds access control to an interface.
 pub fn guarded(
-    (listening, address): (Listening, SocketAddr),
-    (for_anyone, names): (bool, &[String]),
+    listening: Listening,
+    address: SocketAddr,
+    audience: Audience<'_>,
     context: &Context,
 ) -> Result<(Listening, Access), Failure> {
-    let access = access(address, for_anyone, context)?;
+    let access = access(address, audience.for_anyone, context)?;
     if matches!(access, Access::Account(_)) && !listening.knows_accounts() {
         let warning = "warning: cannot determine the account of local connections, so all clients need the token; to fix: modprobe tcp_diag";
         context.printer.note(warning);
     }
     let host = nix::unistd::gethostname().ok().and_then(|host| host.into_string().ok());
-    let pages = access.pages(names.iter().cloned().chain(host).collect());
+    let pages = access.pages(audience.names.iter().cloned().chain(host).collect());
     Ok((listening.for_pages(pages), access))
 }
 

@@ -111,7 +111,7 @@ async fn add_parts(
     for interface in program.interfaces {
         interface.add(controller, Arc::new(queue.clone()), context).await?;
     }
-    Ok(workers::add(controller, context, (state, queue)))
+    Ok(workers::add(controller, context, state, queue))
 }
 
 /// Serves until interrupted.

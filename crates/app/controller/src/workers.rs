@@ -40,13 +40,13 @@ const RETRY_LONGEST: Duration = Duration::from_secs(15);
 const NO_QUEUE: &str = "-";
 
 /// Nodes with a worker, or with one that must still finish its tasks, each with a guard that ends its connection task.
-type Visits = BTreeMap<Visit, DropGuard>;
+type Connections = BTreeMap<WorkerNode, DropGuard>;
 
 type Groups = BTreeMap<GroupName, WorkerSpec>;
 type Way = (Opened, TransportLinks);
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Visit {
+struct WorkerNode {
     node: NodeName,
     group: GroupName,
     address: SocketAddr,
@@ -66,21 +66,22 @@ struct WorkingCluster {
     groups: Option<Groups>,
     /// Set if there is such a group, or if one of its nodes still has a worker.
     way: Option<Way>,
-    visits: Visits,
+    connections: Connections,
 }
 
 /// Returns the listener for the connections of the nodes' workers.
-pub(super) fn add(controller: &mut Controller, context: &Context, (state, queue): (Watched, TaskQueue)) -> Listening {
-    let (listening, bringer) = Listening::brought();
-    let host = Host { bringer, queue };
+pub(super) fn add(controller: &mut Controller, context: &Context, state: Watched, queue: TaskQueue) -> Listening {
+    let (listening, sender) = Listening::brought();
+    let host = Host { sender, queue };
     let context = context.quiet();
     controller.service("workers on nodes", move |token| async move {
         let supervisor = Supervisor::new();
         let mut working_clusters = BTreeMap::new();
         let Watched { store, mut written } = state;
+        let services = Services { context: &context, host: &host, supervisor: &supervisor };
         while !token.is_cancelled() {
             written.mark_unchanged();
-            if let Err(failure) = look(&mut working_clusters, (&*store, &context), &host, &supervisor).await {
+            if let Err(failure) = update_clusters(&mut working_clusters, &*store, services).await {
                 tracing::warn!("cannot update workers on nodes: {}", failure.words());
             }
             let next = async {
@@ -99,7 +100,7 @@ pub(super) fn add(controller: &mut Controller, context: &Context, (state, queue)
 /// The controller's end of the workers' connections.
 #[derive(Clone)]
 struct Host {
-    bringer: ConnectionSender,
+    sender: ConnectionSender,
     queue: TaskQueue,
 }
 
@@ -112,12 +113,20 @@ impl Host {
     }
 }
 
-async fn look(
+/// What each update of the workers' connections uses.
+#[derive(Clone, Copy)]
+struct Services<'a> {
+    context: &'a Context,
+    host: &'a Host,
+    supervisor: &'a Supervisor,
+}
+
+async fn update_clusters(
     working_clusters: &mut BTreeMap<ClusterName, WorkingCluster>,
-    (store, context): (&dyn Store, &Context),
-    host: &Host,
-    supervisor: &Supervisor,
+    store: &dyn Store,
+    services: Services<'_>,
 ) -> Result<(), Failure> {
+    let Services { context, host, .. } = services;
     let working = host.working().await;
     let clusters = store.clusters().await?;
     working_clusters.retain(|name, _| clusters.iter().any(|cluster| cluster.name == *name && !cluster.removing));
@@ -129,7 +138,7 @@ async fn look(
             working_clusters.insert(record.name.clone(), WorkingCluster::new(record, edition, context).await);
         }
         if let Some(working_cluster) = working_clusters.get_mut(&record.name)
-            && let Err(failure) = working_cluster.visit((record, context), (host, &working), supervisor).await
+            && let Err(failure) = working_cluster.update(record, &working, services).await
         {
             tracing::warn!(cluster = %record.name, "cannot update its workers: {}", failure.words());
         }
@@ -146,7 +155,7 @@ impl WorkingCluster {
                 ((None, None), RETRY_UNKNOWN)
             }
         };
-        Self { edition, until: Instant::now() + holds, groups, way, visits: Visits::new() }
+        Self { edition, until: Instant::now() + holds, groups, way, connections: Connections::new() }
     }
 
     async fn find(record: &ClusterRecord, context: &Context) -> Result<(Groups, Option<Way>), Failure> {
@@ -158,12 +167,13 @@ impl WorkingCluster {
     }
 
     /// Connects to new nodes, and disconnects from nodes without a worker once their tasks have finished.
-    async fn visit(
+    async fn update(
         &mut self,
-        (record, context): (&ClusterRecord, &Context),
-        (host, working): (&Host, &BTreeSet<String>),
-        supervisor: &Supervisor,
+        record: &ClusterRecord,
+        working: &BTreeSet<String>,
+        services: Services<'_>,
     ) -> Result<(), Failure> {
+        let Services { context, host, supervisor } = services;
         let Some(groups) = &self.groups else { return Ok(()) };
         let end = format!(" of {}", record.name);
         if self.way.is_none() && working.iter().any(|name| name.ends_with(&end)) {
@@ -171,7 +181,7 @@ impl WorkingCluster {
         }
         let Some((opened, links)) = &self.way else { return Ok(()) };
         links.clients().under(opened.store.generation(&opened.name).await?);
-        let mut visits = Visits::new();
+        let mut connections = Connections::new();
         for node in opened.nodes().await? {
             let name = format!("{}{end}", node.name);
             let queues = groups.get(&node.group).map(|worker| worker.queues.clone());
@@ -181,22 +191,22 @@ impl WorkingCluster {
             let Some(address) = node.addresses.first().map(|address| SocketAddr::new(*address, AGENT_PORT)) else {
                 continue;
             };
-            let key = Visit { node: node.name.clone(), group: node.group.clone(), address, queues };
-            let visit = self.visits.remove(&key);
+            let key = WorkerNode { node: node.name.clone(), group: node.group.clone(), address, queues };
+            let connection = self.connections.remove(&key);
             // Existing connections continue whatever happens to the node; its agent reports when the worker stops.
-            if visit.is_none() && !matches!(node.phase, Phase::Ready | Phase::Draining) {
+            if connection.is_none() && !matches!(node.phase, Phase::Ready | Phase::Draining) {
                 continue;
             }
-            let visit = visit.unwrap_or_else(|| {
+            let connection = connection.unwrap_or_else(|| {
                 let token = CancellationToken::new();
                 let client = links.clients().node(AgentEndpoint { node: node.name.clone(), address });
                 let stay = stay(client, key.clone(), name, host.clone(), token.clone());
                 supervisor.spawn("a node's worker", OnError::Log, stay);
                 token.drop_guard()
             });
-            visits.insert(key, visit);
+            connections.insert(key, connection);
         }
-        self.visits = visits;
+        self.connections = connections;
         Ok(())
     }
 }
@@ -210,7 +220,7 @@ async fn way(record: &ClusterRecord, context: &Context) -> Result<Way, Failure> 
 /// Forwards each connection that the node's worker opens, until the worker must stop.
 async fn stay(
     client: AgentClient,
-    Visit { group, queues, .. }: Visit,
+    WorkerNode { group, queues, .. }: WorkerNode,
     name: String,
     host: Host,
     token: CancellationToken,
@@ -229,7 +239,7 @@ async fn stay(
         match asked {
             Ok(Some(stream)) => {
                 (pause, is_told) = (pauses(), false);
-                if !host.bringer.bring(stream, name.clone()).await {
+                if !host.sender.bring(stream, name.clone()).await {
                     return Ok(());
                 }
             }

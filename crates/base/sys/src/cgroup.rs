@@ -242,17 +242,17 @@ impl Cgroups {
             let (name, bytes) = line.split_once(' ')?;
             bytes.parse::<u64>().ok().filter(|_| ["rss", "anon", "shmem"].contains(&name))
         };
-        Some(self.memory_file(group, ("memory.stat", "memory.stat"))?.lines().filter_map(counted).sum())
+        Some(self.memory_file(group, "memory.stat", "memory.stat")?.lines().filter_map(counted).sum())
     }
 
     /// How many processes of a cgroup the kernel has killed because the cgroup ran out of memory.
     pub fn memory_kills(&self, group: &str) -> Option<u64> {
         let counted = |line: &str| line.strip_prefix("oom_kill ")?.trim().parse().ok();
-        self.memory_file(group, ("memory.oom_control", "memory.events"))?.lines().find_map(counted)
+        self.memory_file(group, "memory.oom_control", "memory.events")?.lines().find_map(counted)
     }
 
     /// Reads a file of the memory controller for a cgroup, in version 1 or 2.
-    fn memory_file(&self, group: &str, (v1, v2): (&str, &str)) -> Option<String> {
+    fn memory_file(&self, group: &str, v1: &str, v2: &str) -> Option<String> {
         self.folders(group).find_map(|(hierarchy, folder)| match hierarchy {
             Hierarchy::V1 { controller: "memory", .. } => fs_err::read_to_string(folder.join(v1)).ok(),
             Hierarchy::V1 { .. } => None,

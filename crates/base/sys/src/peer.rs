@@ -66,7 +66,7 @@ impl SocketOwners {
         let mut buffer = [0; BUFFER_BYTES];
         // The kernel has responded when `send` returns.
         let length = recv(socket.as_raw_fd(), &mut buffer, MsgFlags::MSG_DONTWAIT)?;
-        answer(buffer.get(..length).unwrap_or_default(), (local.port(), remote.port()))
+        answer(buffer.get(..length).unwrap_or_default(), local.port(), remote.port())
     }
 
     /// Duplicates the socket for another process, whose queries then count as this process's.
@@ -112,7 +112,7 @@ fn request(local: SocketAddr, remote: SocketAddr) -> Vec<u8> {
     text
 }
 
-fn answer(text: &[u8], (local, remote): (u16, u16)) -> io::Result<Option<u32>> {
+fn answer(text: &[u8], local: u16, remote: u16) -> io::Result<Option<u32>> {
     let number = |at: usize| text.get(at..at + 4).and_then(|bytes| bytes.try_into().ok()).map(u32::from_ne_bytes);
     let kind = text.get(4..6).and_then(|bytes| bytes.try_into().ok()).map(u16::from_ne_bytes);
     if kind.map(i32::from) == Some(libc::NLMSG_ERROR) {

@@ -31,13 +31,21 @@ impl IdMap {
             write("uid_map", &format!("0 {} 1", self.uid))?;
             return write("gid_map", &format!("0 {} 1", self.gid));
         };
-        hand_out("newuidmap", pid, (self.uid, others.first_uid, others.count))?;
-        hand_out("newgidmap", pid, (self.gid, others.first_gid, others.count))
+        map_ids("newuidmap", pid, IdRanges { own: self.uid, first: others.first_uid, count: others.count })?;
+        map_ids("newgidmap", pid, IdRanges { own: self.gid, first: others.first_gid, count: others.count })
     }
 }
 
-fn hand_out(program: &str, pid: u32, (own, first, count): (u32, u32, u32)) -> io::Result<()> {
-    let numbers = [pid, 0, own, 1, 1, first, count].map(|number| number.to_string());
+/// The id that becomes 0 in the namespace, and the subordinate ids that follow it.
+#[derive(Clone, Copy)]
+struct IdRanges {
+    own: u32,
+    first: u32,
+    count: u32,
+}
+
+fn map_ids(program: &str, pid: u32, ids: IdRanges) -> io::Result<()> {
+    let numbers = [pid, 0, ids.own, 1, 1, ids.first, ids.count].map(|number| number.to_string());
     let output = Command::new(program).args(numbers).output()?;
     if output.status.success() {
         return Ok(());

@@ -105,7 +105,7 @@ pub fn run(outer: Option<&Guarded>, worker: impl FnOnce(Guarded) -> i32) -> io::
         set_title(KEEPER).ok();
         nix::sys::prctl::set_pdeathsig(Signal::SIGCHLD).ok();
     }
-    let code = watch(child, &signals, deadline, (outer, guard))?;
+    let code = watch(child, &signals, deadline, outer, guard)?;
     end_descendants();
     Ok(code)
 }
@@ -115,7 +115,8 @@ fn watch(
     worker: Pid,
     signals: &SigSet,
     deadline: Deadline,
-    (outer, guard): (Option<&Guarded>, PipeWriter),
+    outer: Option<&Guarded>,
+    guard: PipeWriter,
 ) -> io::Result<i32> {
     let (mut guard, mut quits_until) = (Some(guard), None);
     loop {

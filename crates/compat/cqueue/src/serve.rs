@@ -10,7 +10,7 @@ use muster_cluster::context::Context;
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
 use muster_console::interrupt::Interrupt;
-use muster_controller::interfaces::{Interface, guarded};
+use muster_controller::interfaces::{Audience, Interface, guarded};
 use muster_queue_port::Frontend;
 use muster_server::{Controller, Listening};
 
@@ -42,7 +42,8 @@ impl CompatArgs {
     /// Opens a socket and creates the router for this queue; prints the address.
     pub(crate) async fn front(
         &self,
-        (address, names): (SocketAddr, &[String]),
+        address: SocketAddr,
+        names: &[String],
         queue: Arc<dyn Frontend>,
         context: &Context,
     ) -> Result<(Listening, Router), Failure> {
@@ -51,7 +52,8 @@ impl CompatArgs {
             Failure::new(muster_stdx::chain(&error), hint, ExitStatus::FAILED)
         })?;
         context.printer.note(&format!("The CQueue interface is available at http://{address}"));
-        let (listening, access) = guarded((listening, address), (self.compat_anyone, names), context)?;
+        let (listening, access) =
+            guarded(listening, address, Audience { for_anyone: self.compat_anyone, names }, context)?;
         let options = Options { access, found: self.compat_found, log: audit::task_log(&context.paths) };
         Ok((listening, router(queue, options)))
     }
@@ -73,7 +75,7 @@ impl Interface for ControllerPart<'_> {
         queue: Arc<dyn Frontend>,
         context: &Context,
     ) -> Result<(), Failure> {
-        let (listening, router) = self.args.front((self.address, self.names), queue, context).await?;
+        let (listening, router) = self.args.front(self.address, self.names, queue, context).await?;
         controller.front("the CQueue interface", listening, router);
         Ok(())
     }
@@ -82,12 +84,13 @@ impl Interface for ControllerPart<'_> {
 /// Serves only the interface, for a queue in `RabbitMQ`. Several of these may run.
 pub async fn serve(
     args: &CompatArgs,
-    address: (SocketAddr, &[String]),
+    address: SocketAddr,
+    names: &[String],
     queue: Arc<dyn Frontend>,
     context: &Context,
 ) -> Result<ExitStatus, Failure> {
     let interrupt = Interrupt::listen(&context.printer, "muster serve".to_owned())?;
-    let (listening, router) = args.front(address, queue, context).await?;
+    let (listening, router) = args.front(address, names, queue, context).await?;
     listening.serve(router, interrupt.token.clone()).await;
     Ok(ExitStatus::DONE)
 }

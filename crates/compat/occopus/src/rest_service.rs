@@ -12,7 +12,7 @@ use muster_cluster::context::Running;
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
 use muster_console::interrupt::Interrupt;
-use muster_controller::interfaces::guarded;
+use muster_controller::interfaces::{Audience, guarded};
 use muster_engine::Exit;
 use muster_server::{Access, Listening};
 use serde_json::{Value, json};
@@ -77,7 +77,7 @@ async fn serve_with(served: Served, context: &Context, voice: &OccopusLog) -> Re
     let (listening, address) = Listening::bind(address)
         .await
         .map_err(|error| failed(&error, "choose another port, or stop the program that uses it"))?;
-    let (listening, access) = guarded((listening, address), (for_anyone, names.as_slice()), context)?;
+    let (listening, access) = guarded(listening, address, Audience { for_anyone, names: names.as_slice() }, context)?;
     if matches!(access, Access::Token(_)) {
         voice.note("Clients need the token in `serve.token`: `Authorization: Bearer TOKEN`, or in their .netrc");
     }

@@ -23,15 +23,11 @@ struct Standing<'a> {
 
 /// Processes pending requests and passes the result to the engine. The result stays in the record until a run has stored
 /// it, so that after an interruption absolute numbers are applied again, and not changes.
-pub(crate) async fn settle(
-    session: &Session,
-    id: &str,
-    (engine, compiled): (&Engine, &Compiled),
-) -> Result<Due, Failure> {
+pub(crate) async fn settle(session: &Session, id: &str, engine: &Engine, compiled: &Compiled) -> Result<Due, Failure> {
     let record = session.records.get(id)?;
     let taken = record.wishes.len();
     if taken > 0 {
-        let due = due(session, &record, (engine, compiled)).await?;
+        let due = due(session, &record, engine, compiled).await?;
         session.records.change(id, |record| {
             // Further requests may have been appended meanwhile.
             record.wishes.drain(..taken.min(record.wishes.len()));
@@ -45,7 +41,7 @@ pub(crate) async fn settle(
     Ok(due)
 }
 
-async fn due(session: &Session, record: &Record, (engine, compiled): (&Engine, &Compiled)) -> Result<Due, Failure> {
+async fn due(session: &Session, record: &Record, engine: &Engine, compiled: &Compiled) -> Result<Due, Failure> {
     let cluster = &compiled.spec.name.value;
     let numbers = engine.numbers(compiled).await?;
     let ages = engine.by_age(cluster).await?;

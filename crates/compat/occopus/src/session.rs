@@ -83,7 +83,7 @@ impl Session {
         let working = async {
             // It may have been removed while this process waited for the lease.
             let result = match self.standing(id) {
-                Ok(_) => self.carry_out(id, order, (&engine, &compiled), token).await,
+                Ok(_) => self.carry_out(id, order, &engine, &compiled, token).await,
                 Err(failure) => Err(failure),
             };
             // Released explicitly, because other processes may be waiting; the lease also ends with this process.
@@ -101,10 +101,11 @@ impl Session {
         &self,
         id: &str,
         order: Order,
-        (engine, compiled): (&Engine, &Compiled),
+        engine: &Engine,
+        compiled: &Compiled,
         token: CancellationToken,
     ) -> Result<Outcome, Failure> {
-        let due = scaling::settle(self, id, (engine, compiled)).await?;
+        let due = scaling::settle(self, id, engine, compiled).await?;
         let plan = engine.plan(compiled).await?;
         if !order.repeated {
             self.report_spared(id, &plan);

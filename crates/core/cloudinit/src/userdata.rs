@@ -102,7 +102,8 @@ fn push(kind: PartKind, name: Option<&str>, text: &str, parts: &mut Vec<Part>) {
 
 /// Adds one of several parts, which may declare its type.
 fn declared(
-    (declared, name): (&str, Option<&str>),
+    declared: &str,
+    name: Option<&str>,
     text: &str,
     depth: usize,
     parts: &mut Vec<Part>,
@@ -137,7 +138,7 @@ fn message(text: &str, depth: usize, parts: &mut Vec<Part>) -> Result<(), PartsE
         };
         // Lines of messages may end with CRLF, as in mail.
         let text = text.replace("\r\n", "\n");
-        self::declared((&declared.unwrap_or_default(), part.attachment_name()), &text, depth, parts)?;
+        self::declared(&declared.unwrap_or_default(), part.attachment_name(), &text, depth, parts)?;
     }
     if parts.is_empty() { Err(malformed()) } else { Ok(()) }
 }
@@ -160,7 +161,7 @@ fn archive(text: &str, depth: usize, parts: &mut Vec<Part>) -> Result<(), PartsE
             "" if WORDS.iter().all(|(word, _)| word.is_empty() || !content.starts_with(word)) => "text/cloud-config",
             declared => declared,
         };
-        self::declared((declared, field("filename")), content, depth, parts)?;
+        self::declared(declared, field("filename"), content, depth, parts)?;
     }
     Ok(())
 }

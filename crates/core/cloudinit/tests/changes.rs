@@ -82,9 +82,9 @@ fn states_converge() {
 fn what_has_run_keeps_nothing_else_back() {
     let tree = |text: &str| -> Tree { parse(&mut SourceMap::default(), "document", text).0.unwrap() };
     let possible = |old: &str, new: &str| {
-        let given = emit(&with_past((&tree(old), &document(old)), (&tree(new), &document(new))));
+        let given = emit(&with_past(&tree(old), &document(old), &tree(new), &document(new)));
         assert!(!change(old, &given).starts_with("replace"), "{given}");
-        let again = emit(&with_past((&tree(&given), &document(&given)), (&tree(new), &document(new))));
+        let again = emit(&with_past(&tree(&given), &document(&given), &tree(new), &document(new)));
         assert_eq!(given, again, "merging again gives the same result");
         change(&emit(&tree(new)), &given) + "; " + &change(old, &given)
     };

@@ -32,7 +32,7 @@ pub(crate) fn read(file: &str, text: &str, inventory: &mut Inventory) -> Result<
         }
         let wrong = |message: String| InventoryError::new(file, Some(number), message);
         if let Some((name, found)) = section(line).map_err(wrong)? {
-            (group, kind) = (begin((name, found, number), inventory, &mut pending), found);
+            (group, kind) = (begin(name, found, number, inventory, &mut pending), found);
             continue;
         }
         match kind {
@@ -82,7 +82,7 @@ fn section(line: &str) -> Result<Option<(&str, Kind)>, String> {
 }
 
 /// Starts a section. Hosts or children define a group, variables alone do not.
-fn begin((name, kind, line): (&str, Kind, usize), inventory: &mut Inventory, pending: &mut Pending) -> usize {
+fn begin(name: &str, kind: Kind, line: usize, inventory: &mut Inventory, pending: &mut Pending) -> usize {
     let is_new = inventory.find_group(name).is_none();
     let group = inventory.group(name);
     if kind == Kind::Vars {

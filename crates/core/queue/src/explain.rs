@@ -172,7 +172,7 @@ impl Queue {
         if let Some(ms) = idle.map(|worker| worker.silent_ms(now)).min() {
             return Some(Wait::Unheard { ms });
         }
-        Some(Wait::Busy { workers: able, ahead: self.shapes.ahead_of(task.shape, (task.accepted_ms, id), AHEAD_MAX) })
+        Some(Wait::Busy { workers: able, ahead: self.shapes.ahead_of(task.shape, task.accepted_ms, id, AHEAD_MAX) })
     }
 }
 

@@ -55,7 +55,7 @@ impl Queue {
     ///
     /// `answer`: a number above those of all earlier responses.
     /// `patience_ms`: the value of `Settings::patience_ms` when it attached, regardless of the current settings.
-    pub fn restore_worker(&mut self, now: Now, answer: u64, id: WorkerId, (attach, patience_ms): (Attach, u64)) {
+    pub fn restore_worker(&mut self, now: Now, answer: u64, id: WorkerId, attach: Attach, patience_ms: u64) {
         self.last_worker = self.last_worker.max(id);
         let mut worker = Worker::new(now, attach, patience_ms);
         worker.number = answer;

@@ -59,7 +59,8 @@ impl Scaler {
     pub fn wish(
         &mut self,
         now_ms: u64,
-        (load, crew): (&Load, &WorkerCounts),
+        load: &Load,
+        crew: &WorkerCounts,
         deadline_s: Option<f64>,
         idle_ms: u64,
     ) -> Option<u32> {

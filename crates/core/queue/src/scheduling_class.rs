@@ -155,7 +155,7 @@ impl Classes {
     }
 
     /// The number of ready tasks before this one, over all classes, at most `limit`.
-    pub(crate) fn ahead_of(&self, id: ClassId, (accepted_ms, task): (i64, TaskId), limit: usize) -> usize {
+    pub(crate) fn ahead_of(&self, id: ClassId, accepted_ms: i64, task: TaskId, limit: usize) -> usize {
         let own = Head { place_ms: self.get(id).shape.place_ms(accepted_ms), task, shape: id };
         let before = |head: &Head| {
             let kept = self.get(head.shape);

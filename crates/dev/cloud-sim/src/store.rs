@@ -98,7 +98,8 @@ impl Rows {
         &mut self,
         cluster: &ClusterName,
         holder: LeaseHolder,
-        (now, ttl_ms): (Timestamp, u64),
+        now: Timestamp,
+        ttl_ms: u64,
     ) -> Result<Lease, StoreError> {
         let (last, held) = self.leases.get(cluster).cloned().unwrap_or((Generation(0), None));
         if let Some(lease) = held
@@ -269,7 +270,7 @@ impl Store for SimStore {
     }
 
     async fn acquire(&self, cluster: &ClusterName, holder: &LeaseHolder, ttl_ms: u64) -> Result<Lease, StoreError> {
-        let work = |rows: &mut Rows| rows.acquire(cluster, holder.clone(), ((self.wall)(), ttl_ms));
+        let work = |rows: &mut Rows| rows.acquire(cluster, holder.clone(), (self.wall)(), ttl_ms);
         self.write("acquire", work).await
     }
 

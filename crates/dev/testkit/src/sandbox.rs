@@ -128,7 +128,7 @@ impl Sandbox {
     pub fn command<A: AsRef<std::ffi::OsStr>>(&self, arguments: &[A]) -> Command {
         let mut command = {
             let lent = self.user.map(|user| Lent { user, accounts: self.accounts });
-            user::command(lent, &self.program, (&self.root().join("lent"), &self.work()))
+            user::command(lent, &self.program, &self.root().join("lent"), &self.work())
         };
         let passed_on = PASSED_ON.into_iter().filter_map(|name| Some((name, std::env::var_os(name)?)));
         command.args(arguments).env_clear().envs(passed_on);

@@ -46,7 +46,7 @@ pub(crate) struct Lent {
 }
 
 /// Runs a program as a user in a folder. `place` is a folder of the sandbox for the files that the user needs.
-pub(crate) fn command(lent: Option<Lent>, program: &Path, (place, folder): (&Path, &Path)) -> Command {
+pub(crate) fn command(lent: Option<Lent>, program: &Path, place: &Path, folder: &Path) -> Command {
     let Some(Lent { user, accounts }) = lent else {
         let mut command = Command::new(program);
         command.current_dir(folder);

@@ -75,7 +75,7 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     match (args.compat.compat, args.broker.queue()?) {
         // Serves only the interface. Several of these may run.
         (Some(address), Some(queue)) => {
-            muster_compat_cqueue::serve(&args.compat, (address, names.as_slice()), Arc::new(queue), context).await
+            muster_compat_cqueue::serve(&args.compat, address, names.as_slice(), Arc::new(queue), context).await
         }
         (None, Some(_)) => {
             let hint =

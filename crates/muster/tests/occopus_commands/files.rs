@@ -20,7 +20,7 @@ fn up(place: &Sandbox, file: &Path) -> Value {
     up
 }
 
-fn read(place: &Sandbox, (cluster, node): (&str, &str), path: &str) -> String {
+fn read(place: &Sandbox, cluster: &str, node: &str, path: &str) -> String {
     place.muster(&["-c", cluster, "exec", node, "--", "cat", path]).success().stdout
 }
 
@@ -41,8 +41,8 @@ fn helloworld_of_every_plug_in_builds() {
             "azure-aci" => "/tmp/message.txt",
             _ => "/tmp/helloworld.txt",
         };
-        let node = (&*format!("{plugin}-helloworld"), "helloworld-1");
-        assert_eq!(read(&place, node, path).trim_end(), "Hello World! I have been created by Occopus", "{plugin}");
+        let text = read(&place, &format!("{plugin}-helloworld"), "helloworld-1", path);
+        assert_eq!(text.trim_end(), "Hello World! I have been created by Occopus", "{plugin}");
     }
 }
 
@@ -57,7 +57,7 @@ fn ping_of_every_plug_in_builds() {
         let up = up(&place, &set(&name));
         let address = node(&up, "ping-receiver-1")["addresses"][0].as_str().unwrap().to_owned();
         let path = if plugin == "docker" { "/var/log/container.log" } else { "/tmp/ping-result.txt" };
-        let told = read(&place, (&name, "ping-sender-1"), path);
+        let told = read(&place, &name, "ping-sender-1", path);
         assert!(told.contains(&format!("64 bytes from {address}")), "{plugin}: {told}");
     }
 }
@@ -89,7 +89,7 @@ fn a_replaced_node_is_known_by_its_new_address_and_nothing_is_left_in_the_end() 
     up(&place, &file);
     let status = || place.muster(&["status", "--json"]).success().json();
     let address = |of: &Value, name: &str| node(of, name)["addresses"][0].as_str().unwrap().to_owned();
-    let worker = |path: &str| read(&place, ("moves", "worker-1"), path);
+    let worker = |path: &str| read(&place, "moves", "worker-1", path);
     // A failing command is reported, but does not stop the configuration.
     worker("/srv/after");
     let told = place.muster(&["explain", "worker-1"]).stdout;
@@ -143,10 +143,7 @@ fn commands_of_templates_are_run_by_those_who_make_something() {
     );
     assert_eq!(runs(), 0, "read-only commands run nothing");
     up(&place, Path::new(file));
-    assert_eq!(
-        (read(&place, ("asks", "n-1"), "/runs"), read(&place, ("asks", "n-2"), "/runs")),
-        ("1".into(), "1".into())
-    );
+    assert_eq!((read(&place, "asks", "n-1", "/runs"), read(&place, "asks", "n-2", "/runs")), ("1".into(), "1".into()));
     let plan = place.muster(&["plan", "--provider", "local", file]).success().stdout;
     assert!(plan.contains("Nothing to do"), "{plan}");
     up(&place, Path::new(file));
@@ -185,7 +182,7 @@ fn commands_of_containers_run_follow_their_file_and_come_back_and_failures_are_t
     assert!(ends.contains("ended with code 127") && ends.contains("/nowhere/start.sh"), "{ends}");
     let shut = reason(&told, "shut-1");
     assert!(shut.contains("check port 81 did not pass from here within 1 s: connection refused"), "{shut}");
-    assert_eq!(read(&place, ("small", "box-1"), "/srv/w/word"), "one\n");
+    assert_eq!(read(&place, "small", "box-1", "/srv/w/word"), "one\n");
     // The files are found again by their recorded paths.
     place.muster(&["node", "reboot", "box-1"]).success();
     place.muster(&["exec", "box-1", "--", "/etc/muster/container/check"]).success();
@@ -197,7 +194,7 @@ fn commands_of_containers_run_follow_their_file_and_come_back_and_failures_are_t
     );
     let told = place.muster(&[&args[..], &["--yes", "--allow-destroy=2"]].concat()).success().json();
     assert_eq!(told["removed"].as_array().unwrap().len(), 2, "{told}");
-    assert_eq!(read(&place, ("small", "box-1"), "/srv/w/word"), "two\n");
+    assert_eq!(read(&place, "small", "box-1", "/srv/w/word"), "two\n");
 }
 
 #[test]

@@ -49,7 +49,9 @@ impl Pages {
     /// `shows_certificate`: browsers send client certificates automatically, for pages of any site.
     pub(crate) fn check(
         &self,
-        (method, uri, headers): (&Method, &Uri, &HeaderMap),
+        method: &Method,
+        uri: &Uri,
+        headers: &HeaderMap,
         shows_certificate: bool,
     ) -> Result<(), Refused> {
         let host = host(uri, headers)?;
@@ -217,7 +219,7 @@ mod tests {
     }
 
     fn ask(pages: &Pages, method: &Method, pairs: Pairs<'_>) -> Result<(), Refused> {
-        pages.check((method, &Uri::from_static("/task"), &headers(pairs)), false)
+        pages.check(method, &Uri::from_static("/task"), &headers(pairs), false)
     }
 
     #[test]
@@ -280,7 +282,7 @@ mod tests {
         let remembered = [other[0], other[1], ("authorization", "Basic eDp4")];
         assert_eq!(ask(&Pages::WithToken, &Method::POST, &remembered), Err(Refused::Site));
         let typed = |kind| headers(&[("host", "lab.example"), ("content-type", kind)]);
-        let check = |kind| Pages::Own.check((&Method::POST, &Uri::from_static("/"), &typed(kind)), true);
+        let check = |kind| Pages::Own.check(&Method::POST, &Uri::from_static("/"), &typed(kind), true);
         assert_eq!(check("text/plain;charset=UTF-8"), Err(Refused::Type));
         assert_eq!((check("application/json"), check("application/x-www-form-urlencoded")), (Ok(()), Ok(())));
     }

@@ -308,7 +308,7 @@ async fn serve(
     let ending = Ending(token.clone());
     let shows_certificate = matches!(origin, Origin::Tls { certificate: Some(_), .. });
     let service = service_fn(move |mut request: hyper::Request<Incoming>| {
-        let checked = pages.check((request.method(), request.uri(), request.headers()), shows_certificate);
+        let checked = pages.check(request.method(), request.uri(), request.headers(), shows_certificate);
         request.extensions_mut().insert(origin.clone());
         request.extensions_mut().insert(ending.clone());
         let answer = checked.map(|()| router.call(request.map(|sent| request_body::in_time(Body::new(sent)))));

@@ -67,10 +67,11 @@ pub(super) async fn run(script: &str, event: &Event, own: &Own, limits: RunLimit
         Err(error) => return Ran::failed(error),
     };
     let output_max = if let Event::Query { .. } = event { limits.answer_bytes } else { limits.output_bytes };
-    match start(script, event, own, (&reader, writer)) {
-        Ok(child) => {
-            Ran { took: began.elapsed(), ..finish(child, reader, input(event), (limits.time, output_max)).await }
-        }
+    match start(script, event, own, &reader, writer) {
+        Ok(child) => Ran {
+            took: began.elapsed(),
+            ..finish(child, reader, input(event), RunLimits { output_bytes: output_max, ..limits }).await
+        },
         Err(error) => Ran::failed(error),
     }
 }
@@ -79,7 +80,8 @@ fn start(
     script: &str,
     event: &Event,
     own: &Own,
-    (reader, output): (&std::io::PipeReader, std::io::PipeWriter),
+    reader: &std::io::PipeReader,
+    output: std::io::PipeWriter,
 ) -> std::io::Result<tokio::process::Child> {
     // The program holds both ends of the pipe, so that it is not killed by SIGPIPE when the agent has exited.
     let both = reader.try_clone()?;
@@ -94,15 +96,15 @@ async fn finish(
     mut child: tokio::process::Child,
     reader: std::io::PipeReader,
     input: Vec<u8>,
-    (limit, output_max): (Duration, usize),
+    limits: RunLimits,
 ) -> Ran {
-    let mut output = Tail { bytes: VecDeque::new(), max: output_max, closed: false };
+    let mut output = Tail { bytes: VecDeque::new(), max: limits.output_bytes, closed: false };
     let Ok(mut reader) = pipe::Receiver::from_owned_fd(reader.into()) else {
         return Ran::failed(std::io::ErrorKind::BrokenPipe.into());
     };
     let group = child.id();
     let stdin = child.stdin.take();
-    let deadline = tokio::time::Instant::now() + limit;
+    let deadline = tokio::time::Instant::now() + limits.time;
     let feeding = async {
         if let Some(mut stdin) = stdin {
             // A handler need not read its input.
@@ -129,7 +131,7 @@ async fn finish(
         None => {
             kill(group);
             child.wait().await.ok();
-            Some(RunError::Late(limit))
+            Some(RunError::Late(limits.time))
         }
     };
     if !output.closed {

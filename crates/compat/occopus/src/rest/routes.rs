@@ -216,17 +216,17 @@ async fn scale_up(State(service): State<Service>, Path((id, node, count)): Path<
 }
 
 async fn scale_down_any(State(service): State<Service>, Path((id, node)): Path<(String, String)>) -> Answer {
-    fewer(&service, (id, node), None).await
+    fewer(&service, id, node, None).await
 }
 
 async fn scale_down(
     State(service): State<Service>,
     Path((id, node, instance)): Path<(String, String, String)>,
 ) -> Answer {
-    fewer(&service, (id, node), Some(instance)).await
+    fewer(&service, id, node, Some(instance)).await
 }
 
-async fn fewer(service: &Service, (id, node): (String, String), instance: Option<String>) -> Answer {
+async fn fewer(service: &Service, id: String, node: String, instance: Option<String>) -> Answer {
     wish(service, &id, &node, Wish::Fewer(instance.clone())).await?;
     Ok(Json(json!({ "infraid": id, "method": "scaledown", "nodeid": instance, "nodename": node })))
 }

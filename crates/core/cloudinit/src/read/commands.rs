@@ -20,10 +20,10 @@ pub(crate) fn read(fields: &mut Fields, tree: &Tree, section: Section) -> Vec<Dr
     };
     let keep_going = present(tree, "muster").is_some_and(|own| fields.flag(own, "keep_going", false));
     let numbered = items.iter().enumerate().filter(|(_, item)| !item.is_null());
-    numbered.filter_map(|(index, item)| command(fields, (section, keep_going), index, item)).collect()
+    numbered.filter_map(|(index, item)| command(fields, section, keep_going, index, item)).collect()
 }
 
-fn command(fields: &mut Fields, (section, keep_going): (Section, bool), index: usize, item: &Tree) -> Option<Draft> {
+fn command(fields: &mut Fields, section: Section, keep_going: bool, index: usize, item: &Tree) -> Option<Draft> {
     let name = format!("{}[{index}]", section.key());
     let (text, rerun, timeout) = match &item.node {
         Node::Map(_) if is_split_text(item) => {

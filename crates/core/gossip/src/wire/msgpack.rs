@@ -284,20 +284,29 @@ impl Number for f64 {
 
 /// Writes text or bytes in the old format.
 pub fn write_raw(out: &mut Vec<u8>, bytes: &[u8]) {
-    write_head(out, bytes.len(), (0xa0, 32), 0xda);
+    write_head(out, bytes.len(), Markers { fixed: 0xa0, bound: 32, wide: 0xda });
     out.extend_from_slice(bytes);
 }
 
 pub fn write_array(out: &mut Vec<u8>, len: usize) {
-    write_head(out, len, (0x90, 16), 0xdc);
+    write_head(out, len, Markers { fixed: 0x90, bound: 16, wide: 0xdc });
 }
 
 pub fn write_map(out: &mut Vec<u8>, len: usize) {
-    write_head(out, len, (0x80, 16), 0xde);
+    write_head(out, len, Markers { fixed: 0x80, bound: 16, wide: 0xde });
+}
+
+/// The first bytes of a type with a length: `fixed` contains lengths below `bound`, `wide` is followed by the length.
+#[derive(Clone, Copy)]
+struct Markers {
+    fixed: u8,
+    bound: usize,
+    wide: u8,
 }
 
 /// A length: in the tag itself below the bound, in two bytes after `wide`, or in four after the tag that follows it.
-fn write_head(out: &mut Vec<u8>, len: usize, (fixed, bound): (u8, usize), wide: u8) {
+fn write_head(out: &mut Vec<u8>, len: usize, markers: Markers) {
+    let Markers { fixed, bound, wide } = markers;
     let bytes = (len as u64).to_be_bytes();
     assert!(bytes[..4] == [0; 4], "a value of {len} bytes or elements was to be encoded");
     if len < bound {

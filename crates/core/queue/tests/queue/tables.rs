@@ -102,7 +102,7 @@ impl Tables {
         let patience_ms = settings.patience_ms();
         let mut queue = Queue::new(settings);
         for (id, attach) in &self.workers {
-            queue.restore_worker(now, u64::from(self.starts) << 32, *id, (attach.clone(), patience_ms));
+            queue.restore_worker(now, u64::from(self.starts) << 32, *id, attach.clone(), patience_ms);
         }
         if power_failed {
             queue.distrust_workers(now);

@@ -88,9 +88,7 @@ async fn logs_of(
     while silent < SILENT_MAX {
         silent += 1;
         let mut events = client
-            .outlast(&context.printer, async |client| {
-                client.lines::<LogEvent>((Method::GET, "the output"), &path).await
-            })
+            .outlast(&context.printer, async |client| client.lines::<LogEvent>(Method::GET, "the output", &path).await)
             .await?;
         shown.heard = [0; 2];
         loop {

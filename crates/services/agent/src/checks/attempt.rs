@@ -64,7 +64,7 @@ pub(super) async fn attempt(kind: &CheckKind, address: IpAddr) -> Result<(), Mis
 async fn log_in(MysqlLogin { database, user, password }: &MysqlLogin, address: IpAddr) -> Result<(), Miss> {
     let stream = TcpStream::connect(SocketAddr::new(address, MysqlLogin::PORT)).await;
     let stream = stream.map_err(|error| Miss::NotYet(in_words(&error)))?;
-    match mysql_login(stream, (user, password.expose()), database).await {
+    match mysql_login(stream, user, password.expose(), database).await {
         Ok(()) => Ok(()),
         Err(error @ LoginError::Method { .. }) => Err(Miss::Never(one_line(&error.to_string()))),
         // Users and databases may be created after the server has started.

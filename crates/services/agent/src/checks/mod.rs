@@ -52,20 +52,21 @@ const PAUSE_STABLE: Duration = Duration::from_millis(250);
 fn run(
     checks: Vec<Check>,
     address: IpAddr,
-    (supervisor, last): (&Supervisor, &Arc<LastHealth>),
+    supervisor: &Supervisor,
+    last: &Arc<LastHealth>,
 ) -> mpsc::Receiver<CheckEvent> {
     let (events, receiver) = mpsc::channel(EVENTS_MAX);
     let last = Arc::clone(last);
     supervisor.spawn("checks", OnError::Log, async move {
         let outcomes = Outcomes::new(checks.iter().map(|check| attempt::describe(&check.kind)).collect());
-        watch(&checks, address, (&events, &outcomes)).await;
+        watch(&checks, address, &events, &outcomes).await;
         outcomes.keep(&last);
         Ok::<(), Infallible>(())
     });
     receiver
 }
 
-async fn watch(checks: &[Check], address: IpAddr, (events, outcomes): (&mpsc::Sender<CheckEvent>, &Outcomes)) {
+async fn watch(checks: &[Check], address: IpAddr, events: &mpsc::Sender<CheckEvent>, outcomes: &Outcomes) {
     let attempts = Semaphore::new(ATTEMPTS_MAX);
     let mut running: FuturesUnordered<_> = checks
         .iter()

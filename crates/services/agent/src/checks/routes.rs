@@ -54,6 +54,6 @@ async fn run(
         state.applier.heed(generation).map_err(|refused| Refusal::from(&refused))?;
     }
     // The address that the operator has reached belongs to this node, whatever host name the machine has.
-    let events = super::run(checks, caller.local.ip(), (&node.supervisor, &state.last));
+    let events = super::run(checks, caller.local.ip(), &node.supervisor, &state.last);
     Ok(lines(events, node.limits.heartbeat))
 }

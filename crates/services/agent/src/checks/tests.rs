@@ -31,7 +31,7 @@ fn words(words: &[&str]) -> CheckKind {
 
 fn start(checks: Vec<Check>) -> (mpsc::Receiver<CheckEvent>, Supervisor) {
     let supervisor = Supervisor::new();
-    (super::run(checks, HERE, (&supervisor, &Arc::default())), supervisor)
+    (super::run(checks, HERE, &supervisor, &Arc::default()), supervisor)
 }
 
 async fn next(events: &mut mpsc::Receiver<CheckEvent>) -> Option<Seen> {
@@ -330,7 +330,7 @@ async fn how_checks_went_last_is_remembered() {
         ("true", vec![], true),
         ("echo off; false", vec!["command echo off; false: off".to_owned()], true),
     ] {
-        let mut events = super::run(vec![check(words(&[line]), 0)], HERE, (&supervisor, &last));
+        let mut events = super::run(vec![check(words(&[line]), 0)], HERE, &supervisor, &last);
         while next(&mut events).await.is_some() {}
         let report = last.report().unwrap();
         assert_eq!((report.failing, report.has_passed), (failing, has_passed));

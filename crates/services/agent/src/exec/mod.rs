@@ -102,7 +102,7 @@ where
 {
     let (reader, writer) = tokio::io::split(stream);
     let order = Order::new(request.clone());
-    let (_, result) = carry_out((order, pipes), FrameReader::new(reader), FrameWriter::new(writer), TIMING).await;
+    let (_, result) = carry_out(order, pipes, FrameReader::new(reader), FrameWriter::new(writer), TIMING).await;
     result
 }
 
@@ -113,14 +113,15 @@ where
     let (reader, writer) = tokio::io::split(stream);
     let mut reader = FrameReader::new(reader);
     let order = tokio::time::timeout(timing.request, reader.order()).await.map_err(|_| ExecError::NoRequest)??;
-    let (leftover, result) = carry_out((order, Pipes::default()), reader, FrameWriter::new(writer), timing).await;
+    let (leftover, result) = carry_out(order, Pipes::default(), reader, FrameWriter::new(writer), timing).await;
     leftover.read_on(supervisor);
     result
 }
 
 /// Also returns the outputs that are still held by processes which have outlived the command.
 async fn carry_out<R, W>(
-    (order, pipes): (Order, Pipes),
+    order: Order,
+    pipes: Pipes,
     mut reader: FrameReader<R>,
     mut writer: FrameWriter<W>,
     timing: Timing,

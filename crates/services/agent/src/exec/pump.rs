@@ -48,7 +48,7 @@ where
     let Started { process, streams } = started;
     let Streams { terminal, stdin, stdout, stderr } = streams;
     let (process, terminal) = (&*process, terminal.as_ref());
-    let outputs = match (terminal, stdout.as_ref()) {
+    let (output, errors) = match (terminal, stdout.as_ref()) {
         (Some(terminal), Some(stdout)) => (Some(stdout), stderr.as_ref().or(Some(terminal))),
         (terminal, stdout) => (terminal.or(stdout), stderr.as_ref()),
     };
@@ -56,7 +56,7 @@ where
     let ended = tokio::select! {
         // The first one to finish ends the exec. Cancelling the others is safe: further input from the client has no
         // reader, and a client that is gone receives no output.
-        result = send_output(process, outputs, writer, timing) => result.map_or_else(Ended::Abandoned, Ended::Exited),
+        result = send_output(process, output, errors, writer, timing) => result.map_or_else(Ended::Abandoned, Ended::Exited),
         error = take_input(process, terminal, reader, queue) => Ended::Abandoned(error),
         never = feed(stdin.as_mut(), terminal, queued) => match never {},
     };
@@ -72,7 +72,8 @@ where
 /// write.
 async fn send_output<W: AsyncWrite + Unpin>(
     process: &Process,
-    (mut stdout, mut stderr): (Option<&Descriptor>, Option<&Descriptor>),
+    mut stdout: Option<&Descriptor>,
+    mut stderr: Option<&Descriptor>,
     writer: &mut FrameWriter<W>,
     timing: Timing,
 ) -> Result<ExecExit, ExecError> {

@@ -109,16 +109,17 @@ pub(super) fn start(order: &Order, pipes: Pipes) -> Result<Started, Refusal> {
         })?,
     };
     let folder = account.home.join(order.request.cwd.as_deref().unwrap_or(""));
-    let mut result = start_in((order, pipes), &account, folder.clone())?;
+    let mut result = start_in(order, pipes, &account, folder.clone())?;
     if order.request.cwd.is_none() && matches!(result, Err(SessionError::Folder(_))) {
-        result = start_in((order, pipes), &account, PathBuf::from("/"))?;
+        result = start_in(order, pipes, &account, PathBuf::from("/"))?;
     }
     result.map_err(|error| explain(error, &program.to_string_lossy(), &account, &folder))
 }
 
 /// The outer error is an internal one, the inner one concerns the process.
 fn start_in(
-    (order, pipes): (&Order, Pipes),
+    order: &Order,
+    pipes: Pipes,
     account: &Account,
     folder: PathBuf,
 ) -> Result<Result<Started, SessionError>, Refusal> {
@@ -132,7 +133,7 @@ fn start_in(
     let user = account.to_become();
     let streams = match request.tty {
         None => with_pipes(&mut command),
-        Some(size) => with_terminal(&mut command, (size, pipes), user.as_ref()),
+        Some(size) => with_terminal(&mut command, size, pipes, user.as_ref()),
     };
     let streams = streams.map_err(|error| Refusal::internal(&error))?;
     let session = Session { controlling_terminal: request.tty.is_some() && !pipes.stdin, user, folder: Some(folder) };
@@ -153,11 +154,7 @@ fn with_pipes(command: &mut Command) -> io::Result<Streams> {
     })
 }
 
-fn with_terminal(
-    command: &mut Command,
-    (size, pipes): (WindowSize, Pipes),
-    user: Option<&UserIds>,
-) -> io::Result<Streams> {
+fn with_terminal(command: &mut Command, size: WindowSize, pipes: Pipes, user: Option<&UserIds>) -> io::Result<Streams> {
     let pty = Pty::open(pty::Size { columns: size.columns, rows: size.rows })?;
     if let Some(user) = user {
         pty.give_to(user.uid)?;

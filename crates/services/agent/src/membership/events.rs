@@ -69,14 +69,14 @@ impl Watch {
                 self.start(event);
             }
             Event::User { time, name, payload, coalesce } => {
-                let order = self.take(&payload, ("event", &name));
+                let order = self.take(&payload, "event", &name);
                 self.report("user", &name, &order);
                 if let Ok(order) = order {
                     self.start(Event::User { time, name, payload: order.payload, coalesce });
                 }
             }
             Event::Query { query, name, payload, from, deadline } => {
-                let order = self.take(&payload, ("query", &name));
+                let order = self.take(&payload, "query", &name);
                 self.report("query", &name, &order);
                 let answer = match order {
                     Ok(Order { payload, .. }) => {
@@ -103,13 +103,13 @@ impl Watch {
         }
     }
 
-    fn take(&mut self, signed: &[u8], what: (&'static str, &str)) -> Result<Order, Refused> {
+    fn take(&mut self, signed: &[u8], kind: &'static str, name: &str) -> Result<Order, Refused> {
         let inner = &self.membership.0;
         let now = Timestamp::now();
-        let (order, operator) = Order::open(signed, (&inner.node.ca, &inner.node.cluster), now)?;
+        let (order, operator) = Order::open(signed, &inner.node.ca, &inner.node.cluster, now)?;
         let taker = Taker { node: inner.node.name.as_str(), newest: inner.applier.generation(), now };
-        self.ledger.take(&order, what, &taker)?;
-        tracing::info!(operator, kind = what.0, name = what.1, "order");
+        self.ledger.take(&order, kind, name, &taker)?;
+        tracing::info!(operator, kind, name, "order");
         Ok(order)
     }
 

@@ -31,7 +31,7 @@ impl Member {
                 let peer = gossip.peer(&member.name);
                 let status = status_of(member, peer);
                 let doubt: Option<Doubt> =
-                    (status != MemberStatus::Alive).then(|| doubt(now, (member, peer, status), metrics.metrics()));
+                    (status != MemberStatus::Alive).then(|| doubt(now, member, peer, status, metrics.metrics()));
                 let there = gossip.coordinate(&member.name).filter(|_| status == MemberStatus::Alive);
                 MemberReply {
                     name: member.name.to_string(),
@@ -99,7 +99,8 @@ impl Member {
     /// Sends a query to all members. Answers arrive until all members have responded or the time is up.
     pub(crate) async fn query(
         &self,
-        (name, payload): (String, Vec<u8>),
+        name: String,
+        payload: Vec<u8>,
         timeout_ms: Option<u64>,
         supervisor: &Supervisor,
     ) -> Result<mpsc::Receiver<QueryEvent>, MembershipError> {

@@ -131,7 +131,7 @@ impl Membership {
     /// Joins with the owner's settings. Returns when another member is known, or after a time limit.
     pub(crate) async fn join(&self, request: JoinRequest, address: IpAddr) -> Result<(), MembershipError> {
         let _changing = self.0.changing.lock().await;
-        let setup = Setup::new((&self.0.node.cluster, &self.0.node.name), address, request);
+        let setup = Setup::new(&self.0.node.cluster, &self.0.node.name, address, request);
         let contacts = setup.contacts.clone();
         let member = match self.member() {
             Some(member) if member.can_become(&setup).await => self.change(member, setup).await?,
@@ -320,7 +320,7 @@ impl Membership {
 impl Member {
     async fn view(&self) -> Option<View> {
         let (setup, metrics, folded) = (Arc::clone(&self.setup), self.handle.clone(), Arc::clone(&self.folded));
-        let view = move |gossip: &mut _, now| view::view(gossip, now, (&setup, metrics.metrics()), &folded);
+        let view = move |gossip: &mut _, now| view::view(gossip, now, &setup, metrics.metrics(), &folded);
         let view = self.handle.with(view).await;
         let alone = self.alone.lock().clone();
         Some(View { alone, ..view.ok()? })

@@ -122,7 +122,7 @@ async fn query(
 ) -> Result<Response, Refusal> {
     let signed = signed(&request.signed)?;
     let events =
-        member(&membership)?.query((request.name, signed), request.timeout_ms, &membership.0.node.supervisor).await?;
+        member(&membership)?.query(request.name, signed, request.timeout_ms, &membership.0.node.supervisor).await?;
     Ok(lines(events, membership.0.node.limits.heartbeat))
 }
 

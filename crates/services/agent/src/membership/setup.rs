@@ -32,7 +32,7 @@ pub(crate) struct Setup {
 }
 
 impl Setup {
-    pub(super) fn new((cluster, node): (&ClusterName, &NodeName), address: IpAddr, request: JoinRequest) -> Self {
+    pub(super) fn new(cluster: &ClusterName, node: &NodeName, address: IpAddr, request: JoinRequest) -> Self {
         let JoinRequest { keys, place, contacts, .. } = request;
         let (cluster, node, own_tags) = (cluster.clone(), node.clone(), BTreeMap::new());
         Self { version: VERSION, cluster, node, address, keys, place, own_tags, contacts }

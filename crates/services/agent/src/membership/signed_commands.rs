@@ -53,10 +53,11 @@ impl Ledger {
     pub(super) fn take(
         &mut self,
         order: &Order,
-        (kind, name): (&'static str, &str),
+        kind: &'static str,
+        name: &str,
         taker: &Taker<'_>,
     ) -> Result<(), Refused> {
-        self.judge(order, (kind, name), taker)?;
+        self.judge(order, kind, name, taker)?;
         self.taken.retain(|_, expires_at| *expires_at + Order::skew_seconds() >= taker.now.as_second());
         if self.taken.len() >= TAKEN_MAX {
             return Err(Refused::Full);
@@ -66,7 +67,7 @@ impl Ledger {
         muster_stdx::write_atomic(&self.path, &text, 0o600).map_err(Refused::Store)
     }
 
-    fn judge(&self, order: &Order, (kind, name): (&'static str, &str), taker: &Taker<'_>) -> Result<(), Refused> {
+    fn judge(&self, order: &Order, kind: &'static str, name: &str, taker: &Taker<'_>) -> Result<(), Refused> {
         if order.kind != kind || order.name != name {
             return Err(Refused::Name(kind));
         }
@@ -113,13 +114,12 @@ mod tests {
             newest: Generation(3),
             now: Timestamp::from_second(Timestamp::now().as_second() + seconds).unwrap(),
         };
-        let what = ("event", "deploy");
         let mut ledger = Ledger::open(path.clone());
-        ledger.take(&order("a", "web-[1-3]"), what, &taker(0)).unwrap();
-        assert!(matches!(ledger.take(&order("a", "*"), what, &taker(0)), Err(Refused::Replayed)));
+        ledger.take(&order("a", "web-[1-3]"), "event", "deploy", &taker(0)).unwrap();
+        assert!(matches!(ledger.take(&order("a", "*"), "event", "deploy", &taker(0)), Err(Refused::Replayed)));
         let mut ledger = Ledger::open(path);
-        assert!(matches!(ledger.take(&order("a", "*"), what, &taker(0)), Err(Refused::Replayed)));
-        ledger.take(&order("b", "*"), what, &taker(3600)).unwrap();
+        assert!(matches!(ledger.take(&order("a", "*"), "event", "deploy", &taker(0)), Err(Refused::Replayed)));
+        ledger.take(&order("b", "*"), "event", "deploy", &taker(3600)).unwrap();
         assert_eq!(ledger.taken.len(), 1, "expired commands are removed");
     }
 
@@ -128,12 +128,13 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let mut ledger = Ledger::open(folder.path().join("orders.json"));
         let taker = |newest| Taker { node: "web-2", newest: Generation(newest), now: Timestamp::now() };
-        let mut take = |targets: &str, what, newest| ledger.take(&order("a", targets), what, &taker(newest));
-        assert!(matches!(take("web-[3-4]", ("event", "deploy"), 3), Err(Refused::Target)));
-        assert!(matches!(take("web-20", ("event", "deploy"), 3), Err(Refused::Target)));
-        assert!(matches!(take("*", ("event", "reboot"), 3), Err(Refused::Name("event"))));
-        assert!(matches!(take("*", ("query", "deploy"), 3), Err(Refused::Name("query"))));
-        assert!(matches!(take("*", ("event", "deploy"), 4), Err(Refused::Generation { .. })));
-        take("web-2", ("event", "deploy"), 2).unwrap();
+        let mut take =
+            |targets: &str, kind, name, newest| ledger.take(&order("a", targets), kind, name, &taker(newest));
+        assert!(matches!(take("web-[3-4]", "event", "deploy", 3), Err(Refused::Target)));
+        assert!(matches!(take("web-20", "event", "deploy", 3), Err(Refused::Target)));
+        assert!(matches!(take("*", "event", "reboot", 3), Err(Refused::Name("event"))));
+        assert!(matches!(take("*", "query", "deploy", 3), Err(Refused::Name("query"))));
+        assert!(matches!(take("*", "event", "deploy", 4), Err(Refused::Generation { .. })));
+        take("web-2", "event", "deploy", 2).unwrap();
     }
 }

@@ -27,7 +27,7 @@ impl Folded {
     }
 }
 
-pub(super) fn view(gossip: &Gossip, now: Time, (setup, metrics): (&Setup, &Metrics), folded: &Folded) -> View {
+pub(super) fn view(gossip: &Gossip, now: Time, setup: &Setup, metrics: &Metrics, folded: &Folded) -> View {
     let mut alive = Vec::new();
     let mut doubts = Vec::new();
     for member in gossip.members() {
@@ -39,7 +39,7 @@ pub(super) fn view(gossip: &Gossip, now: Time, (setup, metrics): (&Setup, &Metri
         // The gossip does not suspect a member that only answers over TCP, but the owner should know about it.
         let is_doubted = status != MemberStatus::Alive || peer.is_some_and(|peer| peer.stream_only.is_some());
         if is_doubted && doubts.len() < DOUBTS_MAX {
-            doubts.push(doubt(now, (member, peer, status), metrics));
+            doubts.push(doubt(now, member, peer, status, metrics));
         }
     }
     View {
@@ -61,11 +61,7 @@ pub(super) fn status_of(member: &Member, peer: Option<&Peer>) -> MemberStatus {
     }
 }
 
-pub(super) fn doubt(
-    now: Time,
-    (member, peer, status): (&Member, Option<&Peer>, MemberStatus),
-    metrics: &Metrics,
-) -> Doubt {
+pub(super) fn doubt(now: Time, member: &Member, peer: Option<&Peer>, status: MemberStatus, metrics: &Metrics) -> Doubt {
     let stream_only = peer.and_then(|peer| peer.stream_only);
     // Reasons recorded earlier no longer apply if the member is alive.
     let reason = metrics.reason(&member.name).filter(|_| status != MemberStatus::Alive).unwrap_or_default();

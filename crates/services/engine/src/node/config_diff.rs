@@ -35,7 +35,7 @@ pub(crate) fn between(applied_text: &str, wanted_text: &str) -> Change {
 pub(crate) fn possible(applied: &str, wanted: &str) -> Option<(Tree, String)> {
     let (done, new) = (read(applied)?, read(wanted)?);
     let Difference::Replace { reason, .. } = diff(&done.1, &new.1) else { return None };
-    Some((with_past((&done.0, &done.1), (&new.0, &new.1)), reason))
+    Some((with_past(&done.0, &done.1, &new.0, &new.1), reason))
 }
 
 fn read(text: &str) -> Option<(Tree, Document)> {

@@ -176,7 +176,7 @@ impl Target<'_> {
     async fn log_in(&self, MysqlLogin { database, user, password }: &MysqlLogin) -> Result<(), String> {
         let stream = self.dialer.connect((self.address, MysqlLogin::PORT).into()).await;
         let stream = stream.map_err(|error| in_words(&error))?;
-        mysql_login(stream, (user, password.expose()), database).await.map_err(|error| chain(&error))
+        mysql_login(stream, user, password.expose(), database).await.map_err(|error| chain(&error))
     }
 
     /// Connects to nodes through the provider's network; other host names are resolved on this machine.

@@ -90,7 +90,8 @@ async fn set_up(handle: &Handle, index: u32, name: &str) -> Result<(), NetworkEr
 async fn add_address(
     handle: &Handle,
     index: u32,
-    (address, prefix): (Ipv4Addr, u8),
+    address: Ipv4Addr,
+    prefix: u8,
     metric: u32,
 ) -> Result<(), NetworkError> {
     let mut request = handle.address().add(index, address.into(), prefix);
@@ -134,7 +135,7 @@ impl Switch {
         let message = LinkBridge::new(BRIDGE).address(BRIDGE_ADDRESS.to_vec()).up().build();
         handle.link().add(message).execute().await.map_err(link_error("make", BRIDGE))?;
         let bridge = index_of(&handle, BRIDGE).await?;
-        add_address(&handle, bridge, (subnet.address(1), subnet.prefix), 0).await?;
+        add_address(&handle, bridge, subnet.address(1), subnet.prefix, 0).await?;
         Ok(Self { handle, bridge, router: routing.is_ok().then(|| subnet.address(1)) })
     }
 
@@ -241,7 +242,7 @@ pub(crate) async fn configure_node(start: &NodeStart, supervisor: &Supervisor) -
     set_up(&handle, loopback, "lo").await?;
     let link = index_of(&handle, NODE_LINK).await?;
     let metric = if start.router.is_some() { DIRECT_METRIC } else { 0 };
-    add_address(&handle, link, (start.address, start.prefix), metric).await?;
+    add_address(&handle, link, start.address, start.prefix, metric).await?;
     // Disables automatic IPv6 addresses; programs on nodes may still assign one.
     if let Err(error) = sysctl::write_network(&format!("ipv6/conf/{NODE_LINK}/addr_gen_mode"), "1") {
         tracing::debug!(%error, "cannot disable automatic IPv6 addresses");

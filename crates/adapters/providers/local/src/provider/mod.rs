@@ -161,7 +161,8 @@ impl Local {
     async fn ask_or_start(
         &self,
         operation: &'static str,
-        (request, files): (&Request, &[BorrowedFd<'_>]),
+        request: &Request,
+        files: &[BorrowedFd<'_>],
     ) -> Result<Reply, ProviderError> {
         let asking =
             |error| ProviderError::temporary(operation, "the cluster's shepherd does not answer").source(error);
@@ -237,7 +238,7 @@ impl Local {
     }
 
     async fn request(&self, operation: &'static str, request: Request, id: &MachineId) -> Result<Reply, ProviderError> {
-        match self.ask_or_start(operation, (&request, &[])).await? {
+        match self.ask_or_start(operation, &request, &[]).await? {
             Reply::NotFound => Err(ProviderError::permanent(operation, "there is no such machine").machine(id)),
             Reply::Failed { message, hint } => Err(ProviderError::permanent(operation, message).hint(hint).machine(id)),
             reply => Ok(reply),
@@ -344,7 +345,7 @@ impl Provider for Local {
             Some(vms) => self.vm_order(vms, request)?,
             None => request::order(request, self.layers(request)?.lower, self.init)?,
         };
-        match self.ask_or_start("create", (&Request::Create(request), &[])).await? {
+        match self.ask_or_start("create", &Request::Create(request), &[]).await? {
             Reply::Machine(machine) => Ok(machine),
             Reply::Failed { message, hint } => Err(ProviderError::permanent("create", message).hint(hint)),
             reply => Err(ProviderError::permanent("create", format!("the shepherd said {reply:?}"))),
@@ -432,7 +433,7 @@ impl Provider for Local {
         let owners = sockets.first().filter(|_| is_private).map(ports::owners).transpose()?;
         let files: Vec<BorrowedFd<'_>> =
             sockets.iter().map(AsFd::as_fd).chain(owners.as_ref().map(AsFd::as_fd)).collect();
-        match self.ask_or_start("publish ports", (&Request::Publish(wanted.to_vec()), &files)).await? {
+        match self.ask_or_start("publish ports", &Request::Publish(wanted.to_vec()), &files).await? {
             Reply::Done => Ok(()),
             reply => Err(ProviderError::permanent("publish ports", format!("the shepherd said {reply:?}"))),
         }

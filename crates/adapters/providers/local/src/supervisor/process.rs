@@ -79,7 +79,7 @@ fn in_place(options: &ShepherdOptions, layout: Layout, uplink: Option<Uplink>) -
     nix::sched::unshare(CloneFlags::CLONE_NEWNET)?;
     let uplink = uplink.map(|uplink| uplink.connect(subnet)).transpose()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().max_blocking_threads(4).build()?;
-    runtime.block_on(serve(options, layout, (subnet, uplink), cgroups))
+    runtime.block_on(serve(options, layout, subnet, uplink, cgroups))
 }
 
 /// An unprivileged user's shepherd becomes root of a user namespace, in which all other namespaces are created, also those of
@@ -102,7 +102,8 @@ fn announce(line: &str) -> io::Result<()> {
 async fn serve(
     options: &ShepherdOptions,
     layout: Layout,
-    (subnet, uplink): (Subnet, Option<Connected>),
+    subnet: Subnet,
+    uplink: Option<Connected>,
     cgroups: Cgroups,
 ) -> io::Result<()> {
     let supervisor = Supervisor::new();

@@ -137,7 +137,8 @@ pub(crate) struct Wire {
 impl Wire {
     fn order<T, F>(
         &self,
-        (what, about): (&'static str, &str),
+        what: &'static str,
+        about: &str,
         work: impl FnOnce(FakeProvider) -> F,
     ) -> impl Future<Output = Answer<T>>
     where
@@ -222,7 +223,7 @@ impl Provider for Wire {
             }
             made
         };
-        self.order(("create", &about), work).await
+        self.order("create", &about, work).await
     }
 
     async fn wait_running(&self, id: &MachineId) -> Answer<Machine> {
@@ -232,22 +233,22 @@ impl Provider for Wire {
 
     async fn destroy(&self, id: &MachineId) -> Answer<()> {
         let (about, id) = (id.to_string(), id.clone());
-        self.order(("destroy", &about), async move |provider: FakeProvider| provider.destroy(&id).await).await
+        self.order("destroy", &about, async move |provider: FakeProvider| provider.destroy(&id).await).await
     }
 
     async fn start(&self, id: &MachineId) -> Answer<()> {
         let (about, id) = (id.to_string(), id.clone());
-        self.order(("start", &about), async move |provider: FakeProvider| provider.start(&id).await).await
+        self.order("start", &about, async move |provider: FakeProvider| provider.start(&id).await).await
     }
 
     async fn stop(&self, id: &MachineId) -> Answer<()> {
         let (about, id) = (id.to_string(), id.clone());
-        self.order(("stop", &about), async move |provider: FakeProvider| provider.stop(&id).await).await
+        self.order("stop", &about, async move |provider: FakeProvider| provider.stop(&id).await).await
     }
 
     async fn reboot(&self, id: &MachineId) -> Answer<()> {
         let (about, id) = (id.to_string(), id.clone());
-        self.order(("reboot", &about), async move |provider: FakeProvider| provider.reboot(&id).await).await
+        self.order("reboot", &about, async move |provider: FakeProvider| provider.reboot(&id).await).await
     }
 
     fn dialer(&self) -> Arc<dyn Dialer> {
@@ -268,7 +269,7 @@ impl Provider for Wire {
     }
 
     async fn release(&self) -> Answer<()> {
-        self.order(("release", ""), async move |provider: FakeProvider| provider.release().await).await
+        self.order("release", "", async move |provider: FakeProvider| provider.release().await).await
     }
 }
 

@@ -139,7 +139,7 @@ impl Baker {
         let key = packages_key(status, &request.packages);
         let _one = self.wait_turn(&key, progress).await?;
         let _place = self.at_once.acquire().await.map_err(|_| BakeError::Ended)?;
-        let fetched = self.fetch_alone(&key, &wish, (status, &request.packages), progress).await;
+        let fetched = self.fetch_alone(&key, &wish, status, &request.packages, progress).await;
         self.store.remove_making(&key);
         fetched
     }
@@ -148,7 +148,8 @@ impl Baker {
         &self,
         key: &str,
         wish: &Wish<'_>,
-        (status, packages): (&str, &BTreeSet<String>),
+        status: &str,
+        packages: &BTreeSet<String>,
         progress: Progress<'_>,
     ) -> Result<Vec<PathBuf>, BakeError> {
         let downloads = Downloads::new(&self.store.cache, &self.store.download_name(key));
