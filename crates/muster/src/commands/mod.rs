@@ -116,6 +116,9 @@ macro_rules! commands {
     };
 }
 
+#[cfg(test)]
+mod example;
+
 // In the order of the reference.
 commands! {
     Init(init),

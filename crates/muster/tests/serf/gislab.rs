@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use muster_testkit::guide::blocks;
 use muster_testkit::{Output, Sandbox, Traces, can_make_nodes, wait_for};
 
 const PATIENCE: Duration = Duration::from_mins(1);
@@ -76,4 +77,29 @@ fn machines_follow_the_events_of_gis_lab() {
     until(&place, WORKERS, "1");
     place.muster(&["down", "--yes"]).success();
     Traces::assert_same(&before, &place.traces());
+}
+
+#[test]
+fn the_commands_of_the_guide_work() {
+    if !can_make_nodes() {
+        return;
+    }
+    let [on_a_member, file, on_the_owner] = &blocks(include_str!("../../../../docs/guides/serf.md"))[..] else {
+        panic!("the page has a block that this test does not run");
+    };
+    let place = Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images();
+    place.write("cluster.yaml", &file.text);
+    let run = |line: &str| {
+        let words: Vec<&str> = line.split_whitespace().skip(1).map(|word| word.trim_matches('"')).collect();
+        place.muster(&words).success();
+    };
+    let (up, others) = on_the_owner.text.split_once('\n').unwrap();
+    run(up);
+    until(&place, ALIVE, "client-1 client-2");
+    // The recipe has created the links on nodes.
+    let (links, commands) = on_a_member.text.split_once('\n').unwrap();
+    run(&links.split('#').next().unwrap().replace("/usr/local/bin", "."));
+    let printed = on(&place, "server-1", &format!("set -e\n{commands}")).success().stdout;
+    assert!(printed.contains("Response from 'client-2'"), "{printed}");
+    others.lines().for_each(run);
 }
