@@ -22,7 +22,7 @@ pub struct StopSignal(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    wish: Mutex<Wish>,
+    wish: Mutex<StopRequest>,
     /// For threads that poll files: contains a byte while the signal is set.
     reader: PipeReader,
     writer: PipeWriter,
@@ -31,7 +31,7 @@ struct Inner {
 }
 
 #[derive(Debug, Default)]
-struct Wish {
+struct StopRequest {
     halt: Option<(RunId, Halt)>,
     is_ringing: bool,
 }

@@ -35,16 +35,19 @@ pub struct Authority {
 }
 
 /// A certificate and key stored in the folder, and their names in errors.
-struct Kept {
+struct StoredCertificate {
     stem: &'static str,
     key: &'static str,
     certificate: &'static str,
 }
 
-const OPERATOR: Kept =
-    Kept { stem: "operator", key: "the key of the operator", certificate: "the certificate of the operator" };
-const SERVER: Kept =
-    Kept { stem: "server", key: "the key of the server", certificate: "the certificate of the server" };
+const OPERATOR: StoredCertificate = StoredCertificate {
+    stem: "operator",
+    key: "the key of the operator",
+    certificate: "the certificate of the operator",
+};
+const SERVER: StoredCertificate =
+    StoredCertificate { stem: "server", key: "the key of the server", certificate: "the certificate of the server" };
 
 /// A certificate and its key, PEM.
 #[derive(Debug, Clone)]
@@ -201,7 +204,7 @@ impl Authority {
     /// The stored certificate and key, unless they are about to expire, do not match, or `is_good` rejects them.
     fn kept(
         &self,
-        kept: &Kept,
+        kept: &StoredCertificate,
         now: Timestamp,
         is_good: impl Fn(&X509Certificate<'_>) -> bool,
         make: impl FnOnce(Validity) -> Result<CertificateParams, PkiError>,

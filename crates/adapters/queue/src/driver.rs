@@ -61,11 +61,11 @@ pub(crate) struct Driver {
     /// Tasks that ended in this transaction.
     over: Vec<TaskId>,
     start: Start,
-    trouble: Option<Trouble>,
+    trouble: Option<DiskOutage>,
 }
 
 /// The disk has failed, and nothing was written since.
-struct Trouble {
+struct DiskOutage {
     fault: Arc<Fault>,
     /// Until then, only requests that may free space are tried.
     until_ms: u64,
@@ -328,7 +328,7 @@ impl Driver {
                     // Reading a million tasks takes seconds, during which no request is answered.
                     let pause = PAUSE.max(began.elapsed() * 4);
                     let until_ms = now.steady_ms + u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
-                    self.trouble = Some(Trouble { fault: Arc::clone(fault), until_ms });
+                    self.trouble = Some(DiskOutage { fault: Arc::clone(fault), until_ms });
                     break;
                 }
                 Err(fault) => tracing::error!(error = muster_stdx::chain(&fault), "tasks cannot be read"),

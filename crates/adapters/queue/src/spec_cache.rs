@@ -13,24 +13,24 @@ const KEPT_MAX: usize = 4096;
 
 #[derive(Default)]
 pub(crate) struct Specs {
-    kept: HashMap<TaskId, Arc<Kept>>,
+    kept: HashMap<TaskId, Arc<CachedSpec>>,
 }
 
-pub(crate) struct Kept {
+pub(crate) struct CachedSpec {
     /// The specification as sent to workers.
     pub(crate) spec: Arc<TaskSpec>,
     pub(crate) items: Option<Items>,
 }
 
 impl Specs {
-    pub(crate) fn put(&mut self, id: TaskId, mut spec: TaskSpec) -> Arc<Kept> {
+    pub(crate) fn put(&mut self, id: TaskId, mut spec: TaskSpec) -> Arc<CachedSpec> {
         if self.kept.len() >= KEPT_MAX {
             self.kept.clear();
         }
         let items = spec.items.take();
         spec.after.clear();
         spec.retry.clear();
-        let kept = Arc::new(Kept { spec: Arc::new(spec), items });
+        let kept = Arc::new(CachedSpec { spec: Arc::new(spec), items });
         self.kept.insert(id, Arc::clone(&kept));
         kept
     }
@@ -42,7 +42,7 @@ impl Specs {
         }
     }
 
-    pub(crate) fn get(&mut self, connection: &Connection, id: TaskId) -> Result<Arc<Kept>, Fault> {
+    pub(crate) fn get(&mut self, connection: &Connection, id: TaskId) -> Result<Arc<CachedSpec>, Fault> {
         if let Some(kept) = self.kept.get(&id) {
             return Ok(Arc::clone(kept));
         }

@@ -14,11 +14,11 @@ const BYTES_MAX: usize = 4096;
 
 /// Receives a notification for every transaction that is committed from now on.
 #[derive(Debug)]
-pub struct News {
+pub struct CommitWatcher {
     queue: AsyncFd<OwnedFd>,
 }
 
-impl News {
+impl CommitWatcher {
     /// Watches the state at `path`, which must exist. Must be called within a tokio runtime.
     #[expect(deprecated, reason = "the unsafe successor asks that the descriptor stays open, and an OwnedFd does")]
     pub fn of(path: &Path) -> io::Result<Self> {

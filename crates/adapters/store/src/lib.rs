@@ -14,7 +14,7 @@ mod store;
 mod worker;
 
 pub use backup::{KeptFile, back_up, kept_files};
-pub use change_watch::News;
+pub use change_watch::CommitWatcher;
 pub use open::{FileKind, open};
 pub use store::{Clock, SqliteStore};
 

@@ -49,12 +49,12 @@ pub struct ControllerClient {
 struct Shared {
     /// The controller's name in errors.
     name: NodeName,
-    way: Way,
+    way: ControllerEndpoint,
     limits: Limits,
     supervisor: Supervisor,
 }
 
-enum Way {
+enum ControllerEndpoint {
     Socket(PathBuf),
     Https { address: ControllerAddress, tls: Arc<ClientConfig>, token: Option<Redacted<String>> },
 }
@@ -66,7 +66,7 @@ fn name() -> NodeName {
 impl ControllerClient {
     /// The controller on this machine, by its socket.
     pub fn local(socket: PathBuf) -> Self {
-        Self::new(Way::Socket(socket))
+        Self::new(ControllerEndpoint::Socket(socket))
     }
 
     pub fn remote(address: ControllerAddress, proof: Proof) -> Result<Self, TransportError> {
@@ -76,7 +76,7 @@ impl ControllerClient {
             Proof::Token(token) => Some(token),
             Proof::Certificate { .. } => None,
         };
-        Ok(Self::new(Way::Https { address, tls, token }))
+        Ok(Self::new(ControllerEndpoint::Https { address, tls, token }))
     }
 
     /// The CA fingerprint of the server at this address, to be compared with the known one by the user.
@@ -93,7 +93,7 @@ impl ControllerClient {
         })
     }
 
-    fn new(way: Way) -> Self {
+    fn new(way: ControllerEndpoint) -> Self {
         let shared = Shared { name: name(), way, limits: Limits::default(), supervisor: Supervisor::new() };
         Self { shared: Arc::new(shared), pool: Pool::default() }
     }
@@ -168,7 +168,7 @@ impl ControllerClient {
 
     /// Passes on the request of a browser with this client's credentials, over a connection of its own.
     pub async fn forward(&self, mut request: Request<Bytes>) -> Result<Response<Incoming>, TransportError> {
-        if let Way::Https { token: Some(token), .. } = &self.shared.way
+        if let ControllerEndpoint::Https { token: Some(token), .. } = &self.shared.way
             && let Ok(value) = HeaderValue::try_from(format!("Bearer {}", token.expose()))
         {
             request.headers_mut().insert(AUTHORIZATION, value);
@@ -198,21 +198,21 @@ impl ControllerClient {
 
     fn signed(&self, call: Call) -> Call {
         match &self.shared.way {
-            Way::Https { token, .. } => Call { token: token.clone(), ..call },
-            Way::Socket(_) => call,
+            ControllerEndpoint::Https { token, .. } => Call { token: token.clone(), ..call },
+            ControllerEndpoint::Socket(_) => call,
         }
     }
 
     async fn open(&self) -> Result<Connection, TransportError> {
         let Shared { name, way, limits, supervisor } = &*self.shared;
         match way {
-            Way::Socket(path) => {
+            ControllerEndpoint::Socket(path) => {
                 let stream = UnixStream::connect(path).await;
                 let place = path.display().to_string();
                 let stream = stream.map_err(|source| TransportError::NoController { place, source })?;
                 Connection::over(stream, CertificateDer::from(Vec::new()), name, supervisor).await
             }
-            Way::Https { address, tls, .. } => {
+            ControllerEndpoint::Https { address, tls, .. } => {
                 let tcp = dial(&address.host, address.port, limits).await?;
                 let tls = Box::pin(shake(Arc::clone(tls), tcp, limits)).await?;
                 Box::pin(Connection::over(tls, CertificateDer::from(Vec::new()), name, supervisor)).await

@@ -29,6 +29,6 @@ pub use mysql::{LoginError, mysql_login};
 pub use pinned::{fingerprint, fingerprint_of_pem};
 pub use server::{ServerCertificate, ServerTls};
 pub use stream::EventStream;
-pub use ticket::{Opening, Question, TicketOffice};
+pub use ticket::{Opening, Question, TicketIssuer};
 pub use url::{UrlError, http_get, http_head, resolve_and_connect};
 pub use work::RemoteQueue;

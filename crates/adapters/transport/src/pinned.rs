@@ -8,7 +8,7 @@ use rustls::{CertificateError, ClientConfig, Error, RootCertStore};
 
 use crate::TlsError;
 use crate::controller::Proof;
-use crate::tls::{Judge, Shown, certificates, client, private_key};
+use crate::tls::{CertificatePolicy, Shown, certificates, client, private_key};
 
 /// The fingerprint of a certificate: `sha256:` and 64 hexadecimal digits over its DER.
 pub fn fingerprint(certificate_der: &[u8]) -> String {
@@ -49,7 +49,7 @@ impl Pinned {
     }
 }
 
-impl Judge for Pinned {
+impl CertificatePolicy for Pinned {
     fn judge(&self, shown: &Shown<'_>) -> Result<(), Error> {
         let unknown = || Error::InvalidCertificate(CertificateError::UnknownIssuer);
         // The controller sends its CA last.

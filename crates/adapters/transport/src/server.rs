@@ -27,7 +27,7 @@ pub struct ServerCertificate(Arc<CertifiedKey>);
 
 /// How to treat clients without a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Strangers {
+enum AnonymousClients {
     Refused,
     Welcome,
 }
@@ -63,18 +63,18 @@ impl ServerCertificate {
 impl ServerTls {
     /// Accepts only clients with a certificate signed by this CA.
     pub fn new(ca_pem: &str, certificate: ServerCertificate) -> Result<Self, TlsError> {
-        Self::with(ca_pem, certificate, Strangers::Refused)
+        Self::with(ca_pem, certificate, AnonymousClients::Refused)
     }
 
     /// Client certificates are optional, but must be signed by this CA; clients without one must authenticate otherwise.
     pub fn open_to_all(ca_pem: &str, certificate: ServerCertificate) -> Result<Self, TlsError> {
-        Self::with(ca_pem, certificate, Strangers::Welcome)
+        Self::with(ca_pem, certificate, AnonymousClients::Welcome)
     }
 
-    fn with(ca_pem: &str, certificate: ServerCertificate, strangers: Strangers) -> Result<Self, TlsError> {
+    fn with(ca_pem: &str, certificate: ServerCertificate, strangers: AnonymousClients) -> Result<Self, TlsError> {
         let provider = Arc::new(aws_lc_rs::default_provider());
         let mut verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots(ca_pem)?), Arc::clone(&provider));
-        if strangers == Strangers::Welcome {
+        if strangers == AnonymousClients::Welcome {
             verifier = verifier.allow_unauthenticated();
         }
         let verifier = verifier.build().map_err(|source| TlsError::Verifier { source })?;

@@ -27,7 +27,7 @@ const LASTS: SignedDuration = SignedDuration::from_hours(24);
 
 /// The node's side. It stores no tickets: their keys are derived from their ids and a secret that the agent creates at startup.
 #[derive(Debug)]
-pub struct TicketOffice {
+pub struct TicketIssuer {
     secret: hmac::Key,
 }
 
@@ -46,7 +46,7 @@ pub struct Question {
     key: RandomizedNonceKey,
 }
 
-impl TicketOffice {
+impl TicketIssuer {
     pub fn new() -> io::Result<Self> {
         let secret = hmac::Key::generate(hmac::HMAC_SHA256, &rand::SystemRandom::new());
         Ok(Self { secret: secret.map_err(io::Error::other)? })
@@ -204,7 +204,7 @@ mod tests {
     }
 
     /// The response to a ticket that is used at this time.
-    async fn show(office: &TicketOffice, ticket: &Ticket, now: Timestamp) -> io::Result<Vec<u8>> {
+    async fn show(office: &TicketIssuer, ticket: &Ticket, now: Timestamp) -> io::Result<Vec<u8>> {
         let (mut asks, answers) = pair().await;
         let answer = async {
             if let Opening::Question(question) = office.open(answers, now).await? {
@@ -218,13 +218,13 @@ mod tests {
 
     #[tokio::test]
     async fn a_ticket_holds_for_its_office_and_its_time() {
-        let (office, now) = (TicketOffice::new().unwrap(), Timestamp::now());
+        let (office, now) = (TicketIssuer::new().unwrap(), Timestamp::now());
         let ticket = office.issue(now, now + LONG).unwrap();
         assert_eq!(ticket.until, now + LASTS);
         assert_eq!(show(&office, &ticket, now).await.unwrap(), b"well");
         assert_eq!(show(&office, &ticket, now + LASTS).await.unwrap(), b"well", "it may be shown again");
         assert!(show(&office, &ticket, now + LASTS + SignedDuration::from_secs(1)).await.is_err(), "it is over");
-        assert!(show(&TicketOffice::new().unwrap(), &ticket, now).await.is_err(), "another agent's");
+        assert!(show(&TicketIssuer::new().unwrap(), &ticket, now).await.is_err(), "another agent's");
         let short = office.issue(now, now + SignedDuration::from_secs(5)).unwrap();
         assert!(show(&office, &short, now + SignedDuration::from_secs(6)).await.is_err(), "a certificate is over");
         // Extending a ticket's time gives it another key.
@@ -235,7 +235,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_answer_to_another_question_is_none() {
-        let (office, now) = (TicketOffice::new().unwrap(), Timestamp::now());
+        let (office, now) = (TicketIssuer::new().unwrap(), Timestamp::now());
         let ticket = office.issue(now, now + LONG).unwrap();
         let (mut asks, answers) = pair().await;
         let old = async {
@@ -249,7 +249,7 @@ mod tests {
 
     #[tokio::test]
     async fn others_are_left_as_they_are() {
-        let office = TicketOffice::new().unwrap();
+        let office = TicketIssuer::new().unwrap();
         let (mut asks, answers) = pair().await;
         asks.write_all(b"\x16\x03\x01").await.unwrap();
         let Opening::Other(mut tcp) = office.open(answers, Timestamp::now()).await.unwrap() else { panic!() };
@@ -264,7 +264,7 @@ mod tests {
 
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("tickets");
-        let (office, now, node) = (TicketOffice::new().unwrap(), Timestamp::now(), NodeName::new("web-1").unwrap());
+        let (office, now, node) = (TicketIssuer::new().unwrap(), Timestamp::now(), NodeName::new("web-1").unwrap());
         let ticket = office.issue(now, now + LONG).unwrap();
         let tickets = Tickets::open(Some(file.clone()));
         tickets.keep(&node, ticket.clone());

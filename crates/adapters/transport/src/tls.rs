@@ -81,7 +81,7 @@ impl ClientTls {
 }
 
 /// Builds a client with the given rules for trust. Its own certificate must still be set.
-pub(crate) fn client<T: Judge + 'static>(
+pub(crate) fn client<T: CertificatePolicy + 'static>(
     judge: Arc<T>,
 ) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, TlsError> {
     let provider = Arc::new(aws_lc_rs::default_provider());
@@ -93,7 +93,7 @@ pub(crate) fn client<T: Judge + 'static>(
 }
 
 /// Decides which server certificates are accepted. Whether the server has the key is always checked.
-pub(crate) trait Judge: std::fmt::Debug + Send + Sync {
+pub(crate) trait CertificatePolicy: std::fmt::Debug + Send + Sync {
     fn judge(&self, shown: &Shown<'_>) -> Result<(), Error>;
 }
 
@@ -127,7 +127,7 @@ struct Verifier<T> {
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl<T: Judge> ServerCertVerifier for Verifier<T> {
+impl<T: CertificatePolicy> ServerCertVerifier for Verifier<T> {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,
@@ -205,7 +205,7 @@ fn names(certificate: &[u8], node: &str) -> bool {
     alternatives.value.general_names.iter().any(is_node)
 }
 
-impl Judge for NodeTrust {
+impl CertificatePolicy for NodeTrust {
     fn judge(&self, shown: &Shown<'_>) -> Result<(), Error> {
         // Checked first: the validity of such a certificate has no meaning, so an error about it would mislead.
         if is_self_signed(shown.certificate) {

@@ -111,7 +111,7 @@ pub async fn record(
     let warn = |failure: &Failure| {
         context.printer.note(&format!("warning: the audit log could not be written: {}", failure.words()));
     };
-    let begun = Begun::write(context, cluster, order).inspect_err(warn).ok();
+    let begun = OpenAction::write(context, cluster, order).inspect_err(warn).ok();
     let result = work().await;
     let status = result.as_ref().map_or_else(Failure::status, |status| *status);
     if let Some(begun) = begun {
@@ -121,7 +121,7 @@ pub async fn record(
 }
 
 /// A logged action that has not ended yet.
-struct Begun {
+struct OpenAction {
     id: String,
     file: PathBuf,
 }
@@ -152,7 +152,7 @@ fn add(file: &mut impl io::Write, line: &Line) -> io::Result<()> {
     file.write_all(&text)
 }
 
-impl Begun {
+impl OpenAction {
     fn write(context: &Context, cluster: Option<ClusterName>, order: Order) -> Result<Self, Failure> {
         let secrets = cluster.as_ref().map(|name| Secrets::read(&context.paths.pki(name))).transpose()?;
         let secrets = secrets.iter().flat_map(|secrets| secrets.values().cloned()).collect();

@@ -236,7 +236,7 @@ impl Opened {
     }
 
     /// Creates an engine for this cluster, and the channel of its events.
-    pub fn engine(&self, command: &str, orders: Orders) -> Result<Ready, Failure> {
+    pub fn engine(&self, command: &str, orders: EngineOptions) -> Result<Ready, Failure> {
         let (sender, events) = mpsc::channel(EVENTS_MAX);
         let (ca_pem, links): (String, Arc<dyn AgentLinks>) = match &self.authority {
             Some(authority) => (authority.ca_pem().to_owned(), Arc::new(self.links()?)),
@@ -272,14 +272,14 @@ impl Opened {
 }
 
 /// Settings of an engine.
-pub struct Orders {
+pub struct EngineOptions {
     /// Maximum number of machines processed in parallel.
     pub parallel: usize,
     pub policy: Policy,
     pub drain: Drain,
 }
 
-impl Default for Orders {
+impl Default for EngineOptions {
     fn default() -> Self {
         Self { parallel: 32, policy: Policy::default(), drain: Drain::default() }
     }

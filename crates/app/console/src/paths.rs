@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use muster_provider::BakeryContext;
+use muster_provider::ImageContext;
 use muster_types::ClusterName;
 
 use crate::error::Failure;
@@ -58,8 +58,8 @@ impl Paths {
         self.cluster(name).join("pki")
     }
 
-    pub fn images(&self) -> BakeryContext {
-        BakeryContext { images_dir: self.images.clone(), cache_dir: self.cache.clone() }
+    pub fn images(&self) -> ImageContext {
+        ImageContext { images_dir: self.images.clone(), cache_dir: self.cache.clone() }
     }
 
     pub fn provider(&self, name: &ClusterName, provider: &str) -> PathBuf {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use muster_plan::healing::Help;
+use muster_plan::healing::RepairAction;
 use muster_server::Controller;
 use muster_store::NodeRecord;
 use muster_types::{ClusterName, Phase};
@@ -60,11 +60,11 @@ impl Figures {
         }
     }
 
-    pub(super) fn helped(&self, cluster: &ClusterName, help: Help) {
+    pub(super) fn helped(&self, cluster: &ClusterName, help: RepairAction) {
         let how = match help {
-            Help::Mend => "mend",
-            Help::Reboot => "reboot",
-            Help::Replace => "replace",
+            RepairAction::Mend => "mend",
+            RepairAction::Reboot => "reboot",
+            RepairAction::Replace => "replace",
         };
         self.helps.get_or_create(&[("cluster", cluster.to_string()), ("help", how.to_owned())]).inc();
     }

@@ -9,7 +9,7 @@ use muster_cluster::context::Context;
 use muster_console::error::Failure;
 use muster_server::Controller;
 use muster_store::Store;
-use muster_store_sqlite::News;
+use muster_store_sqlite::CommitWatcher;
 use tokio::sync::watch;
 
 #[derive(Clone)]
@@ -37,7 +37,7 @@ pub(super) fn add(controller: &mut Controller, context: &Context) -> Result<Watc
 }
 
 async fn tell(state: &Path, sender: &watch::Sender<()>) -> io::Result<Infallible> {
-    let news = News::of(state)?;
+    let news = CommitWatcher::of(state)?;
     loop {
         news.next().await?;
         sender.send_replace(());

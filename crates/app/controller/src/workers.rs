@@ -43,7 +43,7 @@ const NO_QUEUE: &str = "-";
 type Connections = BTreeMap<WorkerNode, DropGuard>;
 
 type Groups = BTreeMap<GroupName, WorkerSpec>;
-type Way = (Opened, TransportLinks);
+type ClusterAccess = (Opened, TransportLinks);
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct WorkerNode {
@@ -55,17 +55,17 @@ struct WorkerNode {
 }
 
 /// The version of a cluster's record and of its saved files.
-type Edition = (Revision, Option<SystemTime>);
+type ClusterVersion = (Revision, Option<SystemTime>);
 
 /// A cluster, with its groups that have workers.
 struct WorkingCluster {
-    edition: Edition,
+    edition: ClusterVersion,
     /// When to read the files again.
     until: Instant,
     /// `None`: the file cannot be read at the moment, so no worker is stopped.
     groups: Option<Groups>,
     /// Set if there is such a group, or if one of its nodes still has a worker.
-    way: Option<Way>,
+    way: Option<ClusterAccess>,
     connections: Connections,
 }
 
@@ -147,7 +147,7 @@ async fn update_clusters(
 }
 
 impl WorkingCluster {
-    async fn new(record: &ClusterRecord, edition: Edition, context: &Context) -> Self {
+    async fn new(record: &ClusterRecord, edition: ClusterVersion, context: &Context) -> Self {
         let ((groups, way), holds) = match Self::find(record, context).await {
             Ok((groups, way)) => ((Some(groups), way), FRESH),
             Err(failure) => {
@@ -158,7 +158,7 @@ impl WorkingCluster {
         Self { edition, until: Instant::now() + holds, groups, way, connections: Connections::new() }
     }
 
-    async fn find(record: &ClusterRecord, context: &Context) -> Result<(Groups, Option<Way>), Failure> {
+    async fn find(record: &ClusterRecord, context: &Context) -> Result<(Groups, Option<ClusterAccess>), Failure> {
         let compiled = saved_files::compile(record, context)?;
         let groups = compiled.spec.groups.iter();
         let groups: Groups = groups.filter_map(|group| Some((group.name.clone(), group.worker.clone()?))).collect();
@@ -211,7 +211,7 @@ impl WorkingCluster {
     }
 }
 
-async fn way(record: &ClusterRecord, context: &Context) -> Result<Way, Failure> {
+async fn way(record: &ClusterRecord, context: &Context) -> Result<ClusterAccess, Failure> {
     let opened = context.open(Some(record.name.as_str())).await?;
     let links = opened.links()?;
     Ok((opened, links))

@@ -20,7 +20,7 @@ const STOP_GRACE: Duration = Duration::from_secs(3);
 pub const EXIT_STOPPED: i32 = 0;
 pub const EXIT_WORKER_FAILED: i32 = 70;
 
-enum Wish {
+enum ShutdownRequest {
     Stop,
     Reboot,
 }
@@ -49,11 +49,11 @@ pub fn run(mut worker: impl FnMut() -> i32) -> io::Result<i32> {
         let child = start(&mut worker, &signals)?;
         match watch(child, &signals)? {
             None => {}
-            Some(Wish::Stop) => {
+            Some(ShutdownRequest::Stop) => {
                 end_everything(&signals);
                 return Ok(EXIT_STOPPED);
             }
-            Some(Wish::Reboot) => {
+            Some(ShutdownRequest::Reboot) => {
                 end_everything(&signals);
                 // In a PID namespace this terminates PID 1 with SIGHUP, which tells the parent to reboot the node.
                 match nix::sys::reboot::reboot(RebootMode::RB_AUTOBOOT)? {}
@@ -76,11 +76,11 @@ fn start(worker: &mut impl FnMut() -> i32, signals: &SigSet) -> io::Result<Pid> 
 }
 
 /// Reaps processes until the worker has ended (`None`) or a signal requests a stop or reboot.
-fn watch(worker: Pid, signals: &SigSet) -> io::Result<Option<Wish>> {
+fn watch(worker: Pid, signals: &SigSet) -> io::Result<Option<ShutdownRequest>> {
     loop {
         match signals.wait() {
-            Ok(Signal::SIGTERM) => return Ok(Some(Wish::Stop)),
-            Ok(Signal::SIGINT) => return Ok(Some(Wish::Reboot)),
+            Ok(Signal::SIGTERM) => return Ok(Some(ShutdownRequest::Stop)),
+            Ok(Signal::SIGINT) => return Ok(Some(ShutdownRequest::Reboot)),
             Ok(_) | Err(Errno::EINTR) => {}
             Err(error) => return Err(error.into()),
         }

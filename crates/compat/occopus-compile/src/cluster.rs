@@ -71,7 +71,7 @@ pub(crate) struct Origin {
 }
 
 /// The definition of one instance.
-pub(crate) struct Way<'a> {
+pub(crate) struct InstanceDefinition<'a> {
     /// Index in the infrastructure's list of nodes.
     pub(crate) node: usize,
     pub(crate) implementation: &'a Implementation,
@@ -88,9 +88,9 @@ impl OccopusParts {
     }
 
     /// The definition of a node. Implementations are used in rotation.
-    pub(crate) fn way(&self, node: &NodeValue) -> Option<Way<'_>> {
+    pub(crate) fn way(&self, node: &NodeValue) -> Option<InstanceDefinition<'_>> {
         let origin = self.origins.get(&node.group)?;
         let at = node.name.index().unwrap_or(1).saturating_sub(1) as usize % origin.ways.len();
-        Some(Way { node: origin.node, implementation: &origin.ways[at] })
+        Some(InstanceDefinition { node: origin.node, implementation: &origin.ways[at] })
     }
 }

@@ -12,7 +12,7 @@ use muster_occopus::{
 };
 use muster_types::{GroupName, NodeName, Redacted};
 
-use crate::cluster::{OccopusParts, Way};
+use crate::cluster::{InstanceDefinition, OccopusParts};
 use crate::lookup::Seen;
 use crate::{container, user_data};
 
@@ -23,7 +23,7 @@ impl NodeRenderer for OccopusParts {
 
     fn render(&self, request: &NodeRequest<'_>) -> Result<NodeConfig, RenderFault> {
         let node = request.node;
-        let Some(Way { node: at, implementation: way }) = self.way(node) else {
+        let Some(InstanceDefinition { node: at, implementation: way }) = self.way(node) else {
             return Err(RenderFault::Bad(Vec::new()));
         };
         let node_id = self.node_id(&node.name);

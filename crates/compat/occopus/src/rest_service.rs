@@ -22,7 +22,7 @@ use crate::args::RestService;
 use crate::build::{infra_name, unfinished};
 use crate::log_format::{OccopusLog, placed};
 use crate::records::{Record, new_id};
-use crate::rest::{Infrastructures, Refusal, Report, Service, Wish, router};
+use crate::rest::{Infrastructures, Refusal, Report, ScaleChange, Service, router};
 use crate::session::{Order, Session, compile_record};
 use crate::{scale, settings};
 
@@ -189,7 +189,7 @@ impl Infrastructures for Rest {
         self.session.report(id).await.map_err(|failure| refusal(&failure))
     }
 
-    async fn wish(&self, id: &str, node: &str, wish: Wish) -> Result<(), Refusal> {
+    async fn wish(&self, id: &str, node: &str, wish: ScaleChange) -> Result<(), Refusal> {
         self.check(id)?;
         let names = self.session.node_names(id).map_err(|failure| refusal(&failure))?;
         if !names.contains(node) {

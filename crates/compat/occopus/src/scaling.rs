@@ -14,7 +14,7 @@ use crate::rest::Wish;
 use crate::session::Session;
 
 /// The instances of one node of an infrastructure, with the limits of their number.
-struct Standing<'a> {
+struct NodeInstances<'a> {
     id: &'a str,
     bounds: Count,
     /// The instances with their addresses, oldest first.
@@ -63,7 +63,7 @@ async fn due(session: &Session, record: &Record, engine: &Engine, compiled: &Com
             .iter()
             .map(|node| (node.clone(), addresses.get(node).map(|list| (*list).clone()).unwrap_or_default()))
             .collect();
-        let standing = Standing { id: &record.id, bounds: group.population.bounds(), instances: &instances };
+        let standing = NodeInstances { id: &record.id, bounds: group.population.bounds(), instances: &instances };
         let now = numbers.get(&group.name).copied().unwrap_or_default();
         let (count, leaving, warnings) = standing.resolve(due.counts.get(name).copied().unwrap_or(now), &wishes);
         for warning in warnings {
@@ -75,7 +75,7 @@ async fn due(session: &Session, record: &Record, engine: &Engine, compiled: &Com
     Ok(due)
 }
 
-impl Standing<'_> {
+impl NodeInstances<'_> {
     /// Returns the new number of instances, the instances to remove, and warnings about ignored requests.
     fn resolve(&self, mut count: u32, wishes: &[&Wish]) -> (u32, BTreeSet<NodeName>, Vec<String>) {
         let Count { min, max } = self.bounds;
@@ -141,7 +141,7 @@ mod tests {
         // worker-2 was replaced, so it is the youngest.
         let node = |index: u32| NodeName::of(&GroupName::new("worker").unwrap(), index).unwrap();
         let instances: Vec<_> = [1, 3, 4, 2].map(|index| (node(index), vec![format!("10.0.0.{index}")])).into();
-        let standing = Standing { id: "x", bounds: Count { min: 2, max: 6 }, instances: &instances };
+        let standing = NodeInstances { id: "x", bounds: Count { min: 2, max: 6 }, instances: &instances };
         let (count, leaving, warnings) = standing.resolve(count, &wishes.iter().collect::<Vec<_>>());
         (count, leaving.iter().map(ToString::to_string).collect(), warnings.len())
     }

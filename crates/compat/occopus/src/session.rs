@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use muster_cluster::context::Context;
-use muster_cluster::open::{Opened, Orders, Ready};
+use muster_cluster::open::{EngineOptions, Opened, Ready};
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
 use muster_doc::codes;
@@ -77,7 +77,8 @@ impl Session {
         let mut compiled = compile_record(order.new.as_ref().unwrap_or(&record), &self.context)?;
         let opened = self.context.create(&mut compiled).await?;
         let policy = Policy { spare: !order.replace, ..Policy::default() };
-        let Ready { engine, events } = opened.engine(order.command, Orders { policy, ..Orders::default() })?;
+        let Ready { engine, events } =
+            opened.engine(order.command, EngineOptions { policy, ..EngineOptions::default() })?;
         self.lease(&engine, &opened, &token).await?;
         let ids = |node: &NodeName| node_id(id, node);
         let working = async {
@@ -166,7 +167,7 @@ impl Session {
     pub(crate) async fn plan(&self, record: &Record) -> Result<Plan, Failure> {
         let mut compiled = compile_record(record, &self.context)?;
         let opened = self.context.look_at(&mut compiled).await?;
-        Ok(opened.engine("occopus-build", Orders::default())?.engine.plan(&compiled).await?)
+        Ok(opened.engine("occopus-build", EngineOptions::default())?.engine.plan(&compiled).await?)
     }
 
     /// Removes an infrastructure, and its record when nothing is left. Waits for other processes that work on it.
@@ -175,7 +176,7 @@ impl Session {
         let store = self.context.store()?;
         if store.cluster(&record.cluster).await?.is_some() {
             let opened = self.context.open(Some(record.cluster.as_str())).await?;
-            let Ready { engine, events } = opened.engine("occopus-destroy", Orders::default())?;
+            let Ready { engine, events } = opened.engine("occopus-destroy", EngineOptions::default())?;
             self.lease(&engine, &opened, &token).await?;
             let ids = |node: &NodeName| node_id(id, node);
             let working = async {
@@ -202,7 +203,7 @@ impl Session {
         let record = self.records.get(id)?;
         let mut compiled = compile_record(&record, &self.context)?;
         let opened = self.context.look_at(&mut compiled).await?;
-        let engine = opened.engine("report", Orders::default())?.engine;
+        let engine = opened.engine("report", EngineOptions::default())?.engine;
         let status = engine.status(&opened.name).await?;
         let mut instances: BTreeMap<String, Vec<InstanceReport>> = BTreeMap::new();
         for node in status.nodes.iter().filter(|node| !node.id.is_empty()) {

@@ -87,13 +87,13 @@ impl Commands {
 
 /// A command at a position where it can no longer be run.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Misfit {
+pub struct MisplacedCommand {
     pub id: StepId,
     pub reason: String,
 }
 
 /// For each new command, the index of the matching old one, or `None` if it has to run.
-pub fn align(old: &Commands, new: &Commands) -> Result<Vec<Option<usize>>, Vec<Misfit>> {
+pub fn align(old: &Commands, new: &Commands) -> Result<Vec<Option<usize>>, Vec<MisplacedCommand>> {
     let mut kept = common(&old.0, &new.0);
     let mut gone: Vec<bool> = vec![true; old.0.len()];
     for index in kept.iter().flatten() {
@@ -118,7 +118,7 @@ fn misfits(
     order: &[Option<usize>],
     kept: &[Option<usize>],
     gone: &[bool],
-) -> Vec<Misfit> {
+) -> Vec<MisplacedCommand> {
     let mut found = Vec::new();
     let (mut old_start, mut new_start) = (0, 0);
     for place in 0..=new.0.len() {
@@ -138,12 +138,12 @@ fn misfits(
 }
 
 /// Checks one gap: a command marked `rerun` may replace a removed one; all others must be in a valid position.
-fn judge(removed: &[&Mark], added: &[&Mark], at_the_end: bool, found: &mut Vec<Misfit>) {
+fn judge(removed: &[&Mark], added: &[&Mark], at_the_end: bool, found: &mut Vec<MisplacedCommand>) {
     let reruns = added.iter().filter(|mark| mark.rerun).count();
     let unexcused = removed.get(reruns..).unwrap_or_default();
     let plain: Vec<&&Mark> = added.iter().filter(|mark| !mark.rerun).collect();
     let mut report = |mark: &Mark, what: &str| {
-        found.push(Misfit { id: mark.id.clone(), reason: format!("{} {what}", mark.id) });
+        found.push(MisplacedCommand { id: mark.id.clone(), reason: format!("{} {what}", mark.id) });
     };
     if unexcused.is_empty() {
         if !at_the_end {

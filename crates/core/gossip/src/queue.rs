@@ -27,7 +27,7 @@ pub(crate) struct Queue<T> {
 
 /// The available space, and the number of transmissions.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Draw {
+pub(crate) struct TransmitBudget {
     pub(crate) room: usize,
     /// The overhead of each message.
     pub(crate) overhead: usize,
@@ -67,7 +67,7 @@ impl<T> Queue<T> {
     }
 
     /// Takes messages that fit, and keeps those that must be sent again. Tokens of those sent for the last time go to `finished`.
-    pub(crate) fn draw(&mut self, draw: Draw, drawn: &mut Vec<Vec<u8>>, finished: &mut Vec<T>) -> usize {
+    pub(crate) fn draw(&mut self, draw: TransmitBudget, drawn: &mut Vec<Vec<u8>>, finished: &mut Vec<T>) -> usize {
         let mut used = 0;
         let mut again = Vec::new();
         let mut tier = draw.from;
@@ -132,7 +132,7 @@ mod tests {
 
     fn draw(queue: &mut Queue<u8>, room: usize) -> (Vec<Vec<u8>>, Vec<u8>) {
         let (mut drawn, mut finished) = (Vec::new(), Vec::new());
-        let draw = Draw { room, overhead: 2, transmits_max: 2, from: 0, below: u32::MAX };
+        let draw = TransmitBudget { room, overhead: 2, transmits_max: 2, from: 0, below: u32::MAX };
         queue.draw(draw, &mut drawn, &mut finished);
         (drawn, finished)
     }

@@ -59,7 +59,7 @@ pub enum MachineWitness {
 
 /// What the observer or a peer reports about a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Witness {
+pub enum ReachabilityReport {
     Sees,
     Misses(String),
     /// No source to query, or no clear answer.
@@ -71,15 +71,15 @@ pub enum Witness {
 pub struct Statements {
     pub machine: MachineWitness,
     /// Reported by the observer, which queried the node's agent.
-    pub agent: Witness,
-    pub peers: Witness,
+    pub agent: ReachabilityReport,
+    pub peers: ReachabilityReport,
     /// The strongest repair that the provider allows.
-    pub help_max: Help,
+    pub help_max: RepairAction,
 }
 
 /// Ordered by how much it interferes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Help {
+pub enum RepairAction {
     /// Start a stopped machine, create a missing one.
     Mend,
     /// Reboot a running machine that does not answer. Its data is kept.
@@ -91,7 +91,7 @@ pub enum Help {
 /// A repair that was started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Repair {
-    pub help: Help,
+    pub help: RepairAction,
     /// Whether the node gets a new machine.
     pub replaces: bool,
 }
@@ -120,18 +120,18 @@ pub enum Verdict {
         why: Withheld,
         until: Option<Moment>,
     },
-    Help(Help),
+    Help(RepairAction),
 }
 
 /// State kept between observations.
 #[derive(Debug, Clone, Default)]
 pub struct Healer {
-    nodes: BTreeMap<NodeName, Past>,
+    nodes: BTreeMap<NodeName, NodeHistory>,
     replaced: VecDeque<Moment>,
 }
 
 #[derive(Debug, Clone, Default)]
-struct Past {
+struct NodeHistory {
     /// Since when it has been missing without interruption.
     missed_since: Option<Moment>,
     /// Repairs within the last hour.
@@ -158,8 +158,8 @@ impl Healer {
         for (node, said) in statements {
             let past = self.nodes.entry(node.clone()).or_default();
             let mut verdict = past.judge(now, said, cut_off, rules);
-            let costs = verdict == Verdict::Help(Help::Replace)
-                || (verdict == Verdict::Help(Help::Mend) && said.machine == MachineWitness::Missing);
+            let costs = verdict == Verdict::Help(RepairAction::Replace)
+                || (verdict == Verdict::Help(RepairAction::Mend) && said.machine == MachineWitness::Missing);
             if costs && self.replaced.len() + planned >= rules.replacements_per_hour as usize {
                 let until = self.replaced.front().map(|then| *then + HOUR);
                 verdict = Verdict::Wait { why: Withheld::Budget, until };
@@ -180,8 +180,8 @@ impl Healer {
     pub fn helped(&mut self, now: Moment, node: &NodeName, Repair { help, replaces }: Repair) {
         let past = self.nodes.entry(node.clone()).or_default();
         past.helped.push_back(now);
-        past.mended = if help == Help::Replace { 0 } else { past.mended + 1 };
-        if help == Help::Reboot {
+        past.mended = if help == RepairAction::Replace { 0 } else { past.mended + 1 };
+        if help == RepairAction::Reboot {
             // The rebooted node gets the full waiting time again to answer.
             past.missed_since = Some(now);
         }
@@ -196,16 +196,16 @@ impl Healer {
 fn is_cut_off(statements: &BTreeMap<NodeName, Statements>) -> bool {
     let running =
         || statements.values().filter(|said| matches!(said.machine, MachineWitness::Runs | MachineWitness::Unknown(_)));
-    let silent = running().filter(|said| said.agent != Witness::Sees).count();
+    let silent = running().filter(|said| said.agent != ReachabilityReport::Sees).count();
     silent * 2 > running().count()
 }
 
-impl Past {
+impl NodeHistory {
     fn judge(&mut self, now: Moment, said: &Statements, cut_off: bool, rules: &Rules) -> Verdict {
         while self.helped.front().is_some_and(|then| *then + HOUR <= now) {
             self.helped.pop_front();
         }
-        if said.agent == Witness::Sees {
+        if said.agent == ReachabilityReport::Sees {
             self.missed_since = None;
             self.mended = 0;
             return Verdict::Well;
@@ -221,15 +221,16 @@ impl Past {
             self.missed_since = None;
             return wait(Withheld::CutOff);
         }
-        if runs && said.peers == Witness::Sees {
+        if runs && said.peers == ReachabilityReport::Sees {
             self.missed_since = None;
             return wait(Withheld::Seen);
         }
         let since = *self.missed_since.get_or_insert(now);
-        let agree = matches!(said.agent, Witness::Misses(_)) || matches!(said.peers, Witness::Misses(_));
+        let agree =
+            matches!(said.agent, ReachabilityReport::Misses(_)) || matches!(said.peers, ReachabilityReport::Misses(_));
         let needed = match (runs, &said.peers) {
             (false, _) if agree => Duration::ZERO,
-            (true, Witness::Misses(_)) => rules.patience,
+            (true, ReachabilityReport::Misses(_)) => rules.patience,
             _ => rules.quarantine,
         };
         if now < since + needed {
@@ -242,10 +243,10 @@ impl Past {
         }
         let helps_max = if runs { REBOOTS_MAX } else { MENDS_MAX };
         let help = match said.machine {
-            MachineWitness::Missing => Help::Mend,
-            _ if self.mended >= helps_max => Help::Replace,
-            MachineWitness::Runs => Help::Reboot,
-            _ => Help::Mend,
+            MachineWitness::Missing => RepairAction::Mend,
+            _ if self.mended >= helps_max => RepairAction::Replace,
+            MachineWitness::Runs => RepairAction::Reboot,
+            _ => RepairAction::Mend,
         };
         Verdict::Help(help.min(said.help_max))
     }

@@ -118,7 +118,7 @@ pub enum Change {
     /// Nothing now. Its configuration refers to nodes that will be added, removed or changed; it is configured again
     /// after that.
     Later {
-        nodes: BTreeMap<NodeName, Fate>,
+        nodes: BTreeMap<NodeName, DependencyChange>,
     },
     /// The configuration needs addresses that are not known yet.
     Unknown {
@@ -128,7 +128,7 @@ pub enum Change {
 
 /// What happens to a node that other nodes' configuration refers to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Fate {
+pub enum DependencyChange {
     Comes,
     /// It has a machine, but has not joined yet.
     Joins,

@@ -13,7 +13,8 @@ mod text;
 pub use assign::{Assigned, Assignment, Extra, assign};
 pub use batch::Batch;
 pub use input::{
-    Begun, BegunAction, Change, Desired, Facts, Fate, Health, Inputs, MachineState, Observed, Policy, Recorded,
+    Begun, BegunAction, Change, DependencyChange, Desired, Facts, Health, Inputs, MachineState, Observed, Policy,
+    Recorded,
 };
 pub use order::levels;
 pub use plan::{Action, PLAN_VERSION, Plan, Summary, Verb};

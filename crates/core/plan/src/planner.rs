@@ -6,8 +6,8 @@ use muster_types::{GroupName, MachineId, NodeName, Phase};
 
 use crate::assign::{Assignment, assign};
 use crate::{
-    Action, Begun, BegunAction, Change, Desired, Facts, Fate, Health, Inputs, MachineState, Observed, Plan, Recorded,
-    Verb,
+    Action, Begun, BegunAction, Change, DependencyChange, Desired, Facts, Health, Inputs, MachineState, Observed, Plan,
+    Recorded, Verb,
 };
 
 /// How many nodes a reason lists by name; the rest are only counted.
@@ -132,12 +132,12 @@ impl<'a> Known<'a> {
     }
 
     /// The selected nodes whose new address this node needs in its configuration, if it is ready and answers.
-    fn moved(&self, node: &NodeName) -> BTreeMap<NodeName, Fate> {
+    fn moved(&self, node: &NodeName) -> BTreeMap<NodeName, DependencyChange> {
         let works = self.records.get(node).is_some_and(|record| record.phase == Phase::Ready);
         match self.inputs.facts.get(node) {
             Some(Facts { change: Change::Unknown { waits_for }, health: Health::Answers, .. }) if works => {
                 let asked = waits_for.iter().filter(|other| self.inputs.policy.asks_for(other));
-                asked.map(|other| (other.clone(), Fate::Moves)).collect()
+                asked.map(|other| (other.clone(), DependencyChange::Moves)).collect()
             }
             _ => BTreeMap::new(),
         }
@@ -378,13 +378,13 @@ fn describe_failing(failing: &[String]) -> String {
 }
 
 /// `its configuration refers to web-3 and web-4, which are new, and to web-1, which leaves`
-fn refers_to(nodes: &BTreeMap<NodeName, Fate>) -> String {
+fn refers_to(nodes: &BTreeMap<NodeName, DependencyChange>) -> String {
     let mut parts = Vec::new();
     let phrases = [
-        (Fate::Comes, "is new", "are new"),
-        (Fate::Joins, "has not joined yet", "have not joined yet"),
-        (Fate::Moves, "gets another machine", "get other machines"),
-        (Fate::Leaves, "leaves", "leave"),
+        (DependencyChange::Comes, "is new", "are new"),
+        (DependencyChange::Joins, "has not joined yet", "have not joined yet"),
+        (DependencyChange::Moves, "gets another machine", "get other machines"),
+        (DependencyChange::Leaves, "leaves", "leave"),
     ];
     for (fate, one, several) in phrases {
         let named: Vec<&NodeName> = nodes.iter().filter(|(_, of)| **of == fate).map(|(node, _)| node).collect();

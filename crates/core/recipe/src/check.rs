@@ -7,7 +7,7 @@ use crate::schema::{Schema, Var, VarKind, number};
 
 /// Names from the cluster file that variables may refer to.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Surroundings<'a> {
+pub struct ClusterNames<'a> {
     /// The groups of the cluster file; if `None`, names of groups are not checked.
     pub groups: Option<&'a [&'a str]>,
 }
@@ -21,7 +21,7 @@ impl Function<'_> {
         given: &Tree,
         own: Option<&Tree>,
         used_at: Span,
-        surroundings: Surroundings<'_>,
+        surroundings: ClusterNames<'_>,
     ) -> Vec<Diagnostic> {
         let known = self.vars();
         let mut out = Vec::new();
@@ -71,7 +71,7 @@ impl Place<'_> {
 }
 
 pub(crate) struct Checker<'a> {
-    surroundings: Surroundings<'a>,
+    surroundings: ClusterNames<'a>,
     out: &'a mut Vec<Diagnostic>,
 }
 
@@ -79,7 +79,7 @@ pub(crate) struct Checker<'a> {
 pub(crate) fn check_default(name: &str, var: &Var, default: &Tree) -> Vec<Diagnostic> {
     let mut out = Vec::new();
     let place = Place { path: name, what: format!("the default of `{name}`"), help: "" };
-    Checker { surroundings: Surroundings::default(), out: &mut out }.var(var, default, &place);
+    Checker { surroundings: ClusterNames::default(), out: &mut out }.var(var, default, &place);
     out
 }
 

@@ -7,7 +7,7 @@ mod model;
 mod read;
 mod schema;
 
-pub use check::Surroundings;
+pub use check::ClusterNames;
 pub use function::{Function, RoleFault};
 pub use model::{HookSpec, Recipe, RecipeFile, Role, SecretForm, SecretSpec, SharedFolder};
 pub use schema::{Pattern, Schema, Var, VarKind};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use muster_doc::{SourceMap, Span, Tree, parse};
-use muster_recipe::{Recipe, RoleFault, Surroundings};
+use muster_recipe::{ClusterNames, Recipe, RoleFault};
 
 fn read(files: &[(&str, &str)]) -> (SourceMap, Option<Recipe>, Vec<(&'static str, String)>) {
     let files: BTreeMap<String, String> =
@@ -41,11 +41,11 @@ fn roles_share_the_settings_of_the_recipe() {
     assert!(matches!(recipe.function(Some("tail")), Err(RoleFault::Unknown { .. })));
 
     let given = vars(&mut sources, "port: high\nother: 1\n");
-    let found = worker.check_vars(&given, Some(&given), span, Surroundings::default());
+    let found = worker.check_vars(&given, Some(&given), span, ClusterNames::default());
     assert_eq!(found.iter().map(|found| found.code).collect::<Vec<_>>(), ["M0504", "M0505", "M0503"]);
     assert!(found[1].hint.contains("a word"));
     let given = vars(&mut sources, "port: 0x10\ntoken: 5\nother: 1\n");
-    assert_eq!(worker.check_vars(&given, None, span, Surroundings::default()), []);
+    assert_eq!(worker.check_vars(&given, None, span, ClusterNames::default()), []);
 }
 
 #[test]
@@ -59,9 +59,9 @@ fn types_of_variables() {
     let recipe = recipe.unwrap();
     let function = recipe.function(None).unwrap();
     let good = vars(&mut sources, "{ t: x, n: 1.5, b: false, l: [], m: {}, a: [1] }");
-    assert_eq!(function.check_vars(&good, Some(&good), good.span, Surroundings::default()), []);
+    assert_eq!(function.check_vars(&good, Some(&good), good.span, ClusterNames::default()), []);
     let bad = vars(&mut sources, "{ t: [], n: \"1\", b: yes, l: {}, m: [] }");
-    let found = function.check_vars(&bad, Some(&bad), bad.span, Surroundings::default());
+    let found = function.check_vars(&bad, Some(&bad), bad.span, ClusterNames::default());
     assert_eq!(found.iter().map(|found| found.code).collect::<Vec<_>>(), ["M0504"; 5]);
 }
 
@@ -80,7 +80,7 @@ fn limits_of_variables() {
     let groups = ["web", "db"];
     let mut codes = |text: &str| {
         let given = vars(&mut sources, text);
-        let surroundings = Surroundings { groups: Some(&groups) };
+        let surroundings = ClusterNames { groups: Some(&groups) };
         let found = function.check_vars(&given, Some(&given), given.span, surroundings);
         found.into_iter().map(|found| found.code).collect::<Vec<_>>()
     };

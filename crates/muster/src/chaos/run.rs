@@ -58,7 +58,7 @@ struct Open {
     machine: Option<MachineId>,
 }
 
-struct Trouble<'a> {
+struct ActiveFault<'a> {
     trial: &'a Trial<'a>,
     begun: Instant,
     open: Vec<Open>,
@@ -71,7 +71,7 @@ pub(crate) async fn run(trial: &Trial<'_>) -> Result<Verdict, Failure> {
     let cluster = &trial.opened.name;
     let mut watch = Watch::new(&trial.engine.status(cluster).await?);
     let mut controller = Controller::new(trial.repair.clone());
-    let mut trouble = Trouble { trial, begun: Instant::now(), open: Vec::new(), wrong: Vec::new() };
+    let mut trouble = ActiveFault { trial, begun: Instant::now(), open: Vec::new(), wrong: Vec::new() };
     let mut disruptions = trial.disruptions.iter().peekable();
     // Nodes with a fault answer late; faults continue meanwhile.
     let look = || async {
@@ -139,7 +139,7 @@ async fn sleep_until(next: Option<Instant>) {
     }
 }
 
-impl Trouble<'_> {
+impl ActiveFault<'_> {
     fn tell(&self, words: &str) {
         let printer = self.trial.printer;
         let at = self.begun.elapsed();

@@ -6,7 +6,7 @@ use muster_api::Permission;
 use muster_cluster::context::Context;
 use muster_cluster::file::read::ReadingArgs;
 use muster_cluster::file::saved_files;
-use muster_cluster::open::{Opened, Orders};
+use muster_cluster::open::{EngineOptions, Opened};
 use muster_cluster::{lease, lost_keys, orphans};
 use muster_console::documents;
 use muster_console::error::Failure;
@@ -79,7 +79,7 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     let mut is_whole = true;
     for (opened, compiled) in open(&args, context).await? {
         let (name, is_filed) = (opened.name.clone(), compiled.is_some());
-        let engine = opened.engine("adopt", Orders::default())?.engine;
+        let engine = opened.engine("adopt", EngineOptions::default())?.engine;
         lease::take(&engine, &name, context).await?;
         let adopted = engine.adopt(&name).await;
         let adopted = match (adopted, &compiled) {

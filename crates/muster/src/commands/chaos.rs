@@ -10,7 +10,7 @@ use muster_cluster::expiry::remove_expired;
 use muster_cluster::file::ClusterFile;
 use muster_cluster::file::read::ReadingArgs;
 use muster_cluster::lease;
-use muster_cluster::open::{Orders, Ready};
+use muster_cluster::open::{EngineOptions, Ready};
 use muster_cluster::remove;
 use muster_console::documents;
 use muster_console::error::Failure;
@@ -139,7 +139,7 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
             let status = ExitStatus(built.exit.code());
             return Err(Failure::new("the copy did not become ready, so no fault was injected", "see above", status));
         }
-        let engine = opened.engine("chaos", Orders::default())?.engine;
+        let engine = opened.engine("chaos", EngineOptions::default())?.engine;
         let patience = args.patience;
         let repair = repair(&compiled.path, &reading, expires);
         let trial =
@@ -173,7 +173,7 @@ async fn build(
     context: &Context,
 ) -> Result<Outcome, Failure> {
     let ClusterFile { compiled, opened } = cluster;
-    let Ready { engine, events } = opened.engine("chaos", Orders::default())?;
+    let Ready { engine, events } = opened.engine("chaos", EngineOptions::default())?;
     lease::take(&engine, &opened.name, context).await?;
     engine.live(Lifetime { expires: Some(expires), idle: None }).await;
     let plan = engine.plan(compiled).await?;
@@ -219,7 +219,7 @@ async fn clean(name: &ClusterName, context: &Context) -> Result<(), Failure> {
     }
     context.printer.note(&format!("removing {name}"));
     let opened = context.open(Some(name.as_str())).await?;
-    let Ready { engine, mut events } = opened.engine("chaos", Orders::default())?;
+    let Ready { engine, mut events } = opened.engine("chaos", EngineOptions::default())?;
     let listening = async { while events.recv().await.is_some() {} };
     let (outcome, ()) = tokio::join!(remove::remove(name, engine, CancellationToken::new(), context), listening);
     let outcome = outcome?;

@@ -3,7 +3,7 @@
 use muster_api::Permission;
 use muster_cluster::context::Context;
 use muster_cluster::expiry::remove_expired;
-use muster_cluster::open::{Orders, Ready};
+use muster_cluster::open::{EngineOptions, Ready};
 use muster_cluster::remove::{forget, remove};
 use muster_cluster::{lease, lost_keys, orphans};
 use muster_console::confirm::confirm;
@@ -79,7 +79,7 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
         hosts.ask_password(&[], &listed).await?;
     }
     let interrupt = Interrupt::listen(printer, format!("muster down {name}"))?;
-    let Ready { engine, events } = opened.engine("down", Orders::default())?;
+    let Ready { engine, events } = opened.engine("down", EngineOptions::default())?;
     lease::take(&engine, &name, context).await?;
     let working = remove(&name, engine, interrupt.token.clone(), context);
     let (outcome, shown) = tokio::join!(working, show(events, &context.printer, &context.paths));

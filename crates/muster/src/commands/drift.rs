@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use muster_api::Permission;
 use muster_cluster::context::Context;
 use muster_cluster::file;
-use muster_cluster::open::Orders;
+use muster_cluster::open::EngineOptions;
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
 use muster_console::output::DocumentType;
@@ -46,7 +46,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 
 async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     let cluster = file::open(context, args.cluster.as_deref(), args.file.as_deref()).await?;
-    let report = cluster.opened.engine("drift", Orders::default())?.engine.drift(&cluster.compiled).await?;
+    let report = cluster.opened.engine("drift", EngineOptions::default())?.engine.drift(&cluster.compiled).await?;
     show(&report, context)?;
     let pending = args.detailed_exitcode && !report.findings.is_empty();
     Ok(if pending { ExitStatus::PENDING } else { ExitStatus::DONE })

@@ -3,7 +3,7 @@
 use muster_api::Permission;
 use muster_cluster::context::Context;
 use muster_cluster::file::saved_files;
-use muster_cluster::open::Orders;
+use muster_cluster::open::EngineOptions;
 use muster_cluster::select::wrong;
 use muster_console::documents;
 use muster_console::error::Failure;
@@ -81,7 +81,7 @@ async fn node(subject: &str, context: &Context) -> Result<ExitStatus, Failure> {
         None => None,
     };
     let blueprint = file.as_ref().map(|file| file as &dyn DesiredState);
-    let engine = opened.engine("explain", Orders::default())?.engine;
+    let engine = opened.engine("explain", EngineOptions::default())?.engine;
     let found = engine.explain(&opened.name, blueprint, &name).await?;
     let Some(found) = found else {
         return Err(Failure::usage(format!("cluster {} has no node `{name}`", opened.name), hint));

@@ -7,7 +7,7 @@ use muster_cluster::context::Context;
 use muster_cluster::expiry::process;
 use muster_cluster::expiry::{remove_expired, text};
 use muster_cluster::lease;
-use muster_cluster::open::Orders;
+use muster_cluster::open::EngineOptions;
 use muster_console::documents;
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
@@ -65,7 +65,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     let (cluster, how) = args.read()?;
     let opened = context.open(cluster.as_deref()).await?;
-    let engine = opened.engine("extend", Orders::default())?.engine;
+    let engine = opened.engine("extend", EngineOptions::default())?.engine;
     lease::take(&engine, &opened.name, context).await?;
     let record = engine.prolong(&opened.name, how).await?;
     engine.release().await?;

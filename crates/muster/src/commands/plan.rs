@@ -8,7 +8,7 @@ use muster_cluster::expiry::text;
 use muster_cluster::file;
 use muster_cluster::file::read::ReadingArgs;
 use muster_cluster::hosts;
-use muster_cluster::open::Orders;
+use muster_cluster::open::EngineOptions;
 use muster_cluster::run::apply::usually;
 use muster_cluster::run::plan_file::{self, Made, PlanFile};
 use muster_console::documents;
@@ -95,7 +95,7 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     let policy = policy(args.replace.as_deref(), &opened).await?;
     let replace = policy.replace.clone();
     hosts::replace(&replace, &mut compiled, &opened, &context.printer).await?;
-    let engine = opened.engine("plan", Orders { policy, ..Orders::default() })?.engine;
+    let engine = opened.engine("plan", EngineOptions { policy, ..EngineOptions::default() })?.engine;
     let hosts = opened.hosts(&context.printer);
     let plan = hosts::plan(&engine, &compiled, hosts.as_ref()).await?;
     let files = if args.diff { Some(engine.file_changes(&compiled).await) } else { None };

@@ -5,7 +5,7 @@ use std::path::{Component, Path, PathBuf};
 
 use muster_cluster::context::Context;
 use muster_cluster::lease;
-use muster_cluster::open::{Orders, holder};
+use muster_cluster::open::{EngineOptions, holder};
 use muster_console::documents;
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
@@ -200,7 +200,7 @@ fn write(file: &KeptFile, context: &Context) -> Result<(), Failure> {
 async fn take_over(record: &ClusterRecord, context: &Context) -> Result<RestoredCluster, Failure> {
     let opened = context.open(Some(record.name.as_str())).await?;
     let nodes = opened.nodes().await?.len();
-    let engine = opened.engine("restore", Orders::default())?.engine;
+    let engine = opened.engine("restore", EngineOptions::default())?.engine;
     lease::take(&engine, &record.name, context).await?;
     let adopted = engine.adopt(&record.name).await;
     engine.release().await?;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use muster_api::Permission;
 use muster_cluster::context::Context;
 use muster_cluster::file;
-use muster_cluster::open::Orders;
+use muster_cluster::open::EngineOptions;
 use muster_cluster::run::apply::{Order, RemovalOrder, Work};
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
@@ -38,7 +38,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     let cluster = file::open(context, args.cluster.as_deref(), args.file.as_deref()).await?;
     let opened = &cluster.opened;
-    let status = opened.engine("start", Orders::default())?.engine.status(&opened.name).await?;
+    let status = opened.engine("start", EngineOptions::default())?.engine.status(&opened.name).await?;
     let stopped = status.nodes.into_iter().filter(|node| node.phase == Phase::Stopped).map(|node| node.name);
     let policy = Policy { only: Some(stopped.collect()), spare: true, ..Policy::default() };
     let again = format!("muster start {}", opened.name);

@@ -55,7 +55,7 @@ pub(crate) struct Args {
 
 /// A sample of a node's processes.
 #[derive(Debug, Clone, Copy, PartialEq)]
-struct Look {
+struct UsageSample {
     at: Instant,
     ticks: u64,
     memory: u64,
@@ -65,11 +65,11 @@ struct Look {
 /// The last two samples of a node, or why there are none.
 #[derive(Debug, Clone)]
 enum Seen {
-    Looks(Look, Option<Look>),
+    Looks(UsageSample, Option<UsageSample>),
     Silent(String),
 }
 
-type Board = Arc<watch::Sender<BTreeMap<NodeName, Seen>>>;
+type LatestSamples = Arc<watch::Sender<BTreeMap<NodeName, Seen>>>;
 
 /// The load of each node.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -116,7 +116,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 
 async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     let (opened, nodes) = select(&args.nodes, context).await?;
-    let (board, supervisor) = (Board::default(), Supervisor::new());
+    let (board, supervisor) = (LatestSamples::default(), Supervisor::new());
     let agents = Arc::new(Agents::new(&opened)?);
     for node in nodes.clone() {
         let (agents, board, every) = (Arc::clone(&agents), Arc::clone(&board), args.every);
@@ -132,12 +132,17 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     status
 }
 
-fn note(board: &Board, node: &NodeName, seen: Seen) {
+fn note(board: &LatestSamples, node: &NodeName, seen: Seen) {
     board.send_modify(|board| drop(board.insert(node.clone(), seen)));
 }
 
 /// Keeps sampling a node, even after it stopped answering, because it may recover.
-async fn keep_looking(agents: &Agents, node: &NodeRecord, every: Duration, board: &Board) -> Result<(), Infallible> {
+async fn keep_looking(
+    agents: &Agents,
+    node: &NodeRecord,
+    every: Duration,
+    board: &LatestSamples,
+) -> Result<(), Infallible> {
     loop {
         let Err(reason) = look(agents, node, every, board).await;
         note(board, &node.name, Seen::Silent(reason));
@@ -146,7 +151,12 @@ async fn keep_looking(agents: &Agents, node: &NodeRecord, every: Duration, board
 }
 
 /// Runs a command on the node that prints its processes repeatedly; returns why it ended.
-async fn look(agents: &Agents, node: &NodeRecord, every: Duration, board: &Board) -> Result<Infallible, String> {
+async fn look(
+    agents: &Agents,
+    node: &NodeRecord,
+    every: Duration,
+    board: &LatestSamples,
+) -> Result<Infallible, String> {
     let script =
         format!("while :; do cat /proc/[0-9]*/stat 2>/dev/null; echo; echo --; sleep {}; done", every.as_secs_f32());
     let request = ExecRequest {
@@ -183,8 +193,8 @@ async fn look(agents: &Agents, node: &NodeRecord, every: Duration, board: &Board
 
 /// Parses `stat` of all processes. After the last bracket of each line, fields 14 and 15 are the CPU time, 24 the memory in
 /// pages.
-fn read(text: &str, at: Instant) -> Look {
-    let mut look = Look { at, ticks: 0, memory: 0, processes: 0 };
+fn read(text: &str, at: Instant) -> UsageSample {
+    let mut look = UsageSample { at, ticks: 0, memory: 0, processes: 0 };
     for line in text.lines() {
         let Some((_, fields)) = line.rsplit_once(')') else { continue };
         let numbers: Vec<u64> = fields.split_whitespace().map(|field| field.parse().unwrap_or(0)).collect();
@@ -197,14 +207,14 @@ fn read(text: &str, at: Instant) -> Look {
 }
 
 /// Number of CPUs that were busy between two samples. The CPU time of processes that ended meanwhile is not counted.
-fn cpus(now: &Look, before: &Look) -> f64 {
+fn cpus(now: &UsageSample, before: &UsageSample) -> f64 {
     let seconds = now.at.duration_since(before.at).as_secs_f64().max(0.001);
     #[expect(clippy::cast_precision_loss, reason = "ticks of a few seconds")]
     let ticks = now.ticks.saturating_sub(before.ticks) as f64;
     ticks / TICKS_A_SECOND / seconds
 }
 
-fn rows(board: &Board, nodes: &[NodeRecord], context: &Context) -> Vec<Vec<String>> {
+fn rows(board: &LatestSamples, nodes: &[NodeRecord], context: &Context) -> Vec<Vec<String>> {
     let board = board.borrow();
     let row = |node: &NodeRecord| {
         let phase = context.printer.data_tone(node.phase.as_str(), tone(node.phase));
@@ -229,7 +239,7 @@ const HEADER: [&str; 6] = ["NODE", "PHASE", "CPUS", "MEMORY", "PROCESSES", "WHY"
 struct Screen<'a> {
     opened: &'a Opened,
     nodes: &'a [NodeRecord],
-    board: &'a Board,
+    board: &'a LatestSamples,
 }
 
 impl Screen<'_> {
@@ -262,7 +272,7 @@ impl Screen<'_> {
 }
 
 /// Takes two samples of each node and prints them.
-async fn once(board: &Board, nodes: &[NodeRecord], context: &Context) -> Result<ExitStatus, Failure> {
+async fn once(board: &LatestSamples, nodes: &[NodeRecord], context: &Context) -> Result<ExitStatus, Failure> {
     let is_known = |seen: &Seen| !matches!(seen, Seen::Looks(_, None));
     let mut changes = board.subscribe();
     let all = changes.wait_for(|board| board.values().filter(|seen| is_known(seen)).count() == nodes.len());

@@ -7,7 +7,7 @@ use muster_api::Permission;
 use muster_api::StatusDocument;
 use muster_cluster::context::Context;
 use muster_cluster::file;
-use muster_cluster::open::{Opened, Orders};
+use muster_cluster::open::{EngineOptions, Opened};
 use muster_cluster::run::apply::DrainOptions;
 use muster_cluster::run::node_operations::{self, Operation, OperationOptions};
 use muster_console::error::Failure;
@@ -70,7 +70,7 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
 }
 
 async fn status(opened: &Opened) -> Result<StatusDocument, Failure> {
-    Ok(opened.engine("status", Orders::default())?.engine.status(&opened.name).await?)
+    Ok(opened.engine("status", EngineOptions::default())?.engine.status(&opened.name).await?)
 }
 
 /// Nodes whose agent is older than this program.

@@ -4,7 +4,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use muster_provider::{BakeryContext, Factory as _, Machine, OpenContext, Provider, Tags};
+use muster_provider::{Factory as _, ImageContext, Machine, OpenContext, Provider, Tags};
 use muster_provider_local::LocalFactory;
 use muster_testkit::{Sandbox, can_make_nodes, count, figure, skipped, wait_for};
 use nix::sys::signal::{Signal, kill};
@@ -82,7 +82,7 @@ async fn outside(place: &Sandbox, cluster: &str) -> Arc<dyn Provider> {
         runtime_dir: place.runtime(),
         credentials: muster_provider::Credentials::new(),
         settings: None,
-        images: BakeryContext { images_dir: place.state().join("images"), cache_dir: place.root().join("cache") },
+        images: ImageContext { images_dir: place.state().join("images"), cache_dir: place.root().join("cache") },
     };
     LocalFactory { program: place.program().to_owned(), images: context.images.images_dir.clone() }
         .open(context)

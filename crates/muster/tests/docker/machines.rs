@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use muster_provider::{
-    BakeRequest, BakeryContext, Factory as _, Machine, MachineRequest, MachineState, Provider, Size, Tags,
+    BakeRequest, Factory as _, ImageContext, Machine, MachineRequest, MachineState, Provider, Size, Tags,
 };
 use muster_types::{ByteSize, NodeName};
 
@@ -110,7 +110,7 @@ async fn an_image_with_systemd_is_started_by_it() {
 /// The root of Debian 12 as the local provider makes it, once for all tests.
 async fn debian() -> PathBuf {
     let folder = muster_testkit::images();
-    let images = BakeryContext { images_dir: folder.join("images"), cache_dir: folder.join("cache") };
+    let images = ImageContext { images_dir: folder.join("images"), cache_dir: folder.join("cache") };
     let program = PathBuf::from(env!("CARGO_BIN_EXE_muster"));
     let factory = muster_provider_local::LocalFactory { program, images: images.images_dir.clone() };
     let request = BakeRequest { image: Some("debian-12".to_owned()), ..BakeRequest::default() };

@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use muster_containers::{Call, Engine, Settings};
 use muster_provider::contract::{Fixture, Probe};
 use muster_provider::{
-    BakeryContext, Credentials, Dialer, Factory, Machine, MachineRequest, OpenContext, Provider, ProviderError, Size,
+    Credentials, Dialer, Factory, ImageContext, Machine, MachineRequest, OpenContext, Provider, ProviderError, Size,
     Tags,
 };
 use muster_provider_docker::DockerFactory;
@@ -73,7 +73,7 @@ impl Bench {
     }
 
     pub(crate) async fn open(&self, folder: &Path) -> Result<Arc<dyn Provider>, ProviderError> {
-        let images = BakeryContext { images_dir: folder.join("images"), cache_dir: folder.join("cache") };
+        let images = ImageContext { images_dir: folder.join("images"), cache_dir: folder.join("cache") };
         let context = OpenContext {
             scope: "contract".to_owned(),
             data_dir: folder.join("data"),

@@ -13,7 +13,7 @@ use muster_cloud_sim::Cloud;
 use muster_cloud_sim::dice::Dice;
 use muster_http_api::{HeaderMap, HttpError, Request, Response};
 use muster_provider::contract::{self, Fixture, Outcome};
-use muster_provider::{BakeryContext, Credentials, MachineRequest, OpenContext, Provider, Size, Tags};
+use muster_provider::{Credentials, ImageContext, MachineRequest, OpenContext, Provider, Size, Tags};
 use muster_provider_ec2::{Ec2Factory, Transport};
 use muster_testkit::ec2::Ec2;
 use muster_testkit::{count, figure};
@@ -64,7 +64,7 @@ impl Simulated {
             credentials: Credentials::new(),
             data_dir: folder.join("ec2"),
             runtime_dir: folder.into(),
-            images: BakeryContext { images_dir: folder.into(), cache_dir: folder.into() },
+            images: ImageContext { images_dir: folder.into(), cache_dir: folder.into() },
         };
         let factory = Ec2Factory { program: "muster".into(), ssh_config: None, environment };
         factory.open_with(context, Arc::new(self.clone()), |listing| Arc::new(NoAccess(listing))).unwrap()

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use muster_provider::contract::{Fixture, Probe};
 use muster_provider::{
-    BakeRequest, BakeryContext, Dialer, Factory, Machine, MachineRequest, MachineState, OpenContext, Provider,
+    BakeRequest, Dialer, Factory, ImageContext, Machine, MachineRequest, MachineState, OpenContext, Provider,
     ProviderError, Size, Tags,
 };
 use muster_provider_local::LocalFactory;
@@ -48,9 +48,9 @@ pub(crate) fn context(folder: &Path) -> OpenContext {
 }
 
 /// Built once for all tests, and kept for the next run.
-fn images() -> BakeryContext {
+fn images() -> ImageContext {
     let folder = muster_testkit::images();
-    BakeryContext { images_dir: folder.join("images"), cache_dir: folder.join("cache") }
+    ImageContext { images_dir: folder.join("images"), cache_dir: folder.join("cache") }
 }
 
 pub(crate) async fn open(folder: PathBuf) -> Result<Arc<dyn Provider>, ProviderError> {

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use muster_pki::Authority;
 use muster_provider::contract::{Fixture, Probe};
 use muster_provider::{
-    BakeryContext, Dialer, Factory, Machine, MachineRequest, OpenContext, Provider, ProviderError, Size, Tags,
+    Dialer, Factory, ImageContext, Machine, MachineRequest, OpenContext, Provider, ProviderError, Size, Tags,
 };
 use muster_provider_ssh::SshFactory;
 use muster_testkit::SshHosts;
@@ -49,7 +49,7 @@ async fn open(folder: PathBuf, config: PathBuf) -> Result<Arc<dyn Provider>, Pro
         runtime_dir: folder.join("run"),
         credentials: muster_provider::Credentials::new(),
         settings: Some(tree(&format!("{{ config: {} }}", config.display()))),
-        images: BakeryContext { images_dir: folder.join("images"), cache_dir: folder.join("cache") },
+        images: ImageContext { images_dir: folder.join("images"), cache_dir: folder.join("cache") },
     };
     SshFactory { program: crate::program(), config: None }.open(context).await
 }

@@ -13,7 +13,7 @@ use crate::ProviderError;
 
 /// Where images are stored.
 #[derive(Debug, Clone)]
-pub struct BakeryContext {
+pub struct ImageContext {
     /// Machines run from the files in this folder, so it must be kept like their data.
     pub images_dir: PathBuf,
     /// Downloads; may be deleted at any time.
@@ -67,7 +67,7 @@ pub struct BakedImage {
 }
 
 #[async_trait]
-pub trait Bakery: Send + Sync {
+pub trait ImageBuilder: Send + Sync {
     /// Whether `bake` would return immediately. Changes nothing.
     async fn is_baked(&self, request: &BakeRequest) -> Result<bool, ProviderError>;
 

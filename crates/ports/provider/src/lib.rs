@@ -18,7 +18,7 @@ mod snapshots;
 mod types;
 
 pub use account::{Account, Resource};
-pub use bakery::{BakeProgress, BakeRequest, BakedImage, Bakery, BakeryContext, ImageId};
+pub use bakery::{BakeProgress, BakeRequest, BakedImage, ImageBuilder, ImageContext, ImageId};
 pub use diagnosis::{Finding, Verdict};
 pub use error::{ProviderError, Status};
 pub use helper::{Helper, HelperError, find_helper, helper_command};
@@ -83,7 +83,7 @@ pub trait Factory: Send + Sync {
     }
 
     /// Reports which features of machines work on this host. Changes nothing; `state` need not exist yet.
-    fn examine(&self, _state: &Path, _images: &BakeryContext) -> Result<Vec<Finding>, ProviderError> {
+    fn examine(&self, _state: &Path, _images: &ImageContext) -> Result<Vec<Finding>, ProviderError> {
         Ok(Vec::new())
     }
 
@@ -100,7 +100,7 @@ pub trait Factory: Send + Sync {
     }
 
     /// Builds this provider's images; `None` if they come from elsewhere. Needs no cluster.
-    fn bakery(&self, _context: BakeryContext) -> Result<Option<Arc<dyn Bakery>>, ProviderError> {
+    fn bakery(&self, _context: ImageContext) -> Result<Option<Arc<dyn ImageBuilder>>, ProviderError> {
         Ok(None)
     }
 }
@@ -131,7 +131,7 @@ pub struct OpenContext {
     /// Those that `Factory::credentials` names, as far as they are known.
     pub credentials: Credentials,
     /// Where images are stored, for all scopes of this owner.
-    pub images: BakeryContext,
+    pub images: ImageContext,
 }
 
 #[async_trait]
@@ -263,7 +263,7 @@ pub trait Provider: Send + Sync {
 
     /// Builds the images that this provider's machines start from. A provider without it uses images unchanged, and the node
     /// installs its packages itself.
-    fn bakery(&self) -> Option<Arc<dyn Bakery>> {
+    fn bakery(&self) -> Option<Arc<dyn ImageBuilder>> {
         None
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use muster_api::BOOTSTRAP_VERSION;
 use muster_stdx::Supervisor;
-use muster_transport::TicketOffice;
+use muster_transport::TicketIssuer;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Ready;
@@ -22,13 +22,13 @@ use crate::{
 /// An agent that is set up and listening, but does not answer requests yet.
 pub struct Agent {
     listener: TcpListener,
-    tickets: Arc<TicketOffice>,
+    tickets: Arc<TicketIssuer>,
     pub(crate) parts: Parts,
     ready: Option<Ready>,
 }
 
 /// Adds the parts of the agent: each adds its routes, its fields of the status and its background tasks here.
-fn add_parts(parts: &mut Parts, tickets: &Arc<TicketOffice>) -> Result<(), AgentError> {
+fn add_parts(parts: &mut Parts, tickets: &Arc<TicketIssuer>) -> Result<(), AgentError> {
     status::add(parts);
     load::add(parts);
     routes::identity::add(parts, tickets);
@@ -68,7 +68,7 @@ impl Agent {
             supervisor: Supervisor::new(),
             limits,
         };
-        let tickets = Arc::new(TicketOffice::new().map_err(|source| AgentError::Tickets { source })?);
+        let tickets = Arc::new(TicketIssuer::new().map_err(|source| AgentError::Tickets { source })?);
         let mut parts = Parts::new(Arc::new(node));
         add_parts(&mut parts, &tickets)?;
         Ok(Self { listener, tickets, parts, ready })

@@ -17,10 +17,10 @@ const LONGEST: Duration = Duration::from_mins(1);
 const PART: f64 = 0.1;
 
 pub(crate) struct Usage {
-    last: Mutex<Look>,
+    last: Mutex<ActivitySample>,
 }
 
-struct Look {
+struct ActivitySample {
     at: Instant,
     /// Processor time used until then.
     taken: Duration,
@@ -30,7 +30,7 @@ struct Look {
 impl Usage {
     /// Starting a node counts as use.
     pub(crate) fn new() -> Self {
-        Self { last: Mutex::new(Look { at: Instant::now(), taken: taken(), used_at: Timestamp::now() }) }
+        Self { last: Mutex::new(ActivitySample { at: Instant::now(), taken: taken(), used_at: Timestamp::now() }) }
     }
 
     /// Called for each request of an operator, and while a requested operation is in progress.

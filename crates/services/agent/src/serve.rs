@@ -14,7 +14,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use muster_pki::{Peer, certificate_validity, peer_identity};
 use muster_stdx::OnError;
-use muster_transport::{Opening, TicketOffice, watch_connection};
+use muster_transport::{Opening, TicketIssuer, watch_connection};
 use muster_types::Timestamp;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -60,7 +60,7 @@ enum ConnectionError {
 /// What connections are served with.
 pub(crate) struct Service {
     pub(crate) node: Arc<Node>,
-    pub(crate) tickets: Arc<TicketOffice>,
+    pub(crate) tickets: Arc<TicketIssuer>,
     pub(crate) status: Arc<Status>,
     pub(crate) router: Router,
 }

@@ -58,13 +58,13 @@ impl Caller {
 
 /// State shared by all routes: the known operators, and the open requests of read-only callers.
 #[derive(Clone)]
-pub(crate) struct Door {
+pub(crate) struct AuthState {
     pub(crate) invitations: Arc<Invitations>,
     pub(crate) browsers: Browsers,
     places: ConnectionLimits,
 }
 
-impl Door {
+impl AuthState {
     pub(crate) fn new(invitations: Invitations) -> Self {
         Self {
             invitations: Arc::new(invitations),
@@ -77,7 +77,7 @@ impl Door {
 /// Allows only callers with the permission; if there is none, all authenticated callers.
 #[derive(Clone)]
 pub(crate) struct Guard {
-    pub(crate) door: Door,
+    pub(crate) door: AuthState,
     pub(crate) needed: Option<Permission>,
 }
 
@@ -124,7 +124,7 @@ fn unauthorized(message: &str) -> Problem {
     Problem::new(StatusCode::UNAUTHORIZED, "unauthorized", message, hint)
 }
 
-fn identify(request: &Request, door: &Door) -> Result<(Caller, Session), Problem> {
+fn identify(request: &Request, door: &AuthState) -> Result<(Caller, Session), Problem> {
     let invitations = &door.invitations;
     let mut browser = None;
     let found = match request.extensions().get::<Origin>() {

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 use tokio_util::sync::CancellationToken;
 
-use crate::auth::{Caller, Door, Guard, check};
+use crate::auth::{AuthState, Caller, Guard, check};
 use crate::errors::Problem;
 use crate::listen::Listening;
 use crate::operators::Operators;
@@ -52,7 +52,7 @@ struct Service {
 
 /// Collects routes, metrics and services before the controller runs.
 pub struct Controller {
-    door: Door,
+    door: AuthState,
     api: Router,
     metrics: Registry,
     refreshes: Vec<Refresh>,
@@ -61,7 +61,7 @@ pub struct Controller {
 
 impl Controller {
     pub fn new(operators: Operators) -> Self {
-        let door = Door::new(Invitations::new(operators));
+        let door = AuthState::new(Invitations::new(operators));
         let invitations = Arc::clone(&door.invitations);
         let metrics = Registry::with_prefix("muster");
         let (api, refreshes, services) = (Router::new(), Vec::new(), Vec::new());

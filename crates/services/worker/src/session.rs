@@ -33,7 +33,7 @@ pub(crate) fn since_boot() -> Duration {
 
 /// How a session ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Over {
+pub(crate) enum SessionEnd {
     /// Everything is reported and nothing is left to run.
     Left,
     /// Running processes are being killed, and their results are not reported.
@@ -76,7 +76,7 @@ struct State {
 
 impl Session<'_> {
     /// `worker` has just attached; its lease started at `sent`.
-    pub(crate) async fn run(&self, worker: WorkerId, lease: Duration, sent: Duration) -> Over {
+    pub(crate) async fn run(&self, worker: WorkerId, lease: Duration, sent: Duration) -> SessionEnd {
         let pauses = || Backoff::new(RETRY_FIRST, RETRY_LONGEST);
         let mut state = State {
             worker,
@@ -103,11 +103,11 @@ impl Session<'_> {
             let left = state.lease_ends.saturating_sub(state.lease / 4).saturating_sub(since_boot());
             if left.is_zero() {
                 (self.tell)(Notice::LeaseLost);
-                return Over::LeaseLost;
+                return SessionEnd::LeaseLost;
             }
             tokio::select! {
                 biased;
-                () = self.stops.quit.cancelled() => return Over::Quit,
+                () = self.stops.quit.cancelled() => return SessionEnd::Quit,
                 // Timers do not advance while the machine is suspended.
                 () = sleep(left.min(LOOK_AT_LEASE)) => {}
                 Some(call) = calls.next(), if !calls.is_empty() => match self.handle_reply(&mut state, call) {
@@ -130,7 +130,7 @@ impl Session<'_> {
             // If the task queue does not respond, everything may already have been reported.
             let is_reported = calls.is_empty() || !state.is_heard && self.desk.has_told_all();
             if self.desk.is_draining() && self.desk.is_empty() && is_reported {
-                return Over::Left;
+                return SessionEnd::Left;
             }
         }
     }
@@ -175,7 +175,7 @@ impl Session<'_> {
         })
     }
 
-    fn handle_reply(&self, state: &mut State, call: Call) -> Result<(), Over> {
+    fn handle_reply(&self, state: &mut State, call: Call) -> Result<(), SessionEnd> {
         match call.result {
             Ok(mut reply) => {
                 state.lease_ends = state.lease_ends.max(call.sent + state.lease);
@@ -199,7 +199,7 @@ impl Session<'_> {
             }
             Err(QueueError::Gone { .. } | QueueError::NotFound { .. }) => {
                 (self.tell)(Notice::LeaseLost);
-                Err(Over::LeaseLost)
+                Err(SessionEnd::LeaseLost)
             }
             Err(error) => {
                 // A task queue that cannot write to its disk keeps all assignments as they are.

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::output::Outbox;
 use crate::run_queue::RunQueue;
-use crate::session::{Over, Session, since_boot};
+use crate::session::{Session, SessionEnd, since_boot};
 use crate::slots::Slots;
 
 const RETRY_FIRST: Duration = Duration::from_millis(100);
@@ -112,12 +112,12 @@ impl Worker {
             posting.shutdown(Duration::ZERO).await;
             outbox.close();
             match end {
-                Over::Left => break Ok(()),
-                Over::Quit => {
+                SessionEnd::Left => break Ok(()),
+                SessionEnd::Quit => {
                     run_queue.abandon();
                     break Ok(());
                 }
-                Over::LeaseLost => {
+                SessionEnd::LeaseLost => {
                     run_queue.abandon();
                     run_queue.until_idle().await;
                     leased(Duration::ZERO);

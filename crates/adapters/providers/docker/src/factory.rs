@@ -7,7 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use muster_containers::{Call, ContainerError, Engine, Settings as Variables};
 use muster_doc::{Diagnostic, Tree};
-use muster_provider::{BakeryContext, Factory, Finding, OpenContext, Provider, ProviderError, Scope};
+use muster_provider::{Factory, Finding, ImageContext, OpenContext, Provider, ProviderError, Scope};
 use serde::Deserialize;
 
 use crate::connection::Connection;
@@ -56,7 +56,7 @@ impl Factory for DockerFactory {
         settings::read(block).1
     }
 
-    fn examine(&self, _state: &Path, _images: &BakeryContext) -> Result<Vec<Finding>, ProviderError> {
+    fn examine(&self, _state: &Path, _images: &ImageContext) -> Result<Vec<Finding>, ProviderError> {
         let variables = self.variables();
         let found = apart(async {
             let engine = Engine::locate(variables).await?;

@@ -10,8 +10,8 @@ use muster_aws::Xml;
 use muster_cloud::SshAccess;
 use muster_doc::Tree;
 use muster_provider::{
-    Account as _, BakeProgress, BakeRequest, BakedImage, Bakery, BakeryContext, Credentials, ImageId, MachineRequest,
-    OpenContext, Provider as _, ProviderError, Size, Tags,
+    Account as _, BakeProgress, BakeRequest, BakedImage, Credentials, ImageBuilder, ImageContext, ImageId,
+    MachineRequest, OpenContext, Provider as _, ProviderError, Size, Tags,
 };
 use muster_ssh::install::FUNCTIONS;
 use muster_stdx::Backoff;
@@ -33,7 +33,7 @@ const TAG_LENGTH_MAX: usize = 256;
 
 pub(crate) struct Ec2Bakery {
     pub(crate) factory: Ec2Factory,
-    pub(crate) context: BakeryContext,
+    pub(crate) context: ImageContext,
 }
 
 struct Build<'a> {
@@ -198,7 +198,7 @@ fn described(image: &Xml) -> Option<BakedImage> {
 }
 
 #[async_trait]
-impl Bakery for Ec2Bakery {
+impl ImageBuilder for Ec2Bakery {
     async fn is_baked(&self, request: &BakeRequest) -> Result<bool> {
         Ok(existing(&self.account(request.settings.as_ref())?, request).await?.is_some())
     }

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use muster_aws::Environment;
 use muster_cloud::{Access, AccessSettings, Listing, Scope, SshAccess};
 use muster_doc::{Diagnostic, Tree};
-use muster_provider::{Bakery, BakeryContext, Factory, OpenContext, Provider};
+use muster_provider::{Factory, ImageBuilder, ImageContext, OpenContext, Provider};
 use parking_lot::Mutex;
 
 use crate::api::{Transport, VISIBLE_WITHIN};
@@ -94,7 +94,7 @@ impl Factory for Ec2Factory {
     }
 
     /// Only on request: `up` builds none, since images outlive the cluster and cost money.
-    fn bakery(&self, context: BakeryContext) -> Result<Option<Arc<dyn Bakery>>> {
+    fn bakery(&self, context: ImageContext) -> Result<Option<Arc<dyn ImageBuilder>>> {
         Ok(Some(Arc::new(Ec2Bakery { factory: self.clone(), context })))
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use muster_doc::{Diagnostic, Tree};
-use muster_provider::{Bakery, BakeryContext, Factory, Finding, OpenContext, Provider, ProviderError, Scope};
+use muster_provider::{Factory, Finding, ImageBuilder, ImageContext, OpenContext, Provider, ProviderError, Scope};
 
 use crate::host::{doctor, orphans, rootless};
 use crate::image::{Baker, IMAGES, imported};
@@ -45,7 +45,7 @@ impl Factory for LocalFactory {
         })
     }
 
-    fn examine(&self, state: &Path, images: &BakeryContext) -> Result<Vec<Finding>, ProviderError> {
+    fn examine(&self, state: &Path, images: &ImageContext) -> Result<Vec<Finding>, ProviderError> {
         let unreadable =
             |source| ProviderError::permanent("examine this machine", "cannot read its state").source(source);
         doctor::examine(state, images).map_err(unreadable)
@@ -59,7 +59,7 @@ impl Factory for LocalFactory {
         Ok(Arc::new(Local::open(&self.program, context, None)?))
     }
 
-    fn bakery(&self, context: BakeryContext) -> Result<Option<Arc<dyn Bakery>>, ProviderError> {
+    fn bakery(&self, context: ImageContext) -> Result<Option<Arc<dyn ImageBuilder>>, ProviderError> {
         Ok(Some(Arc::new(Baker::new(&self.program, &context, None))))
     }
 }

@@ -23,19 +23,19 @@ pub(crate) struct HostDialer {
     records: Records,
     /// Both by the hosts' own addresses.
     hosts: Mutex<HashMap<IpAddr, Record>>,
-    ways: Mutex<HashMap<IpAddr, Way>>,
+    ways: Mutex<HashMap<IpAddr, HostRoute>>,
 }
 
 /// How a host is reached.
 #[derive(Clone)]
-enum Way {
+enum HostRoute {
     /// At this address, which with NAT differs from the host's own.
     Direct(IpAddr),
     /// Through this session: with the host itself, or with its jump host.
     Through(Session),
 }
 
-impl Way {
+impl HostRoute {
     async fn connect(&self, address: SocketAddr) -> io::Result<TcpStream> {
         match self {
             Self::Direct(ip) => direct((*ip, address.port())).await,
@@ -73,15 +73,15 @@ impl HostDialer {
     pub(crate) async fn find_route(&self, session: &Session, ip: IpAddr) -> io::Result<Option<Route>> {
         self.find_way(session, SocketAddr::new(ip, AGENT_PORT)).await?;
         Ok(match self.known(ip) {
-            Some(Way::Direct(ip)) => Some(Route::Direct(ip)),
-            Some(Way::Through(jump)) if !jump.is_same(session) => Some(Route::Jump(jump.target().clone())),
+            Some(HostRoute::Direct(ip)) => Some(Route::Direct(ip)),
+            Some(HostRoute::Through(jump)) if !jump.is_same(session) => Some(Route::Jump(jump.target().clone())),
             _ => None,
         })
     }
 
-    fn known(&self, address: IpAddr) -> Option<Way> {
+    fn known(&self, address: IpAddr) -> Option<HostRoute> {
         let ways = self.ways.lock();
-        ways.get(&address).filter(|way| !matches!(way, Way::Through(session) if !session.is_alive())).cloned()
+        ways.get(&address).filter(|way| !matches!(way, HostRoute::Through(session) if !session.is_alive())).cloned()
     }
 
     fn record(&self, address: IpAddr) -> io::Result<Record> {
@@ -96,14 +96,14 @@ impl HostDialer {
 
     async fn follow(&self, route: &Route, address: SocketAddr) -> io::Result<TcpStream> {
         let way = match route {
-            Route::Direct(ip) => Way::Direct(*ip),
-            Route::Jump(jump) => Way::Through(self.client.connect(jump).await.map_err(unreachable)?),
+            Route::Direct(ip) => HostRoute::Direct(*ip),
+            Route::Jump(jump) => HostRoute::Through(self.client.connect(jump).await.map_err(unreachable)?),
         };
         timeout(TRIAL_TIMEOUT, self.try_way(way, address)).await?
     }
 
     /// Remembers the way if it works.
-    async fn try_way(&self, way: Way, address: SocketAddr) -> io::Result<TcpStream> {
+    async fn try_way(&self, way: HostRoute, address: SocketAddr) -> io::Result<TcpStream> {
         let stream = way.connect(address).await?;
         self.ways.lock().insert(address.ip(), way);
         Ok(stream)
@@ -111,14 +111,14 @@ impl HostDialer {
 
     async fn find_way(&self, session: &Session, address: SocketAddr) -> io::Result<TcpStream> {
         // The last resort is tried first: otherwise it would be chosen for an agent that starts between two attempts.
-        let tunnel = self.try_way(Way::Through(session.clone()), address).await;
+        let tunnel = self.try_way(HostRoute::Through(session.clone()), address).await;
         let better = async {
             if let Some(jump) = session.jump() {
                 // Hosts behind the same jump host share its connection.
-                return self.try_way(Way::Through(jump.clone()), address).await;
+                return self.try_way(HostRoute::Through(jump.clone()), address).await;
             }
             let stream = direct((session.resolved().host.as_str(), address.port())).await?;
-            self.ways.lock().insert(address.ip(), Way::Direct(stream.peer_addr()?.ip()));
+            self.ways.lock().insert(address.ip(), HostRoute::Direct(stream.peer_addr()?.ip()));
             Ok(stream)
         };
         // If only the port of `sshd` is forwarded to the host, other ports of that address belong to another machine.

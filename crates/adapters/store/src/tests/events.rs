@@ -5,7 +5,7 @@ use muster_store::Store as _;
 use muster_types::{ClusterName, RunId, Timestamp};
 
 use super::{Place, demo};
-use crate::News;
+use crate::CommitWatcher;
 use crate::rows::EVENTS_KEPT;
 
 pub(super) fn event(number: usize) -> Event {
@@ -50,7 +50,7 @@ async fn the_last_events_come_oldest_first() {
 async fn who_waits_is_told_of_what_others_write() {
     let place = Place::new();
     let (store, other) = (place.open(), place.open());
-    let news = News::of(&place.path()).unwrap();
+    let news = CommitWatcher::of(&place.path()).unwrap();
     for number in 0..10 {
         other.append_events(&demo(), &[event(number)]).await.unwrap();
         news.next().await.unwrap();

@@ -6,7 +6,7 @@ use muster_store::ClusterRecord;
 
 use crate::context::Context;
 use crate::file::saved_files;
-use crate::open::{Opened, Orders};
+use crate::open::{EngineOptions, Opened};
 
 /// For larger clusters, status shows the last health results: running the checks would take longer than everything else.
 pub const HEALTH_NODES_MAX: usize = 32;
@@ -23,7 +23,7 @@ pub async fn look(
     record: Option<ClusterRecord>,
     context: &Context,
 ) -> Result<StatusDocument, Failure> {
-    let engine = opened.engine("status", Orders::default())?.engine;
+    let engine = opened.engine("status", EngineOptions::default())?.engine;
     let is_small = opened.nodes().await?.len() <= HEALTH_NODES_MAX;
     let file = match record.filter(|record| is_small && !record.removing) {
         Some(record) => saved_files::look(&record, context).await,

@@ -26,7 +26,7 @@ use tokio_util::sync::CancellationToken;
 use crate::context::Context;
 use crate::expiry::process::{Identity, holder, lock_file, log_file, take, wake};
 use crate::lease;
-use crate::open::{Orders, Ready};
+use crate::open::{EngineOptions, Ready};
 use crate::remove::remove;
 
 /// Maximum interval for checking: timers do not run while the machine is suspended.
@@ -69,7 +69,7 @@ async fn terms(context: &Context) -> Result<Vec<ClusterRecord>, Failure> {
 pub async fn due(context: &Context, record: &ClusterRecord) -> Result<Option<String>, Failure> {
     let Some(term) = record.term.filter(|term| next(term, Timestamp::now()).is_zero()) else { return Ok(None) };
     let opened = context.open(Some(record.name.as_str())).await?;
-    let over = opened.engine("reaper", Orders::default())?.engine.over(&record.name).await?;
+    let over = opened.engine("reaper", EngineOptions::default())?.engine.over(&record.name).await?;
     Ok(over.map(|over| words(over, term)))
 }
 
@@ -125,7 +125,7 @@ pub async fn run(context: &Context) -> Result<ExitStatus, Failure> {
 async fn watch(context: &Context, woken: &mut tokio::signal::unix::Signal) -> Result<(), Failure> {
     let mut ending = FuturesUnordered::new();
     let mut busy: BTreeSet<ClusterName> = BTreeSet::new();
-    let mut patience: BTreeMap<ClusterName, Patience> = BTreeMap::new();
+    let mut patience: BTreeMap<ClusterName, ExpiryState> = BTreeMap::new();
     loop {
         let clusters = terms(context).await?;
         if clusters.is_empty() && ending.is_empty() {
@@ -167,13 +167,13 @@ async fn watch(context: &Context, woken: &mut tokio::signal::unix::Signal) -> Re
 
 /// Additional state of one cluster's expiry.
 #[derive(Default)]
-struct Patience {
+struct ExpiryState {
     not_before: Option<Instant>,
     /// The expiry and its time on the monotonic clock, so that a jump of the wall clock does not remove a cluster.
     seen: Option<(Term, Duration)>,
 }
 
-impl Patience {
+impl ExpiryState {
     fn left(&mut self, term: &Term) -> Duration {
         let by_wall = next(term, Timestamp::now());
         let now = clock::since_boot().unwrap_or_default();
@@ -191,7 +191,7 @@ async fn end(context: &Context, record: &ClusterRecord) -> Result<Duration, Fail
     let name = &record.name;
     let Some(reason) = due(context, record).await? else { return Ok(idle_pause(record)) };
     let opened = context.open(Some(name.as_str())).await?;
-    let Ready { engine, mut events } = opened.engine(&format!("reaper: {reason}"), Orders::default())?;
+    let Ready { engine, mut events } = opened.engine(&format!("reaper: {reason}"), EngineOptions::default())?;
     lease::take(&engine, name, context).await?;
     // It may have been extended before this process got the lease.
     if engine.over(name).await?.is_none() {
@@ -236,7 +236,7 @@ mod tests {
         let hour = SignedDuration::from_hours(1);
         let now = Timestamp::now();
         let term = Term { wanted_at: now, ends_at: Some(now + hour), idle_ms: None };
-        let mut patience = Patience::default();
+        let mut patience = ExpiryState::default();
         assert!(patience.left(&term) > Duration::from_mins(59));
         // Simulates a change of the wall clock: the expiry has passed on that clock only.
         patience.seen =

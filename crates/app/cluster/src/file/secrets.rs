@@ -21,7 +21,7 @@ const BYTES_MIN: usize = 8;
 
 const ELSEWHERE: &str = "the file was uploaded by a remote client, which did not send its secrets";
 
-type Brought = BTreeMap<String, Redacted<String>>;
+type UploadedSecrets = BTreeMap<String, Redacted<String>>;
 /// Values, or the reason why there is none, as text.
 type Found = BTreeMap<String, Result<String, String>>;
 
@@ -50,7 +50,7 @@ fn sent(compiled: &Compiled, context: &Context) -> Result<Found, Failure> {
 
 /// Secrets for read-only commands: those that can be read without running a command. For the others, templates see the last
 /// known value or a placeholder.
-pub fn look(compiled: &Compiled, running: Running) -> Brought {
+pub fn look(compiled: &Compiled, running: Running) -> UploadedSecrets {
     let without_commands = |(secret, folder): (&SecretSpec, &Path)| {
         let value = match &secret.source {
             SecretSource::Command(_) => return None,
@@ -64,8 +64,8 @@ pub fn look(compiled: &Compiled, running: Running) -> Brought {
 
 /// Reads all secrets, for commands that create something. An unset variable keeps the value that was read last: commands other
 /// than `up` often run without it. For uploaded files nothing is read here: the client sends the secrets.
-pub fn bring(compiled: &Compiled, kept: &Secrets, context: &Context) -> Result<Brought, Failure> {
-    let mut brought = Brought::new();
+pub fn bring(compiled: &Compiled, kept: &Secrets, context: &Context) -> Result<UploadedSecrets, Failure> {
+    let mut brought = UploadedSecrets::new();
     let mut wrong = Vec::new();
     let refused = context.running == Running::Refused;
     let mut sent = sent(compiled, context)?;

@@ -26,7 +26,7 @@ use crate::expiry::process;
 use crate::expiry::{remove_expired, text};
 use crate::file::{ClusterFile, saved_files};
 use crate::lease;
-use crate::open::{Opened, Orders, Ready};
+use crate::open::{EngineOptions, Opened, Ready};
 use crate::remove;
 use crate::run::plan_file::{Made, PlanFile};
 use crate::run::scale::{Wanted, resolve};
@@ -111,8 +111,8 @@ pub enum RemovalOrder {
 }
 
 impl Work {
-    fn orders(&self, policy: Policy) -> Orders {
-        Orders { parallel: usize::from(self.parallel), policy, drain: self.draining.drain() }
+    fn orders(&self, policy: Policy) -> EngineOptions {
+        EngineOptions { parallel: usize::from(self.parallel), policy, drain: self.draining.drain() }
     }
 
     pub async fn carry_out(
@@ -124,7 +124,7 @@ impl Work {
         let ClusterFile { compiled, opened } = cluster;
         let printer = &context.printer;
         order.policy.allow_destroy = self.named_losses(opened).await?;
-        let asked = Asked::of(&order);
+        let asked = NamedNodes::of(&order);
         let interrupt = Interrupt::listen(printer, order.again)?;
         let Ready { engine, events } = opened.engine(order.command, self.orders(order.policy))?;
         // Held from planning until the end, so that nothing changes in between.
@@ -198,14 +198,14 @@ async fn tell_end(opened: &Opened, context: &Context) -> Result<(), Failure> {
 }
 
 /// The nodes that the command line names, whose loss is therefore expected.
-struct Asked {
+struct NamedNodes {
     nodes: BTreeSet<NodeName>,
     groups: BTreeSet<GroupName>,
     /// Given by `--allow-destroy`.
     expendable: BTreeSet<NodeName>,
 }
 
-impl Asked {
+impl NamedNodes {
     fn of(order: &Order) -> Self {
         let mut nodes: BTreeSet<NodeName> = order.policy.replace.union(&order.policy.allow_destroy).cloned().collect();
         if let RemovalOrder::Named(named) = &order.victims {
@@ -222,7 +222,7 @@ impl Asked {
 }
 
 /// Machines with protected data are only removed if `--allow-destroy` names them, regardless of other options.
-fn check_protected(plan: &Plan, asked: &Asked) -> Result<(), EngineError> {
+fn check_protected(plan: &Plan, asked: &NamedNodes) -> Result<(), EngineError> {
     // Nodes that were to be replaced, but keep their machine in this plan.
     let spared = plan.actions().iter().filter(|action| action.protected && action.spared.is_some());
     let named = spared.filter(|action| asked.nodes.contains(&action.node));
@@ -244,7 +244,7 @@ impl Work {
     }
 
     /// Rejects the removal of much of a cluster, which may be a mistake in the file, even with `--yes`.
-    fn check_losses(&self, plan: &Plan, asked: &Asked) -> Result<(), Failure> {
+    fn check_losses(&self, plan: &Plan, asked: &NamedNodes) -> Result<(), Failure> {
         let Some(lost) = plan.surprising_losses(|action| asked.covers(action)) else { return Ok(()) };
         let count = lost.len();
         let is_enough = |losses: &Losses| matches!(losses, Losses::Count(allowed) if *allowed >= count);

@@ -17,7 +17,7 @@ use muster_types::NodeName;
 use crate::context::Context;
 use crate::file::ClusterFile;
 use crate::lease;
-use crate::open::{Orders, Ready};
+use crate::open::{EngineOptions, Ready};
 use crate::run::apply::DrainOptions;
 
 /// Options for operations on nodes.
@@ -52,7 +52,7 @@ pub async fn carry_out(
     }
     let interrupt = Interrupt::listen(printer, again)?;
     let policy = Policy { batch: manner.batch, ..Policy::default() };
-    let orders = Orders { drain: manner.draining.drain(), policy, ..Orders::default() };
+    let orders = EngineOptions { drain: manner.draining.drain(), policy, ..EngineOptions::default() };
     let Ready { engine, events } = opened.engine(&format!("node {}", kind.as_str()), orders)?;
     lease::take(&engine, &opened.name, context).await?;
     let working = async {

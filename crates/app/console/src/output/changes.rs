@@ -8,7 +8,7 @@ use muster_api::{EventBody, StepOutcome};
 use muster_types::{Phase, fold_names};
 
 use crate::output::Printer;
-use crate::output::events::{Board, aside, tone};
+use crate::output::events::{RunProgress, aside, tone};
 use crate::output::printer::{Tone, one_line};
 use crate::output::table::duration;
 
@@ -19,9 +19,9 @@ const REASONS_MAX: usize = 8;
 
 /// What was last printed for each node and image.
 #[derive(Default)]
-pub(super) struct Changes(BTreeMap<String, Told>);
+pub(super) struct Changes(BTreeMap<String, PrintedState>);
 
-struct Told {
+struct PrintedState {
     at: Instant,
     phase: Option<Phase>,
     /// The reasons printed in this phase, without numbers: `unpacking 3 of 30` and `unpacking 4 of 30` are the same.
@@ -30,7 +30,7 @@ struct Told {
 
 impl Changes {
     /// Returns the line for an event, unless it repeats the previous one.
-    pub(super) fn line(&mut self, event: &EventBody, board: &Board, printer: &Printer) -> Option<String> {
+    pub(super) fn line(&mut self, event: &EventBody, board: &RunProgress, printer: &Printer) -> Option<String> {
         let elapsed = duration(board.started.elapsed().as_millis());
         match event {
             EventBody::Phase { node, phase, waiting_for, reason } => {
@@ -58,7 +58,7 @@ impl Changes {
 
     fn is_news(&mut self, subject: &str, phase: Option<Phase>, reason: &str) -> bool {
         let now = Instant::now();
-        let new = || Told { at: now, phase, reasons: BTreeSet::new() };
+        let new = || PrintedState { at: now, phase, reasons: BTreeSet::new() };
         let told = self.0.entry(subject.to_owned()).or_insert_with(new);
         if told.phase != phase {
             *told = new();
@@ -71,8 +71,8 @@ impl Changes {
     }
 
     /// Returns a line for each reason to wait, with its nodes, if nothing was printed about one of them for a while.
-    pub(super) fn waits(&mut self, board: &Board, printer: &Printer) -> Vec<String> {
-        let silent = |told: &Told, limit| told.at.elapsed() >= limit;
+    pub(super) fn waits(&mut self, board: &RunProgress, printer: &Printer) -> Vec<String> {
+        let silent = |told: &PrintedState, limit| told.at.elapsed() >= limit;
         let is_waiting = |phase| !matches!(phase, Phase::Ready | Phase::Failed | Phase::Stopped);
         let nodes = board.nodes.iter().filter(|(_, seen)| is_waiting(seen.phase));
         let names: Vec<String> = nodes
@@ -94,7 +94,7 @@ impl Changes {
     }
 }
 
-fn still(board: &Board, due: &BTreeSet<String>, printer: &Printer) -> Vec<String> {
+fn still(board: &RunProgress, due: &BTreeSet<String>, printer: &Printer) -> Vec<String> {
     let elapsed = duration(board.started.elapsed().as_millis());
     let images = board.images.iter().map(|(image, baking)| (format!("image {image}"), &baking.step));
     let images = images.filter(|(name, _)| due.contains(name));
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn a_silent_run_prints_what_it_is_waiting_for() {
-        let mut board = Board::new(UsualDurations::default());
+        let mut board = RunProgress::new(UsualDurations::default());
         board.take(&phase("db-1", Phase::Ready, ""));
         for node in ["web-1", "web-2", "web-3"] {
             board.take(&phase(node, Phase::Configuring, "step 2 of 3: runcmd[0]"));
@@ -158,7 +158,7 @@ mod tests {
 
     #[test]
     fn only_changes_get_a_line() {
-        let (board, printer) = (Board::new(UsualDurations::default()), Printer::new(Format::Text));
+        let (board, printer) = (RunProgress::new(UsualDurations::default()), Printer::new(Format::Text));
         let mut changes = Changes::default();
         let image = |step: &str| EventBody::Image {
             image: "debian-12".to_owned(),

@@ -36,7 +36,7 @@ pub(crate) struct Seen {
 
 /// The state of all nodes in a run, according to its events.
 #[derive(Debug, Clone)]
-pub(crate) struct Board {
+pub(crate) struct RunProgress {
     pub started: Instant,
     pub nodes: BTreeMap<NodeName, Seen>,
     /// Images that are being built.
@@ -53,7 +53,7 @@ pub(crate) struct Baking {
     pub detail: String,
 }
 
-impl Board {
+impl RunProgress {
     pub(crate) fn new(usual: UsualDurations) -> Self {
         Self { started: Instant::now(), nodes: BTreeMap::new(), images: BTreeMap::new(), cluster: None, usual }
     }
@@ -153,7 +153,7 @@ pub fn tone(phase: Phase) -> Tone {
 
 /// Shows events until the sender is dropped.
 pub async fn show(mut events: mpsc::Receiver<Event>, printer: &Printer, paths: &Paths) -> Result<(), Failure> {
-    let mut board = Board::new(UsualDurations::open(paths));
+    let mut board = RunProgress::new(UsualDurations::open(paths));
     let mut live = printer.live.then(|| Live::new(printer));
     let mut tick = tokio::time::interval(TICK);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);

@@ -5,7 +5,7 @@ use muster_types::{Phase, natural_order};
 use parking_lot::Mutex;
 
 use crate::output::Printer;
-use crate::output::events::{Baking, Board, Seen, tone};
+use crate::output::events::{Baking, RunProgress, Seen, tone};
 use crate::output::printer::{Tone, one_line, shown, terminal_size};
 use crate::output::table::duration;
 
@@ -40,7 +40,7 @@ impl Live {
         Self { bar, printer: printer.clone() }
     }
 
-    pub(crate) fn draw(&self, board: &Board) {
+    pub(crate) fn draw(&self, board: &RunProgress) {
         let (columns, rows) = terminal_size();
         self.bar.set_message(shown(&drawing(board, &self.printer, columns, rows.saturating_sub(ROWS_LEFT).max(3))));
     }
@@ -51,7 +51,7 @@ impl Live {
     }
 }
 
-fn drawing(board: &Board, printer: &Printer, columns: usize, rows: usize) -> String {
+fn drawing(board: &RunProgress, printer: &Printer, columns: usize, rows: usize) -> String {
     let mut busy: Vec<_> = board.nodes.iter().filter(|(_, seen)| seen.phase != Phase::Ready).collect();
     busy.sort_by(|(a, _), (b, _)| natural_order(a.as_str(), b.as_str()));
     let width = busy.iter().map(|(name, _)| name.as_str().len()).max().unwrap_or(0);
@@ -119,7 +119,7 @@ mod tests {
         let baking =
             Baking { since: Instant::now(), step: "unpacking 3 of 30".to_owned(), detail: "slurmd ".repeat(30) };
         let images = BTreeMap::from([("debian-12 with munge, slurmd and more".to_owned(), baking)]);
-        let board = Board { nodes, images, ..Board::new(UsualDurations::default()) };
+        let board = RunProgress { nodes, images, ..RunProgress::new(UsualDurations::default()) };
         let printer = Printer::new(Format::Json);
         let text = drawing(&board, &printer, 60, 10);
         assert_eq!(text.lines().count(), 10);

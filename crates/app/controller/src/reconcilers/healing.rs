@@ -8,19 +8,19 @@ use muster_api::{Event, EventBody};
 use muster_cluster::context::Context;
 use muster_cluster::controller_dir::HOLDER;
 use muster_cluster::file::saved_files;
-use muster_cluster::open::{Opened, Orders};
+use muster_cluster::open::{EngineOptions, Opened};
 use muster_console::error::Failure;
 use muster_engine::compile::Compiled;
 use muster_engine::{Drain, EngineError, HealthDecision};
 use muster_plan::Policy;
-use muster_plan::healing::{Help, Moment, Rules};
+use muster_plan::healing::{Moment, RepairAction, Rules};
 use muster_server::{Controller, Next};
 use muster_types::{ClusterName, NodeName, Phase};
 use parking_lot::Mutex;
 
 use super::ClusterReconciler;
 use super::cluster_pass::{COMMAND, Change, ClusterPass};
-use super::healing_state::{HealingState, Helps, Order, rules};
+use super::healing_state::{HealingState, Order, RepairOrders, rules};
 use crate::metrics::Figures;
 use crate::state_watch::Watched;
 
@@ -80,7 +80,7 @@ impl ClusterReconciler for Healing {
         // If the file cannot be read, machines can still be started, and the log shows why nothing else was done.
         let rules = cluster.spec().map_or_else(|| Some(Rules::default()), |spec| rules(&spec.healing));
         let Some(rules) = rules else { return Ok(Next::Again) };
-        let engine = opened.engine(COMMAND, Orders::default())?.engine;
+        let engine = opened.engine(COMMAND, EngineOptions::default())?.engine;
         let is_new = self.with_state(name, |state| !std::mem::replace(&mut state.known, true));
         let mut events = if is_new { opened.store.events(name, EVENTS_MAX).await? } else { Vec::new() };
         // Ignore events of an earlier cluster with the same name.
@@ -96,7 +96,7 @@ impl ClusterReconciler for Healing {
             for node in &cluster_health.unfinished {
                 let reason = "the controller stopped while it was working on this node".to_owned();
                 judgements.push(HealthDecision { node: node.clone(), verb: "finish".to_owned(), reason });
-                helps.insert(node.clone(), Order { help: Help::Mend, replaces: false });
+                helps.insert(node.clone(), Order { help: RepairAction::Mend, replaces: false });
             }
         }
         engine.note(name, judgements).await;
@@ -176,7 +176,7 @@ impl Healing {
     async fn help(
         &self,
         cluster: &ClusterPass<'_>,
-        mut helps: Helps,
+        mut helps: RepairOrders,
         lost: &BTreeSet<NodeName>,
     ) -> Result<(), Failure> {
         let name = &cluster.record.name;
@@ -184,7 +184,7 @@ impl Healing {
         let opened = self.context.remembering().reopen(&mut compiled).await?;
         let helping = self.with_state(name, |state| state.helping.clone());
         let moved = self.use_spares(&opened, &mut compiled, lost).await;
-        helps.extend(moved.iter().map(|node| (node.clone(), Order { help: Help::Replace, replaces: true })));
+        helps.extend(moved.iter().map(|node| (node.clone(), Order { help: RepairAction::Replace, replaces: true })));
         let (ready, reboot) = loop {
             let (orders, reboot) = orders(&helps);
             let ready = opened.engine(COMMAND, orders)?;
@@ -221,14 +221,14 @@ impl Healing {
 }
 
 /// Returns the engine's settings for these nodes, and the nodes to reboot.
-fn orders(helps: &Helps) -> (Orders, BTreeSet<NodeName>) {
-    let of = |help: Help| -> BTreeSet<NodeName> {
+fn orders(helps: &RepairOrders) -> (EngineOptions, BTreeSet<NodeName>) {
+    let of = |help: RepairAction| -> BTreeSet<NodeName> {
         helps.iter().filter(|(_, order)| order.help == help).map(|(node, _)| node.clone()).collect()
     };
-    let (mend, replace) = (of(Help::Mend), of(Help::Replace));
+    let (mend, replace) = (of(RepairAction::Mend), of(RepairAction::Replace));
     let only = mend.union(&replace).cloned().collect();
     let policy = Policy { replace, only: Some(only), spare: true, ..Policy::default() };
-    (Orders { policy, drain: Drain::Skip, ..Orders::default() }, of(Help::Reboot))
+    (EngineOptions { policy, drain: Drain::Skip, ..EngineOptions::default() }, of(RepairAction::Reboot))
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use muster_engine::{ClusterHealth, HealthDecision};
 use muster_plan::healing::{
-    Healer, Help, MachineWitness, Moment, Repair, Rules, Statements, Verdict, Withheld, Witness,
+    Healer, MachineWitness, Moment, ReachabilityReport, Repair, RepairAction, Rules, Statements, Verdict, Withheld,
 };
 use muster_spec::HealingSpec;
 use muster_types::NodeName;
@@ -13,12 +13,12 @@ use muster_types::NodeName;
 /// The repair of a node.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Order {
-    pub(super) help: Help,
+    pub(super) help: RepairAction,
     /// Whether the node gets a new machine.
     pub(super) replaces: bool,
 }
 
-pub(super) type Helps = BTreeMap<NodeName, Order>;
+pub(super) type RepairOrders = BTreeMap<NodeName, Order>;
 
 /// The state of a cluster's healing between passes.
 #[derive(Default)]
@@ -51,7 +51,7 @@ impl HealingState {
         now: Moment,
         cluster_health: &ClusterHealth,
         rules: &Rules,
-    ) -> (Vec<HealthDecision>, Helps) {
+    ) -> (Vec<HealthDecision>, RepairOrders) {
         let verdicts = self.healer.judge(now, &cluster_health.statements, rules);
         let mut judgements = Vec::new();
         let mut helps = BTreeMap::new();
@@ -60,8 +60,8 @@ impl HealingState {
                 self.helping.remove(node);
             }
             if let Verdict::Help(help) = verdict {
-                let replaces =
-                    *help == Help::Replace || cluster_health.statements[node].machine == MachineWitness::Missing;
+                let replaces = *help == RepairAction::Replace
+                    || cluster_health.statements[node].machine == MachineWitness::Missing;
                 helps.insert(node.clone(), Order { help: *help, replaces });
             }
             let before = self.told.get(node).unwrap_or(&Verdict::Well);
@@ -83,8 +83,8 @@ impl HealingState {
     /// quarantine. They may move to spares.
     pub(super) fn lost_hosts(&self, now: Moment, cluster_health: &ClusterHealth, rules: &Rules) -> BTreeSet<NodeName> {
         let lost = cluster_health.statements.iter().filter(|(node, said)| {
-            said.help_max < Help::Replace
-                && matches!((&said.machine, &said.peers), (MachineWitness::Stopped(_), Witness::Misses(_)))
+            said.help_max < RepairAction::Replace
+                && matches!((&said.machine, &said.peers), (MachineWitness::Stopped(_), ReachabilityReport::Misses(_)))
                 && self.helping.contains(*node)
                 && self.healer.missed_since(node).is_some_and(|since| since + rules.quarantine <= now)
         });
@@ -97,7 +97,7 @@ impl HealingState {
         self.told.values().filter_map(until).min().map(|until| until.saturating_sub(now))
     }
 
-    pub(super) fn begin(&mut self, now: Moment, helps: &Helps) {
+    pub(super) fn begin(&mut self, now: Moment, helps: &RepairOrders) {
         for (node, order) in helps {
             self.healer.helped(now, node, Repair { help: order.help, replaces: order.replaces });
             self.helping.insert(node.clone());
@@ -109,9 +109,9 @@ fn verb(verdict: &Verdict) -> &'static str {
     match verdict {
         Verdict::Well => "leave alone",
         Verdict::Wait { .. } => "wait for",
-        Verdict::Help(Help::Mend) => "heal",
-        Verdict::Help(Help::Reboot) => "reboot",
-        Verdict::Help(Help::Replace) => "replace",
+        Verdict::Help(RepairAction::Mend) => "heal",
+        Verdict::Help(RepairAction::Reboot) => "reboot",
+        Verdict::Help(RepairAction::Replace) => "replace",
     }
 }
 
@@ -123,14 +123,14 @@ fn evidence(said: &Statements) -> String {
         MachineWitness::Unknown(reason) => format!("the provider does not answer ({reason})"),
     };
     let agent = match &said.agent {
-        Witness::Sees => "its agent answers".to_owned(),
-        Witness::Misses(reason) => format!("its agent does not answer ({reason})"),
-        Witness::Silent => "its agent has no address".to_owned(),
+        ReachabilityReport::Sees => "its agent answers".to_owned(),
+        ReachabilityReport::Misses(reason) => format!("its agent does not answer ({reason})"),
+        ReachabilityReport::Silent => "its agent has no address".to_owned(),
     };
     let peers = match &said.peers {
-        Witness::Sees => ", other nodes see it".to_owned(),
-        Witness::Misses(reason) => format!(", other nodes do not see it ({reason})"),
-        Witness::Silent => String::new(),
+        ReachabilityReport::Sees => ", other nodes see it".to_owned(),
+        ReachabilityReport::Misses(reason) => format!(", other nodes do not see it ({reason})"),
+        ReachabilityReport::Silent => String::new(),
     };
     format!("{machine}, {agent}{peers}")
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use muster_cluster::file::saved_files;
-use muster_cluster::open::{Opened, Orders};
+use muster_cluster::open::{EngineOptions, Opened};
 use muster_console::error::Failure;
 use muster_engine::{Drain, EngineError};
 use muster_plan::Policy;
@@ -48,7 +48,7 @@ impl ClusterReconciler for Interruptions {
             let names: Vec<&str> = nodes.iter().map(NodeName::as_str).collect();
             let reason = format!("replace {} after an interruption notice", names.join(", "));
             let policy = Policy { replace: nodes.clone(), only: Some(nodes), spare: true, ..Policy::default() };
-            let ready = opened.engine(COMMAND, Orders { policy, drain, ..Orders::default() })?;
+            let ready = opened.engine(COMMAND, EngineOptions { policy, drain, ..EngineOptions::default() })?;
             match ready.engine.lease(name).await {
                 Err(EngineError::Locked { .. }) => break,
                 result => result?,

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use muster_cluster::file::saved_files;
-use muster_cluster::open::Orders;
+use muster_cluster::open::EngineOptions;
 use muster_console::error::Failure;
 use muster_engine::{Drain, EngineError};
 use muster_plan::Policy;
@@ -164,7 +164,7 @@ impl Scaling {
             (1..=group.population.bounds().max).filter_map(|index| NodeName::of(&group.name, index).ok())
         });
         let policy = Policy { only: Some(nodes.collect()), spare: true, ..Policy::default() };
-        let orders = Orders { policy, drain: Drain::Within(DRAIN), ..Orders::default() };
+        let orders = EngineOptions { policy, drain: Drain::Within(DRAIN), ..EngineOptions::default() };
         let ready = opened.engine(COMMAND, orders)?;
         match ready.engine.lease(&record.name).await {
             // Another process works on the cluster; the next pass tries again.

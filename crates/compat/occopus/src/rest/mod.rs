@@ -21,7 +21,7 @@ pub(crate) const PASS_EVERY: Duration = Duration::from_secs(10);
 /// A requested change to the number of instances of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Wish {
+pub(crate) enum ScaleChange {
     More(u32),
     /// One fewer: the instance with this id or address, otherwise the youngest.
     Fewer(Option<String>),
@@ -88,7 +88,7 @@ pub(crate) trait Infrastructures: Send + Sync + 'static {
     async fn report(&self, id: &str) -> Result<Report, Refusal>;
 
     /// Records the requested number of instances; the next pass applies it.
-    async fn wish(&self, id: &str, node: &str, wish: Wish) -> Result<(), Refusal>;
+    async fn wish(&self, id: &str, node: &str, wish: ScaleChange) -> Result<(), Refusal>;
 
     async fn notify(&self, id: &str, how: &str) -> Result<(), Refusal>;
 

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
-use super::{Infrastructures, InstanceReport, NodeReport, Refusal, Report, Service, Wish, router};
+use super::{Infrastructures, InstanceReport, NodeReport, Refusal, Report, ScaleChange, Service, router};
 
 #[derive(Default)]
 struct Memory {
@@ -68,7 +68,7 @@ impl Infrastructures for Memory {
         Ok(Report { nodes: vec![NodeReport { name: "worker".to_owned(), instances, target: 3, min: 1, max: 5 }] })
     }
 
-    async fn wish(&self, id: &str, node: &str, wish: Wish) -> Result<(), Refusal> {
+    async fn wish(&self, id: &str, node: &str, wish: ScaleChange) -> Result<(), Refusal> {
         self.check(id)?;
         if node != "worker" {
             return Err(Refusal::NoNode { id: id.to_owned(), node: node.to_owned() });

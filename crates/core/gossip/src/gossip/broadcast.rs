@@ -8,7 +8,7 @@ use super::{Gossip, Phase, Timer};
 use crate::Time;
 use crate::output::{Event, Operation, Output};
 use crate::peers::{Peer, hears_gossip};
-use crate::queue::{Draw, transmits_max};
+use crate::queue::{TransmitBudget, transmits_max};
 use crate::wire::message::Message;
 use crate::wire::packet::{self, Wrap};
 use crate::wire::serf::SerfMessage;
@@ -196,7 +196,7 @@ impl Gossip {
         let mult = self.config.timing.retransmit_mult;
         let (mut drawn, mut finished) = (Vec::new(), Vec::new());
         let transmits = transmits_max(mult, self.peers.len());
-        let mut draw = Draw { room, overhead: packet::COMPOUND_PART, transmits_max: transmits, from, below };
+        let mut draw = TransmitBudget { room, overhead: packet::COMPOUND_PART, transmits_max: transmits, from, below };
         if self.config.tuning.quiet_join {
             draw.from = 0;
         }

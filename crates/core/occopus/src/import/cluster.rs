@@ -83,7 +83,7 @@ fn count(scaling: Scaling) -> Option<Tree> {
 }
 
 /// Further inputs of the writer.
-pub(super) struct Told<'a> {
+pub(super) struct WriterInputs<'a> {
     pub(super) folded: &'a Folded,
     /// Templates to which marks in comments refer.
     pub(super) kept: &'a [String],
@@ -91,8 +91,8 @@ pub(super) struct Told<'a> {
 }
 
 /// Returns the text of all files.
-pub(super) fn write(import: &Import<'_>, groups: &[Group<'_>], told: &Told<'_>) -> Imported {
-    let Told { folded, kept, sources } = *told;
+pub(super) fn write(import: &Import<'_>, groups: &[Group<'_>], told: &WriterInputs<'_>) -> Imported {
+    let WriterInputs { folded, kept, sources } = *told;
     let mut files: BTreeMap<String, (String, Tree)> = BTreeMap::new();
     let infrastructure = import.infrastructure;
     let mut entries = vec![(key("cluster", infrastructure.name.span), Tree::text(&infrastructure.name.value, NOWHERE))];

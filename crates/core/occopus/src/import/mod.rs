@@ -26,9 +26,9 @@ use crate::model::{Contextualisation, Implementation, Infrastructure};
 use crate::render::Renderer;
 use crate::resolve::{Context, Fault, jinja, managed, names, own_variables, resolve, resolve_health, updated};
 use crate::scalar::to_value;
-use cluster::Told;
+use cluster::WriterInputs;
 use document::Rewriter;
-use scope::{CONTEXT_NAMES, HEALTH_NAMES, Scope, Sight, as_code};
+use scope::{CONTEXT_NAMES, HEALTH_NAMES, Scope, TemplateScope, as_code};
 use views::View;
 
 /// Documents with more lines get a file of their own.
@@ -116,7 +116,7 @@ pub fn import(import: &Import<'_>, sources: &mut SourceMap) -> (Option<Imported>
         let found = Diagnostic::warning(codes::IMPORT_FOLDED, message, hint);
         best.diagnostics.push(found.at(*place, "line breaks become spaces, and empty lines become line breaks"));
     }
-    let imported = cluster::write(import, &best.groups, &Told { folded: &folded, kept: &kept, sources });
+    let imported = cluster::write(import, &best.groups, &WriterInputs { folded: &folded, kept: &kept, sources });
     (Some(imported), best.diagnostics)
 }
 
@@ -306,7 +306,7 @@ impl Bench<'_, '_> {
         let sights = self.views.iter().map(|view| {
             let lookup: Arc<View> = Arc::clone(view);
             let theirs = Value::from_pairs(of(self, view));
-            Sight::new(jinja(lookup), theirs, view, &self.vars)
+            TemplateScope::new(jinja(lookup), theirs, view, &self.vars)
         });
         let at = self.views.first().map_or(0, |view| view.group);
         let any = infrastructure.before(at).next().map(|node| node.name.value.clone());

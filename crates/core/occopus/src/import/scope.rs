@@ -15,7 +15,7 @@ use crate::dump::fold;
 const LOOKUPS: [&str; 4] = ["getip", "getprivip", "getipall", "find_node_id"];
 
 /// The names available to a node's templates in one view.
-pub(super) struct Sight {
+pub(super) struct TemplateScope {
     pub(super) jinja: Jinja,
     /// Occopus' names.
     pub(super) theirs: Value,
@@ -25,7 +25,7 @@ pub(super) struct Sight {
 
 /// The names available to templates of one kind, in several views.
 pub(super) struct Scope {
-    pub(super) sights: Vec<Sight>,
+    pub(super) sights: Vec<TemplateScope>,
     /// Names that must be replaced, and their replacements.
     pub(super) names: &'static [(&'static str, &'static str)],
     /// The node that an undefined name stands for, if there is one.
@@ -49,7 +49,7 @@ pub(super) const HEALTH_NAMES: &[(&str, &str)] =
 
 /// How to convert a template.
 #[derive(Debug, Clone, Copy)]
-struct Way {
+struct Conversion {
     /// Keeps white space around blocks, which cluster files remove.
     keep_space: bool,
     /// Formats the values of names as Python does.
@@ -59,15 +59,15 @@ struct Way {
 }
 
 /// The ways to convert a template, the most readable ones first.
-const WAYS: [Way; 5] = [
-    Way { keep_space: false, python: false, quoted: false },
-    Way { keep_space: true, python: false, quoted: false },
-    Way { keep_space: false, python: true, quoted: false },
-    Way { keep_space: true, python: true, quoted: false },
-    Way { keep_space: false, python: false, quoted: true },
+const WAYS: [Conversion; 5] = [
+    Conversion { keep_space: false, python: false, quoted: false },
+    Conversion { keep_space: true, python: false, quoted: false },
+    Conversion { keep_space: false, python: true, quoted: false },
+    Conversion { keep_space: true, python: true, quoted: false },
+    Conversion { keep_space: false, python: false, quoted: true },
 ];
 
-impl Sight {
+impl TemplateScope {
     pub(super) fn new(jinja: Jinja, theirs: Value, view: &Arc<View>, vars: &Tree) -> Self {
         Self { jinja, theirs, ours: native::context(view, vars) }
     }
@@ -106,7 +106,7 @@ impl Scope {
     }
 
     /// The template with the names of cluster files.
-    fn rewritten(&self, text: &str, way: Way) -> Option<String> {
+    fn rewritten(&self, text: &str, way: Conversion) -> Option<String> {
         let found = pieces(text)?;
         let own: Vec<&str> = found
             .iter()
@@ -169,7 +169,7 @@ impl Scope {
 
     /// Converts one expression: replaces its names; if the output differs, formats it as Python does; if it is constant, uses
     /// its result.
-    fn expression(&self, code: &str, own: &[&str], way: Way) -> String {
+    fn expression(&self, code: &str, own: &[&str], way: Conversion) -> String {
         let renamed = self.code(code, own);
         let marked = renamed.starts_with(['-', '+']) || renamed.ends_with(['-', '+']);
         let plain = if marked { format!("{{{{{renamed}}}}}") } else { format!("{{{{ {} }}}}", renamed.trim()) };

@@ -15,7 +15,8 @@
 //! ```
 
 use muster_plan::{
-    Begun, BegunAction, Change, Desired, Facts, Fate, Health, Inputs, MachineState, Observed, Policy, Recorded,
+    Begun, BegunAction, Change, DependencyChange, Desired, Facts, Health, Inputs, MachineState, Observed, Policy,
+    Recorded,
 };
 use muster_types::{ClientToken, ClusterName, GroupName, MachineId, NodeName, Phase, Timestamp};
 
@@ -169,9 +170,13 @@ fn facts(line: &Line<'_>) -> Facts {
     } else if let Some(nodes) = line.value("unknown") {
         Change::Unknown { waits_for: nodes.split(',').map(|name| NodeName::new(name).unwrap()).collect() }
     } else {
-        let fates =
-            [("comes", Fate::Comes), ("joins-late", Fate::Joins), ("moves", Fate::Moves), ("leaves", Fate::Leaves)];
-        let named = |(key, fate): (&str, Fate)| -> Vec<(NodeName, Fate)> {
+        let fates = [
+            ("comes", DependencyChange::Comes),
+            ("joins-late", DependencyChange::Joins),
+            ("moves", DependencyChange::Moves),
+            ("leaves", DependencyChange::Leaves),
+        ];
+        let named = |(key, fate): (&str, DependencyChange)| -> Vec<(NodeName, DependencyChange)> {
             let nodes = line.value(key).unwrap_or_default();
             let nodes = nodes.split(',').filter(|name| !name.is_empty());
             nodes.map(|name| (NodeName::new(name).unwrap(), fate)).collect()

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use muster_plan::healing::{Healer, Help, MachineWitness, Repair, Rules, Statements, Verdict, Withheld, Witness};
+use muster_plan::healing::{
+    Healer, MachineWitness, ReachabilityReport, Repair, RepairAction, Rules, Statements, Verdict, Withheld,
+};
 use muster_types::NodeName;
 use proptest::prelude::*;
 
@@ -11,16 +13,16 @@ fn name(index: usize) -> NodeName {
     NodeName::new(format!("web-{index}")).unwrap()
 }
 
-fn said(machine: MachineWitness, agent: Witness, peers: Witness) -> Statements {
-    Statements { machine, agent, peers, help_max: Help::Replace }
+fn said(machine: MachineWitness, agent: ReachabilityReport, peers: ReachabilityReport) -> Statements {
+    Statements { machine, agent, peers, help_max: RepairAction::Replace }
 }
 
 fn well() -> Statements {
-    said(MachineWitness::Runs, Witness::Sees, Witness::Sees)
+    said(MachineWitness::Runs, ReachabilityReport::Sees, ReachabilityReport::Sees)
 }
 
-fn misses() -> Witness {
-    Witness::Misses("no answer".to_owned())
+fn misses() -> ReachabilityReport {
+    ReachabilityReport::Misses("no answer".to_owned())
 }
 
 /// Four nodes: the first as given, the others healthy.
@@ -41,8 +43,9 @@ fn wait(why: Withheld, until: Option<u64>) -> Verdict {
 fn two_witnesses_are_enough_at_once() {
     let rules = Rules::default();
     for machine in [MachineWitness::Stopped("killed".to_owned()), MachineWitness::Missing] {
-        let verdicts = Healer::default().judge(seconds(5), &cluster(said(machine, misses(), Witness::Silent)), &rules);
-        assert_eq!(verdicts[&name(1)], Verdict::Help(Help::Mend));
+        let verdicts =
+            Healer::default().judge(seconds(5), &cluster(said(machine, misses(), ReachabilityReport::Silent)), &rules);
+        assert_eq!(verdicts[&name(1)], Verdict::Help(RepairAction::Mend));
         assert_eq!(verdicts[&name(2)], Verdict::Well);
     }
 }
@@ -50,7 +53,7 @@ fn two_witnesses_are_enough_at_once() {
 #[test]
 fn one_witness_needs_a_quarantine_and_peers_shorten_it() {
     let rules = Rules::default();
-    for (peers, needed) in [(Witness::Silent, 300), (misses(), 60)] {
+    for (peers, needed) in [(ReachabilityReport::Silent, 300), (misses(), 60)] {
         let looks = cluster(said(MachineWitness::Runs, misses(), peers));
         let mut healer = Healer::default();
         for now in [10, 20, 9 + needed] {
@@ -58,20 +61,23 @@ fn one_witness_needs_a_quarantine_and_peers_shorten_it() {
             assert_eq!(verdict, wait(Withheld::Quarantine, Some(10 + needed)));
         }
         // A reboot keeps the machine's data. If the node still does not answer after it, the machine is replaced.
-        assert_eq!(healer.judge(seconds(10 + needed), &looks, &rules)[&name(1)], Verdict::Help(Help::Reboot));
-        healer.helped(seconds(10 + needed), &name(1), Repair { help: Help::Reboot, replaces: false });
+        assert_eq!(healer.judge(seconds(10 + needed), &looks, &rules)[&name(1)], Verdict::Help(RepairAction::Reboot));
+        healer.helped(seconds(10 + needed), &name(1), Repair { help: RepairAction::Reboot, replaces: false });
         let verdict = healer.judge(seconds(9 + 2 * needed), &looks, &rules).remove(&name(1)).unwrap();
         assert_eq!(verdict, wait(Withheld::Quarantine, Some(10 + 2 * needed)));
-        assert_eq!(healer.judge(seconds(10 + 2 * needed), &looks, &rules)[&name(1)], Verdict::Help(Help::Replace));
+        assert_eq!(
+            healer.judge(seconds(10 + 2 * needed), &looks, &rules)[&name(1)],
+            Verdict::Help(RepairAction::Replace)
+        );
     }
 }
 
 #[test]
 fn a_broken_connection_does_not_count_as_a_broken_node() {
     let (rules, mut healer) = (Rules::default(), Healer::default());
-    let seen = cluster(said(MachineWitness::Runs, misses(), Witness::Sees));
+    let seen = cluster(said(MachineWitness::Runs, misses(), ReachabilityReport::Sees));
     let all: BTreeMap<_, _> =
-        (1..=4).map(|index| (name(index), said(MachineWitness::Runs, misses(), Witness::Silent))).collect();
+        (1..=4).map(|index| (name(index), said(MachineWitness::Runs, misses(), ReachabilityReport::Silent))).collect();
     for minute in 0..600 {
         let now = Duration::from_mins(minute);
         assert_eq!(healer.judge(now, &seen, &rules)[&name(1)], wait(Withheld::Seen, None));
@@ -83,25 +89,31 @@ fn a_broken_connection_does_not_count_as_a_broken_node() {
 #[test]
 fn a_node_that_keeps_failing_is_restarted_with_growing_pauses_and_then_replaced() {
     let (rules, mut healer) = (Rules::default(), Healer::default());
-    let looks = cluster(said(MachineWitness::Stopped("killed".to_owned()), misses(), Witness::Silent));
+    let looks = cluster(said(MachineWitness::Stopped("killed".to_owned()), misses(), ReachabilityReport::Silent));
     let mut helps = Vec::new();
     for now in 0..600 {
         if let Verdict::Help(help) = healer.judge(seconds(now), &looks, &rules)[&name(1)] {
-            healer.helped(seconds(now), &name(1), Repair { help, replaces: help == Help::Replace });
+            healer.helped(seconds(now), &name(1), Repair { help, replaces: help == RepairAction::Replace });
             helps.push((now, help));
         }
     }
-    let expected = [(0, Help::Mend), (30, Help::Mend), (90, Help::Replace), (210, Help::Mend), (450, Help::Mend)];
+    let expected = [
+        (0, RepairAction::Mend),
+        (30, RepairAction::Mend),
+        (90, RepairAction::Replace),
+        (210, RepairAction::Mend),
+        (450, RepairAction::Mend),
+    ];
     assert_eq!(helps, expected);
 }
 
 #[test]
 fn a_node_that_recovered_is_restarted_at_once_a_few_times() {
     let (rules, mut healer) = (Rules::default(), Healer::default());
-    let gone = cluster(said(MachineWitness::Stopped("killed".to_owned()), misses(), Witness::Silent));
+    let gone = cluster(said(MachineWitness::Stopped("killed".to_owned()), misses(), ReachabilityReport::Silent));
     for now in [0, 10, 20] {
-        assert_eq!(healer.judge(seconds(now), &gone, &rules)[&name(1)], Verdict::Help(Help::Mend));
-        healer.helped(seconds(now), &name(1), Repair { help: Help::Mend, replaces: false });
+        assert_eq!(healer.judge(seconds(now), &gone, &rules)[&name(1)], Verdict::Help(RepairAction::Mend));
+        healer.helped(seconds(now), &name(1), Repair { help: RepairAction::Mend, replaces: false });
         assert_eq!(healer.judge(seconds(now + 5), &cluster(well()), &rules)[&name(1)], Verdict::Well);
     }
     assert_eq!(healer.judge(seconds(30), &gone, &rules)[&name(1)], wait(Withheld::Pause, Some(20 + 120)));
@@ -114,21 +126,22 @@ fn any_statements() -> impl Strategy<Value = Statements> {
         1 => Just(MachineWitness::Missing),
         1 => Just(MachineWitness::Unknown("throttled".to_owned())),
     ];
-    let witness = || prop_oneof![4 => Just(Witness::Sees), 2 => Just(misses()), 1 => Just(Witness::Silent)];
+    let witness =
+        || prop_oneof![4 => Just(ReachabilityReport::Sees), 2 => Just(misses()), 1 => Just(ReachabilityReport::Silent)];
     (machine, witness(), witness()).prop_map(|(machine, agent, peers)| said(machine, agent, peers))
 }
 
 #[test]
 fn a_machine_gets_no_stronger_repair_than_its_provider_allows() {
     let rules = Rules::default();
-    for help_max in [Help::Mend, Help::Reboot, Help::Replace] {
+    for help_max in [RepairAction::Mend, RepairAction::Reboot, RepairAction::Replace] {
         let (mut healer, mut now) = (Healer::default(), Duration::ZERO);
         let mut helps = Vec::new();
         while helps.len() < 3 {
             now += seconds(60);
             let statements = cluster(Statements { help_max, ..said(MachineWitness::Runs, misses(), misses()) });
             if let Verdict::Help(help) = healer.judge(now, &statements, &rules)[&name(1)] {
-                healer.helped(now, &name(1), Repair { help, replaces: help == Help::Replace });
+                healer.helped(now, &name(1), Repair { help, replaces: help == RepairAction::Replace });
                 helps.push(help);
             }
         }
@@ -152,19 +165,19 @@ proptest! {
             now += seconds(pause);
             let statements: BTreeMap<_, _> =
                 statements.into_iter().enumerate().map(|(index, said)| (name(index + 1), said)).collect();
-            let silent = |said: &&Statements| said.agent != Witness::Sees;
+            let silent = |said: &&Statements| said.agent != ReachabilityReport::Sees;
             let running: Vec<&Statements> = statements.values().filter(|said| said.machine == MachineWitness::Runs).collect();
             let most_are_silent = running.iter().copied().filter(silent).count() * 2 > running.len()
                 && !statements.values().any(|said| matches!(said.machine, MachineWitness::Unknown(_)));
             for (node, verdict) in healer.judge(now, &statements, &rules) {
                 let said = &statements[&node];
                 let Verdict::Help(help) = verdict else { continue };
-                prop_assert!(said.agent != Witness::Sees, "{node} answers");
+                prop_assert!(said.agent != ReachabilityReport::Sees, "{node} answers");
                 prop_assert!(!matches!(said.machine, MachineWitness::Unknown(_)), "nothing is known of {node}");
                 if said.machine == MachineWitness::Runs {
-                    prop_assert!(!most_are_silent && said.peers != Witness::Sees, "{node} may be well");
+                    prop_assert!(!most_are_silent && said.peers != ReachabilityReport::Sees, "{node} may be well");
                 }
-                let replaces = help == Help::Replace || said.machine == MachineWitness::Missing;
+                let replaces = help == RepairAction::Replace || said.machine == MachineWitness::Missing;
                 healer.helped(now, &node, Repair { help, replaces });
                 if replaces {
                     replaced.push(now);

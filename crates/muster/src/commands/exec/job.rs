@@ -12,7 +12,7 @@ use muster_transport::ExecReceiver;
 
 use super::ExecReport;
 use super::input::Input;
-use super::tell::{End, Output, Teller};
+use super::tell::{End, ExecPrinter, Output};
 
 /// The exit code for a node that could not be reached, the same as ssh uses.
 pub(super) const CODE_UNREACHABLE: i32 = 255;
@@ -33,7 +33,7 @@ pub(super) struct Job {
     pub(super) node: NodeRecord,
     pub(super) order: Arc<Order>,
     pub(super) input: Arc<Input>,
-    pub(super) teller: Teller,
+    pub(super) teller: ExecPrinter,
 }
 
 /// Why the command has no exit code of its own.

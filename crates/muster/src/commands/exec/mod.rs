@@ -33,7 +33,7 @@ use tokio::task::JoinSet;
 use crate::declaration::{Declaration, Execution, Input, Route, Run, Section};
 use job::Job;
 pub(crate) use muster_cluster::select::{select, wrong};
-use tell::{Show, Teller};
+use tell::{ExecPrinter, Show};
 
 /// Run a command on nodes in parallel, and report the result of each
 ///
@@ -165,7 +165,7 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     let mut jobs = JoinSet::new();
     for node in chosen {
         let (agents, order, input) = (Arc::clone(&agents), Arc::clone(&order), Arc::clone(&input));
-        let teller = Teller { name: node.name.to_string(), show, printer: context.printer.clone() };
+        let teller = ExecPrinter { name: node.name.to_string(), show, printer: context.printer.clone() };
         let job = Job { agents, node, order, input, teller };
         let limit = Arc::clone(&limit);
         jobs.spawn(async move {

@@ -17,7 +17,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use super::job::{CODE_TIMED_OUT, CODE_UNREACHABLE};
-use super::tell::{End, Output, Teller};
+use super::tell::{End, ExecPrinter, Output};
 use super::{Args, ExecReport, all, conclude, show};
 
 pub(super) async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
@@ -43,7 +43,7 @@ pub(super) async fn run(args: Args, context: &Context) -> Result<ExitStatus, Fai
     let mut jobs = JoinSet::new();
     for target in targets {
         let (client, program, limit) = (client.clone(), Arc::clone(&program), Arc::clone(&limit));
-        let teller = Teller { name: target.to_string(), show, printer: context.printer.clone() };
+        let teller = ExecPrinter { name: target.to_string(), show, printer: context.printer.clone() };
         jobs.spawn(async move {
             // The semaphore is never closed.
             let _permit = limit.acquire().await.ok();
@@ -67,7 +67,7 @@ async fn on_host(
     target: &Target,
     program: &Program,
     timeout: Option<Duration>,
-    teller: Teller,
+    teller: ExecPrinter,
 ) -> ExecReport {
     let started = Instant::now();
     let outputs = Mutex::new([Output::new(LogStream::Stdout), Output::new(LogStream::Stderr)]);

@@ -43,14 +43,14 @@ pub(super) struct End {
 }
 
 /// Prints and collects the output of one machine.
-pub(super) struct Teller {
+pub(super) struct ExecPrinter {
     /// The name of the node, or of the host as the user wrote it.
     pub(super) name: String,
     pub(super) show: Show,
     pub(super) printer: Printer,
 }
 
-impl Teller {
+impl ExecPrinter {
     pub(super) fn take(&self, bytes: &[u8], output: &mut Output) {
         match self.show {
             Show::Raw if output.stream == LogStream::Stderr => self.printer.raw_error(bytes),

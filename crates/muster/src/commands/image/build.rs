@@ -14,7 +14,7 @@ use muster_console::interrupt::Interrupt;
 use muster_console::output::VERSION;
 use muster_console::output::table::{bytes, duration};
 use muster_doc::{SourceMap, Tree};
-use muster_provider::{BakeRequest, BakedImage, Bakery, Factory, ProviderError};
+use muster_provider::{BakeRequest, BakedImage, Factory, ImageBuilder, ProviderError};
 use serde_json::json;
 
 use super::progress::Progress;
@@ -51,7 +51,7 @@ pub(crate) struct Args {
 
 /// The images of one provider to build, and their builder.
 struct Wanted {
-    bakery: Arc<dyn Bakery>,
+    bakery: Arc<dyn ImageBuilder>,
     requests: Vec<BakeRequest>,
 }
 
@@ -154,7 +154,7 @@ fn with_mirror(factory: &dyn Factory, block: Option<&Tree>, mirror: Option<&str>
 
 /// Builds all images in parallel; the builder limits their number.
 async fn make(wanted: &[Wanted], progress: &Progress) -> Vec<Outcome> {
-    let one = |bakery: &Arc<dyn Bakery>, request: &BakeRequest| {
+    let one = |bakery: &Arc<dyn ImageBuilder>, request: &BakeRequest| {
         let (request, bakery) = (request.clone(), Arc::clone(bakery));
         async move {
             let title = title(request.image.as_deref().unwrap_or_default(), &request.packages);

@@ -16,7 +16,7 @@ use muster_console::output::DocumentType;
 use muster_console::output::Printer;
 use muster_console::output::table::{age, bytes, table};
 use muster_console::output::{VERSION, Version};
-use muster_provider::{BakedImage, Bakery, ImageId};
+use muster_provider::{BakedImage, ImageBuilder, ImageId};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -131,7 +131,7 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     }
 }
 
-fn bakery(provider: &str, context: &Context) -> Result<Arc<dyn Bakery>, Failure> {
+fn bakery(provider: &str, context: &Context) -> Result<Arc<dyn ImageBuilder>, Failure> {
     let factory = context.factory(provider)?;
     factory.bakery(context.paths.images())?.ok_or_else(|| {
         Failure::usage(

@@ -42,13 +42,13 @@ pub(crate) struct Args {
 #[derive(Debug, clap::Subcommand)]
 enum Verb {
     /// Finish running jobs on nodes and start no new ones, until they are resumed
-    Drain(Tended),
+    Drain(NodeOperationArgs),
     /// Put drained nodes back into service
     Resume(Chosen),
     /// Drain nodes and power them off; their data is kept
-    Stop(Tended),
+    Stop(NodeOperationArgs),
     /// Drain nodes, reboot them, check them and put them back into service
-    Reboot(Tended),
+    Reboot(NodeOperationArgs),
     /// Start stopped nodes; their data is kept
     Start(Worked),
     /// Give nodes a new machine with the same name
@@ -68,7 +68,7 @@ struct Chosen {
 }
 
 #[derive(Debug, clap::Args)]
-struct Tended {
+struct NodeOperationArgs {
     #[command(flatten)]
     chosen: Chosen,
     #[command(flatten)]
@@ -106,7 +106,8 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     match args.verb {
         Verb::Drain(tended) => operate(NodeOperation::Drain, tended, context).await,
         Verb::Resume(chosen) => {
-            operate(NodeOperation::Resume, Tended { chosen, manner: OperationOptions::default() }, context).await
+            operate(NodeOperation::Resume, NodeOperationArgs { chosen, manner: OperationOptions::default() }, context)
+                .await
         }
         Verb::Stop(tended) => operate(NodeOperation::Stop, tended, context).await,
         Verb::Reboot(tended) => operate(NodeOperation::Reboot, tended, context).await,
@@ -117,8 +118,8 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     }
 }
 
-async fn operate(kind: NodeOperation, tended: Tended, context: &Context) -> Result<ExitStatus, Failure> {
-    let Tended { chosen, manner } = tended;
+async fn operate(kind: NodeOperation, tended: NodeOperationArgs, context: &Context) -> Result<ExitStatus, Failure> {
+    let NodeOperationArgs { chosen, manner } = tended;
     let (cluster, nodes) = chosen.open(context).await?;
     let nodes = nodes.into_iter().map(|node| node.name).collect();
     let again = format!("muster node {} {}", kind.as_str(), chosen.nodes);

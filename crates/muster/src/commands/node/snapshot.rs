@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use muster_cluster::context::Context;
 use muster_cluster::lease;
-use muster_cluster::open::{Opened, Orders};
+use muster_cluster::open::{EngineOptions, Opened};
 use muster_console::confirm::confirm;
 use muster_console::documents;
 use muster_console::error::Failure;
@@ -139,7 +139,7 @@ async fn list(chosen: &Chosen, context: &Context) -> Result<ExitStatus, Failure>
 async fn change(action: SnapshotAction, chosen: &Chosen, name: &str, context: &Context) -> Result<ExitStatus, Failure> {
     let (cluster, nodes) = chosen.open(context).await?;
     let (opened, printer) = (&cluster.opened, &context.printer);
-    let engine = opened.engine("node snapshot", Orders::default())?.engine;
+    let engine = opened.engine("node snapshot", EngineOptions::default())?.engine;
     lease::take(&engine, &opened.name, context).await?;
     let mut targets = targets(opened, &nodes).await?;
     check(action, name, &nodes, &targets)?;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use muster_provider::contract::{Fixture, Probe};
-use muster_provider::{BakeryContext, Dialer, Factory as _, Machine, OpenContext, Provider, ProviderError};
+use muster_provider::{Dialer, Factory as _, ImageContext, Machine, OpenContext, Provider, ProviderError};
 use muster_provider_local::{LocalFactory, QemuFactory};
 use muster_testkit::Qemu;
 use muster_types::{ByteSize, NodeName};
@@ -20,7 +20,7 @@ use crate::support::{Kind, context, leftovers, request};
 muster_provider::contract_suite!(fixture);
 
 async fn open(folder: PathBuf) -> Result<Arc<dyn Provider>, ProviderError> {
-    let images = BakeryContext { images_dir: folder.join("images"), cache_dir: folder.join("cache") };
+    let images = ImageContext { images_dir: folder.join("images"), cache_dir: folder.join("cache") };
     let local = LocalFactory { program: folder.join("muster"), images: images.images_dir.clone() };
     // The comma must not end one of QEMU's options.
     let data_dir = folder.join("a, b/qemu");

@@ -8,7 +8,7 @@ use muster_types::{NodeName, Timestamp};
 
 use super::fault::Operation;
 use super::provider::{About, FakeProvider};
-use crate::{BakeProgress, BakeRequest, BakedImage, Bakery, ImageId, ProviderError};
+use crate::{BakeProgress, BakeRequest, BakedImage, ImageBuilder, ImageId, ProviderError};
 
 /// An image and its packages.
 pub(super) type Pair = (Option<String>, BTreeSet<String>);
@@ -29,7 +29,7 @@ impl Images {
 pub(super) struct FakeBakery(pub(super) FakeProvider);
 
 #[async_trait]
-impl Bakery for FakeBakery {
+impl ImageBuilder for FakeBakery {
     async fn is_baked(&self, request: &BakeRequest) -> Result<bool, ProviderError> {
         let state = self.0.cloud().lock();
         Ok(state.images.as_ref().is_some_and(|images| images.holds(request.image.as_ref(), &request.packages)))
@@ -87,8 +87,8 @@ fn baked((image, packages): &Pair) -> BakedImage {
 
 impl FakeProvider {
     /// `None` until `bake_images` was called on the cloud.
-    pub(super) fn baker(&self) -> Option<Arc<dyn Bakery>> {
+    pub(super) fn baker(&self) -> Option<Arc<dyn ImageBuilder>> {
         let bakes = self.cloud().lock().images.is_some();
-        bakes.then(|| Arc::new(FakeBakery(self.clone())) as Arc<dyn Bakery>)
+        bakes.then(|| Arc::new(FakeBakery(self.clone())) as Arc<dyn ImageBuilder>)
     }
 }

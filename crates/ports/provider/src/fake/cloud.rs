@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::bakery::Images;
 use super::calls::{Call, CallLog};
-use super::fault::{Fault, Met, Operation, Rules};
+use super::fault::{Fault, InjectedFaults, Operation, Rules};
 use super::guest::{Disk, Guest};
 use super::network::{Handler, Visit, handler, speak_lines};
 use super::provider::FakeProvider;
@@ -225,7 +225,7 @@ impl State {
         self.guests.values_mut().find(|guest| guest.lingers.is_none() && guest.machine.addresses.contains(&address))
     }
 
-    pub(super) fn list(&mut self, tags: &Tags, met: &Met) -> Vec<Machine> {
+    pub(super) fn list(&mut self, tags: &Tags, met: &InjectedFaults) -> Vec<Machine> {
         if let Some(told) = self.told.as_ref().filter(|_| met.stale) {
             return told.clone();
         }
@@ -269,7 +269,7 @@ impl State {
         Err(ProviderError::permanent("make room", message).hint("request fewer"))
     }
 
-    pub(super) fn create(&mut self, request: &MachineRequest, met: &Met) -> Result<Machine, ProviderError> {
+    pub(super) fn create(&mut self, request: &MachineRequest, met: &InjectedFaults) -> Result<Machine, ProviderError> {
         let twin = |guest: &&mut Guest| guest.lingers.is_none() && guest.machine.token == request.token;
         if let Some(guest) = self.guests.values_mut().find(twin) {
             return Ok(guest.machine.clone());
@@ -292,7 +292,7 @@ impl State {
         Ok(machine)
     }
 
-    pub(super) fn destroy(&mut self, id: &MachineId, met: &Met) {
+    pub(super) fn destroy(&mut self, id: &MachineId, met: &InjectedFaults) {
         if met.pretend {
             return;
         }

@@ -136,7 +136,7 @@ impl Gate {
 /// The faults of one call.
 #[derive(Debug, Clone, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "the faults are independent of each other")]
-pub(super) struct Met {
+pub(super) struct InjectedFaults {
     pub(super) refuse: Option<Status>,
     pub(super) delay: Option<Duration>,
     pub(super) hold: Option<Gate>,
@@ -149,7 +149,7 @@ pub(super) struct Met {
     pub(super) linger_lists: usize,
 }
 
-impl Met {
+impl InjectedFaults {
     /// Applies delays and gates before the call takes effect.
     pub(super) async fn wait(&self) {
         if let Some(delay) = self.delay {
@@ -200,8 +200,8 @@ impl Rules {
         }
     }
 
-    pub(super) fn take(&mut self, operation: Operation, name: Option<&NodeName>) -> Met {
-        let mut met = Met::default();
+    pub(super) fn take(&mut self, operation: Operation, name: Option<&NodeName>) -> InjectedFaults {
+        let mut met = InjectedFaults::default();
         let mut kinds = Vec::new();
         for rule in &mut self.rules {
             let meant = rule.operation == operation && (rule.name.is_none() || rule.name.as_ref() == name);

@@ -54,7 +54,7 @@ pub(super) struct FakeDialer {
 }
 
 /// What is needed to connect to a machine.
-struct Door {
+struct MachineEndpoint {
     machine: Machine,
     user_data: Redacted<String>,
     boot: u32,
@@ -77,7 +77,7 @@ impl FakeDialer {
         if met.refuse.is_some() { Err(io::ErrorKind::ConnectionRefused.into()) } else { Ok(()) }
     }
 
-    fn door(&self, address: IpAddr) -> io::Result<Door> {
+    fn door(&self, address: IpAddr) -> io::Result<MachineEndpoint> {
         let mut state = self.cloud.lock();
         let handler = Arc::clone(&state.handler);
         let up = |guest: &&mut super::guest::Guest| {
@@ -85,7 +85,7 @@ impl FakeDialer {
             on && !guest.cut_off
         };
         let guest = state.at(address).filter(up).ok_or(io::ErrorKind::HostUnreachable)?;
-        Ok(Door {
+        Ok(MachineEndpoint {
             machine: guest.machine.clone(),
             user_data: guest.request.user_data.clone(),
             boot: guest.boot,
@@ -104,7 +104,7 @@ impl Dialer for FakeDialer {
         self.meet_faults(Operation::Connect, address.ip()).await?;
         let door = self.door(address.ip())?;
         let (near, far) = loopback_pair().await?;
-        let Door { machine, user_data, boot, disk, power, frozen, handler } = door;
+        let MachineEndpoint { machine, user_data, boot, disk, power, frozen, handler } = door;
         let visit = Visit { machine, user_data, boot, disk, port: address.port(), stream: far };
         power.spawn("fake-visit", OnError::Log, async move {
             thawed(handler(visit), frozen).await;

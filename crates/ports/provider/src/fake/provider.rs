@@ -8,12 +8,12 @@ use muster_types::{ClientToken, MachineId, NodeName};
 
 use super::calls::{Call, CallOutcome};
 use super::cloud::{FakeCloud, State};
-use super::fault::{Met, Operation};
+use super::fault::{InjectedFaults, Operation};
 use super::guest::Guest;
 use super::life::{Edge, Life};
 use super::network::FakeDialer;
 use crate::{
-    Bakery, Capabilities, Dialer, Factory, Faults, Helper, Machine, MachineBatch, MachineRequest, MachineState,
+    Capabilities, Dialer, Factory, Faults, Helper, ImageBuilder, Machine, MachineBatch, MachineRequest, MachineState,
     OpenContext, PrivateNetwork, Provider, ProviderError, Tags,
 };
 
@@ -62,7 +62,7 @@ impl FakeProvider {
         &self,
         operation: Operation,
         about: About,
-        effect: impl FnOnce(&mut State, &Met) -> Result<T, ProviderError> + Send,
+        effect: impl FnOnce(&mut State, &InjectedFaults) -> Result<T, ProviderError> + Send,
     ) -> Result<T, ProviderError> {
         let number = self.life.enter().await;
         let id = about.machine.clone();
@@ -92,7 +92,7 @@ impl FakeProvider {
         result
     }
 
-    fn begin(&self, operation: Operation, about: About) -> (Entry, Met) {
+    fn begin(&self, operation: Operation, about: About) -> (Entry, InjectedFaults) {
         let mut state = self.cloud.lock();
         let About { machine, mut name, token } = about;
         if let Some(id) = &machine {
@@ -109,7 +109,7 @@ impl FakeProvider {
         &self,
         operation: Operation,
         id: &MachineId,
-        effect: impl FnOnce(&mut Guest, &Met) -> Result<(), String> + Send,
+        effect: impl FnOnce(&mut Guest, &InjectedFaults) -> Result<(), String> + Send,
     ) -> Result<Machine, ProviderError> {
         self.call(operation, About::of(id), |state, met| {
             let guest = state.known(id, operation)?;
@@ -242,7 +242,7 @@ impl Provider for FakeProvider {
         self.capabilities().faults.then_some(self as &dyn Faults)
     }
 
-    fn bakery(&self) -> Option<Arc<dyn Bakery>> {
+    fn bakery(&self) -> Option<Arc<dyn ImageBuilder>> {
         self.baker()
     }
 

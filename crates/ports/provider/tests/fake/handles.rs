@@ -1,7 +1,7 @@
 //! Tests handles that die like killed processes, while other handles continue.
 
 use muster_provider::fake::{CallOutcome, Edge, FakeCloud, FakeFactory, LineProbe, Operation};
-use muster_provider::{BakeryContext, Factory as _, OpenContext, Provider as _};
+use muster_provider::{Factory as _, ImageContext, OpenContext, Provider as _};
 
 use crate::{owned, request, running};
 
@@ -61,7 +61,7 @@ async fn the_factory_opens_handles_on_one_cloud() {
         runtime_dir: folder.clone(),
         credentials: muster_provider::Credentials::new(),
         settings: None,
-        images: BakeryContext { images_dir: folder.clone(), cache_dir: folder },
+        images: ImageContext { images_dir: folder.clone(), cache_dir: folder },
     };
     let factory = FakeFactory::new(&cloud);
     assert_eq!((factory.name(), factory.check(None).len()), ("fake", 0));

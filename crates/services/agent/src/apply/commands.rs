@@ -14,7 +14,7 @@ use muster_stdx::OnError;
 use super::journal::{Memo, Started};
 use super::limit::{Limit, in_words};
 use super::run::milliseconds;
-use super::shell::{self, Places, SHELL, SessionEvent, Told, Unit};
+use super::shell::{self, Places, SHELL, SessionEvent, ShellEvent, Unit};
 use super::steps::StepError;
 use crate::apply::step_runner::{Stop, Worker, broken, pending};
 use crate::apply::subprocess::{self, Output, StepLog};
@@ -162,13 +162,13 @@ impl Worker {
                 SessionEvent::Told(message) => message,
             };
             match message {
-                Told::Ready => self.begin(script, 0, process)?,
-                Told::Ended { unit, code } if code == 0 || self.keeps_going(script) => {
+                ShellEvent::Ready => self.begin(script, 0, process)?,
+                ShellEvent::Ended { unit, code } if code == 0 || self.keeps_going(script) => {
                     Self::note_failure(script, code);
                     self.go_on(script, unit, process)?;
                 }
-                Told::Ended { code, .. } => return Err(self.stop(script, session, code).await),
-                Told::Exited(code) => {
+                ShellEvent::Ended { code, .. } => return Err(self.stop(script, session, code).await),
+                ShellEvent::Exited(code) => {
                     self.exited(script, code)?;
                     if let Some(last) = script.units.last() {
                         self.keep_listening(script.pending[last.first], session.into_output());
@@ -398,7 +398,7 @@ async fn listen(script: &mut Script, session: &mut shell::Session) -> io::Result
                     current.log.output(stream, session.bytes(stream, length))?;
                 }
             }
-            SessionEvent::Told(Told::Exited(_)) => return Ok(()),
+            SessionEvent::Told(ShellEvent::Exited(_)) => return Ok(()),
             SessionEvent::Told(_) => {}
         }
     }

@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 
 use super::answers::Reporter;
 use super::{Member, Membership};
-use crate::membership::signed_commands::{Ledger, Refused, Taker};
+use crate::membership::signed_commands::{CommandRecipient, Ledger, Refused};
 
 /// Files below this folder are event handlers, such as `/etc/muster/on/group/user:deploy`. Only files of the last applied
 /// configuration count.
@@ -107,7 +107,7 @@ impl Watch {
         let inner = &self.membership.0;
         let now = Timestamp::now();
         let (order, operator) = Order::open(signed, &inner.node.ca, &inner.node.cluster, now)?;
-        let taker = Taker { node: inner.node.name.as_str(), newest: inner.applier.generation(), now };
+        let taker = CommandRecipient { node: inner.node.name.as_str(), newest: inner.applier.generation(), now };
         self.ledger.take(&order, kind, name, &taker)?;
         tracing::info!(operator, kind, name, "order");
         Ok(order)

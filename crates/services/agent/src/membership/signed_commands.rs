@@ -30,7 +30,7 @@ pub(super) enum Refused {
 }
 
 /// The node that checks a command: its name, and the newest generation it has accepted.
-pub(super) struct Taker<'a> {
+pub(super) struct CommandRecipient<'a> {
     pub(super) node: &'a str,
     pub(super) newest: Generation,
     pub(super) now: Timestamp,
@@ -55,7 +55,7 @@ impl Ledger {
         order: &Order,
         kind: &'static str,
         name: &str,
-        taker: &Taker<'_>,
+        taker: &CommandRecipient<'_>,
     ) -> Result<(), Refused> {
         self.judge(order, kind, name, taker)?;
         self.taken.retain(|_, expires_at| *expires_at + Order::skew_seconds() >= taker.now.as_second());
@@ -67,7 +67,13 @@ impl Ledger {
         muster_stdx::write_atomic(&self.path, &text, 0o600).map_err(Refused::Store)
     }
 
-    fn judge(&self, order: &Order, kind: &'static str, name: &str, taker: &Taker<'_>) -> Result<(), Refused> {
+    fn judge(
+        &self,
+        order: &Order,
+        kind: &'static str,
+        name: &str,
+        taker: &CommandRecipient<'_>,
+    ) -> Result<(), Refused> {
         if order.kind != kind || order.name != name {
             return Err(Refused::Name(kind));
         }
@@ -109,7 +115,7 @@ mod tests {
     fn an_order_is_taken_once_also_after_a_restart() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("orders.json");
-        let taker = |seconds: i64| Taker {
+        let taker = |seconds: i64| CommandRecipient {
             node: "web-2",
             newest: Generation(3),
             now: Timestamp::from_second(Timestamp::now().as_second() + seconds).unwrap(),
@@ -127,7 +133,7 @@ mod tests {
     fn what_is_not_for_this_node_is_not_taken() {
         let folder = tempfile::tempdir().unwrap();
         let mut ledger = Ledger::open(folder.path().join("orders.json"));
-        let taker = |newest| Taker { node: "web-2", newest: Generation(newest), now: Timestamp::now() };
+        let taker = |newest| CommandRecipient { node: "web-2", newest: Generation(newest), now: Timestamp::now() };
         let mut take =
             |targets: &str, kind, name, newest| ledger.take(&order("a", targets), kind, name, &taker(newest));
         assert!(matches!(take("web-[3-4]", "event", "deploy", 3), Err(Refused::Target)));

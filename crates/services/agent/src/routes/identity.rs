@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use axum::{Extension, Json};
 use muster_api::{EnrolOffer, EnrolRequest, RenewOffer, RenewRequest, Ticket};
 use muster_stdx::chain;
-use muster_transport::TicketOffice;
+use muster_transport::TicketIssuer;
 use muster_types::Timestamp;
 
 use crate::identity::{Identity, IdentityError};
@@ -19,7 +19,7 @@ use crate::serve::Caller;
 /// Size limit for a token and a certificate.
 const REQUEST_BYTES_MAX: usize = 64 * 1024;
 
-pub(crate) fn add(parts: &mut Parts, tickets: &Arc<TicketOffice>) {
+pub(crate) fn add(parts: &mut Parts, tickets: &Arc<TicketIssuer>) {
     let node = Arc::clone(&parts.node);
     parts.routes(When::Always, Arc::clone(&node)).get("/v1/enrol", offer).post("/v1/enrol", enrol);
     parts.routes(When::Enrolled, node).get("/v1/renew", renewal_offer).post("/v1/renew", renew);
@@ -50,7 +50,7 @@ async fn renew(
 
 /// The ticket is valid until the first of the two certificates on this connection expires.
 async fn ticket(
-    State(tickets): State<Arc<TicketOffice>>,
+    State(tickets): State<Arc<TicketIssuer>>,
     Extension(node): Extension<Arc<Node>>,
     Extension(caller): Extension<Caller>,
 ) -> Result<Json<Ticket>, Refusal> {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use muster_doc::{Diagnostic, Span, Spanned, Tree, codes};
-use muster_recipe::{Function, HookSpec, Recipe, Role, RoleFault, Surroundings};
+use muster_recipe::{ClusterNames, Function, HookSpec, Recipe, Role, RoleFault};
 use muster_spec::{GroupSpec, RecipeRef};
 
 use super::context::Origin;
@@ -72,7 +72,7 @@ pub(super) fn from_recipe(
     let Some(function) = function(recipe, asking.reference.role.as_deref(), asking.span, out) else {
         return FromRecipe { origin, ..FromRecipe::default() };
     };
-    let surroundings = Surroundings { groups: Some(asking.groups) };
+    let surroundings = ClusterNames { groups: Some(asking.groups) };
     let own = asking.lone.then_some(&asking.group.vars);
     let mut typed_vars = Vec::with_capacity(vars.len());
     for vars in vars {

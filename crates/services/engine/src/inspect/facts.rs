@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use futures_util::StreamExt as _;
 use muster_api::{ConfigPhase, Place, StatusReply};
-use muster_plan::{Change, Facts, Fate, Health};
+use muster_plan::{Change, DependencyChange, Facts, Health};
 use muster_provider::MachineState;
 use muster_store::NodeRecord;
 use muster_types::{GroupName, NodeName, Phase, SignedDuration, Timestamp};
@@ -216,12 +216,12 @@ impl Comparison<'_> {
 
     /// What changes for a node whose configuration lists others: now, or after those were added or removed.
     fn later(&self, rendered: &Rendered, known: &InitialState, observation: &Observation) -> Change {
-        let mut nodes: BTreeMap<NodeName, Fate> = BTreeMap::new();
+        let mut nodes: BTreeMap<NodeName, DependencyChange> = BTreeMap::new();
         for name in &rendered.left_out {
             let fate = match observation.assignment.machines.contains_key(name) {
-                true if known.leaving.contains_key(name) => Fate::Moves,
-                true => Fate::Joins,
-                false => Fate::Comes,
+                true if known.leaving.contains_key(name) => DependencyChange::Moves,
+                true => DependencyChange::Joins,
+                false => DependencyChange::Comes,
             };
             nodes.insert(name.clone(), fate);
         }
@@ -235,7 +235,7 @@ impl Comparison<'_> {
                 let mut without = all.clone();
                 without.0.remove(name);
                 if render(&without).is_none_or(|without| without.hash != before.hash) {
-                    nodes.entry(name.clone()).or_insert(Fate::Leaves);
+                    nodes.entry(name.clone()).or_insert(DependencyChange::Leaves);
                 }
             }
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use muster_api::{EventBody, PeerReport, StatusReply};
-use muster_plan::healing::{Help, MachineWitness, Statements, Witness};
+use muster_plan::healing::{MachineWitness, ReachabilityReport, RepairAction, Statements};
 use muster_provider::{Machine, MachineState, Provider as _, Repair};
 use muster_store::NodeRecord;
 use muster_types::{ClusterName, NodeName, Phase};
@@ -34,7 +34,9 @@ pub struct ClusterHealth {
 impl ClusterHealth {
     /// Whether the node should be running but is not.
     pub fn misses(&self, node: &NodeName) -> bool {
-        self.statements.get(node).map_or_else(|| self.unfinished.contains(node), |said| said.agent != Witness::Sees)
+        self.statements
+            .get(node)
+            .map_or_else(|| self.unfinished.contains(node), |said| said.agent != ReachabilityReport::Sees)
     }
 }
 
@@ -84,7 +86,7 @@ impl Engine {
         let peers = testimonies(&replies, machines.keys());
         let statements = machines.into_iter().map(|(node, machine)| {
             let (agent, peers) = (agent(replies.get(&node)), said(peers.get(&node)));
-            let help_max = help_max.get(&node).copied().unwrap_or(Help::Replace);
+            let help_max = help_max.get(&node).copied().unwrap_or(RepairAction::Replace);
             (node, Statements { machine, agent, peers, help_max })
         });
         cluster_health.statements = statements.collect();
@@ -115,21 +117,21 @@ impl Engine {
     }
 }
 
-fn agent(reply: Option<&Result<StatusReply, LinkError>>) -> Witness {
+fn agent(reply: Option<&Result<StatusReply, LinkError>>) -> ReachabilityReport {
     match reply {
-        None => Witness::Silent,
-        Some(Err(error)) if error.is_temporary() => Witness::Misses(error.to_string()),
+        None => ReachabilityReport::Silent,
+        Some(Err(error)) if error.is_temporary() => ReachabilityReport::Misses(error.to_string()),
         // A refusal is an answer, too: the machine need not be replaced.
-        Some(_) => Witness::Sees,
+        Some(_) => ReachabilityReport::Sees,
     }
 }
 
 /// Summarises what the peers report about a node.
-fn said(testimony: Option<&PeerReport>) -> Witness {
+fn said(testimony: Option<&PeerReport>) -> ReachabilityReport {
     match testimony {
-        Some(testimony) if testimony.is_gone() => Witness::Misses(testimony.reasons.join("; ")),
-        Some(testimony) if testimony.is_seen() => Witness::Sees,
-        _ => Witness::Silent,
+        Some(testimony) if testimony.is_gone() => ReachabilityReport::Misses(testimony.reasons.join("; ")),
+        Some(testimony) if testimony.is_seen() => ReachabilityReport::Sees,
+        _ => ReachabilityReport::Silent,
     }
 }
 
@@ -138,12 +140,12 @@ fn is_under_way(phase: Phase) -> bool {
 }
 
 /// What the provider of the node's machine allows.
-fn strongest_help(record: &NodeRecord, providers: &Providers) -> Help {
-    let Some(machine) = &record.machine else { return Help::Replace };
+fn strongest_help(record: &NodeRecord, providers: &Providers) -> RepairAction {
+    let Some(machine) = &record.machine else { return RepairAction::Replace };
     match providers.of(machine).capabilities().repair_max {
-        Repair::Start => Help::Mend,
-        Repair::Reboot => Help::Reboot,
-        Repair::Replace => Help::Replace,
+        Repair::Start => RepairAction::Mend,
+        Repair::Reboot => RepairAction::Reboot,
+        Repair::Replace => RepairAction::Replace,
     }
 }
 

@@ -184,7 +184,7 @@ impl Subject {
 }
 
 /// The current state of one check.
-enum Standing {
+enum CheckProgress {
     Unanswered,
     Passed,
     Failing { since: Instant, words: String },
@@ -197,11 +197,11 @@ async fn listen(
     deadline: Instant,
     patience: CheckTimeouts,
 ) -> Result<Vec<String>, LinkError> {
-    let mut standings: Vec<Standing> = (0..checks).map(|_| Standing::Unanswered).collect();
+    let mut standings: Vec<CheckProgress> = (0..checks).map(|_| CheckProgress::Unanswered).collect();
     let mut broken = None;
     loop {
         let failing = standings.iter().filter_map(|standing| match standing {
-            Standing::Failing { since, .. } => Some(*since + patience.fails_for),
+            CheckProgress::Failing { since, .. } => Some(*since + patience.fails_for),
             _ => None,
         });
         let until = failing.min().unwrap_or(deadline).min(deadline);
@@ -222,19 +222,22 @@ async fn listen(
         let is_last = event.state == CheckState::Failed;
         let Some(standing) = standings.get_mut(event.index) else { continue };
         *standing = match (event.state, &*standing) {
-            (CheckState::Passed, _) => Standing::Passed,
+            (CheckState::Passed, _) => CheckProgress::Passed,
             (_, before) => {
-                let since = if let Standing::Failing { since, .. } = before { *since } else { Instant::now() };
-                Standing::Failing { since, words: format!("{}: {}", event.check, event.reason.unwrap_or_default()) }
+                let since = if let CheckProgress::Failing { since, .. } = before { *since } else { Instant::now() };
+                CheckProgress::Failing {
+                    since,
+                    words: format!("{}: {}", event.check, event.reason.unwrap_or_default()),
+                }
             }
         };
         if is_last {
             break;
         }
     }
-    let is_all_well = standings.iter().all(|standing| matches!(standing, Standing::Passed));
+    let is_all_well = standings.iter().all(|standing| matches!(standing, CheckProgress::Passed));
     let failing = standings.into_iter().filter_map(|standing| match standing {
-        Standing::Failing { words, .. } => Some(words),
+        CheckProgress::Failing { words, .. } => Some(words),
         _ => None,
     });
     let failing: Vec<String> = failing.collect();

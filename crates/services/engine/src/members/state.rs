@@ -29,7 +29,7 @@ pub(crate) enum Address {
 
 /// The current state of a node. The outcome of an interrupted run is built from these.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Standing {
+pub(crate) struct NodeRunState {
     pub(crate) phase: Option<Phase>,
     /// When this run started to process it.
     pub(crate) begun: Option<Instant>,
@@ -47,7 +47,7 @@ struct Progress {
 
 pub(crate) struct RunState {
     members: Mutex<Members>,
-    standings: Mutex<BTreeMap<NodeName, Standing>>,
+    standings: Mutex<BTreeMap<NodeName, NodeRunState>>,
     /// Nodes that are being removed. Followers keep them in their configuration until they have left.
     pub(crate) leaving: Mutex<BTreeMap<NodeName, Member>>,
     pub(crate) tide: watch::Sender<MemberVersions>,
@@ -169,12 +169,12 @@ impl RunState {
         })
     }
 
-    pub(crate) fn stand(&self, node: &NodeName, change: impl FnOnce(&mut Standing)) {
+    pub(crate) fn stand(&self, node: &NodeName, change: impl FnOnce(&mut NodeRunState)) {
         let mut standings = self.standings.lock();
         change(standings.entry(node.clone()).or_default());
     }
 
-    pub(crate) fn standing(&self, node: &NodeName) -> Standing {
+    pub(crate) fn standing(&self, node: &NodeName) -> NodeRunState {
         let standings = self.standings.lock();
         standings.get(node).cloned().unwrap_or_default()
     }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use muster_api::EventBody;
 use muster_doc::{SourceMap, Tree};
-use muster_provider::{BakeProgress, BakeRequest, Bakery, Provider as _};
+use muster_provider::{BakeProgress, BakeRequest, ImageBuilder, Provider as _};
 use muster_stdx::chain;
 use muster_types::{NodeName, Phase};
 use parking_lot::Mutex;
@@ -33,7 +33,7 @@ pub(crate) struct ImageBuilds {
 
 /// Builds the images of one provider.
 struct Builder {
-    bakery: Arc<dyn Bakery>,
+    bakery: Arc<dyn ImageBuilder>,
     settings: Option<Tree>,
 }
 
@@ -59,13 +59,13 @@ impl ImageBuilds {
     }
 
     /// For a running machine that cannot download its packages itself.
-    pub(crate) fn packages(&self, desired: &DesiredNode) -> Option<(Arc<dyn Bakery>, BakeRequest)> {
+    pub(crate) fn packages(&self, desired: &DesiredNode) -> Option<(Arc<dyn ImageBuilder>, BakeRequest)> {
         let builder = self.builders.get(&desired.provider)?;
         Some((Arc::clone(&builder.bakery), builder.request(desired)))
     }
 
     /// Returns `None` if the provider does not build images.
-    fn image(&self, desired: &DesiredNode) -> Option<(Arc<dyn Bakery>, Arc<Image>)> {
+    fn image(&self, desired: &DesiredNode) -> Option<(Arc<dyn ImageBuilder>, Arc<Image>)> {
         let builder = self.builders.get(&desired.provider)?;
         let mut images = self.images.lock();
         let image = images.entry(ImageKey::of(desired)).or_insert_with(|| {
@@ -144,7 +144,7 @@ pub(crate) async fn unbaked(
     unbaked
 }
 
-async fn is_baked(config: &EngineConfig, bakery: &dyn Bakery, request: &BakeRequest) -> bool {
+async fn is_baked(config: &EngineConfig, bakery: &dyn ImageBuilder, request: &BakeRequest) -> bool {
     match tokio::time::timeout(config.limits.list, bakery.is_baked(request)).await {
         Ok(Ok(is_baked)) => is_baked,
         Ok(Err(error)) => {
@@ -183,7 +183,7 @@ impl NodeRun<'_> {
 }
 
 impl Image {
-    async fn bake(&self, run: &Run<'_>, bakery: &dyn Bakery) -> Result<Result<(), Fault>, Stop> {
+    async fn bake(&self, run: &Run<'_>, bakery: &dyn ImageBuilder) -> Result<Result<(), Fault>, Stop> {
         let (sender, mut progress) = watch::channel(None);
         let report = |at: BakeProgress| drop(sender.send_replace(Some(at)));
         let call = ProviderCall { operation: "bake the image", limit: run.config.limits.bake };

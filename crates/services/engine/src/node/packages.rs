@@ -2,7 +2,7 @@
 
 use futures_util::StreamExt as _;
 use muster_api::{EventBody, LogStream};
-use muster_provider::{BakeRequest, Bakery};
+use muster_provider::{BakeRequest, ImageBuilder};
 use muster_stdx::chain;
 use muster_types::Phase;
 
@@ -44,7 +44,12 @@ impl NodeRun<'_> {
         }
     }
 
-    async fn bring(&self, link: &dyn AgentLink, bakery: &dyn Bakery, request: &BakeRequest) -> Result<bool, String> {
+    async fn bring(
+        &self,
+        link: &dyn AgentLink,
+        bakery: &dyn ImageBuilder,
+        request: &BakeRequest,
+    ) -> Result<bool, String> {
         let lost = |error: LinkError| error.to_string();
         let (code, status) = self.run_there(link, STATUS, false).await.map_err(lost)?;
         if code != 0 {

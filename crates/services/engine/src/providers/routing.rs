@@ -8,7 +8,7 @@ use futures_util::StreamExt as _;
 use futures_util::future::try_join_all;
 use futures_util::stream::FuturesUnordered;
 use muster_provider::{
-    Bakery, Capabilities, Dialer, ExistingHosts, Faults, Finding, Machine, MachineBatch, MachineRequest,
+    Capabilities, Dialer, ExistingHosts, Faults, Finding, ImageBuilder, Machine, MachineBatch, MachineRequest,
     PrivateNetwork, Provider, ProviderError, Publication, Size, Tags,
 };
 use muster_types::{MachineId, Timestamp};
@@ -229,7 +229,7 @@ impl Provider for Providers {
         selected.any(|member| member.provider.faults().is_some()).then_some(self as &dyn Faults)
     }
 
-    fn bakery(&self) -> Option<Arc<dyn Bakery>> {
+    fn bakery(&self) -> Option<Arc<dyn ImageBuilder>> {
         self.one().provider.bakery()
     }
 

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use muster_provider::{BakeryContext, Finding};
+use muster_provider::{Finding, ImageContext};
 use muster_sys::cgroup::Cgroups;
 
 use crate::host::capacity::{
@@ -62,7 +62,7 @@ struct Seen {
 }
 
 /// Examines this machine. `state` need not exist yet.
-pub(crate) fn examine(state: &Path, images: &BakeryContext) -> io::Result<Vec<Finding>> {
+pub(crate) fn examine(state: &Path, images: &ImageContext) -> io::Result<Vec<Finding>> {
     Ok(judge(&Seen::read(state, images)?))
 }
 
@@ -210,7 +210,7 @@ fn way_out(seen: &Seen) -> Finding {
 }
 
 impl Seen {
-    fn read(state: &Path, images: &BakeryContext) -> io::Result<Self> {
+    fn read(state: &Path, images: &ImageContext) -> io::Result<Self> {
         let cgroups = Cgroups::detect("doctor")?;
         let uid = nix::unistd::geteuid();
         let instances = number("/proc/sys/fs/inotify/max_user_instances")?;
@@ -346,7 +346,7 @@ mod tests {
     #[test]
     fn this_machine_can_be_examined() {
         let folder = tempfile::tempdir().unwrap();
-        let images = BakeryContext { images_dir: folder.path().join("images"), cache_dir: folder.path().join("cache") };
+        let images = ImageContext { images_dir: folder.path().join("images"), cache_dir: folder.path().join("cache") };
         let findings = examine(&folder.path().join("not/yet"), &images).unwrap();
         assert!(findings.iter().any(|finding| finding.topic == "kernel" && finding.verdict == Verdict::Good));
         assert_eq!(findings.iter().filter(|finding| finding.topic == "disk").count(), 2);

@@ -9,7 +9,7 @@ use crate::image::apt::Apt;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Order {
-    pub(crate) what: What,
+    pub(crate) what: ImageJob,
     /// An empty folder for temporary files.
     pub(crate) work: PathBuf,
     /// Size of a tmpfs to work in, in bytes; without it the work is done on disk.
@@ -31,7 +31,7 @@ pub(crate) struct Order {
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum What {
+pub(crate) enum ImageJob {
     Base,
     Layer {
         base: PathBuf,

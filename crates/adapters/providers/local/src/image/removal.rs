@@ -125,7 +125,7 @@ fn sweep_downloads(store: &Store) -> io::Result<()> {
 mod tests {
     use std::collections::BTreeSet;
 
-    use muster_provider::BakeryContext;
+    use muster_provider::ImageContext;
 
     use super::*;
     use crate::image::DEBIAN_12;
@@ -141,7 +141,7 @@ mod tests {
         fn new() -> Self {
             let folder = tempfile::tempdir().unwrap();
             let context =
-                BakeryContext { images_dir: folder.path().join("images"), cache_dir: folder.path().join("cache") };
+                ImageContext { images_dir: folder.path().join("images"), cache_dir: folder.path().join("cache") };
             let store = Store::new(&context);
             store.prepare().unwrap();
             Self { folder, store }

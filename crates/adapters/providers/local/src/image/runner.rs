@@ -26,7 +26,7 @@ pub(crate) struct Runner<'a> {
     log: File,
 }
 
-enum Heard {
+enum RunnerEvent {
     Line(String),
     EndOfOutput,
     Exited(io::Result<ExitStatus>),
@@ -62,17 +62,17 @@ impl<'a> Runner<'a> {
         let (sender, heard) = sync_channel(LINES_WAITING_MAX);
         let lines = sender.clone();
         std::thread::spawn(move || read_lines(reader, &lines));
-        std::thread::spawn(move || sender.send(Heard::Exited(child.wait())).ok());
+        std::thread::spawn(move || sender.send(RunnerEvent::Exited(child.wait())).ok());
         let mut follower = Follower::default();
         let mut status = None;
         loop {
             let patience = if status.is_some() { LAST_LINES_TIMEOUT } else { SILENCE_MAX };
             match heard.recv_timeout(patience) {
-                Ok(Heard::Line(line)) => self.take(&line, &mut follower)?,
-                Ok(Heard::Exited(result)) => status = Some(result.map_err(system("wait for a program"))?),
-                Ok(Heard::EndOfOutput) if status.is_none() => {}
+                Ok(RunnerEvent::Line(line)) => self.take(&line, &mut follower)?,
+                Ok(RunnerEvent::Exited(result)) => status = Some(result.map_err(system("wait for a program"))?),
+                Ok(RunnerEvent::EndOfOutput) if status.is_none() => {}
                 Err(RecvTimeoutError::Timeout) if status.is_none() => return Err(WorkError::Silent(program)),
-                Ok(Heard::EndOfOutput) | Err(_) => break,
+                Ok(RunnerEvent::EndOfOutput) | Err(_) => break,
             }
         }
         match status {
@@ -90,7 +90,7 @@ impl<'a> Runner<'a> {
     }
 }
 
-fn read_lines(reader: io::PipeReader, heard: &SyncSender<Heard>) {
+fn read_lines(reader: io::PipeReader, heard: &SyncSender<RunnerEvent>) {
     let mut reader = BufReader::new(reader);
     let mut line = Vec::new();
     // A read error on a pipe is treated as its end.
@@ -99,10 +99,10 @@ fn read_lines(reader: io::PipeReader, heard: &SyncSender<Heard>) {
         // dpkg overwrites its line while it counts.
         let text = text.trim_end().rsplit('\r').next().unwrap_or_default().to_owned();
         line.clear();
-        if heard.send(Heard::Line(text)).is_err() {
+        if heard.send(RunnerEvent::Line(text)).is_err() {
             return;
         }
     }
     // The receiver may have given up.
-    heard.send(Heard::EndOfOutput).ok();
+    heard.send(RunnerEvent::EndOfOutput).ok();
 }

@@ -22,18 +22,18 @@ const SAID_MAX: usize = 64;
 
 /// Kills the process when dropped. The lock covers the moments before the process exists and after it was reaped.
 #[derive(Debug, Default)]
-struct Leash {
-    state: Mutex<LeashState>,
+struct KillOnDrop {
+    state: Mutex<ProcessState>,
 }
 
 #[derive(Debug, Default)]
-struct LeashState {
+struct ProcessState {
     let_go: bool,
     process: Option<OwnedFd>,
 }
 
-impl Leash {
-    fn lock(&self) -> parking_lot::MutexGuard<'_, LeashState> {
+impl KillOnDrop {
+    fn lock(&self) -> parking_lot::MutexGuard<'_, ProcessState> {
         self.state.lock()
     }
 
@@ -47,7 +47,7 @@ impl Leash {
     }
 }
 
-struct Guard(Arc<Leash>);
+struct Guard(Arc<KillOnDrop>);
 
 impl Drop for Guard {
     fn drop(&mut self) {
@@ -61,7 +61,7 @@ pub(crate) async fn run(
     order: &Order,
     mut heard: impl FnMut(WorkerLine) + Send,
 ) -> io::Result<WorkerLine> {
-    let leash = Arc::new(Leash::default());
+    let leash = Arc::new(KillOnDrop::default());
     let guard = Guard(Arc::clone(&leash));
     let (sender, mut said) = mpsc::channel(SAID_MAX);
     let (program, order) = (program.to_owned(), order.clone());
@@ -82,7 +82,7 @@ pub(crate) async fn run(
 fn stay(
     program: &PathBuf,
     order: &Order,
-    leash: &Leash,
+    leash: &KillOnDrop,
     said: &mpsc::Sender<WorkerLine>,
 ) -> io::Result<nix::sys::wait::WaitStatus> {
     let pipe = || nix::unistd::pipe2(OFlag::O_CLOEXEC).map_err(io::Error::from);

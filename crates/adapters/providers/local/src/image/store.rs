@@ -16,7 +16,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use muster_provider::{BakedImage, BakeryContext, ImageId};
+use muster_provider::{BakedImage, ImageContext, ImageId};
 use muster_types::Timestamp;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -124,7 +124,7 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    pub(crate) fn new(context: &BakeryContext) -> Self {
+    pub(crate) fn new(context: &ImageContext) -> Self {
         Self { folder: context.images_dir.clone(), cache: context.cache_dir.clone() }
     }
 
@@ -407,7 +407,7 @@ mod tests {
     #[test]
     fn the_host_image_needs_no_layers_and_others_must_be_baked() {
         let folder = tempfile::tempdir().unwrap();
-        let context = BakeryContext { images_dir: folder.path().to_owned(), cache_dir: folder.path().to_owned() };
+        let context = ImageContext { images_dir: folder.path().to_owned(), cache_dir: folder.path().to_owned() };
         let store = Store::new(&context);
         assert_eq!(store.layers(HOST, &packages(&["x"])).unwrap(), Some(Layers::default()));
         assert_eq!(store.layers(DEBIAN_12, &packages(&[])).unwrap(), None);

@@ -6,7 +6,7 @@ use std::path::Path;
 use muster_sys::mount;
 use nix::mount::MsFlags;
 
-use crate::image::order::{Order, What, WorkerLine};
+use crate::image::order::{ImageJob, Order, WorkerLine};
 use crate::image::report::{WorkError, say, system, tell};
 use crate::image::runner::Runner;
 use crate::image::{base, disk, fetch, import, layer, lists};
@@ -20,7 +20,7 @@ pub fn run() -> io::Result<i32> {
     let (said, code) = match work(&order) {
         Ok(said) => (said, 0),
         Err(error) => {
-            if !matches!(order.what, What::Import { .. } | What::ImportDisk { .. }) {
+            if !matches!(order.what, ImageJob::Import { .. } | ImageJob::ImportDisk { .. }) {
                 lists::distrust(&order);
             }
             (WorkerLine::Failed(error.trouble(&order)), 1)
@@ -41,11 +41,11 @@ fn work(order: &Order) -> Result<WorkerLine, WorkError> {
     }
     let runner = Runner::new(order)?;
     let (tree, content) = match &order.what {
-        What::Base => {
+        ImageJob::Base => {
             lists::update(order, &runner, order.refresh)?;
             base::build(order, &runner)?
         }
-        What::Layer { base, packages } => {
+        ImageJob::Layer { base, packages } => {
             let fetched = lists::update(order, &runner, order.refresh)?;
             layer::build(
                 order,
@@ -53,26 +53,26 @@ fn work(order: &Order) -> Result<WorkerLine, WorkError> {
                 &layer::Plan { lower: std::slice::from_ref(base), packages, fetched, recommended: true },
             )?
         }
-        What::BootLayer { base } => {
+        ImageJob::BootLayer { base } => {
             let fetched = lists::update(order, &runner, order.refresh)?;
             let (lower, packages) = (std::slice::from_ref(base), &disk::boot_packages());
             disk::boot_layer(order, &runner, &layer::Plan { lower, packages, fetched, recommended: false })?
         }
-        What::Disk { lower, packages, qemu_img } => {
+        ImageJob::Disk { lower, packages, qemu_img } => {
             let fetched = !packages.is_empty() && lists::update(order, &runner, order.refresh)?;
             let (raw, content) =
                 disk::build(order, &runner, &layer::Plan { lower, packages, fetched, recommended: true })?;
             return Ok(WorkerLine::Done { bytes: disk::import::place(order, &runner, qemu_img, &raw)?, content });
         }
-        What::ImportDisk { name, file, qemu_img } => {
+        ImageJob::ImportDisk { name, file, qemu_img } => {
             let content = format!("{name} {}", disk::import::check(qemu_img, file)?);
             return Ok(WorkerLine::Done { bytes: disk::import::place(order, &runner, qemu_img, file)?, content });
         }
-        What::Packages { status, packages } => {
+        ImageJob::Packages { status, packages } => {
             let content = fetch::fetch(order, &runner, status, packages)?;
             return Ok(WorkerLine::Done { bytes: 0, content });
         }
-        What::Import { file } => import::build(order, file)?,
+        ImageJob::Import { file } => import::build(order, file)?,
     };
     let bytes = place(&tree, order, &runner)?;
     Ok(WorkerLine::Done { bytes, content })

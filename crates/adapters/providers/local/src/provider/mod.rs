@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use muster_provider::{
-    Bakery, Capabilities, Dialer, Faults, Finding, Machine, MachineBatch, MachineRequest, MachineState, OpenContext,
-    PrivateNetwork, Provider, ProviderError, Publication, Repair, Size, Snapshots, Tags,
+    Capabilities, Dialer, Faults, Finding, ImageBuilder, Machine, MachineBatch, MachineRequest, MachineState,
+    OpenContext, PrivateNetwork, Provider, ProviderError, Publication, Repair, Size, Snapshots, Tags,
 };
 use muster_stdx::create_private_dir;
 use muster_sys::cgroup::Cgroups;
@@ -453,8 +453,8 @@ impl Provider for Local {
         Some(self)
     }
 
-    fn bakery(&self) -> Option<Arc<dyn Bakery>> {
-        Some(Arc::clone(&self.baker) as Arc<dyn Bakery>)
+    fn bakery(&self) -> Option<Arc<dyn ImageBuilder>> {
+        Some(Arc::clone(&self.baker) as Arc<dyn ImageBuilder>)
     }
 
     /// The shepherd stays while the other provider has machines.

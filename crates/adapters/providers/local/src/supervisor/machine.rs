@@ -32,7 +32,7 @@ const KILLS_TOLD_FOR: Duration = Duration::from_mins(10);
 
 /// What to do when a machine's process exits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Wish {
+pub(crate) enum ExitAction {
     /// No operation is pending: the exit status decides.
     Run,
     Stop,
@@ -79,7 +79,7 @@ pub(crate) struct Machine {
     /// Allows one operation at a time.
     pub(crate) gate: tokio::sync::Mutex<()>,
     view: watch::Sender<View>,
-    wish: Mutex<Wish>,
+    wish: Mutex<ExitAction>,
     process: Mutex<Option<Arc<OwnedFd>>>,
     /// The connection to its process, if that is QEMU.
     vm: Mutex<Option<Arc<Vm>>>,
@@ -97,7 +97,7 @@ impl Machine {
             record,
             gate: tokio::sync::Mutex::new(()),
             view: watch::Sender::new(View { state, detail, alive: false }),
-            wish: Mutex::new(Wish::Run),
+            wish: Mutex::new(ExitAction::Run),
             process: Mutex::new(None),
             vm: Mutex::new(None),
             resized: Mutex::new(None),
@@ -166,11 +166,11 @@ impl Machine {
         self.changes.send_modify(|count| *count += 1);
     }
 
-    pub(crate) fn wish(&self) -> Wish {
+    pub(crate) fn wish(&self) -> ExitAction {
         *self.wish.lock()
     }
 
-    pub(crate) fn set_wish(&self, wish: Wish) {
+    pub(crate) fn set_wish(&self, wish: ExitAction) {
         *self.wish.lock() = wish;
     }
 
@@ -199,7 +199,7 @@ impl Machine {
         if self.record.vm.is_none() || self.state() != MachineState::Creating {
             return Ok(());
         }
-        self.set_wish(Wish::Kill);
+        self.set_wish(ExitAction::Kill);
         self.kill()
     }
 
@@ -236,10 +236,10 @@ impl Machine {
     }
 
     /// The signal that asks its PID 1 to stop, and the time it gets.
-    fn request(&self, wish: Wish) -> (i32, Duration) {
+    fn request(&self, wish: ExitAction) -> (i32, Duration) {
         match (self.record.init, wish) {
             (Init::Agent, _) => (Signal::SIGTERM as i32, STOP_TIMEOUT),
-            (Init::Systemd, Wish::Reboot) => (REBOOT_SYSTEMD, STOP_TIMEOUT_SYSTEMD),
+            (Init::Systemd, ExitAction::Reboot) => (REBOOT_SYSTEMD, STOP_TIMEOUT_SYSTEMD),
             (Init::Systemd, _) => (POWER_OFF_SYSTEMD, STOP_TIMEOUT_SYSTEMD),
         }
     }
@@ -252,9 +252,9 @@ impl Machine {
     }
 
     /// Asks the node to stop, and kills it if it does not.
-    pub(crate) async fn end(&self, wish: Wish) -> io::Result<()> {
+    pub(crate) async fn end(&self, wish: ExitAction) -> io::Result<()> {
         self.set_wish(wish);
-        if wish == Wish::Stop || wish == Wish::Reboot {
+        if wish == ExitAction::Stop || wish == ExitAction::Reboot {
             let ended = if let Some(vm) = self.vm() {
                 tokio::time::timeout(STOP_TIMEOUT_VM, join(vm.power_off(), self.wait_ended())).await.is_ok()
             } else {

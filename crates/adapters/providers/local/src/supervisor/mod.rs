@@ -33,7 +33,7 @@ use crate::network::ports::Ports;
 use crate::network::uplink;
 use crate::settings::Subnet;
 use crate::supervisor::launch::{Launched, Launcher};
-use crate::supervisor::machine::{Ending, KillCounts, Machine, Wish, ending, ending_of_vm, reap};
+use crate::supervisor::machine::{Ending, ExitAction, KillCounts, Machine, ending, ending_of_vm, reap};
 use crate::supervisor::protocol::{CreateRequest, Kind, Reply, Verb};
 use crate::supervisor::record::{NewRecord, Record};
 
@@ -199,10 +199,10 @@ impl Shepherd {
     /// Starts the machine's process and waits until it is ready. The caller holds the machine's gate. An error becomes the
     /// machine's state.
     async fn start(self: &Arc<Self>, machine: &Arc<Machine>, rebooted: bool) {
-        if machine.is_alive() || machine.wish() == Wish::Destroy {
+        if machine.is_alive() || machine.wish() == ExitAction::Destroy {
             return;
         }
-        machine.set_wish(Wish::Run);
+        machine.set_wish(ExitAction::Run);
         machine.set(MachineState::Creating, None);
         if let Some(spec) = &machine.record.vm {
             return Box::pin(self.start_vm(machine, spec, rebooted)).await;
@@ -240,7 +240,7 @@ impl Shepherd {
     async fn give_up(&self, machine: &Machine, reason: String) {
         tracing::warn!(machine = %machine.record.id, reason, "a node did not start");
         machine.set(MachineState::Creating, Some(reason.clone()));
-        if let Err(error) = machine.end(Wish::Fail).await {
+        if let Err(error) = machine.end(ExitAction::Fail).await {
             tracing::warn!(%error, "cannot stop a node that did not start");
         }
         machine.set(MachineState::Failed, Some(reason));
@@ -258,14 +258,14 @@ impl Shepherd {
                 None => ending(&status),
             };
             let (state, detail, again) = match (machine.wish(), ending) {
-                (Wish::Destroy, _) => (MachineState::Removing, None, None),
-                (Wish::Stop, _) => (MachineState::Stopped, Some("stopped".to_owned()), None),
-                (Wish::Fail, _) => (MachineState::Failed, machine.detail(), None),
-                (Wish::Kill, _) => (MachineState::Stopped, Some("killed".to_owned()), None),
-                (Wish::Reboot, _) => (MachineState::Creating, None, Some(false)),
-                (Wish::Run, Ending::Reboot) => (MachineState::Creating, None, Some(true)),
-                (Wish::Run, Ending::Stopped(reason)) => (MachineState::Stopped, Some(reason), None),
-                (Wish::Run, Ending::Failed(reason)) => (MachineState::Failed, Some(reason), None),
+                (ExitAction::Destroy, _) => (MachineState::Removing, None, None),
+                (ExitAction::Stop, _) => (MachineState::Stopped, Some("stopped".to_owned()), None),
+                (ExitAction::Fail, _) => (MachineState::Failed, machine.detail(), None),
+                (ExitAction::Kill, _) => (MachineState::Stopped, Some("killed".to_owned()), None),
+                (ExitAction::Reboot, _) => (MachineState::Creating, None, Some(false)),
+                (ExitAction::Run, Ending::Reboot) => (MachineState::Creating, None, Some(true)),
+                (ExitAction::Run, Ending::Stopped(reason)) => (MachineState::Stopped, Some(reason), None),
+                (ExitAction::Run, Ending::Failed(reason)) => (MachineState::Failed, Some(reason), None),
             };
             machine.ended(state, detail);
             if let Some(rebooted) = again {
@@ -309,7 +309,7 @@ impl Shepherd {
                 let _gate = machine.gate.lock().await;
                 if machine.is_alive() {
                     self.thaw_before_end(&machine)?;
-                    machine.end(if verb == Verb::Stop { Wish::Stop } else { Wish::Kill }).await?;
+                    machine.end(if verb == Verb::Stop { ExitAction::Stop } else { ExitAction::Kill }).await?;
                 }
             }
             Verb::Reboot => {
@@ -317,7 +317,7 @@ impl Shepherd {
                 {
                     let _gate = machine.gate.lock().await;
                     self.thaw_before_end(&machine)?;
-                    machine.end(Wish::Reboot).await?;
+                    machine.end(ExitAction::Reboot).await?;
                 }
                 // If a process exists, the task that watches it starts it again; otherwise the machine is started here.
                 if !machine.is_alive() && machine.state() != MachineState::Creating {
@@ -425,13 +425,13 @@ impl Shepherd {
     }
 
     async fn destroy(self: &Arc<Self>, machine: &Arc<Machine>) -> io::Result<Reply> {
-        machine.set_wish(Wish::Destroy);
+        machine.set_wish(ExitAction::Destroy);
         // A starting node is killed, too; its start then releases the gate soon.
         machine.kill()?;
         let _gate = machine.gate.lock().await;
         let id = machine.record.id.clone();
         // An interrupted start may have set another one.
-        machine.set_wish(Wish::Destroy);
+        machine.set_wish(ExitAction::Destroy);
         machine.set(MachineState::Removing, None);
         if machine.is_alive() {
             machine.kill()?;

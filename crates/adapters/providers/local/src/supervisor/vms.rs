@@ -12,7 +12,7 @@ use serde_json::json;
 
 use crate::network::port_name;
 use crate::supervisor::Shepherd;
-use crate::supervisor::machine::{Machine, Wish};
+use crate::supervisor::machine::{ExitAction, Machine};
 use crate::supervisor::protocol::Reply;
 use crate::supervisor::record::Record;
 use crate::vm::channel::{GuestStart, ToGuest};
@@ -30,8 +30,8 @@ impl Shepherd {
     pub(super) async fn start_vm(self: &Arc<Self>, machine: &Arc<Machine>, spec: &VmSpec, rebooted: bool) {
         match self.boot(machine, spec, rebooted).await {
             // It was stopped or removed meanwhile.
-            _ if machine.wish() != Wish::Run && machine.is_alive() => drop(machine.end(Wish::Kill).await),
-            Err(_) if machine.state() == MachineState::Stopped && machine.wish() != Wish::Run => {}
+            _ if machine.wish() != ExitAction::Run && machine.is_alive() => drop(machine.end(ExitAction::Kill).await),
+            Err(_) if machine.state() == MachineState::Stopped && machine.wish() != ExitAction::Run => {}
             Ok(()) if machine.is_alive() => machine.set(MachineState::Running, None),
             Ok(()) => {}
             Err(error) => self.give_up(machine, chain(&error)).await,
@@ -49,7 +49,7 @@ impl Shepherd {
         let vm = Vm::attach(&self.supervisor, sockets, folder.console());
         machine.set_vm(Arc::clone(&vm));
         self.watch(Arc::clone(machine), machine.began(child.pidfd));
-        if machine.wish() != Wish::Run {
+        if machine.wish() != ExitAction::Run {
             return Ok(());
         }
         cgroups.add(group, child.pid.as_raw().cast_unsigned())?;
@@ -124,7 +124,7 @@ impl Shepherd {
             }
             SnapshotAction::Remove => snapshots.remove(name).await?,
             SnapshotAction::Restore if is_restorable()? => {
-                machine.end(Wish::Kill).await?;
+                machine.end(ExitAction::Kill).await?;
                 snapshots.restore(name).await?;
                 machine.set(MachineState::Stopped, Some(format!("restored to the snapshot {name}")));
             }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use muster_doc::{Diagnostic, Tree};
 use muster_provider::{
-    Bakery, BakeryContext, Factory, Finding, Helper, OpenContext, Provider, ProviderError, Size, Verdict,
+    Factory, Finding, Helper, ImageBuilder, ImageContext, OpenContext, Provider, ProviderError, Size, Verdict,
 };
 
 use crate::factory::LocalFactory;
@@ -52,7 +52,7 @@ impl Factory for QemuFactory {
         self.0.permitted()
     }
 
-    fn examine(&self, state: &Path, _images: &BakeryContext) -> Result<Vec<Finding>, ProviderError> {
+    fn examine(&self, state: &Path, _images: &ImageContext) -> Result<Vec<Finding>, ProviderError> {
         let memory_bytes = spec::memory(&Size::default()).0;
         let one = Needs { machines: 1, memory_bytes, disk_bytes: 0, uefi: true, accelerators: vec![Accelerator::Auto] };
         // Most machines have no QEMU, and need none.
@@ -71,7 +71,7 @@ impl Factory for QemuFactory {
         &[Helper { name: "prepare-guest", run: guest::run_prepare }]
     }
 
-    fn bakery(&self, context: BakeryContext) -> Result<Option<Arc<dyn Bakery>>, ProviderError> {
+    fn bakery(&self, context: ImageContext) -> Result<Option<Arc<dyn ImageBuilder>>, ProviderError> {
         Ok(Some(Arc::new(Baker::new(&self.0.program, &context, None).for_disks())))
     }
 }

@@ -32,7 +32,7 @@ const TRIED_MAX: usize = 4096;
 
 /// The interface for one IP version; chosen by the system if none is configured.
 #[derive(Debug, Clone, Copy)]
-enum Way {
+enum MulticastInterface {
     V4(Option<Ipv4Addr>),
     /// The interface's index.
     V6(Option<u32>),
@@ -67,7 +67,7 @@ pub(crate) fn start(supervisor: &Supervisor, handle: &Handle, settings: &Setting
     });
 }
 
-fn ways(settings: &Settings) -> Vec<Way> {
+fn ways(settings: &Settings) -> Vec<MulticastInterface> {
     let mdns = &settings.config.mdns;
     let interface = mdns.interface.as_deref().or(settings.config.interface.as_deref());
     let v4 = interface.and_then(|name| match addresses::of_interface(name) {
@@ -75,12 +75,12 @@ fn ways(settings: &Settings) -> Vec<Way> {
         _ => None,
     });
     let v6 = interface.and_then(|name| nix::net::if_::if_nametoindex(name).ok());
-    let v4 = (!mdns.disable_ipv4).then_some(Way::V4(v4));
-    let v6 = (!mdns.disable_ipv6).then_some(Way::V6(v6));
+    let v4 = (!mdns.disable_ipv4).then_some(MulticastInterface::V4(v4));
+    let v6 = (!mdns.disable_ipv6).then_some(MulticastInterface::V6(v6));
     v4.into_iter().chain(v6).collect()
 }
 
-impl Way {
+impl MulticastInterface {
     fn group(self) -> SocketAddr {
         match self {
             Self::V4(_) => SocketAddr::from((GROUP_V4, PORT)),
@@ -130,7 +130,7 @@ impl Way {
     }
 }
 
-async fn answer(instance: &Instance, way: Way) -> io::Result<()> {
+async fn answer(instance: &Instance, way: MulticastInterface) -> io::Result<()> {
     let socket = way.socket(PORT)?;
     let mut packet = vec![0; PACKET_MAX];
     loop {
@@ -143,7 +143,7 @@ async fn answer(instance: &Instance, way: Way) -> io::Result<()> {
     }
 }
 
-async fn ask(agent: &Handle, own: &Instance, ways: &[Way], replay: bool) {
+async fn ask(agent: &Handle, own: &Instance, ways: &[MulticastInterface], replay: bool) {
     let mut tried = BTreeSet::from([SocketAddr::from((own.ip, own.port))]);
     loop {
         let round = Instant::now();
@@ -167,7 +167,7 @@ async fn ask(agent: &Handle, own: &Instance, ways: &[Way], replay: bool) {
     }
 }
 
-async fn ask_once(own: &Instance, way: Way) -> io::Result<BTreeSet<SocketAddr>> {
+async fn ask_once(own: &Instance, way: MulticastInterface) -> io::Result<BTreeSet<SocketAddr>> {
     let socket = way.socket(0)?;
     socket.send_to(&dns::question(&own.service), way.group()).await?;
     let (end, mut found, mut packet) = (Instant::now() + WINDOW, BTreeSet::new(), vec![0; PACKET_MAX]);

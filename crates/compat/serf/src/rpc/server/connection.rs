@@ -53,10 +53,10 @@ pub(super) struct QueriesInner {
 }
 
 /// Data for the client, and a channel that is notified when it has been written.
-type Parcel = (Vec<u8>, Option<oneshot::Sender<()>>);
+type OutgoingData = (Vec<u8>, Option<oneshot::Sender<()>>);
 
 #[derive(Debug, Clone)]
-pub(super) struct Outbox(mpsc::Sender<Parcel>);
+pub(super) struct Outbox(mpsc::Sender<OutgoingData>);
 
 impl Outbox {
     /// `false` if the client is gone.
@@ -111,7 +111,7 @@ where
     served
 }
 
-async fn write<S: AsyncWrite>(mut output: WriteHalf<S>, mut outbox: mpsc::Receiver<Parcel>) -> io::Result<()> {
+async fn write<S: AsyncWrite>(mut output: WriteHalf<S>, mut outbox: mpsc::Receiver<OutgoingData>) -> io::Result<()> {
     while let Some((bytes, delivered)) = outbox.recv().await {
         match timeout(WRITE_LIMIT, output.write_all(&bytes)).await {
             Ok(written) => written?,

@@ -10,5 +10,5 @@ mod split;
 pub(super) use environment::restore_text;
 pub(super) use programs::write_programs;
 pub(super) use script::{Places, SHELL, login, quote, script};
-pub(super) use session::{Session, SessionEvent, Told, write_private};
+pub(super) use session::{Session, SessionEvent, ShellEvent, write_private};
 pub(super) use split::{Unit, units};

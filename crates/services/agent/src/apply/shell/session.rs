@@ -23,14 +23,14 @@ pub(crate) struct Session {
     /// The beginning of an incomplete message.
     heard: Vec<u8>,
     /// A message that is returned after all earlier output.
-    next: Option<Told>,
+    next: Option<ShellEvent>,
     /// Whether the shell has closed its end of the socket.
     deaf: bool,
 }
 
 /// A message from the script, or the end of the shell.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Told {
+pub(crate) enum ShellEvent {
     /// The shell is waiting to run its first unit.
     Ready,
     /// A unit has ended and the shell is waiting; all output of the unit has been returned before this.
@@ -43,7 +43,7 @@ pub(crate) enum Told {
 pub(crate) enum SessionEvent {
     /// This many bytes are available; see `bytes`.
     Output(LogStream, usize),
-    Told(Told),
+    Told(ShellEvent),
 }
 
 pub(crate) fn write_private(path: &Path, text: &str) -> io::Result<()> {
@@ -105,7 +105,7 @@ impl Session {
                 },
                 piece = self.running.next() => match piece? {
                     Piece::Output(stream, length) => return Ok(SessionEvent::Output(stream, length)),
-                    Piece::Ended(code) => Told::Exited(code),
+                    Piece::Ended(code) => ShellEvent::Exited(code),
                 },
             };
             self.running.output.draw_line();
@@ -119,7 +119,7 @@ impl Session {
 }
 
 /// The next message from the script; `None` at the end.
-async fn saying(socket: &mut UnixStream, heard: &mut Vec<u8>) -> io::Result<Option<Told>> {
+async fn saying(socket: &mut UnixStream, heard: &mut Vec<u8>) -> io::Result<Option<ShellEvent>> {
     loop {
         if let Some(end) = heard.iter().position(|byte| *byte == b'\n') {
             let line: Vec<u8> = heard.drain(..=end).collect();
@@ -139,11 +139,11 @@ async fn saying(socket: &mut UnixStream, heard: &mut Vec<u8>) -> io::Result<Opti
     }
 }
 
-fn parse(line: &[u8]) -> Option<Told> {
+fn parse(line: &[u8]) -> Option<ShellEvent> {
     let mut words = std::str::from_utf8(line).ok()?.split_whitespace();
     match words.next()? {
-        "ready" => Some(Told::Ready),
-        "end" => Some(Told::Ended { unit: words.next()?.parse().ok()?, code: words.next()?.parse().ok()? }),
+        "ready" => Some(ShellEvent::Ready),
+        "end" => Some(ShellEvent::Ended { unit: words.next()?.parse().ok()?, code: words.next()?.parse().ok()? }),
         _ => None,
     }
 }

@@ -11,7 +11,7 @@ use muster_api::{ApplyEvent, ApplyRequest, Check, CheckEvent, StatusReply};
 use muster_engine::{AgentLink, AgentLinks, LinkError, LinkStream, NODE_TAG, RunEvent};
 use muster_provider::fake::{FakeCloud, FakeProvider};
 use muster_provider::{
-    Bakery, Capabilities, Dialer, Faults, Machine, MachineBatch, MachineRequest, Provider, ProviderError, Tags,
+    Capabilities, Dialer, Faults, ImageBuilder, Machine, MachineBatch, MachineRequest, Provider, ProviderError, Tags,
 };
 use muster_stdx::{OnError, Supervisor};
 use muster_types::{ClusterName, MachineId, NodeName, Redacted};
@@ -264,7 +264,7 @@ impl Provider for Wire {
         self.provider.faults()
     }
 
-    fn bakery(&self) -> Option<Arc<dyn Bakery>> {
+    fn bakery(&self) -> Option<Arc<dyn ImageBuilder>> {
         None
     }
 

@@ -10,7 +10,7 @@ use muster_api::{ApplyEvent, ApplyRequest, Check, CheckEvent, StatusReply};
 use muster_engine::{AgentLink, AgentLinks, Invitation, LinkError, LinkStream, RunEvent};
 use muster_provider::fake::{Edge, FakeProvider};
 use muster_provider::{
-    BakeProgress, BakeRequest, BakedImage, Bakery, Capabilities, Dialer, Faults, ImageId, Machine, MachineBatch,
+    BakeProgress, BakeRequest, BakedImage, Capabilities, Dialer, Faults, ImageBuilder, ImageId, Machine, MachineBatch,
     MachineRequest, PrivateNetwork, Provider, ProviderError, Tags,
 };
 use muster_store::{ClusterRecord, Intent, IntentId, Lease, LeaseHolder, NodeRecord, Revision, Store, StoreError};
@@ -231,7 +231,7 @@ impl Provider for Mortal<FakeProvider> {
         self.inner.faults()
     }
 
-    fn bakery(&self) -> Option<Arc<dyn Bakery>> {
+    fn bakery(&self) -> Option<Arc<dyn ImageBuilder>> {
         let inner = self.inner.bakery()?;
         Some(Arc::new(Mortal { inner, life: self.life.clone() }))
     }
@@ -242,7 +242,7 @@ impl Provider for Mortal<FakeProvider> {
 }
 
 #[async_trait]
-impl Bakery for Mortal<Arc<dyn Bakery>> {
+impl ImageBuilder for Mortal<Arc<dyn ImageBuilder>> {
     async fn is_baked(&self, request: &BakeRequest) -> Result<bool, ProviderError> {
         self.life.call("is baked", self.inner.is_baked(request)).await
     }

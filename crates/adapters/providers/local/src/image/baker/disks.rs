@@ -1,6 +1,6 @@
 //! Decides what to build for the image of a virtual machine.
 
-use muster_provider::{BakeRequest, BakedImage, BakeryContext};
+use muster_provider::{BakeRequest, BakedImage, ImageContext};
 
 use super::{Baker, Make, Progress, check_names};
 use crate::host::rootless;
@@ -17,7 +17,7 @@ impl Baker {
     /// A builder of disks that gets its layers from this one.
     pub(crate) fn for_disks(self) -> Self {
         let context =
-            BakeryContext { images_dir: self.store.folder.join(DISKS_FOLDER), cache_dir: self.store.cache.clone() };
+            ImageContext { images_dir: self.store.folder.join(DISKS_FOLDER), cache_dir: self.store.cache.clone() };
         let disks = Self::new(&self.program, &context, self.mirror.clone());
         Self { layers: Some(Box::new(self)), ..disks }
     }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use muster_provider::{BakeProgress, BakeRequest, BakedImage, Bakery, BakeryContext, ImageId, ProviderError};
+use muster_provider::{BakeProgress, BakeRequest, BakedImage, ImageBuilder, ImageContext, ImageId, ProviderError};
 use muster_stdx::Backoff;
 use muster_types::Timestamp;
 use tokio::sync::Semaphore;
@@ -17,7 +17,7 @@ use crate::image::apt::Apt;
 use crate::image::downloads::Downloads;
 use crate::image::error::BakeError;
 use crate::image::lock::{Held, Mode, try_lock};
-use crate::image::order::{Order, What, WorkerLine};
+use crate::image::order::{ImageJob, Order, WorkerLine};
 use crate::image::store::{LayerRecord, NewLayer, Store, StoreError, base_key, imported_key, layer_key, packages_key};
 use crate::image::{HOST, IMAGES, disk, removal, spawn};
 use crate::settings;
@@ -50,7 +50,7 @@ pub(crate) struct Baker {
 }
 
 impl Baker {
-    pub(crate) fn new(program: &Path, context: &BakeryContext, mirror: Option<String>) -> Self {
+    pub(crate) fn new(program: &Path, context: &ImageContext, mirror: Option<String>) -> Self {
         Self {
             program: program.to_owned(),
             store: Store::new(context),
@@ -247,18 +247,18 @@ impl Baker {
         let qemu_img = || programs::find(QEMU_IMG).map_err(|_| BakeError::NoQemuImg);
         let what = match make {
             Make::Base if !is_there("mmdebstrap") => return Err(BakeError::NoMmdebstrap),
-            Make::Base => What::Base,
-            Make::Over(over) => What::Layer { base: self.store.root(over.base), packages: over.packages.clone() },
-            Make::BootLayer(base) => What::BootLayer { base: self.store.root(base) },
+            Make::Base => ImageJob::Base,
+            Make::Over(over) => ImageJob::Layer { base: self.store.root(over.base), packages: over.packages.clone() },
+            Make::BootLayer(base) => ImageJob::BootLayer { base: self.store.root(base) },
             Make::Disk(lower, packages) => {
-                What::Disk { lower: lower.to_vec(), packages: packages.clone(), qemu_img: qemu_img()? }
+                ImageJob::Disk { lower: lower.to_vec(), packages: packages.clone(), qemu_img: qemu_img()? }
             }
             Make::Import(file) if self.layers.is_some() => {
-                What::ImportDisk { name: wish.image.to_owned(), file: file.to_owned(), qemu_img: qemu_img()? }
+                ImageJob::ImportDisk { name: wish.image.to_owned(), file: file.to_owned(), qemu_img: qemu_img()? }
             }
-            Make::Import(file) => What::Import { file: file.to_owned() },
+            Make::Import(file) => ImageJob::Import { file: file.to_owned() },
             Make::Packages(status, packages) => {
-                What::Packages { status: status.to_owned(), packages: packages.clone() }
+                ImageJob::Packages { status: status.to_owned(), packages: packages.clone() }
             }
         };
         let environment = PROXIES.iter().filter_map(|name| Some(((*name).to_owned(), std::env::var(name).ok()?)));
@@ -367,7 +367,7 @@ fn memory_to_use(meminfo: &str) -> Option<u64> {
 }
 
 #[async_trait]
-impl Bakery for Baker {
+impl ImageBuilder for Baker {
     async fn is_baked(&self, request: &BakeRequest) -> Result<bool, ProviderError> {
         let look = || -> Result<bool, BakeError> {
             if self.layers.is_some() {
