@@ -89,16 +89,16 @@ impl Baker {
         Ok(Some(self.store.describe(&layer, &[])?))
     }
 
-    fn wish<'a>(&self, image: &'a str, request: &BakeRequest) -> Wish<'a> {
+    fn wish<'a>(&self, image: &'a str, request: &BakeRequest) -> RequestedImage<'a> {
         let (settings, _) = settings::read(request.settings.as_ref());
-        Wish { image, mirror: settings.mirror.or_else(|| self.mirror.clone()), refresh: request.refresh }
+        RequestedImage { image, mirror: settings.mirror.or_else(|| self.mirror.clone()), refresh: request.refresh }
     }
 
     /// Returns the image of this key; builds it if it does not exist.
     async fn ensure(
         &self,
         key: &str,
-        wish: &Wish<'_>,
+        wish: &RequestedImage<'_>,
         make: Make<'_>,
         progress: Progress<'_>,
     ) -> Result<LayerRecord, BakeError> {
@@ -147,7 +147,7 @@ impl Baker {
     async fn fetch_alone(
         &self,
         key: &str,
-        wish: &Wish<'_>,
+        wish: &RequestedImage<'_>,
         status: &str,
         packages: &BTreeSet<String>,
         progress: Progress<'_>,
@@ -189,7 +189,7 @@ impl Baker {
     async fn bake(
         &self,
         key: &str,
-        wish: &Wish<'_>,
+        wish: &RequestedImage<'_>,
         make: Make<'_>,
         progress: Progress<'_>,
         making: &Path,
@@ -230,7 +230,7 @@ impl Baker {
         Ok(record)
     }
 
-    fn order(&self, key: &str, wish: &Wish<'_>, make: Make<'_>, downloads: &Downloads) -> Result<Order, BakeError> {
+    fn order(&self, key: &str, wish: &RequestedImage<'_>, make: Make<'_>, downloads: &Downloads) -> Result<Order, BakeError> {
         let cache = &self.store.cache;
         let apt = match make {
             Make::Import(_) => Apt::default(),
@@ -285,7 +285,7 @@ impl Baker {
 }
 
 /// The requested image.
-struct Wish<'a> {
+struct RequestedImage<'a> {
     image: &'a str,
     mirror: Option<String>,
     refresh: bool,
@@ -420,7 +420,7 @@ impl ImageBuilder for Baker {
             self.store.prepare()?;
             removal::sweep_if_idle(&self.store).await?;
             let _held = self.store.hold().await?;
-            let wish = Wish { image, mirror: None, refresh: true };
+            let wish = RequestedImage { image, mirror: None, refresh: true };
             let is_base = self.layers.is_none() && IMAGES.contains(&image);
             let key = if is_base { base_key(image) } else { imported_key(image) };
             let record = self.ensure(&key, &wish, Make::Import(&file), progress).await?;
