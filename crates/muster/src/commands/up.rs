@@ -73,7 +73,7 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
         Some(kept) => (Some(kept.file.as_path()), kept.reading()),
         None => (args.file.as_deref(), args.reading),
     };
-    let (compiled, opened, again) = if args.saved {
+    let (mut compiled, opened, again) = if args.saved {
         let mut compiled = file::compile_saved(context).await?;
         let opened = context.remembering().reopen(&mut compiled).await?;
         let again = format!("muster up --saved -c {}", opened.name);
