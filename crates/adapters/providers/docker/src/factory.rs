@@ -13,6 +13,7 @@ use serde::Deserialize;
 use crate::connection::Connection;
 use crate::errors::failed;
 use crate::machine::{FOLDER, Listed, MACHINE, SCOPE, list};
+use crate::preflight;
 use crate::provider::Docker;
 use crate::scope;
 use crate::settings;
@@ -62,16 +63,17 @@ impl Factory for DockerFactory {
             let engine = Engine::locate(variables).await?;
             let version: Version = engine.ask(Call::get("ask for the version", "/version")).await?;
             let name = if engine.is_podman() { "Podman" } else { "Docker" };
-            Ok(format!("{name} {} at {}", version.version, engine.host()))
+            let found = Finding::good(TOPIC, format!("{name} {} at {}", version.version, engine.host()));
+            Ok([vec![found], preflight::examine(&engine).await?].concat())
         });
-        Ok(vec![match found {
-            Ok(words) => Finding::good(TOPIC, words),
+        Ok(match found {
+            Ok(findings) => findings,
             // Most machines have no engine, and need none.
             Err(error) => {
                 let told = failed("examine")(error);
-                Finding::gap(TOPIC, told.message, "the provider `docker` cannot be used").remedy(told.hint)
+                vec![Finding::gap(TOPIC, told.message, "the provider `docker` cannot be used").remedy(told.hint)]
             }
-        }])
+        })
     }
 
     /// Only scopes of this user and machine: the same path on another machine is another folder.

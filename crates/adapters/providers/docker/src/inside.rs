@@ -230,7 +230,7 @@ mod tests {
         near.write_all(b"all of it").unwrap();
         near.shutdown(Shutdown::Write).unwrap();
         let mut received = Vec::new();
-        copy(&far, &mut received).unwrap();
+        copy(&far, &mut received, &mut 0).unwrap();
         assert_eq!(received, b"all of it");
     }
 }

@@ -1,7 +1,9 @@
 //! Checks whether an engine can run the wanted machines with their limits.
 
-use muster_containers::{Call, Engine};
-use muster_provider::{MachineBatch, ProviderError};
+use std::path::PathBuf;
+
+use muster_containers::{Call, ContainerError, Engine};
+use muster_provider::{Finding, MachineBatch, ProviderError};
 use muster_types::ByteSize;
 use serde::Deserialize;
 
@@ -9,6 +11,10 @@ use crate::errors::failed;
 use crate::volumes;
 
 const OPERATION: &str = "look at the engine";
+
+const KERNEL: &str = "start the engine's machine with the cgroup controllers `memory` and `cpu`, or remove the limit";
+/// Room for a few images.
+const DISK_AT_LEAST: ByteSize = ByteSize(2 << 30);
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -22,13 +28,41 @@ struct Info {
     memory_bytes: u64,
     memory_limit: bool,
     cpu_cfs_quota: bool,
+    #[serde(default)]
+    docker_root_dir: PathBuf,
 }
 
-pub(crate) async fn check(engine: &Engine, wanted: &[MachineBatch]) -> Result<(), ProviderError> {
+/// What the engine's machine has, for `muster doctor`.
+pub(crate) async fn examine(engine: &Engine) -> Result<Vec<Finding>, ContainerError> {
+    let info: Info = engine.ask(Call::get(OPERATION, "/info")).await?;
+    let found = format!("{} of memory, {} processors", ByteSize(info.memory_bytes), info.cpus);
+    let memory = if info.memory_limit && info.cpu_cfs_quota {
+        Finding::good("memory", found)
+    } else {
+        Finding::gap("memory", found, "they cannot be limited, so cluster files with a `size` are refused")
+            .remedy(KERNEL)
+    };
+    Ok(std::iter::once(memory).chain(disk(engine, &info)).collect())
+}
+
+/// The API does not report free space, so it is known only for engines on this machine.
+fn disk(engine: &Engine, info: &Info) -> Option<Finding> {
+    let space = engine.host().is_here().then(|| nix::sys::statvfs::statvfs(&info.docker_root_dir))?.ok()?;
+    let free = ByteSize(space.blocks_available() * space.fragment_size());
+    let found = format!("{free} free for {}", info.docker_root_dir.display());
+    if free >= DISK_AT_LEAST {
+        return Some(Finding::good("disk", found));
+    }
+    let remedy = if engine.is_podman() { "podman image prune" } else { "docker image prune" };
+    Some(Finding::gap("disk", found, "images and containers may not fit").remedy(remedy))
+}
+
+/// Returns warnings.
+pub(crate) async fn check(engine: &Engine, wanted: &[MachineBatch]) -> Result<Vec<Finding>, ProviderError> {
     let info = engine.ask(Call::get(OPERATION, "/info")).await.map_err(failed(OPERATION))?;
     match refusal(&info, wanted) {
         Some((message, hint)) => Err(ProviderError::permanent(OPERATION, message).hint(hint)),
-        None => Ok(()),
+        None => Ok(disk(engine, &info).into_iter().filter(|disk| disk.remedy.is_some()).collect()),
     }
 }
 
@@ -49,8 +83,6 @@ fn refusal(info: &Info, wanted: &[MachineBatch]) -> Option<(String, &'static str
 }
 
 fn refused_size(info: &Info, batch: &MachineBatch) -> Option<(String, &'static str)> {
-    const KERNEL: &str =
-        "start the engine's machine with the cgroup controllers `memory` and `cpu`, or remove the limit";
     if let Some(name) = &batch.size.name {
         let message = format!("the size `{name}` names a machine type, which containers do not have");
         return Some((message, "set limits, such as `size: { memory: 512M, cpus: 1 }`"));
@@ -97,6 +129,7 @@ mod tests {
             memory_bytes: 1 << 30,
             memory_limit,
             cpu_cfs_quota: true,
+            docker_root_dir: PathBuf::new(),
         };
         let batch = |count, memory: Option<u64>, cpus| MachineBatch {
             count,

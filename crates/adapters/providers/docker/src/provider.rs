@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use muster_containers::{Call, Engine, Frames};
 use muster_provider::{
-    Capabilities, Dialer, Faults, Machine, MachineBatch, MachineRequest, MachineState, PrivateNetwork, Provider,
-    ProviderError, Repair, Tags,
+    Capabilities, Dialer, Faults, Finding, Machine, MachineBatch, MachineRequest, MachineState, PrivateNetwork,
+    Provider, ProviderError, Repair, Tags,
 };
 use muster_stdx::{Backoff, percent_encode};
 use muster_types::MachineId;
@@ -128,7 +128,7 @@ impl Provider for Docker {
         Ok(ours.filter_map(Listed::machine).collect())
     }
 
-    async fn preflight(&self, wanted: &[MachineBatch]) -> Result<(), ProviderError> {
+    async fn preflight_report(&self, wanted: &[MachineBatch]) -> Result<Vec<Finding>, ProviderError> {
         preflight::check(self.connection.engine("look at the engine").await?, wanted).await
     }
 
