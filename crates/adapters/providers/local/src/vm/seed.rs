@@ -22,7 +22,7 @@ pub(crate) fn write(path: &Path, program: &Path, id: &MachineId, start: &GuestSt
     let link = json!({ "type": "physical", "name": NODE_LINK, "mac_address": hardware, "subnets": [subnet] });
     // The agent applies the node's own cloud-config, as on every provider.
     let boot = ["sh", "-c", include_str!("guest/mount-seed.sh")];
-    let user_data = json!({ "bootcmd": [boot], "users": [], "manage_etc_hosts": false });
+    let user_data = json!({ "bootcmd": [boot], "manage_etc_hosts": false });
 
     let mut iso = Iso::new(fs_err::File::create(path)?.into_parts().0);
     iso.add("meta-data", meta_data.to_string().as_bytes())?;
