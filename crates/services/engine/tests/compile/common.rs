@@ -24,6 +24,7 @@ impl Factory for Named {
         let mut out = Findings::default();
         let keys: &[&str] = match self.0 {
             "ssh" => &["host", "user", "key", "jump", "sudo_password", "keep_files", "reboot"],
+            "qemu" => &["disks", "uplink"],
             _ => &["subnet", "host", "ports"],
         };
         if let Some(mut map) = block.and_then(|block| MapReader::new(block, "the provider's block", &mut out)) {
