@@ -26,10 +26,11 @@ fn factories(paths: &Paths) -> Result<Vec<Arc<dyn Factory>>, Failure> {
         Arc::new(muster_provider_local::QemuFactory(local)),
         Arc::new(muster_provider_ssh::SshFactory { program: program.clone(), config: ssh_config.clone() }),
         Arc::new(muster_provider_ec2::Ec2Factory {
-            program,
-            ssh_config,
+            program: program.clone(),
+            ssh_config: ssh_config.clone(),
             environment: muster_aws::Environment::of_process(),
         }),
+        Arc::new(muster_provider_openstack::OpenStackFactory { program, ssh_config }),
     ])
 }
 

@@ -42,7 +42,7 @@ enum Work {
     Upgrade,
 }
 
-const SOAKS: [Soak; 16] = [
+const SOAKS: [Soak; 17] = [
     Soak {
         name: "kills",
         what: "Kills `up`, `scale`, `up --replace` and `down` of the real program on sandbox nodes (SIGKILL) at a \
@@ -132,6 +132,15 @@ const SOAKS: [Soak; 16] = [
                rates of one update in 5 seconds and one event a second. After a warm-up, the heap may not grow by \
                more than a tenth, nor may the numbers of elements and listeners.",
         work: Work::Tests(&["--workspace", "--test", "controller", "web::a_busy"]),
+    },
+    Soak {
+        name: "openstack",
+        what: "Installs OpenStack's own Keystone, Nova, Neutron, Glance, Cinder and Placement from PyPI, with machines \
+               in network namespaces as the hypervisor. Builds, scales, stops, starts, replaces, removes and sweeps \
+               clusters there, and runs the [guide](guides/openstack.md). Another test kills the engine in simulated \
+               time while requests are lost, throttled, or take effect after a 504. No node may have two servers, and \
+               no server, port, address, volume or security group may be left.",
+        work: Work::Tests(&["--workspace", "--test", "openstack"]),
     },
     Soak {
         name: "install",

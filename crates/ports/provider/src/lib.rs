@@ -36,7 +36,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use muster_doc::{Diagnostic, Tree};
-use muster_types::{MachineId, Redacted, Timestamp};
+use muster_types::{ClientToken, MachineId, Redacted, Timestamp};
 use tokio::net::TcpStream;
 
 /// A registered provider: its name, its settings, and how to open it.
@@ -173,6 +173,16 @@ pub trait Provider: Send + Sync {
     /// What `wait_running` is waiting for, if a boot takes long.
     fn waiting_for(&self, _id: &MachineId) -> Option<String> {
         None
+    }
+
+    /// What `create` is waiting for, if the machine boots remotely.
+    fn creating(&self, _token: &ClientToken) -> Option<String> {
+        None
+    }
+
+    /// What the user should know about calls that have succeeded, such as a resource that was kept. Returns each warning once.
+    fn take_warnings(&self) -> Vec<String> {
+        Vec::new()
     }
 
     /// Makes existing and future machines end by themselves after this time, if they can. Called in each run.

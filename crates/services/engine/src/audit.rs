@@ -30,6 +30,13 @@ impl CallLog for AuditLog {
         nodes.insert(machine.id.clone(), node_of(machine));
     }
 
+    async fn warned(&self, message: String) {
+        let voice = self.voice.lock().clone();
+        if let Some(voice) = voice {
+            voice.emit(EventBody::Warning { node: None, message }).await;
+        }
+    }
+
     async fn called(&self, call: Call<'_>) {
         let voice = self.voice.lock().clone();
         let Some(voice) = voice else { return };

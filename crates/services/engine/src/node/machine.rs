@@ -26,7 +26,9 @@ impl NodeRun<'_> {
         self.run.board.coming(self.name());
         let intent = self.begin_create(&provider).await?;
         let request = self.request()?;
-        let machine = self.run.ask("create a machine", || provider.create(&request)).await?;
+        let created = Box::pin(self.run.ask("create a machine", || provider.create(&request)));
+        let machine =
+            self.with_reasons(&provider, Phase::Creating, created, || provider.creating(&request.token)).await?;
         let _slot = (!provider.boots_remotely()).then_some(slot);
         self.record.machine = Some(machine.id.clone());
         self.record.addresses.clone_from(&machine.addresses);
@@ -203,17 +205,28 @@ impl NodeRun<'_> {
     async fn wait_running(&self, id: &MachineId) -> Result<Machine, Stop> {
         let provider = &self.run.config.providers;
         let call = ProviderCall { operation: "wait for the machine", limit: self.run.config.limits.boot };
-        let mut running = Box::pin(ask(self.run.config, self.run.hold, call, || provider.wait_running(id)));
-        if !provider.of(id).boots_remotely() && provider.waiting_for(id).is_none() {
-            return running.await;
+        let running = Box::pin(ask(self.run.config, self.run.hold, call, || provider.wait_running(id)));
+        self.with_reasons(&provider.of(id), Phase::Booting, running, || provider.waiting_for(id)).await
+    }
+
+    /// Awaits a call, and shows meanwhile what the provider is waiting for.
+    async fn with_reasons<T>(
+        &self,
+        provider: &Providers,
+        phase: Phase,
+        mut call: impl Future<Output = T> + Unpin,
+        reason: impl Fn() -> Option<String>,
+    ) -> T {
+        if !provider.boots_remotely() && reason().is_none() {
+            return call.await;
         }
         let mut told = String::new();
         loop {
-            if let Ok(result) = tokio::time::timeout(PROGRESS_EVERY, &mut running).await {
+            if let Ok(result) = tokio::time::timeout(PROGRESS_EVERY, &mut call).await {
                 return result;
             }
-            if let Some(reason) = provider.waiting_for(id).filter(|reason| *reason != told) {
-                self.run.emitter.phase(self.name(), Phase::Booting, &reason, "").await;
+            if let Some(reason) = reason().filter(|reason| *reason != told) {
+                self.run.emitter.phase(self.name(), phase, &reason, "").await;
                 told = reason;
             }
         }

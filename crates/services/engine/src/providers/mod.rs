@@ -64,6 +64,8 @@ pub(crate) trait CallLog: Send + Sync {
     fn seen(&self, machine: &Machine);
 
     async fn called(&self, call: Call<'_>);
+
+    async fn warned(&self, message: String);
 }
 
 impl Providers {

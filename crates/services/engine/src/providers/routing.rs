@@ -11,7 +11,7 @@ use muster_provider::{
     Bakery, Capabilities, Dialer, ExistingHosts, Faults, Finding, Machine, MachineBatch, MachineRequest,
     PrivateNetwork, Provider, ProviderError, Publication, Size, Tags,
 };
-use muster_types::{MachineId, Timestamp};
+use muster_types::{ClientToken, MachineId, Timestamp};
 
 use super::dialer::ClusterDialer;
 use super::{Call, Member, Providers};
@@ -64,7 +64,16 @@ impl Providers {
             let call = Call { order, machine, error: result.as_ref().err(), took: begun.elapsed() };
             log.called(call).await;
         }
+        self.log_warnings().await;
         result
+    }
+
+    async fn log_warnings(&self) {
+        let Some(log) = &self.log else { return };
+        let warnings: Vec<String> = self.members.iter().flat_map(|member| member.provider.take_warnings()).collect();
+        for warning in warnings {
+            log.warned(warning).await;
+        }
     }
 
     fn faults_of(&self, machine: &MachineId) -> Answer<(&dyn Faults, MachineId)> {
@@ -120,6 +129,10 @@ impl Provider for Providers {
     fn waiting_for(&self, id: &MachineId) -> Option<String> {
         let at = self.locate(id);
         at.provider.waiting_for(&at.id)
+    }
+
+    fn creating(&self, token: &ClientToken) -> Option<String> {
+        self.one().provider.creating(token)
     }
 
     async fn expire_at(&self, time: Option<Timestamp>) -> Answer<()> {
@@ -216,7 +229,9 @@ impl Provider for Providers {
     }
 
     async fn publish(&self, ports: &[Publication]) -> Answer<()> {
-        self.one().provider.publish(ports).await
+        self.one().provider.publish(ports).await?;
+        self.log_warnings().await;
+        Ok(())
     }
 
     async fn console(&self, id: &MachineId, lines: usize) -> Answer<Vec<String>> {

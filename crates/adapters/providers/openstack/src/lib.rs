@@ -1,0 +1,60 @@
+//! The provider `openstack`: servers of Nova, each with a port, and optionally a floating IP and a boot volume.
+
+mod actions;
+mod api;
+mod cleanup;
+mod create;
+mod floating_ips;
+mod poll;
+mod project;
+mod provider;
+mod quota;
+mod resources;
+mod security_group;
+mod servers;
+mod settings;
+mod template;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use muster_cloud::{AccessSettings, Scope, SshAccess};
+use muster_doc::{Diagnostic, Tree};
+use muster_http_api::HttpClient;
+use muster_provider::{Factory, OpenContext, Provider, ProviderError};
+
+pub use api::{Connect, Environment, Transport};
+pub use provider::Config;
+
+pub struct OpenStackFactory {
+    /// The agent's program.
+    pub program: PathBuf,
+    /// Replaces `~/.ssh/config`.
+    pub ssh_config: Option<PathBuf>,
+}
+
+#[async_trait]
+impl Factory for OpenStackFactory {
+    fn name(&self) -> &'static str {
+        "openstack"
+    }
+
+    fn check(&self, block: Option<&Tree>) -> Vec<Diagnostic> {
+        settings::read(block).1
+    }
+
+    async fn open(&self, context: OpenContext) -> Result<Arc<dyn Provider>, ProviderError> {
+        let scope = Scope::open(&context.scope, &context.data_dir)?;
+        let access = AccessSettings {
+            scope: scope.clone(),
+            runtime_dir: context.runtime_dir,
+            program: self.program.clone(),
+            ssh_config: self.ssh_config.clone(),
+            jump: settings::read(context.settings.as_ref()).0.jump,
+        };
+        let connect: Connect = Arc::new(|settings| Arc::new(HttpClient::new(settings)));
+        let config = Config { scope, settings: context.settings, environment: Environment::of_process(), connect };
+        config.open(|listing| Ok(Arc::new(SshAccess::new(access, listing)?)))
+    }
+}
