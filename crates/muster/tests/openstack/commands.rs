@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use muster_testkit::{CloudMachines, count, figure};
+use muster_testkit::{CloudMachines, Sandbox, count, figure, guide};
 
 use crate::site::{IMAGE, Site, program};
 
@@ -21,14 +21,25 @@ groups:
 #[test]
 fn clusters_are_built_changed_and_removed() {
     let Some(machines) = CloudMachines::new() else { return };
-    machines.image_with_program(IMAGE, &program());
+    let is_soak = count(false, true);
+    if is_soak {
+        machines.use_debian(&Sandbox::new(program()).with_images());
+    } else {
+        machines.image_with_program(IMAGE, &program());
+    }
     let site = Site::start(machines);
     let auth = format!("auth_url: '{}', username: member, password: {PASSWORD}, project_name: research", site.auth_url);
     site.sandbox.write("clouds.yaml", &format!("clouds: {{ test: {{ auth: {{ {auth} }} }} }}"));
     life_of_a_cluster(&site);
     files_of_occopus(&site);
     sweep_without_state(&site);
-    figure("services", count("recorded responses", "Keystone 30, Nova 34, Neutron 29, Glance 33, Cinder 29"));
+    if is_soak {
+        let page =
+            fs_err::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guides/openstack.md")).unwrap();
+        guide::run(&site.sandbox, &page.replace("https://keystone.example.org:5000", &site.auth_url));
+        assert_eq!(site.counts(), [0; 5]);
+        figure("services", "Keystone 30, Nova 34, Neutron 29, Glance 33, Cinder 29");
+    }
 }
 
 fn life_of_a_cluster(site: &Site) {

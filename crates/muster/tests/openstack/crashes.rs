@@ -1,5 +1,6 @@
 //! Runs the contract suite and the engine's crash test on the provider, while the API fails.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use crate::server::{Fault, Variation, text};
 use crate::simulated::{Simulated, request};
 
 struct Cloud {
+    seed: u64,
     simulated: Simulated,
     settings: String,
     dice: Dice,
@@ -33,7 +35,7 @@ impl Cloud {
                 Some(Variation::NoFloatingIps),
             ]));
         }
-        Self { simulated, settings: format!("image: debian-12, allow_from: [], {volume}"), dice }
+        Self { seed, simulated, settings: format!("image: debian-12, allow_from: [], {volume}"), dice }
     }
 }
 
@@ -49,6 +51,10 @@ impl muster_cloud_sim::Cloud for Cloud {
 
     fn machines(&self) -> Vec<String> {
         let mut state = self.simulated.server.state();
+        for kind in ["ports", "floatingips", "volumes", "security_groups"] {
+            let labels: Vec<&str> = state.all(kind).iter().map(|one| text(&one["description"])).collect();
+            assert_eq!(BTreeSet::from_iter(&labels).len(), labels.len(), "seed {}: duplicate {kind}", self.seed);
+        }
         let existing = state.all("servers").iter().filter(|server| server["status"] != "SOFT_DELETED");
         existing.map(|server| text(&server["name"]).to_owned()).collect()
     }
@@ -61,7 +67,7 @@ impl muster_cloud_sim::Cloud for Cloud {
 #[test]
 fn crashes_and_api_faults_leave_no_resource_and_no_duplicate() {
     let chosen = std::env::var("MUSTER_SEED").ok().map(|seed| seed.parse::<u64>().unwrap());
-    let seeds = chosen.map_or(0..count(100, 10_000), |seed| seed..seed + 1);
+    let seeds = chosen.map_or(0..count(200, 10_000), |seed| seed..seed + 1);
     for seed in seeds.clone() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
         runtime.block_on(async {
@@ -88,9 +94,14 @@ async fn the_contract_holds_with_each_fault() {
                 fault.filter(|_| is_change && calls % 3 == 0)
             });
             let open = move || cloud.provider("volume_size: 10G");
-            Fixture::new(open(), request(1))
-                .reopen(Arc::new(move || Box::pin(std::future::ready(Ok(open())))))
-                .leftovers(move || server.state().leftovers())
+            // Constant throttling slows all calls down.
+            Fixture {
+                limit: Duration::from_hours(1),
+                patience: Duration::from_mins(10),
+                ..Fixture::new(open(), request(1))
+            }
+            .reopen(Arc::new(move || Box::pin(std::future::ready(Ok(open())))))
+            .leftovers(move || server.state().leftovers())
         });
         let results = Box::pin(results).await;
         // Simulated machines have no disk and answer nothing; `commands` covers that.

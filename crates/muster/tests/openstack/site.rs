@@ -17,7 +17,7 @@ use crate::server::{TestServer, project, text};
 
 const SERVICES: [&str; 6] =
     ["keystone==30.*", "nova==34.*", "neutron==29.*", "glance==33.*", "cinder==29.*", "openstack-placement==16.*"];
-/// The image of all machines. It has the agent, which saves the transfer.
+/// The image of all machines, if the test has added it.
 pub(crate) const IMAGE: &str = "with-agent";
 
 /// Asks the real services with their own client library.

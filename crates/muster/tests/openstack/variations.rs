@@ -48,9 +48,6 @@ async fn a_create_that_is_killed_at_any_request_ends_with_one_resource_of_each_k
         cloud.server.set_faults(|_| None);
         running(&*open(), 1).await;
         sleep(Duration::from_secs(10)).await;
-        assert_eq!(cloud.count("servers"), 1, "step {step}");
-        sleep(Duration::from_mins(3)).await;
-        open().publish(&[]).await.unwrap();
         assert_eq!(counts(&cloud), [1; 4], "step {step}");
     }
 }

@@ -1,7 +1,5 @@
 //! Removes what belongs to a server or to a cluster, and verifies that it is gone.
 
-use std::time::Duration;
-
 use async_trait::async_trait;
 use muster_cloud::{Leftovers, SCOPE_TAG, remove_all};
 use muster_provider::{ProviderError, Resource};
@@ -10,13 +8,10 @@ use muster_types::MachineId;
 use crate::actions::{self, Goal};
 use crate::api::{ApiError, unless};
 use crate::floating_ips;
-use crate::poll::VISIBLE_WITHIN;
+use crate::poll::ABANDONED_AFTER;
 use crate::project::Project;
 use crate::resources::{self, Item, Kind, Label};
 use crate::servers::{self, PORT_KEY, Server, VOLUME_KEY};
-
-/// The age of a port after which its server has appeared, or never will: the time to send the request and for it to take effect.
-pub(crate) const ABANDONED_AFTER: Duration = VISIBLE_WITHIN.saturating_mul(2);
 
 /// The resources with a label; with the label of a cluster, also those of its nodes.
 struct Selection<'a> {

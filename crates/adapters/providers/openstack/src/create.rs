@@ -12,8 +12,7 @@ use muster_types::Timestamp;
 use serde_json::{Value, json};
 
 use crate::api::{ApiError, Service};
-use crate::cleanup::ABANDONED_AFTER;
-use crate::poll::{CHANGE_WITHIN, Poll, VISIBLE_WITHIN};
+use crate::poll::{CHANGE_WITHIN, Poll, VISIBLE_WITHIN, time_to_appear};
 use crate::project::Project;
 use crate::resources::{self, Item, Kind, Label, PERSIST_KEY};
 use crate::servers::{self, ADDRESS_KEY, FLOATING_IP_KEY, MUSTER_TAG, PORT_KEY, Server, VOLUME_KEY, tag};
@@ -33,10 +32,13 @@ impl Creation<'_> {
     pub(crate) async fn run(&self) -> Result<Server, ProviderError> {
         let api = &self.project.api;
         let kinds = Kind::of_server(self.template.volume_gib.is_some());
+        self.waits_for("the cloud to show what earlier attempts have created");
+        // An attempt that ended with this request did not get as far as the server.
+        let had_stopped_early = self.project.await_request(&self.label).await?.is_some();
         let earlier = resources::list(api, kinds, Some(&self.label)).await?;
-        let ports = earlier.iter().filter(|item| item.kind == Kind::Port);
-        let wait = ports.map(|port| ABANDONED_AFTER.saturating_sub(api.age(&port.created_at))).max();
-        if let Some(server) = self.find_server(wait.unwrap_or_default().min(VISIBLE_WITHIN)).await? {
+        let ports = earlier.iter().filter(|item| item.kind == Kind::Port && !had_stopped_early);
+        let wait = ports.map(|port| time_to_appear(api.age(&port.created_at))).max();
+        if let Some(server) = self.find_server(wait.unwrap_or_default()).await? {
             return Ok(server);
         }
         if !earlier.is_empty() {
@@ -99,7 +101,7 @@ impl Creation<'_> {
         if network.has_port_security() {
             fields["security_groups"] = json!(self.security_groups);
         }
-        let port = resources::create(&project.api, Kind::Port, label, fields).await?;
+        let port = project.create(Kind::Port, label, fields).await?;
         let Some(address) = port.address() else {
             let message = format!("the network `{}` gave the port no address", network.named.name);
             let hint = "choose a network with a subnet; routed provider networks are not supported";
@@ -135,7 +137,7 @@ impl Creation<'_> {
             }
         }
         self.waits_for("Cinder to copy the image to the boot volume");
-        let mut volume = resources::create(api, Kind::Volume, &self.label, fields).await?;
+        let mut volume = self.project.create(Kind::Volume, &self.label, fields).await?;
         let mut poll = Poll::new(CHANGE_WITHIN);
         while volume.status != "available" {
             if volume.status.starts_with("error") || !poll.again().await {

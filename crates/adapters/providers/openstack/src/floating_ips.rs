@@ -56,7 +56,7 @@ impl Pool {
             return Err(ProviderError::permanent("attach a floating IP", message).hint(hint).into());
         }
         let fields = json!({ "floating_network_id": self.network, "port_id": port });
-        let created = resources::create(api, Kind::FloatingIp, label, fields).await;
+        let created = project.create(Kind::FloatingIp, label, fields).await;
         created.map(|address| address.floating_ip_address).map_err(|mut error| {
             match error.code {
                 Some(403) => {

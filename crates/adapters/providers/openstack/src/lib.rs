@@ -9,6 +9,7 @@ mod poll;
 mod project;
 mod provider;
 mod quota;
+mod requests;
 mod resources;
 mod security_group;
 mod servers;

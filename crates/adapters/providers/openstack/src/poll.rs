@@ -7,6 +7,8 @@ use tokio::time::Instant;
 
 /// How long a request may take effect after its response was lost.
 pub(crate) const VISIBLE_WITHIN: Duration = Duration::from_mins(1);
+/// The same, counted from the step before the request, which may be throttled or retried.
+pub(crate) const ABANDONED_AFTER: Duration = VISIBLE_WITHIN.saturating_mul(2);
 /// How long a server or a volume may take to change its state; less than the engine's limit, so that we can give the reason.
 pub(crate) const CHANGE_WITHIN: Duration = Duration::from_mins(9);
 
@@ -29,4 +31,9 @@ impl Poll {
         tokio::time::sleep(self.backoff.pause()).await;
         true
     }
+}
+
+/// How long the effect of a request may still appear, if the step before it was this long ago.
+pub(crate) fn time_to_appear(age: Duration) -> Duration {
+    ABANDONED_AFTER.saturating_sub(age).min(VISIBLE_WITHIN)
 }

@@ -81,7 +81,10 @@ impl Config {
         let mut account = earlier_account.filter(|_| block.is_none()).unwrap_or(&settings.account).clone();
         let earlier_file = earlier_account.and_then(|account| account.auth_data.as_ref());
         account.auth_data = account.auth_data.map(|auth_data| auth_data.or_file_of(earlier_file));
-        let project = Arc::new(Project::new(Api::new(Login { environment, connect, account, earlier })));
+        let project = Arc::new(Project::new(
+            Api::new(Login { environment, connect, account, earlier }),
+            scope.folder().to_owned(),
+        ));
         let source = ServersOfScope { project: Arc::clone(&project), scope: scope.id().to_owned() };
         let listing = Listing::new(Arc::new(source), VISIBLE_WITHIN);
         let access = access(Arc::clone(&listing))?;
@@ -134,7 +137,7 @@ impl OpenStack {
                 None => Vec::new(),
             };
             let _securing = self.securing.lock().await;
-            groups.push(security_group::ensure(&self.project.api, self.scope.id(), &allow_from).await?);
+            groups.push(security_group::ensure(&self.project, self.scope.id(), &allow_from).await?);
         }
         Ok(groups)
     }
@@ -308,6 +311,7 @@ impl Provider for OpenStack {
 
     async fn release(&self) -> Result<()> {
         if self.listing.fresh().await?.is_empty() {
+            self.project.await_all_requests().await?;
             self.project.remove_scope(self.scope.id()).await?;
             self.scope.forget()?;
         }

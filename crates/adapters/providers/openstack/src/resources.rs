@@ -1,4 +1,4 @@
-//! Creates and finds the resources besides servers: floating IPs, ports, volumes and security groups.
+//! Finds the resources besides servers: floating IPs, ports, volumes and security groups.
 //!
 //! They carry a label in their description, since most clouds accept tags only in a second request.
 
@@ -8,17 +8,16 @@ use std::net::IpAddr;
 use futures_util::future::try_join_all;
 use muster_cloud::{NAME_TAG, SCOPE_TAG, TOKEN_TAG};
 use muster_provider::Tags;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::api::{Api, ApiError, Service, unless};
-use crate::poll::{Poll, VISIBLE_WITHIN};
 use crate::servers::Server;
 
 /// The key in the metadata of a volume that outlives its server.
 pub(crate) const PERSIST_KEY: &str = "muster.persist";
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) enum Kind {
     FloatingIp,
     #[default]
@@ -28,7 +27,7 @@ pub(crate) enum Kind {
 }
 
 /// Names the owner of a resource. Node and token are empty for what the whole cluster shares.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Label {
     pub(crate) scope: String,
     pub(crate) node: String,
@@ -70,8 +69,8 @@ pub(crate) struct Names {
     pub(crate) noun: &'static str,
     pub(crate) service: Service,
     pub(crate) path: &'static str,
-    key: &'static str,
-    create: &'static str,
+    pub(crate) key: &'static str,
+    pub(crate) create: &'static str,
 }
 
 impl Kind {
@@ -102,7 +101,7 @@ impl Label {
     }
 
     /// The name of its resources, for people.
-    fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         format!("muster-{}-{}", self.scope, self.node).trim_end_matches('-').to_owned()
     }
 
@@ -164,24 +163,4 @@ async fn list_kind(api: &Api, kind: Kind, label: Option<&Label>) -> Result<Vec<I
     let items: Vec<Item> = unless(absent, call.list(&format!("{key}s")).await)?.unwrap_or_default();
     let items = items.into_iter().filter(|item| label.is_none() || item.label().as_ref() == label);
     Ok(items.map(|item| Item { kind, ..item }).collect())
-}
-
-/// Sends one request. If its outcome is unknown, waits for the resource to appear instead of sending another.
-pub(crate) async fn create(api: &Api, kind: Kind, label: &Label, mut fields: Value) -> Result<Item, ApiError> {
-    let Names { service, path, key, create, .. } = kind.names();
-    fields["description"] = label.to_string().into();
-    if kind != Kind::FloatingIp {
-        fields["name"] = label.name().into();
-    }
-    let error = match api.call(service, create, &[path]).post(json!({ key: fields })).read(key).await {
-        Ok(item) => return Ok(Item { kind, ..item }),
-        Err(error) => error,
-    };
-    let mut poll = Poll::new(VISIBLE_WITHIN);
-    while error.is_uncertain && poll.again().await {
-        if let Some(item) = list_kind(api, kind, Some(label)).await?.into_iter().find(|item| !item.persists()) {
-            return Ok(item);
-        }
-    }
-    Err(error)
 }

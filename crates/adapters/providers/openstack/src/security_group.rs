@@ -4,23 +4,26 @@ use muster_api::AGENT_PORT;
 use serde_json::{Value, json};
 
 use crate::api::{Api, ApiError, Service};
+use crate::project::Project;
 use crate::resources::{self, Item, Kind, Label};
 
 /// The description of our rules. Rules that people have added are left alone.
 const OURS: &str = "muster";
 const POSTS_MAX: u32 = 3;
 
-pub(crate) async fn find(api: &Api, scope: &str) -> Result<Option<Item>, ApiError> {
+async fn find(api: &Api, scope: &str) -> Result<Option<Item>, ApiError> {
     let groups = resources::list(api, &[Kind::SecurityGroup], Some(&label(scope))).await?;
-    // A request of a killed process may have created a second group, which never gets rules.
+    // A very late request may have created a second group, which never gets rules.
     Ok(groups.into_iter().max_by_key(|group| (group.security_group_rules.len(), group.id.clone())))
 }
 
 /// Creates the group and its rules as far as they are missing. Returns its id.
-pub(crate) async fn ensure(api: &Api, scope: &str, allow_from: &[String]) -> Result<String, ApiError> {
+pub(crate) async fn ensure(project: &Project, scope: &str, allow_from: &[String]) -> Result<String, ApiError> {
+    let api = &project.api;
+    project.await_request(&label(scope)).await?;
     let group = match find(api, scope).await? {
         Some(group) => group,
-        None => resources::create(api, Kind::SecurityGroup, &label(scope), json!({})).await?,
+        None => project.create(Kind::SecurityGroup, &label(scope), json!({})).await?,
     };
     add_rules(api, &group, allow_from).await?;
     Ok(group.id)

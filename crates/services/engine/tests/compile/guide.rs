@@ -62,7 +62,7 @@ fn cluster_files_of_the_guides_are_right() {
             // Some are pieces.
             let name = if text.starts_with("cluster:") { "" } else { "cluster: demo\n" };
             let text = format!("{name}{text}");
-            let providers = ["local", "docker", "qemu", "ssh"];
+            let providers = ["local", "docker", "qemu", "ssh", "openstack"];
             let compiled = compile_in(Path::new("/nonexistent"), "cluster.yaml", text.as_bytes(), None, &providers);
             assert_eq!(compiled.unwrap().warnings, [], "{text}");
             count += 1;

@@ -99,10 +99,17 @@ impl Api {
         self.date.lock().clone()
     }
 
-    /// The time from a time stamp to the last response, by the cloud's own clock. Zero if it is not known.
+    /// The time of the last response, by the cloud's own clock.
+    pub(crate) fn now(&self) -> Option<Timestamp> {
+        DateTimeParser::new().parse_timestamp(self.date()?).ok()
+    }
+
+    /// The time from a time stamp to the last response. Zero if it is not known.
     pub(crate) fn age(&self, time: &str) -> Duration {
-        let now = self.date().and_then(|date| DateTimeParser::new().parse_timestamp(date).ok());
-        now.zip(timestamp(time)).and_then(|(now, time)| now.duration_since(time).try_into().ok()).unwrap_or_default()
+        self.now()
+            .zip(timestamp(time))
+            .and_then(|(now, time)| now.duration_since(time).try_into().ok())
+            .unwrap_or_default()
     }
 
     async fn discard(&self, expired: &Arc<Session>) {
