@@ -45,6 +45,10 @@ impl Factory for OpenStackFactory {
         settings::read(block).1
     }
 
+    fn access_keys(&self) -> &'static [&'static str] {
+        &settings::CLUSTER_KEYS
+    }
+
     async fn open(&self, context: OpenContext) -> Result<Arc<dyn Provider>, ProviderError> {
         let scope = Scope::open(&context.scope, &context.data_dir)?;
         let access = AccessSettings {

@@ -280,6 +280,14 @@ impl Provider for OpenStack {
         self.reach(id, Goal::Rebooted).await
     }
 
+    fn updates_agent(&self, _id: &MachineId) -> bool {
+        true
+    }
+
+    async fn update_agent(&self, id: &MachineId) -> Result<()> {
+        self.access.update_agent(id).await
+    }
+
     fn dialer(&self) -> Arc<dyn Dialer> {
         Arc::clone(&self.access).dialer()
     }

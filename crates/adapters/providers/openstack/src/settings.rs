@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) const GIB: u64 = 1 << 30;
 
 /// Keys that apply to the whole cluster, so that a group cannot have another value.
-pub(crate) const CLUSTER_KEYS: [&str; 4] = ["cloud", "region", "jump", "allow_from"];
+pub(crate) const CLUSTER_KEYS: [&str; 5] = ["cloud", "region", "jump", "allow_from", "auth_data"];
 
 #[derive(Clone, Default)]
 pub(crate) struct Settings {
