@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use crate::infralist;
-use crate::rest::Wish;
+use crate::rest::ScaleChange;
 use crate::state_dir::Place;
 
 const VERSION: u32 = 1;
@@ -53,7 +53,7 @@ pub(crate) struct Record {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PendingScale {
     pub node: String,
-    pub(crate) wish: Wish,
+    pub(crate) wish: ScaleChange,
 }
 
 /// Absolute numbers instead of changes, so that applying them twice has no further effect.

@@ -5,7 +5,7 @@ use muster_cluster::context::Context;
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
 
-use crate::rest::Wish;
+use crate::rest::ScaleChange;
 
 use crate::args::Scale;
 use crate::log_format::OccopusLog;
@@ -30,7 +30,7 @@ pub(crate) fn run(args: &Scale, context: &Context, voice: &OccopusLog) -> Result
 }
 
 /// Stores scale requests for an existing infrastructure and node.
-pub(crate) fn note(session: &Session, id: &str, node: &str, wishes: Vec<Wish>) -> Result<(), Failure> {
+pub(crate) fn note(session: &Session, id: &str, node: &str, wishes: Vec<ScaleChange>) -> Result<(), Failure> {
     session.standing(id)?;
     let names = session.node_names(id)?;
     if !names.contains(node) {
@@ -45,7 +45,7 @@ pub(crate) fn note(session: &Session, id: &str, node: &str, wishes: Vec<Wish>) -
 }
 
 /// Returns the requests, and the log line for them. Errors are worded as in Occopus.
-fn read(args: &Scale) -> Result<(Vec<Wish>, String), String> {
+fn read(args: &Scale) -> Result<(Vec<ScaleChange>, String), String> {
     const CLASHES: [(&str, &str); 3] = [("-c", "-s"), ("-c", "-f"), ("-s", "-f")];
     let given = |flag: &str| match flag {
         "-c" => args.change.is_some(),
@@ -62,10 +62,10 @@ fn read(args: &Scale) -> Result<(Vec<Wish>, String), String> {
         let count = number.unsigned_abs();
         return match number {
             0 => Err("Incorrect argument: value for -c must be different from zero!".to_owned()),
-            1.. => Ok((vec![Wish::More(count)], format!("Scaling up node '{node}' with {count} instances..."))),
+            1.. => Ok((vec![ScaleChange::More(count)], format!("Scaling up node '{node}' with {count} instances..."))),
             _ if count > 1000 => Err(wrong.to_owned()),
             _ => {
-                let wishes = (0..count).map(|_| Wish::Fewer(None)).collect();
+                let wishes = (0..count).map(|_| ScaleChange::Fewer(None)).collect();
                 Ok((wishes, format!("Scaling down node '{node}' with {count} instances...")))
             }
         };
@@ -74,7 +74,7 @@ fn read(args: &Scale) -> Result<(Vec<Wish>, String), String> {
         return match set.parse::<i32>().map(u32::try_from) {
             Err(_) => Err("Positive number must be specified for argument -s!".to_owned()),
             Ok(Ok(count)) if count > 0 => {
-                Ok((vec![Wish::To(count)], format!("Scaling node '{node}' to {count} instances...")))
+                Ok((vec![ScaleChange::To(count)], format!("Scaling node '{node}' to {count} instances...")))
             }
             Ok(_) => Err("Incorrect argument: value for -s must be greater than zero!".to_owned()),
         };
@@ -83,5 +83,5 @@ fn read(args: &Scale) -> Result<(Vec<Wish>, String), String> {
         return Err("Too few arguments: at least -c, -s or -f must be specified!".to_owned());
     };
     let words = format!("Scaling down instance(s) of node '{node}' filtered by '{which}'...");
-    Ok((vec![Wish::Fewer(Some(which.clone()))], words))
+    Ok((vec![ScaleChange::Fewer(Some(which.clone()))], words))
 }

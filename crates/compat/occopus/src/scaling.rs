@@ -10,7 +10,7 @@ use muster_spec::Count;
 use muster_types::{GroupName, NodeName};
 
 use crate::records::{Due, PendingScale, Record};
-use crate::rest::Wish;
+use crate::rest::ScaleChange;
 use crate::session::Session;
 
 /// The instances of one node of an infrastructure, with the limits of their number.
@@ -51,7 +51,7 @@ async fn due(session: &Session, record: &Record, engine: &Engine, compiled: &Com
     let mut due = record.due.clone();
     for group in &compiled.spec.groups {
         let name = group.name.as_str();
-        let wishes: Vec<&Wish> =
+        let wishes: Vec<&ScaleChange> =
             record.wishes.iter().filter(|wished| wished.node == name).map(|wished| &wished.wish).collect();
         if wishes.is_empty() {
             continue;
@@ -77,16 +77,16 @@ async fn due(session: &Session, record: &Record, engine: &Engine, compiled: &Com
 
 impl NodeInstances<'_> {
     /// Returns the new number of instances, the instances to remove, and warnings about ignored requests.
-    fn resolve(&self, mut count: u32, wishes: &[&Wish]) -> (u32, BTreeSet<NodeName>, Vec<String>) {
+    fn resolve(&self, mut count: u32, wishes: &[&ScaleChange]) -> (u32, BTreeSet<NodeName>, Vec<String>) {
         let Count { min, max } = self.bounds;
         let mut warnings = Vec::new();
         let mut chosen = BTreeSet::new();
         for wish in wishes {
             let wanted = match wish {
-                Wish::More(more) => count.saturating_add(*more),
-                Wish::To(number) => *number,
-                Wish::Fewer(None) => count.saturating_sub(1),
-                Wish::Fewer(Some(which)) => match self.find(which) {
+                ScaleChange::More(more) => count.saturating_add(*more),
+                ScaleChange::To(number) => *number,
+                ScaleChange::Fewer(None) => count.saturating_sub(1),
+                ScaleChange::Fewer(Some(which)) => match self.find(which) {
                     Some(node) if count > min && !chosen.contains(node) => {
                         chosen.insert(node.clone());
                         count - 1
@@ -127,9 +127,9 @@ pub(crate) fn target(record: &Record, node: &str, now: u32) -> u32 {
     let begin = record.due.counts.get(node).copied().unwrap_or(now);
     let own = record.wishes.iter().filter(|PendingScale { node: of, .. }| of == node);
     own.fold(begin, |count, wished| match &wished.wish {
-        Wish::More(more) => count.saturating_add(*more),
-        Wish::Fewer(_) => count.saturating_sub(1),
-        Wish::To(number) => *number,
+        ScaleChange::More(more) => count.saturating_add(*more),
+        ScaleChange::Fewer(_) => count.saturating_sub(1),
+        ScaleChange::To(number) => *number,
     })
 }
 
@@ -137,7 +137,7 @@ pub(crate) fn target(record: &Record, node: &str, now: u32) -> u32 {
 mod tests {
     use super::*;
 
-    fn resolved(count: u32, wishes: &[Wish]) -> (u32, Vec<String>, usize) {
+    fn resolved(count: u32, wishes: &[ScaleChange]) -> (u32, Vec<String>, usize) {
         // worker-2 was replaced, so it is the youngest.
         let node = |index: u32| NodeName::of(&GroupName::new("worker").unwrap(), index).unwrap();
         let instances: Vec<_> = [1, 3, 4, 2].map(|index| (node(index), vec![format!("10.0.0.{index}")])).into();
@@ -149,16 +149,16 @@ mod tests {
     #[test]
     fn the_youngest_go_first_and_bounds_hold() {
         let names = |names: &[&str]| names.iter().map(ToString::to_string).collect::<Vec<_>>();
-        assert_eq!(resolved(4, &[Wish::More(1)]), (5, vec![], 0));
-        assert_eq!(resolved(4, &[Wish::More(9)]), (6, vec![], 1));
-        assert_eq!(resolved(4, &[Wish::Fewer(None)]), (3, names(&["worker-2"]), 0));
-        assert_eq!(resolved(4, &[Wish::To(1)]), (2, names(&["worker-2", "worker-4"]), 1));
-        assert_eq!(resolved(4, &[Wish::Fewer(None), Wish::More(1)]), (4, vec![], 0));
+        assert_eq!(resolved(4, &[ScaleChange::More(1)]), (5, vec![], 0));
+        assert_eq!(resolved(4, &[ScaleChange::More(9)]), (6, vec![], 1));
+        assert_eq!(resolved(4, &[ScaleChange::Fewer(None)]), (3, names(&["worker-2"]), 0));
+        assert_eq!(resolved(4, &[ScaleChange::To(1)]), (2, names(&["worker-2", "worker-4"]), 1));
+        assert_eq!(resolved(4, &[ScaleChange::Fewer(None), ScaleChange::More(1)]), (4, vec![], 0));
     }
 
     #[test]
     fn only_the_named_instance_is_removed() {
-        let by = |which: &str| Wish::Fewer(Some(which.to_owned()));
+        let by = |which: &str| ScaleChange::Fewer(Some(which.to_owned()));
         let id = node_id("x", &NodeName::new("worker-3").unwrap());
         for which in ["10.0.0.3", "worker-3", &id] {
             assert_eq!(resolved(4, &[by(which)]), (3, vec!["worker-3".to_owned()], 0), "{which}");
