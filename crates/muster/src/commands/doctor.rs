@@ -52,7 +52,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 fn run(_: &Args, context: &Context) -> Result<ExitStatus, Failure> {
     let mut providers = Vec::new();
     let mut worst = Verdict::Good;
-    let machine = machine()?;
+    let mut machine = machine()?;
     if context.printer.is_text() {
         context.printer.line("this machine");
         for finding in &machine {
@@ -72,6 +72,12 @@ fn run(_: &Args, context: &Context) -> Result<ExitStatus, Failure> {
         providers.push(ExaminedProvider { provider: factory.name(), verdict, findings });
     }
     if !context.printer.is_text() {
+        // Programs that read this document expect these two topics in `machine`, after the clock.
+        let installed = ["docker", "qemu"].into_iter().filter_map(|topic| {
+            let first = providers.iter().find(|examined| examined.provider == topic)?.findings.first()?;
+            Some(Finding { topic, ..first.clone() })
+        });
+        machine.splice(1..1, installed);
         context.printer.json(&Document { version: VERSION, machine, providers })?;
     }
     Ok(if worst == Verdict::Bad { ExitStatus::FAILED } else { ExitStatus::DONE })

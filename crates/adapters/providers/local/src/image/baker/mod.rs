@@ -230,7 +230,13 @@ impl Baker {
         Ok(record)
     }
 
-    fn order(&self, key: &str, wish: &RequestedImage<'_>, make: Make<'_>, downloads: &Downloads) -> Result<Order, BakeError> {
+    fn order(
+        &self,
+        key: &str,
+        wish: &RequestedImage<'_>,
+        make: Make<'_>,
+        downloads: &Downloads,
+    ) -> Result<Order, BakeError> {
         let cache = &self.store.cache;
         let apt = match make {
             Make::Import(_) => Apt::default(),
