@@ -64,7 +64,8 @@ pub enum Problem {
 }
 
 /// Messages of `ssh`, the most specific first: a refused key of a jump host also ends the connection through it.
-const CONNECTION: [(&str, Problem); 25] = [
+const CONNECTION: [(&str, Problem); 26] = [
+    ("has changed and you have requested", Problem::HostKeyChanged),
     ("IDENTIFICATION HAS CHANGED", Problem::HostKeyChanged),
     ("Host key verification failed", Problem::HostKeyUnknown),
     ("host key is known for", Problem::HostKeyUnknown),
@@ -126,7 +127,7 @@ impl Problem {
             Self::TooManyKeys => "name the key in ~/.ssh/config (`IdentityFile`), with `IdentitiesOnly yes`",
             Self::HostKeyUnknown => "log in once with `ssh HOST`, and compare the fingerprint",
             Self::HostKeyChanged => {
-                "this may be an attack; if the host was reinstalled, remove the old key with `ssh-keygen -R HOST`"
+                "this may be an attack; if the host was reinstalled, remove the old key with `ssh-keygen -R` and the name in the message"
             }
             Self::Lost => "run the command again: it continues where it stopped",
             Self::TooFewSessions => "set `MaxSessions` in sshd_config to 10, the default",
