@@ -91,6 +91,13 @@ const SOAKS: [Soak; 17] = [
         work: Work::Tests(&["--workspace", "--test", "ec2", "--", "simulated::", "to_slurm"]),
     },
     Soak {
+        name: "hosts",
+        what: "Kills `up` and `down` of an existing host (SIGKILL) at each call of `ssh` and after each event, and repeats \
+               them: the host must have one agent, and afterwards its old files. A controller moves the node of an \
+               offline host to a spare. A QEMU machine with Debian becomes a node, is rebooted, and is restored.",
+        work: Work::Tests(&["--workspace", "--test", "ssh_hosts", "--", "kills::", "spares::", "vm::"]),
+    },
+    Soak {
         name: "store",
         what: "Simulates power failures while the state is written: the writes and flushes of a process, recorded \
                with `strace`, are replayed to disk images on which the writes since the last flush are torn, \

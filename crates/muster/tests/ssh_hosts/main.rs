@@ -17,6 +17,7 @@ mod refusals;
 mod slurm;
 mod spares;
 mod transfer;
+mod vm;
 
 use std::path::PathBuf;
 
