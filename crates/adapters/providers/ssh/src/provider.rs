@@ -246,6 +246,10 @@ impl Provider for SshProvider {
         self.run_agent(id).await
     }
 
+    fn waiting_for(&self, _id: &MachineId) -> Option<String> {
+        Some("the transfer of the program and the start of the agent".to_owned())
+    }
+
     async fn destroy(&self, id: &MachineId) -> Result<(), ProviderError> {
         let lock = self.lock(id);
         let _one = lock.lock().await;
