@@ -202,6 +202,7 @@ async function approvePlans({ page, dialog }) {
   await see(dialog, "the plan has changed since it was reviewed");
   await press(dialog, "Close");
   await see(page, "1 to configure");
+  await see(page, "+Frames are in /srv/frames");
   await page.getByLabel("Theme").selectOption("dark");
   await inspect(page, "plan");
   await press(page, "Approve plan");
@@ -215,6 +216,7 @@ async function approvePlans({ page, dialog }) {
 async function readCharts({ page, controller }) {
   await go(page, "clusters/studio/charts");
   await see(page, /In use [\d.]+ MiB/);
+  await see(page, /Alive [1-5]/);
   await press(page, "6 weeks");
   await see(page, "One point every 1 h");
   await see(page, /Processors in use \d/);

@@ -12,6 +12,7 @@ import { Editor } from "./editor";
 import { groupBy } from "./nodes";
 
 const EXAMPLE = "cluster: demo\ngroups:\n  web: { recipe: hello, count: 3..10 }\n";
+const DIFFS_OPEN_MAX = 3;
 const NAMES_SHOWN_MAX = 8;
 
 export function NewCluster() {
@@ -79,7 +80,7 @@ interface PlanProps {
 }
 
 function Plan({ source, applied }: PlanProps) {
-  const line = { ...source, words: ["plan", ...source.words] };
+  const line = { ...source, words: ["plan", ...source.words, "--diff"] };
   const live = useOnce(JSON.stringify(line), (signal) =>
     // Without --json, mistakes come with excerpts of the file.
     printed<"plan">(line, signal).catch(async (error) => {
@@ -96,6 +97,11 @@ function Plan({ source, applied }: PlanProps) {
               <p>Image {image} is built first.</p>
             ))}
             <Actions actions={plan.actions} />
+            <div>
+              {plan.files?.map((change) => (
+                <FileChange change={change} isOpen={plan.files!.length <= DIFFS_OPEN_MAX} />
+              ))}
+            </div>
             <div class="row spread">
               <span>{isEmpty(plan) ? "There is nothing to do on the nodes." : summary(plan)}</span>
               {/* Settings such as `healing` change no node, but apply only after `up`. */}
@@ -175,6 +181,33 @@ function Actions({ actions }: { actions: Printed["Action"][] }) {
     </Table>
   );
 }
+
+const FileChange = ({
+  change: { path, summary, nodes, diff },
+  isOpen,
+}: {
+  change: Printed["FileChange"];
+  isOpen: boolean;
+}) => (
+  <details class="step" open={isOpen}>
+    <summary>
+      <code class="grow">{path ?? "files"}</code> <small>{summary}</small>
+    </summary>
+    <div>
+      <Names of={nodes.map((node) => ({ node }))} />
+    </div>
+    {diff && (
+      <pre class="log diff" tabIndex={0}>
+        {diff
+          .trimEnd()
+          .split("\n")
+          .map((line) => (
+            <span class={{ "+": "good", "-": "bad" }[line[0]]}>{line}</span>
+          ))}
+      </pre>
+    )}
+  </details>
+);
 
 function Approval({ plan, source, applied }: PlanProps & { plan: Printed["plan"] }) {
   const [losses, setLosses] = useState("");
