@@ -42,7 +42,7 @@ enum Work {
     Upgrade,
 }
 
-const SOAKS: [Soak; 17] = [
+const SOAKS: [Soak; 18] = [
     Soak {
         name: "kills",
         what: "Kills `up`, `scale`, `up --replace` and `down` of the real program on sandbox nodes (SIGKILL) at a \
@@ -89,6 +89,13 @@ const SOAKS: [Soak; 17] = [
                new resources are unknown and unlisted. No node may have two machines, and nothing may be left. Also runs \
                the guide to Slurm on EC2, on machines with Debian, systemd and cloud-init.",
         work: Work::Tests(&["--workspace", "--test", "ec2", "--", "simulated::", "to_slurm"]),
+    },
+    Soak {
+        name: "hosts",
+        what: "Kills `up` and `down` of an existing host (SIGKILL) at each call of `ssh` and after each event, and repeats \
+               them: the host must have one agent, and afterwards its old files. A controller moves the node of an \
+               offline host to a spare. A QEMU machine with Debian becomes a node, is rebooted, and is restored.",
+        work: Work::Tests(&["--workspace", "--test", "ssh_hosts", "--", "kills::", "spares::", "vm::"]),
     },
     Soak {
         name: "store",
