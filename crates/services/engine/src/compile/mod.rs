@@ -20,7 +20,6 @@ mod load;
 mod machine_hash;
 mod merge;
 mod placement;
-mod reloads;
 mod render;
 mod secrets;
 mod types;

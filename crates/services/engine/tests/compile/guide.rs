@@ -60,9 +60,9 @@ fn cluster_files_of_the_guides_are_right() {
         let files = blocks(path.to_str().unwrap()).into_iter().map(|(_, text)| text);
         for text in files.filter(|text| text.contains("\ngroups:\n")) {
             // Some are pieces.
-            let name = if text.starts_with("cluster:") { "" } else { "cluster: demo\n" };
+            let name = if text.lines().any(|line| line.starts_with("cluster:")) { "" } else { "cluster: demo\n" };
             let text = format!("{name}{text}");
-            let providers = ["local", "docker", "qemu", "ssh", "openstack"];
+            let providers = ["local", "docker", "qemu", "ssh", "ec2", "openstack"];
             let compiled = compile_in(Path::new("/nonexistent"), "cluster.yaml", text.as_bytes(), None, &providers);
             assert_eq!(compiled.unwrap().warnings, [], "{text}");
             count += 1;

@@ -6,7 +6,6 @@ mod apt;
 mod baker;
 mod base;
 mod disk;
-mod downloads;
 mod error;
 mod fetch;
 mod import;

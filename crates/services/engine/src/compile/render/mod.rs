@@ -4,6 +4,7 @@ pub(crate) mod dry;
 pub(crate) mod earlier_rules;
 pub(crate) mod early;
 pub(crate) mod hooks;
+mod reloads;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use sha2::{Digest, Sha256};
 use super::context::{Asked, ClusterView, GroupFrame, NodeValue, Scope, noting};
 use super::group::Group;
 use super::ids::cluster_id;
-use super::{Compiled, ExternalChecks, Members, RenderFault, Rendered, merge, reloads};
+use super::{Compiled, ExternalChecks, Members, RenderFault, Rendered, merge};
 
 /// The configuration of one node before it is serialised.
 #[derive(Debug)]

@@ -1,6 +1,7 @@
 //! Builds images for the local provider: decides what to build, one build at a time per image, and publishes it.
 
 mod disks;
+mod downloads;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -12,9 +13,9 @@ use muster_stdx::Backoff;
 use muster_types::Timestamp;
 use tokio::sync::Semaphore;
 
+use self::downloads::Downloads;
 use crate::host::rootless;
 use crate::image::apt::Apt;
-use crate::image::downloads::Downloads;
 use crate::image::error::BakeError;
 use crate::image::lock::{Held, Mode, try_lock};
 use crate::image::order::{ImageJob, Order, WorkerLine};
