@@ -47,7 +47,7 @@ fn a_snapshot_restores_all_disks_and_a_new_size_keeps_them() {
         place.groups(&format!(
             "vm: {{ image: small, size: {size}, qemu: {{ disks: [1G, 2G], KERNEL }}, \
          cloud_init: {{ write_files: [{{ path: /etc/version, content: {text} }}] }} }}"
-        ))
+        ));
     };
     file("256M", "one");
     place.muster("up").success();

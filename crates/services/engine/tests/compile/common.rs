@@ -25,6 +25,8 @@ impl Factory for Named {
         let keys: &[&str] = match self.0 {
             "ssh" => &["host", "user", "key", "jump", "sudo_password", "keep_files", "reboot"],
             "qemu" => &["disks", "uplink"],
+            "ec2" => &["subnet", "trust", "spot", "instance_type", "key_name", "security_groups"],
+            "openstack" => &["cloud", "image", "volume_size", "floating_ip"],
             _ => &["subnet", "host", "ports"],
         };
         if let Some(mut map) = block.and_then(|block| MapReader::new(block, "the provider's block", &mut out)) {
