@@ -46,7 +46,7 @@ fn main() -> ExitCode {
     };
     // These must start while the process has a single thread.
     match cli.command {
-        Command::Shepherd(args) => commands::shepherd::run(&args).into(),
+        Command::Shepherd(args) => commands::supervisor::run(&args).into(),
         Command::NodeInit { .. } => ExitCode::from(commands::node_init::run()),
         Command::NodeAgent => ExitCode::from(commands::node_init::run_unit()),
         Command::VmAgent => ExitCode::from(commands::node_init::run_in_vm()),

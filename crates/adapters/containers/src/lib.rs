@@ -10,8 +10,8 @@ mod exec;
 mod frames;
 mod host;
 mod images;
-mod orders;
 mod podman;
+mod requests;
 mod settings;
 
 pub use client::{Call, Engine};

@@ -169,7 +169,7 @@ impl Cgroups {
         names.filter(|name| name.starts_with(prefix)).collect::<BTreeSet<_>>().into_iter().collect()
     }
 
-    /// Creates the cgroup of a node, of the shepherd or of a worker's slot.
+    /// Creates the cgroup of a node, of the supervisor or of a worker's slot.
     pub fn create(&self, group: &str) -> io::Result<()> {
         for (hierarchy, folder) in self.folders(group) {
             make(&folder)?;
@@ -303,7 +303,7 @@ impl Cgroups {
         self.folders(group).try_for_each(|(_, folder)| remove_tree(&folder))
     }
 
-    /// Kills all remaining processes of the scope and removes its cgroups, such as those of a shepherd that was killed and whose
+    /// Kills all remaining processes of the scope and removes its cgroups, such as those of a supervisor that was killed and whose
     /// nodes may still be terminating.
     pub fn remove_all(&self) -> io::Result<()> {
         for (_, folder) in self.folders("") {

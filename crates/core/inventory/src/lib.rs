@@ -4,11 +4,11 @@
 //! not run; their saved output can be read as a file.
 
 mod connect;
+mod discovery;
 mod error;
 mod ini;
 mod model;
 mod patterns;
-mod places;
 mod ranges;
 mod sirikata;
 mod structured;
@@ -17,6 +17,6 @@ mod variables;
 mod words;
 
 pub use connect::Host;
+pub use discovery::{Files, read};
 pub use error::InventoryError;
 pub use model::Inventory;
-pub use places::{Files, read};

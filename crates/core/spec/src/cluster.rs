@@ -62,7 +62,7 @@ fn cluster(tree: &Tree, context: &Context<'_>, sections: &[KnownSection], out: &
         Lifetime { expires: values::lifetime(&mut map, "expires", out), idle: values::lifetime(&mut map, "idle", out) };
     map.finish(out);
     needs::check(&groups, out);
-    out.diagnostics.extend(outward::check_published(&groups));
+    out.diagnostics.extend(ports_mounts::check_published(&groups));
     let name = name.or_else(|| {
         let stand_in = ClusterName::new(STAND_IN).ok()?;
         Some(Spanned { value: stand_in, span: tree.span })

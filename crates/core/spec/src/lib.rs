@@ -9,7 +9,7 @@ mod hosts;
 mod model;
 mod names;
 mod needs;
-mod outward;
+mod ports_mounts;
 mod schema;
 mod secrets;
 mod section;

@@ -72,7 +72,7 @@ const SOAKS: [Soak; 18] = [
     },
     Soak {
         name: "vms",
-        what: "Runs virtual machines of QEMU. With a small guest: the provider contract, and kills of `up`, the shepherd \
+        what: "Runs virtual machines of QEMU. With a small guest: the provider contract, and kills of `up`, the supervisor \
                and QEMU at each step of a creation. With Debian: the commands of the guide (LVM, kernel NFS, snapshots), \
                jobs of the Slurm example, and an imported image with cloud-init and UEFI.",
         work: Work::Tests(&["--workspace", "--test", "local", "--", "qemu::", "--test-threads=1"]),

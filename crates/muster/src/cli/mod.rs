@@ -71,7 +71,7 @@ pub(crate) enum Command {
     Listed(commands::Command),
     /// Runs the nodes of a local cluster; started by `up`
     #[command(hide = true)]
-    Shepherd(commands::shepherd::Args),
+    Shepherd(commands::supervisor::Args),
     /// The first process of a local node
     #[command(hide = true)]
     NodeInit {

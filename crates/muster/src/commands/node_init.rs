@@ -1,5 +1,5 @@
 //! `muster node-init`, `muster node-agent`, `muster machine-agent` and `muster container`: the first process of a local node, its
-//! agent, the agent of any other machine, and the processes in a container that is a node. Hidden: they are started by the shepherd
+//! agent, the agent of any other machine, and the processes in a container that is a node. Hidden: they are started by the supervisor
 //! process, by systemd, and by what a provider has set up.
 
 use std::path::Path;

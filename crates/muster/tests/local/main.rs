@@ -5,8 +5,8 @@
 
 #[path = "../contract_agent/mod.rs"]
 mod contract_agent;
+mod host_access;
 mod network;
-mod outward;
 mod plain;
 mod qemu;
 mod support;

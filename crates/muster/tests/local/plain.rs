@@ -158,7 +158,7 @@ async fn cgroups_that_programs_of_a_node_make_go_with_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn machines_of_a_killed_shepherd_are_stopped_and_start_again() {
+async fn machines_of_a_killed_supervisor_are_stopped_and_start_again() {
     if !is_root() {
         return;
     }

@@ -57,7 +57,7 @@ pub(crate) async fn open(folder: PathBuf) -> Result<Arc<dyn Provider>, ProviderE
     open_with(PathBuf::from(env!("CARGO_BIN_EXE_muster")), context(&folder)).await
 }
 
-/// `program` is the program that starts the shepherd.
+/// `program` is the program that starts the supervisor.
 pub(crate) async fn open_with(program: PathBuf, context: OpenContext) -> Result<Arc<dyn Provider>, ProviderError> {
     LocalFactory { program, images: context.images.images_dir.clone() }.open(context).await
 }
@@ -66,7 +66,7 @@ pub(crate) async fn open_with(program: PathBuf, context: OpenContext) -> Result<
 async fn bake(provider: &dyn Provider, kind: Kind) {
     if let Some(image) = kind.image() {
         let request = BakeRequest { image: Some(image), ..BakeRequest::default() };
-        provider.bakery().unwrap().bake(&request, &|_| ()).await.unwrap();
+        provider.image_builder().unwrap().bake(&request, &|_| ()).await.unwrap();
     }
 }
 

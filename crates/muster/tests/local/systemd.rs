@@ -220,7 +220,7 @@ async fn limits_from_outside_hold_under_systemd() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn systemd_nodes_end_with_their_shepherd_and_start_again() {
+async fn systemd_nodes_end_with_their_supervisor_and_start_again() {
     let Some(node) = node().await else { return };
     node.sh("echo kept > /srv/kept").await;
     let identity = fs_err::read(node.probe.folder.path().join("data/shepherd.json")).unwrap();

@@ -22,9 +22,9 @@ pub use event::{EVENT_VERSION, Event, EventBody};
 pub use frame::{FRAME_BYTES_MAX, Frame, FrameError, FrameKind, WORDS_BYTES_MAX};
 pub use load::{LOAD, LoadReply};
 pub use membership::{
-    Answer, Doubt, FORGET_NODES, GOSSIP_PORT, HandlerReply, InfoReply, JoinRequest, KeyReply, KeysReply, KeysRequest,
-    MemberReply, MemberStatus, MembersReply, MonitorEvent, OrderRequest, PeerReport, Place, QueryEvent, TagsRequest,
-    View,
+    Answer, FORGET_NODES, GOSSIP_PORT, HandlerReply, InfoReply, JoinRequest, KeyReply, KeysReply, KeysRequest,
+    MemberReply, MemberStatus, MembersReply, MonitorEvent, OrderRequest, PeerReport, Place, QueryEvent,
+    SuspicionReport, TagsRequest, View,
 };
 pub use route::AgentRoute;
 pub use status::{NodeStatus, STATUS_VERSION, StatusDocument};

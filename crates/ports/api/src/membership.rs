@@ -55,7 +55,7 @@ pub struct View {
     /// Members that are alive in its view, including itself, as a node set: `head-1,web-[1-9]`.
     pub alive: String,
     /// Members in another state, or under suspicion.
-    pub doubts: Vec<Doubt>,
+    pub doubts: Vec<SuspicionReport>,
     /// Starts at 0 (healthy): how unreliable it considers its own network.
     pub health_score: u32,
     /// Why the last contact could not be reached, while no other member is known.
@@ -65,7 +65,8 @@ pub struct View {
 
 /// Why a member does not count as alive, or soon may not.
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
-pub struct Doubt {
+#[schemars(rename = "Doubt")] // The name in released schemas.
+pub struct SuspicionReport {
     pub node: String,
     pub status: MemberStatus,
     /// How long this has been the case, in milliseconds.
@@ -129,7 +130,7 @@ pub struct MemberReply {
     pub rtt_ms: Option<f64>,
     /// Absent if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub doubt: Option<Doubt>,
+    pub doubt: Option<SuspicionReport>,
 }
 
 /// The response to `GET /v1/info`: a member's own statistics.

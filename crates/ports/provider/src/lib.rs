@@ -5,7 +5,6 @@
 //! retry can help. Every provider must pass the contract suite (`contract`).
 
 mod account;
-mod bakery;
 #[cfg(feature = "contract")]
 pub mod contract;
 mod diagnosis;
@@ -14,15 +13,16 @@ mod error;
 pub mod fake;
 mod helper;
 mod hosts;
+mod image_builder;
 mod snapshots;
 mod types;
 
 pub use account::{Account, Resource};
-pub use bakery::{BakeProgress, BakeRequest, BakedImage, ImageBuilder, ImageContext, ImageId};
 pub use diagnosis::{Finding, Verdict};
 pub use error::{ProviderError, Status};
 pub use helper::{Helper, HelperError, find_helper, helper_command};
 pub use hosts::{ExistingHosts, Remains};
+pub use image_builder::{BakeProgress, BakeRequest, BakedImage, ImageBuilder, ImageContext, ImageId};
 pub use snapshots::{Snapshot, SnapshotAction, Snapshots};
 pub use types::{
     Capabilities, HostFolder, Machine, MachineBatch, MachineRequest, MachineState, PUBLIC_ADDRESS_TAG, PrivateNetwork,
@@ -100,7 +100,7 @@ pub trait Factory: Send + Sync {
     }
 
     /// Builds this provider's images; `None` if they come from elsewhere. Needs no cluster.
-    fn bakery(&self, _context: ImageContext) -> Result<Option<Arc<dyn ImageBuilder>>, ProviderError> {
+    fn image_builder(&self, _context: ImageContext) -> Result<Option<Arc<dyn ImageBuilder>>, ProviderError> {
         Ok(None)
     }
 }
@@ -273,7 +273,7 @@ pub trait Provider: Send + Sync {
 
     /// Builds the images that this provider's machines start from. A provider without it uses images unchanged, and the node
     /// installs its packages itself.
-    fn bakery(&self) -> Option<Arc<dyn ImageBuilder>> {
+    fn image_builder(&self) -> Option<Arc<dyn ImageBuilder>> {
         None
     }
 

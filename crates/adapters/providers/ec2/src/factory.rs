@@ -11,11 +11,11 @@ use muster_provider::{Factory, ImageBuilder, ImageContext, OpenContext, Provider
 use parking_lot::Mutex;
 
 use crate::api::{Transport, VISIBLE_WITHIN};
-use crate::bakery::Ec2Bakery;
 use crate::bucket::Bucket;
 use crate::catalog::Catalog;
 use crate::expiry::Expiry;
 use crate::firewall::Firewall;
+use crate::image_builder::Ec2ImageBuilder;
 use crate::instances::Instances;
 use crate::provider::Ec2Provider;
 use crate::region::Region;
@@ -94,7 +94,7 @@ impl Factory for Ec2Factory {
     }
 
     /// Only on request: `up` builds none, since images outlive the cluster and cost money.
-    fn bakery(&self, context: ImageContext) -> Result<Option<Arc<dyn ImageBuilder>>> {
-        Ok(Some(Arc::new(Ec2Bakery { factory: self.clone(), context })))
+    fn image_builder(&self, context: ImageContext) -> Result<Option<Arc<dyn ImageBuilder>>> {
+        Ok(Some(Arc::new(Ec2ImageBuilder { factory: self.clone(), context })))
     }
 }

@@ -1,13 +1,13 @@
 //! The provider `ec2`: machines of Amazon EC2, and of clouds with the same API. `docs/decisions/0044-ec2.md` gives the reasons.
 
 mod api;
-mod bakery;
 mod bucket;
 mod catalog;
 mod errors;
 mod expiry;
 mod factory;
 mod firewall;
+mod image_builder;
 mod instances;
 mod launch;
 mod notes;

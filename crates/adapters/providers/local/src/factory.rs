@@ -8,7 +8,7 @@ use muster_doc::{Diagnostic, Tree};
 use muster_provider::{Factory, Finding, ImageBuilder, ImageContext, OpenContext, Provider, ProviderError, Scope};
 
 use crate::host::{doctor, orphans, rootless};
-use crate::image::{Baker, IMAGES, imported};
+use crate::image::{IMAGES, LocalImageBuilder, imported};
 use crate::provider::{Local, io_error};
 use crate::settings;
 
@@ -59,7 +59,7 @@ impl Factory for LocalFactory {
         Ok(Arc::new(Local::open(&self.program, context, None)?))
     }
 
-    fn bakery(&self, context: ImageContext) -> Result<Option<Arc<dyn ImageBuilder>>, ProviderError> {
-        Ok(Some(Arc::new(Baker::new(&self.program, &context, None))))
+    fn image_builder(&self, context: ImageContext) -> Result<Option<Arc<dyn ImageBuilder>>, ProviderError> {
+        Ok(Some(Arc::new(LocalImageBuilder::new(&self.program, &context, None))))
     }
 }

@@ -37,7 +37,7 @@ impl Layout {
         self.runtime.join(format!("{}.sock", self.name))
     }
 
-    /// Locked by the shepherd as long as it runs.
+    /// Locked by the supervisor as long as it runs.
     pub(crate) fn lock(&self) -> PathBuf {
         self.data.join("shepherd.lock")
     }
@@ -46,7 +46,7 @@ impl Layout {
         self.data.join("shepherd.json")
     }
 
-    /// Records the parent of an unprivileged user's cgroups: the cgroup that its shepherd was started in.
+    /// Records the parent of an unprivileged user's cgroups: the cgroup that its supervisor was started in.
     pub(crate) fn cgroups(&self) -> PathBuf {
         self.data.join("cgroups")
     }

@@ -1,7 +1,7 @@
 //! Sandbox nodes on this machine: namespaces over a read-only `/usr`, one switch and one shepherd process per cluster.
 //!
-//! The provider is a client of the shepherd (`shepherd`), which starts nodes (`node_init` runs first in them) and
-//! operates the switch. If no shepherd runs, the state on disk (`layout`) is valid, and every machine is stopped.
+//! The provider is a client of the supervisor (`shepherd`), which starts nodes (`node_init` runs first in them) and
+//! operates the switch. If no supervisor runs, the state on disk (`layout`) is valid, and every machine is stopped.
 //! The provider `qemu` (`vm`) is a client of the same shepherd.
 
 #[cfg(test)]
@@ -23,6 +23,6 @@ pub use image::run_image_worker;
 pub use layout::scope_name;
 pub use node::init::{NodeContext, run as run_node_init};
 pub use node::systemd::context as node_agent_context;
-pub use supervisor::{ShepherdOptions, run as run_shepherd};
+pub use supervisor::{SupervisorOptions, run as run_supervisor};
 pub use vm::factory::QemuFactory;
 pub use vm::guest::context as vm_agent_context;

@@ -12,7 +12,7 @@ use crate::supervisor::protocol::CreateRequest;
 /// The path of systemd in a distribution, with and without a merged `/usr`.
 const SYSTEMD: [&str; 2] = ["usr/lib/systemd/systemd", "lib/systemd/systemd"];
 
-/// Builds the shepherd's request. `lower` are the layers of the root, and `default` is the init of the cluster's block.
+/// Builds the supervisor's request. `lower` are the layers of the root, and `default` is the init of the cluster's block.
 pub(crate) fn order(
     request: &MachineRequest,
     lower: Vec<PathBuf>,

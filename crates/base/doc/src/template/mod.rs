@@ -4,12 +4,12 @@
 //! A quoted scalar that consists of one expression (`"{{ vars.ports }}"`) becomes the value itself, such as a number or a
 //! list; anything else becomes a string. `docs/templates.md` explains the rule to users; `tags` defines what a tag is.
 
-mod before;
 mod code;
 mod fault;
 mod foreign;
 pub mod jinja;
 mod layout;
+mod legacy;
 mod numbers;
 mod quote;
 mod tags;
@@ -224,8 +224,8 @@ impl Templates {
 
     /// Renders by the rules that applied before `docs/decisions/0032-templates.md`. `None` if that fails.
     pub fn render_as_before(&self, prepared: &Prepared, context: &Value) -> Option<Tree> {
-        let environment = self.before.get_or_init(|| before::environment(self.configure));
-        before::render(&prepared.tree, environment, context)
+        let environment = self.before.get_or_init(|| legacy::environment(self.configure));
+        legacy::render(&prepared.tree, environment, context)
     }
 
     fn render_part(&self, part: &Part, context: &Value, sources: &SourceMap, out: &mut Vec<Diagnostic>) -> Tree {

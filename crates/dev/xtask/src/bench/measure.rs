@@ -49,20 +49,20 @@ pub(super) struct Memory {
     pub(super) cgroup: u64,
 }
 
-/// The cgroup of the machine with this id, or of the shepherd.
+/// The cgroup of the machine with this id, or of the supervisor.
 fn cgroup(id: &str) -> Result<PathBuf> {
     let top = memory_hierarchy();
     let mut scopes = fs_err::read_dir(&top)?.flatten().map(|scope| scope.path().join(id));
     scopes.find(|folder| folder.is_dir()).with_context(|| format!("no cgroup of {id} below {}", top.display()))
 }
 
-/// The processes of the machine with this id, or the shepherd.
+/// The processes of the machine with this id, or the supervisor.
 pub(super) fn processes(id: &str) -> Result<Vec<u32>> {
     let listed = fs_err::read_to_string(cgroup(id)?.join("cgroup.procs"))?;
     Ok(listed.split_whitespace().filter_map(|pid| pid.parse().ok()).collect())
 }
 
-/// The memory of the machine with this id, or of the shepherd.
+/// The memory of the machine with this id, or of the supervisor.
 pub(super) fn memory(id: &str) -> Result<Memory> {
     let folder = cgroup(id)?;
     let file = if is_cgroup_v2() { "memory.current" } else { "memory.usage_in_bytes" };

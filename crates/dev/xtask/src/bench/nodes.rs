@@ -25,7 +25,7 @@ pub(super) struct Args {
 }
 
 const CLUSTER: &str = "bench";
-/// The cgroup of the shepherd itself.
+/// The cgroup of the supervisor itself.
 pub(super) const SHEPHERD: &str = "shepherd";
 
 const METHOD: &str = "Method: each run uses a new state folder, with no other cluster on the machine. Times are measured from \
@@ -95,7 +95,7 @@ fn time(sandbox: &Sandbox, command: &[&str]) -> Duration {
     sandbox.muster(command).success().elapsed
 }
 
-/// The memory of the median node, and of the shepherd.
+/// The memory of the median node, and of the supervisor.
 fn memories(sandbox: &Sandbox, nodes: u32) -> Result<(Memory, Memory)> {
     let status = sandbox.muster(&["status", CLUSTER, "--json"]).success().json();
     let ids = status["nodes"].as_array().context("status lists nodes")?.iter();
@@ -123,8 +123,8 @@ fn table(columns: &[(u32, Vec<Run>)], runs: u32) -> Result<String> {
         ("`down`", |runs| times(runs, |run| run.down)),
         ("memory a node, PSS", |runs| sizes(runs, |run| run.node.pss)),
         ("memory a node, cgroup", |runs| sizes(runs, |run| run.node.cgroup)),
-        ("memory of the shepherd, PSS", |runs| sizes(runs, |run| run.shepherd.pss)),
-        ("memory of the shepherd, cgroup", |runs| sizes(runs, |run| run.shepherd.cgroup)),
+        ("memory of the supervisor, PSS", |runs| sizes(runs, |run| run.shepherd.pss)),
+        ("memory of the supervisor, cgroup", |runs| sizes(runs, |run| run.shepherd.cgroup)),
     ];
     let mut text = format!("Medians of {runs} runs.\n\n| nodes |");
     for (nodes, _) in columns {

@@ -123,7 +123,7 @@ fn greeted(sandbox: &Sandbox, nodes: u32) -> Result<Duration> {
     let addresses = listed.iter().filter_map(|node| node["addresses"][0].as_str());
     let addresses: Vec<IpAddr> = addresses.map(str::parse).collect::<Result<_, _>>()?;
     anyhow::ensure!(addresses.len() == nodes as usize, "{nodes} nodes were made and {} are listed", addresses.len());
-    let shepherd = processes(nodes::SHEPHERD)?.first().copied().context("the shepherd runs")?;
+    let shepherd = processes(nodes::SHEPHERD)?.first().copied().context("the supervisor runs")?;
     banners::wait(shepherd, &addresses)?;
     let took = begun.elapsed();
     sandbox.muster(&["down", CLUSTER, "--yes"]).success();

@@ -1,7 +1,7 @@
 //! `muster copy`: copies files and folders to nodes and from nodes, by `muster exec`, so that it works with every controller.
 
+mod location;
 mod pack;
-mod place;
 mod run_exec;
 mod unpack;
 
@@ -25,8 +25,8 @@ use tokio::sync::Semaphore;
 use tokio::task::{JoinSet, spawn_blocking};
 
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
+use location::{Place, Remote, Target};
 use pack::{Size, own_name, pack};
-use place::{Place, Remote, Target};
 use run_exec::Exec;
 use unpack::{LocalTarget, unpack};
 

@@ -12,7 +12,7 @@ use muster_transport::ExecReceiver;
 
 use super::ExecReport;
 use super::input::Input;
-use super::tell::{End, ExecPrinter, Output};
+use super::report::{End, ExecPrinter, Output};
 
 /// The exit code for a node that could not be reached, the same as ssh uses.
 pub(super) const CODE_UNREACHABLE: i32 = 255;

@@ -4,7 +4,7 @@ mod input;
 mod job;
 mod output;
 mod over_ssh;
-mod tell;
+mod report;
 
 use std::ffi::{OsStr, OsString};
 use std::io::Write as _;
@@ -33,7 +33,7 @@ use tokio::task::JoinSet;
 use crate::declaration::{Declaration, Execution, Input, Route, Run, Section};
 use job::Job;
 pub(crate) use muster_cluster::select::{select, wrong};
-use tell::{ExecPrinter, Show};
+use report::{ExecPrinter, Show};
 
 /// Run a command on nodes in parallel, and report the result of each
 ///

@@ -17,7 +17,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use super::job::{CODE_TIMED_OUT, CODE_UNREACHABLE};
-use super::tell::{End, ExecPrinter, Output};
+use super::report::{End, ExecPrinter, Output};
 use super::{Args, ExecReport, all, conclude, show};
 
 pub(super) async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {

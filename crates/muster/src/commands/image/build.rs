@@ -18,7 +18,7 @@ use muster_provider::{BakeRequest, BakedImage, Factory, ImageBuilder, ProviderEr
 use serde_json::json;
 
 use super::progress::Progress;
-use super::{Document, bakery, permitted};
+use super::{Document, image_builder, permitted};
 
 /// The default if neither a name nor a file is given.
 const DEFAULT_IMAGE: &str = "debian-12";
@@ -51,7 +51,7 @@ pub(crate) struct Args {
 
 /// The images of one provider to build, and their builder.
 struct Wanted {
-    bakery: Arc<dyn ImageBuilder>,
+    image_builder: Arc<dyn ImageBuilder>,
     requests: Vec<BakeRequest>,
 }
 
@@ -119,7 +119,7 @@ fn wanted(args: &Args, context: &Context) -> Result<Vec<Wanted>, Failure> {
             settings: with_mirror(&*context.factory(provider)?, None, mirror)?,
             refresh: args.refresh,
         };
-        return Ok(vec![Wanted { bakery: bakery(provider, context)?, requests: vec![request] }]);
+        return Ok(vec![Wanted { image_builder: image_builder(provider, context)?, requests: vec![request] }]);
     };
     let reading = ReadingArgs { provider: args.provider.clone(), ..ReadingArgs::default() };
     let compiled = context.compile(Some(file.as_path()), &reading)?;
@@ -136,7 +136,10 @@ fn wanted(args: &Args, context: &Context) -> Result<Vec<Wanted>, Failure> {
         let settings = with_mirror(&*context.factory(&provider)?, compiled.spec.blocks.get(&provider), mirror)?;
         let request =
             |(image, packages)| BakeRequest { image, packages, settings: settings.clone(), refresh: args.refresh };
-        Ok(Wanted { bakery: bakery(&provider, context)?, requests: images.into_iter().map(request).collect() })
+        Ok(Wanted {
+            image_builder: image_builder(&provider, context)?,
+            requests: images.into_iter().map(request).collect(),
+        })
     };
     distinct.into_iter().map(of_provider).collect()
 }
@@ -154,14 +157,15 @@ fn with_mirror(factory: &dyn Factory, block: Option<&Tree>, mirror: Option<&str>
 
 /// Builds all images in parallel; the builder limits their number.
 async fn make(wanted: &[Wanted], progress: &Progress) -> Vec<Outcome> {
-    let one = |bakery: &Arc<dyn ImageBuilder>, request: &BakeRequest| {
-        let (request, bakery) = (request.clone(), Arc::clone(bakery));
+    let one = |image_builder: &Arc<dyn ImageBuilder>, request: &BakeRequest| {
+        let (request, image_builder) = (request.clone(), Arc::clone(image_builder));
         async move {
             let title = title(request.image.as_deref().unwrap_or_default(), &request.packages);
-            bakery.bake(&request, &|now| progress.show(&title, &now)).await
+            image_builder.bake(&request, &|now| progress.show(&title, &now)).await
         }
     };
-    let all = wanted.iter().flat_map(|wanted| wanted.requests.iter().map(move |request| one(&wanted.bakery, request)));
+    let all =
+        wanted.iter().flat_map(|wanted| wanted.requests.iter().map(move |request| one(&wanted.image_builder, request)));
     join_all(all).await
 }
 

@@ -10,7 +10,7 @@ use muster_console::output::VERSION;
 use muster_console::output::table::bytes;
 
 use super::progress::Progress;
-use super::{ImportedDocument, bakery, permitted};
+use super::{ImportedDocument, image_builder, permitted};
 
 /// Import an image from an archive or a disk, under a name that cluster files can use
 ///
@@ -34,12 +34,12 @@ pub(crate) async fn run(args: Args, context: &Context) -> Result<ExitStatus, Fai
     let other = args.provider.as_deref().or(recognised.map(|factory| factory.name()));
     let provider = other.unwrap_or(muster_spec::DEFAULT_PROVIDER);
     permitted(provider, context)?;
-    let bakery = bakery(provider, context)?;
+    let image_builder = image_builder(provider, context)?;
     let interrupt = Interrupt::listen(printer, "the same command".to_owned())?;
     let progress = Progress::new(printer);
     let show = |now| progress.show(&args.name, &now);
     let image = tokio::select! {
-        image = bakery.import(&args.name, &args.file, &show) => Some(image),
+        image = image_builder.import(&args.name, &args.file, &show) => Some(image),
         // Dropping an import stops it and leaves nothing behind.
         () = interrupt.token.cancelled() => None,
     };

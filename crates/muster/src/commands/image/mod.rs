@@ -131,9 +131,9 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     }
 }
 
-fn bakery(provider: &str, context: &Context) -> Result<Arc<dyn ImageBuilder>, Failure> {
+fn image_builder(provider: &str, context: &Context) -> Result<Arc<dyn ImageBuilder>, Failure> {
     let factory = context.factory(provider)?;
-    factory.bakery(context.paths.images())?.ok_or_else(|| {
+    factory.image_builder(context.paths.images())?.ok_or_else(|| {
         Failure::usage(
             format!("the provider `{provider}` does not build images"),
             "build its images with the tools of the provider",
@@ -151,7 +151,7 @@ fn permitted(provider: &str, context: &Context) -> Result<(), Failure> {
 }
 
 async fn list(provider: &OnProvider, context: &Context) -> Result<ExitStatus, Failure> {
-    let images = bakery(&provider.provider, context)?.list().await?;
+    let images = image_builder(&provider.provider, context)?.list().await?;
     let printer = &context.printer;
     if !printer.is_text() {
         printer.json(&Document { version: VERSION, images: &images })?;
@@ -161,8 +161,8 @@ async fn list(provider: &OnProvider, context: &Context) -> Result<ExitStatus, Fa
         printer.line(&shown(printer, &images));
     }
     for other in context.factories()?.iter().filter(|other| printer.is_text() && other.name() != provider.provider) {
-        if let Some(bakery) = other.bakery(context.paths.images())?
-            && !bakery.list().await?.is_empty()
+        if let Some(image_builder) = other.image_builder(context.paths.images())?
+            && !image_builder.list().await?.is_empty()
         {
             printer.hint(&format!("another provider has images: `muster image ls --provider {}`", other.name()));
         }
@@ -201,11 +201,11 @@ fn shown(printer: &Printer, images: &[BakedImage]) -> String {
 
 async fn remove(ids: &[String], provider: &OnProvider, context: &Context) -> Result<ExitStatus, Failure> {
     permitted(&provider.provider, context)?;
-    let bakery = bakery(&provider.provider, context)?;
-    let images = bakery.list().await?;
+    let image_builder = image_builder(&provider.provider, context)?;
+    let images = image_builder.list().await?;
     let wanted = ids.iter().map(|id| find(&images, id)).collect::<Result<Vec<ImageId>, Failure>>()?;
     for id in &wanted {
-        bakery.remove(id).await?;
+        image_builder.remove(id).await?;
         if context.printer.is_text() {
             context.printer.note(&format!("{id} removed"));
         }
@@ -233,12 +233,12 @@ fn find(images: &[BakedImage], start: &str) -> Result<ImageId, Failure> {
 
 async fn prune(provider: &OnProvider, context: &Context) -> Result<ExitStatus, Failure> {
     permitted(&provider.provider, context)?;
-    let bakery = bakery(&provider.provider, context)?;
+    let image_builder = image_builder(&provider.provider, context)?;
     if !confirm("Remove all unused images?", context.yes)? {
         context.printer.note("Nothing was changed.");
         return Ok(ExitStatus::FAILED);
     }
-    let removed = bakery.prune().await?;
+    let removed = image_builder.prune().await?;
     if context.printer.is_text() {
         let noun = if removed.len() == 1 { "image" } else { "images" };
         let freed = bytes(removed.iter().map(|image| image.bytes).sum());

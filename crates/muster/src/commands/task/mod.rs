@@ -1,10 +1,10 @@
 //! `muster task`: submits tasks to the queue and manages them.
 
+mod cancel_rerun;
 mod client;
 mod file;
 pub(crate) mod forecast;
 mod logs;
-mod orders;
 pub(crate) mod schedule;
 pub(crate) mod show;
 mod submit;
@@ -58,8 +58,8 @@ enum Command {
     Logs(logs::LogsArgs),
     Result(logs::ResultArgs),
     Wait(wait::Args),
-    Cancel(orders::CancelArgs),
-    Rerun(orders::RerunArgs),
+    Cancel(cancel_rerun::CancelArgs),
+    Rerun(cancel_rerun::RerunArgs),
     Explain(show::ExplainArgs),
     Stats(forecast::StatsArgs),
     Forecast(forecast::ForecastArgs),
@@ -102,8 +102,8 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
         Command::Logs(args) => logs::logs(args, &client, context).await,
         Command::Result(args) => logs::result(args, &client, context).await,
         Command::Wait(args) => wait::run(args, &client, context).await,
-        Command::Cancel(args) => orders::cancel(args, &client, context).await,
-        Command::Rerun(args) => orders::rerun(args, &client, context).await,
+        Command::Cancel(args) => cancel_rerun::cancel(args, &client, context).await,
+        Command::Rerun(args) => cancel_rerun::rerun(args, &client, context).await,
         Command::Explain(args) => show::explain(args, &client, context).await,
         Command::Stats(args) => forecast::stats(args, &client, context).await,
         Command::Forecast(args) => forecast::forecast(args, &client, context).await,

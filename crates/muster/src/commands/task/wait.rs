@@ -12,9 +12,9 @@ use muster_task::{ForecastView, Progress};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::cancel_rerun::set;
 use super::client::{Client, Target, parse_selector};
 use super::logs::show_result;
-use super::orders::set;
 
 /// Timeout of each request; the progress bar is updated between requests.
 const WAIT_MS: u64 = 500;

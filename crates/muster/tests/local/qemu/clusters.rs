@@ -113,6 +113,6 @@ fn sweep_ends_virtual_machines_whose_state_was_deleted() {
     fs_err::rename(place.sandbox.state(), place.sandbox.work().join("deleted")).unwrap();
     let swept = place.muster("sweep --yes").success();
     assert!(swept.stdout.contains("of vm-1"), "{swept}");
-    wait_for("the end of the shepherd", LONG, || place.processes("").is_empty().then_some(()));
+    wait_for("the end of the supervisor", LONG, || place.processes("").is_empty().then_some(()));
     place.assert_nothing_is_left();
 }

@@ -5,8 +5,8 @@
 //! even when it fails.
 
 mod bench;
-mod disturbing;
 mod ending;
+mod fault_injection;
 mod fixture;
 mod making;
 mod running;
@@ -70,10 +70,10 @@ cases! {
     running::unknown_machines_are_named,
     sharing::shared_folders_are_refused_where_there_are_none,
     sharing::a_shared_folder_outlives_its_machines,
-    disturbing::faults_are_there_as_claimed,
-    disturbing::a_killed_machine_is_down_and_says_why,
-    disturbing::a_paused_machine_hangs_until_resumed,
-    disturbing::a_machine_cut_off_is_alone_until_healed,
+    fault_injection::faults_are_there_as_claimed,
+    fault_injection::a_killed_machine_is_down_and_says_why,
+    fault_injection::a_paused_machine_hangs_until_resumed,
+    fault_injection::a_machine_cut_off_is_alone_until_healed,
     ending::a_destroyed_machine_is_listed_no_more,
     ending::destroying_twice_or_the_unknown_succeeds,
     ending::machines_in_any_state_can_be_destroyed,

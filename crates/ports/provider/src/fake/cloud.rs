@@ -10,10 +10,10 @@ use muster_types::{ClientToken, MachineId, NodeName};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
-use super::bakery::Images;
 use super::calls::{Call, CallLog};
 use super::fault::{Fault, InjectedFaults, Operation, Rules};
 use super::guest::{Disk, Guest};
+use super::image_builder::Images;
 use super::network::{Handler, Visit, handler, speak_lines};
 use super::provider::FakeProvider;
 use crate::{Capabilities, Machine, MachineRequest, MachineState, PrivateNetwork, ProviderError, Repair, Tags};

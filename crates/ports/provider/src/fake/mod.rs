@@ -4,19 +4,19 @@
 //! all calls through it hang forever, like the calls of a killed process; the machines keep running and another handle
 //! finds them. A machine boots when a caller waits for it: until then it is listed as being created.
 
-mod bakery;
 mod calls;
 mod cloud;
+mod crash;
 mod fault;
 mod guest;
-mod life;
+mod image_builder;
 mod network;
 mod provider;
 
 pub use calls::{Call, CallOutcome};
 pub use cloud::{FakeCloud, Made};
+pub use crash::Edge;
 pub use fault::{Fault, Gate, Operation};
 pub use guest::Disk;
-pub use life::Edge;
 pub use network::{LineProbe, Visit};
 pub use provider::{FakeFactory, FakeProvider};

@@ -15,9 +15,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
 use super::cloud::FakeCloud;
+use super::crash::Life;
 use super::fault::Operation;
 use super::guest::Disk;
-use super::life::Life;
 use crate::{Dialer, Machine, MachineState};
 
 /// Longest line of the line protocol.

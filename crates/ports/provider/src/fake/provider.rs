@@ -8,9 +8,9 @@ use muster_types::{ClientToken, MachineId, NodeName};
 
 use super::calls::{Call, CallOutcome};
 use super::cloud::{FakeCloud, State};
+use super::crash::{Edge, Life};
 use super::fault::{InjectedFaults, Operation};
 use super::guest::Guest;
-use super::life::{Edge, Life};
 use super::network::FakeDialer;
 use crate::{
     Capabilities, Dialer, Factory, Faults, Helper, ImageBuilder, Machine, MachineBatch, MachineRequest, MachineState,
@@ -242,7 +242,7 @@ impl Provider for FakeProvider {
         self.capabilities().faults.then_some(self as &dyn Faults)
     }
 
-    fn bakery(&self) -> Option<Arc<dyn ImageBuilder>> {
+    fn image_builder(&self) -> Option<Arc<dyn ImageBuilder>> {
         self.baker()
     }
 

@@ -2,8 +2,8 @@
 
 mod attempt;
 mod command;
+mod last_results;
 pub(crate) mod routes;
-mod seen;
 
 #[cfg(test)]
 mod tests;
@@ -21,9 +21,9 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, sleep, timeout};
 
 use attempt::Miss;
-use seen::Outcomes;
+use last_results::Outcomes;
 
-use seen::LastHealth;
+use last_results::LastHealth;
 
 const PAUSE_FIRST: Duration = Duration::from_millis(20);
 const PAUSE_LONGEST: Duration = Duration::from_secs(1);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use muster_api::{Doubt, KeyReply, KeysReply, KeysRequest, MemberReply, MemberStatus, QueryEvent};
+use muster_api::{KeyReply, KeysReply, KeysRequest, MemberReply, MemberStatus, QueryEvent, SuspicionReport};
 use muster_gossip::{KeyOperation, QueryRequest, Status};
 use muster_gossip_net::{Answer, Answers};
 use muster_stdx::{OnError, Supervisor};
@@ -30,7 +30,7 @@ impl Member {
             let of = |member: &muster_gossip::Member| {
                 let peer = gossip.peer(&member.name);
                 let status = status_of(member, peer);
-                let doubt: Option<Doubt> =
+                let doubt: Option<SuspicionReport> =
                     (status != MemberStatus::Alive).then(|| doubt(now, member, peer, status, metrics.metrics()));
                 let there = gossip.coordinate(&member.name).filter(|_| status == MemberStatus::Alive);
                 MemberReply {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use muster_api::{Doubt, MemberStatus, View};
+use muster_api::{MemberStatus, SuspicionReport, View};
 use muster_gossip::{Gossip, Member, Peer, PeerState, Status, Time};
 use muster_gossip_net::Metrics;
 use muster_types::fold_names;
@@ -61,13 +61,19 @@ pub(super) fn status_of(member: &Member, peer: Option<&Peer>) -> MemberStatus {
     }
 }
 
-pub(super) fn doubt(now: Time, member: &Member, peer: Option<&Peer>, status: MemberStatus, metrics: &Metrics) -> Doubt {
+pub(super) fn doubt(
+    now: Time,
+    member: &Member,
+    peer: Option<&Peer>,
+    status: MemberStatus,
+    metrics: &Metrics,
+) -> SuspicionReport {
     let stream_only = peer.and_then(|peer| peer.stream_only);
     // Reasons recorded earlier no longer apply if the member is alive.
     let reason = metrics.reason(&member.name).filter(|_| status != MemberStatus::Alive).unwrap_or_default();
     let since = if status == MemberStatus::Alive { stream_only } else { member.gone_since };
     let since = since.or(peer.map(|peer| peer.changed)).unwrap_or(now);
-    Doubt {
+    SuspicionReport {
         node: member.name.to_string(),
         status,
         since_ms: millis(now.saturating_sub(since)),

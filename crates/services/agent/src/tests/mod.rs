@@ -1,6 +1,6 @@
 //! Tests the agent over real loopback sockets. Each test has its own CA, agent and clients.
 
-mod door;
+mod admission;
 mod enrolment;
 mod example_part;
 mod impostors;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use muster_api::{Doubt, MemberStatus, PeerReport, View};
+use muster_api::{MemberStatus, PeerReport, SuspicionReport, View};
 use muster_types::{ClusterName, NodeName, NodeSet, fold_names};
 
 use crate::agents::link::Replies;
@@ -44,7 +44,7 @@ fn given<'a>(
 ) -> BTreeMap<NodeName, PeerReport> {
     // In a healthy cluster all views are equal, so each distinct view is parsed only once.
     let mut alive: BTreeMap<&str, (usize, HashSet<String>)> = BTreeMap::new();
-    let mut doubts: BTreeMap<&str, Vec<(&NodeName, &Doubt)>> = BTreeMap::new();
+    let mut doubts: BTreeMap<&str, Vec<(&NodeName, &SuspicionReport)>> = BTreeMap::new();
     for (witness, view) in views {
         alive.entry(&view.alive).or_insert_with(|| (0, names(&view.alive))).0 += 1;
         for doubt in &view.doubts {
@@ -63,7 +63,7 @@ fn given<'a>(
     nodes.map(|node| (node.clone(), of(node))).collect()
 }
 
-fn testimony(node: &NodeName, asked: usize, alive: usize, doubts: &[(&NodeName, &Doubt)]) -> PeerReport {
+fn testimony(node: &NodeName, asked: usize, alive: usize, doubts: &[(&NodeName, &SuspicionReport)]) -> PeerReport {
     let mut testimony = PeerReport { asked, alive, ..PeerReport::default() };
     let mut reasons: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for (witness, doubt) in doubts.iter().filter(|(witness, _)| *witness != node) {
@@ -86,7 +86,7 @@ fn testimony(node: &NodeName, asked: usize, alive: usize, doubts: &[(&NodeName, 
 }
 
 /// What a node found itself, or else which other nodes reported it.
-fn words(doubt: &Doubt) -> Option<String> {
+fn words(doubt: &SuspicionReport) -> Option<String> {
     if doubt.stream_only && doubt.status == MemberStatus::Alive {
         Some("it answers by TCP but not by UDP".to_owned())
     } else if !doubt.evidence.is_empty() {
@@ -116,7 +116,7 @@ mod tests {
     }
 
     fn says(name: &str, alive: &str, doubts: &[(&str, MemberStatus)]) -> (NodeName, Result<StatusReply, LinkError>) {
-        let doubt = |(node, status): &(&str, MemberStatus)| Doubt {
+        let doubt = |(node, status): &(&str, MemberStatus)| SuspicionReport {
             node: (*node).to_owned(),
             status: *status,
             since_ms: 1000,

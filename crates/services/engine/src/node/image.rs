@@ -33,7 +33,7 @@ pub(crate) struct ImageBuilds {
 
 /// Builds the images of one provider.
 struct Builder {
-    bakery: Arc<dyn ImageBuilder>,
+    image_builder: Arc<dyn ImageBuilder>,
     settings: Option<Tree>,
 }
 
@@ -61,7 +61,7 @@ impl ImageBuilds {
     /// For a running machine that cannot download its packages itself.
     pub(crate) fn packages(&self, desired: &DesiredNode) -> Option<(Arc<dyn ImageBuilder>, BakeRequest)> {
         let builder = self.builders.get(&desired.provider)?;
-        Some((Arc::clone(&builder.bakery), builder.request(desired)))
+        Some((Arc::clone(&builder.image_builder), builder.request(desired)))
     }
 
     /// Returns `None` if the provider does not build images.
@@ -76,7 +76,7 @@ impl ImageBuilds {
                 done: OnceCell::new(),
             })
         });
-        Some((Arc::clone(&builder.bakery), Arc::clone(image)))
+        Some((Arc::clone(&builder.image_builder), Arc::clone(image)))
     }
 }
 
@@ -89,10 +89,10 @@ impl ImageKey {
 
 fn builders(config: &EngineConfig, desired_state: &dyn DesiredState) -> BTreeMap<String, Builder> {
     let builder = |provider: Providers| {
-        let bakery = provider.bakery()?;
+        let image_builder = provider.image_builder()?;
         let settings = desired_state.settings(provider.name());
         let settings = settings.and_then(|text| muster_doc::parse(&mut SourceMap::default(), "settings", &text).0);
-        Some((provider.name().to_owned(), Builder { bakery, settings }))
+        Some((provider.name().to_owned(), Builder { image_builder, settings }))
     };
     config.providers.each().filter_map(builder).collect()
 }
@@ -133,7 +133,7 @@ pub(crate) async fn unbaked(
         let is_baked = if let Some(is_baked) = known.get(&key) {
             *is_baked
         } else {
-            let is_baked = is_baked(config, &*builder.bakery, &builder.request(node)).await;
+            let is_baked = is_baked(config, &*builder.image_builder, &builder.request(node)).await;
             known.insert(key, is_baked);
             is_baked
         };
@@ -144,8 +144,8 @@ pub(crate) async fn unbaked(
     unbaked
 }
 
-async fn is_baked(config: &EngineConfig, bakery: &dyn ImageBuilder, request: &BakeRequest) -> bool {
-    match tokio::time::timeout(config.limits.list, bakery.is_baked(request)).await {
+async fn is_baked(config: &EngineConfig, image_builder: &dyn ImageBuilder, request: &BakeRequest) -> bool {
+    match tokio::time::timeout(config.limits.list, image_builder.is_baked(request)).await {
         Ok(Ok(is_baked)) => is_baked,
         Ok(Err(error)) => {
             tracing::warn!(image = request.image, error = chain(&error), "cannot check whether an image exists");
@@ -159,11 +159,13 @@ impl NodeRun<'_> {
     /// Returns when the image of the node's machine exists. The first node that needs it triggers the build.
     pub(crate) async fn bake(&mut self) -> Result<(), Stop> {
         let run = self.run;
-        let Some((bakery, image)) = self.desired.and_then(|desired| run.kitchen.image(desired)) else { return Ok(()) };
+        let Some((image_builder, image)) = self.desired.and_then(|desired| run.kitchen.image(desired)) else {
+            return Ok(());
+        };
         let mut at = image.at.subscribe();
         // Earlier progress is reported, too.
         at.mark_changed();
-        let baked = image.done.get_or_try_init(|| image.bake(run, &*bakery));
+        let baked = image.done.get_or_try_init(|| image.bake(run, &*image_builder));
         tokio::pin!(baked);
         loop {
             tokio::select! {
@@ -183,11 +185,11 @@ impl NodeRun<'_> {
 }
 
 impl Image {
-    async fn bake(&self, run: &Run<'_>, bakery: &dyn ImageBuilder) -> Result<Result<(), Fault>, Stop> {
+    async fn bake(&self, run: &Run<'_>, image_builder: &dyn ImageBuilder) -> Result<Result<(), Fault>, Stop> {
         let (sender, mut progress) = watch::channel(None);
         let report = |at: BakeProgress| drop(sender.send_replace(Some(at)));
         let call = ProviderCall { operation: "bake the image", limit: run.config.limits.bake };
-        let baked = ask(run.config, run.hold, call, || bakery.bake(&self.request, &report));
+        let baked = ask(run.config, run.hold, call, || image_builder.bake(&self.request, &report));
         tokio::pin!(baked);
         let mut told: Option<Instant> = None;
         let result = loop {

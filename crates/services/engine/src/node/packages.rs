@@ -28,11 +28,11 @@ impl NodeRun<'_> {
     /// only a warning, since the node's own error is reported anyway.
     pub(crate) async fn bring_packages(&mut self, link: &dyn AgentLink) -> Result<bool, Stop> {
         let found = self.desired.and_then(|desired| self.run.kitchen.packages(desired));
-        let Some((bakery, request)) = found else { return Ok(false) };
+        let Some((image_builder, request)) = found else { return Ok(false) };
         self.run.hold.check()?;
         self.enter(Phase::Configuring, "packages, which it cannot download itself").await;
         let limit = self.run.config.limits.bake;
-        let brought = tokio::time::timeout(limit, self.bring(link, &*bakery, &request)).await;
+        let brought = tokio::time::timeout(limit, self.bring(link, &*image_builder, &request)).await;
         let brought = brought.unwrap_or_else(|_| Err(format!("it took longer than {} s", limit.as_secs())));
         match brought {
             Ok(brought) => Ok(brought),
@@ -47,7 +47,7 @@ impl NodeRun<'_> {
     async fn bring(
         &self,
         link: &dyn AgentLink,
-        bakery: &dyn ImageBuilder,
+        image_builder: &dyn ImageBuilder,
         request: &BakeRequest,
     ) -> Result<bool, String> {
         let lost = |error: LinkError| error.to_string();
@@ -55,7 +55,7 @@ impl NodeRun<'_> {
         if code != 0 {
             return Ok(false);
         }
-        let files = bakery.packages(request, &status, &|_| {}).await.map_err(|error| chain(&error))?;
+        let files = image_builder.packages(request, &status, &|_| {}).await.map_err(|error| chain(&error))?;
         if files.is_empty() {
             return Ok(false);
         }

@@ -244,8 +244,8 @@ impl Provider for Providers {
         selected.any(|member| member.provider.faults().is_some()).then_some(self as &dyn Faults)
     }
 
-    fn bakery(&self) -> Option<Arc<dyn ImageBuilder>> {
-        self.one().provider.bakery()
+    fn image_builder(&self) -> Option<Arc<dyn ImageBuilder>> {
+        self.one().provider.image_builder()
     }
 
     /// Continues after an error, and returns the first one.

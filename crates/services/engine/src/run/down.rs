@@ -25,7 +25,7 @@ use crate::providers::Providers;
 use crate::run::fault::{Fault, Stop};
 use crate::run::machines::concurrency;
 use crate::run::outcome::{NodeOutcome, Outcome};
-use crate::run::parts::{Parts, tell_end};
+use crate::run::results::{Parts, tell_end};
 use crate::run::{ProviderCall, RunContext, ask};
 use crate::{Engine, EngineError};
 

@@ -6,7 +6,7 @@ pub(crate) mod fault;
 pub(crate) mod machines;
 pub(crate) mod node_operations;
 pub(crate) mod outcome;
-pub(crate) mod parts;
+pub(crate) mod results;
 pub(crate) mod retry;
 pub(crate) mod rollback;
 pub(crate) mod rolling;

@@ -20,7 +20,7 @@ use crate::node::{NodePart, NodeRun};
 use crate::prepared::Prepared;
 use crate::run::fault::{Fault, Stop};
 use crate::run::outcome::{NodeOutcome, Outcome, exit_as};
-use crate::run::parts::{Parts, tell_end};
+use crate::run::results::{Parts, tell_end};
 use crate::run::{Run, RunContext, Start};
 use crate::{Engine, EngineError};
 

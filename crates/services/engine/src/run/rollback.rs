@@ -11,7 +11,7 @@ use crate::inspect::observe::Observation;
 use crate::overrides::Overrides;
 use crate::prepared::Prepared;
 use crate::run::outcome::NodeOutcome;
-use crate::run::parts::Parts;
+use crate::run::results::Parts;
 
 /// The nodes that a run adds to groups with the policy `rollback`, and the previous sizes of the groups.
 pub(crate) struct Added {

@@ -27,7 +27,7 @@ use crate::overrides::Overrides;
 use crate::planning::PlanOptions;
 use crate::prepared::Prepared;
 use crate::run::outcome::{NodeOutcome, Outcome};
-use crate::run::parts::{Parts, tell_end};
+use crate::run::results::{Parts, tell_end};
 use crate::run::rollback::Added;
 use crate::run::{Run, RunContext, Start};
 use crate::{Engine, EngineError, expiry};

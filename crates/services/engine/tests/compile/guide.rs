@@ -64,7 +64,11 @@ fn cluster_files_of_the_guides_are_right() {
             let text = format!("{name}{text}");
             let providers = ["local", "docker", "qemu", "ssh", "ec2", "openstack"];
             let compiled = compile_in(Path::new("/nonexistent"), "cluster.yaml", text.as_bytes(), None, &providers);
-            assert_eq!(compiled.unwrap().warnings, [], "{text}");
+            // A guide may cause a warning that it explains.
+            let page = fs_err::read_to_string(&path).unwrap();
+            let mut warnings = compiled.unwrap().warnings;
+            warnings.retain(|warning| !page.contains(warning.code));
+            assert_eq!(warnings, [], "{text}");
             count += 1;
         }
     }

@@ -22,10 +22,10 @@ const MEMORY_SYSTEMD: u64 = 24 << 20;
 const MEMORY_PLAIN: u64 = 12 << 20;
 const PROCESSES_SYSTEMD: u64 = 24;
 pub(crate) const PROCESSES_PLAIN: u64 = 4;
-/// Open files of the shepherd for each node.
+/// Open files of the supervisor for each node.
 const FILES_SYSTEMD: u64 = 7;
 pub(crate) const FILES_PLAIN: u64 = 2;
-/// Open files of the shepherd itself and of its clients.
+/// Open files of the supervisor itself and of its clients.
 pub(crate) const FILES_AT_LEAST: u64 = 64;
 /// With more free inotify instances than this, those in use are not counted.
 const INOTIFY_PLENTY: u64 = 4096;
@@ -147,7 +147,7 @@ fn other_shortages(wanted: Wanted, limits: &Limits) -> Vec<Shortage> {
     let rows = [
         (
             files > limits.files,
-            format!("{nodes} nodes need {files} open files in their shepherd, limit {}", limits.files),
+            format!("{nodes} nodes need {files} open files in their supervisor, limit {}", limits.files),
             format!("run: ulimit -n {}", files.next_power_of_two()),
         ),
         (
@@ -276,7 +276,7 @@ fn processes(loadavg: &str) -> u64 {
     fraction.and_then(|(_, all)| all.parse().ok()).unwrap_or(0)
 }
 
-/// `Max open files            1024                 4096                 files`: the shepherd raises its limit to 4096.
+/// `Max open files            1024                 4096                 files`: the supervisor raises its limit to 4096.
 pub(crate) fn open_files(limits: &str) -> u64 {
     let line = limits.lines().find_map(|line| line.strip_prefix("Max open files"));
     line.and_then(|line| line.split_whitespace().nth(1)?.parse().ok()).unwrap_or(u64::MAX)

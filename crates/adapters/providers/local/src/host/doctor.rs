@@ -162,7 +162,7 @@ fn nodes(seen: &Seen) -> Finding {
             "limited by the number of processes",
             format!("sysctl -w kernel.pid_max={PROCESSES_PLENTY}"),
         ),
-        (files / FILES_PLAIN, "limited by open files of the shepherd", format!("ulimit -n {FILES_PLENTY}")),
+        (files / FILES_PLAIN, "limited by open files of the supervisor", format!("ulimit -n {FILES_PLENTY}")),
     ];
     let [first, others @ ..] = by;
     let (count, what, remedy) =

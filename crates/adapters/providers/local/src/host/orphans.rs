@@ -28,7 +28,7 @@ pub(crate) fn find(state: &Path) -> io::Result<Vec<Scope>> {
     Ok(found)
 }
 
-/// The scope in the arguments of a shepherd; `None` for any other program.
+/// The scope in the arguments of a supervisor; `None` for any other program.
 fn scope(arguments: &[u8]) -> Option<Scope> {
     let words: Vec<&OsStr> = arguments.split(|byte| *byte == 0).map(OsStr::from_bytes).collect();
     if words.get(1) != Some(&OsStr::new("shepherd")) {
@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shepherd_is_recognised_by_its_arguments() {
+    fn a_supervisor_is_recognised_by_its_arguments() {
         let found =
             scope(b"muster\0shepherd\0--scope\0demo\0--data-dir\0/s/demo\0--runtime-dir\0/run/m\0--subnet\0x\0");
         let found = found.unwrap();

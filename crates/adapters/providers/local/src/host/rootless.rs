@@ -20,7 +20,7 @@ pub(crate) const IDS_AT_LEAST: u32 = 65_535;
 /// Delegates a part of the cgroups to the user: the user's service manager passes on what it was given.
 pub(crate) const DELEGATED: &str = "systemd-run --user --scope -p Delegate=yes muster up FILE";
 
-/// The cgroups that a cluster's shepherd uses: an unprivileged user's are below the cgroup that it was started in.
+/// The cgroups that a cluster's supervisor uses: an unprivileged user's are below the cgroup that it was started in.
 pub(crate) fn cgroups(layout: &Layout) -> io::Result<Cgroups> {
     match fs_err::read_to_string(layout.cgroups()) {
         Ok(text) => Ok(Cgroups::from_kept(&layout.name, &text)),

@@ -1,10 +1,10 @@
 //! Images: a base that is built once, and layers of software on top; nodes stack these folders read-only.
 //!
-//! `baker` decides what to build, in the process of the command; `worker` builds one image, in its own process.
+//! `builder` decides what to build, in the process of the command; `worker` builds one image, in its own process.
 
 mod apt;
-mod baker;
 mod base;
+mod builder;
 mod disk;
 mod error;
 mod fetch;
@@ -24,7 +24,7 @@ mod spawn;
 mod store;
 mod worker;
 
-pub(crate) use baker::Baker;
+pub(crate) use builder::LocalImageBuilder;
 pub(crate) use disk::BYTES as DISK_BYTES;
 pub(crate) use disk::import::is_disk;
 pub(crate) use disk::store::{DISKS_FOLDER, DiskImage};

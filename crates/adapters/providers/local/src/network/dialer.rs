@@ -1,4 +1,4 @@
-//! Opens connections into a cluster's network: the shepherd, which is in that network, creates and passes the sockets.
+//! Opens connections into a cluster's network: the supervisor, which is in that network, creates and passes the sockets.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -29,7 +29,7 @@ impl SwitchDialer {
         match hear(&stream).await? {
             Some((Reply::Done, mut files)) if files.len() == 1 => Ok(files.remove(0).into()),
             Some((Reply::Failed { message, .. }, _)) => Err(io::Error::other(message)),
-            _ => Err(io::Error::new(io::ErrorKind::NetworkUnreachable, "the cluster's shepherd has exited")),
+            _ => Err(io::Error::new(io::ErrorKind::NetworkUnreachable, "the cluster's supervisor has exited")),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Connects nodes: a bridge in the shepherd's own network namespace, with a veth pair to each node.
+//! Connects nodes: a bridge in the supervisor's own network namespace, with a veth pair to each node.
 //!
 //! Nodes send packets for each other to the switch's address, and the switch routes them. If they resolved each other's
 //! hardware addresses, `n` nodes would need `n²` entries in the kernel's neighbour table, which all namespaces share

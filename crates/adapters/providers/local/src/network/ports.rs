@@ -1,4 +1,4 @@
-//! Forwards ports of the machine to nodes. The provider opens them in the machine's network namespace; the shepherd,
+//! Forwards ports of the machine to nodes. The provider opens them in the machine's network namespace; the supervisor,
 //! which is in the cluster's, accepts connections and forwards them.
 
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, Semaphore};
 
-use crate::supervisor::Shepherd;
+use crate::supervisor::NodeSupervisor;
 use crate::supervisor::protocol::{Kind, Reply};
 
 /// Concurrent connections per port; further ones wait in the kernel's backlog.
@@ -55,7 +55,7 @@ pub(crate) fn listen(port: u16) -> Result<Socket, ProviderError> {
     })
 }
 
-/// The socket by which the shepherd finds the owners of programs that connect to these ports.
+/// The socket by which the supervisor finds the owners of programs that connect to these ports.
 pub(crate) fn owners(port: &Socket) -> Result<OwnedFd, ProviderError> {
     let owners = port.local_addr().and_then(SocketOwners::of).and_then(|owners| owners.try_clone());
     owners.map_err(|error| {
@@ -82,7 +82,7 @@ impl Port {
     }
 }
 
-impl Shepherd {
+impl NodeSupervisor {
     pub(crate) fn published(&self, kind: Kind) -> Reply {
         Reply::Ports(
             self.ports.0.lock().iter().filter(|(_, port)| port.kind == kind).map(|(number, _)| *number).collect(),

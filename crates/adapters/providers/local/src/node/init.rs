@@ -17,7 +17,7 @@ use crate::node::shared_folders::SharedFolder;
 use crate::node::{root, systemd};
 use crate::settings::Init;
 
-/// The file descriptor for the report to the shepherd: one line, see `Report`.
+/// The file descriptor for the report to the supervisor: one line, see `Report`.
 pub(crate) const REPORT_FILE: i32 = 3;
 
 /// The configuration of a node's start; read as JSON from standard input.
@@ -40,7 +40,7 @@ pub(crate) struct NodeStart {
     pub(crate) ready: PathBuf,
     pub(crate) address: Ipv4Addr,
     pub(crate) prefix: u8,
-    /// The gateway to other nodes. Shepherds of older versions have none.
+    /// The gateway to other nodes. Supervisors of older versions have none.
     #[serde(default)]
     pub(crate) router: Option<Ipv4Addr>,
     /// The gateway to other networks.
@@ -53,7 +53,7 @@ pub(crate) struct NodeStart {
     pub(crate) rebooted_from_inside: bool,
 }
 
-/// What a starting node reports to the shepherd.
+/// What a starting node reports to the supervisor.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Report {
@@ -75,7 +75,7 @@ pub struct NodeContext {
     pub ready: Ready,
 }
 
-/// Reports to the shepherd that the node accepts connections.
+/// Reports to the supervisor that the node accepts connections.
 #[derive(Debug)]
 pub struct Ready(pub(crate) io::Result<Option<OwnedFd>>);
 
@@ -156,8 +156,8 @@ pub(crate) fn system<E: Into<io::Error>>(operation: &'static str) -> impl FnOnce
 
 fn prepare() -> Result<NodeStart, NodeError> {
     let mut text = Vec::new();
-    // The shepherd writes once this process is in its cgroup and connected to the network; end of file without a line means
-    // that the shepherd is gone.
+    // The supervisor writes once this process is in its cgroup and connected to the network; end of file without a line means
+    // that the supervisor is gone.
     io::stdin().read_to_end(&mut text).map_err(NodeError::Read)?;
     let start: NodeStart = serde_json::from_slice(&text).map_err(|error| NodeError::Read(error.into()))?;
     if start.open_files.is_some() {

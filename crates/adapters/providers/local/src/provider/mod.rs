@@ -1,4 +1,4 @@
-//! The local provider: a client of the cluster's shepherd, which it starts on demand.
+//! The local provider: a client of the cluster's supervisor, which it starts on demand.
 
 mod vms;
 
@@ -24,7 +24,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use crate::host::capacity::Capacity;
 use crate::host::rootless::remove_tree;
 use crate::host::{capacity, rootless};
-use crate::image::{Baker, IMAGES, Layers, MachineRef, Store, StoreError, sweep_refs_if_idle};
+use crate::image::{IMAGES, Layers, LocalImageBuilder, MachineRef, Store, StoreError, sweep_refs_if_idle};
 use crate::layout::Layout;
 use crate::network::dialer::SwitchDialer;
 use crate::network::{ports, uplink};
@@ -41,7 +41,7 @@ use crate::{request, settings};
 /// Nodes that are started at once: more would only compete for the processors.
 const CONCURRENCY_MAX: usize = 16;
 /// Stopping nodes takes little CPU time, while the remaining ones are busy detecting failed members, so it is best to
-/// stop them all quickly. Must be lower than the backlog of the shepherd's socket.
+/// stop them all quickly. Must be lower than the backlog of the supervisor's socket.
 const REMOVALS_MAX: usize = 100;
 
 /// A request is carried out or lost with its connection; a busy shepherd may take this long to read it.
@@ -57,9 +57,9 @@ pub(crate) struct Local {
     init: Option<Init>,
     layout: Layout,
     store: Store,
-    baker: Arc<Baker>,
+    builder: Arc<LocalImageBuilder>,
     dialer: Arc<SwitchDialer>,
-    /// Held while the shepherd is started, so that only one start runs at a time.
+    /// Held while the supervisor is started, so that only one start runs at a time.
     starting: tokio::sync::Mutex<()>,
 }
 
@@ -84,8 +84,8 @@ impl Local {
         let plain =
             || !is_root_of_machine() && rootless::cgroups(&layout).is_ok_and(|cgroups| !cgroups.can_run_systemd());
         let init = settings.init.or_else(|| plain().then_some(Init::Agent));
-        let baker = Baker::new(program, &context.images, settings.mirror);
-        let baker = if vms.is_some() { baker.for_disks() } else { baker };
+        let builder = LocalImageBuilder::new(program, &context.images, settings.mirror);
+        let builder = if vms.is_some() { builder.for_disks() } else { builder };
         Ok(Self {
             program: program.to_owned(),
             vms,
@@ -94,8 +94,8 @@ impl Local {
             uplink: settings.uplink,
             init,
             dialer: Arc::new(SwitchDialer::new(layout.clone())),
-            store: baker.store.clone(),
-            baker: Arc::new(baker),
+            store: builder.store.clone(),
+            builder: Arc::new(builder),
             layout,
             starting: tokio::sync::Mutex::new(()),
         })
@@ -131,15 +131,15 @@ impl Local {
         self.store.refer(layers, &machine).map_err(image_error)
     }
 
-    /// Sends one request to the shepherd; `None` if none runs.
+    /// Sends one request to the supervisor; `None` if none runs.
     async fn ask(&self, request: &Request) -> io::Result<Option<Reply>> {
         self.ask_with(request, &[]).await
     }
 
     /// Like `ask`, and passes open files along.
     async fn ask_with(&self, request: &Request, files: &[BorrowedFd<'_>]) -> io::Result<Option<Reply>> {
-        // A shepherd of an older version has no virtual machines.
-        if self.older_shepherd().is_some() {
+        // A supervisor of an older version has no virtual machines.
+        if self.older_supervisor().is_some() {
             return Ok(None);
         }
         let stream = match connect(&self.layout.socket()).await {
@@ -153,11 +153,11 @@ impl Local {
             Kind::Sandbox => say(&stream, request, files).await?,
             Kind::Vm => say(&stream, &Request::Vms(Box::new(request.clone())), files).await?,
         }
-        let ended = || io::Error::new(io::ErrorKind::ConnectionReset, "the shepherd exited during a request");
+        let ended = || io::Error::new(io::ErrorKind::ConnectionReset, "the supervisor exited during a request");
         hear(&stream).await?.map(|(reply, _)| Some(reply)).ok_or_else(ended)
     }
 
-    /// Sends a request to the shepherd, which is started if it does not run.
+    /// Sends a request to the supervisor, which is started if it does not run.
     async fn ask_or_start(
         &self,
         operation: &'static str,
@@ -165,25 +165,25 @@ impl Local {
         files: &[BorrowedFd<'_>],
     ) -> Result<Reply, ProviderError> {
         let asking =
-            |error| ProviderError::temporary(operation, "the cluster's shepherd does not answer").source(error);
+            |error| ProviderError::temporary(operation, "the cluster's supervisor does not answer").source(error);
         if let Some(reply) = self.ask_with(request, files).await.map_err(asking)? {
             return Ok(reply);
         }
-        self.start_shepherd().await?;
+        self.start_supervisor().await?;
         let reply = self.ask_with(request, files).await.map_err(asking)?;
-        reply.ok_or_else(|| ProviderError::temporary(operation, "the cluster's shepherd exited again"))
+        reply.ok_or_else(|| ProviderError::temporary(operation, "the cluster's supervisor exited again"))
     }
 
-    async fn start_shepherd(&self) -> Result<(), ProviderError> {
+    async fn start_supervisor(&self) -> Result<(), ProviderError> {
         let _one = self.starting.lock().await;
         if connect(&self.layout.socket()).await.is_ok() {
             return Ok(());
         }
-        let failed = io_error("start", "cannot start the cluster's shepherd");
-        self.run_shepherd().await.map_err(failed)
+        let failed = io_error("start", "cannot start the cluster's supervisor");
+        self.run_supervisor().await.map_err(failed)
     }
 
-    async fn run_shepherd(&self) -> io::Result<()> {
+    async fn run_supervisor(&self) -> io::Result<()> {
         create_private_dir(&self.layout.data)?;
         create_private_dir(&self.layout.runtime)?;
         let log = muster_stdx::append_private(&self.layout.log())?;
@@ -222,10 +222,10 @@ impl Local {
         Err(io::Error::other(format!("{tail} (full log: {})", self.layout.log().display())))
     }
 
-    /// The machines on disk when no shepherd runs. Nodes die with it, so all are stopped.
+    /// The machines on disk when no supervisor runs. Nodes die with it, so all are stopped.
     fn list_from_disk(&self) -> io::Result<Vec<Machine>> {
         let records = record::read_all(&self.layout)?;
-        let detail = || Some("stopped when this machine or the cluster's shepherd stopped".to_owned());
+        let detail = || Some("stopped when this machine or the cluster's supervisor stopped".to_owned());
         Ok(records
             .iter()
             .filter(|record| record.kind() == self.kind())
@@ -249,7 +249,7 @@ impl Local {
         self.order(operation, verb, id).await.map(drop)
     }
 
-    /// Removes a machine while no shepherd runs.
+    /// Removes a machine while no supervisor runs.
     fn destroy_on_disk(&self, id: &MachineId) -> io::Result<()> {
         let removing = self.layout.removing(id);
         match fs_err::rename(self.layout.machine(id).0, &removing) {
@@ -265,7 +265,7 @@ impl Local {
         serde_json::from_slice(&text).ok()
     }
 
-    /// Waits until the shepherd's process is gone, and its network namespace with it.
+    /// Waits until the supervisor's process is gone, and its network namespace with it.
     async fn wait_end(&self, identity: &Identity) -> io::Result<()> {
         let mut backoff =
             muster_stdx::Backoff::new(std::time::Duration::from_millis(1), std::time::Duration::from_millis(50));
@@ -275,7 +275,7 @@ impl Local {
             }
             tokio::time::sleep(backoff.pause()).await;
         }
-        Err(io::Error::new(io::ErrorKind::TimedOut, format!("the shepherd (process {}) does not exit", identity.pid)))
+        Err(io::Error::new(io::ErrorKind::TimedOut, format!("the supervisor (process {}) does not exit", identity.pid)))
     }
 
     fn remove_all(&self) -> io::Result<()> {
@@ -302,10 +302,10 @@ impl Provider for Local {
     }
 
     async fn list(&self, tags: &Tags) -> Result<Vec<Machine>, ProviderError> {
-        let asking = |error| ProviderError::temporary("list", "the cluster's shepherd does not answer").source(error);
+        let asking = |error| ProviderError::temporary("list", "the cluster's supervisor does not answer").source(error);
         let machines = match self.ask(&Request::List).await.map_err(asking)? {
             Some(Reply::Machines(machines)) => machines,
-            Some(reply) => return Err(ProviderError::permanent("list", format!("the shepherd said {reply:?}"))),
+            Some(reply) => return Err(ProviderError::permanent("list", format!("the supervisor said {reply:?}"))),
             None => self.list_from_disk().map_err(io_error("list", "cannot read the machines' folders"))?,
         };
         let carries = |machine: &Machine| tags.iter().all(|(key, value)| machine.tags.get(key) == Some(value));
@@ -348,27 +348,29 @@ impl Provider for Local {
         match self.ask_or_start("create", &Request::Create(request), &[]).await? {
             Reply::Machine(machine) => Ok(machine),
             Reply::Failed { message, hint } => Err(ProviderError::permanent("create", message).hint(hint)),
-            reply => Err(ProviderError::permanent("create", format!("the shepherd said {reply:?}"))),
+            reply => Err(ProviderError::permanent("create", format!("the supervisor said {reply:?}"))),
         }
     }
 
     async fn wait_running(&self, id: &MachineId) -> Result<Machine, ProviderError> {
         match self.order("wait for", Verb::WaitRunning, id).await? {
             Reply::Machine(machine) => Ok(machine),
-            reply => Err(ProviderError::permanent("wait for", format!("the shepherd said {reply:?}")).machine(id)),
+            reply => Err(ProviderError::permanent("wait for", format!("the supervisor said {reply:?}")).machine(id)),
         }
     }
 
     async fn destroy(&self, id: &MachineId) -> Result<(), ProviderError> {
         let request = Request::Machine { verb: Verb::Destroy, id: id.clone() };
         let asking =
-            |error| ProviderError::temporary("destroy", "the cluster's shepherd does not answer").source(error);
+            |error| ProviderError::temporary("destroy", "the cluster's supervisor does not answer").source(error);
         match self.ask(&request).await.map_err(asking)? {
             Some(Reply::Done | Reply::NotFound) => Ok(()),
             Some(Reply::Failed { message, hint }) => {
                 Err(ProviderError::temporary("destroy", message).hint(hint).machine(id))
             }
-            Some(reply) => Err(ProviderError::permanent("destroy", format!("the shepherd said {reply:?}")).machine(id)),
+            Some(reply) => {
+                Err(ProviderError::permanent("destroy", format!("the supervisor said {reply:?}")).machine(id))
+            }
             None => self.destroy_on_disk(id).map_err(io_error("destroy", "cannot remove the machine's folder")),
         }
     }
@@ -394,10 +396,10 @@ impl Provider for Local {
     }
 
     async fn changed(&self, seen: u64) -> Result<Option<u64>, ProviderError> {
-        let asking = |error| ProviderError::temporary("watch", "the cluster's shepherd has exited").source(error);
+        let asking = |error| ProviderError::temporary("watch", "the cluster's supervisor has exited").source(error);
         match self.ask(&Request::Changed { seen }).await.map_err(asking)? {
             Some(Reply::Changed(now)) => Ok(Some(now)),
-            Some(reply) => Err(ProviderError::permanent("watch", format!("the shepherd said {reply:?}"))),
+            Some(reply) => Err(ProviderError::permanent("watch", format!("the supervisor said {reply:?}"))),
             None => Ok(None),
         }
     }
@@ -428,14 +430,14 @@ impl Provider for Local {
         }
         let new = wanted.iter().filter(|wanted| !open.contains(&wanted.port));
         let sockets = new.map(|wanted| ports::listen(wanted.port)).collect::<Result<Vec<_>, _>>()?;
-        // The last file: the shepherd uses it to find the owner of each connecting program.
+        // The last file: the supervisor uses it to find the owner of each connecting program.
         let is_private = wanted.iter().any(|wanted| !wanted.anyone);
         let owners = sockets.first().filter(|_| is_private).map(ports::owners).transpose()?;
         let files: Vec<BorrowedFd<'_>> =
             sockets.iter().map(AsFd::as_fd).chain(owners.as_ref().map(AsFd::as_fd)).collect();
         match self.ask_or_start("publish ports", &Request::Publish(wanted.to_vec()), &files).await? {
             Reply::Done => Ok(()),
-            reply => Err(ProviderError::permanent("publish ports", format!("the shepherd said {reply:?}"))),
+            reply => Err(ProviderError::permanent("publish ports", format!("the supervisor said {reply:?}"))),
         }
     }
 
@@ -453,11 +455,11 @@ impl Provider for Local {
         Some(self)
     }
 
-    fn bakery(&self) -> Option<Arc<dyn ImageBuilder>> {
-        Some(Arc::clone(&self.baker) as Arc<dyn ImageBuilder>)
+    fn image_builder(&self) -> Option<Arc<dyn ImageBuilder>> {
+        Some(Arc::clone(&self.builder) as Arc<dyn ImageBuilder>)
     }
 
-    /// The shepherd stays while the other provider has machines.
+    /// The supervisor stays while the other provider has machines.
     async fn release(&self) -> Result<(), ProviderError> {
         // Both providers of a cluster are released at once, and remove the same files.
         static RELEASING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
@@ -465,7 +467,7 @@ impl Provider for Local {
         let failed = || io_error("release", "cannot remove the shared files of the cluster's machines");
         let identity = self.identity();
         let reply = self.ask(&Request::Shutdown).await.map_err(failed())?;
-        let stays = matches!(reply, Some(Reply::Busy)) || self.older_shepherd().is_some();
+        let stays = matches!(reply, Some(Reply::Busy)) || self.older_supervisor().is_some();
         if let Some(identity) = identity.filter(|_| !stays) {
             self.wait_end(&identity).await.map_err(failed())?;
         }

@@ -25,19 +25,19 @@ pub(super) fn boots_max() -> usize {
 
 impl Local {
     /// The process of a running shepherd that cannot serve this provider.
-    pub(super) fn older_shepherd(&self) -> Option<u32> {
+    pub(super) fn older_supervisor(&self) -> Option<u32> {
         let identity = self.vms.as_ref().and_then(|_| self.identity())?;
         (!identity.vms && process::is_alive(identity.pid, identity.start_ticks)).then_some(identity.pid)
     }
 
     pub(super) fn check_for_vms(&self) -> Result<(), ProviderError> {
         program::check(&self.program, Some(DEBIAN_12))?;
-        let Some(pid) = self.older_shepherd() else { return Ok(()) };
-        Err(ProviderError::permanent("add virtual machines", "an older muster has started the cluster's shepherd")
+        let Some(pid) = self.older_supervisor() else { return Ok(()) };
+        Err(ProviderError::permanent("add virtual machines", "an older muster has started the cluster's supervisor")
             .hint(format!("restart it, which keeps all data: `muster stop {}`, `kill {pid}`, `muster up`", self.scope)))
     }
 
-    /// Builds the shepherd's request, and records that the machine uses its image.
+    /// Builds the supervisor's request, and records that the machine uses its image.
     pub(super) fn vm_order(&self, vms: &Vms, request: &MachineRequest) -> Result<CreateRequest, ProviderError> {
         self.check_for_vms()?;
         check_size(&request.size, &self.cgroups()?)?;

@@ -65,7 +65,7 @@ pub(crate) struct Launcher {
     /// The gateway to other networks and the resolver; `None` without outbound network access.
     pub(crate) gateway: Option<Ipv4Addr>,
     pub(crate) resolvers: Vec<Ipv4Addr>,
-    /// The shepherd's soft limit of open files before it was raised.
+    /// The supervisor's soft limit of open files before it was raised.
     pub(crate) open_files: u64,
     pub(crate) cgroups: Cgroups,
     pub(crate) switch: Switch,

@@ -37,9 +37,9 @@ use crate::supervisor::machine::{Ending, ExitAction, KillCounts, Machine, ending
 use crate::supervisor::protocol::{CreateRequest, Kind, Reply, Verb};
 use crate::supervisor::record::{NewRecord, Record};
 
-/// The shepherd's own cgroup.
+/// The supervisor's own cgroup.
 pub(crate) const OWN_GROUP: &str = "shepherd";
-/// After writing the hosts files, the shepherd pauses for this many times as long as that took: each change of the cluster
+/// After writing the hosts files, the supervisor pauses for this many times as long as that took: each change of the cluster
 /// changes the files of all nodes, and changes during the pause are written together.
 const HOSTS_PAUSES: u32 = 9;
 /// How often to check nodes with a memory limit for killed processes while nobody lists them.
@@ -49,7 +49,7 @@ const STARVED_CPUS: f64 = 0.02;
 
 /// The arguments of the hidden command `shepherd`.
 #[derive(Debug, Clone)]
-pub struct ShepherdOptions {
+pub struct SupervisorOptions {
     pub scope: String,
     pub data_dir: PathBuf,
     pub runtime_dir: PathBuf,
@@ -60,7 +60,7 @@ pub struct ShepherdOptions {
 
 pub use crate::supervisor::process::run;
 
-pub(crate) struct Shepherd {
+pub(crate) struct NodeSupervisor {
     scope: String,
     pub(crate) layout: Layout,
     subnet: Subnet,
@@ -80,7 +80,7 @@ struct HostsState {
     wake: Notify,
 }
 
-impl Shepherd {
+impl NodeSupervisor {
     pub(crate) fn new(
         scope: String,
         layout: Layout,
@@ -126,7 +126,7 @@ impl Shepherd {
     /// Returns at once if the number is outdated or comes from an earlier shepherd.
     pub(crate) async fn changed(&self, seen: u64) -> u64 {
         let mut changes = self.changes.subscribe();
-        // The sender lives as long as the shepherd.
+        // The sender lives as long as the supervisor.
         changes.wait_for(|count| *count != seen).await.map_or(0, |count| *count)
     }
 
@@ -520,7 +520,7 @@ impl Shepherd {
     async fn wait_hosts(&self) {
         let wanted = *self.hosts.wanted.borrow();
         let mut written = self.hosts.written.subscribe();
-        // The sender lives as long as the shepherd.
+        // The sender lives as long as the supervisor.
         written.wait_for(|count| *count >= wanted).await.ok();
     }
 }

@@ -25,9 +25,9 @@ use crate::supervisor::launch::Launcher;
 use crate::supervisor::protocol::{Identity, Kind, Reply, Request};
 use crate::supervisor::record;
 use crate::supervisor::wire::{bind, hear, say};
-use crate::supervisor::{OWN_GROUP, Shepherd, ShepherdOptions, remove_traces};
+use crate::supervisor::{NodeSupervisor, OWN_GROUP, SupervisorOptions, remove_traces};
 
-/// The line on the shepherd's standard output that tells the starter that it is listening.
+/// The line on the supervisor's standard output that tells the starter that it is listening.
 pub(crate) const READY_LINE: &str = "ready";
 /// An unprivileged user's shepherd first prints this line: its ids must be mapped from outside. A line on its input
 /// confirms that.
@@ -35,7 +35,7 @@ pub(crate) const UNMAPPED_LINE: &str = "unmapped";
 
 /// Runs until the last machine is removed and a client requests the shutdown. Must be called on the main thread of a
 /// process with one thread, because nodes are killed when the thread that started them exits.
-pub fn run(options: &ShepherdOptions) -> io::Result<()> {
+pub fn run(options: &SupervisorOptions) -> io::Result<()> {
     // Detaches from the terminal, so that a Ctrl-C there does not reach nodes. Fails only for a group leader, which the
     // provider does not start.
     nix::unistd::setsid().ok();
@@ -53,7 +53,7 @@ pub fn run(options: &ShepherdOptions) -> io::Result<()> {
 }
 
 /// Runs with the rights to create everything that belongs to a cluster.
-fn in_place(options: &ShepherdOptions, layout: Layout, uplink: Option<Uplink>) -> io::Result<()> {
+fn in_place(options: &SupervisorOptions, layout: Layout, uplink: Option<Uplink>) -> io::Result<()> {
     let lock = fs_err::OpenOptions::new().create(true).truncate(false).write(true).open(layout.lock())?;
     let Ok(_lock) = Flock::lock(lock.into_parts().0, FlockArg::LockExclusiveNonblock) else {
         // Another shepherd was started first, and serves this starter, too.
@@ -100,7 +100,7 @@ fn announce(line: &str) -> io::Result<()> {
 }
 
 async fn serve(
-    options: &ShepherdOptions,
+    options: &SupervisorOptions,
     layout: Layout,
     subnet: Subnet,
     uplink: Option<Connected>,
@@ -122,7 +122,7 @@ async fn serve(
         switch,
     };
     let routes = launcher.switch.router.is_some();
-    let shepherd = Shepherd::new(options.scope.clone(), layout.clone(), subnet, launcher, &supervisor)?;
+    let shepherd = NodeSupervisor::new(options.scope.clone(), layout.clone(), subnet, launcher, &supervisor)?;
     let listener = listen(&layout.socket())?;
     write_identity(&layout, routes)?;
     announce(READY_LINE)?;
@@ -168,7 +168,7 @@ fn write_identity(layout: &Layout, routes: bool) -> io::Result<()> {
 }
 
 /// Handles one request with one reply.
-async fn answer(stream: UnixStream, shepherd: Arc<Shepherd>, supervisor: Supervisor) -> io::Result<()> {
+async fn answer(stream: UnixStream, shepherd: Arc<NodeSupervisor>, supervisor: Supervisor) -> io::Result<()> {
     if stream.peer_cred()?.uid() != nix::unistd::geteuid().as_raw() {
         return Err(io::Error::other("a client of another user was rejected"));
     }

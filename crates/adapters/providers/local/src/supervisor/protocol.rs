@@ -1,4 +1,4 @@
-//! Messages between the provider and the shepherd: one JSON line in each direction over a Unix socket.
+//! Messages between the provider and the supervisor: one JSON line in each direction over a Unix socket.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -77,7 +77,7 @@ pub(crate) enum Request {
     Publish(Vec<Publication>),
     /// Requests a socket that is created in the switch's network. It is passed along with the reply.
     Socket(Wanted),
-    /// Shuts the shepherd down if it has no machines.
+    /// Shuts the supervisor down if it has no machines.
     Shutdown,
     /// The same request, about virtual machines instead of sandbox nodes.
     Vms(Box<Request>),
@@ -106,7 +106,7 @@ pub(crate) enum Reply {
     Ports(Vec<u16>),
     NotFound,
     Changed(u64),
-    /// There are still machines, so the shepherd keeps running.
+    /// There are still machines, so the supervisor keeps running.
     Busy,
     Failed {
         message: String,

@@ -1,4 +1,4 @@
-//! The shepherd's operations that are particular to virtual machines.
+//! The supervisor's operations that are particular to virtual machines.
 
 use std::io;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use muster_types::MachineId;
 use serde_json::json;
 
 use crate::network::port_name;
-use crate::supervisor::Shepherd;
+use crate::supervisor::NodeSupervisor;
 use crate::supervisor::machine::{ExitAction, Machine};
 use crate::supervisor::protocol::Reply;
 use crate::supervisor::record::Record;
@@ -25,7 +25,7 @@ use crate::vm::spec::{self, VmSpec};
 const BOOT_TIMEOUT: Duration = Duration::from_mins(9);
 const DISK_FULL: &str = "paused, because the disk of the host is full; make room, then run `muster up`";
 
-impl Shepherd {
+impl NodeSupervisor {
     /// As `start`, of which this is a part.
     pub(super) async fn start_vm(self: &Arc<Self>, machine: &Arc<Machine>, spec: &VmSpec, rebooted: bool) {
         match self.boot(machine, spec, rebooted).await {

@@ -65,7 +65,7 @@ fn add_disks(all: &mut Arguments, spec: &VmSpec, folder: &MachineFolder) {
 }
 
 fn add_boot(all: &mut Arguments, spec: &VmSpec, folder: &MachineFolder, has_kvm: bool) {
-    // A BIOS that finds nothing to boot resets the machine, which the shepherd notices.
+    // A BIOS that finds nothing to boot resets the machine, which the supervisor notices.
     all.add("-boot", "strict=on,reboot-timeout=0");
     if !spec.imported {
         // Tells the image to start the agent itself, without cloud-init, and to tune its kernel for emulation.

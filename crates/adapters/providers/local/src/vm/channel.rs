@@ -1,4 +1,4 @@
-//! What the shepherd and a virtual machine tell each other: a file on the seed disk, and lines of JSON on the machine's second
+//! What the supervisor and a virtual machine tell each other: a file on the seed disk, and lines of JSON on the machine's second
 //! serial port, which works whatever happens to its network. Both sides ignore lines that they cannot read.
 
 use std::net::Ipv4Addr;

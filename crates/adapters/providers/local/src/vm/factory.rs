@@ -10,14 +10,14 @@ use muster_provider::{
 };
 
 use crate::factory::LocalFactory;
-use crate::image::{Baker, DEBIAN_12, DISKS_FOLDER, imported, is_disk};
+use crate::image::{DEBIAN_12, DISKS_FOLDER, LocalImageBuilder, imported, is_disk};
 use crate::provider::Local;
 use crate::vm::preflight::Needs;
 use crate::vm::requests::{self, Vms};
 use crate::vm::spec::{self, Accelerator};
 use crate::vm::{guest, settings};
 
-/// Virtual machines share the shepherd, its folder and the base image with the sandbox nodes of this factory.
+/// Virtual machines share the supervisor, its folder and the base image with the sandbox nodes of this factory.
 #[derive(Debug, Clone)]
 pub struct QemuFactory(pub LocalFactory);
 
@@ -71,7 +71,7 @@ impl Factory for QemuFactory {
         &[Helper { name: "prepare-guest", run: guest::run_prepare }]
     }
 
-    fn bakery(&self, context: ImageContext) -> Result<Option<Arc<dyn ImageBuilder>>, ProviderError> {
-        Ok(Some(Arc::new(Baker::new(&self.0.program, &context, None).for_disks())))
+    fn image_builder(&self, context: ImageContext) -> Result<Option<Arc<dyn ImageBuilder>>, ProviderError> {
+        Ok(Some(Arc::new(LocalImageBuilder::new(&self.0.program, &context, None).for_disks())))
     }
 }

@@ -1,6 +1,6 @@
-//! The provider `qemu`: virtual machines that the cluster's shepherd runs on the same switch as sandbox nodes.
+//! The provider `qemu`: virtual machines that the cluster's supervisor runs on the same switch as sandbox nodes.
 //!
-//! `factory`, `settings`, `requests` and `preflight` run in commands; `process` and the modules that it uses in the shepherd;
+//! `factory`, `settings`, `requests` and `preflight` run in commands; `process` and the modules that it uses in the supervisor;
 //! `guest` inside the machine.
 
 mod arguments;

@@ -1,4 +1,4 @@
-//! Checks and completes requests for virtual machines, before the shepherd gets them.
+//! Checks and completes requests for virtual machines, before the supervisor gets them.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

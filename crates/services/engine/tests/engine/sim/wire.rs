@@ -264,7 +264,7 @@ impl Provider for Wire {
         self.provider.faults()
     }
 
-    fn bakery(&self) -> Option<Arc<dyn ImageBuilder>> {
+    fn image_builder(&self) -> Option<Arc<dyn ImageBuilder>> {
         None
     }
 

@@ -231,8 +231,8 @@ impl Provider for Mortal<FakeProvider> {
         self.inner.faults()
     }
 
-    fn bakery(&self) -> Option<Arc<dyn ImageBuilder>> {
-        let inner = self.inner.bakery()?;
+    fn image_builder(&self) -> Option<Arc<dyn ImageBuilder>> {
+        let inner = self.inner.image_builder()?;
         Some(Arc::new(Mortal { inner, life: self.life.clone() }))
     }
 

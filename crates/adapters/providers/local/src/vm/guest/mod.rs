@@ -1,4 +1,4 @@
-//! Runs inside a virtual machine: sets its name and address, and connects its agent with the shepherd.
+//! Runs inside a virtual machine: sets its name and address, and connects its agent with the supervisor.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -26,12 +26,12 @@ pub(crate) fn run_prepare(_arguments: &[OsString]) -> u8 {
     // Without the seed disk this is not one of our machines, and the serial port may lead anywhere.
     let Ok(start) = read_start() else { return 1 };
     let Err(error) = prepare(&start) else { return 0 };
-    // If this fails too, the shepherd reports that the agent did not start.
+    // If this fails too, the supervisor reports that the agent did not start.
     open_port().and_then(|port| send(&port, &FromGuest::Failed(chain(&error)))).ok();
     1
 }
 
-/// The environment of the agent. Starts a thread that carries out the shepherd's requests.
+/// The environment of the agent. Starts a thread that carries out the supervisor's requests.
 pub fn context() -> io::Result<NodeContext> {
     let start = read_start()?;
     let port = open_port()?;

@@ -2,7 +2,7 @@
 
 use muster_provider::{BakeRequest, BakedImage, ImageContext};
 
-use super::{Baker, Make, Progress, check_names};
+use super::{LocalImageBuilder, Make, Progress, check_names};
 use crate::host::rootless;
 use crate::image::error::BakeError;
 use crate::image::store::{base_key, layer_key};
@@ -13,7 +13,7 @@ pub(super) fn named(request: &BakeRequest) -> &str {
     request.image.as_deref().unwrap_or(DEBIAN_12)
 }
 
-impl Baker {
+impl LocalImageBuilder {
     /// A builder of disks that gets its layers from this one.
     pub(crate) fn for_disks(self) -> Self {
         let context =

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use muster_console::exit::ExitStatus;
 use muster_console::output::{Format, Printer};
-use muster_provider_local::{ShepherdOptions, run_shepherd};
+use muster_provider_local::{SupervisorOptions, run_supervisor};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -23,14 +23,14 @@ pub(crate) struct Args {
 pub(crate) fn run(args: &Args) -> ExitStatus {
     let log = tracing_subscriber::fmt().with_writer(std::io::stderr).with_ansi(false);
     log.with_max_level(tracing::Level::INFO).init();
-    let options = ShepherdOptions {
+    let options = SupervisorOptions {
         scope: args.scope.clone(),
         data_dir: args.data_dir.clone(),
         runtime_dir: args.runtime_dir.clone(),
         subnet: args.subnet.clone(),
         uplink: args.uplink,
     };
-    match run_shepherd(&options) {
+    match run_supervisor(&options) {
         Ok(()) => ExitStatus::DONE,
         Err(error) => {
             Printer::new(Format::Text).note(&muster_stdx::chain(&error));

@@ -23,7 +23,7 @@ use muster_types::{ClusterName, NodeName, Redacted};
 use serde_json::Value;
 
 const FILE: &str = include_str!("released/old.yaml");
-const STATE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/truth/released/state.tar.gz");
+const STATE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/failures/released/state.tar.gz");
 
 fn sandbox() -> Sandbox {
     let place = Sandbox::alone(env!("CARGO_BIN_EXE_muster"));

@@ -26,10 +26,10 @@ impl Images {
 }
 
 /// Builds images through one handle.
-pub(super) struct FakeBakery(pub(super) FakeProvider);
+pub(super) struct FakeImageBuilder(pub(super) FakeProvider);
 
 #[async_trait]
-impl ImageBuilder for FakeBakery {
+impl ImageBuilder for FakeImageBuilder {
     async fn is_baked(&self, request: &BakeRequest) -> Result<bool, ProviderError> {
         let state = self.0.cloud().lock();
         Ok(state.images.as_ref().is_some_and(|images| images.holds(request.image.as_ref(), &request.packages)))
@@ -89,6 +89,6 @@ impl FakeProvider {
     /// `None` until `bake_images` was called on the cloud.
     pub(super) fn baker(&self) -> Option<Arc<dyn ImageBuilder>> {
         let bakes = self.cloud().lock().images.is_some();
-        bakes.then(|| Arc::new(FakeBakery(self.clone())) as Arc<dyn ImageBuilder>)
+        bakes.then(|| Arc::new(FakeImageBuilder(self.clone())) as Arc<dyn ImageBuilder>)
     }
 }

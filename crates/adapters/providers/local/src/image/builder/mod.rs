@@ -37,12 +37,12 @@ const PROXIES: [&str; 8] =
 
 type Progress<'a> = &'a (dyn Fn(BakeProgress) + Send + Sync);
 
-pub(crate) struct Baker {
+pub(crate) struct LocalImageBuilder {
     /// The program that has the hidden command `image-worker`.
     program: PathBuf,
     pub(crate) store: Store,
     /// If this builds disks for virtual machines: the builder of the layers that they are made of.
-    layers: Option<Box<Baker>>,
+    layers: Option<Box<LocalImageBuilder>>,
     /// Used unless a request names another.
     mirror: Option<String>,
     at_once: Semaphore,
@@ -50,7 +50,7 @@ pub(crate) struct Baker {
     opened_at: Timestamp,
 }
 
-impl Baker {
+impl LocalImageBuilder {
     pub(crate) fn new(program: &Path, context: &ImageContext, mirror: Option<String>) -> Self {
         Self {
             program: program.to_owned(),
@@ -374,7 +374,7 @@ fn memory_to_use(meminfo: &str) -> Option<u64> {
 }
 
 #[async_trait]
-impl ImageBuilder for Baker {
+impl ImageBuilder for LocalImageBuilder {
     async fn is_baked(&self, request: &BakeRequest) -> Result<bool, ProviderError> {
         let look = || -> Result<bool, BakeError> {
             if self.layers.is_some() {

@@ -31,7 +31,7 @@ const BUILD_TIMEOUT: Duration = Duration::from_hours(1);
 const BUILD: &str = "image-";
 const TAG_LENGTH_MAX: usize = 256;
 
-pub(crate) struct Ec2Bakery {
+pub(crate) struct Ec2ImageBuilder {
     pub(crate) factory: Ec2Factory,
     pub(crate) context: ImageContext,
 }
@@ -43,7 +43,7 @@ struct Build<'a> {
     progress: &'a (dyn Fn(BakeProgress) + Send + Sync),
 }
 
-impl Ec2Bakery {
+impl Ec2ImageBuilder {
     fn folder(&self) -> PathBuf {
         self.context.cache_dir.join("ec2")
     }
@@ -101,7 +101,7 @@ impl Build<'_> {
         self.step(&format!("installing the agent and {} packages", self.request.packages.len()));
         self.provider.update_agent(&id).await?;
         let packages: Vec<String> = self.request.packages.iter().map(|name| muster_ssh::quote(name)).collect();
-        let script = format!("set -- {}\n{FUNCTIONS}{}", packages.join(" "), include_str!("bakery.sh"));
+        let script = format!("set -- {}\n{FUNCTIONS}{}", packages.join(" "), include_str!("image_builder.sh"));
         let output = self.access.root(&id).await?.run(&script).await;
         output.and_then(muster_ssh::Output::text).map_err(|error| error.for_provider(OPERATION))?;
         self.step("stopping the machine");
@@ -198,7 +198,7 @@ fn described(image: &Xml) -> Option<BakedImage> {
 }
 
 #[async_trait]
-impl ImageBuilder for Ec2Bakery {
+impl ImageBuilder for Ec2ImageBuilder {
     async fn is_baked(&self, request: &BakeRequest) -> Result<bool> {
         Ok(existing(&self.account(request.settings.as_ref())?, request).await?.is_some())
     }
