@@ -87,7 +87,7 @@ fn baked((image, packages): &Pair) -> BakedImage {
 
 impl FakeProvider {
     /// `None` until `bake_images` was called on the cloud.
-    pub(super) fn baker(&self) -> Option<Arc<dyn ImageBuilder>> {
+    pub(super) fn builder(&self) -> Option<Arc<dyn ImageBuilder>> {
         let bakes = self.cloud().lock().images.is_some();
         bakes.then(|| Arc::new(FakeImageBuilder(self.clone())) as Arc<dyn ImageBuilder>)
     }

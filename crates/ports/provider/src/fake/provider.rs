@@ -243,7 +243,7 @@ impl Provider for FakeProvider {
     }
 
     fn image_builder(&self) -> Option<Arc<dyn ImageBuilder>> {
-        self.baker()
+        self.builder()
     }
 
     async fn release(&self) -> Result<(), ProviderError> {
