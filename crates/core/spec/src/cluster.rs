@@ -8,7 +8,7 @@ use muster_types::{ClusterName, GroupName};
 
 use crate::model::{ClusterSpec, Lifetime};
 use crate::section::KnownSection;
-use crate::{group, healing, names, needs, outward, secrets, values};
+use crate::{group, healing, names, needs, ports_mounts, secrets, values};
 
 /// Names from outside the file that it may refer to.
 #[derive(Debug, Clone, Copy)]

@@ -6,7 +6,7 @@ use muster_types::GroupName;
 
 use crate::cluster::Context;
 use crate::model::{CloudInit, Count, GroupSpec, OnFailure, Population, SizeSpec, WorkerSpec};
-use crate::{files, health, hosts, names, outward, values, variant, work};
+use crate::{files, health, hosts, names, ports_mounts, values, variant, work};
 
 pub(crate) fn read(name: GroupName, span: Span, tree: &Tree, context: &Context<'_>, out: &mut Findings) -> GroupSpec {
     // Everything has a default, so `web:` alone is a group of one node.
