@@ -4,6 +4,7 @@ mod broadcast;
 mod conflict;
 mod events;
 mod intents;
+mod join_burst;
 mod keys;
 mod leave;
 mod merge;
@@ -139,6 +140,7 @@ pub struct Gossip {
     broadcasts: Queue<Token>,
     rounds: Rounds,
     settling: Settling,
+    join_burst: join_burst::JoinBurst,
     streams: BTreeMap<StreamId, Stream>,
     streams_opened: u64,
     joins: BTreeMap<Operation, JoinRun>,
@@ -198,6 +200,7 @@ impl Gossip {
             broadcasts: Queue::new(),
             rounds: Rounds::default(),
             settling: Settling::default(),
+            join_burst: join_burst::JoinBurst::default(),
             streams: BTreeMap::new(),
             streams_opened: 0,
             joins: BTreeMap::new(),
@@ -283,6 +286,7 @@ impl Gossip {
             Timer::Fresh => self.fresh_round(),
             Timer::PushPull => self.push_pull_tick(),
             Timer::SecondSync => self.sync_with_somebody(),
+            Timer::JoinPeriod => self.join_period_ended(),
             Timer::Settle => self.settle(),
             Timer::Repair => self.repair_events(),
             Timer::Stream(stream) => self.stream_late(stream),

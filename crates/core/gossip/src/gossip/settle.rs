@@ -20,7 +20,7 @@ impl Gossip {
     pub(super) fn settle_after_join(&mut self) {
         let Some(pause) = self.config.tuning.second_sync else { return };
         self.settling.synced = None;
-        if self.hundreds() == 1 {
+        if self.hundreds() == 1 && !self.limits_joins() {
             self.arm_about(pause, Timer::SecondSync);
         }
         self.arm_about(PAUSES * pause, Timer::Settle);
@@ -29,6 +29,9 @@ impl Gossip {
     /// If many members join at once, a state that was exchanged before the last join would have to be exchanged again. So this
     /// waits for the last one, and continues until a push/pull reveals no new members.
     pub(super) fn settle(&mut self) {
+        if self.limits_joins() {
+            return self.sync_with_first_member();
+        }
         let Some(pause) = self.config.tuning.second_sync.map(|pause| PAUSES * pause * self.hundreds()) else { return };
         if self.now.saturating_sub(self.settling.news) >= pause / 2 {
             if self.settling.synced.is_some_and(|synced| synced >= self.settling.news) {
@@ -45,7 +48,7 @@ impl Gossip {
         u32::try_from(self.peers.len() / 100).unwrap_or(u32::MAX).max(1)
     }
 
-    fn arm_about(&mut self, pause: Duration, timer: Timer) {
+    pub(super) fn arm_about(&mut self, pause: Duration, timer: Timer) {
         let at = self.now + pause.mul_f64(0.5) + self.random_share(pause);
         self.timers.arm(at, timer);
     }

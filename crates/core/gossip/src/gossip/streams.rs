@@ -113,12 +113,15 @@ impl Gossip {
     }
 
     pub(super) fn sync_with_somebody(&mut self) {
-        if self.phase != Phase::Running {
-            return;
-        }
         let own = self.own.clone();
         let picked = self.peers.pick(1, &mut *self.rng, |peer| peer.state == PeerState::Alive && peer.name != own);
         if let Some(address) = picked.first().and_then(|name| self.peers.get(name)).map(|peer| peer.address) {
+            self.sync_with(address);
+        }
+    }
+
+    pub(super) fn sync_with(&mut self, address: SocketAddr) {
+        if self.phase == Phase::Running {
             self.push_pull_with(address, Purpose::Sync);
         }
     }
@@ -277,6 +280,7 @@ impl Gossip {
             }
             (Purpose::Sync | Purpose::Reconnect, StreamMessage::PushPull(remote)) => {
                 self.drop_stream(id);
+                self.join_burst.answered();
                 self.merge_from(peer, &remote, false);
             }
             (Purpose::Ping, StreamMessage::Ack(ack)) => {

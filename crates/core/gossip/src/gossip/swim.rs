@@ -27,6 +27,7 @@ impl Gossip {
         if alive.meta.len() > limits::META_MAX || alive.node.is_empty() {
             return;
         }
+        let mut forward = !self.rounds.hushed;
         match self.peers.get(&alive.node) {
             Some(known) if is_own && known.address == address => {
                 let incarnation = known.incarnation;
@@ -46,9 +47,10 @@ impl Gossip {
             None => {
                 self.settling.news = self.now;
                 self.peers.insert(new_peer(alive, address, self.now), &mut *self.rng);
+                forward &= self.count_join();
             }
         }
-        self.accept_alive(alive, address);
+        self.accept_alive(alive, address, forward);
     }
 
     /// Whether another machine may take the name.
@@ -67,7 +69,7 @@ impl Gossip {
         self.refute(alive.incarnation, &alive.node.clone());
     }
 
-    fn accept_alive(&mut self, alive: &Alive, address: SocketAddr) {
+    fn accept_alive(&mut self, alive: &Alive, address: SocketAddr, forward: bool) {
         let Some(peer) = self.peers.get_mut(&alive.node) else { return };
         let was = peer.state;
         let is_news = peer.meta != alive.meta || peer.address != address;
@@ -84,7 +86,7 @@ impl Gossip {
             peer.stream_only = None;
         }
         let peer = peer.clone();
-        if !self.rounds.hushed {
+        if forward {
             self.broadcast(&peer.name, &Message::Alive(alive.clone()), None);
         }
         if was.is_gone() {

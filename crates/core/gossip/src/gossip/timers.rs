@@ -20,6 +20,7 @@ pub(super) enum Timer {
     PushPull,
     SecondSync,
     Settle,
+    JoinPeriod,
     /// Events may be missing.
     Repair,
     Stream(StreamId),

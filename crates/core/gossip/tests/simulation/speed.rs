@@ -81,14 +81,26 @@ fn many_members_that_join_in_turn_are_soon_known_to_all() {
             for number in 0..count {
                 world.add(|config| config.tuning = Tuning { quiet_join: true, ..Tuning::ours() });
                 if number > 0 {
-                    world.join(number, 0);
+                    let contact = world.rng.random_range(0..number);
+                    world.join(number, contact);
                 }
-                world.run_for(Duration::from_millis(40));
+                world.run_for(Duration::from_millis(25));
             }
             let took = world.run_until(Duration::from_mins(5), |world| all_see(world, count));
             let took = took.expect("all know all within five minutes");
             muster_testkit::figure(&format!("row-{count}-ms"), took.as_millis());
             assert!(took < Duration::from_secs(limit), "{took:?} after the last of {count} came");
+            // Members that have been idle notice a second burst, and a single join right after it.
+            world.run_for(Duration::from_secs(30));
+            for newcomers in [count..count + 30, count + 30..count + 31] {
+                for number in newcomers.clone() {
+                    world.add(|config| config.tuning = Tuning { quiet_join: true, ..Tuning::ours() });
+                    let contact = world.rng.random_range(0..count);
+                    world.join(number, contact);
+                }
+                let known = world.run_until(Duration::from_secs(limit), |world| all_see(world, newcomers.end));
+                assert!(known.is_some(), "{newcomers:?}");
+            }
         });
     }
 }
