@@ -31,7 +31,7 @@ mod tests {
     }
 
     #[test]
-    fn it_goes_on_and_counts_what_the_kernel_counts() {
+    fn it_continues_and_counts_what_the_kernel_counts() {
         let uptime = fs_err::read_to_string("/proc/uptime").unwrap();
         let seconds: f64 = uptime.split_whitespace().next().unwrap().parse().unwrap();
         let now = since_boot().unwrap();

@@ -10,13 +10,13 @@ use std::os::fd::{AsRawFd as _, BorrowedFd, FromRawFd as _, OwnedFd, RawFd};
 use nix::sys::signal::{SigSet, SigmaskHow, pthread_sigmask};
 use nix::unistd::Pid;
 
+use crate::SEARCH_PATH;
 use crate::session::{Session, SessionError, Stage, Steps};
 
 /// The child makes only about a dozen system calls on this stack.
 const STACK_BYTES: usize = 128 * 1024;
 /// From linux/sched.h; the constant in the libc crate has too few bits.
 const CLONE_INTO_CGROUP: u64 = 0x2_0000_0000;
-const SEARCH_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// The program to start, and its environment.
 #[derive(Debug)]

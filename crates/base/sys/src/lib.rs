@@ -21,3 +21,6 @@ pub mod sysctl;
 pub mod terminal;
 pub mod user;
 pub mod watchdog;
+
+/// The `PATH` for programs that do not inherit one.
+pub const SEARCH_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";

@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn the_program_goes_on() {
+    fn the_program_continues() {
         forget_start().unwrap();
         assert_eq!(format!("{}", 6 * 7), "42");
     }

@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_machine_s_own_namespace_is_told_from_others() {
+    fn the_host_namespace_is_distinguished_from_others() {
         assert!(is_of_machine("         0          0 4294967295\n"));
         assert!(!is_of_machine("         0       1000          1\n"));
         assert!(!is_of_machine("0 1000 1\n1 100000 65536\n"));

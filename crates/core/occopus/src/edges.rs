@@ -167,43 +167,19 @@ fn attributes(field: &Field<'_>, out: &mut Findings) -> Option<(String, String)>
     {
         return Some((source.to_owned(), destination.to_owned()));
     }
-    field.wrong("a pair of attributes", "write `[ source, destination ]`, both as texts", out);
+    field.wrong("a pair of attributes", "write `[ source, destination ]`, both as strings", out);
     None
 }
 
-/// Reports circular dependencies. Depth-first search; an edge that leads back to a node on the current path closes a cycle.
-/// Each cycle is reported with its edges.
-pub(crate) fn circles(nodes: &[NodeEntry], edges: &[Edge], index: &Index, out: &mut Findings) {
-    let mut done = vec![false; nodes.len()];
-    // The positions of nodes on the current path.
-    let mut places = vec![None; nodes.len()];
-    for start in 0..nodes.len() {
-        if done[start] {
-            continue;
-        }
-        // The current path: each node with the number of its edges that were followed.
-        let mut way: Vec<(usize, usize)> = vec![(start, 0)];
-        places[start] = Some(0);
-        while let Some((from, followed)) = way.last_mut() {
-            let from = *from;
-            let Some(edge) = index.needs[from].get(*followed).map(|at| &edges[*at]) else {
-                (done[from], places[from]) = (true, None);
-                way.pop();
-                continue;
-            };
-            *followed += 1;
-            if let Some(first) = places[edge.dependee] {
-                let steps = way[first..].iter().map(|(at, followed)| &edges[index.needs[*at][followed - 1]]);
-                out.push(circle(nodes, &steps.collect::<Vec<_>>()));
-            } else if !done[edge.dependee] {
-                places[edge.dependee] = Some(way.len());
-                way.push((edge.dependee, 0));
-            }
-        }
+/// Reports circular dependencies, each with its edges.
+pub(crate) fn report_cycles(nodes: &[NodeEntry], edges: &[Edge], index: &Index, out: &mut Findings) {
+    let graph = index.needs.iter().map(|needs| needs.iter().map(|at| (&edges[*at], edges[*at].dependee)).collect());
+    for steps in muster_spec::find_cycles(&graph.collect::<Vec<_>>()) {
+        out.push(cycle_error(nodes, &steps));
     }
 }
 
-fn circle(nodes: &[NodeEntry], steps: &[&Edge]) -> Diagnostic {
+fn cycle_error(nodes: &[NodeEntry], steps: &[&Edge]) -> Diagnostic {
     let name = |index: usize| nodes[index].name.value.as_str();
     let step = |index: usize| {
         let edge = steps[index];

@@ -51,7 +51,7 @@ fn infrastructure(tree: &Tree, out: &mut Findings) -> Option<Infrastructure> {
     let nodes = nodes(&mut map, out);
     let edges = edges::read(&mut map, &nodes, out);
     let index = Index::new(&nodes, &edges);
-    edges::circles(&nodes, &edges, &index, out);
+    edges::report_cycles(&nodes, &edges, &index, out);
     map.finish(out);
     let unnamed = Spanned { value: "unnamed".to_owned(), span: tree.span };
     Some(Infrastructure { span: tree.span, name: name.unwrap_or(unnamed), user, variables, nodes, edges, index })
@@ -63,10 +63,10 @@ fn host_name(field: &Field<'_>, what: &str, out: &mut Findings) -> Option<Spanne
     let text = field.scalar("a name", HINT, out)?.text.as_str();
     let bad = text.chars().find(|c| !(c.is_ascii_alphanumeric() || *c == '-'));
     let message = match bad {
-        Some(c) => format!("the name of {what} cannot hold `{c}`, as `{text}` does"),
+        Some(c) => format!("the name of {what} cannot contain `{c}`: `{text}`"),
         None if text.is_empty() => format!("the name of {what} is empty"),
         None if text.len() > NAME_BYTES_MAX => {
-            format!("the name of {what} has {} characters; at most {NAME_BYTES_MAX} are taken", text.len())
+            format!("the name of {what} has {} characters; the limit is {NAME_BYTES_MAX}", text.len())
         }
         None => return Some(Spanned { value: text.to_owned(), span: field.tree.span }),
     };
@@ -95,7 +95,7 @@ fn nodes(map: &mut MapReader<'_>, out: &mut Findings) -> Vec<NodeEntry> {
     };
     if field.tree.is_null() || field.tree.as_seq().is_some_and(<[Tree]>::is_empty) {
         let found = Diagnostic::error(codes::GROUPS_NONE, "the infrastructure describes no node", HINT);
-        out.push(found.at(field.tree.span, "nothing in it"));
+        out.push(found.at(field.tree.span, "empty"));
         return Vec::new();
     }
     let nodes: Vec<NodeEntry> = field.items(false, out).iter().filter_map(|item| node(item, out)).collect();

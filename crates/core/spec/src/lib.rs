@@ -25,7 +25,7 @@ pub use model::{
     GroupSpec, HealingSpec, HealthSpec, HostSpec, Lifetime, MountSpec, MysqlDatabase, OnFailure, OutsideSpec,
     Population, PublishSpec, RecipeRef, ScaleSpec, SecretSource, SecretSpec, SizeSpec, Variant, WorkerSpec,
 };
-pub use needs::check_needs;
+pub use needs::{check_needs, find_cycles};
 pub use schema::{SchemaContext, port_schema, schema};
 pub use section::{KnownSection, Section, add_sections};
 pub use values::is_memory;

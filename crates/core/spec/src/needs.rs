@@ -17,7 +17,7 @@ pub fn check_needs(groups: &[GroupSpec]) -> Vec<Diagnostic> {
 
 pub(crate) fn check(groups: &[GroupSpec], out: &mut Findings) {
     unknown(groups, out);
-    circles(groups, out);
+    report_cycles(groups, out);
 }
 
 fn unknown(groups: &[GroupSpec], out: &mut Findings) {
@@ -40,34 +40,50 @@ fn unknown(groups: &[GroupSpec], out: &mut Findings) {
     }
 }
 
-/// Depth-first search: a need that leads back to a group on the current path closes a circle. Each circle is reported
-/// once, with all its steps.
-fn circles(groups: &[GroupSpec], out: &mut Findings) {
+/// Reports each cycle once, with all its steps.
+fn report_cycles(groups: &[GroupSpec], out: &mut Findings) {
     let index: BTreeMap<&str, usize> = groups.iter().enumerate().map(|(at, group)| (group.name.as_str(), at)).collect();
-    let mut done = vec![false; groups.len()];
-    for start in 0..groups.len() {
-        // The current path: each group with the index of its next need.
-        let mut way: Vec<(usize, usize)> = if done[start] { Vec::new() } else { vec![(start, 0)] };
-        while let Some((at, next)) = way.last_mut() {
-            let Some(need) = groups[*at].needs.get(*next) else {
-                done[*at] = true;
-                way.pop();
-                continue;
-            };
-            *next += 1;
-            let Some(&target) = index.get(need.value.as_str()) else { continue };
-            if let Some(from) = way.iter().position(|(at, _)| *at == target) {
-                let steps: Vec<(&GroupName, &Spanned<GroupName>)> =
-                    way[from..].iter().map(|(at, next)| (&groups[*at].name, &groups[*at].needs[next - 1])).collect();
-                out.push(circle(&steps));
-            } else if !done[target] {
-                way.push((target, 0));
-            }
-        }
+    let edges = groups.iter().map(|group| {
+        group.needs.iter().filter_map(|need| Some(((&group.name, need), *index.get(need.value.as_str())?))).collect()
+    });
+    for steps in find_cycles(&edges.collect::<Vec<_>>()) {
+        out.push(cycle_error(&steps));
     }
 }
 
-fn circle(steps: &[(&GroupName, &Spanned<GroupName>)]) -> Diagnostic {
+/// Finds cycles in a directed graph, each as its edges in order. `edges[node]` lists the edges that leave a node, with
+/// their targets. Depth-first search: an edge that leads back to a node on the current path closes a cycle.
+pub fn find_cycles<E: Copy>(edges: &[Vec<(E, usize)>]) -> Vec<Vec<E>> {
+    let mut cycles = Vec::new();
+    let mut done = vec![false; edges.len()];
+    let mut position_on_path: Vec<Option<usize>> = vec![None; edges.len()];
+    for start in 0..edges.len() {
+        if done[start] {
+            continue;
+        }
+        // Each node with the number of its edges that were followed.
+        let mut path: Vec<(usize, usize)> = vec![(start, 0)];
+        position_on_path[start] = Some(0);
+        while let Some((node, followed)) = path.last_mut() {
+            let Some(&(_, target)) = edges[*node].get(*followed) else {
+                done[*node] = true;
+                position_on_path[*node] = None;
+                path.pop();
+                continue;
+            };
+            *followed += 1;
+            if let Some(first) = position_on_path[target] {
+                cycles.push(path[first..].iter().map(|&(node, followed)| edges[node][followed - 1].0).collect());
+            } else if !done[target] {
+                position_on_path[target] = Some(path.len());
+                path.push((target, 0));
+            }
+        }
+    }
+    cycles
+}
+
+fn cycle_error(steps: &[(&GroupName, &Spanned<GroupName>)]) -> Diagnostic {
     let (first, need) = steps[0];
     if steps.len() == 1 {
         let message = format!("the group `{first}` needs itself");

@@ -1,6 +1,6 @@
 //! `muster nodes`: expands, folds and counts node sets.
 
-use std::io::{IsTerminal as _, Read as _};
+use std::io::IsTerminal as _;
 
 use muster_api::Permission;
 use muster_cluster::context::Context;
@@ -160,11 +160,9 @@ fn from_input() -> Result<String, Failure> {
         let hint = "give them as arguments, as in `muster nodes fold web-1 web-2`, or pipe a list into the command";
         return Err(Failure::usage("no node set given", hint));
     }
-    let mut text = String::new();
-    input.take(INPUT_BYTES_MAX + 1).read_to_string(&mut text)?;
-    if text.len() as u64 > INPUT_BYTES_MAX {
+    let Some(bytes) = muster_stdx::read_at_most(input, INPUT_BYTES_MAX)? else {
         let message = format!("the list on standard input is longer than {} MiB", INPUT_BYTES_MAX >> 20);
         return Err(Failure::usage(message, "split it into smaller lists"));
-    }
-    Ok(text)
+    };
+    Ok(std::io::read_to_string(bytes.as_slice())?)
 }

@@ -1,6 +1,6 @@
 //! Runs programs on this machine that a cluster file names.
 
-use std::io::{ErrorKind, Read as _};
+use std::io::ErrorKind;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
@@ -31,26 +31,23 @@ pub fn output(words: &[&str], folder: Option<&Path>) -> Result<String, String> {
     let group = Pid::from_raw(i32::try_from(child.id()).map_err(|error| error.to_string())?);
     let (sender, ended) = mpsc::sync_channel(1);
     let reader = thread::spawn(move || {
-        let mut bytes = Vec::new();
         let stdout = child.stdout.take().expect("it was asked for");
-        let read = stdout.take(OUTPUT_BYTES_MAX + 1).read_to_end(&mut bytes);
-        if bytes.len() as u64 > OUTPUT_BYTES_MAX {
+        let read = muster_stdx::read_at_most(stdout, OUTPUT_BYTES_MAX);
+        if matches!(read, Ok(None)) {
             killpg(group, Signal::SIGKILL).ok();
         }
         // After a timeout nobody receives this.
-        sender.send(read.and_then(|_| child.wait()).map(|status| (status, bytes))).ok();
+        sender.send(read.and_then(|bytes| Ok((child.wait()?, bytes)))).ok();
     });
     let ended = ended.recv_timeout(TIME_MAX);
     if ended.is_err() {
         killpg(group, Signal::SIGKILL).ok();
     }
     reader.join().map_err(|_| "cannot wait for its end".to_owned())?;
-    let ended: std::io::Result<(ExitStatus, Vec<u8>)> =
+    let ended: std::io::Result<(ExitStatus, Option<Vec<u8>>)> =
         ended.map_err(|_| format!("it did not finish within {} s", TIME_MAX.as_secs()))?;
     let (status, bytes) = ended.map_err(|error| error.to_string())?;
-    if bytes.len() as u64 > OUTPUT_BYTES_MAX {
-        return Err(format!("its output is larger than {} KiB", OUTPUT_BYTES_MAX >> 10));
-    }
+    let bytes = bytes.ok_or_else(|| format!("its output is larger than {} KiB", OUTPUT_BYTES_MAX >> 10))?;
     if !status.success() {
         return Err(format!("it failed with {status}"));
     }

@@ -7,6 +7,7 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 
 use muster_api::LogStream;
+use muster_sys::SEARCH_PATH;
 use muster_sys::session::Session;
 
 use super::log::Writer;
@@ -21,9 +22,6 @@ use crate::exec::{Descriptor, Process, exit_code};
 const READ_BYTES: usize = 4 << 10;
 /// Capacity of a pipe.
 const PIPE_BYTES: usize = 64 << 10;
-
-/// The search path for programs; the `PATH` of the node is not used.
-pub(super) const SEARCH_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// The log of the running step; followers are notified of each change.
 #[derive(Debug)]

@@ -1,4 +1,4 @@
-//! Runs a program of a bake: logs its output, reports progress, and finds the cause if it fails.
+//! Runs a program of an image build: logs its output, reports progress, and finds the cause if it fails.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -8,6 +8,7 @@ use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
 
 use muster_provider::BakeProgress;
+use muster_sys::SEARCH_PATH;
 
 use crate::image::order::Order;
 use crate::image::output::{Follower, cause};
@@ -19,7 +20,6 @@ const SILENCE_MAX: Duration = Duration::from_mins(15);
 const LAST_LINES_TIMEOUT: Duration = Duration::from_secs(1);
 const LINE_BYTES_MAX: u64 = 64 << 10;
 const LINES_WAITING_MAX: usize = 256;
-const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 pub(crate) struct Runner<'a> {
     order: &'a Order,
@@ -51,7 +51,12 @@ impl<'a> Runner<'a> {
         let mut child = Command::new(program)
             .args(arguments)
             .env_clear()
-            .envs([("PATH", PATH), ("LC_ALL", "C.UTF-8"), ("HOME", "/root"), ("DEBIAN_FRONTEND", "noninteractive")])
+            .envs([
+                ("PATH", SEARCH_PATH),
+                ("LC_ALL", "C.UTF-8"),
+                ("HOME", "/root"),
+                ("DEBIAN_FRONTEND", "noninteractive"),
+            ])
             .envs(self.order.environment.iter().cloned())
             .envs(environment.iter().copied())
             .stdin(Stdio::null())

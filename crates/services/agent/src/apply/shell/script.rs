@@ -8,10 +8,10 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::process::Command;
 
+use muster_sys::SEARCH_PATH;
 use muster_types::NodeName;
 
 use super::programs;
-use crate::apply::subprocess::SEARCH_PATH;
 
 /// The shell that runs commands.
 pub(crate) const SHELL: &str = "/bin/sh";

@@ -3,11 +3,12 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use muster_sys::SEARCH_PATH;
 use muster_types::NodeName;
 
 use crate::apply::journal::Memo;
 use crate::apply::limit::Limit;
-use crate::apply::subprocess::{Output, SEARCH_PATH, StepLog};
+use crate::apply::subprocess::{Output, StepLog};
 
 /// The node, or in tests a folder in its place.
 #[derive(Debug, Clone)]
