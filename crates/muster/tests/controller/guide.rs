@@ -1,46 +1,44 @@
 //! Pages whose commands need nothing but sandbox nodes and a controller: every command does what the page says.
 
-use std::process::Command;
-
-use muster_testkit::guide::{blocks, missing};
+use muster_testkit::guide::{blocks, missing, shell};
 use muster_testkit::{Output, Running, Sandbox, can_make_nodes, wait_for};
 use nix::sys::signal::Signal;
 
 use crate::{LINE_TIMEOUT, sandbox};
 
-/// The controller's address in the pages. Each test uses a free port.
-const ADDRESS: &str = "127.0.0.1:7377";
+/// The addresses of the controller and of the Occopus interface in the pages. Each test uses a free port.
+const ADDRESSES: [&str; 2] = ["127.0.0.1:7377", "127.0.0.1:5000"];
 
-/// Runs commands in the folder of the cluster file, with `muster` on the path.
-fn shell(place: &Sandbox, commands: &str) -> Running {
-    let program = place.program().parent().unwrap().display().to_string();
-    let like = place.command::<&str>(&[]);
-    let environment = like.get_envs().filter_map(|(name, value)| Some((name, value?)));
-    let mut bash = Command::new("bash");
-    bash.args(["-euo", "pipefail", "-c", commands]).current_dir(place.work()).env_clear().envs(environment);
-    bash.env("PATH", format!("{program}:{}", std::env::var("PATH").unwrap()));
-    Running::start(bash)
-}
-
-/// Starts a program that the page runs in a terminal of its own, and waits until it prints what the page shows.
-fn start(place: &Sandbox, command: &str, promised: &str) -> Running {
+/// Starts a program that the page runs in a terminal of its own, and waits until it prints what the page shows. Returns it
+/// with the address at which it listens, if any.
+fn start(place: &Sandbox, command: &str, promised: &str) -> (Running, Option<String>) {
+    if command.contains("--occopus") {
+        let mut running = shell(place, &format!("exec {}", command.replace("--occopus", "--occopus=127.0.0.1:0")));
+        // Occopus logs to standard output.
+        let line = running.wait_line(LINE_TIMEOUT, |line| line.contains("Running on")).unwrap();
+        return (running, address(&line));
+    }
     let command = command.replace("muster serve", "muster serve --listen 127.0.0.1:0");
     let running = shell(place, &format!("exec {command}"));
     // The port is not the one of the page.
-    let promised = promised.replace(ADDRESS, "").replace("https://", "");
+    let promised = with_address(promised, "").replace("https://", "");
     wait_for(&format!("{promised}from {command}"), LINE_TIMEOUT, || {
         let (command, stdout, stderr) = (command.clone(), String::new(), running.stderr());
         let printed = Output { command, code: 0, stdout, stderr, elapsed: running.elapsed() };
         missing(&promised, &printed).is_none().then_some(())
     });
-    running
+    let address = address(&running.stderr());
+    (running, address)
 }
 
-/// The address in the controller's messages.
-fn address(controller: &Running) -> Option<String> {
-    let printed = controller.stderr();
-    let (_, rest) = printed.split_once("https://")?;
-    rest.split([';', '\n']).next().map(str::to_owned)
+/// The address of the first URL in a server's messages.
+fn address(printed: &str) -> Option<String> {
+    let (_, rest) = printed.split_once("://")?;
+    rest.split([';', '/', '\n']).next().map(str::to_owned)
+}
+
+fn with_address(text: &str, address: &str) -> String {
+    ADDRESSES.iter().fold(text.to_owned(), |text, in_page| text.replace(in_page, address))
 }
 
 /// Runs all commands of a page, and returns their number. Blocks of other kinds are examples.
@@ -48,11 +46,11 @@ fn follow(page: &str, place: &Sandbox) -> usize {
     let page = fs_err::read_to_string(format!("{}/../../{page}", env!("CARGO_MANIFEST_DIR"))).unwrap();
     let blocks = blocks(&page);
     let mut in_terminals = Vec::new();
-    let mut controller = ADDRESS.to_owned();
+    let mut controller = ADDRESSES[0].to_owned();
     let mut ran = 0;
     for (at, block) in blocks.iter().enumerate() {
         let promised = blocks.get(at + 1).filter(|next| next.info == ["text"]).map_or("", |next| next.text.as_str());
-        let commands = block.text.replace(ADDRESS, &controller);
+        let commands = with_address(&block.text, &controller);
         match block.info.as_slice() {
             ["yaml", file] => drop(place.write(file.strip_prefix("file=").unwrap(), &block.text)),
             ["sh"] => {
@@ -67,8 +65,8 @@ fn follow(page: &str, place: &Sandbox) -> usize {
                 ran += 1;
             }
             ["sh", "terminal"] => {
-                let running = start(place, &commands, promised);
-                controller = address(&running).unwrap_or(controller);
+                let (running, address) = start(place, &commands, promised);
+                controller = address.unwrap_or(controller);
                 in_terminals.push(running);
             }
             _ => {}
@@ -107,6 +105,11 @@ fn the_commands_of_the_guide_to_the_controller_work() {
 }
 
 #[test]
+fn the_commands_of_the_guide_to_cluster_files_work() {
+    assert!(follow("docs/guides/cluster-files.md", &sandbox()) > 2);
+}
+
+#[test]
 fn the_commands_of_the_guide_to_tasks_work() {
     if can_make_nodes() {
         assert!(follow("docs/guides/tasks.md", &sandbox()) > 2);
@@ -133,6 +136,6 @@ fn the_commands_of_the_guide_to_occopus_work() {
         let files = ["infra-ping.yaml", "nodes/node_definitions.yaml", "nodes/cloud_init_ping_sender.yaml"];
         let files = files.map(|file| (format!("occopus/ping/{file}"), format!("ping/{file}")));
         let files = files.each_ref().map(|(path, copy)| (path.as_str(), copy.as_str()));
-        assert!(follow("docs/guides/occopus.md", &with_examples(&files)) > 3);
+        assert!(follow("docs/guides/occopus.md", &with_examples(&files)) > 5);
     }
 }
