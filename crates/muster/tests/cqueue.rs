@@ -302,6 +302,6 @@ fn killed_servers_lose_no_task_and_run_none_twice_at_once() {
         figure(&format!("{what}_killed"), number);
     }
     figure("runs_repeated_after_a_loss", runs.iter().sum::<u64>() - runs.len() as u64);
-    figure("runs_at_once_of_one_task", 1);
+    figure("most_concurrent_runs_of_one_task", 1);
     place.end();
 }

@@ -84,7 +84,7 @@ mod size {
     }
 
     #[test]
-    fn a_process_that_is_ended_for_lack_of_memory_is_told() {
+    fn a_process_that_is_ended_for_lack_of_memory_is_reported() {
         if !can_make_nodes() {
             return;
         }
@@ -116,7 +116,7 @@ mod nodes {
     }
 
     #[test]
-    fn older_agents_go_on_working_and_are_upgraded_one_after_the_other() {
+    fn older_agents_continue_working_and_are_upgraded_one_after_the_other() {
         if !can_make_nodes() {
             return;
         }
@@ -142,7 +142,7 @@ mod nodes {
     }
 
     #[test]
-    fn what_nodes_are_busy_with_is_shown_and_silence_is_told() {
+    fn what_nodes_are_busy_with_is_shown_and_silence_is_reported() {
         if !can_make_nodes() {
             return;
         }
@@ -242,7 +242,7 @@ mod plans {
     use super::*;
 
     #[test]
-    fn what_drifts_is_told_and_put_back_and_a_kept_plan_holds_only_while_nothing_moves() {
+    fn what_drifts_is_reported_and_repaired_and_a_kept_plan_holds_only_while_nothing_moves() {
         if !can_make_nodes() {
             return;
         }

@@ -148,7 +148,7 @@ fn assert_state(place: &Sandbox, wanted: &[(String, String, String)], told: &str
 }
 
 #[test]
-fn kill_up_anywhere_and_up_goes_on() {
+fn kill_up_anywhere_and_up_continues() {
     if !can_make_nodes() {
         return;
     }
@@ -172,7 +172,7 @@ fn kill_up_anywhere_and_up_goes_on() {
 }
 
 #[test]
-fn kill_down_anywhere_and_down_goes_on() {
+fn kill_down_anywhere_and_down_continues() {
     if !can_make_nodes() {
         return;
     }
@@ -198,7 +198,7 @@ fn kill_down_anywhere_and_down_goes_on() {
 }
 
 #[test]
-fn kill_scale_anywhere_and_scale_goes_on() {
+fn kill_scale_anywhere_and_scale_continues() {
     if !can_make_nodes() {
         return;
     }
@@ -230,7 +230,7 @@ fn kill_scale_anywhere_and_scale_goes_on() {
 }
 
 #[test]
-fn kill_a_replacement_anywhere_and_up_goes_on() {
+fn kill_a_replacement_anywhere_and_up_continues() {
     if !can_make_nodes() {
         return;
     }

@@ -108,7 +108,7 @@ fn programs_on_nodes_take_orders_of_operators_and_answer() {
 }
 
 #[test]
-fn what_peers_say_of_a_node_is_told_and_members_find_together_again() {
+fn peer_reports_are_shown_and_members_reconnect() {
     if !can_make_nodes() {
         return;
     }

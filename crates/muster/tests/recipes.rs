@@ -156,7 +156,7 @@ mod cluster_files {
     }
 
     #[test]
-    fn what_is_no_cluster_file_at_all_is_told_by_its_name() {
+    fn what_is_no_cluster_file_at_all_is_reported_by_its_name() {
         let place = sandbox();
         fs_err::File::create(place.work().join("huge.yaml")).unwrap().set_len(100 << 20).unwrap();
         fs_err::write(place.work().join("latin.yaml"), b"cluster: caf\xe9\n").unwrap();
@@ -197,7 +197,7 @@ mod cluster_files {
     }
 
     #[test]
-    fn secrets_are_brought_kept_and_shown_to_nobody() {
+    fn secrets_are_delivered_stored_and_never_shown() {
         let place = sandbox();
         place.write("cluster.yaml", SECRETS);
         // Read-only commands need none of the secrets, and run nothing.

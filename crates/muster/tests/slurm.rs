@@ -194,7 +194,7 @@ groups:
     }
 
     #[test]
-    fn a_cluster_that_breaks_is_mended_works_grows_and_shrinks_under_its_jobs() {
+    fn a_cluster_that_breaks_is_repaired_works_grows_and_shrinks_under_its_jobs() {
         if !can_make_debian_nodes() {
             return;
         }

@@ -1,4 +1,4 @@
-# Two kinds of node, of which one is told the other's address: muster up --provider local infra-ping.yaml
+# Two kinds of node, of which one gets the other's address: muster up --provider local infra-ping.yaml
 infra_name: ping
 user_id: somebody@example.org
 

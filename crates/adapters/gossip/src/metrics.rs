@@ -81,22 +81,22 @@ impl Metrics {
     fn register(&mut self) {
         let registry = &mut self.registry;
         registry.register("members", "Members by status", self.members.clone());
-        registry.register("queue_depth", "Messages that wait to be told", self.queues.clone());
-        registry.register("health_score", "0 if all is well: how much this member doubts itself", self.health.clone());
+        registry.register("queue_depth", "Messages waiting to be sent", self.queues.clone());
+        registry.register("health_score", "Local health score of this member; 0 is healthy", self.health.clone());
         registry.register("lamport_time", "Lamport times", self.times.clone());
         registry.register("packets", "Packets since the start, by direction", self.packets.clone());
         registry.register("packets_bytes_sent", "Bytes sent in packets", self.sent_bytes.clone());
         registry.register("member_changes", "Changes of members by kind", self.changes.clone());
-        registry.register("warnings", "What went wrong, by kind", self.warnings.clone());
-        registry.register("user_events", "User events that came here", self.events.clone());
-        registry.register("queries", "Queries that came here", self.queries.clone());
-        registry.register("events_lost", "Events that were dropped as nobody took them", self.lost.clone());
+        registry.register("warnings", "Warnings by kind", self.warnings.clone());
+        registry.register("user_events", "User events received", self.events.clone());
+        registry.register("queries", "Queries received", self.queries.clone());
+        registry.register("events_lost", "Events dropped because their receiver was too slow", self.lost.clone());
+        registry.register("member_flaps", "Members that returned within a minute after a failure", self.flaps.clone());
         registry.register(
-            "member_flaps",
-            "Members that were back within a minute after they failed",
-            self.flaps.clone(),
+            "detection_seconds",
+            "Time from the first suspicion until a member is declared failed",
+            self.detection.clone(),
         );
-        registry.register("detection_seconds", "From the first suspicion to failed", self.detection.clone());
     }
 
     /// Renders the metrics in the text format of Prometheus.

@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_exact_is_nobody() {
+    fn inexact_names_identify_no_peer() {
         for bad in [
             "",
             "muster://",

@@ -85,7 +85,7 @@ fn many_at_once_make_one_ca_and_one_operator() {
 }
 
 #[test]
-fn a_crash_between_key_and_certificate_is_mended() {
+fn a_crash_between_key_and_certificate_is_repaired() {
     let temporary = tempfile::tempdir().unwrap();
     let folder = temporary.path().join("pki");
     let before = open(temporary.path()).unwrap();
@@ -101,7 +101,7 @@ fn a_crash_between_key_and_certificate_is_mended() {
 }
 
 #[test]
-fn a_crash_between_the_operators_files_is_mended() {
+fn a_crash_between_the_operators_files_is_repaired() {
     let temporary = tempfile::tempdir().unwrap();
     let folder = temporary.path().join("pki");
     let authority = open(temporary.path()).unwrap();
@@ -162,7 +162,7 @@ fn files_that_do_not_belong_together_are_refused() {
 }
 
 #[test]
-fn an_operator_certificate_is_made_anew_near_its_end() {
+fn an_operator_certificate_is_recreated_near_its_end() {
     let temporary = tempfile::tempdir().unwrap();
     let authority = open(temporary.path()).unwrap();
     let now = Timestamp::now();
@@ -283,7 +283,7 @@ fn no_certificate_outlives_its_ca() {
 }
 
 #[test]
-fn a_ca_and_a_self_signed_certificate_are_nobody() {
+fn a_ca_and_a_self_signed_certificate_identify_no_peer() {
     let temporary = tempfile::tempdir().unwrap();
     let authority = open(temporary.path()).unwrap();
     assert_eq!(peer_identity(&der(authority.ca_pem())), None);

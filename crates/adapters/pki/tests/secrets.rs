@@ -73,7 +73,7 @@ fn several_at_once_make_one() {
 }
 
 #[test]
-fn a_damaged_file_is_told_without_what_is_in_it_and_never_replaced() {
+fn a_damaged_file_is_reported_without_what_is_in_it_and_never_replaced() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("secrets.json");
     for text in ["{\"version\":1,\"secrets\":\"hush\"}", "{\"version\":1,\"secr", "{\"version\":2,\"secrets\":{}}"] {

@@ -40,8 +40,8 @@ impl Collector for QueueMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         let figures = self.0.lock();
         let gauges: [Figure<QueueStats, f64>; 3] = [
-            ("tasks_waiting", "Runs that wait, for whatever reason", |stats| number(stats.waiting)),
-            ("tasks_running", "Runs that workers hold", |stats| number(stats.running)),
+            ("tasks_waiting", "Waiting runs, for any reason", |stats| number(stats.waiting)),
+            ("tasks_running", "Runs assigned to workers", |stats| number(stats.running)),
             ("tasks_oldest_waiting_seconds", "Age of the longest-waiting task that could run", |stats| {
                 number(stats.oldest_waiting_ms) / 1000.0
             }),
@@ -53,10 +53,10 @@ impl Collector for QueueMetrics {
             }
         }
         let counters: [Figure<Totals, u64>; 4] = [
-            ("tasks_accepted", "Runs that were asked for", |totals| totals.accepted),
+            ("tasks_accepted", "Runs submitted", |totals| totals.accepted),
             ("tasks_succeeded", "Runs that succeeded", |totals| totals.succeeded),
-            ("tasks_failed", "Runs that failed for good", |totals| totals.failed),
-            ("tasks_retried", "Runs that were followed by another try", |totals| totals.retried),
+            ("tasks_failed", "Runs that failed and are not retried", |totals| totals.failed),
+            ("tasks_retried", "Runs that were retried", |totals| totals.retried),
         ];
         for (name, help, value) in counters {
             let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
@@ -66,7 +66,7 @@ impl Collector for QueueMetrics {
             }
         }
         let histograms: [(&str, &str, OfTotals); 2] = [
-            ("tasks_wait_seconds", "From acceptance to the first begin", |totals| &totals.waits),
+            ("tasks_wait_seconds", "Time from submission to the first start", |totals| &totals.waits),
             ("tasks_run_seconds", "How long runs took", |totals| &totals.durations),
         ];
         for (name, help, value) in histograms {
@@ -77,7 +77,7 @@ impl Collector for QueueMetrics {
         }
         let mut workers = encoder.encode_descriptor("workers", "Workers that are attached", None, MetricType::Gauge)?;
         workers.encode_gauge(&number(figures.workers as u64))?;
-        let help = "Results of runs that were given to others by then, and were refused";
+        let help = "Results rejected because the run had been assigned to another worker";
         let mut late = encoder.encode_descriptor("tasks_late_results", help, None, MetricType::Counter)?;
         late.encode_counter::<NoLabelSet, _, u64>(&figures.late_results, None)
     }

@@ -150,7 +150,7 @@ async fn after_another_boot_nothing_begins_before_old_leases_are_over() {
 }
 
 #[tokio::test]
-async fn a_worker_keeps_the_lease_that_it_was_told_when_the_next_start_has_a_shorter_one() {
+async fn a_worker_keeps_its_granted_lease_when_the_next_start_has_a_shorter_one() {
     let mut bench = Bench::new();
     bench.submit(vec![spec("true")]).await;
     let old = bench.worker().await;
@@ -244,7 +244,7 @@ async fn output_is_kept_once_however_often_it_comes() {
 }
 
 #[tokio::test]
-async fn nobody_speaks_for_another_ones_worker() {
+async fn a_client_cannot_act_for_the_worker_of_another() {
     let mut bench = Bench::new();
     bench.submit(vec![spec("x")]).await;
     let worker = bench.worker().await;
@@ -314,7 +314,7 @@ async fn schedules_submit_when_they_are_due() {
 }
 
 #[tokio::test]
-async fn an_order_about_many_tasks_holds_up_nobody_else() {
+async fn a_bulk_request_does_not_delay_others() {
     let bench = Bench::new();
     let all = bench.submit(vec![spec("true"); 12_000]).await;
     let is_cancelled = AtomicBool::new(false);

@@ -227,7 +227,7 @@ impl Store for SqliteStore {
 
     async fn generation(&self, cluster: &ClusterName) -> Result<Generation, StoreError> {
         let cluster = cluster.clone();
-        self.read("look at a lease", move |connection| lease::generation(connection, &cluster)).await
+        self.read("read a lease", move |connection| lease::generation(connection, &cluster)).await
     }
 
     async fn renew(&self, lease: &Lease, ttl_ms: u64) -> Result<Lease, StoreError> {

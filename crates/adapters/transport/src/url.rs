@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_closed_port_and_a_bad_url_are_told_apart() {
+    async fn a_closed_port_and_a_bad_url_are_distinguished() {
         // Bound but not listening: connections are refused, and no other process can get the port meanwhile.
         let deaf = TcpSocket::new_v4().unwrap();
         deaf.bind(SocketAddr::from(([127, 0, 0, 1], 0))).unwrap();

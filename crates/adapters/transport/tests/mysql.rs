@@ -94,7 +94,7 @@ async fn logins_are_taken_and_refused_as_the_server_says() {
 }
 
 #[tokio::test]
-async fn what_is_no_database_is_told_from_one() {
+async fn a_server_that_is_not_a_database_is_recognised() {
     for (answer, words) in [
         (&b"HTTP/1.1 400 Bad Request\r\n\r\n"[..], "not MySQL or MariaDB"),
         (b"\x05\x00\x00\x00hello", "not MySQL or MariaDB"),

@@ -1,4 +1,4 @@
-//! Lists the document of errors, and the types of lower crates that commands print as documents.
+//! Lists the JSON output types that belong to no single command, such as that of errors.
 
 use crate::output::{Document, outcome, printer};
 

@@ -1,4 +1,4 @@
-//! What commands share towards people and scripts: output, errors with hints and exit codes, prompts, paths.
+//! Provides the user interface that all commands share: output, errors with hints and exit codes, prompts, paths.
 
 pub mod confirm;
 pub mod documents;

@@ -1,4 +1,4 @@
-//! The controller that `muster serve` runs, assembled of its parts.
+//! Assembles and runs the controller of `muster serve`.
 
 mod clusters;
 pub mod commands;

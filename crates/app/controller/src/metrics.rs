@@ -38,11 +38,7 @@ impl Figures {
         let figures = Self::default();
         let registry = controller.metrics();
         registry.register("cluster_nodes", "Nodes of a cluster by their phase", figures.nodes.clone());
-        registry.register(
-            "heals",
-            "Nodes that were started, rebooted or replaced because they were gone",
-            figures.helps.clone(),
-        );
+        registry.register("heals", "Failed nodes that were started, rebooted or replaced", figures.helps.clone());
         figures
     }
 

@@ -299,7 +299,7 @@ proptest! {
 }
 
 #[test]
-fn tags_of_an_application_are_told_with_their_places() {
+fn tags_of_an_application_are_reported_with_their_places() {
     let mut sources = SourceMap::default();
     let text = "a: &X !include { url: b }\nc: [!include d, *X]\ne: !other f\n";
     let id = sources.add("t.yaml", text);

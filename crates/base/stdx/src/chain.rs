@@ -31,7 +31,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cause_is_told_once() {
+    fn a_cause_is_reported_once() {
         let inner = || io::Error::other("inner");
         assert_eq!(chain(&Fault::Plain(inner())), "outer: inner");
         assert_eq!(chain(&Fault::Repeating(inner())), "outer: inner");

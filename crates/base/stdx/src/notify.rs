@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sockets_of_both_kinds_are_told() {
+    fn sockets_of_both_kinds_are_identified() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("notify");
         let name = format!("muster-notify-{}", std::process::id());

@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_understood_is_said() {
+    fn invalid_input_is_reported() {
         for (word, value) in [
             ("{{.", "1"),
             ("{{.Name}}", "1"),

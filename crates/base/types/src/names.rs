@@ -16,7 +16,7 @@ pub enum NameError {
     Empty,
     #[error("`{name}` is longer than {NAME_BYTES_MAX} characters")]
     TooLong { name: String },
-    #[error("`{name}` holds `{character}`; names are made of letters, digits and inner dashes")]
+    #[error("`{name}` contains `{character}`; names consist of letters, digits and inner dashes")]
     Character { name: String, character: char },
 }
 

@@ -189,10 +189,10 @@ async fn purge(State(service): State<Service>, Path(id): Path<String>) -> Respon
 async fn metrics(State(service): State<Service>) -> impl axum::response::IntoResponse {
     let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
     let text = format!(
-        "# HELP muster_cqueue_tasks_accepted_total Tasks that came by CQueue's interface.\n\
+        "# HELP muster_cqueue_tasks_accepted_total Tasks submitted through the CQueue interface.\n\
          # TYPE muster_cqueue_tasks_accepted_total counter\n\
          muster_cqueue_tasks_accepted_total {}\n\
-         # HELP muster_cqueue_tasks_refused_total Tasks that the queue did not take.\n\
+         # HELP muster_cqueue_tasks_refused_total Tasks that the queue rejected.\n\
          # TYPE muster_cqueue_tasks_refused_total counter\n\
          muster_cqueue_tasks_refused_total {}\n",
         count(&service.counts.accepted),

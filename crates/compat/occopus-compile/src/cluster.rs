@@ -1,4 +1,4 @@
-//! What a compiled infrastructure has beyond a compiled cluster file.
+//! Holds the data that a compiled Occopus infrastructure needs in addition to that of a cluster file.
 
 use std::any::Any;
 use std::collections::BTreeMap;

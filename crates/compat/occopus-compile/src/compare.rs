@@ -29,7 +29,7 @@ pub fn differences(one: &Compiled, other: &Compiled) -> Vec<Difference> {
     for group in &one.spec.groups {
         match other.spec.group(&group.name) {
             Some(known) if known.population.bounds() == group.population.bounds() => {}
-            Some(_) => differ(group.name.as_str(), "how many nodes there may be".to_owned()),
+            Some(_) => differ(group.name.as_str(), "the number of nodes".to_owned()),
             None => differ(group.name.as_str(), "the group is missing".to_owned()),
         }
     }
@@ -42,7 +42,7 @@ pub fn differences(one: &Compiled, other: &Compiled) -> Vec<Difference> {
         }
         for (name, node) in &nodes {
             if others.get(name).is_some_and(|other| !alike(node, other)) {
-                differ(name.as_str(), "the machine, or what it waits for".to_owned());
+                differ(name.as_str(), "the machine, or its dependencies".to_owned());
             }
         }
         for turn in 0..2 {
@@ -96,7 +96,7 @@ fn rendered(one: Result<Rendered, RenderFault>, other: Result<Rendered, RenderFa
     let (one, other) = match (one, other) {
         (Ok(one), Ok(other)) => (one, other),
         (Err(_), Err(_)) => return None,
-        _ => return Some("only one of the files says what it is given".to_owned()),
+        _ => return Some("only one of the files configures it".to_owned()),
     };
     let document = match (read(&one.document), read(&other.document)) {
         (Some(one), Some(other)) => different(&one, &other, "").map(|path| format!("the document at `{path}`")),
@@ -111,7 +111,7 @@ fn rendered(one: Result<Rendered, RenderFault>, other: Result<Rendered, RenderFa
     };
     document
         .or_else(|| (checks(&one) != checks(&other)).then(|| "the checks on the node".to_owned()))
-        .or_else(|| (outside(&one) != outside(&other)).then(|| "the checks from outside".to_owned()))
+        .or_else(|| (outside(&one) != outside(&other)).then(|| "the external checks".to_owned()))
 }
 
 fn read(document: &str) -> Option<Tree> {

@@ -149,7 +149,7 @@ fn words(command: &Tree, out: &mut Vec<Diagnostic>) -> Option<Vec<String>> {
     let good = |words: &Vec<String>| words.first().is_some_and(|word| !word.is_empty() && !word.contains('='));
     let words = words.filter(good);
     if words.is_none() {
-        let hint = "write a list of words, such as [\"sh\", \"-c\", \"echo hello\"]; a text needs its quotes closed";
+        let hint = "write a list of words, such as [\"sh\", \"-c\", \"echo hello\"]; in a string, close all quotes";
         let found = Diagnostic::error(codes::READ_TYPE, "this cannot be run as the command of a container", hint);
         out.push(found.at(command.span, "not a command"));
     }

@@ -17,7 +17,7 @@ pub(crate) fn import(
     files: bool,
 ) -> (Option<Imported>, Vec<Diagnostic>) {
     let Some(parts) = compiled.occopus().cloned() else {
-        let message = "this is a cluster file already";
+        let message = "this is already a cluster file";
         let hint = "name an infrastructure description of Occopus, or its folder";
         return (None, vec![Diagnostic::error(codes::READ_TYPE, message, hint)]);
     };
@@ -32,7 +32,7 @@ pub(crate) fn import(
             && let Some(other) = rest.iter().find(|other| provider.is_none() || !alike(first, other))
         {
             let message = format!("the nodes of `{name}` alternate between {} implementations", ways.len());
-            let hint = "give the node a `filter` that one of them passes, or choose a provider with `--provider` if they \
+            let hint = "give the node a `filter` that matches one of them, or choose a provider with `--provider` if they \
                         differ in their resource sections alone: a cluster file makes a group in one way";
             let error = Diagnostic::error(codes::IMPORT_TEMPLATE, message, hint);
             found.push(error.at(node.name.span, "this node").related(other.span, "another implementation"));

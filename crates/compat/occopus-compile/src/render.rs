@@ -151,7 +151,7 @@ fn node_config(kind: Kind<'_>, name: &NodeName, resolved: Resolved, out: &mut Ve
 }
 
 fn run_here(command: &str, way: &Implementation) -> Diagnostic {
-    let message = format!("a template has this machine run `{command}` when the cluster is created");
+    let message = format!("a template runs `{command}` on this machine when the cluster is created");
     let hint = "it runs once, and its output is kept; commands that only read the file do not run it";
     Diagnostic::warning(codes::OCCOPUS_COMMAND, message, hint).at(way.span, "this implementation")
 }

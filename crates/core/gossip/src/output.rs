@@ -181,8 +181,8 @@ impl std::fmt::Display for Evidence {
         formatter.write_str("it did not answer our ping")?;
         match (self.without_answer, self.helpers) {
             (_, 0) => {}
-            (0, helpers) => write!(formatter, ", and of {helpers} others that were to ping it none said a word")?,
-            (silent, helpers) => write!(formatter, ", nor those of {silent} of {helpers} others")?,
+            (0, helpers) => write!(formatter, ", and none of the {helpers} members asked to ping it has replied")?,
+            (silent, helpers) => write!(formatter, ", nor the pings of {silent} of {helpers} other members")?,
         }
         match &self.stream {
             Some(reason) => write!(formatter, ", and by TCP: {reason}"),
@@ -212,7 +212,7 @@ pub enum Warning {
     Merge { peer: SocketAddr, reason: String },
     #[error("received a ping for {name} from {from}")]
     ForeignPing { from: SocketAddr, name: String },
-    #[error("{name} answers on streams but not to packets; is UDP blocked?")]
+    #[error("{name} answers by TCP but not by UDP; is UDP blocked?")]
     StreamOnly { name: String },
     #[error("{name} is suspected: {evidence}")]
     Suspected { name: String, evidence: Evidence },

@@ -241,7 +241,7 @@ impl Peers {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("node '{name}' speaks protocol version {current}, and not all others understand it: they do {min} to {max}")]
+#[error("node '{name}' uses protocol version {current}, but other members support only {min} to {max}")]
 pub(crate) struct VersionError {
     pub name: String,
     pub current: u8,

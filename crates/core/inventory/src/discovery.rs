@@ -67,14 +67,14 @@ fn read_folder(folder: &str, files: &dyn Files, inventory: &mut Inventory, depth
 
 fn text(path: &str, files: &dyn Files) -> Result<Option<String>, InventoryError> {
     let Some(bytes) = files.read(path) else { return Ok(None) };
-    String::from_utf8(bytes).map(Some).map_err(|_| InventoryError::new(path, None, "it is not a text in UTF-8"))
+    String::from_utf8(bytes).map(Some).map_err(|_| InventoryError::new(path, None, "it is not UTF-8"))
 }
 
 fn read_file(path: &str, files: &dyn Files, inventory: &mut Inventory) -> Result<(), InventoryError> {
     let text = text(path, files)?.ok_or_else(|| InventoryError::new(path, None, "there is no such file"))?;
     if text.starts_with("#!") {
         let message =
-            format!("it is a program: keep what it prints, as in `{path} --list > hosts.json`, and name that");
+            format!("it is a program: save its output, as in `{path} --list > hosts.json`, and use that file");
         return Err(InventoryError::new(path, None, message));
     }
     let ending = path.rsplit('/').next().and_then(|name| name.rsplit_once('.')).map(|(_, ending)| ending);

@@ -36,7 +36,7 @@ fn expand_ranges(pattern: &str) -> Result<Vec<String>, String> {
     let names = one_range(range)?;
     let tails = expand_ranges(tail)?;
     if names.len().saturating_mul(tails.len()) > HOSTS_MAX {
-        return Err(format!("`{pattern}` stands for more than {HOSTS_MAX} hosts"));
+        return Err(format!("`{pattern}` expands to more than {HOSTS_MAX} hosts"));
     }
     Ok(names.iter().flat_map(|name| tails.iter().map(move |tail| format!("{head}{name}{tail}"))).collect())
 }
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ports_are_told_from_addresses_and_ranges() {
+    fn ports_are_distinguished_from_addresses_and_ranges() {
         for (pattern, host, port) in [
             ("a:22", "a", Some(22)),
             ("e[3:4]", "e[3:4]", None),
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn slips_do_not_fill_the_memory() {
+    fn mistakes_do_not_exhaust_memory() {
         assert!(expand("n[1:100000000]").is_err());
         assert!(expand("n[1:9999][1:9999]").is_err());
         assert!(expand("n[5:1]").is_err());

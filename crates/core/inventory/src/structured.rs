@@ -20,7 +20,7 @@ pub(crate) fn parse(file: &str, text: &str) -> Result<Option<Tree>, InventoryErr
 
 pub(crate) fn read(file: &str, tree: &Tree, inventory: &mut Inventory) -> Result<(), InventoryError> {
     let wrong = |message: String| InventoryError::new(file, None, message);
-    let groups = tree.as_map().ok_or_else(|| wrong(format!("it holds {}, not groups", tree.kind())))?;
+    let groups = tree.as_map().ok_or_else(|| wrong(format!("it contains {} instead of groups", tree.kind())))?;
     let values = tree.get("_meta").and_then(|meta| meta.get("hostvars"));
     if values.is_some() {
         return printed(groups, values, inventory).map_err(wrong);
@@ -33,7 +33,8 @@ fn read_group(name: &str, tree: &Tree, inventory: &mut Inventory) -> Result<usiz
     if tree.is_null() {
         return Ok(group);
     }
-    let parts = tree.as_map().ok_or_else(|| format!("the group `{name}` holds {}, not a mapping", tree.kind()))?;
+    let parts =
+        tree.as_map().ok_or_else(|| format!("the group `{name}` must be a mapping, but it is {}", tree.kind()))?;
     for (key, part) in parts {
         match key.text.as_str() {
             "vars" => inventory.groups[group].own.extend(variables(part)),
@@ -73,7 +74,7 @@ fn printed(groups: &[(muster_doc::Key, Tree)], values: Option<&Tree>, inventory:
     for (name, tree) in groups {
         let group = inventory.group(&name.text);
         for host in tree.as_seq().or_else(|| tree.get("hosts")?.as_seq()).unwrap_or_default() {
-            let name = host.as_str().ok_or_else(|| format!("`{}` lists something that is no host", name.text))?;
+            let name = host.as_str().ok_or_else(|| format!("`{}` has an entry that is not a host name", name.text))?;
             inventory.host(name, group, None);
         }
         inventory.groups[group].own.extend(tree.get("vars").map(variables).unwrap_or_default());

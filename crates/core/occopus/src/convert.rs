@@ -143,9 +143,9 @@ fn group_name(node: &NodeEntry, out: &mut Vec<Diagnostic>) -> Option<GroupName> 
 fn named<T>(what: &str, name: Result<T, NameError>, given: &Spanned<String>, out: &mut Vec<Diagnostic>) -> Option<T> {
     name.map_err(|error| {
         let message = format!("`{}` cannot be the name of {what}: {error}", given.value);
-        let hint = "use letters, digits and dashes between them; nodes get a dash and a number on top, and 63 characters \
+        let hint = "use letters, digits and inner dashes; node names add a dash and a number, and 63 characters \
                     are the limit";
-        out.push(Diagnostic::error(codes::NAME, message, hint).at(given.span, "not a name here"));
+        out.push(Diagnostic::error(codes::NAME, message, hint).at(given.span, "invalid name"));
     })
     .ok()
 }

@@ -45,7 +45,7 @@ fn definition(key: &Key, tree: &Tree, out: &mut Findings) -> Option<Definition> 
     if items.is_empty() {
         let message = format!("{what} must be a list of implementations");
         let hint = "write each implementation as an item that starts with `- resource:`";
-        out.push(Diagnostic::error(codes::READ_TYPE, message, hint).at(tree.span, "not such a list"));
+        out.push(Diagnostic::error(codes::READ_TYPE, message, hint).at(tree.span, "not a list of implementations"));
     }
     let implementations = items.iter().filter_map(|tree| implementation(tree, &what, out)).collect();
     Some(Definition { name: Spanned { value: name.to_owned(), span: key.span }, implementations })
@@ -102,7 +102,7 @@ fn contextualisation(field: &Field<'_>, out: &mut Findings) -> Option<Contextual
             let template = tree.get("context_template")?;
             if template.as_seq().is_some() || template.is_null() {
                 let hint = "write the cloud-config below the key, or import it: `!yaml_import { url: file://path }`";
-                Field::new("context_template", template).wrong("a mapping or a text", hint, out);
+                Field::new("context_template", template).wrong("a mapping or a string", hint, out);
                 return None;
             }
             Some(Contextualisation::CloudInit { template: template.clone(), attributes: own("attributes") })

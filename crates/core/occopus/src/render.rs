@@ -250,7 +250,7 @@ impl<'a> Renderer<'a> {
             found.hint = format!("functions here are {}; filters are those of Jinja2", known.join(", "));
         }
         if found.hint.contains("`vars:`") {
-            "set it under `variables:`, or write `| default(\"…\")` behind it".clone_into(&mut found.hint);
+            "set it under `variables:`, or append `| default(\"…\")`".clone_into(&mut found.hint);
         }
     }
 

@@ -318,7 +318,7 @@ fn parsed(text: String, target: &Target<'_>, sources: &mut SourceMap, out: &mut 
     if !text.starts_with(CLOUD_CONFIG) || text.starts_with(ARCHIVE) {
         return Context::Text { text, cloud_config: None };
     }
-    let name = format!("what `{}` is given", target.entry().name.value);
+    let name = format!("the configuration of `{}`", target.entry().name.value);
     let (tree, found) = parse(sources, &name, &text);
     let mut tree = tree;
     for mut found in found {

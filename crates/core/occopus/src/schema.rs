@@ -92,7 +92,7 @@ fn value(field: &Field<'_>, kind: Kind, out: &mut Findings) {
     }
     match kind {
         Kind::Single => {
-            field.scalar("a single value", "write one value behind the key", out);
+            field.scalar("a single value", "write a single value after the key", out);
         }
         Kind::Bool => {
             bool::read(field, out);

@@ -54,10 +54,10 @@ pub(crate) fn read(name: GroupName, span: Span, tree: &Tree, context: &Context<'
         health::read_health(tree, out);
     }
     if !group.variants.is_empty() && group.candidates().next().is_none() {
-        let message = format!("no variant of `{}` passes its filter", group.name);
-        let hint = "give a variant the keys and values of `filter`, or loosen the filter";
+        let message = format!("no variant of `{}` matches its filter", group.name);
+        let hint = "give a variant the keys and values of `filter`, or relax the filter";
         let at = group.filter.as_ref().map_or(span, |filter| filter.span);
-        out.push(Diagnostic::error(codes::VARIANT_NONE, message, hint).at(at, "nothing passes this"));
+        out.push(Diagnostic::error(codes::VARIANT_NONE, message, hint).at(at, "nothing matches this"));
     }
     group
 }

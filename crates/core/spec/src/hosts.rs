@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn ports_are_told_from_sets_and_addresses() {
+    fn ports_are_distinguished_from_sets_and_addresses() {
         for (place, expected) in [
             ("a", ("a", None)),
             ("a:22", ("a", Some("22"))),

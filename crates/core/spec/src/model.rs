@@ -71,7 +71,7 @@ pub struct HealingSpec {
     pub off: bool,
     /// How long a node must not answer before it is healed, if no other source reports a problem.
     pub quarantine: Option<Duration>,
-    /// The same if its peers miss it, too.
+    /// How long a node must not answer before it is healed, if its peers also report it as failed.
     pub patience: Option<Duration>,
     /// How many nodes may get a new machine within an hour.
     pub replacements_per_hour: Option<u32>,

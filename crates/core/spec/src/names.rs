@@ -7,7 +7,7 @@ use muster_types::{ClusterName, GroupName, NameError};
 /// Leaves room for a dash and a number up to 99999 after the group's name.
 const GROUP_BYTES_MAX: usize = 57;
 
-const HINT: &str = "use letters, digits and dashes between them, as in `web` or `big-data`";
+const HINT: &str = "use letters, digits and inner dashes, as in `web` or `big-data`";
 
 pub(crate) fn cluster(field: &Field<'_>, out: &mut Findings) -> Option<Spanned<ClusterName>> {
     let text = text(field.tree, "cluster", out)?;

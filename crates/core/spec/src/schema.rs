@@ -230,7 +230,12 @@ fn healing() -> Value {
                 .defaults_to("5m")
                 .example("15m"),
         ),
-        ("patience", text("The same if its peers miss it, too").defaults_to("1m").example("2m")),
+        (
+            "patience",
+            text("How long a node must not answer before it is healed, if its peers also report it as failed")
+                .defaults_to("1m")
+                .example("2m"),
+        ),
         (
             "replacements_per_hour",
             number("How many nodes may get a new machine within an hour", 0).defaults_to(3).example(1),

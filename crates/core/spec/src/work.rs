@@ -48,7 +48,7 @@ pub(crate) fn scale(map: &mut MapReader<'_>, population: &mut Population, out: &
     if min == max {
         let message = "a group whose `count` is one number cannot scale";
         let hint = "give it a range, as in `count: 0..10`";
-        out.push(Diagnostic::error(codes::COUNT_RANGE, message, hint).at(field.tree.span, "no room to scale"));
+        out.push(Diagnostic::error(codes::COUNT_RANGE, message, hint).at(field.tree.span, "not a range"));
         return None;
     }
     Some(ScaleSpec { deadline, idle })

@@ -106,7 +106,7 @@ fn mistakes_do_not_hide_each_other() {
         [
             "M0307 2:11 there is no provider `clod`",
             "M0306 5:12 a count cannot go from 5 down to 1",
-            "M0206 7:21 1 bytes of memory are too little for a node",
+            "M0206 7:21 1 bytes of memory is not enough for a node",
             "M0205 8:14 `timeout` is not a duration: `never`",
             "M0203 9:5 the group `web` has no key `colour`",
             "M0305 12:5 a group cannot have both `count` and `hosts`",

@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_that_outlives_its_cluster_is_ended_and_told() {
+    fn a_process_that_outlives_its_cluster_is_ended_and_reported() {
         let sandbox = Sandbox::new("/usr/bin/tail");
         let running = sandbox.start(&["-f".as_ref(), sandbox.write("held", "").as_os_str()]);
         // A process has no command line for a moment while it executes its program.

@@ -230,8 +230,17 @@ fn table(figures: &[String]) -> String {
             None => rows.push((name, vec![value])),
         }
     }
-    let rows = rows.iter().map(|(name, values)| format!("| {name} | {} |\n", values.join(", ")));
+    let rows = rows.iter().map(|(name, values)| format!("| {} | {} |\n", label(name), values.join(", ")));
     format!("| figure | value |\n|---|---|\n{}", rows.collect::<Vec<_>>().concat())
+}
+
+/// The name of a result in words, with its unit in brackets.
+fn label(name: &str) -> String {
+    let words = name.replace(['-', '_'], " ");
+    match words.rsplit_once(' ') {
+        Some((what, unit @ ("ms" | "s"))) => format!("{what} ({unit})"),
+        _ => words,
+    }
 }
 
 /// The results from the output of the tests.
@@ -303,6 +312,6 @@ mod tests {
     #[test]
     fn results_of_the_same_name_share_a_row() {
         let figures = ["seed 7", "heal-s 21", "heal-s 23"].map(str::to_owned);
-        assert_eq!(table(&figures), "| figure | value |\n|---|---|\n| seed | 7 |\n| heal-s | 21, 23 |\n");
+        assert_eq!(table(&figures), "| figure | value |\n|---|---|\n| seed | 7 |\n| heal (s) | 21, 23 |\n");
     }
 }

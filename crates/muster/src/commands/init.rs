@@ -219,7 +219,7 @@ fn variables(recipe: &Recipe) -> Vec<String> {
 
 /// Whether the nodes need packages, which this machine may not have.
 fn software(recipe: &Recipe, role: Option<&str>) -> Result<bool, Failure> {
-    let Function { parts, .. } = recipe.function(role).map_err(|fault| Failure::usage(fault, "look at the recipe"))?;
+    let Function { parts, .. } = recipe.function(role).map_err(|fault| Failure::usage(fault, "correct the recipe"))?;
     Ok(parts.iter().any(|part| part.packages.is_some()))
 }
 

@@ -33,7 +33,7 @@ fn files_and_folders_reach_nodes_and_come_back() {
     place.muster(&["copy", "@web:/srv/www/index.html", "all"]).success();
     assert_eq!((read("all/web-1/index.html"), read("all/web-2/index.html")), ("first".into(), "changed\n".into()));
 
-    // What fails is told for each node, and changes nothing.
+    // Failures are reported for each node, and change nothing.
     let partly = place.muster(&["copy", "@web:/srv/www/one.conf", "half"]).exits(3);
     assert!(partly.stderr.contains("web-2: /srv/www/one.conf: no such file or folder"), "{partly}");
     assert_eq!(read("half/web-1/one.conf"), "one");

@@ -1,4 +1,4 @@
-//! Authentication, roles, and their end.
+//! Tests authentication, roles, and the revocation of access.
 
 use std::os::unix::net::UnixDatagram;
 
@@ -50,7 +50,7 @@ fn roles_are_given_and_taken_back() {
 }
 
 #[test]
-fn systemd_is_told_how_far_it_is() {
+fn systemd_is_notified_of_the_state() {
     let place = sandbox();
     let path = place.root().join("notify");
     let socket = UnixDatagram::bind(&path).unwrap();

@@ -125,7 +125,7 @@ async fn a_controller_that_is_cut_off_replaces_nothing() {
     let ids = |machines: &[Machine]| machines.iter().map(|machine| machine.id.clone()).collect::<Vec<_>>();
     assert_eq!(ids(&before), ids(&machines(&*provider).await));
     let runs = audit().lines().filter(|line| line.contains("(muster serve)")).count();
-    figure("runs_while_cut_off", runs);
+    figure("repairs_while_disconnected", runs);
     assert_eq!(runs, 0, "{}", audit());
     serving.end().success();
 }
@@ -169,6 +169,6 @@ async fn a_killed_compute_node_works_for_slurm_again() {
         place.muster(&["exec", "head-1", "--", "srun", "-w", &node, "hostname"]).success();
         wait_for("all nodes", HEALED_WITHIN, || ready(&place).then_some(()));
     }
-    figure("seconds_from_kill_to_idle_at_most", format!("{:.1}", slowest.as_secs_f64()));
+    figure("longest_time_from_kill_to_idle_s", format!("{:.1}", slowest.as_secs_f64()));
     serving.end().success();
 }

@@ -193,7 +193,7 @@ fn limit_files(pid: u32, bytes: &str) {
 }
 
 #[test]
-fn on_a_full_disk_tasks_can_be_looked_at_and_go_on() {
+fn on_a_full_disk_tasks_can_be_looked_at_and_continue() {
     let place = sandbox();
     let plain = place.command(&["serve", "--jsonl", "--listen", "127.0.0.1:0", "--task-lease", "4s"]);
     // Otherwise, the signal for exceeding the limit would kill the process.
@@ -310,7 +310,7 @@ fn killed_controllers_and_workers_lose_nothing_and_run_nothing_twice_at_once() {
     figure("tasks", items);
     figure("kills", kills);
     figure("runs_repeated_after_a_loss", runs - items);
-    figure("runs_at_once_of_one_item", 1);
+    figure("most_concurrent_runs_of_one_item", 1);
     for worker in workers {
         worker.signal(Signal::SIGTERM);
         worker.wait().success();

@@ -1,4 +1,4 @@
-//! Clusters that expire.
+//! Tests the expiry of clusters.
 
 use std::time::Duration;
 

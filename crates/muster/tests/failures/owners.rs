@@ -131,7 +131,7 @@ fn nodes_whose_folder_was_removed_by_hand_are_found_and_ended() {
 }
 
 #[test]
-fn a_process_that_was_stopped_past_its_lease_changes_nothing_when_it_goes_on() {
+fn a_process_that_was_stopped_past_its_lease_changes_nothing_when_it_continues() {
     if !can_make_nodes() {
         return;
     }

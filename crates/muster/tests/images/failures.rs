@@ -56,7 +56,7 @@ fn packages_that_cannot_be_had_or_installed_are_named() {
 }
 
 #[test]
-fn servers_that_do_not_answer_are_told_with_the_ways_out() {
+fn servers_that_do_not_answer_are_reported_with_the_ways_out() {
     let place = sandbox();
     let images = Images::empty();
     let mut command = place.command(&["image", "build", "--mirror", "http://127.0.0.1:9/debian"]);
@@ -79,7 +79,7 @@ fn in_namespace(place: &Sandbox, prepare: &str, command: &Command) -> Output {
 }
 
 #[test]
-fn a_full_disk_is_told_with_figures() {
+fn a_full_disk_is_reported_with_figures() {
     let place = sandbox();
     let id = base(&place);
     let images = Images::with_base(&id);
@@ -131,7 +131,7 @@ fn a_machine_that_is_short_of_memory_makes_layers_on_disk() {
 }
 
 #[test]
-fn what_a_base_needs_of_the_machine_is_told_first() {
+fn what_a_base_needs_of_the_machine_is_reported_first() {
     let place = sandbox();
     let images = Images::empty();
     let mut command = place.command(&["image", "build"]);

@@ -71,7 +71,7 @@ fn a_bake_that_is_cut_off_leaves_nothing_and_the_next_one_works() {
 }
 
 #[test]
-fn two_who_want_the_same_image_make_it_once() {
+fn two_commands_build_the_same_image_once() {
     let place = sandbox();
     let images = Images::with_base(&base(&place));
     let repository = Repository::new();
@@ -79,7 +79,7 @@ fn two_who_want_the_same_image_make_it_once() {
     let first = Running::start(bake(&place, &repository, &images, "muster-twice", true));
     let gate = wait_for("the script to hang", TIMEOUT, || gate(&images));
     let mut second = Running::start(bake(&place, &repository, &images, "muster-twice", false));
-    let waits = second.wait_line(TIMEOUT, |line| is_step(line, "another muster builds it: setting up 1 of 1"));
+    let waits = second.wait_line(TIMEOUT, |line| is_step(line, "another process is building it: setting up 1 of 1"));
     assert!(waits.is_some(), "{}", second.stderr());
     // Images are not removed while others are built.
     let mut prune = place.command(&["image", "prune", "--yes"]);

@@ -97,7 +97,7 @@ async fn a_node_under_systemd_cannot_change_the_machine_it_runs_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn reboots_and_a_power_off_from_inside_are_told_apart() {
+async fn reboots_and_a_power_off_from_inside_are_distinguished() {
     let Some(node) = node().await else { return };
     node.sh("echo kept > /srv/kept").await;
     for command in ["systemctl reboot", "reboot -f"] {
@@ -162,7 +162,7 @@ async fn the_console_has_what_systemd_and_the_agent_say_also_after_a_hangup() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_agent_that_ends_comes_back_and_what_it_started_goes_on() {
+async fn an_agent_that_ends_comes_back_and_what_it_started_continues() {
     let Some(node) = node().await else { return };
     let client = node.probe.joined(node.provider.dialer().as_ref(), &node.machine).await.unwrap();
     let before = client.status().await.unwrap().boot_id;
@@ -190,7 +190,7 @@ async fn an_agent_that_ends_comes_back_and_what_it_started_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_systemd_that_dies_is_told_with_the_console() {
+async fn a_systemd_that_dies_is_reported_with_the_console() {
     let Some(node) = node().await else { return };
     node.provider.stop(&node.machine.id).await.unwrap();
     let folder = node.upper().join("usr/lib/systemd");

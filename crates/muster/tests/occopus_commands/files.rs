@@ -114,7 +114,7 @@ fn a_replaced_node_is_known_by_its_new_address_and_nothing_is_left_in_the_end() 
 
 /// A command in a template runs once, and only if something is created.
 #[test]
-fn commands_of_templates_are_run_by_those_who_make_something() {
+fn commands_of_templates_run_only_when_something_is_created() {
     if !can_make_nodes() {
         return;
     }
@@ -132,7 +132,7 @@ fn commands_of_templates_are_run_by_those_who_make_something() {
         place.write("infra.yaml", "infra_name: asks\nuser_id: u\nnodes: [{ name: n, type: t, scaling: { min: 2 } }]\n");
     let file = file.to_str().unwrap();
     for looking in [["validate", "--provider", "local", file], ["plan", "--provider", "local", file]] {
-        assert!(place.muster(&looking).success().stderr.contains("has this machine run `sh "));
+        assert!(place.muster(&looking).success().stderr.contains("a template runs `sh "));
     }
     assert!(
         place
@@ -166,7 +166,7 @@ const DEFINITIONS: &str = r#"
 "#;
 
 #[test]
-fn commands_of_containers_run_follow_their_file_and_come_back_and_failures_are_told() {
+fn commands_of_containers_run_follow_their_file_and_come_back_and_failures_are_reported() {
     if !can_make_nodes() {
         return;
     }

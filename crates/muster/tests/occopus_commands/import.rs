@@ -36,7 +36,7 @@ fn a_set_becomes_a_cluster_file_that_asks_for_the_same() {
 }
 
 #[test]
-fn what_cannot_be_imported_is_told_with_its_place_and_nothing_is_written() {
+fn what_cannot_be_imported_is_reported_with_its_place_and_nothing_is_written() {
     let place = sandbox();
     place.write("infra.yaml", "infra_name: demo\nuser_id: me\nnodes: [ { name: a, type: t } ]\n");
     place.write(

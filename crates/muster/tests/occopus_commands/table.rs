@@ -17,7 +17,7 @@ fn called(place: &Sandbox, line: &str) -> Output {
 
 /// Command line → exit code, text on stdout, text on stderr.
 #[test]
-fn mistakes_are_told_as_occopus_tells_them_and_none_looks_like_success() {
+fn mistakes_are_reported_as_occopus_tells_them_and_none_looks_like_success() {
     let place = sandbox();
     place.write("infra.yaml", "infra_name: x\nuser_id: y\nnodes:\n  - { name: a, type: a_node }\n");
     place.write("cluster.yaml", "cluster: x\ngroups: { a: { count: 1 } }\n");

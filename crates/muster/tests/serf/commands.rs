@@ -268,7 +268,7 @@ fn agents_of_both_kinds_refuse_the_same() {
 }
 
 #[test]
-fn a_wrong_filter_is_told_with_the_right_one() {
+fn a_wrong_filter_is_reported_with_the_right_one() {
     if !real_is_there() {
         return;
     }

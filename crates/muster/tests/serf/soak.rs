@@ -38,7 +38,7 @@ fn knows(agent: &mut Running, members: usize) {
 }
 
 #[test]
-fn nobody_who_runs_is_taken_for_failed() {
+fn no_running_agent_is_declared_failed() {
     if !can_make_networks() {
         return;
     }
@@ -75,9 +75,9 @@ fn nobody_who_runs_is_taken_for_failed() {
     let lines = |part: &str| said.iter().flat_map(|said| said.lines()).filter(|line| line.contains(part)).count();
     let failed = lines(FAILED);
     let run = format!("{size}-agents-{loops}-busy-loops-{}-s", time.as_secs());
-    figure(&format!("{run}-stopped-for-5-s"), stopped);
-    figure(&format!("{run}-suspicions-refuted"), lines("Refuting a suspect message"));
-    figure(&format!("{run}-taken-for-failed"), failed);
+    figure(&format!("{run}:-pauses"), stopped);
+    figure(&format!("{run}:-suspicions-refuted"), lines("Refuting a suspect message"));
+    figure(&format!("{run}:-declared-failed"), failed);
     let told: Vec<&str> = said.iter().flat_map(|said| said.lines()).filter(|line| line.contains(FAILED)).collect();
     assert!(told.is_empty(), "running agents were reported as failed {failed} times:\n{}", told.join("\n"));
 }

@@ -228,7 +228,7 @@ pub enum LogStream {
 /// A line of the stream from `GET /v1/logs?lines=N&step=ID&follow=true`: the output of configuration steps.
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[schemars(
-    description = "A line that a step of a node's configuration printed. Without a node, `muster logs` prints what `up-line` says."
+    description = "A line of output of a node's configuration step. Without a node, `muster logs` prints lines of the schema `up-line`."
 )]
 pub struct LogLine {
     pub at: Timestamp,

@@ -274,7 +274,7 @@ pub struct PeerReport {
     /// How many see it as alive but suspect that it has failed.
     pub suspect: usize,
     pub failed: usize,
-    /// How many were told that it left.
+    /// How many were notified that it left.
     pub left: usize,
     /// How many do not know it.
     pub unknown: usize,

@@ -1,4 +1,4 @@
-//! From cluster files to what nodes are given, and what is said about files that are wrong.
+//! Tests the compilation of cluster files to node configurations, and the messages for invalid files.
 
 mod compile {
     mod any;

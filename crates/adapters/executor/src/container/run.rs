@@ -148,7 +148,7 @@ async fn follow(
     if !read_all {
         return Err(ContainerError::Slow("read the output"));
     }
-    let look = Call::get("look at a container", format!("/containers/{id}/json"));
+    let look = Call::get("inspect a container", format!("/containers/{id}/json"));
     let State { exit_code, out_of_memory } = engine.ask::<Inspected>(look).await?.state;
     Ok(if out_of_memory && exit_code != 0 { Outcome::OutOfMemory } else { Outcome::Exited { code: exit_code } })
 }

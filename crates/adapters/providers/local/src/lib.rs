@@ -1,4 +1,4 @@
-//! Sandbox nodes on this machine: namespaces over a read-only `/usr`, one switch and one shepherd process per cluster.
+//! The provider `local`: sandbox nodes in Linux namespaces, with one switch and one supervisor process per cluster.
 //!
 //! The provider is a client of the supervisor (`shepherd`), which starts nodes (`node_init` runs first in them) and
 //! operates the switch. If no supervisor runs, the state on disk (`layout`) is valid, and every machine is stopped.

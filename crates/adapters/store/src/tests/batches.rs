@@ -120,7 +120,7 @@ async fn what_was_queued_is_done_although_nobody_waits_and_the_store_closes() {
 }
 
 #[tokio::test]
-async fn when_the_transaction_fails_nobody_is_told_that_it_went_well() {
+async fn a_failed_transaction_fails_all_its_writes() {
     let place = Place::new();
     let store = place.open();
     let under = lease(&store).await.generation;

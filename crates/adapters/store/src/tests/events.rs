@@ -47,7 +47,7 @@ async fn the_last_events_come_oldest_first() {
 }
 
 #[tokio::test]
-async fn who_waits_is_told_of_what_others_write() {
+async fn watchers_are_notified_of_writes_by_others() {
     let place = Place::new();
     let (store, other) = (place.open(), place.open());
     let news = CommitWatcher::of(&place.path()).unwrap();

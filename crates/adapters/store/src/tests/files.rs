@@ -138,7 +138,7 @@ fn a_newer_version_is_refused() {
 }
 
 #[test]
-fn what_happened_cannot_be_changed_by_anybody() {
+fn logged_events_cannot_be_changed() {
     let place = Place::new();
     drop(place.open());
     let connection = Connection::open(place.path()).unwrap();
@@ -171,7 +171,7 @@ async fn an_empty_file_is_a_new_state() {
 }
 
 #[test]
-fn a_path_that_cannot_be_is_told() {
+fn an_invalid_path_is_reported() {
     let place = Place::new();
     let file = place.folder.path().join("file");
     fs_err::write(&file, b"").unwrap();

@@ -143,7 +143,7 @@ async fn a_dead_process_holds_nothing() {
 }
 
 #[tokio::test]
-async fn who_cannot_be_looked_up_holds_on() {
+async fn a_holder_that_cannot_be_checked_keeps_the_lease() {
     // Same boot id, different host name: a container, whose process ids cannot be looked up here.
     for holder in [
         LeaseHolder { host: "elsewhere".to_owned(), ..dead() },
@@ -183,7 +183,7 @@ async fn a_lease_can_be_raised_above_what_others_have_given_out() {
 }
 
 #[tokio::test]
-async fn a_backup_is_the_state_of_one_moment_with_its_files_and_nobody_s_lease() {
+async fn a_backup_is_consistent_and_has_the_files_but_no_lease() {
     let place = Place::new();
     let store = place.open();
     let held = lease(&store).await;

@@ -17,7 +17,7 @@ use crate::SqliteStore;
 
 const CHILD: &str = "MUSTER_STORE_TEST_POWER";
 /// The path of this test in its binary.
-const TEST: &str = "tests::power::a_loss_of_power_keeps_what_was_told";
+const TEST: &str = "tests::power::a_power_failure_keeps_acknowledged_writes";
 /// The unit that a disk writes atomically.
 const SECTOR: usize = 512;
 /// How many nodes the child writes, each after an intent.
@@ -253,7 +253,7 @@ async fn look(files: &Files, told: Option<u32>) -> Result<(), String> {
 }
 
 #[tokio::test]
-async fn a_loss_of_power_keeps_what_was_told() {
+async fn a_power_failure_keeps_acknowledged_writes() {
     if let Some(path) = std::env::var_os(CHILD) {
         return write_nodes(Path::new(&path)).await;
     }

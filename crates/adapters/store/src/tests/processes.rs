@@ -132,7 +132,7 @@ struct Told {
 
 /// Kills a child after it has reported this many lines, and reads the rest of its output.
 fn listen_and_kill(path: &Path, lines_before: usize) -> BTreeMap<u32, Told> {
-    let mut child = spawn("a_killed_writer_loses_nothing_that_it_was_told_is_there", path);
+    let mut child = spawn("a_killed_writer_loses_no_acknowledged_write", path);
     let mut told = BTreeMap::<u32, Told>::new();
     let lines = BufReader::new(child.stdout.take().unwrap()).lines();
     let mut heard = 0;
@@ -156,7 +156,7 @@ fn listen_and_kill(path: &Path, lines_before: usize) -> BTreeMap<u32, Told> {
 }
 
 #[tokio::test]
-async fn a_killed_writer_loses_nothing_that_it_was_told_is_there() {
+async fn a_killed_writer_loses_no_acknowledged_write() {
     if let Some(path) = child_path() {
         return write_until_killed(&path).await;
     }

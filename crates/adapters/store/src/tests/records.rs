@@ -136,7 +136,7 @@ async fn a_removed_cluster_leaves_events_and_the_others() {
 }
 
 #[tokio::test]
-async fn a_damaged_record_is_told_with_what_was_done() {
+async fn a_damaged_record_is_reported_with_what_was_done() {
     let place = Place::new();
     let store = place.open();
     let under = lease(&store).await.generation;

@@ -1,4 +1,4 @@
-//! Shared by commands that update a cluster to match its file: planning, confirmation, execution and results.
+//! Updates a cluster to match its file: takes the lease, plans, asks for confirmation, executes, and prints the result.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;

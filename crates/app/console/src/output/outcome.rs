@@ -140,7 +140,7 @@ pub fn accounts(outcome: &Outcome, printer: &Printer) {
     }
 }
 
-/// `changed 3 of 7 nodes: 2 new; 1 configured: its files speak of web-3, which is new`
+/// `changed 3 of 7 nodes: 2 new; 1 configured: its configuration refers to web-3, which is new`
 fn touched(outcome: &Outcome) -> Option<String> {
     let counts = outcome.counts();
     let all = outcome.total() + outcome.removed.len() + outcome.untouched;

@@ -40,7 +40,7 @@ struct Refused(String);
 
 /// `fail("message; hint")`: reports the template's own message at the place of the call.
 pub(super) fn refuse(message: String) -> Result<Value, Error> {
-    Err(Error::new(ErrorKind::InvalidOperation, "the template refuses").with_source(Refused(message)))
+    Err(Error::new(ErrorKind::InvalidOperation, "the template has called `fail`").with_source(Refused(message)))
 }
 
 pub(super) fn diagnostic(error: &Error, at: Place<'_>, sources: &SourceMap, context: Option<&Value>) -> Diagnostic {

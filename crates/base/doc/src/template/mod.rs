@@ -205,9 +205,9 @@ impl Templates {
         let (message, label) = match names.owner(text, &self.environment) {
             Owner::Ours => return true,
             Owner::Theirs => return false,
-            Owner::Unclear(name) => (format!("`{name}` is treated as a template of Muster's and rendered"), "rendered"),
+            Owner::Unclear(name) => (format!("`{name}` is treated as a Muster template and rendered"), "rendered"),
             Owner::Misspelt { name, meant } => (
-                format!("`{name}` is treated as a template of another program's; did you mean `{meant}`?"),
+                format!("`{name}` is treated as a template for another program; did you mean `{meant}`?"),
                 "left unchanged",
             ),
         };

@@ -52,7 +52,7 @@ fn sets_select_nodes_in_natural_order_each_once() {
 }
 
 #[test]
-fn unknown_names_are_all_told_as_they_were_written() {
+fn unknown_names_are_all_reported_as_they_were_written() {
     let unknown = select("web-[9-11],@mail,web-1,db-7,db-7,@mail,cn1").unwrap_err();
     assert_eq!(unknown.names, ["web-9", "web-11", "@mail", "db-7", "cn1"]);
     assert_eq!(unknown.to_string(), "there is no web-9, no web-11, no @mail, no db-7, no cn1");
@@ -190,7 +190,7 @@ fn operators_work_from_left_to_right() {
 }
 
 #[test]
-fn patterns_without_a_node_are_told() {
+fn patterns_without_a_node_are_reported() {
     for (text, told) in [
         ("web-*!mail-*", "mail-*"),
         ("@w?", "@w?"),

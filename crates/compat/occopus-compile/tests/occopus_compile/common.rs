@@ -1,4 +1,4 @@
-//! A provider that can be named, and short ways to compile a text.
+//! Provides a placeholder provider with any name, and helpers that compile a text.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Cluster files made from Occopus' files: they ask for the same, whatever the addresses are.
+//! Tests that cluster files imported from Occopus files describe the same cluster, for any addresses.
 
 use std::path::{Path, PathBuf};
 
@@ -251,10 +251,10 @@ fn differences_are_found() {
     let base = "cluster: demo\ngroups: { m: {}, w: { needs: [m], count: 2..3, cloud_init: { runcmd: [a] }, health: { outside: { ports: [80] } } } }\n";
     assert_eq!(differences(&native(base), &native(base)), Vec::new());
     for (from, to, what) in [
-        ("needs: [m]", "needs: []", "waits for"),
-        ("2..3", "2..4", "how many"),
+        ("needs: [m]", "needs: []", "dependencies"),
+        ("2..3", "2..4", "number of nodes"),
         ("[a]", "[b]", "the document at `runcmd[0]`"),
-        ("ports: [80]", "ports: [81]", "from outside"),
+        ("ports: [80]", "ports: [81]", "external"),
         ("health: {", "health: { ports: [1],", "on the node"),
         ("m: {}", "m: { image: debian-12 }", "the machine"),
         ("w: {", "x: {}, w: {", "only one"),
@@ -308,7 +308,7 @@ fn small_cases_are_taken_over_or_refused() {
     for path in cases {
         let folder = tempfile::tempdir().expect("a folder");
         let text = fs_err::read_to_string(&path).expect("a case");
-        // Half of the cases are mistakes, which is told when they are compiled.
+        // Half of the cases are mistakes, which are reported when they are compiled.
         let Some(Ok(mut original)) = case(&text, folder.path()).map(|path| compiled(&path)) else { continue };
         let name = path.file_stem().expect("a name").to_string_lossy().into_owned();
         let (imported, found) = original.import(Some("local"), true);

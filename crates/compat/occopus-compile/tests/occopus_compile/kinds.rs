@@ -1,4 +1,4 @@
-//! Infrastructures with many kinds of nodes, in the shapes that were once slow: reading them must cost in proportion to their number.
+//! Tests that the time to compile an infrastructure grows linearly with its number of node types.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! From files of Occopus to what nodes are given, and to cluster files that ask for the same.
+//! Tests the compilation of Occopus files to node configurations, and their import as cluster files.
 
 mod common;
 mod import;

@@ -1,4 +1,4 @@
-//! Infrastructure descriptions of Occopus: whole sets of files as its users have them, and what is particular to them.
+//! Tests the compilation of complete sets of Occopus files, and features that only they have.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -88,7 +88,7 @@ fn user_data_is_occopus_own() {
 }
 
 #[test]
-fn nobody_here_drives_the_plug_ins() {
+fn plug_ins_without_a_provider_are_refused() {
     for path in sets() {
         let rejected = compile_for(source(&path), None, Occopus::default()).expect_err("a plug-in");
         let found = rejected.diagnostics.iter().find(|found| found.is_error()).expect("an error");
@@ -169,7 +169,7 @@ fn one(rest: &str) -> Result<Compiled, Box<Rejected>> {
 }
 
 #[test]
-fn what_nobody_carries_out_is_refused_by_name() {
+fn unsupported_features_are_refused_by_name() {
     let chef = "    config_management: { type: chef, endpoint: e, run_list: [r] }\n";
     let rejected = one(chef).expect_err("refused");
     let told = messages(&rejected.diagnostics);
@@ -228,7 +228,11 @@ fn commands_are_named_before_they_are_run() {
         )
     };
     let mut compiled = taken(one(&text("id -un")));
-    assert!(messages(&compiled.warnings).contains("has this machine run `id -un`"), "{}", messages(&compiled.warnings));
+    assert!(
+        messages(&compiled.warnings).contains("a template runs `id -un` on this machine"),
+        "{}",
+        messages(&compiled.warnings)
+    );
     assert!(rendered(&compiled, "n-1").document.contains("- w <output of id>"), "nothing is run to look at it");
     compiled.give_commands(Arc::new(Whoami));
     assert!(rendered(&compiled, "n-1").document.contains("- w ann"));
@@ -372,9 +376,9 @@ fn commands_that_fail_stop_nothing() {
     assert!(!given("{ runcmd: [ls], muster: { keep_going: false } }").contains("true"), "unless the file wants it");
 }
 
-/// The tree of a text that a template yielded stands in no file: what is wrong in it is told where the text was written.
+/// The output of a template is in no file, so its mistakes are reported at the position of the template.
 #[test]
-fn mistakes_in_texts_are_told_at_their_lines() {
+fn mistakes_in_texts_are_reported_at_their_lines() {
     let literal = |text: &str| {
         let text = text.replace('\n', "\n        ");
         one(&format!("    contextualisation:\n      type: cloudinit\n      context_template: |\n        {text}\n"))
@@ -409,7 +413,7 @@ fn mistakes_in_texts_are_told_at_their_lines() {
 
 /// An address of a node that is made only later would never come.
 #[test]
-fn a_circle_of_addresses_is_told() {
+fn a_cycle_of_addresses_is_reported() {
     let definitions = format!(
         "'node_def:m':\n  - {CLOUD}\n    contextualisation: {{ type: cloudinit, context_template: \
          {{ runcmd: [\"see {{{{getip('w')}}}}\"] }} }}\n'node_def:w':\n  - {CLOUD}\n"

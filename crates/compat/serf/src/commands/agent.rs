@@ -14,7 +14,7 @@ pub(super) static AGENT: Command = Command {
     name: "agent",
     synopsis: "Runs a Serf agent",
     usage: "[options]",
-    about: "Runs an agent, a member of a cluster, until it is told to leave. Flags override configuration files, whose \
+    about: "Runs an agent, a member of a cluster, until it leaves. Flags override configuration files, whose \
             keys have other names: see the guide.",
     own_flags: &FLAGS,
     action: Action::Agent,

@@ -125,7 +125,7 @@ async fn monitors_hear_what_was_and_what_comes() {
 }
 
 #[tokio::test]
-async fn the_unix_socket_is_made_anew_after_a_crash_and_goes_with_its_agent() {
+async fn the_unix_socket_is_recreated_after_a_crash_and_goes_with_its_agent() {
     let folder = tempfile::tempdir().expect("a folder can be made");
     let path = folder.path().join("serf.sock");
     drop(std::os::unix::net::UnixListener::bind(&path).expect("it can be made"));

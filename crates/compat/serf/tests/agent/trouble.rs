@@ -51,7 +51,7 @@ async fn the_dead_are_noticed_and_forgotten_on_demand() {
 
 /// A member that stops for a while is declared failed, and returns, like one that was cut off.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_stood_still_comes_back() {
+async fn a_paused_member_returns() {
     if !is_there() {
         return;
     }
@@ -68,7 +68,7 @@ async fn who_stood_still_comes_back() {
 
 /// The reason for a suspicion is kept, and included in metrics.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_failed_is_accounted_for() {
+async fn failed_members_are_accounted_for() {
     if !is_there() {
         return;
     }
@@ -131,7 +131,7 @@ async fn takes_a_name(knows: Kind, first: Kind, second: Kind) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_takes_a_name_has_to_go() {
+async fn a_member_with_a_duplicate_name_has_to_leave() {
     if is_there() {
         tokio::join!(takes_a_name(Real, Real, Ours), takes_a_name(Ours, Real, Ours), takes_a_name(Ours, Ours, Real));
     }

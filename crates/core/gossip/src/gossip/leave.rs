@@ -104,7 +104,7 @@ impl Gossip {
         Ok(operation)
     }
 
-    /// Announces the leave of a member whose machine is gone for good, on its behalf. It is no longer contacted, and another
+    /// Announces the leave of a member whose machine was removed, on its behalf. It is no longer contacted, and another
     /// machine may take its name. If it is alive after all, it refutes.
     pub fn dismiss(&mut self, now: Time, name: &str) {
         self.advance(now);

@@ -7,11 +7,11 @@ pub const ALGORITHM_LZW: u8 = 0;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum CompressError {
-    #[error("the compression {0} is not known; only LZW, 0, is")]
+    #[error("unknown compression {0}; only LZW (0) is supported")]
     Algorithm(u8),
-    #[error("the message inflates to more than {max} bytes")]
+    #[error("the message decompresses to more than {max} bytes")]
     TooLong { max: usize },
-    #[error("the {len} compressed bytes are damaged: {left} of them mean nothing after {inflated} bytes")]
+    #[error("the {len} compressed bytes are damaged: {left} cannot be decoded after {inflated} bytes of output")]
     Damaged { len: usize, left: usize, inflated: usize },
 }
 

@@ -34,9 +34,9 @@ pub enum KeyError {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SealError {
-    #[error("the sealed message of {0} bytes is too short to be one")]
+    #[error("the encrypted message is too short: {0} bytes")]
     Short(usize),
-    #[error("the encryption version {0} is not known: the message is not encrypted, or its sender is no Serf")]
+    #[error("unknown encryption version {0}: the message is not encrypted, or not from a Serf agent")]
     Version(u8),
     #[error("No installed keys could decrypt the message")]
     NoKey,

@@ -14,7 +14,7 @@ pub enum DecodeError {
     TooLong { field: &'static str, len: usize, max: usize },
     #[error("{0} is not UTF-8")]
     NotText(&'static str),
-    #[error("the number {0} does not fit where it stands")]
+    #[error("the number {0} is out of range")]
     Range(i128),
     #[error("values are nested deeper than 16 levels")]
     TooDeep,

@@ -21,9 +21,9 @@ pub enum PacketError {
     Empty,
     #[error("the packet carries the label {0:?}, and this agent has none: its sender belongs to another cluster")]
     Label(String),
-    #[error("the packet cannot be opened")]
+    #[error("the packet cannot be decrypted")]
     Seal(#[source] SealError),
-    #[error("the check sum of the packet is wrong")]
+    #[error("the checksum of the packet is wrong")]
     Checksum,
     #[error("a compressed message cannot be read")]
     Compress(#[source] CompressError),

@@ -16,11 +16,11 @@ pub enum StreamError {
     Label,
     #[error("the stream is encrypted, and this agent has no key")]
     Encrypted,
-    #[error("the stream is not encrypted, and this agent's cluster is")]
+    #[error("the stream is not encrypted, but this cluster requires encryption")]
     NotEncrypted,
-    #[error("the stream cannot be opened")]
+    #[error("the stream cannot be decrypted")]
     Seal(#[source] SealError),
-    #[error("the sealed message has {len} bytes, more than {max}")]
+    #[error("the encrypted message has {len} bytes, more than {max}")]
     TooLong { len: usize, max: usize },
     #[error("the compressed message cannot be read")]
     Compress(#[source] CompressError),

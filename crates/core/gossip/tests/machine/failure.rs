@@ -68,7 +68,7 @@ fn unanswered(tuning: Tuning) -> (Lone, u32, String) {
 }
 
 #[test]
-fn a_probe_fails_as_soon_as_nobody_can_say_otherwise() {
+fn a_probe_fails_as_soon_as_no_indirect_ping_can_succeed() {
     let (mut lone, sequence, target) = unanswered(Tuning::ours());
     for helper in 0..3 {
         assert_eq!(lone.gossip.peer(&target).map(|peer| peer.state), Some(PeerState::Alive));

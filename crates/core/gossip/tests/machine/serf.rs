@@ -319,7 +319,7 @@ fn a_query_for_others_is_only_forwarded() {
 }
 
 #[test]
-fn a_query_ends_when_all_who_live_have_answered() {
+fn a_query_ends_when_all_live_members_have_answered() {
     let mut lone = Lone::with_others(2, |_| {});
     let filters = vec![Filter::Nodes(vec!["node-2".to_owned(), "node-3".to_owned()])];
     let request = QueryRequest { name: "load".to_owned(), filters, ack: true, ..QueryRequest::default() };

@@ -23,7 +23,10 @@ fn packet_loss_causes_no_failures() {
             world.network.loss = f64::from(percent) / 100.0;
             world.run_for(Duration::from_mins(minutes));
             let failed = failures(&world);
-            muster_testkit::figure(&format!("false-failures-at-{percent}%-loss-{count}-members-{minutes}-min"), failed);
+            muster_testkit::figure(
+                &format!("{count}-members:-false-failures-in-{minutes}-min-at-{percent}%-loss"),
+                failed,
+            );
             assert_eq!(failed, 0, "members failed that run");
             assert!(all_see(&world, count));
         });
@@ -44,7 +47,7 @@ fn pauses_cause_no_failures() {
         }
         let running: Vec<_> =
             world.told.iter().filter(|(.., told)| matches!(told, Told::Member(MemberEvent::Failed, _))).collect();
-        muster_testkit::figure(&format!("false-failures-by-pauses-{count}-members-{minutes}-min"), running.len());
+        muster_testkit::figure(&format!("{count}-members:-false-failures-in-{minutes}-min-of-pauses"), running.len());
         assert!(running.is_empty(), "members failed that only paused: {running:?}");
         world.run_for(Duration::from_secs(30));
         assert!(all_see(&world, count));
@@ -71,7 +74,7 @@ fn a_partition_heals() {
         (0..islanders).for_each(|number| world.set_island(number, 0));
         let healed = world.run_until(Duration::from_mins(20), |world| all_see(world, count - 1));
         let healed = healed.expect("both sides find each other again");
-        muster_testkit::figure(&format!("heal-{count}-members-s"), healed.as_secs());
+        muster_testkit::figure(&format!("{count}-members:-recovery-from-a-partition-s"), healed.as_secs());
         world.run_for(Duration::from_mins(2));
         for number in 0..count - 1 {
             let status = world.gossip(number).member(&name(count - 1)).map(|member| member.status);
@@ -100,7 +103,7 @@ fn after_any_faults_views_converge() {
         let up = (0..count).filter(|number| world.is_up(*number)).count();
         let converged = world.run_until(Duration::from_hours(1), |world| all_see(world, up));
         let seconds = converged.unwrap_or_default().as_secs();
-        muster_testkit::figure(&format!("converged-after-{hours}-h-of-faults-{count}-members-s"), seconds);
+        muster_testkit::figure(&format!("{count}-members:-convergence-after-{hours}-h-of-faults-s"), seconds);
         assert!(converged.is_some(), "{up} members are up, and not all know it: {:?}", views(&world));
         for number in (0..count).filter(|number| world.is_up(*number)) {
             for gone in &left {

@@ -32,8 +32,8 @@ fn joins_have_no_stragglers() {
     });
     let times = times.get_mut();
     let (median, last) = (percentile(times, 50), percentile(times, 100));
-    muster_testkit::figure("join-30-median-ms", median.as_millis());
-    muster_testkit::figure("join-30-slowest-ms", last.as_millis());
+    muster_testkit::figure("30-members:-join,-median-ms", median.as_millis());
+    muster_testkit::figure("30-members:-join,-slowest-ms", last.as_millis());
 }
 
 #[test]
@@ -41,7 +41,7 @@ fn a_large_cluster_joins() {
     for (count, limit) in muster_testkit::count(vec![(100, 10)], vec![(100, 10), (500, 20), (2000, 90)]) {
         with_seeds("a_large_cluster_joins", 1, |seed| {
             let took = join_all(seed, count, Tuning::ours());
-            muster_testkit::figure(&format!("join-{count}-ms"), took.as_millis());
+            muster_testkit::figure(&format!("{count}-members:-join-ms"), took.as_millis());
             assert!(took < Duration::from_secs(limit), "{count} members took {took:?}");
         });
     }
@@ -88,7 +88,7 @@ fn many_members_that_join_in_turn_are_soon_known_to_all() {
             }
             let took = world.run_until(Duration::from_mins(5), |world| all_see(world, count));
             let took = took.expect("all know all within five minutes");
-            muster_testkit::figure(&format!("row-{count}-ms"), took.as_millis());
+            muster_testkit::figure(&format!("{count}-members:-joins-in-a-row-ms"), took.as_millis());
             assert!(took < Duration::from_secs(limit), "{took:?} after the last of {count} came");
             // Members that have been idle notice a second burst, and a single join right after it.
             world.run_for(Duration::from_secs(30));
@@ -141,9 +141,12 @@ fn events_reach_all_in_a_fraction_of_a_second() {
             assert!(events.iter().all(|times| times.len() == count - 1), "events were missed");
             let mut to_all: Vec<Duration> = events.iter().filter_map(|times| times.iter().max().copied()).collect();
             let (median, slowest) = (percentile(&mut events.concat(), 50), percentile(&mut to_all, 100));
-            muster_testkit::figure(&format!("event-{count}-median-ms"), median.as_millis());
-            muster_testkit::figure(&format!("event-{count}-to-all-median-ms"), percentile(&mut to_all, 50).as_millis());
-            muster_testkit::figure(&format!("event-{count}-to-all-slowest-ms"), slowest.as_millis());
+            muster_testkit::figure(&format!("{count}-members:-event-to-a-member,-median-ms"), median.as_millis());
+            muster_testkit::figure(
+                &format!("{count}-members:-event-to-all,-median-ms"),
+                percentile(&mut to_all, 50).as_millis(),
+            );
+            muster_testkit::figure(&format!("{count}-members:-event-to-all,-slowest-ms"), slowest.as_millis());
             assert!(slowest < Duration::from_millis(50), "{slowest:?}");
         });
     }
@@ -176,13 +179,13 @@ fn our_rules_are_faster_than_those_of_the_real_agent() {
     with_seeds("our_rules_are_faster_than_those_of_the_real_agent", 1, |seed| {
         let median = |tuning| percentile(&mut events(seed, count, muster_testkit::count(5, 40), tuning).concat(), 50);
         let (ours, serf) = (median(Tuning::ours()), median(Tuning::serf()));
-        muster_testkit::figure("event-30-median-by-serf-s-rules-ms", serf.as_millis());
+        muster_testkit::figure("30-members:-event-with-Serf's-settings,-median-ms", serf.as_millis());
         assert!(ours * 5 < serf, "events: {ours:?} and {serf:?}");
         let runs = muster_testkit::count(3, 100);
         let mut joins: Vec<Duration> = (1..=runs).map(|run| join_all(run, count, Tuning::serf())).collect();
         let (median, slowest) = (percentile(&mut joins, 50), percentile(&mut joins, 100));
-        muster_testkit::figure("join-30-median-by-serf-s-rules-ms", median.as_millis());
-        muster_testkit::figure("join-30-slowest-by-serf-s-rules-ms", slowest.as_millis());
+        muster_testkit::figure("30-members:-join-with-Serf's-settings,-median-ms", median.as_millis());
+        muster_testkit::figure("30-members:-join-with-Serf's-settings,-slowest-ms", slowest.as_millis());
         let ours = (1..=runs).map(|run| join_all(run, count, Tuning::ours())).max();
         assert!(ours.is_some_and(|ours| ours <= slowest), "joins: {ours:?} and {slowest:?}");
     });
@@ -200,8 +203,8 @@ fn idle_members_send_little() {
         world.run_for(Duration::from_secs(seconds));
         let each = u64::try_from(count).expect("it is 30") * seconds;
         let (packets, bytes) = ((world.packets - packets) * 10 / each, (world.bytes - bytes) / each);
-        muster_testkit::figure("idle-30-tenths-of-packets-per-second", packets);
-        muster_testkit::figure("idle-30-bytes-per-second", bytes);
+        muster_testkit::figure("30-idle-members:-packets-in-10-seconds", packets);
+        muster_testkit::figure("30-idle-members:-bytes-per-second", bytes);
         assert!(packets <= 24 && bytes <= 320, "{packets} tenths of packets, {bytes} bytes each second");
     });
 }
@@ -221,7 +224,7 @@ fn a_burst_of_events_reaches_all() {
             world.told.iter().filter(|(.., told)| matches!(told, Told::User(_))).count() >= wanted
         });
         let took = took.expect("all 500 events reach all 10 members");
-        muster_testkit::figure("burst-500-events-ms", took.as_millis());
+        muster_testkit::figure("burst-of-500-events-ms", took.as_millis());
         assert!(took < Duration::from_secs(2), "{took:?}");
     });
 }
@@ -244,7 +247,7 @@ fn lost_events_are_requested() {
         slowest.lock().push(took.expect("all events reach all members"));
     });
     let slowest = percentile(slowest.get_mut(), 100);
-    muster_testkit::figure("burst-100-events-at-30%-loss-slowest-ms", slowest.as_millis());
+    muster_testkit::figure("burst-of-100-events-at-30%-loss,-slowest-ms", slowest.as_millis());
     assert!(slowest < Duration::from_secs(8), "{slowest:?}");
 }
 
@@ -298,8 +301,8 @@ fn a_killed_member_is_seen_as_failed_by_all() {
         });
         let (first, last) = times.get_mut();
         let (first, median, slowest) = (percentile(first, 50), percentile(last, 50), percentile(last, 100));
-        muster_testkit::figure(&format!("kill-{count}-first-ms"), first.as_millis());
-        muster_testkit::figure(&format!("kill-{count}-all-ms"), median.as_millis());
+        muster_testkit::figure(&format!("{count}-members:-failure-noticed-by-the-first-ms"), first.as_millis());
+        muster_testkit::figure(&format!("{count}-members:-failure-noticed-by-all-ms"), median.as_millis());
         assert!(slowest < Duration::from_secs(40), "{slowest:?}");
         assert!(first > Duration::from_secs(4), "sooner than the least suspicion: {first:?}");
     }

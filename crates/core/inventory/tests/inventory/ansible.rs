@@ -1,4 +1,4 @@
-//! The same inventories, read by Ansible itself.
+//! Has Ansible read the test inventories, for comparison.
 #![expect(clippy::disallowed_types, reason = "Ansible is a program of its own")]
 
 use std::path::Path;
@@ -82,7 +82,7 @@ fn ansible_reads_the_same_hosts() {
             let found = hosts(folder.path(), case.inventory, pattern);
             let shown = format!("{} {pattern}", case.files[0].1);
             match &expected {
-                // Where Ansible complains it goes on with what it has read by then, which may be nothing.
+                // After an error, Ansible continues with what it has read so far, which may be nothing.
                 Err(complaint) => assert!(found.is_err(), "{shown}: {complaint}, and we read {found:?}"),
                 Ok(expected) => {
                     let found: Vec<Value> = found.unwrap().iter().map(as_json).collect();

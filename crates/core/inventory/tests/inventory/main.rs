@@ -1,4 +1,4 @@
-//! Inventories against what the real Ansible makes of them.
+//! Tests that inventories are read as Ansible reads them.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 

@@ -1,4 +1,4 @@
-//! Lists that no Ansible knows, and slips.
+//! Tests host lists that Ansible cannot read, and mistakes in inventories.
 
 use crate::hosts;
 
@@ -42,7 +42,7 @@ fn what_a_program_has_printed_is_read() {
 }
 
 #[test]
-fn slips_have_a_line() {
+fn mistakes_are_reported_with_their_line() {
     assert_eq!(read("x.ini", "[a]\nb\nc d\n").unwrap_err(), "x.ini:3: `d` is not key=value");
     assert_eq!(read("x.ini", "[a:b]\n").unwrap_err(), "x.ini:1: Section [a:b] has unknown type: b");
     assert!(read("x.ini", "a ansible_host='{{ lookup(\"env\", \"HOME\") }}'\n").unwrap_err().contains("only Ansible"));

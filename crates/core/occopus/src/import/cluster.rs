@@ -238,7 +238,7 @@ fn shown(text: &mut String, resources: &[(String, Span)], sources: &SourceMap) {
         }
     }
     if !sections.is_empty() {
-        text.push_str("\n# What the resource sections of Occopus said, which this provider has no use for.\n");
+        text.push_str("\n# The resource sections of Occopus, which this provider does not use.\n");
     }
     for (names, lines) in sections {
         text.extend(["#\n# ", &names, ":\n"]);

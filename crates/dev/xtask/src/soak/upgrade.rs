@@ -29,8 +29,8 @@ pub(super) fn run(commit: Option<&str>) -> Result<Seen> {
         say(&format!("a cluster of {}, with today's program {name}", released.commit));
         let mut place = Place::new(&released, &today, installation)?;
         let restarted = operate(&mut place)?;
-        seen.figures
-            .push(format!("commands-{name} {}; agents-restarted-by-upgrade-{name} {restarted}", place.commands));
+        seen.figures.push(format!("commands-{name} {}", place.commands));
+        seen.figures.push(format!("agents-restarted-by-upgrade-{name} {restarted}"));
         seen.passed += 1;
     }
     say(&format!("a cluster of today's program, with the program of {}", released.commit));

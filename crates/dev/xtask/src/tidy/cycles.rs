@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_circle_is_told_and_a_short_one_is_not() {
+    fn a_long_cycle_is_reported_and_a_short_one_is_not() {
         let ring = |count: usize| -> Vec<File> {
             let files = (0..count).map(|number| {
                 let next = (number + 1) % count;

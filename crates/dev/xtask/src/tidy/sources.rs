@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn each_breach_is_told_with_its_line() {
+    fn each_breach_is_reported_with_its_line() {
         let opening = complaints_about("a.rs", "fn a() {}\n");
         assert!(opening[0].starts_with("a.rs:1: the file does not begin"), "{opening:?}");
         let long = complaints_about("a.rs", &format!("//! A.\n{}", "\n".repeat(LINES_MAX)));

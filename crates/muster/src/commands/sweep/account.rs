@@ -54,7 +54,7 @@ impl AccountArgs {
                 found.push(Found { cluster, scope, resources });
             } else if self.scopes.is_empty() {
                 context.printer.note(&format!(
-                    "{scope}: {} resources, created from another machine or state folder; if nobody uses them, add `--scope {scope}`",
+                    "{scope}: {} resources, created from another machine or state folder; if they are unused, add `--scope {scope}`",
                     resources.len()
                 ));
             }

@@ -66,7 +66,7 @@ async fn a_machine_that_does_not_boot_is_seen() {
 }
 
 #[tokio::test]
-async fn refusals_are_seen_and_told_apart() {
+async fn refusals_are_seen_and_distinguished() {
     let permanent = Fault::Refuse(Status::Permanent);
     let reason =
         failure("release_leaves_nothing", |cloud| cloud.inject(Operation::Release, permanent.clone(), 1)).await;

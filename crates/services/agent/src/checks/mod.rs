@@ -42,7 +42,7 @@ const PAUSE_STABLE: Duration = Duration::from_millis(250);
 /// Runs all checks concurrently against the node's own address, and reports each change of the reason why one does not
 /// pass.
 ///
-/// The stream ends when all checks have passed or one has failed for good; the others are then cancelled. A check fails
+/// The stream ends when all checks have passed or one has finally failed; the others are then cancelled. A check fails
 /// with the last reason when it times out, or at once if it can never pass. A check that has to keep passing for a while is
 /// repeated until it has done so without interruption; each failure restarts that period. The reason does not repeat the
 /// name of the check, which is part of the event. Dropping the receiver stops the checks and their processes.

@@ -120,7 +120,7 @@ async fn a_port_of_another_address_does_not_count() {
 }
 
 #[tokio::test]
-async fn every_change_of_reason_is_told_once() {
+async fn every_change_of_reason_is_reported_once() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("state");
     fs_err::write(&path, "noise\none\n\n").unwrap();
@@ -159,7 +159,7 @@ async fn one_word_is_for_the_shell_and_several_are_not() {
 }
 
 #[tokio::test]
-async fn the_last_reason_is_told_when_the_time_is_up() {
+async fn the_last_reason_is_reported_when_the_time_is_up() {
     let script =
         "head -c 300000 /dev/zero | tr '\\0' x; echo; echo to stdout; printf 'to\\033[31m stderr\\n' >&2; exit 3";
     let seen = all(vec![check(words(&[script]), 3000)]).await;
@@ -216,7 +216,7 @@ async fn dropping_the_receiver_ends_the_checks() {
 }
 
 #[tokio::test]
-async fn one_that_fails_for_good_ends_the_others() {
+async fn a_check_that_finally_fails_ends_the_others() {
     let folder = tempfile::tempdir().unwrap();
     let pid_path = folder.path().join("pid");
     let fails = words(&[&format!("test -e {} && exit 7; exit 8", pid_path.display())]);
@@ -309,7 +309,7 @@ async fn urls_that_do_not_answer_say_why() {
 }
 
 #[tokio::test]
-async fn one_that_has_to_pass_for_a_while_begins_anew_with_each_failure() {
+async fn one_that_has_to_pass_for_a_while_begins_again_with_each_failure() {
     let folder = tempfile::tempdir().unwrap();
     let runs = folder.path().join("runs");
     // It passes, fails once, and passes from then on.

@@ -288,7 +288,7 @@ impl Membership {
     /// Stores the settings in the background. If a crash prevents this, the owner's next check corrects it.
     fn remember(&self) {
         let membership = self.clone();
-        self.0.node.supervisor.spawn("remember the gossip", OnError::Log, async move {
+        self.0.node.supervisor.spawn("gossip snapshot", OnError::Log, async move {
             let _writing = membership.0.writing.lock().await;
             let Some(member) = membership.member() else { return Ok(()) };
             let keyring = member.handle.with(|gossip, _| gossip.keyring().cloned()).await;

@@ -121,7 +121,7 @@ async fn is_hung_up(tcp: &mut TcpStream) {
 }
 
 #[tokio::test]
-async fn who_does_not_shake_hands_is_dropped() {
+async fn a_client_without_a_handshake_is_dropped() {
     let world = World::new();
     let limits = AgentLimits { handshake: Duration::from_millis(50), ..AgentLimits::default() };
     let running = world.start_limited(limits);
@@ -134,7 +134,7 @@ async fn who_does_not_shake_hands_is_dropped() {
 }
 
 #[tokio::test]
-async fn who_is_slow_to_shake_hands_gives_way() {
+async fn a_slow_handshake_gives_way_to_newer_connections() {
     let world = World::new();
     let limits = AgentLimits { handshake: 10 * PATIENCE, handshakes: 2, ..AgentLimits::default() };
     let running = world.start_limited(limits);

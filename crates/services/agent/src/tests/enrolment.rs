@@ -32,7 +32,7 @@ async fn post(world: &World, running: &Running, request: &EnrolRequest) -> (Stat
 }
 
 #[tokio::test]
-async fn a_node_is_told_apart_until_it_is_enrolled_and_stays_so() {
+async fn a_node_is_recognised_as_not_enrolled_until_it_is_and_then_stays_enrolled() {
     let world = World::new();
     let running = world.start();
     let client = world.client(running.address);
@@ -157,7 +157,7 @@ async fn wrong_tokens_and_certificates_use_nothing_up() {
 }
 
 #[tokio::test]
-async fn another_bootstrap_document_starts_anew() {
+async fn another_bootstrap_document_starts_again() {
     let world = World::new();
     let (running, _client) = world.enrolled().await;
     running.stop().await;
@@ -193,7 +193,7 @@ async fn what_cannot_be_read_is_an_error_and_not_a_fresh_start() {
 }
 
 #[tokio::test]
-async fn a_refusal_to_sign_is_told_and_uses_nothing_up() {
+async fn a_refusal_to_sign_is_reported_and_uses_nothing_up() {
     let world = World::new();
     let running = world.start();
     let client = world.client(running.address);

@@ -122,7 +122,7 @@ async fn a_man_in_the_middle_does_not_get_the_token() {
 }
 
 #[tokio::test]
-async fn who_knows_the_document_gets_a_certificate_for_the_shown_key_and_name_only() {
+async fn knowing_the_document_gives_a_certificate_for_the_shown_key_and_name_only() {
     let world = World::new();
     let (key, other) = (NodeKey::generate().unwrap(), NodeKey::generate().unwrap());
     let identity = own_certificate(&key);
@@ -175,7 +175,7 @@ async fn certificates_that_are_not_this_nodes_end_the_handshake() {
 }
 
 #[tokio::test]
-async fn who_speaks_no_tls_is_told_apart_from_who_does_not_answer() {
+async fn a_server_without_tls_is_distinguished_from_a_silent_one() {
     let world = World::new();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();

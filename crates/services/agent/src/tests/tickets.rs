@@ -34,7 +34,7 @@ async fn a_ticket_tells_the_status_and_gives_no_orders() {
 }
 
 #[tokio::test]
-async fn an_agent_that_has_started_anew_is_asked_who_it_is() {
+async fn a_restarted_agent_is_authenticated_again() {
     let world = World::new();
     let (running, _client) = world.enrolled().await;
     let operator = world.operator();

@@ -92,7 +92,7 @@ fn words(doubt: &SuspicionReport) -> Option<String> {
     } else if !doubt.evidence.is_empty() {
         Some(doubt.evidence.clone())
     } else if !doubt.accusers.is_empty() {
-        Some(format!("{} said that it does not answer", fold_names(doubt.accusers.iter().map(String::as_str))))
+        Some(format!("{} reported that it does not answer", fold_names(doubt.accusers.iter().map(String::as_str))))
     } else {
         None
     }
@@ -173,7 +173,7 @@ mod tests {
         let said = of(&Replies::from([failed("web-1"), failed("web-2"), silent]), "web-3");
         assert!(said.is_gone());
         assert_eq!(said.news().unwrap(), "peers say: 2 failed");
-        assert_eq!(said.reasons, ["web-[1-2]: web-9 said that it does not answer"]);
+        assert_eq!(said.reasons, ["web-[1-2]: web-9 reported that it does not answer"]);
     }
 
     #[test]

@@ -99,8 +99,8 @@ impl NodeRun<'_> {
             None => None,
         };
         let seen = match witness {
-            Some(Ok(())) => "; seen from the node itself it passes".to_owned(),
-            Some(Err(reason)) => format!("; seen from the node itself: {reason}"),
+            Some(Ok(())) => "; on the node itself it passes".to_owned(),
+            Some(Err(reason)) => format!("; on the node itself: {reason}"),
             None => String::new(),
         };
         let text = format!("check {probe} did not pass from here within {} s: {reason}{seen}", limit.as_secs_f32());

@@ -188,7 +188,7 @@ impl Image {
     async fn bake(&self, run: &Run<'_>, image_builder: &dyn ImageBuilder) -> Result<Result<(), Fault>, Stop> {
         let (sender, mut progress) = watch::channel(None);
         let report = |at: BakeProgress| drop(sender.send_replace(Some(at)));
-        let call = ProviderCall { operation: "bake the image", limit: run.config.limits.bake };
+        let call = ProviderCall { operation: "build the image", limit: run.config.limits.bake };
         let baked = ask(run.config, run.hold, call, || image_builder.bake(&self.request, &report));
         tokio::pin!(baked);
         let mut told: Option<Instant> = None;

@@ -42,7 +42,7 @@ impl NodeRun<'_> {
             store.finish(&record.cluster, &intent.id, Some(&record), self.run.generation()),
             self.wait_running(&machine.id)
         );
-        self.record.revision = written.map_err(EngineError::store("record what was done"))?;
+        self.record.revision = written.map_err(EngineError::store("record a result"))?;
         self.tell_recorded(IntentAction::Create).await;
         self.run_on(booted?).await
     }
@@ -90,7 +90,7 @@ impl NodeRun<'_> {
             self.run.emitter.flush()
         );
         self.record.revision = saved.map_err(EngineError::store("record a node"))?;
-        begun.map_err(EngineError::store("write an intent down"))?;
+        begun.map_err(EngineError::store("record an intent"))?;
         self.intent = Some(intent.clone());
         Ok(intent)
     }

@@ -458,7 +458,7 @@ impl<'a> NodeRun<'a> {
         // before the lease is checked, so that there is no delay between the check and the call.
         let begun = self.run.config.store.begin(&intent, self.run.generation());
         let (written, ()) = tokio::join!(begun, self.run.emitter.flush());
-        written.map_err(EngineError::store("write an intent down"))?;
+        written.map_err(EngineError::store("record an intent"))?;
         Ok(intent)
     }
 
@@ -475,7 +475,7 @@ impl<'a> NodeRun<'a> {
     pub(crate) async fn finish(&mut self, intent: &Intent) -> Result<(), EngineError> {
         let (store, generation) = (&self.run.config.store, self.run.generation());
         let written = store.finish(&intent.cluster, &intent.id, Some(&self.record), generation).await;
-        self.record.revision = written.map_err(EngineError::store("record what was done"))?;
+        self.record.revision = written.map_err(EngineError::store("record a result"))?;
         self.tell_recorded(intent.action).await;
         Ok(())
     }

@@ -61,7 +61,7 @@ impl NodeRun<'_> {
     async fn finish_without_record(&mut self, intent: &Intent) -> Result<(), EngineError> {
         let (store, generation) = (&self.run.config.store, self.run.generation());
         let finished = store.finish(&intent.cluster, &intent.id, None, generation).await;
-        finished.map_err(EngineError::store("record what was done"))?;
+        finished.map_err(EngineError::store("record a result"))?;
         self.record.revision = 0;
         self.tell_recorded(intent.action).await;
         Ok(())

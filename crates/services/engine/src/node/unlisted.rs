@@ -82,7 +82,7 @@ pub(crate) async fn finish_strays(run: &Run<'_>, plan: &Plan, intents: &[Intent]
             }
         }
         let finished = run.config.store.finish(&intent.cluster, &intent.id, None, run.hold.check()?).await;
-        finished.map(drop).map_err(EngineError::store("record what was done"))
+        finished.map(drop).map_err(EngineError::store("record a result"))
     });
     join_all(strays).await.into_iter().collect()
 }

@@ -230,7 +230,7 @@ fn judge(node: &str, known: &Known<'_>) -> (String, String) {
         }
         MachineState::Stopped => {
             let remedy = format!("check `muster logs {node} --console`, then start it with `muster node start {node}`");
-            return tell("its machine or the host below it went down", remedy);
+            return tell("its machine or its host went down", remedy);
         }
         MachineState::Paused => return tell("its machine is paused", "run `muster up` to resume it".to_owned()),
         MachineState::Creating => {

@@ -193,7 +193,7 @@ impl Removal<'_> {
         // Every provider call is logged before it is made.
         let (written, ()) = tokio::join!(join_all(written), self.emitter.flush());
         for result in written {
-            result.map_err(EngineError::store("write an intent down"))?;
+            result.map_err(EngineError::store("record an intent"))?;
         }
         Ok(())
     }
@@ -294,7 +294,7 @@ impl Removal<'_> {
         let store = &self.config.store;
         let written = gone.iter().map(|leaving| store.finish(self.cluster, &leaving.intent, None, generation));
         for result in join_all(written).await {
-            result.map_err(EngineError::store("record what was done"))?;
+            result.map_err(EngineError::store("record a result"))?;
         }
         for Leaving { node, .. } in gone {
             let action = word(IntentAction::Remove).to_owned();

@@ -1,4 +1,4 @@
-//! Whatever stands in a file, it is taken or refused with places that exist; nothing panics.
+//! Tests that any file is accepted, or rejected with valid positions, without a panic.
 
 use std::path::Path;
 

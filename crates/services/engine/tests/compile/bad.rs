@@ -1,4 +1,4 @@
-//! Every file in `tests/bad` is refused, and what is said about it is pinned. To take over a change on purpose, run
+//! Tests that every file in `tests/bad` is rejected, with snapshots of the messages. To accept an intended change, run
 //! with `INSTA_UPDATE=always` and read the difference.
 
 use std::path::{Path, PathBuf};
@@ -59,7 +59,7 @@ fn ports_and_folders_need_machines_that_are_here() {
 }
 
 #[test]
-fn nodes_without_agents_are_refused_whoever_says_it() {
+fn nodes_without_agents_are_refused_wherever_that_is_set() {
     let factories: [Arc<dyn Factory>; 1] = [Arc::new(Named("local"))];
     let compile_with = |text: &str, agent| {
         let source = Source { path: "cluster.yaml".into(), text: text.into(), folder: PathBuf::new() };

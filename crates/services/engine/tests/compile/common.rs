@@ -1,4 +1,4 @@
-//! A provider that can be named, and short ways to compile a text.
+//! Provides a placeholder provider with any name, and helpers that compile a text.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -84,7 +84,7 @@ pub(crate) fn try_beside(recipes: &[(&str, &str)], text: &str) -> Result<Compile
     compile_in(folder.path(), "cluster.yaml", text.as_bytes(), None, &["local"])
 }
 
-/// What is said of a text that is wrong.
+/// The messages for an invalid text.
 pub(crate) fn refused(text: &str) -> Vec<Diagnostic> {
     match compile_in(Path::new("/nonexistent"), "cluster.yaml", text.as_bytes(), None, &["local"]) {
         Ok(_) => panic!("it was taken:\n{text}"),

@@ -1,4 +1,4 @@
-//! Files that are carried out: which nodes, which documents, which checks.
+//! Tests the nodes, documents and health checks that valid files result in.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

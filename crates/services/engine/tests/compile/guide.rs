@@ -1,4 +1,4 @@
-//! The page about recipes, and cluster files of the guides: their examples are compiled.
+//! Compiles the examples in the documentation of recipes and templates, and in the guides.
 
 use std::collections::BTreeMap;
 use std::path::Path;

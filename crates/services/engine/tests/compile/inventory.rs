@@ -8,7 +8,7 @@ const WRITTEN: &str = "a file can be written";
 
 const INVENTORY: &str = "[web]\nw1 ansible_host=192.0.2.1 ansible_user=ops\nw2 ansible_port=2222\n[here]\nlocalhost ansible_connection=local\n";
 
-/// The settings of each node's host, or what is said about the file.
+/// The settings of each node's host, or the messages about the file.
 fn hosts(listed: &str) -> Result<Vec<String>, String> {
     let folder = tempfile::tempdir().expect("a folder");
     fs_err::create_dir(folder.path().join("group_vars")).expect(WRITTEN);
@@ -42,7 +42,7 @@ fn an_inventory_lists_hosts_with_their_settings() {
 fn mistakes_name_the_inventory() {
     for (listed, words) in [
         ("{ inventory: none.ini }", "none.ini: there is no such file"),
-        ("{ inventory: hosts.ini }", "hosts.ini: `localhost` is connected by `local`"),
+        ("{ inventory: hosts.ini }", "hosts.ini: `localhost` uses the connection `local`"),
         ("{ inventory: hosts.ini, group: 'web:!web' }", "hosts.ini: no host matches"),
         ("{ inventory: hosts.ini, groups: web }", "`groups`"),
     ] {

@@ -1,4 +1,4 @@
-//! Files in several parts: what they include, profiles, and secrets that are read from elsewhere.
+//! Tests includes, profiles, and the sources of secrets.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -94,7 +94,7 @@ fn profiles_lie_above_the_file_in_their_order() {
 }
 
 #[test]
-fn layers_that_cannot_be_are_told_with_their_place() {
+fn invalid_layers_are_reported_with_their_place() {
     let told = messages(compile_files(
         &[
             (
@@ -145,7 +145,7 @@ fn a_secret_in_the_file_is_refused_and_not_shown() {
     assert!(Path::new("cluster.yaml").is_relative() && told.contains("cluster.yaml:3"), "{told}");
 }
 
-/// What somebody sent refers to what came along, and to nothing else of this machine: neither by a path from `/`, nor by
+/// An uploaded file can refer to files uploaded with it, and to nothing else of this machine: neither by a path from `/`, nor by
 /// `..`, nor by a link.
 #[test]
 fn files_from_elsewhere_reach_each_other_only() {

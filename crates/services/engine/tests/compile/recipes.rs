@@ -1,4 +1,4 @@
-//! Recipes in full: what their parts become, and what is said of variables and recipes that are wrong.
+//! Tests the compilation of recipes, and the messages for invalid variables and recipes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -164,7 +164,7 @@ fn what_stands_in_lists_of_processes_sees_no_secret() {
 }
 
 #[test]
-fn variables_of_the_file_that_no_recipe_knows_are_told() {
+fn variables_of_the_file_that_no_recipe_knows_are_reported() {
     let vars = "vars: { prt: 1, mode: fast }\n";
     let warnings = queue(&format!("{vars}{TWO}")).warnings;
     assert_eq!(warnings.iter().map(|found| found.code).collect::<Vec<_>>(), ["M0503"], "{warnings:?}");
@@ -196,7 +196,7 @@ fn hooks_are_rendered_for_one_node() {
 }
 
 #[test]
-fn a_hook_that_speaks_of_an_address_waits_for_it() {
+fn a_hook_that_refers_to_an_address_waits_for_it() {
     let recipe = "name: one\nhooks: { drain: { command: \"bye {{ node.address }}\" } }\n";
     let compiled = compile_beside(&[("one/recipe.yaml", recipe)], "cluster: demo\ngroups: { web: { recipe: one } }\n");
     let Err(RenderFault::Waiting(missing)) = compiled.hooks(&name("web-7"), &members(&compiled)) else {

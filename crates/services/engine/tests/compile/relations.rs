@@ -1,4 +1,4 @@
-//! What templates say of other nodes: as far as they have joined, or once all have their addresses.
+//! Tests templates that refer to other nodes: to those that have joined, or to the addresses of all.
 
 use std::collections::BTreeMap;
 
@@ -88,7 +88,7 @@ fn mistakes_in_relations_have_a_place_and_a_hint() {
         ("{% if not members('web') %}{{ fail('nobody there; start somebody') }}{% endif %}", "M0406", "start somebody"),
         ("{{ fail('just no') }}", "M0406", "change the values"),
         ("{{ secrets.key }}", "M0402", ""),
-        // Nobody has joined yet when the first node is configured.
+        // No node has joined yet when the first node is configured.
         ("{{ members('web')[0].name }}", "M0402", ""),
     ] {
         let found = refused(&format!("cluster: demo\ngroups: {{ web: {{ files: {{ /a: \"{template}\" }} }} }}\n"));

@@ -1,4 +1,4 @@
-//! How long rendering takes where every node lists every other.
+//! Tests how the time for rendering grows if every node lists every other.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::common::{compiled, members};
 
 /// Unoptimised code takes a twentieth of this on an idle machine. What the limit must catch is work that
-/// grows with the square of what it should, such as parsing templates anew for each node.
+/// grows with the square of what it should, such as parsing templates again for each node.
 const LIMIT: Duration = Duration::from_secs(2);
 
 #[test]

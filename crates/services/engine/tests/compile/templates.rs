@@ -1,4 +1,4 @@
-//! Which texts of which files are templates.
+//! Tests which strings of which files are rendered as templates.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -42,7 +42,7 @@ fn a_cloud_config_written_for_cloud_init_reaches_the_node_as_it_is() {
     let compiled = with_cloud_config("user-data", &list(&own)).unwrap();
     assert_eq!(compiled.warnings, []);
     assert_eq!(commands(&compiled), own);
-    // What speaks of us is ours, in the same file.
+    // Templates that use Muster's names are rendered, in the same file.
     let ours = ["echo {{ vars.site }} {{ node.name }}", "echo {% raw %}{{ x }}{% endraw %}", own[0]];
     let compiled = with_cloud_config("cc.yaml", &list(&ours)).unwrap();
     assert_eq!(commands(&compiled), ["echo lab web-1", "echo {{ x }}", own[0]]);
@@ -52,14 +52,14 @@ fn a_cloud_config_written_for_cloud_init_reaches_the_node_as_it_is() {
     assert_eq!(marked("echo {{ instance }}").unwrap_err()[0].code, "M0402");
     assert!(marked("echo {{ v1.region }}").unwrap_err()[0].hint.contains("cloud-init's variables"));
     assert_eq!(marked(own[0]).unwrap_err()[0].code, "M0401");
-    // What may be either is told.
+    // Ambiguous templates are reported.
     let unclear = with_cloud_config("cc.cfg", &list(&["echo {{ cluster }}", "echo {{ var.site }}"])).unwrap();
     assert_eq!(commands(&unclear), ["echo demo", "echo {{ var.site }}"]);
     assert_eq!(unclear.warnings.iter().map(|found| found.code).collect::<Vec<_>>(), ["M0407", "M0407"]);
 }
 
 #[test]
-fn files_that_are_no_yaml_yet_are_told_whose_they_are() {
+fn templates_of_other_tools_are_recognised_in_invalid_yaml() {
     for (text, words) in [
         ("#cloud-config\npackages:\n- jq\n%{ if redundancy ~}\n- keepalived\n%{ endif ~}\n", "Terraform"),
         ("#cloud-config\npackages:\n{% if vars.site %}\n- jq\n{% endif %}\n", "not between lines of YAML"),
@@ -116,7 +116,7 @@ fn machines_are_described_by_the_same_rule_and_stay_the_same() {
 }
 
 #[test]
-fn nodes_that_call_themselves_the_same_are_told() {
+fn equal_host_names_are_reported() {
     let warnings = |count: u32, name: &str| {
         let text =
             format!("cluster: a\ngroups: {{ web: {{ count: {count}, cloud_init: {{ hostname: \"{name}\" }} }} }}");

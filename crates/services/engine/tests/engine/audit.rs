@@ -1,4 +1,4 @@
-//! What is left on record of a run: who, by which plan, what was decided, which orders were given and how they ended.
+//! Tests the audit log of a run: user, plan, decisions, provider calls and their results.
 
 use muster_api::EventBody;
 use muster_engine::Explanation;

@@ -1,4 +1,4 @@
-//! Images before machines.
+//! Tests that images are built before the machines that need them.
 
 use muster_api::EventBody;
 use muster_engine::Exit;
@@ -23,7 +23,7 @@ fn world() -> World {
 }
 
 #[tokio::test]
-async fn an_image_is_baked_once_and_told_of() {
+async fn an_image_is_built_once_and_reported() {
     let (world, desired_state) = (world(), desired_state());
     let mut process = world.process();
     let plan = process.engine.plan(&desired_state).await.unwrap();
@@ -33,7 +33,7 @@ async fn an_image_is_baked_once_and_told_of() {
     let Process { engine, events } = &mut process;
     let mut told = Vec::new();
     let watch = async {
-        // Both say what they are at before they go on, and whoever waits for them says so too.
+        // Both builds report their step before they continue, and so do the nodes that wait for them.
         let waits = |body: &EventBody| matches!(body, EventBody::Phase { waiting_for, .. } if waiting_for.contains("unpacking"));
         while told.iter().filter(|body| waits(body)).count() < 9 {
             told.push(events.recv().await.unwrap().body);
@@ -90,7 +90,7 @@ async fn nodes_from_other_images_are_not_held_up() {
 }
 
 #[tokio::test]
-async fn a_failed_bake_fails_the_nodes_that_need_it_and_the_next_run_goes_on() {
+async fn a_failed_build_fails_the_nodes_that_need_it_and_the_next_run_continues() {
     let (world, desired_state) = (world(), desired_state());
     world.cloud.inject_for(&name("debian-12"), Operation::Bake, Fault::Refuse(Status::Permanent), 1);
     let outcome = world.up(&desired_state).await;

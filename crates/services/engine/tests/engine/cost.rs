@@ -1,4 +1,4 @@
-//! What a run costs: nothing for what did not change.
+//! Counts the calls of a run, and tests that unchanged nodes cause no work.
 
 use muster_engine::Exit;
 use muster_provider::fake::Operation;

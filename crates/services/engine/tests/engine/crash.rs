@@ -227,7 +227,7 @@ async fn story(seed: u64, on: On) {
                 break;
             }
         }
-        // What lags behind may be told late; the next look puts it right.
+        // The provider's list may lag behind; the next run corrects the result.
         let mut exit = work.run(on, &world.process()).await;
         for _ in 0..3 {
             if exit == Exit::Done {
@@ -251,7 +251,7 @@ fn tell(seed: u64) {
 }
 
 #[tokio::test]
-async fn engines_that_die_in_clouds_that_lie_leave_a_true_cluster() {
+async fn killed_engines_and_unreliable_providers_leave_a_correct_cluster() {
     let first = std::env::var("MUSTER_SEED").ok().map(|seed| seed.parse::<u64>().unwrap());
     let stories = if first.is_some() { 1 } else { count(30, 1000) };
     for seed in first.unwrap_or(0)..first.unwrap_or(0) + stories {

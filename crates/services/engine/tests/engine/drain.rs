@@ -1,4 +1,4 @@
-//! Nodes that leave, and what is still going on on them.
+//! Tests that nodes are drained before they are removed.
 
 use std::time::Duration;
 

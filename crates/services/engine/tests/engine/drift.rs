@@ -1,4 +1,4 @@
-//! What moved away from the file by itself is told on all levels, and put right by the next run and nothing else.
+//! Tests that every kind of drift is reported, and that the next run repairs only what has drifted.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ fn told(report: &DriftReport) -> BTreeMap<String, (Level, String)> {
 }
 
 #[tokio::test]
-async fn nothing_is_told_of_a_cluster_that_is_as_it_was_left() {
+async fn nothing_is_reported_a_cluster_that_is_as_it_was_left() {
     let world = World::new();
     world.up(&cluster()).await;
     let report = drift(&world, &cluster()).await;
@@ -40,7 +40,7 @@ async fn nothing_is_told_of_a_cluster_that_is_as_it_was_left() {
 }
 
 #[tokio::test]
-async fn all_levels_are_told_and_only_what_drifted_is_repaired() {
+async fn all_levels_are_reported_and_only_what_drifted_is_repaired() {
     let world = World::new();
     world.up(&cluster()).await;
     let id = |node: &str| world.cloud.machines().into_iter().find(|machine| machine.name == name(node)).unwrap().id;
@@ -77,7 +77,7 @@ async fn all_levels_are_told_and_only_what_drifted_is_repaired() {
 }
 
 #[tokio::test]
-async fn what_the_last_run_did_not_bring_to_its_end_is_told() {
+async fn what_the_last_run_did_not_bring_to_its_end_is_reported() {
     let world = World::new();
     world.agents.trouble("web-1", Trouble::FailCheck, 1);
     world.up(&cluster()).await;

@@ -1,4 +1,4 @@
-//! What nodes say of themselves.
+//! Tests the facts that nodes report, such as their processors and memory.
 
 use muster_engine::Exit;
 use muster_provider::MachineState;
@@ -16,7 +16,7 @@ async fn cpus(world: &World, desired_state: &TestBlueprint, node: &str) -> Optio
 }
 
 #[tokio::test]
-async fn what_a_node_says_when_it_joins_is_recorded_and_news_are_written_alone() {
+async fn facts_are_recorded_at_the_join_and_later_only_if_they_change() {
     let (world, desired_state) = (World::new(), web(2));
     world.up(&desired_state).await;
     assert_eq!(cpus(&world, &desired_state, "web-1").await, Some(0));

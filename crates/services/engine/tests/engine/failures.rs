@@ -1,4 +1,4 @@
-//! What fails, what it costs the others, and how it is told.
+//! Tests failures of nodes and providers: their effect on other nodes, and their messages.
 
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ async fn a_failing_step_stops_its_node_and_leaves_the_others() {
     assert_eq!(needy.phase, Phase::Planned);
     assert!(needy.reason.starts_with("it needs group web, of which web-2 is not ready"), "{}", needy.reason);
     assert_eq!(world.cloud.machines().len(), 3, "what failed is kept to be looked at");
-    // The next run goes on with what is not ready.
+    // The next run continues with the nodes that are not ready.
     let outcome = world.up(&desired_state).await;
     assert_eq!(outcome.exit, Exit::Done, "{outcome:?}");
     world.assert_true_to(&desired_state).await;
@@ -89,7 +89,7 @@ async fn a_change_in_batches_stops_at_the_first_node_that_it_breaks() {
 }
 
 #[tokio::test]
-async fn a_failing_check_is_told_with_its_last_reason() {
+async fn a_failing_check_is_reported_with_its_last_reason() {
     let world = World::new();
     world.agents.trouble("web-1", Trouble::FailCheck, 1);
     let outcome = world.up(&web(1)).await;
@@ -156,7 +156,7 @@ async fn a_permanent_error_fails_its_node_at_once() {
 }
 
 #[tokio::test]
-async fn who_waits_for_many_addresses_goes_on_when_one_of_them_never_comes() {
+async fn a_wait_for_many_addresses_ends_when_one_of_them_never_comes() {
     let world = World::new();
     let (late, never) = (Gate::new(), Gate::new());
     world.cloud.inject_for(&name("web-2"), Operation::Create, Fault::Hold(late.clone()), 1);
@@ -197,7 +197,7 @@ async fn a_machine_that_does_not_boot_shows_its_console_and_is_started_again() {
 }
 
 #[tokio::test]
-async fn retry_goes_on_in_place() {
+async fn retry_continues_in_place() {
     let world = World::new();
     let desired_state = web(2).with(|groups| groups[0].on_failure = OnFailure::Retry(2));
     world.agents.trouble("web-1", Trouble::FailStep, 2);

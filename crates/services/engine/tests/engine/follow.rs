@@ -1,4 +1,4 @@
-//! Nodes whose files speak of others, and others that come and go.
+//! Tests that nodes whose files list other nodes are reconfigured when those are added or removed.
 
 use muster_api::EventBody;
 use muster_engine::Exit;
@@ -8,7 +8,7 @@ use muster_types::Phase;
 
 use crate::support::{Mortality, TestBlueprint, TestGroup, Trouble, Wants, World, name};
 
-/// The head is told of the nodes that have joined; they need it.
+/// The files of the head list the nodes that have joined; they need the head.
 fn cluster(work: u32) -> TestBlueprint {
     let head = TestGroup { follows: vec!["work"], ..TestGroup::new("head", 1) };
     let work = TestGroup { needs: vec!["head"], wants: Wants::Group("head"), ..TestGroup::new("work", work) };
@@ -32,7 +32,7 @@ async fn a_head_is_ready_before_there_are_nodes_and_knows_all_in_the_end() {
 }
 
 #[tokio::test]
-async fn scaling_a_hundred_by_one_touches_the_new_node_and_who_speaks_of_it() {
+async fn scaling_a_hundred_by_one_touches_the_new_node_and_nodes_that_refer_to_it() {
     let world = World::new();
     world.up(&cluster(100)).await;
     let before = world.agents.asked_to_apply();
@@ -90,7 +90,7 @@ async fn a_node_is_configured_after_those_that_it_needs_know_of_it() {
 }
 
 #[tokio::test]
-async fn a_head_that_cannot_take_a_node_in_is_named_by_it_and_the_next_run_goes_on() {
+async fn a_head_that_cannot_take_a_node_in_is_named_by_it_and_the_next_run_continues() {
     let world = World::new();
     world.up(&cluster(1)).await;
     world.agents.trouble("head-1", Trouble::FailStep, 1);
@@ -105,7 +105,7 @@ async fn a_head_that_cannot_take_a_node_in_is_named_by_it_and_the_next_run_goes_
 }
 
 #[tokio::test]
-async fn a_machine_stays_while_somebody_speaks_of_it() {
+async fn a_machine_stays_while_another_node_refers_to_it() {
     let world = World::new();
     world.up(&cluster(2)).await;
     world.agents.trouble("head-1", Trouble::FailStep, 1);
@@ -131,7 +131,7 @@ async fn a_node_that_gets_another_machine_is_left_out_meanwhile() {
 }
 
 #[tokio::test]
-async fn facts_that_change_reach_those_who_speak_of_them() {
+async fn changed_facts_reach_the_nodes_that_refer_to_them() {
     let world = World::new();
     world.up(&cluster(2)).await;
     world.agents.set_cpus("work-2", 16);
@@ -141,7 +141,7 @@ async fn facts_that_change_reach_those_who_speak_of_them() {
 }
 
 #[tokio::test]
-async fn who_follows_and_is_not_concerned_is_kept() {
+async fn an_unaffected_follower_is_kept() {
     let world = World::new();
     world.up(&cluster(2)).await;
     let more = cluster(2).with(|groups| groups[2].count = 3);
@@ -165,7 +165,7 @@ async fn followers_that_are_replaced_together_do_not_wait_for_each_other() {
     let larger = desired_state.with(|groups| groups.iter_mut().for_each(|group| group.machine = "large"));
     assert_eq!(world.up(&larger).await.exit, Exit::Done);
     world.assert_true_to(&larger).await;
-    // One that waits for the other to be ready, and that other for nobody.
+    // One group waits until the other is ready, which has no dependencies.
     let mixed = larger.with(|groups| {
         groups[0].machine = "huge";
         groups[1].motd = "new";

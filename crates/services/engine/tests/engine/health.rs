@@ -1,4 +1,4 @@
-//! Health of nodes that are there: what fails is seen by every command, and mended without another machine.
+//! Tests that every command reports failing health checks, and that `up` repairs the node on the same machine.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ fn web(count: u32) -> TestBlueprint {
 }
 
 #[tokio::test]
-async fn all_commands_see_a_check_that_fails_and_up_mends_it() {
+async fn all_commands_see_a_check_that_fails_and_up_repairs_it() {
     let (world, desired_state) = (World::new(), web(3));
     world.up(&desired_state).await;
     let machines = world.cloud.machines();

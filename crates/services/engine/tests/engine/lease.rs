@@ -1,4 +1,4 @@
-//! One writer: whoever lost the lease stops before its next order.
+//! Tests that a process which has lost the lease stops before its next provider call.
 
 use std::time::Duration;
 
@@ -54,7 +54,7 @@ async fn a_lease_that_cannot_be_renewed_ends_the_run() {
         config.limits.lease_margin = Duration::from_millis(30);
     });
     let plan = process.engine.plan(&desired_state).await.unwrap();
-    // On a busy machine the lease is over before anything is asked for: then nobody arrives.
+    // On a busy machine the lease is over before anything is asked for: then no request arrives.
     let takeover = async {
         gate.arrived(1).await;
         world.process().engine.lease(&desired_state.cluster).await.unwrap();

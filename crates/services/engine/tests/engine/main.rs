@@ -1,4 +1,4 @@
-//! The engine against clouds, agents and stores that fail in every way they can.
+//! Tests the engine with providers, agents and stores into which faults are injected.
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests panic like tests do")]
 

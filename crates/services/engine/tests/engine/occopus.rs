@@ -1,4 +1,4 @@
-//! What Occopus gets wrong with the same files: section by section, the faults that its users know.
+//! Tests that known faults of Occopus do not occur with the same files.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -38,7 +38,7 @@ fn cluster(workers: u32, health: &str) -> Compiled {
     with_commands(workers, health, "[]")
 }
 
-/// A master, workers that are told its address and run commands, and a node that has nothing to do with them.
+/// A master, workers that get its address and run commands, and a node that has nothing to do with them.
 fn with_commands(workers: u32, health: &str, commands: &str) -> Compiled {
     let infra = format!(
         "infra_name: demo\nuser_id: u\nnodes:\n  - &M {{ name: master, type: master }}\n  - &W {{ name: worker, type: worker, \
@@ -157,7 +157,7 @@ async fn destroy_leaves_no_machine_or_says_which() {
 }
 
 #[tokio::test]
-async fn workers_are_told_of_a_master_that_was_replaced() {
+async fn workers_are_reconfigured_for_a_replaced_master() {
     let (world, compiled) = (World::new(), cluster(2, "{}"));
     up(&world, &compiled).await;
     let before = address(&world, &name("master-1"));
@@ -178,7 +178,7 @@ async fn workers_are_told_of_a_master_that_was_replaced() {
 
 /// A worker that has joined its master by a command works on, with new files, when the master gets another address.
 #[tokio::test]
-async fn commands_that_have_run_cost_nobody_a_machine() {
+async fn commands_that_have_run_cause_no_replacement() {
     let (world, compiled) = (World::new(), with_commands(2, "{}", "[\"join {{getip('master')}}\"]"));
     up(&world, &compiled).await;
     let before = address(&world, &name("master-1"));
@@ -205,7 +205,7 @@ async fn commands_that_have_run_cost_nobody_a_machine() {
     let worker = status.nodes.iter().find(|node| node.name == name("worker-2")).unwrap();
     let reason = "runcmd[0] was changed, and the old one has run";
     assert_eq!((worker.phase, worker.reason.as_str()), (Phase::Ready, reason));
-    // Whoever looks after it lets it be, round after round.
+    // Repeated maintenance passes leave it unchanged.
     let asked = world.agents.asked_to_apply();
     let spare = || Policy { spare: true, ..Policy::default() };
     assert_eq!(up_by(&world, &compiled, spare()).await.exit, Exit::Done);
@@ -249,7 +249,7 @@ async fn probes_from_outside_may_fail_for_as_long_as_the_file_says() {
     let failed = of(&outcome, "master-1");
     assert_eq!(failed.step.as_deref(), Some("check port 8080"));
     let expected =
-        "check port 8080 did not pass from here within 1 s: connection refused; seen from the node itself it passes";
+        "check port 8080 did not pass from here within 1 s: connection refused; on the node itself it passes";
     assert_eq!(failed.reason, expected);
     assert_eq!(of(&outcome, "worker-1").phase, Phase::Planned, "it needs the master");
     assert_eq!(of(&outcome, "other-1").phase, Phase::Ready);

@@ -1,4 +1,4 @@
-//! Who starts when.
+//! Tests the order in which nodes are created and configured.
 
 use muster_engine::Exit;
 use muster_provider::fake::{Fault, Gate, Operation};
@@ -48,9 +48,9 @@ async fn no_more_machines_are_at_work_than_the_provider_takes() {
 }
 
 #[tokio::test]
-async fn an_address_that_can_never_come_is_said_and_not_waited_for() {
+async fn an_address_that_can_never_come_is_reported_and_not_waited_for() {
     let world = World::new();
-    // `head` is told the addresses of `work`, which starts only after `head` is ready.
+    // `head` uses the addresses of `work`, which starts only after `head` is ready.
     let head = TestGroup { wants: Wants::Group("work"), ..TestGroup::new("head", 1) };
     let work = TestGroup { needs: vec!["head"], ..TestGroup::new("work", 2) };
     let desired_state = TestBlueprint::new(vec![head, work]);
@@ -79,7 +79,7 @@ async fn an_address_that_can_never_come_by_way_of_others_is_found_too() {
 }
 
 #[tokio::test]
-async fn groups_that_speak_of_each_other_are_configured_late() {
+async fn groups_that_refer_to_each_other_are_configured_late() {
     let world = World::new();
     let left = TestGroup { wants: Wants::Group("right"), ..TestGroup::new("left", 2) };
     let right = TestGroup { wants: Wants::Group("left"), ..TestGroup::new("right", 2) };

@@ -1,4 +1,4 @@
-//! States that were lost, copied or taken elsewhere, and clusters that end by themselves.
+//! Tests lost, copied and moved states, and the expiry of clusters.
 
 use std::time::Duration;
 
@@ -49,7 +49,7 @@ async fn up_takes_over_machines_that_its_state_does_not_know_whatever_orders_the
 }
 
 #[tokio::test]
-async fn an_owner_who_was_replaced_is_told_and_changes_nothing() {
+async fn a_replaced_owner_gets_an_error_and_changes_nothing() {
     let old = used(&web(2)).await;
     let new = old.beside();
     new.process().engine.adopt(&web(2).cluster).await.unwrap();
@@ -58,7 +58,7 @@ async fn an_owner_who_was_replaced_is_told_and_changes_nothing() {
     assert!(matches!(error, EngineError::Outlived { .. }), "{error}");
     assert_eq!(error.exit_code(), 5);
     assert!(error.hint().contains("muster adopt"), "{}", error.hint());
-    // Whoever says that this is right owns it again.
+    // Adopting the cluster makes this state its owner again.
     old.process().engine.adopt(&web(2).cluster).await.unwrap();
     assert_eq!(old.up(&changed).await.exit, Exit::Done);
 }
@@ -87,7 +87,7 @@ async fn a_cluster_is_over_when_its_time_is_up_and_can_be_prolonged() {
     drop(process);
     assert!(record.term.unwrap().ends_at.unwrap() > Timestamp::now());
     assert_eq!(over(&world).await, None);
-    // A run that nobody asked for leaves the end as it is; one without an end in its file takes it away.
+    // An automatic run keeps the expiry; a run whose file has no expiry removes it.
     world.up(&web(1)).await;
     assert_eq!(world.store.cluster(&web(1).cluster).await.unwrap().unwrap().term, record.term);
     living(&world, Lifetime::default()).await;

@@ -1,4 +1,4 @@
-//! What a group's failure policy makes of a failure, and what a failure costs the others: nothing.
+//! Tests the failure policies of groups, and that a failure does not affect other nodes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -46,7 +46,7 @@ async fn a_rollback_takes_away_what_the_run_added_and_nothing_else() {
         let taken = &outcome.nodes[index];
         assert_eq!((taken.phase, taken.reason.as_str()), (Phase::Planned, "rolled back, because web-4 failed"));
     }
-    // The others have been told, and told again.
+    // The other nodes were reconfigured twice.
     assert!(!world.agents.memory_of("head-1").document.contains("web-3~"));
     assert!(world.agents.ran().contains(&"head-1: drain web-3".to_owned()), "{:?}", world.agents.ran());
     world.assert_true_to(&web(2, OnFailure::Rollback)).await;
@@ -91,7 +91,7 @@ async fn what_failed_on_a_node_that_was_there_takes_only_new_ones_away() {
     assert_eq!(phases, [Phase::Ready, Phase::Failed, Phase::Ready, Phase::Planned]);
 }
 
-/// `head` was ready, and fails when it is told of a new node.
+/// `head` was ready, and fails when it is reconfigured for a new node.
 async fn follower_fails(policy: OnFailure) -> (World, TestBlueprint, Outcome) {
     let world = World::new();
     let desired_state = web(2, OnFailure::Keep).with(|groups| groups[0].on_failure = policy);
@@ -114,7 +114,7 @@ async fn a_follower_that_fails_has_the_policy_of_its_group() {
     world.assert_true_to(&desired_state).await;
 }
 
-/// What is told of a run of twenty nodes of which one meets trouble, with the time at which it is told.
+/// The report of a run of twenty nodes of which one has a fault, and the time of the report.
 fn one_of_twenty(trouble: Trouble, limit: Option<Duration>) -> (Outcome, Vec<(Duration, EventBody)>) {
     simulate(async {
         let desired_state = TestBlueprint::new(vec![TestGroup { timeout: limit, ..TestGroup::new("web", 20) }]);
@@ -162,7 +162,7 @@ fn one_of_twenty_that_fails_costs_the_others_nothing() {
 }
 
 #[test]
-fn one_of_twenty_that_hangs_is_told_soon_after_the_others_are_ready() {
+fn one_of_twenty_that_hangs_is_reported_soon_after_the_others_are_ready() {
     let (outcome, told) = one_of_twenty(Trouble::HangStep, None);
     assert_eq!((outcome.exit, outcome.ready()), (Exit::Partly, 19), "{outcome:?}");
     let ill = outcome.nodes.iter().find(|node| node.phase != Phase::Ready).unwrap();
@@ -187,7 +187,7 @@ fn one_of_twenty_that_hangs_is_waited_for_as_long_as_the_file_says() {
 }
 
 #[test]
-fn one_of_twenty_that_reboots_in_the_middle_goes_on() {
+fn one_of_twenty_that_reboots_in_the_middle_continues() {
     let (outcome, told) = one_of_twenty(Trouble::Reboot, None);
     assert_eq!((outcome.exit, outcome.ready()), (Exit::Done, 20), "{outcome:?}");
     let (healthy, ill) = ends(&told, Phase::Ready);

@@ -158,7 +158,7 @@ fn given(world: &World, node: &str) -> (String, Tree) {
     (files[0].get("content").unwrap().as_str().unwrap().to_owned(), tree.get("runcmd").unwrap().clone())
 }
 
-/// Brings a cluster up as it was then, and goes on with it.
+/// Brings a cluster up by the earlier rules, and continues with it.
 async fn goes_on(source: Source, node: &str, document: &'static str) -> (World, Compiled, String) {
     let (world, compiled) = (World::new(), compiled(source));
     up(&world, &Before { compiled: &compiled, document }).await;
@@ -179,7 +179,7 @@ async fn goes_on(source: Source, node: &str, document: &'static str) -> (World, 
 async fn what_has_run_does_not_run_again_where_only_its_reading_is_another() {
     let (world, _, new) = goes_on(file("cluster.yaml", FILE), "web-1", DOCUMENT).await;
     assert_eq!(new, "GSSAPIAuthentication no\nAllowUsers ann bob\nPort 22\n");
-    // What is new in the file runs; what is changed in it is told as ever.
+    // What is new in the file runs; changed commands are reported as usual.
     let more = compiled(file("cluster.yaml", &format!("{FILE}        - echo {{{{ vars.release }}}}\n")));
     let plan = up(&world, &more).await;
     assert_eq!(plan.actions()[0].steps, ["runcmd[3]"]);

@@ -1,4 +1,4 @@
-//! Taking machines away, and knowing that they are gone.
+//! Tests that machines are removed, and that their removal is verified.
 
 use muster_engine::Exit;
 use muster_provider::Status;
@@ -27,7 +27,7 @@ async fn down_leaves_nothing_and_can_be_repeated() {
 }
 
 #[tokio::test]
-async fn a_delete_that_only_says_so_is_repeated_until_it_is_true() {
+async fn a_delete_is_repeated_until_the_machine_is_no_longer_listed() {
     let world = World::new();
     world.up(&web(3)).await;
     world.cloud.inject(Operation::Destroy, Fault::Pretend, 4);
@@ -40,7 +40,7 @@ async fn a_delete_that_only_says_so_is_repeated_until_it_is_true() {
 }
 
 #[tokio::test]
-async fn a_machine_that_stays_is_told_of_and_not_forgotten() {
+async fn a_machine_that_stays_is_reported_and_not_forgotten() {
     let world = World::new();
     world.up(&web(3)).await;
     world.cloud.inject_for(&name("web-2"), Operation::Destroy, Fault::Pretend, 1_000);

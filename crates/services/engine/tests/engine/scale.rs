@@ -1,4 +1,4 @@
-//! Numbers of nodes that are asked for beside the file.
+//! Tests numbers of nodes that override the cluster file, as `muster scale` sets them.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! What `status` says of clusters in all states.
+//! Tests the status report for clusters in all states.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ fn line(node: &NodeStatus) -> String {
 }
 
 #[tokio::test]
-async fn what_a_run_has_not_begun_and_what_it_waits_for_are_told() {
+async fn what_a_run_has_not_begun_and_what_it_waits_for_are_reported() {
     let needy = TestGroup { needs: vec!["web"], ..TestGroup::new("db", 1) };
     let desired_state = TestBlueprint::new(vec![TestGroup::new("web", 1), needy]);
     let world = World::new();
@@ -50,7 +50,7 @@ async fn what_a_run_has_not_begun_and_what_it_waits_for_are_told() {
 }
 
 #[tokio::test]
-async fn every_node_is_told_as_it_is_now() {
+async fn every_node_is_reported_as_it_is_now() {
     let needy = TestGroup { needs: vec!["web"], ..TestGroup::new("zz", 1) };
     let desired_state = TestBlueprint::new(vec![TestGroup::new("web", 11), needy]);
     let world = World::new();

@@ -1,4 +1,4 @@
-//! Work on single nodes: the others are not touched, and what is begun can be gone on with.
+//! Tests operations on single nodes: other nodes are not changed, and interrupted operations can be resumed.
 
 use std::collections::BTreeSet;
 
@@ -124,7 +124,7 @@ async fn a_whole_cluster_is_stopped_with_those_last_that_others_need() {
 }
 
 #[tokio::test]
-async fn one_node_is_replaced_and_only_those_that_speak_of_it_are_told() {
+async fn replacing_a_node_reconfigures_only_nodes_that_refer_to_it() {
     let world = World::new();
     world.up(&cluster()).await;
     // The file has moved on for another group, and a node of it is gone: neither was asked for.
@@ -144,7 +144,7 @@ async fn one_node_is_replaced_and_only_those_that_speak_of_it_are_told() {
 }
 
 #[tokio::test]
-async fn who_names_a_node_is_given_its_files_anew_when_that_one_moves_or_goes_and_nobody_else() {
+async fn only_files_that_name_a_node_are_updated_when_it_moves_or_is_removed() {
     let world = World::new();
     let web = TestGroup { wants: Wants::Group("web"), ..TestGroup::new("web", 4) };
     let cluster = TestBlueprint { existing: true, ..TestBlueprint::new(vec![web, TestGroup::new("other", 2)]) };
@@ -172,7 +172,7 @@ async fn who_names_a_node_is_given_its_files_anew_when_that_one_moves_or_goes_an
 }
 
 #[tokio::test]
-async fn what_was_stopped_or_removed_on_request_is_missed_by_nobody() {
+async fn nodes_stopped_or_removed_on_request_do_not_count_as_missing() {
     let world = World::new();
     world.up(&cluster()).await;
     // Helped before, and not seen well since.
@@ -212,7 +212,7 @@ async fn a_chosen_node_goes_and_the_number_follows_also_after_a_crash_anywhere()
         drop(process);
         let record = world.store.cluster(&cluster().cluster).await.unwrap().unwrap();
         assert_eq!(record.scaled.contains_key(&group), record.scaled.get(&group) == Some(&2));
-        // Whoever comes next takes the same node away, or none.
+        // The next run removes the same node, or none.
         let outcome = world.up(&smaller).await;
         assert_eq!(outcome.exit, Exit::Done, "{outcome:?}");
         let names: BTreeSet<NodeName> = world.cloud.machines().into_iter().map(|machine| machine.name).collect();

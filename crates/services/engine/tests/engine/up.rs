@@ -1,4 +1,4 @@
-//! Building, changing and verifying.
+//! Tests `up`: creating, changing and verifying clusters.
 
 use muster_api::EventBody;
 use muster_engine::Exit;
@@ -78,7 +78,7 @@ async fn a_changed_command_and_a_changed_machine_mean_replacement() {
     let command = desired_state.with(|groups| groups[0].command = "false || true");
     let plan = world.plan(&command).await;
     assert_eq!(plan.summary().replace, 1, "{plan}");
-    // The others speak of its address, which will be another one.
+    // The others refer to its address, which will change.
     assert_eq!(plan.summary().configure, 3, "{plan}");
     assert_eq!(world.up(&command).await.exit, Exit::Done);
     world.assert_true_to(&command).await;
@@ -147,7 +147,7 @@ async fn a_plan_that_would_now_destroy_more_is_not_executed() {
     let (world, desired_state) = (World::new(), TestBlueprint::new(vec![TestGroup::new("web", 2)]));
     world.up(&desired_state).await;
     let fewer = desired_state.with(|groups| groups[0].count = 1);
-    // Approved without the lease; meanwhile somebody adds a node.
+    // Approved without the lease; meanwhile another process adds a node.
     let early = world.process();
     let approved = early.engine.plan(&fewer).await.unwrap();
     world.up(&desired_state.with(|groups| groups[0].count = 3)).await;

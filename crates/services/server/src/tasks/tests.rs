@@ -76,7 +76,7 @@ async fn tasks_come_as_lines_and_once_for_a_key() {
 }
 
 #[tokio::test]
-async fn who_may_only_look_sees_no_values_no_arguments_and_no_output() {
+async fn readers_see_no_values_no_arguments_and_no_output() {
     let bench = Bench::of(Role::Read);
     let secret = json!({ "command": ["curl", "-u", "me:hunter2"], "env": { "KEY": "hunter2" } });
     bench.ask("POST", "/api/v1/tasks", &secret).await;

@@ -1,4 +1,4 @@
-//! Reads package sources and proxies of the machine's own apt, and writes the configuration for apt in a bake.
+//! Reads package sources and proxies of the machine's own apt, and writes the configuration for apt in an image build.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -50,7 +50,7 @@ pub(crate) fn build(order: &Order, runner: &Runner<'_>) -> Result<(PathBuf, Stri
     let acquire = write("acquire.conf", &format!("{}Acquire::Languages \"none\";\n", order.apt.acquire))?;
     let slim = write("slim", SLIM)?;
     let temporary = order.work.join("tmp");
-    fs_err::create_dir_all(&temporary).map_err(system("make a folder"))?;
+    fs_err::create_dir_all(&temporary).map_err(system("create a folder"))?;
     let mut arguments: Vec<OsString> = ["--mode=root", "--variant=minbase", "--format=directory", "--verbose"]
         .into_iter()
         .chain(["--skip=essential/unlink,cleanup/apt"])
@@ -86,10 +86,10 @@ pub(crate) fn build(order: &Order, runner: &Runner<'_>) -> Result<(PathBuf, Stri
         ("MUSTER_LISTS", snapshot.as_os_str()),
         ("MUSTER_SLIM", slim.as_os_str()),
     ];
-    runner.run("mmdebstrap", "making the base", &arguments, &environment)?;
-    tell("preparing the base", "");
+    runner.run("mmdebstrap", "building the base image", &arguments, &environment)?;
+    tell("preparing the base image", "");
     let content = format!("{}\n{}", installed(&root)?, order.apt.for_nodes);
-    prepare(&root, &order.apt.for_nodes).map_err(system("prepare the base"))?;
+    prepare(&root, &order.apt.for_nodes).map_err(system("prepare the base image"))?;
     Ok((root, content))
 }
 

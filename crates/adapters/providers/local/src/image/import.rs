@@ -35,12 +35,12 @@ const COMPRESSED: [(&[u8], &str); 3] =
 /// Unpacks the archive; returns the root folder and a description of the image.
 pub(crate) fn build(order: &Order, file: &Path) -> Result<(PathBuf, String), WorkError> {
     let root = order.work.join("root");
-    fs_err::create_dir(&root).map_err(system("make a folder"))?;
+    fs_err::create_dir(&root).map_err(system("create a folder"))?;
     tell("reading the archive", "");
     let content = digest(file).map_err(system("read the archive"))?;
     if holds_layers(file).map_err(fault("read the archive"))? {
         let parts = order.work.join("archive");
-        fs_err::create_dir(&parts).map_err(system("make a folder"))?;
+        fs_err::create_dir(&parts).map_err(system("create a folder"))?;
         unpack(file, &parts).map_err(fault("unpack the archive"))?;
         let layers = layers(&parts).map_err(system("find the layers of the archive"))?;
         for (index, layer) in layers.iter().enumerate() {
@@ -55,7 +55,7 @@ pub(crate) fn build(order: &Order, file: &Path) -> Result<(PathBuf, String), Wor
         return Err(WorkError::NoSystem);
     }
     for name in FOLDERS {
-        fs_err::create_dir_all(root.join(name)).map_err(system("make a folder"))?;
+        fs_err::create_dir_all(root.join(name)).map_err(system("create a folder"))?;
     }
     Ok((root, content))
 }

@@ -37,18 +37,18 @@ pub(crate) fn build(order: &Order, runner: &Runner<'_>, plan: &Plan<'_>) -> Resu
     let part = |name: &str| order.work.join(name);
     let (upper, root) = (part("upper"), part("root"));
     for folder in [&upper, &root, &part("overlay")] {
-        fs_err::create_dir_all(folder).map_err(system("make a folder"))?;
+        fs_err::create_dir_all(folder).map_err(system("create a folder"))?;
     }
     // The top folder of an overlay is the layer's own.
-    fs_err::set_permissions(&upper, std::fs::Permissions::from_mode(0o755)).map_err(system("make a folder"))?;
+    fs_err::set_permissions(&upper, std::fs::Permissions::from_mode(0o755)).map_err(system("create a folder"))?;
     let helpers = part("helpers");
-    helper_files(&helpers).map_err(system("write the files that a bake needs"))?;
+    helper_files(&helpers).map_err(system("write the helper files of the build"))?;
     let lower: Vec<&Path> = std::iter::once(&helpers).chain(plan.lower).map(PathBuf::as_path).collect();
     mount::overlay_for_layer(&lower, &upper, &part("overlay"), &root)?;
-    make_manual_folders(&root).map_err(system("make the folders of manuals"))?;
+    make_manual_folders(&root).map_err(system("create the folders for manual pages"))?;
     kernel_file_systems(&root)?;
     let archives = root.join("run/archives");
-    fs_err::create_dir(&archives).map_err(system("make a folder"))?;
+    fs_err::create_dir(&archives).map_err(system("create a folder"))?;
     mount::bind(&order.archives, &archives)?;
     let target = Target { root: &root, archives: &archives };
     match install(order, runner, &target, plan) {
@@ -118,14 +118,14 @@ pub(crate) fn kernel_file_systems(root: &Path) -> Result<(), WorkError> {
         mount::bind(&Path::new("/dev").join(name), &target)?;
     }
     for name in ["pts", "shm"] {
-        fs_err::create_dir(dev.join(name)).map_err(system("make a folder of /dev"))?;
+        fs_err::create_dir(dev.join(name)).map_err(system("create a folder in /dev"))?;
     }
     mount::terminals(&dev.join("pts"))?;
     mount::pseudo("tmpfs", &dev.join("shm"), plain, "mode=1777")?;
     for (target, name) in
         [("pts/ptmx", "ptmx"), ("/proc/self/fd", "fd"), ("/proc/self/fd/1", "stdout"), ("/proc/self/fd/2", "stderr")]
     {
-        symlink(target, dev.join(name)).map_err(system("make a link of /dev"))?;
+        symlink(target, dev.join(name)).map_err(system("create a link in /dev"))?;
     }
     Ok(())
 }

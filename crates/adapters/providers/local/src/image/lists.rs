@@ -1,4 +1,4 @@
-//! Package lists: fetched once for many bakes; each bake gets a snapshot.
+//! Package lists: fetched once for many builds; each build gets a snapshot.
 
 use std::ffi::OsStr;
 use std::io;
@@ -33,21 +33,21 @@ pub(crate) fn update(order: &Order, runner: &Runner<'_>, anew: bool) -> Result<b
     let folder = apt_folder(order);
     let lock = order.lists.with_extension("lock");
     let lock = fs_err::OpenOptions::new().create(true).truncate(false).write(true).open(lock);
-    let lock = lock.map_err(system("open the lock of the lists"))?.into_parts().0;
+    let lock = lock.map_err(system("open the lock file of the package lists"))?.into_parts().0;
     // Waits for another bake that fetches them; the kernel releases the lock of a process that dies.
-    let held =
-        Flock::lock(lock, FlockArg::LockExclusive).map_err(|(_, error)| system("lock the lists")(error.into()))?;
+    let held = Flock::lock(lock, FlockArg::LockExclusive)
+        .map_err(|(_, error)| system("lock the package lists")(error.into()))?;
     for part in [folder.join("cache"), folder.join("log"), folder.join("state"), order.lists.join("partial")] {
-        fs_err::create_dir_all(part).map_err(system("make a folder for apt"))?;
+        fs_err::create_dir_all(part).map_err(system("create a folder for apt"))?;
     }
     let stamp = order.lists.join(STAMP);
     let fetched = anew || !is_fresh(&stamp);
     if fetched {
         fetch(order, runner, &folder)?;
-        fs_err::write(stamp, "").map_err(system("stamp the lists"))?;
+        fs_err::write(stamp, "").map_err(system("record the time of the package lists"))?;
     }
     write_sources(&folder, &order.apt.sources)?;
-    copy(&order.lists, &snapshot(order)).map_err(system("take the lists"))?;
+    copy(&order.lists, &snapshot(order)).map_err(system("copy the package lists"))?;
     drop(held);
     Ok(fetched)
 }
@@ -59,14 +59,14 @@ pub(crate) fn distrust(order: &Order) {
 }
 
 fn fetch(order: &Order, runner: &Runner<'_>, folder: &Path) -> Result<(), WorkError> {
-    tell("fetching the lists of packages", "");
+    tell("fetching the package lists", "");
     let places = Places { folder, lists: &order.lists, archives: &order.archives, root: None };
     let configuration = folder.join("lists.conf");
     let text = order.apt.configuration(&places);
     fs_err::write(&configuration, text).map_err(system("write a configuration for apt"))?;
     let arguments: [&OsStr; 2] = ["update".as_ref(), "--error-on=any".as_ref()];
     let environment = [("APT_CONFIG", configuration.as_os_str())];
-    let run = || runner.run("apt-get", "fetching the lists of packages", &arguments, &environment);
+    let run = || runner.run("apt-get", "fetching the package lists", &arguments, &environment);
     write_sources(folder, &order.apt.sources)?;
     match run() {
         Err(WorkError::Run { .. }) if order.apt.is_mirror => {

@@ -51,7 +51,7 @@ impl Follower {
                     (total, true) if total > 0 => {
                         format!("fetching {} packages", count(self.fetched.min(total), total))
                     }
-                    _ => "fetching the lists of packages".to_owned(),
+                    _ => "fetching the package lists".to_owned(),
                 })
             }
             // mmdebstrap handles one package of its own before the first of the archive.
@@ -73,7 +73,7 @@ impl Follower {
 
 fn mmdebstrap_step(line: &str) -> Option<String> {
     let steps = [
-        ("I: running apt-get update", "fetching the lists of packages"),
+        ("I: running apt-get update", "fetching the package lists"),
         ("I: downloading packages", "fetching the system's packages"),
         ("I: extracting archives", "unpacking the system's packages"),
         ("I: installing essential", "installing the system"),
@@ -195,7 +195,7 @@ mod tests {
             "Processing triggers for libc-bin (2.36-9) ...",
         ];
         let expected = [
-            "fetching the lists of packages",
+            "fetching the package lists",
             "installing 2 packages",
             "fetching 1 of 2 packages",
             "unpacking 1 of 2 packages",

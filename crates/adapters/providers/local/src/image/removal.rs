@@ -1,4 +1,4 @@
-//! Removes unused images, and leftovers of interrupted bakes.
+//! Removes unused images, and leftovers of interrupted builds.
 
 use std::io;
 
@@ -50,7 +50,7 @@ fn first_free(store: &Store, records: &[LayerRecord]) -> Result<Option<usize>, S
     Ok(None)
 }
 
-/// Removes leftovers of interrupted bakes, unless an image or a machine is being created.
+/// Removes leftovers of interrupted builds, unless an image or a machine is being created.
 pub(crate) async fn sweep_if_idle(store: &Store) -> Result<(), BakeError> {
     if let Some(_alone) = try_lock(&store.lock(), Mode::Sole).map_err(StoreError::Write)? {
         sweep(store).map_err(StoreError::Write)?;

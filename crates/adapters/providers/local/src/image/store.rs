@@ -249,10 +249,10 @@ impl Store {
         Ok(())
     }
 
-    /// Removes leftovers of a failed bake. If that fails, a later sweep does it.
+    /// Removes leftovers of a failed image build. If that fails, a later sweep does it.
     pub(crate) fn remove_making(&self, key: &str) {
         if let Err(error) = remove_tree(&self.making(key)) {
-            tracing::warn!(%error, "cannot remove the leftovers of a failed bake");
+            tracing::warn!(%error, "cannot remove the leftovers of a failed image build");
         }
     }
 

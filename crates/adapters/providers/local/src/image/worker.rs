@@ -88,9 +88,9 @@ fn place(tree: &Path, order: &Order, runner: &Runner<'_>) -> Result<u64, WorkErr
         let (needed_mb, free_mb) = (bytes.div_ceil(1 << 20), free >> 20);
         return Err(WorkError::NoRoom { needed_mb, free_mb, folder: folder.to_owned() });
     }
-    tell("placing the image", &format!("{} MB", bytes.div_ceil(1 << 20)));
+    tell("storing the image", &format!("{} MB", bytes.div_ceil(1 << 20)));
     let arguments = ["-a".as_ref(), "--".as_ref(), tree.as_os_str(), order.target.as_os_str()];
-    runner.run("cp", "placing the image", &arguments, &[])?;
+    runner.run("cp", "storing the image", &arguments, &[])?;
     Ok(bytes)
 }
 

@@ -128,7 +128,7 @@ pub(crate) fn new_boot_id() -> io::Result<String> {
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NodeError {
-    #[error("cannot read the configuration of the node's start")]
+    #[error("cannot read the node's start-up configuration")]
     Read(#[source] io::Error),
     #[error("cannot {operation}")]
     System {

@@ -19,7 +19,8 @@ const HEAD_BYTES: u64 = 16 << 10;
 /// Refuses a program that needs this machine's shared libraries if the image may have other ones or none.
 pub(crate) fn check(program: &Path, image: Option<&str>) -> Result<(), ProviderError> {
     let Some(image) = image.filter(|image| *image != HOST) else { return Ok(()) };
-    let unreadable = |source| ProviderError::permanent("give nodes this program", "cannot read it").source(source);
+    let unreadable =
+        |source| ProviderError::permanent("provide this program to nodes", "cannot read it").source(source);
     if !needs_libraries(&head(program).map_err(unreadable)?) {
         return Ok(());
     }
@@ -29,7 +30,7 @@ pub(crate) fn check(program: &Path, image: Option<&str>) -> Result<(), ProviderE
         "build it statically: RUSTFLAGS=\"-C target-feature=+crt-static\" cargo install --force --target {target} \
          --path crates/muster (or `--git ADDRESS muster` in place of the path)"
     );
-    Err(ProviderError::permanent("give nodes this program", message).hint(command))
+    Err(ProviderError::permanent("provide this program to nodes", message).hint(command))
 }
 
 fn head(program: &Path) -> io::Result<Vec<u8>> {

@@ -21,24 +21,26 @@ pub(crate) fn build(start: &NodeStart) -> Result<(), NodeError> {
     mount::overlay(&lower, &start.upper, &start.work, &start.root)?;
     let inside = |path: &Path| start.root.join(path.strip_prefix("/").unwrap_or(path));
     if start.binds.is_empty() {
-        make_manual_folders(&start.root).map_err(system("make the folders of manuals"))?;
+        make_manual_folders(&start.root).map_err(system("create the folders for manual pages"))?;
     }
     for path in &start.binds {
         mount::bind_read_only(path, &inside(path))?;
     }
     for folder in &start.shared {
-        let target = folder_in(&start.root, &folder.target).map_err(system("make the place of a shared folder"))?;
+        let target =
+            folder_in(&start.root, &folder.target).map_err(system("create the mount point of a shared folder"))?;
         mount::bind(&folder.source, &target)?;
     }
     for folder in &start.host_folders {
-        let target = folder_in(&start.root, &folder.target).map_err(system("make the place of a mounted folder"))?;
+        let target =
+            folder_in(&start.root, &folder.target).map_err(system("create the mount point of a host folder"))?;
         let show = if folder.writable { mount::bind } else { mount::bind_read_only };
         show(&folder.source, &target)?;
     }
     mount::bind(&start.hosts, &start.root.join("etc/hosts"))?;
     // An image may lack some mount points; existing folders stay as they are.
     for name in ["dev", "proc", "run", "sys"] {
-        fs_err::create_dir_all(start.root.join(name)).map_err(system("make a place for a file system"))?;
+        fs_err::create_dir_all(start.root.join(name)).map_err(system("create a mount point"))?;
     }
     let memory = start.size.memory.map(|memory| memory.0);
     devices(&start.root.join("dev"), memory)?;
@@ -97,7 +99,7 @@ fn devices(dev: &Path, memory: Option<u64>) -> Result<(), NodeError> {
         fs_err::write(&target, "").map_err(system("make a device"))?;
         mount::bind(&Path::new("/dev").join(name), &target)?;
     }
-    let make = |name: &str| fs_err::create_dir(dev.join(name)).map_err(system("make a folder of /dev"));
+    let make = |name: &str| fs_err::create_dir(dev.join(name)).map_err(system("create a folder in /dev"));
     make("pts")?;
     make("shm")?;
     mount::terminals(&dev.join("pts"))?;
@@ -111,7 +113,7 @@ fn devices(dev: &Path, memory: Option<u64>) -> Result<(), NodeError> {
         ("/proc/self/fd/2", "stderr"),
     ];
     for (target, name) in links {
-        symlink(target, dev.join(name)).map_err(system("make a link of /dev"))?;
+        symlink(target, dev.join(name)).map_err(system("create a link in /dev"))?;
     }
     Ok(())
 }

@@ -51,7 +51,7 @@ pub(crate) fn equip(start: &NodeStart) -> Result<(), NodeError> {
     place(&terminal, &root.join("dev/console"), false)?;
     let ours = root.join(OURS);
     place(&start.ready, &ours.join(READY), false)?;
-    write_context(start, &ours.join(CONTEXT)).map_err(system("write what the agent starts with"))?;
+    write_context(start, &ours.join(CONTEXT)).map_err(system("write the agent's start-up data"))?;
     write_units(&root.join("run/systemd")).map_err(system("write the agent's unit"))
 }
 
@@ -63,14 +63,14 @@ pub(crate) fn show_program(root: &Path) -> Result<(), NodeError> {
         .and_then(|()| fs_err::set_permissions(&ours, std::fs::Permissions::from_mode(0o711)))
         .and_then(|()| fs_err::create_dir(ours.join("bin")))
         .and_then(|()| fs_err::set_permissions(ours.join("bin"), std::fs::Permissions::from_mode(0o755)));
-    made.map_err(system("make a folder for the program"))?;
+    made.map_err(system("create a folder for the program"))?;
     let program = std::env::current_exe().map_err(system("find the running program"))?;
     place(&program, &ours.join("bin/muster"), true)
 }
 
 /// Bind-mounts a file into the node.
 fn place(from: &Path, at: &Path, read_only: bool) -> Result<(), NodeError> {
-    fs_err::write(at, "").map_err(system("make a file to mount on"))?;
+    fs_err::write(at, "").map_err(system("create a mount point"))?;
     let shown = if read_only { mount::bind_read_only(from, at) } else { mount::bind(from, at) };
     Ok(shown?)
 }

@@ -305,7 +305,9 @@ impl Provider for Local {
         let asking = |error| ProviderError::temporary("list", "the cluster's supervisor does not answer").source(error);
         let machines = match self.ask(&Request::List).await.map_err(asking)? {
             Some(Reply::Machines(machines)) => machines,
-            Some(reply) => return Err(ProviderError::permanent("list", format!("the supervisor said {reply:?}"))),
+            Some(reply) => {
+                return Err(ProviderError::permanent("list", format!("unexpected reply of the supervisor: {reply:?}")));
+            }
             None => self.list_from_disk().map_err(io_error("list", "cannot read the machines' folders"))?,
         };
         let carries = |machine: &Machine| tags.iter().all(|(key, value)| machine.tags.get(key) == Some(value));
@@ -348,14 +350,17 @@ impl Provider for Local {
         match self.ask_or_start("create", &Request::Create(request), &[]).await? {
             Reply::Machine(machine) => Ok(machine),
             Reply::Failed { message, hint } => Err(ProviderError::permanent("create", message).hint(hint)),
-            reply => Err(ProviderError::permanent("create", format!("the supervisor said {reply:?}"))),
+            reply => Err(ProviderError::permanent("create", format!("unexpected reply of the supervisor: {reply:?}"))),
         }
     }
 
     async fn wait_running(&self, id: &MachineId) -> Result<Machine, ProviderError> {
         match self.order("wait for", Verb::WaitRunning, id).await? {
             Reply::Machine(machine) => Ok(machine),
-            reply => Err(ProviderError::permanent("wait for", format!("the supervisor said {reply:?}")).machine(id)),
+            reply => {
+                Err(ProviderError::permanent("wait for", format!("unexpected reply of the supervisor: {reply:?}"))
+                    .machine(id))
+            }
         }
     }
 
@@ -369,7 +374,8 @@ impl Provider for Local {
                 Err(ProviderError::temporary("destroy", message).hint(hint).machine(id))
             }
             Some(reply) => {
-                Err(ProviderError::permanent("destroy", format!("the supervisor said {reply:?}")).machine(id))
+                Err(ProviderError::permanent("destroy", format!("unexpected reply of the supervisor: {reply:?}"))
+                    .machine(id))
             }
             None => self.destroy_on_disk(id).map_err(io_error("destroy", "cannot remove the machine's folder")),
         }
@@ -399,7 +405,9 @@ impl Provider for Local {
         let asking = |error| ProviderError::temporary("watch", "the cluster's supervisor has exited").source(error);
         match self.ask(&Request::Changed { seen }).await.map_err(asking)? {
             Some(Reply::Changed(now)) => Ok(Some(now)),
-            Some(reply) => Err(ProviderError::permanent("watch", format!("the supervisor said {reply:?}"))),
+            Some(reply) => {
+                Err(ProviderError::permanent("watch", format!("unexpected reply of the supervisor: {reply:?}")))
+            }
             None => Ok(None),
         }
     }
@@ -437,7 +445,9 @@ impl Provider for Local {
             sockets.iter().map(AsFd::as_fd).chain(owners.as_ref().map(AsFd::as_fd)).collect();
         match self.ask_or_start("publish ports", &Request::Publish(wanted.to_vec()), &files).await? {
             Reply::Done => Ok(()),
-            reply => Err(ProviderError::permanent("publish ports", format!("the supervisor said {reply:?}"))),
+            reply => {
+                Err(ProviderError::permanent("publish ports", format!("unexpected reply of the supervisor: {reply:?}")))
+            }
         }
     }
 

@@ -48,7 +48,7 @@ impl Local {
         })?;
         self.refer(&Layers { lower: Vec::new(), ids: vec![image.id.clone()] }, request)?;
         let spec = vms.spec(request, image)?;
-        create_private_dir(&vms.folder).map_err(io_error("create", "cannot make the provider's folder"))?;
+        create_private_dir(&vms.folder).map_err(io_error("create", "cannot create the provider's folder"))?;
         Ok(CreateRequest { vm: Some(Box::new(spec)), ..request::common(request) })
     }
 

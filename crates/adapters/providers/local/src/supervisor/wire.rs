@@ -1,4 +1,4 @@
-//! The protocol between provider and shepherd: one line of JSON in each direction over a Unix socket, with file descriptors.
+//! Sends and receives the supervisor's messages over a Unix socket: lines of JSON, with file descriptors.
 
 use std::io;
 use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd, OwnedFd};

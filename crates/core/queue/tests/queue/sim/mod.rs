@@ -38,7 +38,7 @@ fn no_task_runs_twice_at_once_and_each_ends_with_one_result() {
         ("runs", runs),
         ("runs_repeated_after_a_loss", repeated),
         ("late_results_refused", late),
-        ("runs_at_once_of_one_item", 1),
+        ("most_concurrent_runs_of_one_item", 1),
     ] {
         figure(key, value);
     }

@@ -64,7 +64,7 @@ async fn the_first_failing_command_stops() {
 }
 
 #[tokio::test]
-async fn a_failure_is_told_and_stops_nothing_where_the_document_says_so() {
+async fn a_failure_is_reported_and_stops_nothing_where_the_document_says_so() {
     let node = Node::new();
     let agent = node.agent();
     let document = "muster: {keep_going: true}\n\

@@ -34,7 +34,7 @@ async fn go_on(agent: &Agent) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn an_agent_that_starts_again_goes_on_where_it_was() {
+async fn an_agent_that_starts_again_continues_where_it_was() {
     let node = Node::new();
     let mut gate = node.gate("gate");
     crash(&node).await;

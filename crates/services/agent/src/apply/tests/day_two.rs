@@ -130,7 +130,7 @@ async fn a_changed_addition_takes_the_place_of_the_old_one() {
 }
 
 #[tokio::test]
-async fn warnings_of_the_document_are_told() {
+async fn warnings_of_the_document_are_reported() {
     let words = Node::new().agent().apply("#cloud-config\nruncmdd: [x]\n").await;
     assert_eq!(
         words,

@@ -79,7 +79,7 @@ async fn begin(node: &Node, agent: &Agent) {
 }
 
 #[tokio::test]
-async fn what_runs_is_told_with_its_last_line() {
+async fn what_runs_is_reported_with_its_last_line() {
     let node = Node::new();
     let agent = node.agent();
     begin(&node, &agent).await;

@@ -41,7 +41,7 @@ async fn the_same_document_joins_from_the_start_and_one_that_does_not_fit_change
 }
 
 #[tokio::test]
-async fn the_work_goes_on_without_a_client() {
+async fn the_work_continues_without_a_client() {
     let node = Node::new();
     let mut gate = node.gate("gate");
     let agent = node.agent();

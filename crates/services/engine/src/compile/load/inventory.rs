@@ -74,7 +74,7 @@ fn read(file: &str, pattern: &str, folder: &Path) -> Result<Vec<Host>, String> {
     }
     match hosts.iter().find(|host| !["ssh", "smart", "paramiko", "paramiko_ssh"].contains(&host.connection.as_str())) {
         Some(other) => Err(format!(
-            "{file}: `{}` is connected by `{}`, and Muster logs in by ssh only: leave it out with `group: '{pattern}:!{}'`",
+            "{file}: `{}` uses the connection `{}`, but only ssh is supported: exclude it with `group: '{pattern}:!{}'`",
             other.name, other.connection, other.name
         )),
         None => Ok(hosts),

@@ -1,4 +1,4 @@
-//! Simulated days: processes that die, sleep and overlap, in clouds that lie, in time that is not real.
+//! Simulates, in virtual time, processes that are killed, frozen or concurrent, with providers that give wrong answers.
 
 mod story;
 mod wire;
@@ -12,7 +12,7 @@ pub(crate) use world::SimWorld;
 /// Steps of one story, before the cluster goes.
 const STEPS_MAX: usize = 5;
 
-/// Runs something in a runtime of its own, whose time passes when everybody waits.
+/// Runs something in a runtime of its own, whose time advances while all tasks wait.
 pub(crate) fn simulate<T>(story: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     runtime.block_on(story)
@@ -63,7 +63,7 @@ fn seeds(many: u64, failed_once: &[u64]) -> Vec<u64> {
 const CRASHES_FAILED_ONCE: [u64; 2] = [2122, 3080];
 
 #[test]
-fn crashes_and_lies_leave_a_true_cluster() {
+fn crashes_and_wrong_answers_leave_a_correct_cluster() {
     let seeds = seeds(count(300, 10_000), &CRASHES_FAILED_ONCE);
     let mut tally = Tally::default();
     for seed in &seeds {
@@ -74,11 +74,11 @@ fn crashes_and_lies_leave_a_true_cluster() {
     tally.tell("crashes");
 }
 
-/// Seeds of damages that were not mended once.
+/// Regression seeds: their damage was once not repaired.
 const DAMAGES_FAILED_ONCE: [u64; 1] = [725];
 
 #[test]
-fn damage_from_outside_is_put_right_by_each_up() {
+fn damage_from_outside_is_repaired_by_each_up() {
     let seeds = seeds(count(150, 5000), &DAMAGES_FAILED_ONCE);
     let mut tally = Tally::default();
     for seed in &seeds {
@@ -90,7 +90,7 @@ fn damage_from_outside_is_put_right_by_each_up() {
 }
 
 #[test]
-fn health_that_fails_is_mended_by_each_up_on_the_same_machine() {
+fn health_that_fails_is_repaired_by_each_up_on_the_same_machine() {
     let seeds = seeds(count(100, 3000), &[]);
     let mut tally = Tally::default();
     for seed in &seeds {

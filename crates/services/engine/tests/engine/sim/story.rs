@@ -1,4 +1,4 @@
-//! What a user does to a cluster, step by step, while everything goes wrong; and what must be true after each step.
+//! Runs random user commands under faults, and checks the invariants after each.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,7 +53,7 @@ pub(crate) enum Step {
 #[derive(Debug)]
 pub(crate) enum End {
     Died,
-    /// Somebody else holds the lease.
+    /// Another process holds the lease.
     Locked,
     Ended(Result<Outcome, EngineError>),
 }
@@ -95,7 +95,7 @@ impl Tally {
     pub(crate) fn tell(self, stories: &str) {
         figure(&format!("{stories}-runs"), self.runs);
         figure(&format!("{stories}-processes-killed"), self.deaths);
-        figure(&format!("{stories}-processes-asleep"), self.sleeps);
+        figure(&format!("{stories}-processes-frozen"), self.sleeps);
         figure(&format!("{stories}-leases-lost"), self.leases_lost);
     }
 }
@@ -236,7 +236,7 @@ impl Story {
         }
         if let Step::Tend(tend, index) = step {
             let nodes = BTreeSet::from([name(&format!("web-{index}"))]);
-            // One that is not there is told of, and made after it.
+            // A missing node is reported, and created afterwards.
             engine.tend(&self.file, NodeOrder { operation: tend, nodes: &nodes }, process.life.token.clone()).await?;
         }
         let plan = engine.plan(&self.file).await?;
@@ -308,7 +308,7 @@ impl Story {
                 self.endure(step, self.mishap()).await;
             }
         }
-        // Only `down` goes on from a `down`.
+        // Only `down` can continue an interrupted `down`.
         if step == Step::Down || self.world.dice.once_in(2) {
             self.finish(step).await;
         }
@@ -326,7 +326,7 @@ impl Story {
         self.before = self.identities().await;
     }
 
-    /// Does the step after somebody was at the cluster by other means. A process may die on the way, and that is all.
+    /// Runs the step after the cluster was changed from outside. The only further fault is that a process may be killed.
     pub(crate) async fn carry_out_after_damage(&mut self, step: Step) {
         for _ in 0..self.world.dice.roll(4) {
             self.damage().await;
@@ -340,7 +340,7 @@ impl Story {
         self.finish(step).await;
     }
 
-    /// What nodes run dies, and on some comes back by itself. Processes die on the way to mend it.
+    /// Services on nodes fail, and some recover by themselves. Processes are killed while they repair them.
     pub(crate) async fn carry_out_after_illness(&mut self) {
         let dice = &self.world.dice;
         let nodes: Vec<NodeName> = self.desired().into_iter().filter(|_| dice.once_in(2)).collect();
@@ -419,7 +419,7 @@ impl Story {
             panic!("seed {}: the lease never became free", self.seed);
         };
         tokio::select! {
-            // It may end without ever falling asleep, and then nobody takes over.
+            // It may end before it is frozen, and then no other process takes over.
             () = async { first.await; if process.life.was_asleep() { std::future::pending::<()>().await } } => {}
             () = second => {}
         }
@@ -490,7 +490,7 @@ impl Story {
         }
     }
 
-    /// Nobody loses a machine that no step has a reason to take.
+    /// No node loses its machine unless a step requires it.
     fn assert_kept(&self, node: &NodeRecord) {
         let group = self.file.groups.iter().position(|group| group.name == node.group.as_str());
         let has_reason = self.since.iter().any(|step| match step {

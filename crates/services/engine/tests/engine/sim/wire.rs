@@ -1,4 +1,4 @@
-//! A process's way to the cloud and to the nodes: orders that were sent arrive, whether their sender lives or not.
+//! Simulates the connections to provider and nodes: a request that was sent arrives even if its sender has died.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;

@@ -1,4 +1,4 @@
-//! Clouds, nodes and a disk that outlive processes, in time that passes only when everybody waits.
+//! Simulates providers, nodes and a disk that outlive processes. Time advances only while all tasks wait.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};

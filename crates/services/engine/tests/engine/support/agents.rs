@@ -1,4 +1,4 @@
-//! Agents in memory: one for each machine of the fake cloud, with the memory of a disk.
+//! Simulates an agent for each machine of the fake provider, with state that survives restarts.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
@@ -21,13 +21,13 @@ use parking_lot::{Mutex, MutexGuard};
 pub(crate) enum Trouble {
     /// It cannot be reached for one call.
     Silence,
-    /// It is enrolled, and nobody hears that.
+    /// It is enrolled, but the reply is lost.
     LoseEnrolReply,
-    /// The stream of a configuration breaks off before its end; the work goes on.
+    /// The stream of a configuration breaks off before its end; the configuration continues.
     BreakApply,
     /// A configuration step says something and does not end.
     HangStep,
-    /// The node reboots in the middle of its configuration: nobody answers for a while, then the work goes on.
+    /// The node reboots in the middle of its configuration: it does not answer for a while, then continues.
     Reboot,
     /// A configuration step fails.
     FailStep,
@@ -49,7 +49,7 @@ pub(crate) struct Memory {
     pub(crate) renewals: u32,
     /// Documents that were really applied, by hash; the same one again changes nothing.
     pub(crate) applied: Vec<String>,
-    /// Times that somebody asked for a document to be applied.
+    /// The number of requests to apply a document.
     pub(crate) asked_to_apply: u32,
     pub(crate) config: Option<(String, ConfigPhase)>,
     pub(crate) document: String,
@@ -59,9 +59,9 @@ pub(crate) struct Memory {
     health: Option<HealthReport>,
     /// Times that its reloads were asked for.
     pub(crate) reloads: u32,
-    /// Steps whose result somebody has changed on the node.
+    /// Steps whose result was changed manually on the node.
     pub(crate) drifted: Vec<String>,
-    /// What the node says of itself.
+    /// The facts that the node reports.
     pub(crate) facts: NodeFacts,
     generation: Generation,
     not_after: Option<Timestamp>,
@@ -86,10 +86,10 @@ struct State {
     machines: BTreeMap<MachineId, Memory>,
     /// Commands that were run, and where.
     ran: Vec<String>,
-    /// Commands that have not ended, and that nobody has let go.
+    /// Commands that have not ended and were not released.
     running: Arc<()>,
     troubles: BTreeMap<NodeName, VecDeque<Trouble>>,
-    /// What owners say of their generation.
+    /// The generations that owners have sent.
     under: Generation,
 }
 
@@ -134,7 +134,7 @@ impl Agents {
         self.lock().troubles.clear();
     }
 
-    /// Somebody has changed what is on the machine: its agent says that something else was applied.
+    /// Simulates a manual change on the machine: its agent reports another document as applied.
     pub(crate) fn tamper(&self, machine: &MachineId) {
         if let Some(memory) = self.lock().machines.get_mut(machine) {
             memory.config = Some(("something else".to_owned(), ConfigPhase::Done));
@@ -153,7 +153,7 @@ impl Agents {
         self.lock().machines.entry(machine.id).or_default().facts.cpus = cpus;
     }
 
-    /// Somebody changes on the node what this step made.
+    /// Simulates a manual change to the result of this step.
     pub(crate) fn damage(&self, node: &str, step: &str) {
         let machines = self.machines();
         let machine = machines.into_iter().find(|machine| machine.name.as_str() == node).unwrap();
@@ -186,7 +186,7 @@ impl Agents {
         self.lock().ran.clone()
     }
 
-    /// Commands that hang and that nobody has let go.
+    /// Commands that hang and were not released.
     pub(crate) fn running(&self) -> usize {
         Arc::strong_count(&self.lock().running) - 1
     }
@@ -387,7 +387,7 @@ impl AgentLink for Link {
         Ok(Box::pin(stream::iter(events)))
     }
 
-    /// `drain NODE` and `resume NODE` are understood where the configuration speaks of the node.
+    /// `drain NODE` and `resume NODE` are understood where the configuration refers to the node.
     async fn run(&self, command: &str) -> Result<LinkStream<RunEvent>, LinkError> {
         let (machine, _) = self.enrolled()?;
         let mut state = self.agents.lock();

@@ -1,4 +1,4 @@
-//! What outlives an engine, and engines that work on it.
+//! Holds the machines, agents and store that outlive an engine, and creates engines for them.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -113,7 +113,7 @@ impl World {
         Self { store, folder, ..self }
     }
 
-    /// The same machines, as somebody else sees them who has a state of his own.
+    /// The same machines, for another owner with a separate state.
     pub(crate) fn beside(&self) -> Self {
         let (cloud, other, agents) = (self.cloud.clone(), self.other.clone(), self.agents.clone());
         Self { cloud, other, agents, ..Self::new() }
@@ -171,7 +171,7 @@ impl Process {
         self.engine.up(desired_state, plan, CancellationToken::new()).await
     }
 
-    /// What was told so far.
+    /// The events so far.
     pub(crate) fn told(&mut self) -> Vec<EventBody> {
         std::iter::from_fn(|| self.events.try_recv().ok()).map(|event| event.body).collect()
     }
@@ -190,7 +190,7 @@ impl Process {
     }
 }
 
-/// A process of this boot that is no more: whoever comes next may take over its lease at once.
+/// A process of this boot that has ended: the next one may take over its lease at once.
 fn dead_holder() -> LeaseHolder {
     let boot_id = std::io::read_to_string(std::fs::File::open("/proc/sys/kernel/random/boot_id").unwrap()).unwrap();
     LeaseHolder {

@@ -1,4 +1,4 @@
-//! Caches downloaded packages: shared by all bakes, given to each as hard links, extended by what a bake downloads.
+//! Caches downloaded packages: shared by all builds, given to each as hard links, extended by what a build downloads.
 
 use std::io;
 use std::path::{Path, PathBuf};

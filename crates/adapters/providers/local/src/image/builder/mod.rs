@@ -182,7 +182,7 @@ impl LocalImageBuilder {
                 return Ok(held);
             }
             let step = fs_err::read_to_string(&at).unwrap_or_default();
-            progress(BakeProgress { step: format!("another muster builds it: {step}"), detail: String::new() });
+            progress(BakeProgress { step: format!("another process is building it: {step}"), detail: String::new() });
             tokio::time::sleep(backoff.pause()).await;
         }
     }

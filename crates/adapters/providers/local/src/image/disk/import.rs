@@ -90,7 +90,7 @@ fn checksum(file: &Path) -> io::Result<String> {
 /// Converts a disk into the folder of the new image, and returns the size of the file.
 pub(crate) fn place(order: &Order, runner: &Runner<'_>, qemu_img: &Path, file: &Path) -> Result<u64, WorkError> {
     tell("converting the disk", "");
-    fs_err::create_dir(&order.target).map_err(system("make a folder"))?;
+    fs_err::create_dir(&order.target).map_err(system("create a folder"))?;
     let target = order.target.join(super::FILE);
     let format = format(file).ok_or(WorkError::NoDisk)?;
     let mut arguments = ["convert", "-f", format, "-O", "qcow2"].map(OsStr::new).to_vec();

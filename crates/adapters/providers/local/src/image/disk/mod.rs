@@ -42,7 +42,7 @@ pub(crate) fn procedure() -> String {
 /// Builds the layer with the kernel, which all disks share.
 pub(crate) fn boot_layer(order: &Order, runner: &Runner<'_>, plan: &Plan<'_>) -> Result<(PathBuf, String), WorkError> {
     let settings = order.work.join("upper/etc/tiny-initramfs");
-    fs_err::create_dir_all(&settings).map_err(system("make a folder"))?;
+    fs_err::create_dir_all(&settings).map_err(system("create a folder"))?;
     fs_err::write(settings.join("tiny-initramfs.conf"), INITRAMFS).map_err(system("configure the initramfs"))?;
     layer::build(order, runner, plan)
 }
@@ -58,7 +58,7 @@ pub(crate) fn build(order: &Order, runner: &Runner<'_>, plan: &Plan<'_>) -> Resu
     tell("writing the disk", "");
     let folder = |name: &str| {
         let path = order.work.join("disk").join(name);
-        fs_err::create_dir_all(&path).map(|()| path).map_err(system("make a folder"))
+        fs_err::create_dir_all(&path).map(|()| path).map_err(system("create a folder"))
     };
     let (tree, tools, output) = (folder("tree")?, folder("tools")?, folder("output")?);
     let lower: Vec<&Path> = lower.iter().map(PathBuf::as_path).collect();

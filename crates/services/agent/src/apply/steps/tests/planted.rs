@@ -112,7 +112,7 @@ async fn a_skeleton_is_copied_with_its_modes_and_links() {
 }
 
 #[test]
-fn a_pipe_or_a_device_is_told_of_and_not_opened() {
+fn a_pipe_or_a_device_is_reported_and_not_opened() {
     // On a separate thread: a step that opened the pipe would block forever, together with its runtime.
     let (sender, outcomes) = mpsc::channel();
     std::thread::spawn(move || {
