@@ -12,6 +12,14 @@ export const plural = (value: number, noun: string) => `${count(value)} ${noun}$
 /** Messages begin in lower case; names such as web-1 must stay so. */
 export const sentence = (text: string) => text.replace(/^[a-z](?=[a-z]*( |$))/, (first) => first.toUpperCase());
 
+/** Output as a terminal would leave it: without colours, and with only the last state of a progress bar. */
+export const printable = (output: string) =>
+  output
+    .replace(/\x1b\[[\d;?]*[a-z]/gi, "")
+    .split("\n")
+    .map((line) => line.split("\r").findLast(Boolean) ?? "")
+    .join("\n");
+
 export function bytes(value: number): string {
   const power = Math.min(4, Math.floor(Math.log2(Math.max(1, value)) / 10));
   return `${Number((value / 1024 ** power).toPrecision(3))} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}`;

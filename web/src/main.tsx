@@ -6,7 +6,7 @@ import "./styles/views.css";
 import { render } from "preact";
 import { useEffect, useErrorBoundary, useState } from "preact/hooks";
 import { forgetSession, type Problem, request, sessionToken, signIn } from "./api/client";
-import { useEvent } from "./api/live";
+import { useEvent, useOutage } from "./api/live";
 import type { Api } from "./api/types";
 import { Caller, useCaller } from "./caller";
 import { Dialogs } from "./parts/action";
@@ -84,6 +84,17 @@ function Header({ health, signOut }: { health: Api["Health"]; signOut(): void })
   );
 }
 
+function Outage() {
+  const problem = useOutage();
+  return problem ? (
+    <div class="outage">
+      <Failure error={problem}>
+        <p>The page shows the last known state. Trying again…</p>
+      </Failure>
+    </div>
+  ) : null;
+}
+
 function App() {
   const [{ health, problem, hasLeft }, setState] = useState<{
     health?: Api["Health"];
@@ -93,10 +104,10 @@ function App() {
   const [, setHash] = useState(location.hash);
   const { parts, query } = route();
 
-  async function enter(secret?: string) {
+  async function enter(secret?: string, context?: string) {
     try {
       // A link that is opened twice fails, but the browser is still signed in.
-      if (secret) await signIn(secret).catch((error) => sessionToken() ?? Promise.reject(error));
+      if (secret) await signIn(secret, context).catch((error) => sessionToken() ?? Promise.reject(error));
       setState({ health: await request<Api["Health"]>("health") });
     } catch (error) {
       const problem = error as Problem;
@@ -120,8 +131,8 @@ function App() {
   useEffect(() => void (query.code || enter()), []);
   useEffect(() => {
     if (!query.code) return;
-    enter(query.code);
-    setQuery({ code: undefined });
+    enter(query.code, query.context);
+    setQuery({ code: undefined, context: undefined });
   }, [query.code]);
 
   if (!health) return problem || hasLeft ? <SignIn problem={problem} enter={enter} /> : null;
@@ -130,6 +141,7 @@ function App() {
       <Header health={health} signOut={signOut} />
       <Dialogs>
         <main>
+          <Outage />
           <View parts={parts} key={parts[0]} />
         </main>
       </Dialogs>

@@ -1,10 +1,10 @@
 // Measures the interface, and prints the results as Markdown. Arguments: nodes, how many of them run, tasks.
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { ask, muster, openPage, parameters, see, serve, startServer, test, write } from "./support.js";
+import { muster, openPage, parameters, queueTasks, see, serve, startServer, test, write } from "./support.js";
 
 const [nodes, running, tasks] = parameters.map(Number);
-const [RUNS, IDLE_S, BATCH] = [5, 15, 10_000];
+const [RUNS, IDLE_S] = [5, 15];
 /** Each view, with an element that shows its data. */
 const VIEWS = { clusters: ".bar", "clusters/farm": ".tile, .small-tiles", tasks: "tbody tr" };
 
@@ -33,12 +33,7 @@ await test(async (browser) => {
   );
   await muster("up").catch((error) => running < nodes || Promise.reject(error));
   const controller = await serve();
-  for (let done = 0; done < tasks; done += BATCH) {
-    const batch = Array.from({ length: Math.min(BATCH, tasks - done) }, (_, index) => ({
-      command: ["echo", `${done + index}`],
-    }));
-    await ask(controller, "/api/v1/tasks", JSON.stringify(batch));
-  }
+  await queueTasks(controller, tasks);
   const { url } = await startServer(["open", "--no-browser"]);
   const page = await openPage(browser, url);
   await see(page, `of ${nodes.toLocaleString("en")} nodes ready`);

@@ -12,6 +12,8 @@ import {
   muster,
   openPage,
   parameters,
+  press,
+  queueTasks,
   screenshot,
   see,
   serve,
@@ -38,7 +40,9 @@ function multiply(overview, round) {
   const nodes = Object.entries(GROUPS).flatMap(([group, count]) =>
     Array.from({ length: count }, (_, index) => ({ ...real, group, name: `${group}-${index + 1}` })),
   );
-  Object.assign(nodes[(round + 136) % 440], { phase: "failed", reason: "its agent does not answer" });
+  for (const index of [136, 137, 138, 160]) {
+    Object.assign(nodes[index], { phase: "failed", reason: "its agent does not answer", agent: undefined });
+  }
   Object.assign(nodes[(round + 300) % 440], { phase: "configuring" });
   const load = nodes.map(({ name }, index) => [
     name,
@@ -109,14 +113,20 @@ await test(async (browser) => {
   write("cluster.yaml", "cluster: farm\ngroups:\n  compute: { worker: true }\n");
   await muster("up");
   const controller = await serve();
+  if (minutes) await queueTasks(controller, 1_000_000);
   const url = new URL((await startServer(["open", "farm", "--no-browser"])).url);
   url.port = await startProxy(controller, url.port);
   const page = await openPage(browser, url.href);
-  await see(page, "498 of 500 nodes ready");
+  await see(page, "of 500 nodes ready");
+  await see(page, "compute-[137-139,161]");
   await screenshot(page, "large");
   await page.evaluate(() => document.querySelector(".small-tiles a").focus());
   await page.keyboard.press("ArrowRight");
   assert.match(await page.evaluate(() => document.activeElement.ariaLabel), /^compute-2, /);
+  await press(page, "Memory");
+  await page.waitForFunction(() => document.querySelector(".small-tiles a").ariaLabel.includes("MiB"));
+  await go(page, "clusters/farm?layout=table&order=cpu");
+  await page.waitForFunction(() => document.querySelector("tbody tr")?.textContent.includes("100%"));
 
   const devTools = await page.context().newCDPSession(page);
   await devTools.send("Performance.enable");

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import {
   ask,
   go,
+  inspect,
   listen,
   muster,
   musterWithInput,
@@ -68,6 +69,7 @@ export async function markupStaysText({ page }) {
     await go(page, view);
     for (const field of fields) await see(page, markup(field));
     assert.equal(await page.locator("main script, main img").count(), 0, view);
+    await inspect(page);
   }
   await worker.stop();
   await muster("down", "markup", "--yes");
@@ -116,6 +118,7 @@ export async function invitedOperators({ browser, controller, gateway }) {
   const token = await muster("operator", "add", "laptop", "--role", "read");
   await signIn("wrong");
   await see(page, "This token is unknown");
+  await inspect(page);
   await signIn(token);
   await see(page, "Nothing is wrong with it");
   assert.equal(await page.getByRole("button", { name: "Reboot" }).count(), 0);
@@ -151,6 +154,9 @@ export async function invitedOperators({ browser, controller, gateway }) {
   );
   await see(remote, "laptop · operate");
   await see(remote, "4 of 4 nodes ready");
+  const shown = await remote.locator(".command code").innerText();
+  assert.equal(shown, "muster --context=office status studio");
+  assert.match(await muster(...shown.split(" ").slice(1)), /store-1/);
   await go(remote, "clusters/studio/plan");
   await see(remote, "There is nothing to do");
   await muster("operator", "rm", "laptop");

@@ -2,16 +2,15 @@
 
 import assert from "node:assert/strict";
 import { existsSync, readFileSync } from "node:fs";
-import axe from "axe-core";
 import { invitedOperators, markupStaysText, otherSitesCanDoNothing } from "./guards.js";
 import {
   ask,
   go,
+  inspect,
   muster,
   openPage,
   press,
   root,
-  screenshot,
   see,
   serve,
   startServer,
@@ -34,24 +33,6 @@ groups:
     health: { command: ls /srv/scratch }
 `;
 const HOUR_MS = 3_600_000;
-
-/** Checks the view against the rules of WCAG 2.1 AA and at the width of a phone, and takes its screenshot. */
-async function inspect(page, name) {
-  await page.waitForFunction(() => !document.querySelector(".waiting"));
-  if (name) await screenshot(page, name);
-  if (!(await page.evaluate("'axe' in window"))) await page.evaluate(axe.source);
-  const { violations } = await page.evaluate(() =>
-    axe.run({ runOnly: ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa"], preload: false }),
-  );
-  assert.deepEqual(
-    violations.flatMap(({ nodes }) => nodes.map((node) => `${node.html}: ${node.failureSummary}`)),
-    [],
-  );
-  const size = page.viewportSize();
-  await page.setViewportSize({ width: 360, height: 740 });
-  assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 360);
-  await page.setViewportSize(size);
-}
 
 async function finish(dialog) {
   await see(dialog.getByRole("status"), "done");
@@ -181,8 +162,51 @@ async function seeFailureAndRecovery({ page }) {
   await see(page, "all ready");
 }
 
+async function changeSeveralNodes({ page, dialog }) {
+  await go(page, "clusters/studio");
+  await page.getByRole("searchbox").fill("render");
+  await press(page, "Change nodes");
+  await see(dialog, "muster node drain 'render-[1-4]' -c studio");
+  await dialog.getByRole("textbox").fill("render-[1,3]");
+  await inspect(page);
+  await press(dialog, "Drain");
+  await finish(dialog);
+  await see(page, "2 nodes draining");
+  assert.equal(await page.evaluate(() => document.activeElement.textContent), "Change nodes");
+  await page.getByRole("searchbox").fill("draining");
+  await press(page, "Change nodes");
+  await dialog.getByLabel("Action for each node").selectOption("Resume");
+  await see(dialog, "muster node resume 'render-[1,3]' -c studio");
+  await press(dialog, "Resume");
+  await finish(dialog);
+  await see(page, "all ready");
+}
+
+async function seeStuckCluster({ page, dialog, controller }) {
+  const db = { cloud_init: { runcmd: ["printf '10%%\\r50%%\\rno space left\\r\\n'; exit 1"] } };
+  write(
+    "stuck.yaml",
+    JSON.stringify({ cluster: "stuck", expires: "1h", groups: { db, app: { count: 30, needs: ["db"] } } }),
+  );
+  await assert.rejects(muster("up", "stuck.yaml"));
+  await go(page, "clusters/stuck");
+  await see(page, /30 nodes: .*db-1/);
+  await press(page, "Extend");
+  await press(dialog, "Extend");
+  await finish(dialog);
+  assert(Date.parse(JSON.parse(await ask(controller, "/api/v1/clusters/stuck")).ends_at) > Date.now() + 4 * HOUR_MS);
+  await visit(page, "Cause and remedy");
+  assert.equal(await page.getByRole("log").textContent(), "no space left");
+  await go(page, "clusters/stuck/events");
+  await see(page, "app-[1-30]");
+  await muster("down", "stuck", "--yes");
+  await see(page, "There is no cluster");
+  assert.equal(await page.getByRole("main").getByRole("button").count(), 0);
+}
+
 async function approvePlans({ page, dialog }) {
   await muster("exec", "store-1", "--", "rm", "/etc/motd");
+  await go(page, "clusters/studio");
   await visit(page, "Plan and drift");
   await see(page, "1 to configure");
   await press(page, "Approve plan");
@@ -236,13 +260,21 @@ async function outlastRestart({ page, controller }) {
   await see(page, "all ready");
   await controller.stop();
   await see(page, "last known state");
+  await inspect(page);
+  // Two parts of this view fail, and neither knows whether there are queues.
+  await go(page, "tasks/queues");
+  await see(page, "Listing workers");
+  await see(page, "last known state");
+  assert.equal(await page.getByRole("alert").count(), 1);
+  assert.equal(await page.locator(".empty").count(), 0);
   await serve();
   await page.getByRole("alert").waitFor({ state: "detached" });
   assert.equal(await history(), first);
 }
 
 async function removeAndSignOut({ page, dialog, gateway }) {
-  await press(page, "Remove");
+  await go(page, "clusters/studio");
+  await press(page, "Remove cluster");
   await press(dialog, "Continue");
   await see(dialog.getByRole("alert"), "Remove cluster studio with its 4 nodes and all their data?");
   await page.keyboard.press("Enter");
@@ -272,6 +304,8 @@ await test(async (browser) => {
     useTerminal,
     runTasks,
     seeFailureAndRecovery,
+    changeSeveralNodes,
+    seeStuckCluster,
     approvePlans,
     markupStaysText,
     otherSitesCanDoNothing,

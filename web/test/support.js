@@ -8,6 +8,7 @@ import { createServer, request } from "node:http";
 import { createInterface } from "node:readline";
 import { text } from "node:stream/consumers";
 import { promisify } from "node:util";
+import axe from "axe-core";
 import { chromium } from "playwright-core";
 
 export const [, , program, root, ...parameters] = process.argv;
@@ -61,6 +62,18 @@ export async function ask({ socket }, path, body) {
   return answer;
 }
 
+/** Submits single tasks that keep waiting, because they need a GPU. */
+export async function queueTasks(controller, count) {
+  const size = 10_000;
+  for (let done = 0; done < count; done += size) {
+    const batch = Array.from({ length: Math.min(size, count - done) }, (_, index) => ({
+      command: ["echo", `${done + index}`],
+      needs: { gpus: 1 },
+    }));
+    await ask(controller, "/api/v1/tasks", JSON.stringify(batch));
+  }
+}
+
 /** Returns the port of a new web server. */
 export async function listen(answer) {
   const server = createServer(answer).listen(0, "127.0.0.1");
@@ -104,6 +117,22 @@ export async function screenshot(page, name) {
     fullPage: true,
     caret: "initial",
   });
+}
+
+/** Checks the view with all default rules of axe-core (WCAG AA and its best practices) and at the width of a phone, and takes its screenshot. */
+export async function inspect(page, name) {
+  await page.waitForFunction(() => !document.querySelector(".waiting"));
+  if (name) await screenshot(page, name);
+  if (!(await page.evaluate("'axe' in window"))) await page.evaluate(axe.source);
+  const { violations } = await page.evaluate(() => axe.run({ preload: false }));
+  assert.deepEqual(
+    violations.flatMap(({ nodes }) => nodes.map((node) => `${node.html}: ${node.failureSummary}`)),
+    [],
+  );
+  const size = page.viewportSize();
+  await page.setViewportSize({ width: 360, height: 740 });
+  assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 360);
+  await page.setViewportSize(size);
 }
 
 /** Runs a test, and then ends everything that it has started. */

@@ -4,6 +4,7 @@ import type { Api } from "./types";
 
 /** Not a cookie: browsers send those to all ports of a host, and for requests of other pages. */
 const TOKEN_KEY = "muster-session";
+const CONTEXT_KEY = "muster-context";
 /** A connection that is silent for this long is dead: the controller answers, or sends signs of life, much sooner. */
 const SILENCE_MAX_MS = 45_000;
 
@@ -24,9 +25,13 @@ export const unreachable = () =>
   new Problem(
     "the controller cannot be reached",
     "check that `muster serve` is running, and `muster open` if you use it",
+    "unreachable",
   );
 
 export const sessionToken = () => localStorage.getItem(TOKEN_KEY);
+
+/** The name that the user's command line has for this controller, if it knows several. */
+export const contextName = () => localStorage.getItem(CONTEXT_KEY);
 
 export function withQuery(path: string, query: Query = {}): string {
   const given = Object.entries(query).filter(([, value]) => value !== undefined && value !== "");
@@ -34,7 +39,7 @@ export function withQuery(path: string, query: Query = {}): string {
   return text ? `${path}?${text}` : path;
 }
 
-/** Yields the body of the response as it arrives. */
+/** Yields the body of the response as it arrives, beginning with an empty part. */
 async function* receive(path: string, init: RequestInit): AsyncGenerator<string> {
   const token = sessionToken();
   const headers = { ...(token && { authorization: `Bearer ${token}` }), ...init.headers };
@@ -46,14 +51,14 @@ async function* receive(path: string, init: RequestInit): AsyncGenerator<string>
     const response = await fetch(`api/v1/${path}`, { ...init, headers, signal: connection.signal });
     if (!response.ok) {
       const error: Partial<Api["Error"]> = await response.json().catch(() => ({}));
-      const problem = new Problem(
-        error.message ?? `the controller answered ${response.status}`,
-        error.hint,
-        error.code,
-      );
+      const message = error.message ?? `the controller answered ${response.status}`;
+      // The hints for missing things name routes of the API.
+      const problem =
+        response.status === 404 ? new Problem(message, "", "not_found") : new Problem(message, error.hint, error.code);
       if (response.status === 401) dispatchEvent(new CustomEvent("unauthorized", { detail: problem }));
       throw problem;
     }
+    yield "";
     const reader = response.body?.getReader();
     const decoder = new TextDecoder();
     for (let part; (part = await reader?.read()) && !part.done;) {
@@ -101,9 +106,10 @@ export async function* follow<T>(path: string, signal: AbortSignal): AsyncGenera
 }
 
 /** `secret` is the token of an operator, or the code in a link of `muster open`. It is not stored. */
-export async function signIn(secret: string) {
+export async function signIn(secret: string, context = "") {
   const headers = { authorization: `Bearer ${encodeURIComponent(secret.trim())}` };
   localStorage.setItem(TOKEN_KEY, (await request<Api["Session"]>("session", { method: "POST", headers })).token);
+  localStorage.setItem(CONTEXT_KEY, context);
 }
 
 export const forgetSession = () => localStorage.removeItem(TOKEN_KEY);

@@ -1,6 +1,6 @@
 // Runs a command line on the controller, over a WebSocket.
 
-import { Problem, sessionToken, unreachable } from "./client";
+import { contextName, Problem, sessionToken, unreachable } from "./client";
 import type { Api, Printed } from "./types";
 
 const enum Kind {
@@ -131,6 +131,7 @@ function reported(stdout: string): Problem | undefined {
 }
 
 /** The command as it is typed in a shell. */
-export const shellLine = (words: string[]) => ["muster", ...words].map(quote).join(" ");
+export const shellLine = (words: string[]) =>
+  ["muster", ...(contextName() ? [`--context=${contextName()}`] : []), ...words].map(quote).join(" ");
 
 export const quote = (word: string) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);

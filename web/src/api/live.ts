@@ -47,6 +47,25 @@ export function useThrottled<T>(initial: T): [T, (change: (old: T) => T) => void
   return [state.value, update];
 }
 
+/** The errors of all streams that cannot reach the controller. */
+const outages = new Set<Problem>();
+
+/** Why the controller cannot be reached, if so. The page says this once, instead of in each of its parts. */
+export function useOutage(): Problem | undefined {
+  const [, draw] = useState({});
+  useEvent("outage", () => draw({}));
+  return [...outages][0];
+}
+
+function reportOutage(problem: Problem) {
+  outages.add(problem);
+  dispatchEvent(new Event("outage"));
+  return () => {
+    outages.delete(problem);
+    dispatchEvent(new Event("outage"));
+  };
+}
+
 /** Shows each value that `source` yields, and starts it again after an error. `key` identifies the data. */
 export function useStream<T>(key: string, source: (signal: AbortSignal) => AsyncIterable<T>): Live<T> {
   const [state, setState] = useThrottled<Live<T> & { key?: string }>({});
@@ -67,14 +86,17 @@ export function useStream<T>(key: string, source: (signal: AbortSignal) => Async
           return;
         } catch (error) {
           if (signal.aborted) return;
-          setState((old) => ({ key, data: old.key === key ? old.data : undefined, error: error as Problem }));
+          const exists = (error as Problem).code !== "not_found";
+          setState((old) => ({ key, data: old.key === key && exists ? old.data : undefined, error: error as Problem }));
           await sleep(RETRY_MS);
         }
       }
     })();
     return () => shown.abort();
   }, [key, round]);
-  return state.key === key ? state : {};
+  const outage = state.error?.code === "unreachable" ? state.error : undefined;
+  useEffect(() => outage && reportOutage(outage), [outage]);
+  return state.key === key ? { data: state.data, error: outage ? undefined : state.error } : {};
 }
 
 export function usePoll<T>(key: string, everyMs: number, load: (signal: AbortSignal) => Promise<T>) {

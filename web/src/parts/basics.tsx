@@ -5,7 +5,7 @@ import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { Problem } from "../api/client";
 import { shellLine } from "../api/command";
 import type { Live } from "../api/live";
-import { day, sentence } from "../format";
+import { day, printable, sentence } from "../format";
 import { route, setQuery } from "../route";
 
 export type Tone = "good" | "busy" | "warn" | "bad" | "idle";
@@ -107,16 +107,19 @@ export const Tabs = ({
   current: string;
   tabs: Record<string, string | false>;
 }) => (
-  <nav class="tabs" aria-label="Views">
-    {Object.entries(tabs).map(
-      ([tab, title]) =>
-        title && (
-          <a href={`${base}/${tab}`} aria-current={tab === current && "page"}>
-            {title}
-          </a>
-        ),
-    )}
-  </nav>
+  <>
+    <nav class="tabs" aria-label="Views">
+      {Object.entries(tabs).map(
+        ([tab, title]) =>
+          title && (
+            <a href={`${base}/${tab}`} aria-current={tab === current && "page"}>
+              {title}
+            </a>
+          ),
+      )}
+    </nav>
+    {!Object.hasOwn(tabs, current) && <Empty text="There is no such view." />}
+  </>
 );
 
 /** `words` is the command that shows the same. */
@@ -257,7 +260,7 @@ export function Log({ text, label }: { text: string; label: string }) {
   useLayoutEffect(() => void (follows && log.current!.scrollTo(0, log.current!.scrollHeight)), [text]);
   return (
     <pre class="log" ref={log} role="log" aria-label={label} tabIndex={0}>
-      {text.replace(/\x1b\[[\d;?]*[a-z]/gi, "")}
+      {printable(text)}
     </pre>
   );
 }

@@ -12,6 +12,7 @@ const RANGES = { "1h": "Last hour", "6h": "6 hours", "24h": "24 hours", "168h": 
 const SIZE = 1000;
 /** Lines are interrupted where more measurements than this are missing. */
 const GAP_STEPS = 4;
+const AXIS_STEPS_MIN = 16;
 
 interface Definition {
   title: string;
@@ -74,7 +75,7 @@ export function Charts({ path, node, charts }: { path: string; node?: string; ch
           history.times.length ? (
             <div class="columns">
               {charts.map((chart) => (
-                <Chart {...chart} history={history} seconds={seconds} />
+                <Chart {...chart} history={history} seconds={Math.min(seconds, covered(history))} />
               ))}
             </div>
           ) : (
@@ -85,6 +86,10 @@ export function Charts({ path, node, charts }: { path: string; node?: string; ch
     </>
   );
 }
+
+/** The seconds since the first point. A history that is shorter than the period gets the whole width. */
+const covered = ({ now, times, step_seconds }: Api["History"]) =>
+  Math.max(now - times[0], AXIS_STEPS_MIN * step_seconds);
 
 function Chart({
   title,
@@ -165,7 +170,11 @@ function Chart({
         </div>
         <div class="times" aria-hidden="true">
           {[1, 0.5, 0].map((part) => (
-            <small>{(seconds > 86_400 ? day : clock)(new Date((now - part * seconds) * 1000))}</small>
+            <small>
+              {(seconds > 3 * 86_400 ? day : seconds > 6 * 3600 ? moment : clock)(
+                new Date((now - part * seconds) * 1000),
+              )}
+            </small>
           ))}
         </div>
       </div>

@@ -3,47 +3,67 @@
 import { useOverview } from "../api/live";
 import { useCaller } from "../caller";
 import { CommandDialog, Opens } from "../parts/action";
-import { Heading, Loaded, Tabs } from "../parts/basics";
+import { Failure, Heading, Loaded, Tabs } from "../parts/basics";
 import { Charts, loadCharts } from "../parts/charts";
 import { Events } from "./events";
-import { RunCommand, Scale } from "./node-actions";
-import { ClusterBadge, ClusterSummary, Nodes } from "./nodes";
+import { ChangeNodes, Extend, RunCommand, Scale } from "./node-actions";
+import { ClusterBadge, ClusterSummary, filtered, Nodes } from "./nodes";
 import { PlanAndDrift } from "./plan";
+
+const ABOVE = { "#/clusters": "Clusters" };
 
 export function ClusterView({ name, tab = "nodes" }: { name: string; tab?: string }) {
   const live = useOverview(name);
   const { mayOperate } = useCaller();
   const nodes = live.data?.status.nodes;
   const tabs = { nodes: "Nodes", plan: mayOperate && "Plan and drift", charts: "Charts", events: "Events" };
+  const selection = tab === "nodes" && nodes ? filtered(nodes) : undefined;
+  if (live.error?.code === "not_found")
+    return (
+      <>
+        <Heading title={name} above={ABOVE} />
+        <Failure error={live.error} />
+      </>
+    );
   return (
     <>
       <Heading
         title={name}
-        above={{ "#/clusters": "Clusters" }}
+        above={ABOVE}
         badge={<span role="status">{nodes && <ClusterBadge nodes={nodes} />}</span>}
         detail={live.data && <ClusterSummary overview={live.data} />}
       >
         <Opens label="Run command">
-          <RunCommand cluster={name} nodes="*" />
+          <RunCommand cluster={name} nodes={selection ?? "*"} />
+        </Opens>
+        <Opens label="Change nodes">
+          <ChangeNodes cluster={name} nodes={selection ?? ""} />
         </Opens>
         {nodes && (
           <Opens label="Scale">
             <Scale cluster={name} nodes={nodes} />
           </Opens>
         )}
+        {live.data?.status.ends_at && (
+          <Opens label="Extend">
+            <Extend cluster={name} />
+          </Opens>
+        )}
         {nodes?.some((node) => node.phase === "stopped") && (
-          <Opens label="Start">
+          <Opens label="Start cluster">
             <CommandDialog title={`Start ${name}`} verb="Start" words={["start", name]}>
               <p>Starts all stopped nodes with their data.</p>
             </CommandDialog>
           </Opens>
         )}
-        <Opens label="Stop">
-          <CommandDialog title={`Stop ${name}`} verb="Stop" words={["stop", name]}>
-            <p>Drains all nodes and powers them off. Their data is kept.</p>
-          </CommandDialog>
-        </Opens>
-        <Opens label="Remove" kind="danger">
+        {!nodes?.every((node) => node.phase === "stopped") && (
+          <Opens label="Stop cluster">
+            <CommandDialog title={`Stop ${name}`} verb="Stop" words={["stop", name]}>
+              <p>Drains all nodes and powers them off. Their data is kept.</p>
+            </CommandDialog>
+          </Opens>
+        )}
+        <Opens label="Remove cluster" kind="danger">
           <CommandDialog
             title={`Remove ${name}`}
             verb="Continue"

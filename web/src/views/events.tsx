@@ -4,7 +4,8 @@ import { useState } from "preact/hooks";
 import { follow, unreachable } from "../api/client";
 import { useStream } from "../api/live";
 import type { Printed } from "../api/types";
-import { count, duration } from "../format";
+import { between, count, duration, printable } from "../format";
+import { nodeSet } from "../node-set";
 import { Card, Choice, chosen, Loaded, matches, Search, Table, Time, type Tone, toneOf } from "../parts/basics";
 import { route } from "../route";
 
@@ -12,6 +13,7 @@ type Event = Printed["Event"];
 
 const EVENTS_MAX = 5000;
 const PAGE_ROWS = 100;
+const SAME_ROW_MS = 10_000;
 const KINDS = { main: "Main events", problems: "Problems", all: "Everything" };
 const DETAILS: Event["type"][] = ["intent", "recorded", "called", "step", "output"];
 
@@ -23,6 +25,7 @@ export interface Entry {
   text: string;
   tone: Tone;
   isDetail: boolean;
+  isOfNode?: boolean;
 }
 
 function words(event: Event): (string | null | undefined)[] {
@@ -78,9 +81,13 @@ export const entryOf = (event: Event, key: number): Entry => ({
   key,
   at: event.at,
   subject: ("node" in event && event.node) || "",
-  text: words(event).filter(Boolean).join(": "),
+  text: words(event)
+    .filter(Boolean)
+    .map((word) => printable(word!))
+    .join(": "),
   tone: tone(event),
   isDetail: DETAILS.includes(event.type),
+  isOfNode: "node" in event && !!event.node,
 });
 
 export const EntryFilters = () => (
@@ -89,6 +96,19 @@ export const EntryFilters = () => (
     <Choice label="Kind" name="kind" options={KINDS} />
   </>
 );
+
+/** The newest rows. The same event of several nodes in succession is one row, so that it does not hide the others. */
+function newestRows(entries: Entry[], rowsMax: number) {
+  const rows: (Entry & { subjects: Set<string> })[] = [];
+  for (let index = entries.length - 1; index >= 0 && rows.length <= rowsMax; index--) {
+    const [entry, row] = [entries[index], rows.at(-1)];
+    const isSame =
+      row?.isOfNode && entry.isOfNode && row.text === entry.text && between(entry.at, row.at) < SAME_ROW_MS;
+    if (isSame && !row.subjects.has(entry.subject)) row.subjects.add(entry.subject);
+    else rows.push({ ...entry, subjects: new Set([entry.subject]) });
+  }
+  return rows;
+}
 
 /** Takes entries oldest first, and shows those that pass the filters, newest first. */
 export function Entries({ entries, subject }: { entries: Entry[]; subject: string }) {
@@ -100,23 +120,23 @@ export function Entries({ entries, subject }: { entries: Entry[]; subject: strin
       ({ tone, isDetail }) => kind === "all" || tone === "bad" || tone === "warn" || (kind === "main" && !isDetail),
     )
     .filter(({ subject, text }) => !find || matches(`${subject} ${text}`, find));
+  const shown = newestRows(found, rows);
   return (
     <>
       <Table columns={["Time", subject, "What happened"]} empty="Nothing matches.">
-        {found
-          .slice(-rows)
-          .reverse()
-          .map(({ key, at, subject, text, tone }) => (
-            <tr key={key} class="wraps">
-              <td class="quiet">
-                <Time at={at} />
-              </td>
-              <td>{subject}</td>
-              <td class={`text marked ${tone}`}>{text}</td>
-            </tr>
-          ))}
+        {shown.slice(0, rows).map(({ key, at, subjects, text, tone }) => (
+          <tr key={key} class="wraps">
+            <td class="quiet">
+              <Time at={at} />
+            </td>
+            <td>
+              <span class="subjects">{nodeSet([...subjects])}</span>
+            </td>
+            <td class={`text marked ${tone}`}>{text}</td>
+          </tr>
+        ))}
       </Table>
-      {found.length > rows && <button onClick={() => setRows(rows * 2)}>Show more of {count(found.length)}</button>}
+      {shown.length > rows && <button onClick={() => setRows(rows * 2)}>Show more of {count(found.length)}</button>}
     </>
   );
 }
@@ -124,8 +144,10 @@ export function Entries({ entries, subject }: { entries: Entry[]; subject: strin
 export function Events({ cluster, node }: { cluster: string; node?: string }) {
   const live = useStream(cluster, async function* (signal) {
     let entries: Entry[] = [];
-    let key = 0;
+    let [key, parts] = [0, 0];
     for await (const events of follow<Event>(`clusters/${cluster}/events?follow=true&lines=${EVENTS_MAX}`, signal)) {
+      // The first part only says that the connection works.
+      if (parts++ === 0) continue;
       const added = events.map((event) => entryOf(event, key++)).filter(({ subject }) => !node || subject === node);
       yield (entries = [...entries, ...added].slice(-EVENTS_MAX));
     }

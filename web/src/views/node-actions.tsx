@@ -1,4 +1,4 @@
-// Dialogs that act on nodes.
+// Dialogs that act on nodes and clusters.
 
 import { useState } from "preact/hooks";
 import type { Node } from "../api/types";
@@ -6,7 +6,7 @@ import { CommandDialog, Field, Opens } from "../parts/action";
 import { groupBy } from "./nodes";
 
 const RUNNING = ["ready", "failed", "draining", "checking", "configuring", "joining"];
-/** Those without phases are always offered, and destroy data. */
+/** Those without phases destroy data. */
 const OPERATIONS = [
   { word: "start", label: "Start", phases: ["stopped"], effect: "Starts the machine with its data." },
   { word: "resume", label: "Resume", phases: ["draining"], effect: "Puts the node back into service." },
@@ -17,10 +17,16 @@ const OPERATIONS = [
   { word: "rm", label: "Remove", effect: "Removes the node with its data. Its group then has one node fewer." },
 ];
 
+const CONFIRMATION = "You see the plan and are asked to confirm first.";
+const NODES_HELP = "For example web-1, web-[1-3], @group, or * for all.";
+
 export function NodeActions({ cluster, node }: { cluster: string; node: Node }) {
   // A machine that has crashed may only need to be started.
   const states = node.phase === "failed" && !node.agent ? ["failed", "stopped"] : [node.phase];
-  const offered = OPERATIONS.filter(({ phases }) => phases?.some((phase) => states.includes(phase)) ?? true);
+  const offered = OPERATIONS.filter(
+    ({ word, phases }) =>
+      phases?.some((phase) => states.includes(phase)) ?? (word === "rm" || node.phase !== "planned"),
+  );
   return (
     <>
       {node.agent && (
@@ -37,7 +43,7 @@ export function NodeActions({ cluster, node }: { cluster: string; node: Node }) 
             after={(succeeded) => succeeded && word === "rm" && location.assign(`#/clusters/${cluster}`)}
           >
             <p>
-              {effect} {!phases && "You see the plan and are asked to confirm first."}
+              {effect} {!phases && CONFIRMATION}
             </p>
           </CommandDialog>
         </Opens>
@@ -46,9 +52,59 @@ export function NodeActions({ cluster, node }: { cluster: string; node: Node }) 
   );
 }
 
+/** The same operations for several nodes. */
+export function ChangeNodes(props: { cluster: string; nodes: string }) {
+  const [nodes, setNodes] = useState(props.nodes);
+  const [chosen, choose] = useState("drain");
+  const [batch, setBatch] = useState("1");
+  const { word, label, phases, effect } = OPERATIONS.find(({ word }) => word === chosen)!;
+  const flags = word === "reboot" ? [`--batch=${batch.trim()}`] : [];
+  return (
+    <CommandDialog
+      title="Change nodes"
+      verb={phases ? label : "Continue"}
+      words={["node", word, nodes.trim(), "-c", props.cluster, ...flags]}
+    >
+      <Field label="Nodes" help={NODES_HELP} required value={nodes} set={setNodes} />
+      <label class="field">
+        Action for each node
+        <select value={word} onChange={(event) => choose(event.currentTarget.value)}>
+          {OPERATIONS.map(({ word, label }) => (
+            <option value={word}>{label}</option>
+          ))}
+        </select>
+        <small>
+          {effect} {!phases && CONFIRMATION}
+        </small>
+      </label>
+      {word === "reboot" && (
+        <Field
+          label="At a time"
+          help="For example 2 or 10%. Stops at the first failure."
+          required
+          value={batch}
+          set={setBatch}
+        />
+      )}
+    </CommandDialog>
+  );
+}
+
+export function Extend({ cluster }: { cluster: string }) {
+  const [time, setTime] = useState("4h");
+  return (
+    <CommandDialog title={`Keep ${cluster} longer`} verb="Extend" words={["extend", cluster, time.trim()]}>
+      <Field label="Time" help="Postpones its removal by this time: 30m, 4h, 2d." required value={time} set={setTime} />
+    </CommandDialog>
+  );
+}
+
 /** The words for a typed command: a shell runs it if it has more than plain words. */
-export const programWords = (typed: string) =>
-  /^[\w./-]+( +[\w@%+=:,./-]+)*$/.test(typed.trim()) ? typed.trim().split(/ +/) : ["sh", "-c", typed];
+export function programWords(typed: string): string[] {
+  const line = (typed || "COMMAND").trim();
+  const isPlain = /^[\w./-]+( +[\w@%+=:,./-]+)*$/.test(line.replaceAll("{{.}}", "1"));
+  return isPlain ? line.split(/ +/) : ["sh", "-c", typed];
+}
 
 export function RunCommand(props: { cluster: string; nodes: string }) {
   const [nodes, setNodes] = useState(props.nodes);
@@ -61,13 +117,7 @@ export function RunCommand(props: { cluster: string; nodes: string }) {
       words={["exec", "-n", "-c", props.cluster, nodes.trim(), "--", ...programWords(typed)]}
     >
       <Field label="Command" help="Runs as root." placeholder="uptime" required value={typed} set={setTyped} />
-      <Field
-        label="Nodes"
-        help="For example web-1, web-[1-3], @group, or * for all."
-        required
-        value={nodes}
-        set={setNodes}
-      />
+      <Field label="Nodes" help={NODES_HELP} required value={nodes} set={setNodes} />
     </CommandDialog>
   );
 }

@@ -12,7 +12,7 @@ import { Charts, loadCharts } from "../parts/charts";
 import { nodeLink } from "../route";
 import { Events } from "./events";
 import { NodeActions } from "./node-actions";
-import { cpuText, nodeTone } from "./nodes";
+import { loadText, nodeTone, stateOf } from "./nodes";
 
 interface Props {
   cluster: string;
@@ -34,7 +34,7 @@ export function NodeView({ cluster, name, tab = "state" }: { cluster: string; na
       <Heading
         title={name}
         above={{ "#/clusters": "Clusters", [`#/clusters/${cluster}`]: cluster }}
-        badge={<span role="status">{node && <Badge state={node.phase} tone={nodeTone(node)} />}</span>}
+        badge={<span role="status">{node && <Badge state={stateOf(node)} tone={nodeTone(node)} />}</span>}
         detail={node && [`Group ${node.group}`, ...node.addresses].join(" · ")}
       >
         {node && <NodeActions cluster={cluster} node={node} />}
@@ -257,7 +257,7 @@ const Machine = ({
   <Card title="Machine">
     <Facts
       facts={{
-        CPU: load && `${cpuText(load)} of ${plural(load.cpus, "processor")}`,
+        CPU: load && `${loadText("cpu", load)} of ${plural(load.cpus, "processor")}`,
         Memory: load && `${bytes(load.memory_used_bytes)} of ${bytes(load.memory_bytes)}`,
         Disk: load?.disk_used_ratio && `${percent(load.disk_used_ratio)} full`,
         System: facts && `${facts.os}, ${facts.architecture}`,

@@ -3,6 +3,7 @@
 import { useState } from "preact/hooks";
 import type { Api, Node } from "../api/types";
 import { bytes, count, moment, percent, plural } from "../format";
+import { nodeSet } from "../node-set";
 import {
   Badge,
   Bar,
@@ -25,6 +26,12 @@ import { nodeLink, route } from "../route";
 const LARGE_TILES_MAX = 24;
 const PROBLEMS_SHOWN_MAX = 5;
 const LAYOUTS = { grid: "Grid", table: "Table" };
+const MEASURES = { cpu: "CPU", memory: "Memory", disk: "Disk" };
+const ORDERS = { name: "By name", cpu: "By CPU", memory: "By memory", disk: "By disk" };
+const NEARLY_FULL = 0.9;
+const REASONS_SHOWN_MAX = 3;
+
+type Measure = keyof typeof MEASURES;
 
 interface TileProps {
   href: string;
@@ -38,8 +45,30 @@ const needsAttention = (node: Node) => node.phase === "failed" || node.phase ===
 export const nodeTone = (node: Node): Tone => (isDoubted(node) ? "warn" : toneOf(node.phase));
 const why = (node: Node) =>
   (node.reason !== node.phase && node.reason) || (node.waiting_for && `waiting for ${node.waiting_for}`);
-const cpuRatio = (load: Api["Load"]) => (load.cpus_busy ?? 0) / (load.cpus || 1);
-export const cpuText = (load: Api["Load"]) => (load.cpus_busy === null ? "…" : percent(cpuRatio(load)));
+export const stateOf = (node: Node) => (isDoubted(node) ? "suspect" : node.phase);
+
+function ratio(measure: Measure, load?: Api["Load"]): number {
+  if (!load) return 0;
+  if (measure === "cpu") return (load.cpus_busy ?? 0) / (load.cpus || 1);
+  return measure === "memory" ? load.memory_used_bytes / (load.memory_bytes || 1) : (load.disk_used_ratio ?? 0);
+}
+
+export function loadText(measure: Measure, load: Api["Load"]): string {
+  if (measure === "memory") return bytes(load.memory_used_bytes);
+  return (measure === "cpu" ? load.cpus_busy : load.disk_used_ratio) === null ? "…" : percent(ratio(measure, load));
+}
+
+function isShown(node: Node): boolean {
+  const { find, show } = route().query;
+  const text = `${node.name} ${node.group} ${stateOf(node)} ${node.addresses} ${why(node)}`;
+  return (show !== "problems" || needsAttention(node)) && matches(text, find);
+}
+
+/** The node set that the filters leave; nothing if there are no filters. */
+export function filtered(nodes: Node[]): string | undefined {
+  const { find, show } = route().query;
+  return find || show === "problems" ? nodeSet(nodes.filter(isShown).map(({ name }) => name)) : undefined;
+}
 
 export function groupBy<T>(items: T[], key: (item: T) => string): [string, T[]][] {
   const groups = new Map<string, T[]>();
@@ -55,7 +84,7 @@ export function ClusterBadge({ nodes }: { nodes: Node[] }) {
   for (const tone of ["bad", "busy", "warn", "idle"] as const) {
     const phases = groupBy(
       nodes.filter((node) => nodeTone(node) === tone),
-      (node) => (isDoubted(node) ? "suspect" : node.phase),
+      stateOf,
     );
     if (phases.length)
       return (
@@ -78,23 +107,30 @@ export function ClusterSummary({ overview: { status, at } }: { overview: Api["Ov
   );
 }
 
+/** Nodes with the same problem share a notice. */
 export function Problems({ status: { cluster, nodes } }: { status: Api["Status"] }) {
   const found = nodes.filter(needsAttention).sort((a, b) => +(b.phase === "failed") - +(a.phase === "failed"));
   if (found.length === 0 || nodes.every((node) => node.phase === "stopped")) return null;
+  const problems = groupBy(found, (node) => `${node.phase} ${why(node)}`);
   return (
     <ul class="problems" aria-label="Nodes that need attention">
-      {found.slice(0, PROBLEMS_SHOWN_MAX).map((node) => (
-        <li class={`notice ${nodeTone(node)}`} key={node.name + node.id}>
-          <strong class="marked">
-            {node.name} {isDoubted(node) ? "is suspect" : node.phase}
-          </strong>
-          <span class="grow">
-            <Message text={why(node)} />
-          </span>
-          <a href={nodeLink(cluster, node.name)}>Cause and remedy</a>
-        </li>
-      ))}
-      {found.length > PROBLEMS_SHOWN_MAX && (
+      {problems.slice(0, PROBLEMS_SHOWN_MAX).map(([, same]) => {
+        const [node] = same;
+        const areSeveral = same.length > 1;
+        return (
+          <li class={`notice ${nodeTone(node)}`} key={node.name + node.id}>
+            <strong class="marked">
+              {areSeveral ? plural(same.length, "node") : node.name} {stateOf(node)}
+            </strong>
+            <span class="grow">
+              <Message text={why(node)} />
+              {areSeveral && <code class="clamped">{nodeSet(same.map(({ name }) => name))}</code>}
+            </span>
+            <a href={nodeLink(cluster, node.name)}>Cause and remedy{areSeveral && ` for ${node.name}`}</a>
+          </li>
+        );
+      })}
+      {problems.length > PROBLEMS_SHOWN_MAX && (
         <li>
           <a href={`#/clusters/${cluster}?show=problems&layout=table`}>All {found.length} nodes that need attention</a>
         </li>
@@ -104,36 +140,42 @@ export function Problems({ status: { cluster, nodes } }: { status: Api["Status"]
 }
 
 export function Nodes({ overview: { status, load } }: { overview: Api["Overview"] }) {
-  const { find, show } = route().query;
-  const tiles = status.nodes
-    .filter((node) => show !== "problems" || needsAttention(node))
-    .filter((node) => matches(`${node.name} ${node.group} ${node.phase} ${node.addresses}`, find))
-    .map((node) => ({
-      node,
-      load: node.agent ? load[node.name] : undefined,
-      href: nodeLink(status.cluster, node.name),
-    }));
+  const tiles = status.nodes.filter(isShown).map((node) => ({
+    node,
+    load: node.agent ? load[node.name] : undefined,
+    href: nodeLink(status.cluster, node.name),
+  }));
+  const groups = groupBy(tiles, (tile) => tile.node.group);
   const isTable = chosen("layout", LAYOUTS) === "table";
+  const hasSmallTiles = !isTable && groups.some(([, tiles]) => tiles.length > LARGE_TILES_MAX);
   return (
     <>
       <Problems status={status} />
       <div class="row">
-        <Search label="Name, phase or address" name="find" />
+        <Search label="Name, phase, address" name="find" />
         <Choice label="Nodes" name="show" options={{ all: "All nodes", problems: "With problems" }} />
         <Choice label="Layout" name="layout" options={LAYOUTS} />
+        {isTable && <Choice label="Order" name="order" options={ORDERS} />}
+        {hasSmallTiles && <Choice label="Load" name="load" options={MEASURES} />}
         <span class="grow" />
         <Copyable words={["status", status.cluster]} />
       </div>
-      {tiles.length === 0 && <Empty text="No nodes match." />}
-      {groupBy(tiles, (tile) => tile.node.group).map(([group, tiles]) => (
+      {hasSmallTiles && (
+        <small>
+          The line below each small tile shows its load: {MEASURES[chosen("load", MEASURES)]}. Arrow keys move between
+          tiles.
+        </small>
+      )}
+      {tiles.length === 0 && <Empty text={status.nodes.length ? "No nodes match." : "This cluster has no nodes."} />}
+      {groups.map(([group, tiles]) => (
         <Card
           key={group}
           title={
             <>
               {group}{" "}
-              {groupBy(tiles, (tile) => tile.node.phase).map(([phase, found]) => (
-                <small class={`marked ${toneOf(phase)}`}>
-                  {found.length} {phase}
+              {groupBy(tiles, (tile) => stateOf(tile.node)).map(([state, found]) => (
+                <small class={`marked ${nodeTone(found[0].node)}`}>
+                  {found.length} {state}
                 </small>
               ))}
             </>
@@ -159,15 +201,22 @@ export function Nodes({ overview: { status, load } }: { overview: Api["Overview"
 const LargeTile = ({ href, node, load }: TileProps) => (
   <a title={why(node)} class={`tile ${nodeTone(node)}`} href={href}>
     <span class="row spread">
-      <strong>{node.name}</strong> <Badge state={node.phase} tone={nodeTone(node)} />
+      <strong>{node.name}</strong> <Badge state={stateOf(node)} tone={nodeTone(node)} />
     </span>
     <small>{node.addresses[0]}</small>
     {!needsAttention(node) && why(node) && <small class="clamped">{why(node)}</small>}
     {load && (
       <small class="meters">
-        CPU <Bar total={1} parts={{ busy: cpuRatio(load) }} /> <span>{cpuText(load)}</span>
-        Memory <Bar total={load.memory_bytes} parts={{ busy: load.memory_used_bytes }} />{" "}
-        <span>{bytes(load.memory_used_bytes)}</span>
+        {(Object.keys(MEASURES) as Measure[]).map((measure) => {
+          const used = ratio(measure, load);
+          return (
+            <>
+              {MEASURES[measure]}{" "}
+              <Bar total={1} parts={{ [measure !== "cpu" && used >= NEARLY_FULL ? "bad" : "busy"]: used }} />{" "}
+              <span>{loadText(measure, load)}</span>{" "}
+            </>
+          );
+        })}
       </small>
     )}
   </a>
@@ -177,6 +226,8 @@ const LargeTile = ({ href, node, load }: TileProps) => (
 function SmallTiles({ tiles }: { tiles: TileProps[] }) {
   const [focused, setFocused] = useState(0);
   const labels = tiles.map(({ node }) => node.name.replace(`${node.group}-`, ""));
+  const measure = chosen("load", MEASURES);
+  const waiting = tiles.map(({ node }) => node).filter((node) => !needsAttention(node) && why(node));
   function move(event: KeyboardEvent) {
     const grid = event.currentTarget as HTMLElement;
     const columns = getComputedStyle(grid).gridTemplateColumns.split(" ").length;
@@ -193,7 +244,9 @@ function SmallTiles({ tiles }: { tiles: TileProps[] }) {
         onKeyDown={move}
       >
         {tiles.map(({ href, node, load }, index) => {
-          const text = [node.name, node.phase, load && `CPU ${cpuText(load)}`, why(node)].filter(Boolean).join(", ");
+          const text = [node.name, stateOf(node), load && `${MEASURES[measure]} ${loadText(measure, load)}`, why(node)]
+            .filter(Boolean)
+            .join(", ");
           const tone = nodeTone(node);
           return (
             <a
@@ -202,7 +255,7 @@ function SmallTiles({ tiles }: { tiles: TileProps[] }) {
               class={tone === "good" ? tone : `marked ${tone}`}
               title={text}
               aria-label={text}
-              style={{ "--load": percent(load ? cpuRatio(load) : 0) }}
+              style={{ "--load": percent(ratio(measure, load)) }}
               tabIndex={index === Math.min(focused, tiles.length - 1) ? 0 : -1}
               onFocus={() => setFocused(index)}
             >
@@ -211,25 +264,38 @@ function SmallTiles({ tiles }: { tiles: TileProps[] }) {
           );
         })}
       </div>
-      <small>The line below each node shows its CPU load. Arrow keys move between nodes.</small>
+      {groupBy(waiting, why)
+        .sort(([, a], [, b]) => b.length - a.length)
+        .slice(0, REASONS_SHOWN_MAX)
+        .map(([reason, same]) => (
+          <small class="clamped">
+            {same.length > 1 ? plural(same.length, "node") : same[0].name}: {reason}
+          </small>
+        ))}
     </>
   );
 }
 
+/** The highest load first. */
+function inOrder(tiles: TileProps[]) {
+  const order = chosen("order", ORDERS);
+  return order === "name" ? tiles : tiles.toSorted((a, b) => ratio(order, b.load) - ratio(order, a.load));
+}
+
 const NodeTable = ({ tiles }: { tiles: TileProps[] }) => (
   <Table columns={["Node", "Phase", "Address", "CPU", "Memory", "Disk", "Reason"]}>
-    {tiles.map(({ href, node, load }) => (
+    {inOrder(tiles).map(({ href, node, load }) => (
       <tr key={href}>
         <td>
           <a href={href}>{node.name}</a>
         </td>
         <td>
-          <Badge state={node.phase} tone={nodeTone(node)} />
+          <Badge state={stateOf(node)} tone={nodeTone(node)} />
         </td>
         <td>{node.addresses[0]}</td>
-        <td>{load && cpuText(load)}</td>
-        <td>{load && bytes(load.memory_used_bytes)}</td>
-        <td>{load?.disk_used_ratio && percent(load.disk_used_ratio)}</td>
+        <td>{load && loadText("cpu", load)}</td>
+        <td>{load && loadText("memory", load)}</td>
+        <td>{load && loadText("disk", load)}</td>
         <td class="text">
           <Message text={why(node)} />
         </td>

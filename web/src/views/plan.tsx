@@ -6,6 +6,7 @@ import { useGet, useOnce } from "../api/live";
 import type { Api, Printed } from "../api/types";
 import { useCaller } from "../caller";
 import { plural } from "../format";
+import { nodeSet } from "../node-set";
 import { CommandDialog, Field, Opens } from "../parts/action";
 import { Badge, Card, Choice, chosen, Heading, Loaded, Message, Table } from "../parts/basics";
 import { Editor } from "./editor";
@@ -13,7 +14,6 @@ import { groupBy } from "./nodes";
 
 const EXAMPLE = "cluster: demo\ngroups:\n  web: { recipe: hello, count: 3..10 }\n";
 const DIFFS_OPEN_MAX = 3;
-const NAMES_SHOWN_MAX = 8;
 
 export function NewCluster() {
   const [source, setSource] = useState<CommandLine>();
@@ -127,22 +127,12 @@ const summary = (plan: Printed["plan"]) =>
     .map(([verb, count]) => `${count} to ${verb}`)
     .join(", ");
 
-function Names({ of }: { of: { node: string }[] }) {
-  const names = of.map(({ node }, index) => (
-    <>
-      {index > 0 && ", "}
-      <span class="name">{node}</span>
-    </>
-  ));
-  return of.length > NAMES_SHOWN_MAX ? (
-    <details>
-      <summary>{plural(of.length, "node")}</summary>
-      {names}
-    </details>
-  ) : (
-    <>{names}</>
-  );
-}
+const Names = ({ of }: { of: { node: string }[] }) => (
+  <>
+    <span class="name">{nodeSet(of.map(({ node }) => node))}</span>{" "}
+    {of.length > 1 && <small>{plural(of.length, "node")}</small>}
+  </>
+);
 
 const remarks = (action: Printed["Action"]) =>
   [

@@ -2,7 +2,7 @@
 
 import { quote } from "../api/command";
 import type { Api, Task } from "../api/types";
-import { between, duration } from "../format";
+import { between, bytes, duration, plural } from "../format";
 import { toneOf } from "../parts/basics";
 
 /** A task that no worker can run waits until somebody helps. */
@@ -13,6 +13,16 @@ export const taskTone = ({ state, reason = "" }: Task) =>
 
 export const commandOf = ({ command = [], container }: Api["TaskSpec"]) =>
   (container ? `[${container.image}] ` : "") + command.map(quote).join(" ");
+
+export const needsText = ({ needs, labels }: Api["TaskSpec"]) =>
+  [
+    needs?.cpu_milli && `${needs.cpu_milli / 1000} ${needs.cpu_milli === 1000 ? "CPU" : "CPUs"}`,
+    needs?.memory_bytes && bytes(needs.memory_bytes),
+    needs?.gpus && plural(needs.gpus, "GPU"),
+    ...Object.entries(labels ?? {}).map((label) => label.join("=")),
+  ]
+    .filter(Boolean)
+    .join(", ");
 
 export const outcomeText = ({ how, code, signal, message }: Api["Outcome"]) =>
   ({

@@ -22,7 +22,7 @@ import {
 } from "../parts/basics";
 import { linkWith, route } from "../route";
 import { TaskActions } from "./task-actions";
-import { commandOf, itemName, outcomeText, runTime, taskTone } from "./task-text";
+import { commandOf, itemName, needsText, outcomeText, runTime, taskTone } from "./task-text";
 
 const PAGE_ROWS = 25;
 /** Larger arrays show the output of one item at a time. */
@@ -78,9 +78,13 @@ export function TaskView({ id }: { id: string }) {
                 facts={{
                   Command: <code>{commandOf(task.spec)}</code>,
                   Queue: task.spec.queue ?? "default",
+                  Needs: needsText(task.spec),
+                  After: task.spec.after?.join(", "),
+                  "Time limit": task.spec.timeout_ms && duration(task.spec.timeout_ms),
                   Submitted: <Time at={task.submitted_at} />,
                   Started: task.started_at && <Time at={task.started_at} />,
-                  Took: runTime(task),
+                  Ended: task.ended_at && <Time at={task.ended_at} />,
+                  [task.ended_at ? "Took" : "Running for"]: runTime(task),
                   Attempts: task.attempts > 1 && task.attempts,
                 }}
               />
@@ -161,7 +165,7 @@ function Output({ task }: { task: Task }) {
     for await (const events of follow<Api["LogEvent"]>(path, signal)) {
       log = appendLog(log, events.map((event) => decode(event.data)).join(""));
       if (events.some((event) => event.type === "end")) return yield log || "[no output]";
-      if (log) yield log;
+      yield log;
     }
     throw unreachable();
   });
@@ -171,9 +175,12 @@ function Output({ task }: { task: Task }) {
       title={name ? `Output of item ${name}` : "Output"}
       words={["task", "logs", "-f", name ? `${task.id}.${name}` : `${task.id}`]}
     >
-      <Loaded live={live} waiting="Waiting for output">
-        {(text) => <Log text={text} label="Output" />}
+      <Loaded live={live} waiting="Reading the output">
+        {(text) => (text ? <Log text={text} label="Output" /> : <Empty text="No output yet." />)}
       </Loaded>
+      {task.items && !item && !task.ended_at && (
+        <small>One item after the other, in their order. Choose an item to follow it now.</small>
+      )}
       {item && !isLarge && <a href={linkWith({ item: undefined })}>Output of all items</a>}
     </Card>
   );

@@ -17,7 +17,8 @@ const STATES = ["waiting", "running", "succeeded", "failed", "cancelled", "expir
 const PERIODS = { all: "Any time", today: "Today", night: "Last night", yesterday: "Yesterday" };
 
 export function Tasks({ tab = "list" }: { tab?: string }) {
-  const queues = useGet<Api["QueueStats"][]>("queues", 2000).data;
+  const live = useGet<Api["QueueStats"][]>("queues", 2000);
+  const queues = live.data;
   const total = (key: "waiting" | "running") => count(queues!.reduce((sum, queue) => sum + queue[key], 0));
   return (
     <>
@@ -34,7 +35,9 @@ export function Tasks({ tab = "list" }: { tab?: string }) {
       {tab === "list" && <List queues={queues?.map(({ queue }) => queue) ?? []} />}
       {tab === "queues" && (
         <>
-          <Queues queues={queues ?? []} />
+          <Loaded live={live} waiting="Listing queues">
+            {(queues) => <Queues queues={queues} />}
+          </Loaded>
           <Workers />
         </>
       )}
@@ -46,12 +49,13 @@ export function Tasks({ tab = "list" }: { tab?: string }) {
 
 function List({ queues }: { queues: string[] }) {
   const { state, queue, name, page: before } = route().query;
+  const period = chosen("period", PERIODS);
   const [since, until]: (Date | undefined)[] = {
     all: [],
     today: [hourOfDay(0, 0), hourOfDay(-1, 0)],
     night: [hourOfDay(1, 18), hourOfDay(0, 8)],
     yesterday: [hourOfDay(1, 0), hourOfDay(0, 0)],
-  }[chosen("period", PERIODS)];
+  }[period];
   const utc = (at?: Date) => at?.toISOString().replace(":00.000", "");
   const filters = { state, queue, name, since: utc(since), until: utc(until) };
   const live = useGet<Api["TaskPage"]>(withQuery("tasks", { ...filters, before, limit: PAGE_ROWS }), 2000);
@@ -64,13 +68,31 @@ function List({ queues }: { queues: string[] }) {
         <Select label="Queue" name="queue" any="Any queue" values={queues} />
         <Search label="Name" name="name" />
       </div>
-      <Card title={since ? `${moment(since)} – ${moment(until!)}` : "Newest first"} words={["task", "ls", ...flags]}>
+      <Card
+        title={
+          since ? (
+            <>
+              {PERIODS[period]}{" "}
+              <small>
+                {moment(since)} – {moment(until!)}
+              </small>
+            </>
+          ) : (
+            "Newest first"
+          )
+        }
+        words={["task", "ls", ...flags]}
+      >
         <Loaded live={live} waiting="Searching the tasks">
           {({ tasks, next }) => (
             <>
               <Table
                 columns={["Task", "State", "Result or reason", "Started", "Took", "Action"]}
-                empty="No tasks match."
+                empty={
+                  flags.length || before
+                    ? "No tasks match."
+                    : "There are no tasks yet. `muster task submit` queues one."
+                }
               >
                 {tasks.map((task) => (
                   <tr key={task.id} class="wraps">
@@ -86,7 +108,7 @@ function List({ queues }: { queues: string[] }) {
                     <td class="text half">
                       <Progress task={task} />
                     </td>
-                    <td>{task.started_at && <Time at={task.started_at} />}</td>
+                    <td>{task.started_at ? <Time at={task.started_at} /> : <small>not started</small>}</td>
                     <td>{runTime(task)}</td>
                     <td>
                       <TaskActions task={task} />

@@ -136,8 +136,8 @@ const SOAKS: [Soak; 18] = [
         name: "web",
         what: "Keeps the web interface open in Chromium for 20 minutes each: changing views, on the nodes, on the events. A \
                proxy multiplies the nodes of a real cluster to 500, and sends updates and events at 24 times the normal \
-               rates of one update in 5 seconds and one event a second. After a warm-up, the heap may not grow by \
-               more than a tenth, nor may the numbers of elements and listeners.",
+               rates of one update in 5 seconds and one event a second. A million tasks wait in the queue. After a \
+               warm-up, the heap may not grow by more than a tenth, nor may the numbers of elements and listeners.",
         work: Work::Tests(&["--workspace", "--test", "controller", "web::a_busy"]),
     },
     Soak {

@@ -18,7 +18,7 @@ use serde::Serialize;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
-use crate::remote::contexts::Contexts;
+use crate::remote::contexts::{Contexts, LOCAL};
 
 /// Open the web interface of the controller in the browser, already signed in
 ///
@@ -60,7 +60,8 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 };
 
 async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
-    let client = match Contexts::read()?.choose(context.controller.as_deref())? {
+    let contexts = Contexts::read()?;
+    let client = match contexts.choose(context.controller.as_deref())? {
         Some(remote) => remote.client()?,
         None => ControllerClient::local(ControllerDir::of(&context.paths).socket),
     };
@@ -72,8 +73,11 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     let (gateway, code) = Gateway::new(client)?;
     let cluster = args.cluster.as_ref().or(context.cluster.as_ref());
     let view = cluster.map(|name| format!("clusters/{}", percent_encode(name))).unwrap_or_default();
+    // The page adds the context to the commands that it shows: another controller may have a cluster of the same name.
+    let name = context.controller.as_deref().or(contexts.current.as_deref()).unwrap_or(LOCAL);
+    let named = if contexts.known.is_empty() { String::new() } else { format!("context={}&", percent_encode(name)) };
     // Browsers send nothing after `#` to servers.
-    let url = format!("http://{address}/#/{view}?code={}", code.expose());
+    let url = format!("http://{address}/#/{view}?{named}code={}", code.expose());
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     let printer = &context.printer;
     if printer.is_text() {
