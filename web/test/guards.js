@@ -69,7 +69,8 @@ export async function markupStaysText({ page }) {
     await go(page, view);
     for (const field of fields) await see(page, markup(field));
     assert.equal(await page.locator("main script, main img").count(), 0, view);
-    await inspect(page);
+    // The other steps inspect the remaining views.
+    if (/^clusters$|table|console|events|queues|schedules|audit/.test(view)) await inspect(page);
   }
   await worker.stop();
   await muster("down", "markup", "--yes");

@@ -123,8 +123,8 @@ export function Problems({ status: { cluster, nodes } }: { status: Api["Status"]
               {areSeveral ? plural(same.length, "node") : node.name} {stateOf(node)}
             </strong>
             <span class="grow">
-              <Message text={why(node)} />
               {areSeveral && <code class="clamped">{nodeSet(same.map(({ name }) => name))}</code>}
+              <Message text={areSeveral && why(node) ? `for each: ${why(node)}` : why(node)} />
             </span>
             <a href={nodeLink(cluster, node.name)}>Cause and remedy{areSeveral && ` for ${node.name}`}</a>
           </li>
