@@ -253,6 +253,21 @@ async function readCharts({ page, controller }) {
   );
 }
 
+async function leaveHangingCommand({ page, dialog, controller }) {
+  await go(page, "clusters/studio");
+  await press(page, "Run command");
+  await page.keyboard.type("uptime");
+  process.kill(controller.pid, "SIGSTOP");
+  try {
+    await press(dialog, "Run");
+    await press(dialog, "Interrupt");
+    await see(dialog, "ended before it finished");
+    await press(dialog, "Close");
+  } finally {
+    process.kill(controller.pid, "SIGCONT");
+  }
+}
+
 async function outlastRestart({ page, controller }) {
   const history = async () => JSON.parse(await ask(controller, "/api/v1/clusters/studio/history")).times[0];
   const first = await history();
@@ -311,6 +326,7 @@ await test(async (browser) => {
     otherSitesCanDoNothing,
     invitedOperators,
     readCharts,
+    leaveHangingCommand,
     outlastRestart,
     removeAndSignOut,
   ];

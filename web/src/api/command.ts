@@ -35,6 +35,8 @@ export class Command {
   /** The exit code. Fails if the command was refused or the connection was lost. */
   readonly exit: Promise<number>;
   private socket: WebSocket;
+  private abandon!: () => void;
+  private isInterrupted = false;
 
   constructor({ words, files }: CommandLine, { terminal, stdout, stderr }: Options) {
     const token = sessionToken();
@@ -54,6 +56,7 @@ export class Command {
     };
     this.exit = new Promise((resolve, reject) => {
       const [output, errors] = [new TextDecoder(), new TextDecoder()];
+      this.abandon = () => reject(new Problem("the command was ended before it finished", "run it again to continue"));
       this.socket.onclose = () => reject(unreachable());
       this.receive((kind, payload) => {
         if (kind === Kind.Stdout) stdout(output.decode(payload, { stream: true }));
@@ -69,7 +72,15 @@ export class Command {
 
   type = (text: string) => this.send(Kind.Stdin, text);
   resize = (size: Size) => this.send(Kind.Resize, JSON.stringify(size));
-  interrupt = () => this.send(Kind.Signal, SIGINT);
+  /** Like Ctrl-C. The second time, and before there is a connection, it does not wait for the controller, which may hang. */
+  interrupt = () => {
+    if (this.isInterrupted || this.socket.readyState !== WebSocket.OPEN) {
+      this.abandon();
+      this.close();
+    }
+    this.isInterrupted = true;
+    this.send(Kind.Signal, SIGINT);
+  };
   /** Ends the command, as closing a terminal does. */
   close = () => this.socket.close();
 
