@@ -19,7 +19,7 @@ import {
 const markup = (field) => `<script>alert(1)</script><img src=x>${field}`;
 const tokenOf = (page) => page.evaluate(() => localStorage.getItem("muster-session"));
 
-export async function markupStaysText({ page }) {
+export async function markupStaysText({ page, dialog }) {
   const cloud_init = {
     write_files: [{ path: `/tmp/${markup("path")}`, content: "" }],
     runcmd: [`echo '${markup("console")}' > /proc/1/fd/1; echo '${markup("log")}'; exit 1`],
@@ -47,7 +47,7 @@ export async function markupStaysText({ page }) {
     markup("output"),
   );
   await muster("task", "cancel", "3", "--reason", markup("reason"));
-  await muster("task", "schedule", "add", "yearly", "0 0 29 2 *", "--", "echo", markup("schedule"));
+  await muster("task", "schedule", "add", markup("yearly"), "0 0 29 2 *", "--", "echo", markup("schedule"));
   await assert.rejects(muster("task", "submit", "--wait", "--", markup("program")));
   const views = {
     "clusters/markup": ["health"],
@@ -61,7 +61,7 @@ export async function markupStaysText({ page }) {
     tasks: ["name", "output", "worker", "reason", "program"],
     "tasks/7": ["name", "output", "worker"],
     "tasks/queues": ["worker", "label"],
-    "tasks/schedules": ["schedule"],
+    "tasks/schedules": ["yearly", "schedule"],
     "audit?cluster=markup": ["health", "output"],
     [`tasks?name=${encodeURIComponent(markup("address"))}`]: ["address"],
   };
@@ -72,6 +72,11 @@ export async function markupStaysText({ page }) {
     // The other steps inspect the remaining views.
     if (/^clusters$|table|console|events|queues|schedules|audit/.test(view)) await inspect(page);
   }
+  await go(page, "clusters/markup/nodes/check-1");
+  await press(page, "Run command");
+  await page.keyboard.type("cat /broken\n");
+  await see(dialog, markup("health"));
+  await press(dialog, "Close");
   await worker.stop();
   await muster("down", "markup", "--yes");
 }
