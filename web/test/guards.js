@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import {
   ask,
   go,
+  inspect,
   listen,
   muster,
   musterWithInput,
@@ -18,7 +19,7 @@ import {
 const markup = (field) => `<script>alert(1)</script><img src=x>${field}`;
 const tokenOf = (page) => page.evaluate(() => localStorage.getItem("muster-session"));
 
-export async function markupStaysText({ page }) {
+export async function markupStaysText({ page, dialog }) {
   const cloud_init = {
     write_files: [{ path: `/tmp/${markup("path")}`, content: "" }],
     runcmd: [`echo '${markup("console")}' > /proc/1/fd/1; echo '${markup("log")}'; exit 1`],
@@ -46,7 +47,7 @@ export async function markupStaysText({ page }) {
     markup("output"),
   );
   await muster("task", "cancel", "3", "--reason", markup("reason"));
-  await muster("task", "schedule", "add", "yearly", "0 0 29 2 *", "--", "echo", markup("schedule"));
+  await muster("task", "schedule", "add", markup("yearly"), "0 0 29 2 *", "--", "echo", markup("schedule"));
   await assert.rejects(muster("task", "submit", "--wait", "--", markup("program")));
   const views = {
     "clusters/markup": ["health"],
@@ -60,7 +61,7 @@ export async function markupStaysText({ page }) {
     tasks: ["name", "output", "worker", "reason", "program"],
     "tasks/7": ["name", "output", "worker"],
     "tasks/queues": ["worker", "label"],
-    "tasks/schedules": ["schedule"],
+    "tasks/schedules": ["yearly", "schedule"],
     "audit?cluster=markup": ["health", "output"],
     [`tasks?name=${encodeURIComponent(markup("address"))}`]: ["address"],
   };
@@ -68,7 +69,14 @@ export async function markupStaysText({ page }) {
     await go(page, view);
     for (const field of fields) await see(page, markup(field));
     assert.equal(await page.locator("main script, main img").count(), 0, view);
+    // The other steps inspect the remaining views.
+    if (/^clusters$|table|console|events|queues|schedules|audit/.test(view)) await inspect(page);
   }
+  await go(page, "clusters/markup/nodes/check-1");
+  await press(page, "Run command");
+  await page.keyboard.type("cat /broken\n");
+  await see(dialog, markup("health"));
+  await press(dialog, "Close");
   await worker.stop();
   await muster("down", "markup", "--yes");
 }
@@ -116,6 +124,7 @@ export async function invitedOperators({ browser, controller, gateway }) {
   const token = await muster("operator", "add", "laptop", "--role", "read");
   await signIn("wrong");
   await see(page, "This token is unknown");
+  await inspect(page);
   await signIn(token);
   await see(page, "Nothing is wrong with it");
   assert.equal(await page.getByRole("button", { name: "Reboot" }).count(), 0);
@@ -151,6 +160,9 @@ export async function invitedOperators({ browser, controller, gateway }) {
   );
   await see(remote, "laptop · operate");
   await see(remote, "4 of 4 nodes ready");
+  const shown = await remote.locator(".command code").innerText();
+  assert.equal(shown, "muster --context=office status studio");
+  assert.match(await muster(...shown.split(" ").slice(1)), /store-1/);
   await go(remote, "clusters/studio/plan");
   await see(remote, "There is nothing to do");
   await muster("operator", "rm", "laptop");
