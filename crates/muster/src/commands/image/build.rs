@@ -160,7 +160,7 @@ async fn make(wanted: &[Wanted], progress: &Progress) -> Vec<Outcome> {
     let one = |image_builder: &Arc<dyn ImageBuilder>, request: &BakeRequest| {
         let (request, image_builder) = (request.clone(), Arc::clone(image_builder));
         async move {
-            let title = title(request.image.as_deref().unwrap_or_default(), &request.packages);
+            let title = title(request.image.as_deref().unwrap_or("image"), &request.packages);
             image_builder.bake(&request, &|now| progress.show(&title, &now)).await
         }
     };

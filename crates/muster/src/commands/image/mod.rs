@@ -156,12 +156,16 @@ async fn list(provider: &OnProvider, context: &Context) -> Result<ExitStatus, Fa
     if !printer.is_text() {
         printer.json(&Document { version: VERSION, images: &images })?;
     } else if images.is_empty() {
-        printer.note("There are no images. Build one with: muster image build debian-12");
+        let is_default = provider.provider == muster_spec::DEFAULT_PROVIDER;
+        let option = if is_default { String::new() } else { format!(" --provider {}", provider.provider) };
+        printer.note(&format!("There are no images. Build one with: muster image build debian-12{option}"));
     } else {
         printer.line(&shown(printer, &images));
     }
     for other in context.factories()?.iter().filter(|other| printer.is_text() && other.name() != provider.provider) {
-        if let Some(image_builder) = other.image_builder(context.paths.images())?
+        // A cloud needs credentials and a network, so it is asked only when it is named.
+        if other.is_here()
+            && let Some(image_builder) = other.image_builder(context.paths.images())?
             && !image_builder.list().await?.is_empty()
         {
             printer.hint(&format!("another provider has images: `muster image ls --provider {}`", other.name()));
