@@ -51,8 +51,10 @@ pub(crate) async fn make_room(
     connectivity::check(&config.providers, desired)?;
     for (name, batches) in batches {
         let provider = config.providers.named(name)?;
-        // A provider that does not answer in time reports the problem at the first machine.
-        if let Ok(checked) = tokio::time::timeout(config.limits.list, provider.preflight_report(&batches)).await {
+        // A provider that does not answer in time reports the problem at the first machine. A slow cloud is waited for, since it
+        // would create a part of the cluster before it reports its quota.
+        let limit = if provider.boots_remotely() { config.limits.provider_call } else { config.limits.list };
+        if let Ok(checked) = tokio::time::timeout(limit, provider.preflight_report(&batches)).await {
             let findings = checked.map_err(|source| EngineError::Provider {
                 provider: name.to_owned(),
                 operation: "provide the machines of this plan",
