@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, LazyLock};
 
 use muster_http_api::{ClientSettings, HttpClient, Proxies, Trust};
 
-use crate::AwsError;
 use crate::ini::{self, Section};
+use crate::{AwsError, KeyCache};
 
 /// What the configuration is read from. The default has no variables, and is not a machine of EC2.
 #[derive(Clone, Default)]
@@ -14,13 +15,15 @@ pub struct Environment {
     pub variables: BTreeMap<String, String>,
     /// The folder in which the kernel shows the machine's DMI data.
     pub dmi: Option<PathBuf>,
+    pub cache: Arc<KeyCache>,
 }
 
 impl Environment {
     pub fn of_process() -> Self {
+        static CACHE: LazyLock<Arc<KeyCache>> = LazyLock::new(Arc::default);
         let texts =
             std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-        Self { variables: texts.collect(), dmi: Some("/sys/class/dmi/id".into()) }
+        Self { variables: texts.collect(), dmi: Some("/sys/class/dmi/id".into()), cache: Arc::clone(&CACHE) }
     }
 
     /// An empty variable counts as not set.

@@ -8,7 +8,7 @@ mod sign;
 mod xml;
 
 pub use config::{Config, Environment};
-pub use credentials::{Credentials, Keys};
+pub use credentials::{Credentials, KeyCache, Keys};
 pub use error::AwsError;
 pub use sign::{Signer, form, sha256_hex};
 pub use xml::Xml;

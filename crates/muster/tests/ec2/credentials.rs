@@ -1,5 +1,6 @@
 //! Signatures against those of botocore, and each source of credentials against files and a server on loopback.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use muster_aws::{AwsError, Config, Credentials, Environment, Keys, Signer, form};
@@ -65,7 +66,8 @@ impl Home {
         );
         let variables =
             all.split(' ').filter_map(|word| word.split_once('=')).map(|(name, value)| (name.into(), value.into()));
-        Config::load(Environment { variables: variables.collect(), dmi: Some(self.folder.path().join("dmi")) }, profile)
+        let dmi = Some(self.folder.path().join("dmi"));
+        Config::load(Environment { variables: variables.collect(), dmi, ..Environment::default() }, profile)
     }
 
     /// The id of the key, or the error.
@@ -145,16 +147,34 @@ async fn a_session_of_sso_is_used_until_it_expires() {
 }
 
 #[tokio::test]
-async fn a_program_is_run_again_only_when_its_keys_have_expired() {
+async fn a_program_is_run_again_only_when_its_keys_have_expired_or_were_refused() {
     let home = Home::new("[default]\ncredential_process = sh -c 'cat \"$HOME/my keys\"'\n", "");
-    let credentials = Credentials::new(home.config("", None).unwrap(), "test-1");
+    // The controller opens the provider again for each pass.
+    let config = home.config("", None).unwrap();
+    let credentials = || Credentials::new(config.clone(), "test-1");
     for (id, year, expected) in [("A", 2020, "A"), ("B", 2999, "B"), ("C", 2999, "B")] {
         home.write(
             "my keys",
             &format!(r#"{{"AccessKeyId":"{id}","SecretAccessKey":"s","Expiration":"{year}-01-01T00:00:00Z"}}"#),
         );
-        assert_eq!(credentials.keys().await.unwrap().id, expected);
+        assert_eq!(credentials().keys().await.unwrap().id, expected);
     }
+    let credentials = credentials();
+    credentials.refused(&credentials.keys().await.unwrap()).await;
+    assert_eq!(credentials.keys().await.unwrap().id, "C");
+}
+
+#[tokio::test]
+async fn a_busy_sts_is_asked_again() {
+    let calls = AtomicUsize::new(0);
+    let sts = HttpMock::start("127.0.0.1:0", move |request| match calls.fetch_add(1, Ordering::Relaxed) {
+        0 => (400, b"<ErrorResponse><Error><Code>Throttling</Code></Error></ErrorResponse>".to_vec()),
+        1 => (503, Vec::new()),
+        _ => (200, issue(request).unwrap().into()),
+    });
+    let config = "[default]\nrole_arn = arn:a\nsource_profile = own\nexternal_id = 7\n";
+    let home = Home::new(config, &format!("[own]\n{PLAIN}"));
+    assert_eq!(home.key(&format!("AWS_ENDPOINT_URL_STS={}", sts.url()), None).await, "ROLE");
 }
 
 #[tokio::test]

@@ -1,5 +1,8 @@
 //! Checks which login the provider sends for the files and variables that users have.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use muster_http_api::Trust;
 use muster_provider::Tags;
 use serde_json::{Value, json};
@@ -103,19 +106,25 @@ async fn mistakes_are_named_without_showing_secrets() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_expired_token_is_renewed_but_a_wrong_password_is_tried_once() {
-    let mut cloud = Simulated::new();
+async fn a_process_shares_its_token_renews_an_expired_one_and_tries_a_wrong_password_once() {
+    // The controller opens the provider again for each pass.
+    let (mut cloud, cache) = (Simulated::new(), Arc::default());
+    let list = async |cloud: &Simulated| cloud.provider_with("", Arc::clone(&cache)).list(&Tags::new()).await;
     let mut fault = Some(Fault::TokenExpired);
     cloud.server.set_faults(move |call| fault.take_if(|_| call.path[1] == "servers"));
-    cloud.provider("").list(&Tags::new()).await.unwrap();
+    for _ in 0..3 {
+        list(&cloud).await.unwrap();
+    }
     assert_eq!(cloud.server.logins.lock().drain(..).count(), 2);
 
     cloud.environment.variables.insert("OS_PASSWORD".into(), "wrong".into());
-    let provider = cloud.provider("");
     for _ in 0..3 {
-        refused(provider.list(&Tags::new()).await, &["401", "OS_* variables"]);
+        refused(list(&cloud).await, &["401", "OS_* variables"]);
+        tokio::time::sleep(Duration::from_mins(3)).await;
     }
     assert_eq!(cloud.server.logins.lock().len(), 1);
+    cloud.environment.variables.insert("OS_PASSWORD".into(), "corrected".into());
+    list(&cloud).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

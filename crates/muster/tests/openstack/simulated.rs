@@ -7,7 +7,7 @@ use muster_cloud::{NoAccess, Scope};
 use muster_doc::{SourceMap, Tree};
 use muster_http_api::ClientSettings;
 use muster_provider::{Machine, MachineBatch, MachineRequest, Provider, ProviderError, Size, Tags};
-use muster_provider_openstack::{Config, Connect, Environment};
+use muster_provider_openstack::{Config, Connect, Environment, LoginCache};
 use muster_types::{ClientToken, Redacted};
 use parking_lot::Mutex;
 use tempfile::TempDir;
@@ -38,6 +38,11 @@ impl Simulated {
 
     /// `settings` are the entries of the cluster's block.
     pub(crate) fn provider(&self, settings: &str) -> Arc<dyn Provider> {
+        self.provider_with(settings, Arc::default())
+    }
+
+    /// Providers of one process share the cache.
+    pub(crate) fn provider_with(&self, settings: &str, cache: Arc<LoginCache>) -> Arc<dyn Provider> {
         let (server, client) = (Arc::clone(&self.server), Arc::clone(&self.client));
         let connect: Connect = Arc::new(move |settings| {
             *client.lock() = settings;
@@ -45,7 +50,8 @@ impl Simulated {
         });
         // The name is longer than a tag of Nova.
         let scope = Scope::open(&"demo".repeat(15), &self.home.path().join("state")).unwrap();
-        let config = Config { scope, settings: Some(block(settings)), environment: self.environment.clone(), connect };
+        let config =
+            Config { scope, settings: Some(block(settings)), environment: self.environment.clone(), connect, cache };
         config.open(|listing| Ok(Arc::new(NoAccess(listing)))).unwrap()
     }
 

@@ -9,7 +9,7 @@ use crate::{AwsError, Config};
 /// The longest chain of `source_profile`.
 const ROLES_MAX: usize = 16;
 
-#[derive(Clone)]
+#[derive(Clone, PartialEq)]
 pub(super) enum Source {
     Keys {
         keys: Keys,
@@ -41,7 +41,7 @@ pub(super) enum Source {
     },
 }
 
-#[derive(Clone)]
+#[derive(Clone, PartialEq)]
 pub(super) struct Role {
     pub(super) arn: String,
     /// Further parameters for STS.

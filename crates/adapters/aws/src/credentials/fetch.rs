@@ -5,7 +5,9 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
-use muster_http_api::{ClientSettings, HttpClient, Method, Request};
+use muster_http_api::{
+    AdaptiveRateLimit, ClientSettings, HttpClient, HttpError, Method, Request, Response, RetryPolicy, Verdict,
+};
 use muster_types::Timestamp;
 use serde_json::Value;
 use tokio::process::Command;
@@ -146,7 +148,8 @@ impl Fetch<'_> {
     }
 
     async fn send(&self, client: &HttpClient, request: Request) -> Result<String, AwsError> {
-        let response = client.send(request).await?;
+        let (policy, rate) = (RetryPolicy::new(judge), AdaptiveRateLimit::default());
+        let response = client.send_with_retries(&policy, &rate, || request.clone()).await?;
         if response.status.is_success() {
             return Ok(response.text());
         }
@@ -171,6 +174,14 @@ impl Fetch<'_> {
     fn refused(&self, reason: &str) -> AwsError {
         AwsError::Refused { origin: self.source.to_string(), reason: reason.to_owned() }
     }
+}
+
+/// STS reports throttling with the status 400. Callers repeat what has failed without a response.
+fn judge(result: &Result<Response, HttpError>) -> Verdict {
+    let is_busy = |response: &Response| {
+        response.status.is_server_error() || response.status == 429 || response.text().contains("<Code>Throttling<")
+    };
+    if result.as_ref().is_ok_and(is_busy) { Verdict::Retry } else { Verdict::Final }
 }
 
 /// Uses no proxy.

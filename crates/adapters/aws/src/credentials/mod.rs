@@ -3,13 +3,18 @@
 mod chain;
 mod fetch;
 
+use std::time::Duration;
+
 use muster_types::{Redacted, SignedDuration, Timestamp};
 use tokio::sync::Mutex;
+use tokio::time::Instant;
 
 use crate::{AwsError, Config};
 use chain::Source;
 
 const RENEW_BEFORE: SignedDuration = SignedDuration::from_mins(2);
+/// After this, a changed profile takes effect in a running controller.
+const CACHED_FOR: Duration = Duration::from_mins(10);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Keys {
@@ -25,7 +30,16 @@ impl Keys {
         let token = token.filter(|token| !token.is_empty()).map(hidden);
         Self { id: id.trim().to_owned(), secret: hidden(secret), token, expires_at: None }
     }
+
+    fn are_valid(&self) -> bool {
+        self.expires_at.is_none_or(|end| Timestamp::now() + RENEW_BEFORE < end)
+    }
 }
+
+/// The keys that sources have recently issued to this process. The controller opens a provider every few seconds, and must not
+/// assume a role or run a program each time.
+#[derive(Default)]
+pub struct KeyCache(Mutex<Vec<(Source, Keys, Instant)>>);
 
 pub struct Credentials {
     config: Config,
@@ -34,6 +48,14 @@ pub struct Credentials {
     /// Replaces the chain.
     given: Option<Source>,
     current: Mutex<Option<Keys>>,
+}
+
+impl KeyCache {
+    async fn get(&self, wanted: &Source) -> Option<Keys> {
+        let mut entries = self.0.lock().await;
+        entries.retain(|(_, keys, issued_at)| keys.are_valid() && issued_at.elapsed() < CACHED_FOR);
+        entries.iter().find(|(source, ..)| source == wanted).map(|(_, keys, _)| keys.clone())
+    }
 }
 
 impl Credentials {
@@ -54,20 +76,25 @@ impl Credentials {
 
     pub async fn keys(&self) -> Result<Keys, AwsError> {
         let mut current = self.current.lock().await;
-        let is_valid = |keys: &Keys| keys.expires_at.is_none_or(|end| Timestamp::now() + RENEW_BEFORE < end);
-        if let Some(keys) = current.clone().filter(is_valid) {
+        if let Some(keys) = current.clone().filter(Keys::are_valid) {
             return Ok(keys);
         }
         // Another program may have written new keys to the files.
         let named = self.config.is_named.then_some(self.config.profile());
         let config = Config::load(self.config.environment.clone(), named)?;
-        let keys = Box::pin(fetch::keys(&config, &self.region, &self.source(&config)?)).await?;
+        let (source, cache) = (self.source(&config)?, &config.environment.cache);
+        if let Some(keys) = cache.get(&source).await {
+            return Ok(current.insert(keys).clone());
+        }
+        let keys = Box::pin(fetch::keys(&config, &self.region, &source)).await?;
+        cache.0.lock().await.push((source, keys.clone(), Instant::now()));
         Ok(current.insert(keys).clone())
     }
 
     /// Must be called when a service has refused these keys.
     pub async fn refused(&self, keys: &Keys) {
         self.current.lock().await.take_if(|current| current == keys);
+        self.config.environment.cache.0.lock().await.retain(|(_, cached, _)| cached != keys);
     }
 
     fn source(&self, config: &Config) -> Result<Source, AwsError> {

@@ -17,7 +17,7 @@ mod settings;
 mod template;
 
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use async_trait::async_trait;
 use muster_cloud::{AccessSettings, Scope, SshAccess};
@@ -25,7 +25,7 @@ use muster_doc::{Diagnostic, Tree};
 use muster_http_api::HttpClient;
 use muster_provider::{Factory, OpenContext, Provider, ProviderError};
 
-pub use api::{Connect, Environment, Transport};
+pub use api::{Connect, Environment, LoginCache, Transport};
 pub use provider::Config;
 
 pub struct OpenStackFactory {
@@ -50,6 +50,7 @@ impl Factory for OpenStackFactory {
     }
 
     async fn open(&self, context: OpenContext) -> Result<Arc<dyn Provider>, ProviderError> {
+        static LOGINS: LazyLock<Arc<LoginCache>> = LazyLock::new(Arc::default);
         let scope = Scope::open(&context.scope, &context.data_dir)?;
         let access = AccessSettings {
             scope: scope.clone(),
@@ -59,7 +60,8 @@ impl Factory for OpenStackFactory {
             jump: settings::read(context.settings.as_ref()).0.jump,
         };
         let connect: Connect = Arc::new(|settings| Arc::new(HttpClient::new(settings)));
-        let config = Config { scope, settings: context.settings, environment: Environment::of_process(), connect };
+        let (environment, cache) = (Environment::of_process(), Arc::clone(&LOGINS));
+        let config = Config { scope, settings: context.settings, environment, connect, cache };
         config.open(|listing| Ok(Arc::new(SshAccess::new(access, listing)?)))
     }
 }

@@ -18,7 +18,7 @@ use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::Instant;
 
 use crate::actions::{self, Goal};
-use crate::api::{Api, Connect, Environment, Location, Login};
+use crate::api::{Api, Connect, Environment, Location, Login, LoginCache};
 use crate::create::Creation;
 use crate::poll::VISIBLE_WITHIN;
 use crate::project::Project;
@@ -43,6 +43,7 @@ pub struct Config {
     pub settings: Option<Tree>,
     pub environment: Environment,
     pub connect: Connect,
+    pub cache: Arc<LoginCache>,
 }
 
 struct OpenStack {
@@ -73,7 +74,7 @@ struct ServersOfScope {
 impl Config {
     /// Makes no request. `access` creates the means to reach the listed machines.
     pub fn open(self, access: impl FnOnce(Arc<Listing>) -> Result<Arc<dyn Access>>) -> Result<Arc<dyn Provider>> {
-        let Self { scope, settings: block, environment, connect } = self;
+        let Self { scope, settings: block, environment, connect, cache } = self;
         let settings = settings::read(block.as_ref()).0;
         let earlier: Option<Location> = scope.recall()?;
         let earlier_account = earlier.as_ref().map(|earlier| &earlier.account);
@@ -82,7 +83,7 @@ impl Config {
         let earlier_file = earlier_account.and_then(|account| account.auth_data.as_ref());
         account.auth_data = account.auth_data.map(|auth_data| auth_data.or_file_of(earlier_file));
         let project = Arc::new(Project::new(
-            Api::new(Login { environment, connect, account, earlier }),
+            Api::new(Login { environment, connect, cache, account, earlier }),
             scope.folder().to_owned(),
         ));
         let source = ServersOfScope { project: Arc::clone(&project), scope: scope.id().to_owned() };

@@ -3,6 +3,7 @@
 mod credentials;
 mod error;
 mod keystone;
+mod login_cache;
 mod session;
 
 use std::sync::Arc;
@@ -16,32 +17,24 @@ use muster_types::Timestamp;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tokio::time::Instant;
 
 pub use credentials::Environment;
 pub(crate) use error::{ApiError, unless};
 pub(crate) use keystone::{Named, Service};
+pub use login_cache::LoginCache;
 pub use session::{Connect, Transport};
 pub(crate) use session::{Location, Login, Session};
 
 /// The first microversion that creates servers with tags. Every later Nova supports it.
 const MICROVERSION: &str = "compute 2.52";
 const PAGES_MAX: usize = 1000;
-/// How long a refused password is not tried again: Keystone may lock the account after a few attempts.
-const REFUSAL_KEPT: Duration = Duration::from_mins(1);
 
 pub(crate) struct Api {
     login: Login,
-    state: tokio::sync::Mutex<LoginState>,
+    session: tokio::sync::Mutex<Option<Arc<Session>>>,
     rate: AdaptiveRateLimit,
     /// The header `Date` of the last response.
     date: Mutex<Option<String>>,
-}
-
-enum LoginState {
-    None,
-    Valid(Arc<Session>),
-    Refused(ApiError, Instant),
 }
 
 /// A request that is being built.
@@ -59,7 +52,7 @@ pub(crate) struct Call<'a> {
 
 impl Api {
     pub(crate) fn new(login: Login) -> Self {
-        Self { login, state: LoginState::None.into(), rate: AdaptiveRateLimit::default(), date: Mutex::default() }
+        Self { login, session: None.into(), rate: AdaptiveRateLimit::default(), date: Mutex::default() }
     }
 
     /// A GET request, unless it is changed.
@@ -69,26 +62,16 @@ impl Api {
     }
 
     pub(crate) async fn session(&self) -> Result<Arc<Session>, ApiError> {
-        let mut state = self.state.lock().await;
-        match &*state {
-            LoginState::Valid(session) => return Ok(Arc::clone(session)),
-            LoginState::Refused(error, at) if at.elapsed() < REFUSAL_KEPT => return Err(error.clone()),
-            _ => {}
+        let mut current = self.session.lock().await;
+        if let Some(session) = &*current {
+            return Ok(Arc::clone(session));
         }
-        match Box::pin(self.login.run()).await.map(Arc::new) {
-            Ok(session) => {
-                *state = LoginState::Valid(Arc::clone(&session));
-                Ok(session)
-            }
-            Err(mut error) => {
-                // The caller's own request was not sent, and must not be judged by Keystone's answer.
-                error.is_uncertain = false;
-                if error.code.take() == Some(401) {
-                    *state = LoginState::Refused(error.clone(), Instant::now());
-                }
-                Err(error)
-            }
-        }
+        let session = Box::pin(self.login.run()).await.map_err(|mut error| {
+            // The caller's own request was not sent, and must not be judged by Keystone's answer.
+            (error.code, error.is_uncertain) = (None, false);
+            error
+        })?;
+        Ok(Arc::clone(current.insert(Arc::new(session))))
     }
 
     pub(crate) async fn project(&self) -> Result<String, ApiError> {
@@ -113,10 +96,8 @@ impl Api {
     }
 
     async fn discard(&self, expired: &Arc<Session>) {
-        let mut state = self.state.lock().await;
-        if matches!(&*state, LoginState::Valid(session) if Arc::ptr_eq(session, expired)) {
-            *state = LoginState::None;
-        }
+        self.login.cache.forget(&expired.token);
+        self.session.lock().await.take_if(|session| Arc::ptr_eq(session, expired));
     }
 }
 

@@ -17,6 +17,7 @@ use serde_json::Value;
 use super::credentials::{CloudConfig, Environment, Origin};
 use super::error::{ApiError, judge_idempotent};
 use super::keystone::{self, Named, Service, Token};
+use super::login_cache::{LoginCache, TOKEN_HEADER};
 use crate::settings::AccountSettings;
 
 const LOG_IN: &str = "log in to OpenStack";
@@ -43,6 +44,7 @@ pub(crate) struct Location {
 pub(crate) struct Login {
     pub(crate) environment: Environment,
     pub(crate) connect: Connect,
+    pub(crate) cache: Arc<LoginCache>,
     pub(crate) account: AccountSettings,
     /// `None` until the cluster has created something.
     pub(crate) earlier: Option<Location>,
@@ -80,9 +82,16 @@ impl Login {
         let failed = |error| ApiError::of_transport(LOG_IN, &error);
         let url = keystone::login_url(&config)?;
         let request = json_request(Method::POST, &url, Some(&keystone::login_body(&config)?)).map_err(failed)?;
-        let (policy, rate) = (RetryPolicy::new(judge_idempotent), AdaptiveRateLimit::default());
-        let response = policy.run(&rate, || transport.send(request.clone())).await.map_err(failed)?;
-        let Some(mut token) = response.headers.get("x-subject-token").cloned() else {
+        let response = match self.cache.get(&request) {
+            Some(response) => response,
+            None => {
+                let (policy, rate) = (RetryPolicy::new(judge_idempotent), AdaptiveRateLimit::default());
+                let response = policy.run(&rate, || transport.send(request.clone())).await.map_err(failed)?;
+                self.cache.insert(request, &response);
+                response
+            }
+        };
+        let Some(mut token) = response.headers.get(TOKEN_HEADER).cloned() else {
             return Err(refusal(&config, &response));
         };
         token.set_sensitive(true);
