@@ -98,7 +98,8 @@ async fn boot_id(session: &Session) -> Option<String> {
 impl Access for SshAccess {
     async fn user_data(&self, request: &MachineRequest, extras: &Extras) -> Result<String> {
         let key = self.0.routes.logins.public_key().await?;
-        fs_err::File::create(self.0.scope.pending(&request.token)).and_then(|file| file.sync_all()).map_err(on_disk)?;
+        let pending = fs_err::tokio::File::create(self.0.scope.pending(&request.token)).await.map_err(on_disk)?;
+        pending.sync_all().await.map_err(on_disk)?;
         Ok(user_data::script(request, &key, extras))
     }
 

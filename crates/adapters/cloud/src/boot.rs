@@ -13,14 +13,14 @@ use muster_ssh::{Payload, Problem, Session, SshError, quote};
 use muster_stdx::{Backoff, chain};
 use muster_types::{MachineId, Redacted};
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::Result;
 use crate::listing::CloudMachine;
 use crate::routes::{Route, Routes, SSH_PORT};
 use crate::scope::{Scope, if_exists};
 
-const PROBE_EVERY: Duration = Duration::from_millis(400);
+const PROBE_EVERY: Duration = Duration::from_millis(250);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long after sshd an installed agent may start before it is started over `ssh`.
 const AGENT_START: Duration = Duration::from_secs(30);
@@ -71,6 +71,7 @@ impl Boots {
         let mut running_since = None;
         self.tell(id, "the cloud to start it".to_owned());
         loop {
+            let next = Instant::now() + PROBE_EVERY;
             if let Some(found) = self.routes.listing.known(id) {
                 if self.attempt(&found, &mut progress).await? {
                     if_exists(fs_err::remove_file(self.scope.pending(&found.machine.token)))?;
@@ -81,7 +82,7 @@ impl Boots {
                     return Err(self.late(id, &progress));
                 }
             }
-            sleep(PROBE_EVERY).await;
+            sleep_until(next).await;
         }
     }
 
@@ -95,15 +96,21 @@ impl Boots {
             self.tell(id, format!("the host that it is reached through: {error}"));
             return Ok(false);
         }
-        let Err(silence) = self.probe(&route, AGENT_PORT).await else { return Ok(true) };
         let Some(sshd_since) = progress.sshd_since else {
-            if self.probe(&route, SSH_PORT).await.is_ok() {
+            // A starting machine drops packets, and TCP repeats them only after a second. A jump host would keep a socket for
+            // each attempt, and a distant machine needs the full time at some point.
+            let is_starting = found.machine.state == MachineState::Creating && route.through.is_none();
+            let limit = if is_starting { PROBE_EVERY } else { PROBE_TIMEOUT };
+            let (agent, sshd) =
+                tokio::join!(self.probe(&route, AGENT_PORT, limit), self.probe(&route, SSH_PORT, limit));
+            if sshd.is_ok() {
                 progress.sshd_since = Some(Instant::now());
             } else if found.machine.state == MachineState::Running {
                 self.tell(id, format!("port {SSH_PORT} of {}", route.address));
             }
-            return Ok(false);
+            return Ok(agent.is_ok());
         };
+        let Err(silence) = self.probe(&route, AGENT_PORT, PROBE_TIMEOUT).await else { return Ok(true) };
         let is_new = self.scope.pending(&found.machine.token).exists();
         let has_agent = found.brings_agent || !is_new;
         if has_agent && silence == ErrorKind::ConnectionRefused && sshd_since.elapsed() < AGENT_START {
@@ -129,8 +136,8 @@ impl Boots {
         Ok(false)
     }
 
-    async fn probe(&self, route: &Route, port: u16) -> std::result::Result<(), ErrorKind> {
-        let opened = timeout(PROBE_TIMEOUT, self.routes.open(route, port)).await.map_err(|_| ErrorKind::TimedOut)?;
+    async fn probe(&self, route: &Route, port: u16, limit: Duration) -> std::result::Result<(), ErrorKind> {
+        let opened = timeout(limit, Box::pin(self.routes.open(route, port))).await.map_err(|_| ErrorKind::TimedOut)?;
         opened.map(drop).map_err(|error| error.kind())
     }
 

@@ -35,6 +35,11 @@ pub trait Source: Send + Sync {
     fn ended(&self, _id: &MachineId) -> Option<String> {
         None
     }
+
+    /// How long after its first listing a new machine may be omitted again, although it has not `ended`.
+    fn replica_lag(&self) -> Duration {
+        Duration::ZERO
+    }
 }
 
 pub struct Listing {
@@ -47,7 +52,7 @@ pub struct Listing {
 
 struct State {
     machines: BTreeMap<MachineId, CloudMachine>,
-    /// New machines that were never listed, with the time until which that is normal.
+    /// New machines, with the time until which it is normal that a list omits them.
     unlisted: BTreeMap<MachineId, Instant>,
     removed: BTreeSet<MachineId>,
     /// Numbers of calls: the last that has begun, the last that has succeeded, and the first that shows all orders.
@@ -193,7 +198,9 @@ impl Listing {
             state.unlisted.retain(|id, until| now < *until && self.source.ended(id).is_none());
             state.machines.retain(|id, _| state.unlisted.contains_key(id));
             for found in listed.into_iter().filter(|found| !state.removed.contains(&found.machine.id)) {
-                state.unlisted.remove(&found.machine.id);
+                if let Some(until) = state.unlisted.get_mut(&found.machine.id) {
+                    *until = (*until).min(now + self.source.replica_lag());
+                }
                 state.machines.insert(found.machine.id.clone(), found);
             }
             state.finished = state.begun;

@@ -5,10 +5,14 @@
 
 mod agents;
 pub mod clock;
+mod contract;
 mod crashes;
 pub mod desired_state;
 pub mod dice;
 pub mod life;
+mod seeds;
 pub mod store;
 
+pub use contract::run_contract;
 pub use crashes::{Cloud, run};
+pub use seeds::for_seeds;

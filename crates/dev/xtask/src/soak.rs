@@ -144,9 +144,9 @@ const SOAKS: [Soak; 18] = [
         name: "openstack",
         what: "Installs OpenStack's own Keystone, Nova, Neutron, Glance, Cinder and Placement from PyPI, with machines \
                in network namespaces as the hypervisor. Builds, scales, stops, starts, replaces, removes and sweeps \
-               clusters there, and runs the [guide](guides/openstack.md). Another test kills the engine in simulated \
-               time while requests are lost, throttled, or take effect after a 504. No node may have two servers, and \
-               no server, port, address, volume or security group may be left.",
+               clusters there, and runs the [guide](guides/openstack.md). Other tests run the contract suite and kill \
+               the engine in simulated time, while requests are lost, throttled, or take effect after a 504. No node may \
+               have two servers, and no server, port, address, volume or security group may be left.",
         work: Work::Tests(&["--workspace", "--test", "openstack"]),
     },
     Soak {

@@ -79,7 +79,7 @@ fn sweep_finds_everything_from_the_account_and_spares_clusters_of_others() {
     let Some(user) = User::with_image() else { return };
     user.cloud.machines().route_private();
     user.file("ec2: { spot: true, public_ip: false }\ngroups: { web: }");
-    user.muster("up").success();
+    assert_says(&user.muster("up").success(), "no node gets a public `jump`");
     assert_says(&user.muster("sweep --provider ec2 --yes").success(), "in use;\nNothing to remove.");
 
     // Another account has no such machines, which must not look like a finished removal.
@@ -115,27 +115,34 @@ fn sweep_finds_everything_from_the_account_and_spares_clusters_of_others() {
 fn expiry_and_firewall_follow_the_file_and_an_expired_machine_ends_by_itself() {
     const TAG: &str = "muster.expires";
     let Some(user) = User::with_image() else { return };
-    user.file("expires: 1h\ngroups: { web: }");
+    user.file("expires: 1h\ngroups: { web:, xen: }");
     user.muster("up").success();
     let first = user.instance("web-1");
     user.muster("extend 2h").success();
     assert!(user.instance("web-1").tags[TAG] > first.tags[TAG]);
     user.muster("extend --forever").success();
     assert!(!user.instance("web-1").tags.contains_key(TAG) && user.instance("web-1").get("shutdown") == "stop");
-    user.file("expires: 1h\nec2: { allow_from: 10.91.0.1/24 }\ngroups: { web: }");
+    user.file("expires: 1h\nec2: { allow_from: 10.91.0.1/24 }\ngroups: { web:, xen: }");
     user.muster("up").success();
     let rules: String = user.cloud.model().resources.iter().flat_map(|found| found.rules.clone()).collect();
     assert!(rules.contains("10.91.0.0/24") && !rules.contains("0.0.0.0/0"), "{rules}");
 
     // A mistake in the file is found before the machine is replaced.
-    user.file("expires: 1h\ngroups: { web: { image: ami-typo } }");
+    user.file("expires: 1h\ngroups: { web: { image: ami-typo }, xen: }");
     assert_says(&user.muster("up --yes"), "FAILED image");
     assert_eq!(user.muster("status --json").json()["nodes"][0]["addresses"][1], first.get("ipAddress"));
 
-    // A boot makes it read the time at once.
-    user.cloud.model().find(&first.id).unwrap().tags.insert(TAG.to_owned(), "2020-01-01T00:00:00Z".to_owned()).unwrap();
-    user.cloud.model().change("RebootInstances", &first.id).unwrap();
-    wait_for("the machine to end", LIMIT, || user.cloud.model().node("web-1").is_none().then_some(()));
+    // Old types such as t2 have other DMI data.
+    let xen = user.instance("xen-1").id;
+    for (name, text) in [("sys_vendor", "Xen\n"), ("bios_version", "4.11.amazon\n")] {
+        fs_err::write(user.cloud.machines().root(&xen).join("sys/class/dmi/id").join(name), text).unwrap();
+    }
+    for id in [first.id, xen] {
+        // A boot makes it read the time at once.
+        user.cloud.model().find(&id).unwrap().tags.insert(TAG.to_owned(), "2020-01-01T00:00:00Z".to_owned()).unwrap();
+        user.cloud.model().change("RebootInstances", &id).unwrap();
+    }
+    wait_for("the machines to end", LIMIT, || (user.cloud.model().instances().count() == 0).then_some(()));
     user.muster("down --yes").success();
     user.assert_nothing_left();
 }
@@ -154,6 +161,11 @@ fn a_built_image_has_the_agent_which_came_through_the_bucket() {
     user.muster("down --yes").success();
     user.muster("image prune --provider ec2 --yes").success();
     user.assert_nothing_left();
+}
+
+#[test]
+fn listing_local_images_needs_no_account() {
+    assert_says(&sandbox().muster(&["image", "ls"]).success(), "There are no images.");
 }
 
 #[test]

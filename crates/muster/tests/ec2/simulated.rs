@@ -9,10 +9,10 @@ use async_trait::async_trait;
 use futures_util::future::try_join_all;
 use muster_aws::Environment;
 use muster_cloud::NoAccess;
-use muster_cloud_sim::Cloud;
 use muster_cloud_sim::dice::Dice;
+use muster_cloud_sim::{Cloud, for_seeds, run_contract};
 use muster_http_api::{HeaderMap, HttpError, Request, Response};
-use muster_provider::contract::{self, Fixture, Outcome};
+use muster_provider::contract::Fixture;
 use muster_provider::{Credentials, ImageContext, MachineRequest, OpenContext, Provider, Size, Tags};
 use muster_provider_ec2::{Ec2Factory, Transport};
 use muster_testkit::ec2::Ec2;
@@ -52,15 +52,20 @@ impl Simulated {
     }
 
     fn provider(&self) -> Arc<dyn Provider> {
+        self.provider_with("")
+    }
+
+    /// `more`: further entries of the cluster's settings.
+    fn provider_with(&self, more: &str) -> Arc<dyn Provider> {
         let folder = self.0.folder.path();
         let variables = [("AWS_ACCESS_KEY_ID", "id"), ("AWS_SECRET_ACCESS_KEY", "secret")];
-        let environment =
-            Environment { variables: variables.map(|(name, value)| (name.into(), value.into())).into(), dmi: None };
-        let settings =
-            "{ region: test-1, endpoint: 'http://ec2.invalid', instance_type: [t3.small, t3.medium], spot: true }";
+        let variables = variables.map(|(name, value)| (name.into(), value.into())).into();
+        let environment = Environment { variables, ..Environment::default() };
+        let fixed = "region: test-1, endpoint: 'http://ec2.invalid', instance_type: [t3.small, t3.medium], spot: true";
+        let settings = format!("{{ {fixed}, {more} }}");
         let context = OpenContext {
             scope: "demo".to_owned(),
-            settings: muster_doc::parse(&mut muster_doc::SourceMap::default(), "settings", settings).0,
+            settings: muster_doc::parse(&mut muster_doc::SourceMap::default(), "settings", &settings).0,
             credentials: Credentials::new(),
             data_dir: folder.join("ec2"),
             runtime_dir: folder.into(),
@@ -132,45 +137,27 @@ fn request(number: usize) -> MachineRequest {
     }
 }
 
-/// `MUSTER_SEED` selects one.
-fn for_seeds<F: Future<Output = ()>>(name: &str, test: impl Fn(u64) -> F) {
-    let seeds =
-        std::env::var("MUSTER_SEED").map_or(0..=count(56, 9999), |seed| seed.parse().map(|seed| seed..=seed).unwrap());
-    for seed in seeds.clone() {
-        tokio::runtime::Builder::new_current_thread()
-            .enable_time()
-            .start_paused(true)
-            .build()
-            .unwrap()
-            .block_on(test(seed));
-    }
-    figure(name, seeds.count());
-}
-
 #[test]
 fn crashes_and_faults_leave_no_duplicate_and_no_leftover() {
-    for_seeds("crash-seeds", async |seed| muster_cloud_sim::run(seed, &Simulated::new(seed)).await);
+    let test = async |seed| muster_cloud_sim::run(seed, &Simulated::new(seed)).await;
+    figure("crash-seeds", for_seeds(count(57, 10_000), test));
 }
 
 #[test]
 fn the_contract_holds_with_faults() {
-    // Simulated machines run no programs and cannot be frozen.
-    let mut cases = contract::names();
-    cases.retain(|case| {
-        !["answers", "keep_the_data", "outlives", "killed", "paused", "cut_off"].iter().any(|word| case.contains(word))
-    });
-    for_seeds("contract-seeds", async |seed| {
-        let (cloud, case) = (Simulated::new(seed), cases[usize::try_from(seed).unwrap() % cases.len()]);
+    let test = async |seed| {
+        let cloud = Simulated::new(seed);
         cloud.set_faults(true);
         // The suite does not repeat calls as the engine does, and the provider tries each four times.
         cloud.0.faults_left.store(3, Ordering::Relaxed);
         let (reopening, left) = (cloud.clone(), cloud.clone());
-        let fixture = Fixture { limit: Duration::from_hours(1), ..Fixture::new(cloud.open().await, request(1)) }
+        let fixture = Fixture::new(cloud.open().await, request(1))
             .reopen(Arc::new(move || Box::pin(std::future::ready(Ok(reopening.provider())))))
             .leftovers(move || left.leftovers());
-        let outcome = contract::run_case(case, fixture).await.outcome;
-        assert_eq!((outcome, cloud.leftovers()), (Outcome::Passed, Vec::new()), "seed {seed}: {case}");
-    });
+        run_contract(seed, fixture).await;
+        assert_eq!(cloud.leftovers(), [""; 0], "seed {seed}");
+    };
+    figure("contract-seeds", for_seeds(count(57, 10_000), test));
 }
 
 #[tokio::test(start_paused = true)]
@@ -205,4 +192,52 @@ async fn types_and_zones_are_tried_in_order() {
     }
     let error = cloud.provider().create(&request(9)).await.unwrap_err();
     assert!(!error.is_temporary() && error.message.starts_with("no capacity for t3.small in test-1a"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_machine_is_not_lost_when_a_later_list_omits_it() {
+    let cloud = Simulated::new(0);
+    let provider = cloud.provider();
+    cloud.0.model.lock().hidden = Duration::ZERO;
+    provider.create(&request(1)).await.unwrap();
+    for hidden in [0, 10] {
+        cloud.0.model.lock().hidden = Duration::from_secs(hidden);
+        assert_eq!(provider.list(&Tags::new()).await.unwrap().len(), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_machine_that_ends_during_its_launch_gives_the_reason() {
+    let cloud = Simulated::new(0);
+    cloud.0.model.lock().hidden = Duration::ZERO;
+    cloud.0.model.lock().boot = Duration::from_secs(15);
+    let provider = cloud.provider();
+    let id = provider.create(&request(1)).await.unwrap().id;
+    let fields = [("instanceState/name", "terminated"), ("stateReason/message", "Client.VolumeLimitExceeded")];
+    for (path, value) in fields {
+        cloud.0.model.lock().find(id.as_str()).unwrap().set(path, value);
+    }
+    assert_eq!(provider.wait_running(&id).await.unwrap_err().message, "it has ended: Client.VolumeLimitExceeded");
+}
+
+#[tokio::test(start_paused = true)]
+async fn allow_from_applies_to_existing_machines_and_its_removal_opens_only_those_without_own_groups() {
+    let cloud = Simulated::new(0);
+    cloud.0.model.lock().hidden = Duration::ZERO;
+    cloud.provider().create(&request(1)).await.unwrap();
+    cloud.provider_with("security_groups: default").create(&request(2)).await.unwrap();
+    cloud.provider_with("security_groups: default, allow_from: 192.0.2.7").create(&request(3)).await.unwrap();
+    let is_open = |node: &str, network: &str| {
+        let model = cloud.0.model.lock();
+        let launch = model.node(node).unwrap().request;
+        let groups = model.resources.iter().filter(|found| launch.security_groups().contains(&found.id.as_str()));
+        groups.flat_map(|group| &group.rules).any(|rule| rule.contains(network))
+    };
+    for (settings, named, anywhere) in
+        [("allow_from: 192.0.2.7", [true; 3], [false; 3]), ("", [false; 3], [true, false, false])]
+    {
+        cloud.provider_with(settings).publish(&[]).await.unwrap();
+        let open_to = |network| ["web-1", "web-2", "web-3"].map(|node| is_open(node, network));
+        assert_eq!((open_to("192.0.2.7/32"), open_to("0.0.0.0/0")), (named, anywhere), "{settings}");
+    }
 }

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use muster_cloud_sim::dice::Dice;
+use muster_cloud_sim::{for_seeds, run_contract};
 use muster_provider::Provider;
-use muster_provider::contract::{self, Fixture, Outcome};
+use muster_provider::contract::Fixture;
 use muster_testkit::{count, figure};
 
 use crate::server::{Fault, Variation, text};
@@ -66,48 +67,38 @@ impl muster_cloud_sim::Cloud for Cloud {
 
 #[test]
 fn crashes_and_api_faults_leave_no_resource_and_no_duplicate() {
-    let chosen = std::env::var("MUSTER_SEED").ok().map(|seed| seed.parse::<u64>().unwrap());
-    let seeds = chosen.map_or(0..count(200, 10_000), |seed| seed..seed + 1);
-    for seed in seeds.clone() {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
-        runtime.block_on(async {
-            let cloud = Cloud::new(seed);
-            Box::pin(muster_cloud_sim::run(seed, &cloud)).await;
-            // Requests that are still under way must not create anything either.
-            tokio::time::sleep(Duration::from_mins(2)).await;
-            assert_eq!(cloud.simulated.server.state().leftovers(), [""; 0], "seed {seed}");
-        });
-    }
-    figure("crash-seeds", seeds.count());
+    let test = async |seed| {
+        let cloud = Cloud::new(seed);
+        Box::pin(muster_cloud_sim::run(seed, &cloud)).await;
+        // Requests that are still under way must not create anything either.
+        tokio::time::sleep(Duration::from_mins(2)).await;
+        assert_eq!(cloud.simulated.server.state().leftovers(), [""; 0], "seed {seed}");
+    };
+    figure("crash-seeds", for_seeds(count(200, 10_000), test));
 }
 
-#[tokio::test(start_paused = true)]
-async fn the_contract_holds_with_each_fault() {
-    let late = Fault::GatewayTimeout(Duration::from_millis(100));
-    for fault in [None, Some(late), Some(Fault::LostResponse), Some(Fault::Throttled)] {
-        let results = contract::run(|| async move {
-            let cloud = Arc::new(Simulated::new());
-            let (server, mut calls) = (Arc::clone(&cloud.server), 0);
-            server.set_faults(move |call| {
-                let is_change = call.method != "GET" && call.body.get("os-getConsoleOutput").is_none();
-                calls += u32::from(is_change);
-                // A real limit ends when the client slows down.
-                fault.filter(|fault| is_change && calls % 3 == 0 && (*fault != Fault::Throttled || calls < 20))
-            });
-            let open = move || cloud.provider("volume_size: 10G");
-            // Throttling slows all calls down.
-            Fixture {
-                limit: Duration::from_hours(1),
-                patience: Duration::from_mins(10),
-                ..Fixture::new(open(), request(1))
-            }
-            .reopen(Arc::new(move || Box::pin(std::future::ready(Ok(open())))))
-            .leftovers(move || server.state().leftovers())
+#[test]
+fn the_contract_holds_with_faults() {
+    let test = async |seed| {
+        let Cloud { simulated, settings, dice, .. } = Cloud::new(seed);
+        let server = Arc::clone(&simulated.server);
+        // The suite does not repeat calls as the engine does, and the provider tries each four times.
+        let mut faults_left = 3;
+        server.set_faults(move |call| {
+            let is_console = call.body.get("os-getConsoleOutput").is_some();
+            let is_create = call.method == "POST" && call.path.len() == 2;
+            let late = Fault::GatewayTimeout(dice.milliseconds(if is_create { 45_000 } else { 100 }));
+            let is_failing = faults_left > 0 && !is_console && dice.once_in(if call.method == "GET" { 12 } else { 4 });
+            faults_left -= u8::from(is_failing);
+            is_failing.then(|| dice.pick(&[late, Fault::LostResponse, Fault::Throttled]))
         });
-        let results = Box::pin(results).await;
-        // Simulated machines have no disk and answer nothing; `commands` covers that.
-        let passed = results.iter().filter(|result| result.outcome == Outcome::Passed).count();
-        let has_failed = results.iter().any(|result| matches!(result.outcome, Outcome::Failed(_)));
-        assert!(!has_failed && passed >= 19, "{fault:?}: {results:?}");
-    }
+        let open = move || simulated.provider(&settings);
+        let left = Arc::clone(&server);
+        let fixture = Fixture { patience: Duration::from_mins(10), ..Fixture::new(open(), request(1)) }
+            .reopen(Arc::new(move || Box::pin(std::future::ready(Ok(open())))))
+            .leftovers(move || left.state().leftovers());
+        Box::pin(run_contract(seed, fixture)).await;
+        assert_eq!(server.state().leftovers(), [""; 0], "seed {seed}");
+    };
+    figure("contract-seeds", for_seeds(count(100, 10_000), test));
 }

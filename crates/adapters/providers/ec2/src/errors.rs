@@ -68,7 +68,8 @@ impl ApiError {
         } else {
             Status::Permanent
         };
-        let error = ProviderError { status, ..ProviderError::permanent(action, message) }.hint(hint(code, action));
+        let hint = hint(code, action, &message);
+        let error = ProviderError { status, ..ProviderError::permanent(action, message) }.hint(hint);
         Self { code: code.to_owned(), error }
     }
 
@@ -118,11 +119,14 @@ pub(crate) fn judge(result: &Result<Response, HttpError>) -> Verdict {
     }
 }
 
-fn hint(code: &str, action: &str) -> String {
+fn hint(code: &str, action: &str, message: &str) -> String {
     match code {
         "UnauthorizedOperation" => return format!("allow `ec2:{action}` in the policy of these credentials"),
         "VcpuLimitExceeded" | "InstanceLimitExceeded" | "MaxSpotInstanceCountExceeded" => {
             "use fewer or smaller machines, or request a higher quota in the console of Service Quotas"
+        }
+        "InvalidParameterCombination" if message.contains("Free Tier") => {
+            "the account's free plan allows only a few types and images: use `size: t3.small`, or upgrade the plan"
         }
         "InvalidInstanceType" => "check `size` and `instance_type`",
         "OptInRequired" => "enable the region for the account, or subscribe to the image",

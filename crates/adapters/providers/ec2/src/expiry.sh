@@ -2,7 +2,7 @@ mkdir -p /var/lib/cloud/scripts/per-boot
 cat >/var/lib/cloud/scripts/per-boot/muster-expiry <<'SCRIPT'
 #!/bin/sh
 # Powers the machine off at the time in its tag muster.expires. Without the tag or an answer, it keeps running.
-grep -qsx 'Amazon EC2' /sys/class/dmi/id/sys_vendor || exit 0
+grep -qsx -e 'Amazon EC2' -e '.*\.amazon' /sys/class/dmi/id/sys_vendor /sys/class/dmi/id/bios_version || exit 0
 if [ "${1:-}" != watch ]; then
     [ ! -d /run/systemd/system ] || exec systemd-run --quiet --no-block --unit muster-expiry /bin/sh "$0" watch
     setsid /bin/sh "$0" watch </dev/null >/dev/null 2>&1 &

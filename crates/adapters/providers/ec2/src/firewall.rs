@@ -16,9 +16,9 @@ use crate::query::Query;
 use crate::region::Region;
 use crate::settings::Settings;
 
-/// The group of all machines, which allows all traffic between them.
+/// The group of all machines, which allows all traffic between them, and has the rules of `trust` and `allow_from`.
 const NODES: &str = "nodes";
-/// The group that lets the owner in.
+/// The group of machines without `security_groups`, which lets everybody reach sshd and the agent unless `allow_from` is set.
 const ACCESS: &str = "access";
 pub(crate) const ANYWHERE: &str = "0.0.0.0/0";
 /// The description of our rules. Those that a user has added stay.
@@ -38,11 +38,6 @@ struct Rule {
     from: String,
 }
 
-/// Users who name security groups decide themselves who gets in.
-pub(crate) fn lets_owner_in(settings: &Settings) -> bool {
-    settings.security_groups.is_empty() || settings.allow_from.is_some()
-}
-
 impl Firewall {
     pub(crate) fn new(region: Arc<Region>) -> Self {
         Self { region, ready: Mutex::default() }
@@ -52,7 +47,7 @@ impl Firewall {
     pub(crate) async fn groups(&self, settings: &Settings, vpc: &str) -> Result<Vec<String>> {
         let mut ready = self.ready.lock().await;
         let mut ids = Vec::new();
-        for purpose in [NODES].into_iter().chain(lets_owner_in(settings).then_some(ACCESS)) {
+        for purpose in [NODES].into_iter().chain(settings.security_groups.is_empty().then_some(ACCESS)) {
             let name = format!("muster-{}-{purpose}", self.region.scope.id());
             let key = note(vpc, &name);
             if !ready.contains_key(&key) {
@@ -105,7 +100,7 @@ impl Firewall {
                 return Ok(group);
             }
             if !std::mem::replace(&mut is_ordered, true) {
-                notes.set(&note(vpc, name), "")?;
+                notes.mark(&note(vpc, name))?;
                 match self.region.api.call(&self.creation(vpc, name)).await {
                     Err(error) if error.code != "InvalidGroup.Duplicate" => {
                         if error.is_refusal() {
@@ -126,14 +121,12 @@ impl Firewall {
 
     async fn set_rules(&self, group: &Xml) -> Result<()> {
         let (id, settings) = (group.text("groupId"), &self.region.settings);
+        let access = |from: &str| [22, AGENT_PORT].map(|port| Rule { port: Some(port), from: from.to_owned() });
         let wanted: BTreeSet<Rule> = if group.text("groupName").ends_with(ACCESS) {
-            let networks = settings.allow_from.clone().unwrap_or_else(|| vec![ANYWHERE.to_owned()]);
-            networks
-                .iter()
-                .flat_map(|from| [22, AGENT_PORT].map(|port| Rule { port: Some(port), from: from.clone() }))
-                .collect()
+            access(ANYWHERE).into_iter().filter(|_| settings.allow_from.is_none()).collect()
         } else {
-            settings.trust.iter().cloned().chain([id.to_owned()]).map(|from| Rule { port: None, from }).collect()
+            let trusted = settings.trust.iter().cloned().chain([id.to_owned()]).map(|from| Rule { port: None, from });
+            trusted.chain(settings.allow_from.iter().flatten().map(String::as_str).flat_map(access)).collect()
         };
         let present = own_rules(group);
         let added = wanted.difference(&present).map(|rule| rule.query("AuthorizeSecurityGroupIngress", id));

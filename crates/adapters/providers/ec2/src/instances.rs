@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use muster_aws::Xml;
@@ -59,6 +60,10 @@ impl Source for Instances {
 
     fn ended(&self, id: &MachineId) -> Option<String> {
         self.ended.lock().get(id).cloned()
+    }
+
+    fn replica_lag(&self) -> Duration {
+        Duration::from_secs(30)
     }
 }
 

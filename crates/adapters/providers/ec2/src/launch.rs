@@ -54,10 +54,10 @@ impl Ec2Provider {
             groups.extend(self.firewall.groups(settings, subnet.text("vpcId")).await?);
             let tags = self.tags_for(request, settings, image)?;
             let launch = Launch { settings, instance_type: &kind.name, image, subnet, groups, tags };
-            notes.set(&unseen_note, "")?;
+            notes.mark(&unseen_note)?;
             match self.run(launch.query().with("UserData", &user_data), &format!("{token}-{attempt}")).await {
                 Ok(Some(instance)) => {
-                    notes.set(&unseen_note, instance.text("instanceId"))?;
+                    notes.complete(&unseen_note, instance.text("instanceId"))?;
                     return self.accept(&instance, launch.tags).await;
                 }
                 Ok(None) => attempt += alternatives,
@@ -88,7 +88,7 @@ impl Ec2Provider {
     async fn prepare(&self, request: &MachineRequest, settings: &Settings) -> Result<String> {
         self.region.remember().await?;
         if settings.spot && self.region.notes.get(SPOT_NOTE).is_none() {
-            self.region.notes.set(SPOT_NOTE, "")?;
+            self.region.notes.mark(SPOT_NOTE)?;
         }
         let user_data = self.access.user_data(request, &Extras { script: expiry::SCRIPT.to_owned() }).await?;
         if user_data.len() > USER_DATA_BYTES_MAX {

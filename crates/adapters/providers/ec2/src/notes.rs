@@ -1,6 +1,5 @@
 //! Small files that tell later commands what this one has ordered, since EC2 may not show it for minutes.
 
-use std::io;
 use std::path::PathBuf;
 
 use muster_provider::ProviderError;
@@ -21,8 +20,17 @@ impl Notes {
     }
 
     pub(crate) fn set(&self, name: &str, text: &str) -> Result<()> {
-        let failed = |error: io::Error| ProviderError::permanent("use the cluster's folder", error.to_string());
-        muster_stdx::write_atomic(&self.0.join(name), text.as_bytes(), 0o600).map_err(failed)
+        muster_stdx::write_atomic(&self.0.join(name), text.as_bytes(), 0o600).map_err(on_disk)
+    }
+
+    /// Writes an empty note. It flushes only once, since the orders of all other machines wait meanwhile.
+    pub(crate) fn mark(&self, name: &str) -> Result<()> {
+        fs_err::File::create(self.0.join(name)).and_then(|file| file.sync_all()).map_err(on_disk)
+    }
+
+    /// Adds the text to an empty note. After a power failure, it may be empty again.
+    pub(crate) fn complete(&self, name: &str, text: &str) -> Result<()> {
+        muster_stdx::write_whole(&self.0.join(name), text.as_bytes(), 0o600).map_err(on_disk)
     }
 
     /// A note that stays only makes later commands wait longer.
@@ -40,6 +48,10 @@ impl Notes {
         let named = entries.filter_map(|entry| Some((entry.file_name().into_string().ok()?, entry)));
         named.filter(|(name, entry)| name.starts_with(kind) && !is_old(entry)).map(|(name, _)| name).collect()
     }
+}
+
+fn on_disk(error: impl std::fmt::Display) -> ProviderError {
+    ProviderError::permanent("use the cluster's folder", format!("{error}"))
 }
 
 /// Shortens a token for file names, and for EC2's limit of 64 characters.

@@ -7,7 +7,7 @@ use muster_provider::{Finding, MachineBatch, MachineState, ProviderError};
 
 use crate::Result;
 use crate::catalog::InstanceType;
-use crate::firewall::{ANYWHERE, lets_owner_in};
+use crate::firewall::ANYWHERE;
 use crate::instances::AGENT_TAG;
 use crate::launch::Launch;
 use crate::provider::{Ec2Provider, NO_SHARED_FOLDERS, USE_NFS};
@@ -23,6 +23,8 @@ struct Report {
     demand: Demand,
     /// By the ids of a list of subnets.
     addresses: BTreeMap<String, Addresses>,
+    /// The number of batches whose machines get no public address.
+    private: usize,
 }
 
 struct Addresses {
@@ -86,9 +88,14 @@ impl Ec2Provider {
                 if wanted <= free { Ok(found) } else { Err(wrong(found, "add a larger one to `subnet`")) },
             );
         }
-        let Report { mut findings, demand, .. } = report;
+        let Report { mut findings, demand, private, .. } = report;
         findings.extend(quota::examine(api, demand).await);
         findings.push(self.access.examine().await);
+        if private == wanted.len() && self.region.settings.jump.is_none() && self.listing.all().is_empty() {
+            let costs = "this machine must reach their subnet directly, as over a VPN";
+            let finding = Finding::gap("access", "no node gets a public address", costs);
+            findings.push(finding.remedy("otherwise set `jump` or `public_ip: true`"));
+        }
         findings.extend(api.clock.lock().clone());
         if self.only_starts(wanted) {
             // Existing machines need neither their image nor another address.
@@ -122,6 +129,8 @@ impl Ec2Provider {
             report.add("key", self.examine_key(name).await);
         }
         let subnets = report.unless_failed("addresses", self.catalog.subnets(settings).await)?;
+        let is_public = settings.public_ip.unwrap_or(subnets[0].text("mapPublicIpOnLaunch") != "false");
+        report.private += usize::from(!is_public);
         let free =
             subnets.iter().filter_map(|subnet| subnet.text("availableIpAddressCount").parse::<usize>().ok()).sum();
         let ids: Vec<&str> = subnets.iter().map(|subnet| subnet.text("subnetId")).collect();
@@ -221,7 +230,7 @@ impl Ec2Provider {
 
 fn firewall(settings: &Settings, groups: &[Xml]) -> Finding {
     const TOPIC: &str = "firewall";
-    if lets_owner_in(settings) {
+    if settings.security_groups.is_empty() || settings.allow_from.is_some() {
         let networks = settings.allow_from.as_ref().map_or_else(|| ANYWHERE.to_owned(), |networks| networks.join(", "));
         return Finding::good(TOPIC, format!("ssh and the agent are open to [{networks}] (`allow_from`)"));
     }
