@@ -93,6 +93,7 @@ fn start(
         command: order.command,
         environment: order.environment,
         session: Session { folder: order.directory.map(Path::to_owned), ..Session::default() },
+        ends_with_thread: true,
         files: [order.input, stdout.as_fd(), stderr.as_fd()],
         cgroup: around.place.map(SlotGroup::folder),
         joins: joins.as_slice(),

@@ -35,7 +35,7 @@ impl Pinned {
     }
 
     pub(crate) fn config(self: &Arc<Self>, proof: Option<&Proof>) -> Result<Arc<ClientConfig>, TlsError> {
-        let builder = client(Arc::clone(self))?;
+        let builder = client(rustls::crypto::aws_lc_rs::default_provider(), Arc::clone(self))?;
         let config = match proof {
             Some(Proof::Certificate { certificate_pem, key_pem }) => {
                 let chain = certificates("the operator's certificate", certificate_pem)?;

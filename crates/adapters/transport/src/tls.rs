@@ -6,7 +6,7 @@ use std::time::Duration;
 use muster_types::{NodeName, Redacted};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, WantsClientCert, verify_server_cert_signed_by_trust_anchor};
-use rustls::crypto::{WebPkiSupportedAlgorithms, aws_lc_rs, verify_tls13_signature};
+use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, aws_lc_rs, verify_tls13_signature};
 use rustls::server::ParsedCertificate;
 use rustls::{
     CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, Error, OtherError, PeerIncompatible,
@@ -59,7 +59,7 @@ impl ClientTls {
         let make = |trust| {
             let key = private_key("the operator's key", &credentials.key_pem)?;
             let tls_error = |source| TlsError::Tls { what: "the operator's certificate with its key", source };
-            let mut config = client(Arc::new(NodeTrust { roots: Arc::clone(&roots), trust }))?
+            let mut config = client(for_agents(), Arc::new(NodeTrust { roots: Arc::clone(&roots), trust }))?
                 .with_client_auth_cert(chain.clone(), key)
                 .map_err(tls_error)?;
             config.enable_sni = false;
@@ -80,13 +80,23 @@ impl ClientTls {
     }
 }
 
+/// The algorithms for agents, with each of which a command makes a handshake. The defaults add a key on P-384 that no agent uses,
+/// and prefer SHA-384, for which processors have no instructions.
+fn for_agents() -> CryptoProvider {
+    CryptoProvider {
+        cipher_suites: vec![aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256],
+        kx_groups: vec![aws_lc_rs::kx_group::X25519MLKEM768, aws_lc_rs::kx_group::X25519],
+        ..aws_lc_rs::default_provider()
+    }
+}
+
 /// Builds a client with the given rules for trust. Its own certificate must still be set.
 pub(crate) fn client<T: CertificatePolicy + 'static>(
+    provider: CryptoProvider,
     judge: Arc<T>,
 ) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, TlsError> {
-    let provider = Arc::new(aws_lc_rs::default_provider());
     let verifier = Verifier { algorithms: provider.signature_verification_algorithms, judge };
-    let builder = ClientConfig::builder_with_provider(provider)
+    let builder = ClientConfig::builder_with_provider(Arc::new(provider))
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(|source| TlsError::Tls { what: "TLS 1.3", source })?;
     Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)))

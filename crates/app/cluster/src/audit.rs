@@ -234,13 +234,19 @@ fn by(context: &Context) -> String {
 
 /// Replaces control characters, and masks values that look like passwords.
 fn masked(text: &str) -> String {
+    const WORDS: &str = "passw|passphrase|secret|token|credential|apikey|api_key|accesskey|access_key|bearer";
     static SECRET: LazyLock<Regex> = LazyLock::new(|| {
-        let named = r#"([\w-]*(?:passw|passphrase|secret|token|credential|api_?key|access_?key|bearer)[\w-]*(?:\s*[=:]\s*|\s+))("[^"]*"|'[^']*'|\S+)"#;
-        Regex::new(&format!("(?i){named}")).expect("the expression is valid")
+        let named = format!(r#"(?i)([\w-]*(?:{WORDS})[\w-]*(?:\s*[=:]\s*|\s+))("[^"]*"|'[^']*'|\S+)"#);
+        Regex::new(&named).expect("the expression is valid")
     });
     static URL: LazyLock<Regex> =
         LazyLock::new(|| Regex::new(r"(://[^/\s:@]*:)[^/\s@]+@").expect("the expression is valid"));
     let text: String = text.chars().map(|letter| if letter.is_control() { ' ' } else { letter }).collect();
+    // Compiling the expressions takes longer than a command on a node.
+    let lower = text.to_lowercase();
+    if !WORDS.split('|').chain(["://"]).any(|word| lower.contains(word)) {
+        return text;
+    }
     let text = SECRET.replace_all(&text, "${1}<secret>");
     URL.replace_all(&text, "${1}<secret>@").into_owned()
 }

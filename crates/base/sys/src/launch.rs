@@ -2,10 +2,11 @@
 //! its program, so nothing is copied however large this process is. Unlike with `posix_spawn`, it starts in a session, in a
 //! cgroup and as a user of its own.
 
-use std::ffi::{CStr, CString, c_char, c_void};
+use std::ffi::{CStr, CString, OsStr, c_char, c_int, c_void};
 use std::io;
 use std::mem::MaybeUninit;
 use std::os::fd::{AsRawFd as _, BorrowedFd, FromRawFd as _, OwnedFd, RawFd};
+use std::os::unix::ffi::OsStrExt as _;
 
 use nix::sys::signal::{SigSet, SigmaskHow, pthread_sigmask};
 use nix::unistd::Pid;
@@ -14,19 +15,21 @@ use crate::session::{Session, SessionError, Stage, Steps};
 
 /// The child makes only about a dozen system calls on this stack.
 const STACK_BYTES: usize = 128 * 1024;
+const CLONE_FLAGS: c_int = libc::CLONE_VM | libc::CLONE_VFORK | libc::CLONE_PIDFD;
 /// From linux/sched.h; the constant in the libc crate has too few bits.
 const CLONE_INTO_CGROUP: u64 = 0x2_0000_0000;
 const SEARCH_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// The program to start, and its environment.
 #[derive(Debug)]
-pub struct Launch<'a> {
+pub struct Launch<'a, W> {
     /// Program and arguments. A program without a `/` is searched for in the `PATH` of its environment.
-    pub command: &'a [String],
+    pub command: &'a [W],
     /// The complete environment.
     pub environment: &'a [(String, String)],
-    /// The session to start in; it must not have a terminal.
     pub session: Session,
+    /// Whether it is killed when the thread that started it ends.
+    pub ends_with_thread: bool,
     /// Become the program's files 0, 1 and 2. Here, none of them may have the number 0, 1 or 2.
     pub files: [BorrowedFd<'a>; 3],
     /// The folder of a v2 cgroup to start in.
@@ -43,7 +46,7 @@ pub struct Launched {
     pub pidfd: OwnedFd,
 }
 
-/// Starts one program at a time. A child is killed when the thread that started it ends.
+/// Starts one program at a time.
 pub struct Launcher {
     stack: Box<[MaybeUninit<u128>]>,
 }
@@ -57,6 +60,7 @@ impl Default for Launcher {
 /// Memory shared by parent and child. The parent sleeps while the child uses it.
 struct Shared<'a> {
     steps: &'a Steps,
+    ends_with_thread: bool,
     files: [RawFd; 3],
     joins: &'a [BorrowedFd<'a>],
     programs: &'a [CString],
@@ -73,10 +77,11 @@ enum Failure {
 }
 
 impl Launcher {
-    pub fn start(&mut self, launch: Launch<'_>) -> Result<Launched, SessionError> {
-        let text = |text: String| CString::new(text).map_err(|error| SessionError::Prepare(error.into()));
-        let arguments = launch.command.iter().cloned().map(text).collect::<Result<Vec<_>, _>>()?;
-        let variables = launch.environment.iter().map(|(name, value)| text(format!("{name}={value}")));
+    pub fn start(&mut self, launch: Launch<'_, impl AsRef<OsStr>>) -> Result<Launched, SessionError> {
+        let text = |text: Vec<u8>| CString::new(text).map_err(|error| SessionError::Prepare(error.into()));
+        let arguments =
+            launch.command.iter().map(|word| text(word.as_ref().as_bytes().to_vec())).collect::<Result<Vec<_>, _>>()?;
+        let variables = launch.environment.iter().map(|(name, value)| text(format!("{name}={value}").into()));
         let environment = variables.collect::<Result<Vec<_>, _>>()?;
         let search_path = launch.environment.iter().find(|(name, _)| name == "PATH").map(|(_, path)| path.as_str());
         let Some(program) = arguments.first().filter(|program| !program.is_empty()) else {
@@ -88,6 +93,7 @@ impl Launcher {
         }
         let mut shared = Shared {
             steps: &Steps::new(launch.session).map_err(SessionError::Prepare)?,
+            ends_with_thread: launch.ends_with_thread,
             files,
             joins: launch.joins,
             programs: &candidates(program, search_path.unwrap_or(SEARCH_PATH)),
@@ -114,7 +120,7 @@ impl Launcher {
         let mut pidfd: RawFd = -1;
         // SAFETY: clone_args is plain old data; zero is a valid value for each field.
         let mut request: libc::clone_args = unsafe { std::mem::zeroed() };
-        request.flags = (libc::CLONE_VM | libc::CLONE_VFORK | libc::CLONE_PIDFD).cast_unsigned().into();
+        request.flags = CLONE_FLAGS.cast_unsigned().into();
         request.pidfd = (&raw mut pidfd) as u64;
         request.exit_signal = libc::SIGCHLD.cast_unsigned().into();
         request.stack = self.stack.as_mut_ptr() as u64;
@@ -128,7 +134,10 @@ impl Launcher {
         pthread_sigmask(SigmaskHow::SIG_SETMASK, Some(&SigSet::all()), Some(&mut signals))?;
         // SAFETY: the request, the stack and `shared` outlive the call, during which this thread sleeps until the child
         // stops sharing the memory. The child has the stack for itself and never returns from `run_child`.
-        let result = unsafe { clone3(&request, run_child, std::ptr::from_mut(shared).cast()) };
+        let result = unsafe {
+            let shared = std::ptr::from_mut(shared).cast();
+            if cgroup.is_some() { clone3(&request, run_child, shared) } else { clone(&request, shared) }
+        };
         pthread_sigmask(SigmaskHow::SIG_SETMASK, Some(&signals), None)?;
         if result < 0 {
             return Err(io::Error::from_raw_os_error(i32::try_from(-result).unwrap_or(libc::EINVAL)));
@@ -154,6 +163,21 @@ fn candidates(program: &CStr, search_path: &str) -> Vec<CString> {
 
 fn pointers(texts: &[CString]) -> Vec<*const c_char> {
     texts.iter().map(|text| text.as_ptr()).chain([std::ptr::null()]).collect()
+}
+
+/// The same as `clone3` for a request without a cgroup. Container engines forbid `clone3` by default.
+///
+/// # Safety
+/// As for `clone3`.
+unsafe fn clone(request: &libc::clone_args, shared: *mut c_void) -> libc::c_long {
+    extern "C" fn child(shared: *mut c_void) -> c_int {
+        // SAFETY: it is the argument below.
+        unsafe { run_child(shared) }
+    }
+    let top = (request.stack + request.stack_size) as *mut c_void;
+    // SAFETY: by the contract above.
+    let result = unsafe { libc::clone(child, top, CLONE_FLAGS | libc::SIGCHLD, shared, request.pidfd as *mut RawFd) };
+    libc::c_long::from(if result < 0 { -error_number() } else { result })
 }
 
 /// `clone3`, with the child going on in `child` on its own stack. Returns the child's id, or a negative error number.
@@ -238,7 +262,9 @@ fn prepare(shared: &Shared<'_>) -> Result<(), Failure> {
     shared.steps.run().map_err(failed)?;
     // SAFETY: system calls with plain numbers, and a set of our own. Every signal is at its default by now.
     unsafe {
-        libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL);
+        if shared.ends_with_thread {
+            libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL);
+        }
         let mut none: libc::sigset_t = std::mem::zeroed();
         libc::sigemptyset(&raw mut none);
         libc::sigprocmask(libc::SIG_SETMASK, &raw const none, std::ptr::null_mut());
@@ -286,6 +312,7 @@ mod tests {
             command: &words(command),
             environment: &[("PATH".to_owned(), "/nowhere:/etc/passwd:/usr/bin:/bin".to_owned())],
             session,
+            ends_with_thread: true,
             files: [null.as_fd(), writer.as_fd(), writer.as_fd()],
             cgroup: None,
             joins: &[],
@@ -333,6 +360,7 @@ mod tests {
                 command: &command,
                 environment: &[],
                 session: Session::default(),
+                ends_with_thread: true,
                 files,
                 cgroup: None,
                 joins: &[],

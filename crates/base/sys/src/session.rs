@@ -229,12 +229,12 @@ pub enum End {
 }
 
 /// How a child of this process ended; `None` while it runs. The child stays a zombie, so that its id is not reused.
-pub fn peek(child: &Child) -> io::Result<Option<End>> {
+pub fn peek(child: Pid) -> io::Result<Option<End>> {
     // SAFETY: siginfo_t is plain old data; zero is a valid value for each field.
     let mut info: libc::siginfo_t = unsafe { std::mem::zeroed() };
     let flags = libc::WEXITED | libc::WNOHANG | libc::WNOWAIT;
     // SAFETY: the pointer outlives the call.
-    check(unsafe { libc::waitid(libc::P_PID, child.id(), &raw mut info, flags) })?;
+    check(unsafe { libc::waitid(libc::P_PID, child.as_raw().cast_unsigned(), &raw mut info, flags) })?;
     // SAFETY: waitid has filled in these two fields, or left zeros because the child runs.
     let (pid, status) = unsafe { (info.si_pid(), info.si_status()) };
     Ok((pid != 0).then_some(if info.si_code == libc::CLD_EXITED { End::Code(status) } else { End::Signal(status) }))
@@ -299,10 +299,10 @@ mod tests {
         assert_eq!(nix::unistd::getpgid(Some(group)).unwrap(), group);
         assert_eq!(nix::unistd::getsid(Some(group)).unwrap(), group);
         assert_eq!(live_groups(group).unwrap(), BTreeSet::from([group]));
-        assert_eq!(peek(&started.child).unwrap(), None);
+        assert_eq!(peek(group_of(&started)).unwrap(), None);
         signal_group(group, libc::SIGKILL).unwrap();
         wait_readable(&started.pidfd);
-        assert_eq!(peek(&started.child).unwrap(), Some(End::Signal(libc::SIGKILL)));
+        assert_eq!(peek(group_of(&started)).unwrap(), Some(End::Signal(libc::SIGKILL)));
         assert_eq!(started.child.wait().unwrap().signal(), Some(libc::SIGKILL));
     }
 
@@ -311,7 +311,7 @@ mod tests {
         let mut started = Session::default().spawn(shell("exit 7")).unwrap();
         wait_readable(&started.pidfd);
         for _ in 0..2 {
-            assert_eq!(peek(&started.child).unwrap(), Some(End::Code(7)));
+            assert_eq!(peek(group_of(&started)).unwrap(), Some(End::Code(7)));
         }
         assert_eq!(live_groups(group_of(&started)).unwrap(), BTreeSet::new());
         assert_eq!(started.child.wait().unwrap().code(), Some(7));

@@ -2,11 +2,13 @@
 
 use std::io;
 use std::os::fd::OwnedFd;
-use std::process::{Child, Command};
+use std::process::Command;
 use std::time::Duration;
 
 use muster_stdx::Backoff;
+use muster_sys::launch::Launched;
 use muster_sys::session::{End, Session, SessionError, live_groups, peek, signal_group};
+use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
@@ -34,8 +36,6 @@ pub(crate) enum Reach {
 /// group.
 #[derive(Debug)]
 pub(crate) struct Process {
-    /// `Some` until dropped.
-    child: Option<Child>,
     pidfd: AsyncFd<OwnedFd>,
     group: Pid,
 }
@@ -43,13 +43,16 @@ pub(crate) struct Process {
 impl Process {
     pub(crate) fn start(session: Session, command: Command) -> Result<Self, SessionError> {
         let started = session.spawn(command)?;
-        let mut child = started.child;
-        let group = Pid::from_raw(child.id().cast_signed());
-        match watch(started.pidfd, Interest::READABLE) {
-            Ok(pidfd) => Ok(Self { child: Some(child), pidfd, group }),
+        Self::of(Launched { pid: Pid::from_raw(started.child.id().cast_signed()), pidfd: started.pidfd })
+    }
+
+    pub(super) fn of(Launched { pid: group, pidfd }: Launched) -> Result<Self, SessionError> {
+        match watch(pidfd, Interest::READABLE) {
+            Ok(pidfd) => Ok(Self { pidfd, group }),
             Err(error) => {
                 // SIGKILL ends it, so the wait is short. The first error is the one to report.
-                child.kill().and_then(|()| child.wait()).ok();
+                signal_or_log(group, libc::SIGKILL);
+                waitpid(group, None).ok();
                 Err(SessionError::Watch(error))
             }
         }
@@ -122,7 +125,7 @@ impl Process {
     }
 
     fn peek(&self) -> io::Result<Option<End>> {
-        self.child.as_ref().map_or(Ok(None), peek)
+        peek(self.group)
     }
 }
 
@@ -131,10 +134,10 @@ impl Drop for Process {
         if !matches!(self.peek(), Ok(Some(_))) {
             self.signal(libc::SIGKILL);
         }
-        let Some(mut child) = self.child.take() else { return };
-        if let Ok(None) = child.try_wait() {
+        let leader = self.group;
+        if waitpid(leader, Some(WaitPidFlag::WNOHANG)) == Ok(WaitStatus::StillAlive) {
             // It ends within moments, or is stuck in the kernel. The agent's only thread must not wait for it.
-            let reaper = std::thread::Builder::new().name("reap".to_owned()).spawn(move || child.wait());
+            let reaper = std::thread::Builder::new().name("reap".to_owned()).spawn(move || waitpid(leader, None));
             if let Err(error) = reaper {
                 tracing::warn!(%error, "a killed process remains a zombie until the agent stops");
             }

@@ -1,17 +1,18 @@
 //! Starts the command of a request, or explains why it cannot be started.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::ffi::{OsStr, OsString};
 use std::future::pending;
 use std::io;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use muster_api::{ExecExit, WindowSize};
+use muster_sys::launch::{Launch, Launcher};
 use muster_sys::pty::{self, Pty};
 use muster_sys::session::{Session, SessionError, UserIds};
 
@@ -23,6 +24,7 @@ use crate::exec::background_output::BackgroundOutput;
 const NOT_EXECUTABLE: i32 = 126;
 const NOT_FOUND: i32 = 127;
 const TERMINAL_KIND: &str = "xterm";
+const BY_SHELL: [&str; 3] = ["/bin/sh", "-c", r#"exec "$0" "$@""#];
 
 /// A running command, and the agent's ends of its pipes or its terminal.
 #[derive(Debug)]
@@ -124,61 +126,54 @@ fn start_in(
     folder: PathBuf,
 ) -> Result<Result<Started, SessionError>, Refusal> {
     let Order { words, request } = order;
-    let mut command = Command::new(&words[0]);
-    command.args(&words[1..]).env_clear().envs(account.environment());
-    if request.tty.is_some() {
-        command.env("TERM", TERMINAL_KIND);
-    }
-    command.envs(&request.env);
+    let mut environment: BTreeMap<_, _> = account.environment().map(|(name, value)| (name.to_owned(), value)).into();
+    environment.extend(request.tty.map(|_| ("TERM".to_owned(), TERMINAL_KIND.to_owned())));
+    environment.extend(request.env.clone());
+    let environment: Vec<_> = environment.into_iter().collect();
     let user = account.to_become();
-    let streams = match request.tty {
-        None => with_pipes(&mut command),
-        Some(size) => with_terminal(&mut command, size, pipes, user.as_ref()),
-    };
-    let streams = streams.map_err(|error| Refusal::internal(&error))?;
+    let (streams, files) = streams(request.tty, pipes, user.as_ref()).map_err(|error| Refusal::internal(&error))?;
     let session = Session { controlling_terminal: request.tty.is_some() && !pipes.stdin, user, folder: Some(folder) };
-    Ok(Process::start(session, command).map(|process| Started { process, streams }))
+    // Not `Session::spawn`: copying the agent's memory for a fork costs as much as a short command itself.
+    let launch = |command: &[OsString]| {
+        Launcher::default().start(Launch {
+            command,
+            environment: &environment,
+            session: session.clone(),
+            ends_with_thread: false,
+            files: files.each_ref().map(OwnedFd::as_fd),
+            cgroup: None,
+            joins: &[],
+        })
+    };
+    let launched = match launch(words) {
+        // A shell runs a script without `#!` itself.
+        Err(SessionError::Program(error)) if error.raw_os_error() == Some(libc::ENOEXEC) => {
+            launch(&[&BY_SHELL.map(OsString::from)[..], words].concat())
+        }
+        launched => launched,
+    };
+    Ok(launched.and_then(Process::of).map(|process| Started { process, streams }))
 }
 
-fn with_pipes(command: &mut Command) -> io::Result<Streams> {
-    let (stdin, our_stdin) = io::pipe()?;
-    let (our_stdout, stdout) = io::pipe()?;
-    let (our_stderr, stderr) = io::pipe()?;
-    command.stdin(stdin).stdout(stdout).stderr(stderr);
-    let ours = |end: OwnedFd| Descriptor::new(end).map(Some);
-    Ok(Streams {
-        terminal: None,
-        stdin: ours(our_stdin.into())?.map(Input::new),
-        stdout: ours(our_stdout.into())?,
-        stderr: ours(our_stderr.into())?,
-    })
-}
-
-fn with_terminal(command: &mut Command, size: WindowSize, pipes: Pipes, user: Option<&UserIds>) -> io::Result<Streams> {
-    let pty = Pty::open(pty::Size { columns: size.columns, rows: size.rows })?;
-    if let Some(user) = user {
+/// Returns the agent's ends, and the command's files 0, 1 and 2.
+fn streams(tty: Option<WindowSize>, pipes: Pipes, user: Option<&UserIds>) -> io::Result<(Streams, [OwnedFd; 3])> {
+    let pty = tty.map(|size| Pty::open(pty::Size { columns: size.columns, rows: size.rows })).transpose()?;
+    if let (Some(pty), Some(user)) = (&pty, user) {
         pty.give_to(user.uid)?;
     }
-    let Pty { controller, terminal } = pty;
-    command.stdin(Stdio::from(terminal.try_clone()?)).stdout(Stdio::from(terminal.try_clone()?)).stderr(terminal);
-    let mut streams = Streams { terminal: Some(Descriptor::new(controller)?), ..Streams::default() };
-    let ours = |end: OwnedFd| Descriptor::new(end).map(Some);
-    if pipes.stdin {
-        let (stdin, our_stdin) = io::pipe()?;
-        command.stdin(stdin);
-        streams.stdin = ours(our_stdin.into())?.map(Input::new);
-    }
-    if pipes.stdout {
-        let (our_stdout, stdout) = io::pipe()?;
-        command.stdout(stdout);
-        streams.stdout = ours(our_stdout.into())?;
-    }
-    if pipes.stderr {
-        let (our_stderr, stderr) = io::pipe()?;
-        command.stderr(stderr);
-        streams.stderr = ours(our_stderr.into())?;
-    }
-    Ok(streams)
+    let ends = |is_pipe: bool, is_input: bool| -> io::Result<(Option<Descriptor>, OwnedFd)> {
+        if let Some(pty) = pty.as_ref().filter(|_| !is_pipe) {
+            return Ok((None, pty.terminal.try_clone()?));
+        }
+        let (reader, writer) = io::pipe()?;
+        let (ours, theirs) = if is_input { (writer.into(), reader.into()) } else { (reader.into(), writer.into()) };
+        Ok((Some(Descriptor::new(ours)?), theirs))
+    };
+    let (stdin, input) = ends(pipes.stdin, true)?;
+    let (stdout, output) = ends(pipes.stdout, false)?;
+    let (stderr, errors) = ends(pipes.stderr, false)?;
+    let terminal = pty.map(|pty| Descriptor::new(pty.controller)).transpose()?;
+    Ok((Streams { terminal, stdin: stdin.map(Input::new), stdout, stderr }, [input, output, errors]))
 }
 
 /// Checks for values that the kernel would reject with a less helpful message.

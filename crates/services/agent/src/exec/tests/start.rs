@@ -40,6 +40,8 @@ async fn a_path_of_the_request_finds_the_program() {
     assert_eq!(run(&request).await.exit.code, 127);
     request.env.insert("PATH".to_owned(), folder.path().to_str().unwrap().to_owned());
     assert_eq!(run(&request).await.text(), "found\n");
+    fs_err::write(&program, "echo no interpreter\n").unwrap();
+    assert_eq!(run(&request).await.text(), "no interpreter\n");
 }
 
 #[tokio::test]
