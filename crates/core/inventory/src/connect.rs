@@ -26,6 +26,7 @@ impl Host {
         let mut options = words.iter().enumerate().filter_map(|(number, word)| match word.as_str() {
             "-J" => words.get(number + 1).cloned(),
             "-o" => jump_of_option(words.get(number + 1)?),
+            word if word.starts_with("-J") => Some(word[2..].to_owned()),
             word => jump_of_option(word.strip_prefix("-o")?),
         });
         options.next()
@@ -112,6 +113,7 @@ mod tests {
         assert_eq!(jump("-o ProxyJump=a@b:22 -o X=no").as_deref(), Some("a@b:22"));
         assert_eq!(jump("-o ProxyCommand=\"ssh -W %h:%p -q a@b\"").as_deref(), Some("a@b"));
         assert_eq!(jump("-o 'ProxyCommand=ssh b -W %h:%p -p2222 -l a -i key'").as_deref(), Some("a@b:2222"));
+        assert_eq!(jump("-Jgate").as_deref(), Some("gate"));
         assert_eq!(jump("-J gate").as_deref(), Some("gate"));
         assert_eq!(jump(""), None);
     }

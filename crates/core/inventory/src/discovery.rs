@@ -87,6 +87,14 @@ fn read_file(path: &str, files: &dyn Files, inventory: &mut Inventory) -> Result
     match tree.as_ref().map(|tree| (tree, sirikata::nodes(tree))) {
         Some((_, Some(nodes))) => sirikata::read(path, nodes, inventory)?,
         Some((tree, None)) => structured::read(path, tree, inventory)?,
+        // Ansible rejects it, too, with a message about ranges of hosts.
+        None if text.starts_with('\u{feff}') => {
+            return Err(InventoryError::new(
+                path,
+                None,
+                "it starts with a byte order mark: save it as UTF-8 without one",
+            ));
+        }
         None => ini::read(path, &text, inventory)?,
     }
     Ok(())
