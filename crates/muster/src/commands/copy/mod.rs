@@ -2,6 +2,7 @@
 
 mod location;
 mod pack;
+mod progress;
 mod run_exec;
 mod unpack;
 
@@ -27,25 +28,26 @@ use tokio::task::{JoinSet, spawn_blocking};
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
 use location::{Place, Remote, Target};
 use pack::{Size, own_name, pack};
+use progress::Progress;
 use run_exec::Exec;
-use unpack::{LocalTarget, unpack};
+use unpack::{LocalTarget, Received, unpack};
 
 const RECEIVE: &str = include_str!("receive.sh");
 const SEND: &str = include_str!("send.sh");
-/// How often a long copy reports that it continues.
-const NEWS_EVERY: Duration = Duration::from_secs(10);
+/// How often the size of a download is read.
+const MEASURE_EVERY: Duration = Duration::from_secs(1);
 
 /// Copy files and folders to nodes, or from nodes
 ///
 /// A path on nodes is `NODES:/PATH` or `NODES:~/PATH`. A destination that ends with `/` is a folder to copy into; otherwise it is the path
-/// of the copy. Files appear complete or not at all, with their modes and times. From several nodes, each gets a folder of its own.
+/// of the copy. Files appear complete or not at all, with their modes and times; folders that exist keep theirs. From several nodes, each gets a folder of its own.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  muster copy app.conf '@web:/etc/app/'\n  muster copy site 'web-[1-3]:/srv/site'\n  \
                         muster copy '*:/var/log/syslog' logs          logs/web-1/syslog, logs/web-2/syslog…\n  \
                         muster copy lab:db-1:/srv/dump.sql .           from a node of another cluster\n  \
                         muster copy --hosts tool.sh 'n[01-16]:~/bin/'  without a cluster, over ssh\n\n\
-                        Machines need `sh`, `tar` and `mktemp`. With `sha256sum`, the files that were written are verified."
+                        Machines need `sh`, `tar` and `mktemp`. With `sha256sum`, copies are verified."
 )]
 pub(crate) struct Args {
     /// Files and folders, and last the destination
@@ -106,17 +108,17 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     let mut places: Vec<Place> = args.paths.iter().map(|word| Place::parse(word)).collect();
     let target = places.pop();
     let exec = Exec::new(context, args.hosts, args.ssh_config)?;
-    let cache = &context.paths.cache;
     let started = Instant::now();
+    let progress = Arc::new(Progress::default());
     let work = async {
         match (split(places), target) {
             ((here, remote), Some(Place::Remote(target))) if remote.is_empty() => {
                 let sent = Upload { sources: here, target, fanout: args.fanout };
-                sent.run(&exec, cache, context).await
+                sent.run(&exec, &progress, context).await
             }
             ((here, remote), Some(Place::Here(target))) if here.is_empty() => {
-                let download =
-                    Download { exec, cache: cache.clone(), target, limit: Semaphore::new(args.fanout.into()) };
+                let (cache, limit) = (context.paths.cache.clone(), Semaphore::new(args.fanout.into()));
+                let download = Download { exec, cache, target, limit, progress: Arc::clone(&progress) };
                 Arc::new(download).run(remote).await
             }
             ((_, remote), _) => {
@@ -127,7 +129,12 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
             }
         }
     };
-    let mut reports = with_news(work, context, started).await?;
+    let mut reports = tokio::select! {
+        // Ends when all machines are done.
+        reports = work => reports?,
+        // Only prints.
+        never = progress.show(&context.printer, started) => match never {},
+    };
     reports.sort_by(|one, other| natural_order(&one.node, &other.node));
     conclude(&reports, started, context)
 }
@@ -143,20 +150,6 @@ fn split(places: Vec<Place>) -> (Vec<PathBuf>, Vec<Remote>) {
     (here, remote)
 }
 
-/// Reports every few seconds that the copy continues.
-async fn with_news<T>(work: impl Future<Output = T>, context: &Context, started: Instant) -> T {
-    let mut work = std::pin::pin!(work);
-    loop {
-        match tokio::time::timeout(NEWS_EVERY, &mut work).await {
-            Ok(result) => return result,
-            Err(_) if context.printer.is_text() => {
-                context.printer.note(&format!("{:>7}  copying", duration(started.elapsed().as_millis())));
-            }
-            Err(_) => {}
-        }
-    }
-}
-
 /// Files of this machine that are copied to others.
 struct Upload {
     sources: Vec<PathBuf>,
@@ -165,14 +158,15 @@ struct Upload {
 }
 
 impl Upload {
-    async fn run(self, exec: &Exec, cache: &Path, context: &Context) -> Result<Vec<CopyReport>, Failure> {
+    async fn run(self, exec: &Exec, progress: &Progress, context: &Context) -> Result<Vec<CopyReport>, Failure> {
         let Target { folder, name } = Target::new(&self.target.path, self.sources.len());
         let own = match self.sources.first() {
             Some(source) => own_name(source)?,
             None => OsString::new(),
         };
+        let machines = exec.names(&self.target.machines).await?.len();
         let name = name.map(OsString::from);
-        let (sources, given, cache) = (self.sources, name.clone(), cache.to_owned());
+        let (sources, given, cache) = (self.sources, name.clone(), context.paths.cache.clone());
         let packed =
             spawn_blocking(move || pack(&sources, given.as_deref(), &cache)).await.map_err(anyhow::Error::from)??;
         for path in &packed.skipped {
@@ -187,7 +181,13 @@ impl Upload {
             name.unwrap_or_default(),
             own,
         ];
-        let results = exec.with_input(&self.target.machines, self.fanout, &script, packed.file).await?;
+        progress.expect(machines, Some(packed.size.bytes));
+        let on_line = |machine: &str, line: &str| match line.split_whitespace().next().map(str::parse::<u64>) {
+            Some(Ok(kibibytes)) => progress.arrived(machine, kibibytes.saturating_mul(1024)),
+            _ => progress.done(machine, packed.size.bytes),
+        };
+        let command = exec.on(&self.target.machines, &["--jsonl", "--fanout", &self.fanout.to_string()], &script);
+        let results = run_exec::with_input(command, packed.file, on_line).await?;
         let report = |ran: run_exec::Ran| {
             let time = Duration::from_millis(ran.duration_ms);
             CopyReport::new(ran.node.clone(), ran.result().map(|()| packed.size), time)
@@ -202,6 +202,7 @@ struct Download {
     cache: PathBuf,
     target: PathBuf,
     limit: Semaphore,
+    progress: Arc<Progress>,
 }
 
 impl Download {
@@ -212,6 +213,7 @@ impl Download {
             let names = self.exec.names(&machines).await?;
             // A single machine that was named as such needs no folder of its own.
             let is_one = matches!(names.as_slice(), [one] if machines.ends_with(one.name.as_str()));
+            self.progress.expect(names.len(), None);
             for machine in names {
                 let target = self.local_target(count, (!is_one).then_some(machine.name.as_str()));
                 let (download, path) = (Arc::clone(&self), path.clone());
@@ -249,8 +251,21 @@ impl Download {
         muster_stdx::create_private_dir(&self.cache).map_err(failed)?;
         let archive = tempfile::tempfile_in(&self.cache).map_err(failed)?;
         let script = ["sh", "-c", SEND, "muster-copy", path].map(OsString::from);
-        self.exec.output_to_file(machine, &script, &archive).await?;
-        spawn_blocking(move || unpack(archive, &target)).await.map_err(|error| error.to_string())?.map_err(failed)
+        let transfer = format!("{machine}:{path}");
+        let length = || archive.metadata().map_or(0, |found| found.len());
+        let sha256 = {
+            let mut receiving = std::pin::pin!(self.exec.output_to_file(machine, &script, &archive));
+            loop {
+                match tokio::time::timeout(MEASURE_EVERY, &mut receiving).await {
+                    Ok(result) => break result?,
+                    Err(_) => self.progress.arrived(&transfer, length()),
+                }
+            }
+        };
+        self.progress.done(&transfer, length());
+        let name = Path::new(path).file_name().filter(|_| path != "~" && path != "~/").map(PathBuf::from);
+        let received = Received { archive, sha256, name };
+        spawn_blocking(move || unpack(received, &target)).await.map_err(|error| error.to_string())?.map_err(failed)
     }
 }
 
@@ -268,6 +283,8 @@ fn conclude(reports: &[CopyReport], started: Instant, context: &Context) -> Resu
     }
     for report in reports {
         if let Some(error) = &report.error {
+            // Errors of connections start with the name already.
+            let error = error.strip_prefix(&format!("{}: ", report.node)).unwrap_or(error);
             printer.note(&format!("{} {}: {error}", printer.tone("error:", Tone::Bad), report.node));
         }
     }

@@ -3,6 +3,7 @@
 use std::ffi::{OsStr, OsString};
 use std::io::{self, Read, Seek as _};
 use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use sha2::{Digest as _, Sha256};
@@ -71,6 +72,10 @@ impl Packer {
         // The copy belongs to the user who unpacks it.
         header.set_uid(0);
         header.set_gid(0);
+        // That may be root, whose rights a program of another user must not get.
+        if metadata.is_file() && metadata.uid() != 0 {
+            header.set_mode(metadata.mode() & 0o1777);
+        }
         if metadata.is_symlink() {
             header.set_entry_type(EntryType::Symlink);
             header.set_size(0);
@@ -78,10 +83,11 @@ impl Packer {
         }
         if metadata.is_dir() {
             header.set_size(0);
-            self.archive.append_data(&mut header, to, io::empty())?;
             let mut entries = fs_err::read_dir(path)?.collect::<io::Result<Vec<_>>>()?;
             entries.sort_by_key(fs_err::DirEntry::file_name);
-            return entries.iter().try_for_each(|entry| self.add(&entry.path(), &to.join(entry.file_name())));
+            entries.iter().try_for_each(|entry| self.add(&entry.path(), &to.join(entry.file_name())))?;
+            // After its content, because the `tar` of BusyBox sets mode and time at once.
+            return self.archive.append_data(&mut header, to, io::empty());
         }
         if !metadata.is_file() {
             self.skipped.push(path.to_owned());

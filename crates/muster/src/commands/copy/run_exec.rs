@@ -1,16 +1,19 @@
 //! Runs scripts on machines by `muster exec`, in a process of its own: only that knows the ways to all controllers.
 
+use std::collections::HashMap;
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::path::PathBuf;
 use std::process::Stdio;
 
+use muster_api::LogStream;
 use muster_cluster::context::Context;
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
 use muster_ssh::Target;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Command;
 
 pub(super) struct Exec {
@@ -27,12 +30,13 @@ pub(super) struct Machine {
     pub(super) address: String,
 }
 
-/// The result of a script on one machine, from the document of `muster exec`.
+/// The result of a script on one machine, from the events of `muster exec`.
 #[derive(Debug, Deserialize)]
 pub(super) struct Ran {
     pub(super) node: String,
     code: i32,
     error: Option<String>,
+    #[serde(skip)]
     stderr: String,
     pub(super) duration_ms: u64,
 }
@@ -48,8 +52,10 @@ impl Ran {
 }
 
 #[derive(Deserialize)]
-struct Results {
-    nodes: Vec<Ran>,
+#[serde(tag = "type", rename_all = "lowercase")]
+enum Event {
+    Output { node: String, stream: LogStream, text: String },
+    Exit(Ran),
 }
 
 #[derive(Deserialize)]
@@ -71,9 +77,20 @@ struct ErrorReport {
     exit: u8,
 }
 
-/// The last line that a program wrote to stderr.
+/// Parses the output of `sha256sum` for its standard input.
+fn sha256(line: &str) -> Option<&str> {
+    line.strip_suffix("  -").filter(|hash| hash.len() == 64)
+}
+
+/// Whether a line of stderr can be the cause of a failure. `tar` ends with a line that only refers to earlier ones.
+fn is_cause(line: &str) -> bool {
+    let others = ["hint:", "tar: Exiting with failure", "tar: Error is not recoverable", "tar: error exit delayed"];
+    !line.is_empty() && sha256(line).is_none() && !others.iter().any(|start| line.starts_with(start))
+}
+
+/// The last cause that a program wrote to stderr.
 fn reason(stderr: &str, code: i32) -> String {
-    let line = stderr.lines().map(str::trim).rfind(|line| !line.is_empty() && !line.starts_with("hint:"));
+    let line = stderr.lines().map(str::trim).rfind(|line| is_cause(line));
     let line = line.map(|line| line.strip_prefix("error: ").unwrap_or(line).to_owned());
     line.unwrap_or_else(|| format!("failed with exit code {code}"))
 }
@@ -96,7 +113,8 @@ impl Exec {
         command
     }
 
-    fn on(&self, machines: &str, options: &[&str], script: &[OsString]) -> Command {
+    /// The command that runs a script on these machines.
+    pub(super) fn on(&self, machines: &str, options: &[&str], script: &[OsString]) -> Command {
         let mut command = self.command(&["exec".as_ref()]);
         command.args(options);
         if let Some(config) = self.ssh_config.as_ref().filter(|_| self.hosts) {
@@ -122,32 +140,54 @@ impl Exec {
         Ok(nodes.into_iter().map(|name| Machine { address: format!("{cluster}{name}"), name }).collect())
     }
 
-    /// Runs a script on all machines; each reads the file as its standard input.
-    pub(super) async fn with_input(
+    /// Runs a script on one machine, and writes its output to a file. Returns the SHA-256 that the script has reported.
+    pub(super) async fn output_to_file(
         &self,
-        machines: &str,
-        fanout: u16,
+        machine: &str,
         script: &[OsString],
-        input: File,
-    ) -> Result<Vec<Ran>, Failure> {
-        let mut command = self.on(machines, &["--json", "--fanout", &fanout.to_string()], script);
-        command.stdin(input);
-        let Results { nodes } = document(command).await?;
-        Ok(nodes)
-    }
-
-    /// Runs a script on one machine, and writes its output to a file.
-    pub(super) async fn output_to_file(&self, machine: &str, script: &[OsString], file: &File) -> Result<(), String> {
+        file: &File,
+    ) -> Result<Option<String>, String> {
         let mut command = self.on(machine, &["--no-stdin"], script);
         let output = file.try_clone().map_err(|error| error.to_string())?;
         // `output()` would replace the file by a pipe.
         let child = command.stdout(output).stderr(Stdio::piped()).spawn().map_err(|error| error.to_string())?;
         let result = child.wait_with_output().await.map_err(|error| error.to_string())?;
+        let stderr = String::from_utf8_lossy(&result.stderr);
         if result.status.success() {
-            return std::io::Seek::rewind(&mut &*file).map_err(|error| error.to_string());
+            return Ok(stderr.lines().find_map(sha256).map(str::to_owned));
         }
-        Err(reason(&String::from_utf8_lossy(&result.stderr), result.status.code().unwrap_or(-1)))
+        Err(reason(&stderr, result.status.code().unwrap_or(-1)))
     }
+}
+
+/// Runs `muster exec --jsonl`; each machine reads the file as its standard input. `on_line` gets the machine and each line of its
+/// standard output.
+pub(super) async fn with_input(
+    mut command: Command,
+    input: File,
+    on_line: impl Fn(&str, &str),
+) -> Result<Vec<Ran>, Failure> {
+    let mut child = command.stdin(input).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+    let mut lines = BufReader::new(child.stdout.take().expect("it is a pipe")).lines();
+    let events = async {
+        let (mut results, mut causes) = (Vec::new(), HashMap::new());
+        while let Some(line) = lines.next_line().await? {
+            match serde_json::from_str(&line) {
+                Ok(Answer::Document(Event::Output { node, stream: LogStream::Stdout, text })) => on_line(&node, &text),
+                Ok(Answer::Document(Event::Output { node, text, .. })) if is_cause(&text) => {
+                    causes.insert(node, text);
+                }
+                Ok(Answer::Document(Event::Exit(ran))) => {
+                    results.push(Ran { stderr: causes.remove(&ran.node).unwrap_or_default(), ..ran });
+                }
+                Ok(Answer::Error { error }) => return Err(error.into()),
+                _ => {}
+            }
+        }
+        Ok::<_, Failure>(results)
+    };
+    let (results, output) = tokio::try_join!(events, async { Ok(child.wait_with_output().await?) })?;
+    if results.is_empty() { Err(without_answer(&output)) } else { Ok(results) }
 }
 
 /// Runs a command with `--json`.
@@ -155,12 +195,18 @@ async fn document<T: DeserializeOwned>(mut command: Command) -> Result<T, Failur
     let output = command.stdout(Stdio::piped()).stderr(Stdio::piped()).output().await?;
     match serde_json::from_slice(&output.stdout) {
         Ok(Answer::Document(document)) => Ok(document),
-        Ok(Answer::Error { error: ErrorReport { message, hint, exit } }) => {
-            Err(Failure::new(message, hint, ExitStatus(exit)))
-        }
-        Err(_) => {
-            let reason = reason(&String::from_utf8_lossy(&output.stderr), output.status.code().unwrap_or(-1));
-            Err(Failure::new(reason, "", ExitStatus::FAILED))
-        }
+        Ok(Answer::Error { error }) => Err(error.into()),
+        Err(_) => Err(without_answer(&output)),
+    }
+}
+
+fn without_answer(output: &std::process::Output) -> Failure {
+    let reason = reason(&String::from_utf8_lossy(&output.stderr), output.status.code().unwrap_or(-1));
+    Failure::new(reason, "", ExitStatus::FAILED)
+}
+
+impl From<ErrorReport> for Failure {
+    fn from(ErrorReport { message, hint, exit }: ErrorReport) -> Self {
+        Self::new(message, hint, ExitStatus(exit))
     }
 }
