@@ -13,6 +13,8 @@ use crate::out::say;
 use crate::setup;
 
 const LIMIT: Duration = Duration::from_mins(10);
+/// After `up`, the agents still spread the joins. On one machine they would take the processors from what is measured.
+const SETTLING: Duration = Duration::from_secs(10);
 /// A slower command is not repeated.
 const REPEATED_MAX: Duration = Duration::from_secs(10);
 
@@ -27,10 +29,12 @@ const WITHOUT_AGENTS: &str = r#""$MUSTER" exec --ssh-config "$CONFIG" --hosts "a
 const WITH_AGENTS: &str = r#""$MUSTER" exec @all-hosts -- uname"#;
 
 const EXEC_METHOD: &str = "Method: `uname` on hosts with a real sshd, which all share this machine's processors. All tools use the \
-    same settings of ssh, a new connection for each host, and 64 hosts in parallel; Ansible uses its module `raw`. Medians.\n\n\
+    same settings of ssh, a new connection for each host, and 64 hosts in parallel; Ansible uses its module `raw`. Medians. \
+    The tools take turns; agents are measured 10 s after `up`.\n\n\
     Aims: without agents as fast as the fastest other tool, with agents ten times as fast.";
 const UP_METHOD: &str = "Method: hosts with a real sshd, which all share this machine's processors. Except in the second row, \
-    they have the program already.\n\nAims: 20 hosts in 5 s plus the transfer; the same time for adding a host to 1 and to 100.";
+    they have the program already. A host is added 10 s after the previous `up`.\n\n\
+    Aims: 20 hosts in 5 s plus the transfer; the same time for adding a host to 1 and to 100.";
 
 #[derive(Debug, clap::Args)]
 pub(super) struct ExecArgs {
@@ -38,7 +42,7 @@ pub(super) struct ExecArgs {
     #[arg(long, value_delimiter = ',', default_value = "20,200", value_parser = clap::value_parser!(u8).range(2..=240))]
     hosts: Vec<u8>,
     /// Runs of each tool
-    #[arg(long, default_value_t = 3)]
+    #[arg(long, default_value_t = 7)]
     runs: u8,
 }
 
@@ -73,24 +77,30 @@ impl Lab {
         took
     }
 
-    fn time(&self, line: &str, count: u8, runs: u8) -> Result<Duration> {
+    /// The median time of each command. They take turns, so that other load on the machine affects all.
+    fn times(&self, lines: &[&str], count: u8, runs: u8) -> Result<Vec<Duration>> {
         self.sandbox.write("hosts", &(1..=count).map(|number| format!("a{number}")).collect::<Vec<_>>().join("\n"));
-        let like = self.sandbox.command::<&str>(&[]);
-        let mut times = Vec::new();
-        while times.len() < runs.into() && times.iter().all(|time| *time < REPEATED_MAX) {
-            let mut shell = Command::new("sh");
-            shell.args(["-c", line]).current_dir(self.sandbox.work()).env_clear();
-            shell.envs(like.get_envs().filter_map(|(name, value)| Some((name, value?))));
-            shell.env("MUSTER", self.sandbox.program()).env("CONFIG", self.hosts.config()).env("N", count.to_string());
-            let output = Running::start(shell).wait_within(LIMIT);
-            ensure!(
-                output.stdout.matches("Linux").count() == usize::from(count),
-                "not all hosts have answered: {output}"
-            );
-            say(&format!("{count} hosts, {}: {line}", milliseconds(output.elapsed)));
-            times.push(output.elapsed);
+        let mut all = vec![Vec::new(); lines.len()];
+        for _ in 0..runs {
+            for (line, times) in lines.iter().zip(&mut all) {
+                if times.iter().all(|time| *time < REPEATED_MAX) {
+                    times.push(self.time(line, count)?);
+                }
+            }
         }
-        median(times).context("there was no run")
+        all.into_iter().map(|times| median(times).context("there was no run")).collect()
+    }
+
+    fn time(&self, line: &str, count: u8) -> Result<Duration> {
+        let like = self.sandbox.command::<&str>(&[]);
+        let mut shell = Command::new("sh");
+        shell.args(["-c", line]).current_dir(self.sandbox.work()).env_clear();
+        shell.envs(like.get_envs().filter_map(|(name, value)| Some((name, value?))));
+        shell.env("MUSTER", self.sandbox.program()).env("CONFIG", self.hosts.config()).env("N", count.to_string());
+        let output = Running::start(shell).wait_within(LIMIT);
+        ensure!(output.stdout.matches("Linux").count() == usize::from(count), "not all hosts have answered: {output}");
+        say(&format!("{count} hosts, {}: {line}", milliseconds(output.elapsed)));
+        Ok(output.elapsed)
     }
 }
 
@@ -104,12 +114,15 @@ pub(super) fn exec(args: &ExecArgs, program: &Path) -> Result<String> {
     let mut text = format!("| hosts | {names} | muster without agents | muster with agents |\n|{}\n", "--:|".repeat(7));
     for &count in &args.hosts {
         let lab = Lab::new(SshHosts::with_program(count, program), program)?;
-        let peers = PEERS.iter().map(|(_, line)| lab.time(line, count, args.runs)).collect::<Result<Vec<_>>>()?;
+        let lines: Vec<&str> = PEERS.iter().map(|(_, line)| *line).chain([WITHOUT_AGENTS]).collect();
+        let mut peers = lab.times(&lines, count, args.runs)?;
+        let without = peers.pop().context("it is the last")?;
         let fastest = *peers.iter().min().context("there are peers")?;
         let compared = |time| format!("{} ({:.2}× as fast)", milliseconds(time), fastest.div_duration_f64(time));
-        let without = compared(lab.time(WITHOUT_AGENTS, count, args.runs)?);
+        let without = compared(without);
         lab.up(count);
-        let with = compared(lab.time(WITH_AGENTS, count, args.runs)?);
+        std::thread::sleep(SETTLING);
+        let with = compared(lab.times(&[WITH_AGENTS], count, args.runs)?[0]);
         let peers: Vec<String> = peers.into_iter().map(milliseconds).collect();
         writeln!(text, "| {count} | {} | {without} | {with} |", peers.join(" | "))?;
     }
@@ -126,6 +139,7 @@ pub(super) fn up(&UpArgs { new, existing }: &UpArgs, program: &Path) -> Result<S
     let lab = Lab::new(SshHosts::with_program(existing + 1, program), program)?;
     for before in [1, existing] {
         lab.up(before);
+        std::thread::sleep(SETTLING);
         row(format!("adding a host to {before}"), lab.up(before + 1))?;
     }
     Ok(format!("{text}\n{UP_METHOD}"))
