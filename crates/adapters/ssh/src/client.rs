@@ -6,14 +6,14 @@ use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use muster_stdx::create_private_dir;
 use tempfile::TempDir;
 use tokio::process::Command;
 use tokio::sync::{Mutex, Semaphore};
 
-use crate::connection::{Connection, Sockets};
+use crate::connection::{Connection, Purpose, Sockets};
 use crate::resolve::{Resolved, resolve};
 use crate::session::{Session, WeakSession};
 use crate::{Problem, SshError, Target};
@@ -64,7 +64,9 @@ impl Settings {
         let mut command = Command::new("ssh");
         command.env("LC_ALL", "C").kill_on_drop(true);
         if let Some(config) = &self.config {
-            command.arg("-F").arg(config);
+            // `ssh` expands `~` in other paths, but not in this one.
+            let below_home = config.strip_prefix("~").ok().and_then(|rest| Some(std::env::home_dir()?.join(rest)));
+            command.arg("-F").arg(below_home.as_ref().unwrap_or(config));
         }
         command
     }
@@ -111,13 +113,23 @@ pub struct Client(Arc<Shared>);
 struct Shared {
     settings: Settings,
     folder: TempDir,
-    /// The session of each host. The lock allows one log-in to a host at a time.
-    sessions: parking_lot::Mutex<HashMap<Target, Arc<Mutex<WeakSession>>>>,
+    sessions: parking_lot::Mutex<HashMap<(Target, Purpose), Slot>>,
     logins: Semaphore,
+}
+
+/// The lock allows one log-in to a host at a time.
+type Slot = Arc<Mutex<LastLogin>>;
+
+#[derive(Default)]
+struct LastLogin {
+    session: WeakSession,
+    failure: Option<(Instant, SshError)>,
 }
 
 impl Client {
     pub fn new(settings: Settings) -> std::io::Result<Self> {
+        // Each process of `ssh` takes up to four, so the usual limit would be reached with 200 hosts.
+        muster_sys::limits::raise_open_files()?;
         let folder = make_folder(&settings.runtime_dir)?;
         let (sessions, logins) = (parking_lot::Mutex::default(), Semaphore::new(LOGINS_MAX));
         Ok(Self(Arc::new(Shared { settings, folder, sessions, logins })))
@@ -125,7 +137,12 @@ impl Client {
 
     /// Returns the existing session with a host, or logs in. Commands run with the rights of the account.
     pub async fn connect(&self, target: &Target) -> Result<Session, SshError> {
-        self.connect_within(target, JUMPS_MAX).await
+        self.connect_within(target, Purpose::Commands, &[]).await
+    }
+
+    /// The same for a jump host, which need not allow commands.
+    pub async fn connect_jump(&self, target: &Target) -> Result<Session, SshError> {
+        self.connect_within(target, Purpose::Forwarding, &[]).await
     }
 
     /// Reads the settings of `ssh` for a host. Opens no connection.
@@ -138,30 +155,45 @@ impl Client {
         &self.0.settings
     }
 
-    async fn connect_within(&self, target: &Target, jumps: usize) -> Result<Session, SshError> {
-        let slot = {
-            let mut sessions = self.0.sessions.lock();
-            Arc::clone(sessions.entry(target.clone()).or_default())
-        };
-        let mut slot = slot.lock().await;
-        if let Some(session) = slot.alive() {
+    /// `jumps` are the jump hosts whose log-ins are under way.
+    async fn connect_within(&self, target: &Target, purpose: Purpose, jumps: &[Target]) -> Result<Session, SshError> {
+        let asked = Instant::now();
+        let slot = Arc::clone(self.0.sessions.lock().entry((target.clone(), purpose)).or_default());
+        let mut last = slot.lock().await;
+        if let Some(session) = last.session.alive() {
             return Ok(session);
         }
-        let resolved = self.resolve(target).await?;
-        let jump = match &resolved.jump {
-            Some(jump) if jumps > 0 => Some(Box::pin(self.connect_within(&last_jump(jump, target)?, jumps - 1)).await?),
-            Some(_) => return Err(SshError::new(target, Problem::Settings, "too many jump hosts, or a loop")),
-            None => None,
-        };
-        let session = self.log_in(target, resolved, jump).await?;
-        *slot = session.downgrade();
-        Ok(session)
+        // All who have waited for a log-in get its error. Otherwise each host behind a jump host would try it again in turn.
+        if let Some((_, error)) = last.failure.as_ref().filter(|(failed, _)| *failed > asked) {
+            return Err(error.clone());
+        }
+        let result = self.log_in(target, purpose, jumps).await;
+        match &result {
+            Ok(session) => last.session = session.downgrade(),
+            Err(error) => last.failure = Some((Instant::now(), error.clone())),
+        }
+        result
     }
 
-    async fn log_in(&self, target: &Target, resolved: Resolved, jump: Option<Session>) -> Result<Session, SshError> {
+    async fn log_in(&self, target: &Target, purpose: Purpose, jumps: &[Target]) -> Result<Session, SshError> {
+        let resolved = self.resolve(target).await?;
+        let jump = match &resolved.jump {
+            Some(jump) => {
+                let jump = last_jump(jump, target)?;
+                let mut jumps = jumps.to_vec();
+                jumps.extend((purpose == Purpose::Forwarding).then(|| target.clone()));
+                // In a loop, a log-in would wait for itself.
+                if jumps.len() >= JUMPS_MAX || jumps.contains(&jump) {
+                    return Err(SshError::new(target, Problem::Settings, "too many jump hosts, or a loop"));
+                }
+                Some(Box::pin(self.connect_within(&jump, Purpose::Forwarding, &jumps)).await?)
+            }
+            None => None,
+        };
         let _one = self.0.logins.acquire().await;
         let sockets = Sockets::new(self.0.folder.path());
         let mut command = self.0.settings.command();
+        command.args(purpose.options());
         if let Some(jump) = &jump {
             // Must precede the options of the target, because `ssh` uses the first value.
             command.arg("-o").arg(format!("ProxyCommand={}", jump.proxy_command()));

@@ -15,6 +15,18 @@ pub(crate) const READY: &str = "muster:ready ";
 /// `cat` exits when its standard input is closed, also because this process was killed. That ends the connection.
 const HOLD: &str = "exec /bin/sh -c 'echo muster:ready $SSH_CONNECTION; exec cat >/dev/null'";
 
+/// Runs on this machine after the log-in, and ends the connection in the same way.
+const HOLD_HERE: &str = "LocalCommand=exec /bin/sh -c 'exec 3<&0; \
+    (cat <&3; ssh -F /dev/null -S \"$MUSTER_SOCKET\" -O exit muster) >/dev/null 2>&1 & echo \"muster:ready \"'";
+
+/// What a connection is opened for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Purpose {
+    Commands,
+    /// Starts nothing on the host, because accounts on jump hosts often have no shell.
+    Forwarding,
+}
+
 /// The files of a connection, in a folder that only this user can read.
 pub(crate) struct Sockets {
     /// The control socket, for further commands.
@@ -41,8 +53,18 @@ pub(crate) struct Connection {
     _input: Option<ChildStdin>,
 }
 
+impl Purpose {
+    /// Arguments of `ssh` that must precede all other options.
+    pub(crate) fn options(self) -> &'static [&'static str] {
+        match self {
+            Self::Commands => &[],
+            Self::Forwarding => &["-N", "-o", "PermitLocalCommand=yes", "-o", HOLD_HERE],
+        }
+    }
+}
+
 impl Connection {
-    /// Logs in; returns when a shell has answered.
+    /// Logs in; returns when the connection can be used. With `-N`, `ssh` ignores the command that holds it.
     pub(crate) async fn open(
         mut command: Command,
         sockets: Sockets,
@@ -53,17 +75,27 @@ impl Connection {
         let words = fs_err::File::create(&sockets.words).map_err(no_program)?.into_parts().0;
         command.args(["-o", "ControlMaster=yes", "-o", "ControlPersist=no", "-o", "StreamLocalBindMask=0177", "-S"]);
         command.arg(&sockets.control).arg("-D").arg(&sockets.socks).arg(&target.host).arg(HOLD);
+        command.env("MUSTER_SOCKET", &sockets.control);
         let mut child =
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(words).spawn().map_err(no_program)?;
         let answer = tokio::time::timeout(limit, first_answer(&mut child)).await;
         let input = child.stdin.take();
         let mut connection = Self { address: None, child: parking_lot::Mutex::new(child), _input: input, sockets };
         match answer {
-            Ok(Some(line)) => {
+            Ok(Ok(line)) => {
                 connection.address = server_address(&line);
                 Ok(connection)
             }
-            Ok(None) => Err(connection.error(target)),
+            Ok(Err(greeting)) => {
+                let error = connection.error(target);
+                // 255 is the exit code of `ssh` itself; others are those of the account's shell.
+                let code = connection.child.get_mut().try_wait().ok().flatten().and_then(|status| status.code());
+                if code.is_none_or(|code| code == 255) {
+                    return Err(error);
+                }
+                let detail = if error.detail.is_empty() { greeting } else { error.detail };
+                Err(SshError::new(target, Problem::NoShell, detail))
+            }
             Err(_) => {
                 let detail = format!("no log-in within {} s", limit.as_secs());
                 Err(SshError::new(target, Problem::Unreachable, detail))
@@ -93,18 +125,21 @@ impl Drop for Connection {
     }
 }
 
-/// Waits for the line that starts with `READY`, and returns its rest. Greetings in any encoding may precede it. `None`: `ssh` has
-/// exited.
-pub(crate) async fn first_answer(child: &mut Child) -> Option<String> {
-    let mut lines = BufReader::new(child.stdout.take()?).split(b'\n');
+/// Waits for the line that starts with `READY`, and returns its rest. Greetings in any encoding may precede it. If `ssh` exits
+/// before, the error is the last line of the output.
+pub(crate) async fn first_answer(child: &mut Child) -> Result<String, String> {
+    let mut lines = BufReader::new(child.stdout.take().ok_or_else(String::new)?).split(b'\n');
+    let mut last = String::new();
     while let Ok(Some(line)) = lines.next_segment().await {
-        if let Some((_, rest)) = String::from_utf8_lossy(&line).split_once(READY) {
-            return Some(rest.to_owned());
+        let line = String::from_utf8_lossy(&line);
+        if let Some((_, rest)) = line.split_once(READY) {
+            return Ok(rest.to_owned());
         }
+        line.trim().clone_into(&mut last);
     }
     // Its error messages are complete when it has exited.
     child.wait().await.ok();
-    None
+    Err(last)
 }
 
 /// Parses `CLIENT PORT SERVER PORT`.

@@ -3,7 +3,7 @@
 use muster_provider::ProviderError;
 
 /// An error on a host, or in the connection to it.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug, Clone, thiserror::Error)]
 #[error("{host}: {problem}{}", if detail.is_empty() { String::new() } else { format!(" ({detail})") })]
 pub struct SshError {
     /// The host as the caller named it.
@@ -37,7 +37,7 @@ pub enum Problem {
     Lost,
     #[error("too few sessions allowed per connection")]
     TooFewSessions,
-    #[error("the account has no shell")]
+    #[error("the account cannot run commands")]
     NoShell,
     #[error("the account is not root, and there is no `sudo`")]
     NoSudo,
@@ -131,7 +131,7 @@ impl Problem {
             }
             Self::Lost => "run the command again: it continues where it stopped",
             Self::TooFewSessions => "set `MaxSessions` in sshd_config to 10, the default",
-            Self::NoShell => "log in as an account that may run commands",
+            Self::NoShell => "log in as an account that has a shell, and whose password has not expired",
             Self::NoSudo => "log in as root, or install `sudo` there",
             Self::SudoPassword => {
                 "run the command in a terminal, or name a secret with the password as `sudo_password`"
@@ -157,6 +157,10 @@ impl Problem {
 
     /// Classifies a message of `ssh` about a connection.
     pub(crate) fn of_connection(words: &str) -> (Self, String) {
+        // The shared connection to a jump host does not pass on the reason.
+        if words.contains("Stdio forwarding request failed") {
+            return (Self::Unreachable, "the jump host cannot connect to it, or allows no forwarding".to_owned());
+        }
         find(&CONNECTION, words).unwrap_or_else(|| (Self::Lost, last_line(words)))
     }
 

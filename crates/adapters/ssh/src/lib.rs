@@ -21,7 +21,7 @@ mod target;
 pub use client::{Client, HostKeys, Settings};
 pub use dialer::SshDialer;
 pub use error::{Problem, SshError};
-pub use once::{Program, Stream, Tell};
+pub use once::{Source, Stream, Tell};
 pub use output::Output;
 pub use payload::Payload;
 pub use resolve::Resolved;

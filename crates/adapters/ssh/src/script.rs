@@ -10,6 +10,13 @@ pub fn quote(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
 }
 
+/// Joins the words of a command for a POSIX shell, with quotes only where they are needed.
+pub(crate) fn join(words: &[String]) -> String {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"./-_:=".contains(&byte);
+    let word = |word: &String| if !word.is_empty() && word.bytes().all(is_plain) { word.clone() } else { quote(word) };
+    words.iter().map(word).collect::<Vec<_>>().join(" ")
+}
+
 /// Encodes a script for the standard input of a shell, which starts it only when it has arrived completely. Two marks enclose its
 /// output, to separate it from greetings of log-in shells; the second also has the exit code, to distinguish it from that of `ssh`.
 pub(crate) fn framed(script: &str) -> String {
@@ -30,6 +37,10 @@ pub(crate) fn unframe(output: &[u8]) -> Option<(&[u8], i32)> {
 /// Encodes a script as an argument that any log-in shell accepts, also csh. For scripts that read their standard input. They are
 /// visible in the host's process list.
 pub(crate) fn as_argument(script: &str) -> String {
+    // Shells differ only in these characters between single quotes. Decoding them costs a process on the host.
+    if !script.contains(['\'', '\\', '!', '\n']) {
+        return format!("/bin/sh -c '{script}'");
+    }
     let mut text = String::from("/bin/sh -c 'eval \"$(printf %b \"");
     for byte in script.bytes() {
         if byte.is_ascii_alphanumeric() || b" ./,-_:=".contains(&byte) {

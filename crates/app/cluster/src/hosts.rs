@@ -77,6 +77,8 @@ impl Hosts<'_> {
     pub fn begin(&self, compiled: &Compiled) -> Result<(), Failure> {
         self.provider.abandon_offline();
         let hosts: Vec<MachineBatch> = compiled.hosts().into_iter().map(|host| host.machine).collect();
+        // While the plan is made, which takes the longer the more nodes there are.
+        self.provider.log_in_early(&hosts);
         Ok(self.provider.update_logins(&hosts)?)
     }
 

@@ -2,6 +2,8 @@
 
 use muster_testkit::{Sandbox, SshHosts};
 
+use crate::lab::{Lab, assert_says};
+
 #[test]
 fn a_command_runs_on_every_host_and_each_is_accounted_for() {
     let Some(hosts) = SshHosts::new(3, 2) else { return };
@@ -45,4 +47,63 @@ fn files_are_copied_to_hosts_and_back() {
     assert_eq!(fs_err::read_to_string(sandbox.work().join("names/a2/hostname")).unwrap(), "a2\n");
     let partly = copy(&["tool", "a1,a9:/srv/"]).exits(3);
     assert!(partly.stderr.contains("a9: unknown host name"), "{partly}");
+}
+
+/// Runs a script here in which `muster` uses the hosts of the lab.
+fn script(lab: &Lab, text: &str) -> muster_testkit::Output {
+    let (config, program) = (lab.hosts.config(), lab.sandbox.program().display());
+    let start = format!("set -e; export MUSTER_SSH_CONFIG={}; muster() {{ {program} \"$@\"; }}", config.display());
+    lab.run(&["sh", "-c", &format!("{start}\n{text}")])
+}
+
+#[test]
+fn every_host_reads_all_of_a_pipe() {
+    let Some(lab) = SshHosts::new(2, 0).map(Lab::on) else { return };
+    let text = "head -c 300000 /dev/zero | muster exec --fanout 1 --hosts a1,a2 -- wc -c
+                echo one | muster exec --hosts csh@a1 -- cat
+                yes | muster exec --hosts a1 -- head -n 1
+                (ulimit -Sn 20; muster exec --hosts 'a[1-2],plain@a[1-2]' -- true)
+                echo unread | muster exec -n --hosts a1 -- cat";
+    assert_eq!(script(&lab, text).success().stdout, "a1  300000\na2  300000\none\ny\n");
+}
+
+#[test]
+fn copies_keep_modes_and_times_and_folders_that_exist_keep_theirs() {
+    let Some(lab) = SshHosts::new(2, 0).map(Lab::on) else { return };
+    lab.hosts.run("a2", "/usr/bin/busybox --install -s /usr/local/bin; ln -sf /usr/bin/busybox /bin/sh");
+    let text = r#"mkdir -p site/'a b'/empty site/fixed back; chmod 711 back
+        echo text >"site/a b/.it's"; echo run >site/fixed/run; ln -s fixed/run site/link
+        chmod 751 site/fixed/run; chmod 555 site/fixed; find site ! -type l -exec touch -d 2020-02-02 {} +
+        list() { (cd "$1"; find . -mindepth 1 \( -type l -printf '%p %l\n' -o -printf '%p %m %TF\n' \) | sort); }
+        for host in plain@a1 a2; do
+            muster copy --hosts site $host:/tmp/site
+            muster copy --hosts $host:/tmp/site/. back
+            test "$(list site)" = "$(list back)"
+            rm -r back/*
+        done
+        muster copy --hosts site 'a[1-2]:/tmp'
+        muster copy --hosts a1:/tmp/link .
+        stat -c %a back; cat link"#;
+    assert_eq!(script(&lab, text).success().stdout, "711\nrun\n");
+    for host in ["a1", "a2"] {
+        assert_eq!(lab.hosts.run(host, "stat -c %a /tmp; ls -A /tmp"), "1777\na b\nfixed\nlink\nsite\n");
+    }
+}
+
+#[test]
+fn copies_show_their_progress_and_name_their_faults() {
+    let Some(lab) = SshHosts::new(3, 0).map(Lab::on) else { return };
+    lab.replace_program("a1", "tar", "/bin/tar \"$@\"; sleep 2");
+    lab.hosts.run("a2", "mount -t tmpfs -o size=64k tmpfs /srv");
+    lab.hosts.run("a3", "rm /bin/tar");
+    let sent = script(&lab, "head -c 1000000 /dev/zero >file; muster copy --hosts file 'a[1-3]:/srv/'").exits(3);
+    assert_says(&sent, &["of 3 machines done", "No space left on device", "a3: the program `tar` is missing"]);
+    lab.replace_program("a1", "tar", "exec /bin/tar \"$@\"");
+    lab.replace_program("a1", "cat", "exec tr '\\0' x");
+    assert_says(
+        &script(&lab, "muster copy --hosts a1:/srv/file .").exits(1),
+        &["a1: the SHA-256 of the copy is wrong"],
+    );
+    let denied = script(&lab, "muster copy --hosts plain@a2:/etc/shadow .").exits(1);
+    assert_says(&denied, &["Permission denied"]);
 }

@@ -50,3 +50,12 @@ fn a_file_that_does_not_fit_its_hosts_changes_none_of_them() {
     assert_says(&lab.muster("up").exits(1), &expected);
     assert_eq!(lab.hosts.run("a3", TRACES), "");
 }
+
+#[test]
+fn a_node_of_another_provider_is_left_to_it() {
+    let Some(lab) = Lab::new(1) else { return };
+    lab.hosts.run("a1", "mkdir /var/lib/muster; echo theirs >/var/lib/muster/bootstrap.json");
+    lab.describe("hosts: [a1]");
+    assert_says(&lab.muster("up").exits(1), &["a1: already a node of a cluster of another provider"]);
+    assert_eq!(lab.hosts.run("a1", "cat /var/lib/muster/bootstrap.json"), "theirs\n");
+}

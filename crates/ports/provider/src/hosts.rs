@@ -18,6 +18,9 @@ pub trait ExistingHosts: Send + Sync {
     /// Stores the account, key and jump host of those of these hosts that the cluster has already.
     fn update_logins(&self, hosts: &[MachineBatch]) -> Result<(), ProviderError>;
 
+    /// Starts to log in to those of these hosts that are new to the cluster, and returns at once.
+    fn log_in_early(&self, hosts: &[MachineBatch]);
+
     /// The name of a host that needs a password which is not known, among these hosts, those of these nodes, and those that the
     /// cluster holds without a node.
     async fn lacking_password(&self, hosts: &[MachineBatch], nodes: &[NodeName]) -> Option<String>;

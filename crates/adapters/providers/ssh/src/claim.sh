@@ -20,10 +20,12 @@ inventory() {
     sed 's/:.*//; s/^/user /' /etc/passwd
 }
 
-# CLAIM TOKEN SPARE BOOTSTRAP REMOVAL: takes the host if nobody has it, or if it is claimed with the token SPARE. A link is made or
-# fails, whoever else tries at the same time. `cat` writes the files, because shells do not name the cause of a failure.
+# CLAIM TOKEN SPARE BOOTSTRAP REMOVAL: takes the host if it has neither a claim nor an agent, or if it is claimed with the token
+# SPARE. A link is made or fails, whoever else tries at the same time. `cat` writes the files, because shells do not name the
+# cause of a failure.
 take() {
     lock_host
+    if [ ! -e "$claim_file" ] && [ "$(look)" != none ]; then return 0; fi
     umask 077
     mkdir -p "$home" || return 1
     if ! printf '%s\n' "$1" | cat >"$claim_file.$$"; then rm -f "$claim_file.$$"; rmdir "$home" 2>/dev/null; return 1; fi
@@ -37,18 +39,26 @@ take() {
     mkdir -p "$home/files" "$data" && printf '%s\n' "$4" | cat >"$data/bootstrap.json"
 }
 
+# FOLDER: copies the backups below it to their places. Minimal systems have no `find`.
+restore_folder() {
+    for backup in "$1"/* "$1"/.[!.]* "$1"/..?*; do
+        file=${backup#"$home/files"}
+        if [ -d "$backup" ]; then
+            mkdir -p "$file" && restore_folder "$backup" || return 1
+        elif [ -e "$backup" ]; then
+            cp -p "$backup" "$file.muster-old" && mv -f "$file.muster-old" "$file" ||
+                { rm -f "$file.muster-old"; cp -p "$backup" "$file"; } || return 1
+            restorecon "$file" 2>/dev/null || :
+        fi
+    done
+}
+
 # Removes the files that the node's configuration has made, and brings back those that it has overwritten.
 restore_files() {
     if [ -f "$home/made" ]; then
         while IFS= read -r file; do [ -d "$file" ] || rm -f "$file" || return 1; done <"$home/made"
     fi
-    [ -d "$home/files" ] || return 0
-    (cd "$home/files" && find . ! -type d) | while IFS= read -r file; do
-        file=${file#.}
-        mkdir -p "$(dirname "$file")" && cp -p "$home/files$file" "$file.muster-old" && mv -f "$file.muster-old" "$file" ||
-            { rm -f "$file.muster-old"; cp -p "$home/files$file" "$file"; } || exit 1
-        restorecon "$file" 2>/dev/null || :
-    done || return 1
+    restore_folder "$home/files" || return 1
     if [ -d /run/systemd/system ]; then systemctl daemon-reload || :; fi
 }
 

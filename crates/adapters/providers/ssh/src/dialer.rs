@@ -97,7 +97,7 @@ impl HostDialer {
     async fn follow(&self, route: &Route, address: SocketAddr) -> io::Result<TcpStream> {
         let way = match route {
             Route::Direct(ip) => HostRoute::Direct(*ip),
-            Route::Jump(jump) => HostRoute::Through(self.client.connect(jump).await.map_err(unreachable)?),
+            Route::Jump(jump) => HostRoute::Through(self.client.connect_jump(jump).await.map_err(unreachable)?),
         };
         timeout(TRIAL_TIMEOUT, self.try_way(way, address)).await?
     }
@@ -161,13 +161,10 @@ impl Dialer for HostDialer {
         self.find_way(&self.client.connect(&record.target).await.map_err(unreachable)?, address).await
     }
 
-    /// Sends the ping from the jump host. Without one, a command on the host is the test.
+    /// A command on the host is the test, because ICMP does not pass jump hosts.
     async fn ping(&self, address: IpAddr) -> io::Result<()> {
         let target = self.record(address)?.target;
         let session = self.client.connect(&target).await.map_err(unreachable)?;
-        match session.jump() {
-            Some(jump) => SshDialer::new(jump.clone()).ping(address).await,
-            None => session.run(":").await.map(drop).map_err(unreachable),
-        }
+        session.run(":").await.map(drop).map_err(unreachable)
     }
 }

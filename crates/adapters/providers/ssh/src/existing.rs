@@ -1,6 +1,7 @@
 //! Implements the operations that only existing hosts have: passwords, spares, and restoring hosts later.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use async_trait::async_trait;
@@ -12,6 +13,7 @@ use muster_types::{ClientToken, NodeName, Redacted, Timestamp};
 
 use crate::provider::{SshProvider, on_disk};
 use crate::record::{Record, Role};
+use crate::settings::is_anchored;
 
 impl SshProvider {
     fn targets(&self, hosts: &[MachineBatch]) -> BTreeSet<Target> {
@@ -58,7 +60,9 @@ impl ExistingHosts for SshProvider {
     }
 
     fn update_logins(&self, hosts: &[MachineBatch]) -> Result<(), ProviderError> {
-        let (targets, on_disk) = (self.targets(hosts), on_disk("store the log-ins"));
+        let (mut targets, on_disk) = (self.targets(hosts), on_disk("store the log-ins"));
+        // A key that was not found from this folder must not replace one that was.
+        targets.retain(|target| target.key.as_deref().is_none_or(is_anchored));
         for record in
             self.records.all().map_err(&on_disk)?.into_iter().filter(|record| !targets.contains(&record.target))
         {
@@ -70,6 +74,18 @@ impl ExistingHosts for SshProvider {
             }
         }
         Ok(())
+    }
+
+    fn log_in_early(&self, hosts: &[MachineBatch]) {
+        let Ok(ours) = self.records.all() else { return };
+        let mut early = self.early_logins.lock();
+        for target in self.targets(hosts).into_iter().filter(|target| !ours.iter().any(|record| record.is_at(target))) {
+            let (logins, programs) = (Arc::clone(&self.logins), Arc::clone(&self.owner.programs));
+            early.spawn(async move {
+                // Both keep their results; errors are reported when the host is checked.
+                drop(tokio::join!(logins.root(&target), programs.for_machine(std::env::consts::ARCH)));
+            });
+        }
     }
 
     async fn lacking_password(&self, hosts: &[MachineBatch], nodes: &[NodeName]) -> Option<String> {

@@ -25,6 +25,7 @@ pub(crate) async fn take(
     match found.claim {
         Some(found) if found.token == claim.token => Ok(()),
         Some(other) => Err(Refusal::Taken(Box::new(other))),
+        None if found.is_installed => Err(Refusal::OtherAgent),
         None => Err(Refusal::Unreadable("the claim that was just written is missing".to_owned())),
     }
 }
@@ -34,6 +35,8 @@ pub(crate) async fn take(
 pub(crate) enum Refusal {
     Ssh(SshError),
     Taken(Box<Claim>),
+    /// It has an agent without a claim, as machines of clouds do.
+    OtherAgent,
     Unreadable(String),
 }
 
@@ -57,6 +60,11 @@ impl Refusal {
         match self {
             Self::Ssh(error) => (error.to_string(), error.problem.hint().replace("HOST", host)),
             Self::Taken(claim) => (format!("{host}: {}", claim.conflict()), FREE_IT.to_owned()),
+            Self::OtherAgent => (
+                format!("{host}: already a node of a cluster of another provider"),
+                "/var/lib/muster/bootstrap.json on the host names that cluster; a machine can have only one agent"
+                    .to_owned(),
+            ),
             Self::Unreadable(reason) => (format!("{host}: {reason}"), FREE_IT.to_owned()),
         }
     }

@@ -1,6 +1,7 @@
 //! Keeps one session with root's rights open for each host.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use muster_ssh::{Client, Problem, Session, SshError, Target};
 use muster_types::Redacted;
@@ -10,10 +11,10 @@ pub(crate) struct Logins {
     client: Client,
     /// For `sudo`.
     password: Mutex<Option<Redacted<String>>>,
-    known: Mutex<HashMap<Target, Login>>,
+    /// The lock of a host allows one attempt at a time, so that a wrong password is sent only once.
+    known: Mutex<HashMap<Target, Arc<tokio::sync::Mutex<Option<Login>>>>>,
 }
 
-#[derive(Clone)]
 enum Login {
     /// With the rights of the account.
     Plain {
@@ -21,7 +22,9 @@ enum Login {
     },
     Root(Session),
     /// Not tried again, because hosts lock accounts after a few attempts.
-    WrongPassword,
+    WrongPassword {
+        _session: Session,
+    },
 }
 
 impl Logins {
@@ -38,21 +41,23 @@ impl Logins {
     }
 
     pub(crate) async fn root(&self, target: &Target) -> Result<Session, SshError> {
-        let known = self.known.lock().get(target).cloned();
-        match known {
-            Some(Login::Root(session)) if session.is_alive() => return Ok(session),
-            Some(Login::WrongPassword) => return Err(SshError::new(target, Problem::SudoPasswordWrong, "")),
+        let slot = Arc::clone(self.known.lock().entry(target.clone()).or_default());
+        // Before the lock, so that callers share a failure, too. It returns the session that is open.
+        let own = Box::pin(self.client.connect(target)).await?;
+        let mut known = slot.lock().await;
+        match &*known {
+            Some(Login::Root(session)) if session.is_alive() => return Ok(session.clone()),
+            Some(Login::WrongPassword { .. }) => return Err(SshError::new(target, Problem::SudoPasswordWrong, "")),
             _ => {}
         }
-        let own = Box::pin(self.client.connect(target)).await?;
         let password = self.password.lock().clone();
         let root = Box::pin(own.as_root(password.as_ref())).await;
         let login = match &root {
             Ok(session) => Login::Root(session.clone()),
-            Err(error) if error.problem == Problem::SudoPasswordWrong => Login::WrongPassword,
+            Err(error) if error.problem == Problem::SudoPasswordWrong => Login::WrongPassword { _session: own },
             Err(_) => Login::Plain { _session: own },
         };
-        self.known.lock().insert(target.clone(), login);
+        *known = Some(login);
         root
     }
 

@@ -36,7 +36,7 @@ impl Refused {
     pub(crate) fn stops_all(&self) -> bool {
         match &self.refusal {
             Refusal::Ssh(error) => matches!(error.problem, Problem::Architecture | Problem::Packages),
-            Refusal::Taken(_) => true,
+            Refusal::Taken(_) | Refusal::OtherAgent => true,
             Refusal::Unreadable(_) => false,
         }
     }
@@ -54,7 +54,9 @@ impl SshProvider {
         let target = self.target(host.settings.as_ref()).ok()?;
         let checked = async {
             self.check(&target, &host.packages).await?;
-            match look(&self.logins.root(&target).await?).await?.claim {
+            let found = look(&self.logins.root(&target).await?).await?;
+            match found.claim {
+                None if found.is_installed => Err(Refusal::OtherAgent),
                 // The claim may be that of a spare, or from a removal by this cluster that is not finished.
                 Some(claim) if !ours.iter().any(|record| record.token == claim.token) => {
                     Err(Refusal::Taken(Box::new(claim)))

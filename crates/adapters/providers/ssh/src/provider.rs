@@ -18,6 +18,7 @@ use muster_ssh::{Client, Session, SshError, Target};
 use muster_stdx::Backoff;
 use muster_types::{MachineId, Redacted, Timestamp};
 use tokio::sync::Mutex;
+use tokio::task::JoinSet;
 
 use crate::dialer::HostDialer;
 use crate::host;
@@ -44,7 +45,9 @@ pub(crate) struct Owner {
 }
 
 pub(crate) struct SshProvider {
-    pub(crate) logins: Logins,
+    pub(crate) logins: Arc<Logins>,
+    /// Started by `ExistingHosts::log_in_early`; they end with the provider.
+    pub(crate) early_logins: parking_lot::Mutex<JoinSet<()>>,
     pub(crate) records: Records,
     pub(crate) owner: Owner,
     pub(crate) dialer: Arc<HostDialer>,
@@ -67,7 +70,8 @@ impl SshProvider {
     pub(crate) fn new(client: Client, records: Records, owner: Owner) -> Self {
         let dialer = Arc::new(HostDialer::new(client.clone(), records.clone()));
         Self {
-            logins: Logins::new(client, owner.password.clone()),
+            logins: Arc::new(Logins::new(client, owner.password.clone())),
+            early_logins: parking_lot::Mutex::default(),
             records,
             owner,
             dialer,

@@ -131,7 +131,7 @@ impl Records {
                 records.extend(read(&path)?);
             }
         }
-        records.sort_by_key(Record::id);
+        records.sort_by_cached_key(Record::id);
         Ok(records)
     }
 

@@ -1,9 +1,9 @@
 //! Reads the settings `ssh:` in a cluster file, of the cluster, of a group and of a host.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use muster_doc::read::{Findings, MapReader};
-use muster_doc::{Diagnostic, Tree};
+use muster_doc::{Diagnostic, Tree, codes};
 use muster_ssh::Target;
 
 /// How to log in to hosts. Missing values come from the settings of `ssh`.
@@ -32,10 +32,20 @@ impl Settings {
             host: self.host.clone()?,
             user: self.user.clone().or_else(|| cluster.user.clone()),
             port: self.port.or(cluster.port),
-            key: self.key.clone().or_else(|| cluster.key.clone()),
+            key: self.key.as_deref().or(cluster.key.as_deref()).map(absolute),
             jump: self.jump.clone().or_else(|| cluster.jump.clone()),
         })
     }
+}
+
+/// A relative key is looked for in the current folder, as `ssh` and Ansible do. Later commands may run in another one.
+fn absolute(key: &Path) -> PathBuf {
+    std::path::absolute(key).ok().filter(|whole| whole.exists()).unwrap_or_else(|| key.to_owned())
+}
+
+/// Whether a path means the same in every folder. `ssh` expands `~`.
+pub(crate) fn is_anchored(path: &Path) -> bool {
+    path.is_absolute() || path.starts_with("~")
 }
 
 /// Reads the settings, and reports all errors.
@@ -59,6 +69,11 @@ fn read_block(block: &Tree, out: &mut Findings) -> Option<Settings> {
         keep_files: map.optional("keep_files", out).unwrap_or(false),
         reboot: map.optional("reboot", out).unwrap_or(false),
     };
+    if let Some(tree) = map.get("config").filter(|_| settings.config.as_deref().is_some_and(|path| !is_anchored(path)))
+    {
+        let hint = "start it with `/` or `~/`: `down` and the controller read it from other folders";
+        out.push(Diagnostic::error(codes::HOST, "`config` is a relative path", hint).at(tree.span, "relative"));
+    }
     map.finish(out);
     Some(settings)
 }
@@ -106,7 +121,7 @@ mod tests {
 
     #[test]
     fn all_mistakes_are_found() {
-        let (_, found) = settings("{ users: x, port: many, keep_files: perhaps }");
-        assert_eq!(found.len(), 3, "{found:?}");
+        let (_, found) = settings("{ users: x, port: many, keep_files: perhaps, config: ssh_config }");
+        assert_eq!(found.len(), 4, "{found:?}");
     }
 }

@@ -26,7 +26,7 @@ impl Server {
     pub(super) async fn start(session: &Session, sha256: &str) -> Option<Self> {
         let ip = session.address()?;
         let mut process = session.spawn(&format!("exec {PROGRAM} serve-program {ip} {sha256}")).ok()?;
-        let port = tokio::time::timeout(START_TIMEOUT, first_answer(&mut process)).await.ok()??;
+        let port = tokio::time::timeout(START_TIMEOUT, first_answer(&mut process)).await.ok()?.ok()?;
         Some(Self { address: SocketAddr::new(ip, port.trim().parse().ok()?), _process: process })
     }
 }

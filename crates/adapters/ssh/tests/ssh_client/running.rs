@@ -62,12 +62,12 @@ async fn hosts_behind_a_jump_host_share_its_connection() {
         assert_eq!(session.address(), Some(format!("10.92.0.1{number}").parse().unwrap()));
     }
     // Connections to port 22 that are established, by the kernel's table.
-    let gate = place.client.connect(&Target::new("gate")).await.unwrap();
+    let gate = sessions[0].jump().unwrap();
     let count =
         gate.run("grep -c ':0016 0100*5B0A:.* 01 \\|0200*5B0A:0016 [0-9A-F]*:[0-9A-F]* 01' /proc/net/tcp").await;
     assert_eq!(count.unwrap().text().unwrap(), "1\n");
 
-    let dialer = SshDialer::new(sessions[0].jump().unwrap().clone());
+    let dialer = SshDialer::new(gate.clone());
     let mut stream = dialer.connect("10.92.0.12:22".parse::<SocketAddr>().unwrap()).await.unwrap();
     let mut banner = [0; 8];
     stream.read_exact(&mut banner).await.unwrap();

@@ -60,3 +60,38 @@ async fn a_host_that_goes_away_is_found_again() {
     let session = place.client.connect(&Target::new("a1")).await.unwrap();
     rebooted(&place, session).await;
 }
+
+#[tokio::test]
+async fn a_jump_host_needs_no_shell_and_faults_behind_it_are_told_apart() {
+    let Some(place) = Place::new(0, 1) else { return };
+    place.hosts.run("gate", "usermod -s /usr/sbin/nologin plain");
+    let behind = Target { jump: Some("plain@gate".to_owned()), ..Target::new("b1") };
+    let session = place.client.connect(&behind).await.unwrap();
+    assert_eq!(session.run("hostname").await.unwrap().text().unwrap(), "b1\n");
+    for (target, problem) in
+        [(Target { port: Some(23), ..behind }, Problem::Unreachable), (user("plain", "gate"), Problem::NoShell)]
+    {
+        let error = place.client.connect(&target).await.err().unwrap();
+        assert_eq!(error.problem, problem, "{error}");
+    }
+}
+
+#[tokio::test]
+async fn hosts_that_wait_for_a_jump_host_share_its_failure() {
+    let Some(place) = Place::new(0, 3) else { return };
+    let folder = tempfile::tempdir().unwrap();
+    let (config, tries) = (folder.path().join("config"), folder.path().join("tries"));
+    let settings = format!(
+        "Host gate\n ProxyCommand sh -c 'echo >>{}; sleep 1'\nHost one\n ProxyJump two\nHost two\n ProxyJump one\nHost *\nInclude {}\n",
+        tries.display(),
+        place.hosts.config().display()
+    );
+    fs_err::write(&config, settings).unwrap();
+    let client = Client::new(Settings { config: Some(config), ..Settings::new(folder.path()) }).unwrap();
+    let targets = ["b1", "b2", "b3"].map(Target::new);
+    for result in futures_util::future::join_all(targets.iter().map(|target| client.connect(target))).await {
+        assert_eq!(result.err().unwrap().host, "gate");
+    }
+    assert!(fs_err::read_to_string(tries).unwrap().len() < targets.len());
+    assert_eq!(client.connect(&Target::new("one")).await.err().unwrap().problem, Problem::Settings);
+}

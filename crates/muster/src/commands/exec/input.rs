@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use fs_err::File;
 use muster_api::{Frame, FrameKind};
+use muster_ssh::Source;
 use muster_transport::ExecSender;
 use nix::errno::Errno;
 use tokio::io::AsyncReadExt as _;
@@ -130,6 +131,12 @@ impl Input {
         let end = shared.file.metadata()?.len();
         let position = shared.start.saturating_add(shared.read.load(Ordering::Relaxed)).min(end.max(shared.start));
         shared.file.file().seek(SeekFrom::Start(position)).map(|_| ())
+    }
+}
+
+impl Source for Input {
+    async fn read_from(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
+        self.read(offset, buffer).await
     }
 }
 

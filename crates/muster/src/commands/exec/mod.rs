@@ -52,7 +52,7 @@ pub(crate) struct Args {
     /// Nodes: web-1, web-[1-3,7], @group, '*', separated by commas; CLUSTER:NODES for another cluster
     #[arg(required_unless_present = "hosts")]
     pub(crate) nodes: Option<String>,
-    /// Run on hosts over ssh instead, without a cluster or an agent: 'n[01-16]', ops@10.0.0.7:2222; they read standard input only if it is a file
+    /// Run on hosts over ssh instead, without a cluster or an agent: 'n[01-16]', ops@10.0.0.7:2222
     #[arg(long, value_name = "HOSTS", conflicts_with = "nodes")]
     pub(crate) hosts: Option<String>,
     /// Configuration file of ssh for `--hosts`, instead of ~/.ssh/config
@@ -174,12 +174,7 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
             job.run().await
         });
     }
-    let mut reports = tokio::select! {
-        // Ends when all commands have ended.
-        reports = all(jobs) => reports?,
-        // Never returns; input that is still unread at the end is dropped.
-        never = input.keep_up() => match never {},
-    };
+    let mut reports = all(jobs, &input).await?;
     if let Err(error) = input.leave() {
         tracing::debug!(%error, "cannot leave standard input where the command stopped reading");
     }
@@ -197,12 +192,21 @@ fn show(format: Format, machines: usize, width: usize) -> Show {
     }
 }
 
-async fn all(mut jobs: JoinSet<ExecReport>) -> Result<Vec<ExecReport>, Failure> {
-    let mut reports = Vec::new();
-    while let Some(report) = jobs.join_next().await {
-        reports.push(report.map_err(anyhow::Error::from)?);
+/// Waits for all jobs, and supplies their input meanwhile.
+async fn all(mut jobs: JoinSet<ExecReport>, input: &input::Input) -> Result<Vec<ExecReport>, Failure> {
+    let ended = async {
+        let mut reports = Vec::new();
+        while let Some(report) = jobs.join_next().await {
+            reports.push(report.map_err(anyhow::Error::from)?);
+        }
+        Ok(reports)
+    };
+    tokio::select! {
+        // Ends when all commands have ended.
+        reports = ended => reports,
+        // Never returns; input that is still unread at the end is dropped.
+        never = input.keep_up() => match never {},
     }
-    Ok(reports)
 }
 
 /// Checked once, before the command starts on any node.

@@ -1,8 +1,5 @@
 //! `muster exec --hosts`: runs a command on hosts without a cluster, over ssh.
 
-use std::fs::File;
-use std::io::{self, Seek as _};
-use std::os::fd::AsFd as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -10,15 +7,24 @@ use muster_api::LogStream;
 use muster_cluster::context::Context;
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
-use muster_ssh::{Client, Program, Settings, SshError, Stream, Target};
+use muster_ssh::{Client, Settings, SshError, Stream, Target};
 use muster_types::natural_order;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
+use super::input::Input;
 use super::job::{CODE_TIMED_OUT, CODE_UNREACHABLE};
 use super::report::{End, ExecPrinter, Output};
 use super::{Args, ExecReport, all, conclude, show};
+
+/// What to run on every host.
+struct Order {
+    client: Client,
+    words: Vec<String>,
+    input: Arc<Input>,
+    timeout: Option<Duration>,
+}
 
 pub(super) async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     if args.user.is_some() || args.cwd.is_some() {
@@ -35,48 +41,37 @@ pub(super) async fn run(args: Args, context: &Context) -> Result<ExitStatus, Fai
     let words =
         words.ok_or_else(|| Failure::usage("the command is not valid UTF-8", "run it from a script on the hosts"))?;
     let settings = Settings { config: args.ssh_config, ..Settings::new(&context.paths.runtime) };
-    let input = if args.no_stdin { None } else { standard_input()? };
-    let (client, program) = (Client::new(settings)?, Arc::new(Program { words, input }));
+    let input = Arc::new(Input::open(!args.no_stdin, targets.len(), context.paths.cache.clone())?);
+    let order =
+        Arc::new(Order { client: Client::new(settings)?, words, input: Arc::clone(&input), timeout: args.timeout });
     let width = targets.iter().map(|target| target.to_string().len()).max().unwrap_or(0);
     let show = show(context.printer.format, targets.len(), width);
     let limit = Arc::new(Semaphore::new(usize::from(args.fanout)));
     let mut jobs = JoinSet::new();
     for target in targets {
-        let (client, program, limit) = (client.clone(), Arc::clone(&program), Arc::clone(&limit));
+        let (order, limit) = (Arc::clone(&order), Arc::clone(&limit));
         let teller = ExecPrinter { name: target.to_string(), show, printer: context.printer.clone() };
         jobs.spawn(async move {
             // The semaphore is never closed.
             let _permit = limit.acquire().await.ok();
-            on_host(&client, &target, &program, args.timeout, teller).await
+            on_host(&order, &target, teller).await
         });
     }
-    let mut reports = all(jobs).await?;
+    let mut reports = all(jobs, &input).await?;
     reports.sort_by(|one, other| natural_order(&one.node, &other.node));
     conclude(&reports, context)
 }
 
-/// Standard input, if it is a file: every host reads it from the start. A pipe may stay open forever, so it is not waited for.
-fn standard_input() -> io::Result<Option<File>> {
-    let mut file = File::from(io::stdin().as_fd().try_clone_to_owned()?);
-    let is_whole = file.metadata()?.is_file() && file.stream_position()? == 0;
-    Ok(is_whole.then_some(file))
-}
-
-async fn on_host(
-    client: &Client,
-    target: &Target,
-    program: &Program,
-    timeout: Option<Duration>,
-    teller: ExecPrinter,
-) -> ExecReport {
+async fn on_host(order: &Order, target: &Target, teller: ExecPrinter) -> ExecReport {
     let started = Instant::now();
     let outputs = Mutex::new([Output::new(LogStream::Stdout), Output::new(LogStream::Stderr)]);
     let tell = |stream, bytes: &[u8]| {
         let mut outputs = outputs.lock();
         teller.take(bytes, &mut outputs[usize::from(stream == Stream::Stderr)]);
     };
-    let work = client.run_once(target, program, &tell);
-    let result = match timeout {
+    let input = Some(&*order.input).filter(|input| !matches!(input, Input::Empty));
+    let work = order.client.run_once(target, &order.words, input, &tell);
+    let result = match order.timeout {
         Some(limit) => tokio::time::timeout(limit, work).await.map_err(|_| limit),
         None => Ok(work.await),
     };

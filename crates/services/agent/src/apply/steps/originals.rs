@@ -55,6 +55,9 @@ fn keep_in(home: &Path, path: &Path, exists: bool) -> io::Result<()> {
     fs_err::copy(path, &copy)?;
     chown(&copy, Some(found.uid()), Some(found.gid()))?;
     fs_err::set_permissions(&copy, found.permissions())?;
+    let file = fs_err::File::open(&copy)?;
+    file.file().set_modified(found.modified()?)?;
+    file.sync_all()?;
     fs_err::rename(copy, kept)
 }
 
