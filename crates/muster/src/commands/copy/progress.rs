@@ -45,20 +45,27 @@ impl Progress {
     }
 
     pub(super) async fn show(&self, printer: &Printer, started: Instant) -> Infallible {
-        tokio::time::sleep(FIRST_AFTER).await;
-        loop {
+        let note = |text: &str| {
             if printer.is_text() {
-                printer.note(&format!("{:>7}  {}", duration(started.elapsed().as_millis()), self.line()));
+                printer.note(&format!("{:>7}  {text}", duration(started.elapsed().as_millis())));
             }
+        };
+        let is_preparing = || self.0.lock().transfers == 0;
+        tokio::time::sleep(FIRST_AFTER).await;
+        if is_preparing() {
+            note("reading the files");
+        }
+        while is_preparing() {
+            tokio::time::sleep(FIRST_AFTER).await;
+        }
+        loop {
+            note(&self.line());
             tokio::time::sleep(THEN_EVERY).await;
         }
     }
 
     fn line(&self) -> String {
         let State { transfers, done, size, arrived } = &*self.0.lock();
-        if *transfers == 0 {
-            return "reading the files".to_owned();
-        }
         let total = size.map(|size| format!(" of {}", bytes(size * *transfers as u64))).unwrap_or_default();
         format!("copying: {}{total}; {done} of {transfers} machines done", bytes(arrived.values().sum()))
     }
