@@ -23,8 +23,8 @@ use crate::settings::Settings;
 const ANSWER_BYTES_MAX: usize = 16 << 20;
 /// The timeout for simple requests; a busy daemon is slow.
 const ANSWER: Duration = Duration::from_mins(2);
-/// The number of idle connections that are kept.
-const IDLE_MAX: usize = 8;
+/// The number of idle connections that are kept; over ssh, each new one is a login.
+const IDLE_MAX: usize = 16;
 /// The newest supported version of the API.
 const VERSION: Version = Version(1, 44);
 /// The first Podman that assigns GPUs through this API; older versions ignore them.
@@ -152,12 +152,18 @@ impl Engine {
         let (supervisor, idle) = (Supervisor::new(), Arc::default());
         let mut engine = Self { host, version: None, podman: None, supervisor, settings, idle };
         // Negotiates the API version.
-        let asked = tokio::time::timeout(limit, engine.send(Call::get("ping", "/_ping"))).await;
-        let response = asked.map_err(|_| ContainerError::Slow("ping"))??;
+        let asked = tokio::time::timeout(limit, engine.exchange(&Call::get("ping", "/_ping"))).await;
+        let response = match asked {
+            Ok(Err(error)) if !error.is_unreachable() => Err(engine.unreachable(error)),
+            Ok(answered) => answered,
+            Err(_) => Err(engine.unreachable(format!("no answer within {} s", limit.as_secs()))),
+        };
+        let (response, sender) = response?;
         let version = |name: &str| response.headers().get(name)?.to_str().ok().and_then(Version::parse);
         let (api, podman) = (version("api-version"), version("libpod-api-version"));
         engine.version = api.map(|version| version.min(VERSION));
         engine.podman = podman;
+        engine.finish(response, sender, "ping").await?;
         Ok(engine)
     }
 
@@ -194,12 +200,7 @@ impl Engine {
     pub async fn bytes(&self, call: Call) -> Result<Bytes, ContainerError> {
         let answer = async {
             let (response, sender) = self.exchange(&call).await?;
-            let bytes = read(response, call.what).await?;
-            let mut idle = self.idle.lock();
-            if idle.len() < IDLE_MAX {
-                idle.push(sender);
-            }
-            Ok(bytes)
+            self.finish(response, sender, call.what).await
         };
         tokio::time::timeout(ANSWER, answer).await.map_err(|_| ContainerError::Slow(call.what))?
     }
@@ -215,7 +216,7 @@ impl Engine {
         if status.is_success() || matches!(status, StatusCode::NOT_MODIFIED | StatusCode::SWITCHING_PROTOCOLS) {
             return Ok((response, sender));
         }
-        let text = read(response, call.what).await.unwrap_or_default();
+        let text = self.finish(response, sender, call.what).await.unwrap_or_default();
         let said = serde_json::from_slice::<Value>(&text).ok();
         let said = said.as_ref().and_then(|said| said.get("message").or(said.get("cause"))).and_then(Value::as_str);
         let message = said.map_or_else(|| String::from_utf8_lossy(&text).trim().to_owned(), ToOwned::to_owned);
@@ -245,6 +246,22 @@ impl Engine {
         Ok((response, sender))
     }
 
+    /// Reads the body of a response, and keeps the connection for the next request.
+    async fn finish(
+        &self,
+        response: Response<Incoming>,
+        sender: Sender,
+        what: &'static str,
+    ) -> Result<Bytes, ContainerError> {
+        let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await;
+        let body = body.map_err(|_| ContainerError::Answer(what))?.to_bytes();
+        let mut idle = self.idle.lock();
+        if idle.len() < IDLE_MAX {
+            idle.push(sender);
+        }
+        Ok(body)
+    }
+
     fn take_idle(&self) -> Option<Sender> {
         self.idle.lock().pop()
     }
@@ -267,11 +284,6 @@ impl Engine {
     fn unreachable(&self, source: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> ContainerError {
         ContainerError::Unreachable { host: self.host.to_string(), source: source.into() }
     }
-}
-
-async fn read(response: Response<Incoming>, what: &'static str) -> Result<Bytes, ContainerError> {
-    let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await;
-    body.map(http_body_util::Collected::to_bytes).map_err(|_| ContainerError::Answer(what))
 }
 
 #[cfg(test)]

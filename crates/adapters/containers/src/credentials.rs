@@ -36,13 +36,16 @@ pub(crate) async fn find(settings: &Settings, image: &str) -> Result<Option<Reda
     let server = if registry == HUB { HUB_KEY } else { registry };
     let mut failure = None;
     for file in settings.credentials() {
-        let config: Config = read(&file)?;
+        // Another file may have credentials.
+        let config: Config = read(&file).unwrap_or_else(|error| {
+            failure.get_or_insert(error);
+            Config::default()
+        });
         let own = config.cred_helpers.iter().find(|(key, _)| normal(key) == (registry, "")).map(|(_, helper)| helper);
-        if let Some(helper) = own.or(config.creds_store.as_ref()) {
+        if let Some(helper) = own.or(config.creds_store.as_ref()).filter(|helper| !helper.is_empty()) {
             match ask(settings, helper, server).await {
                 Ok(None) => {}
                 Ok(found) => return Ok(found),
-                // Another file may have credentials.
                 Err(error) => failure = failure.or(Some(error)),
             }
         }
@@ -84,7 +87,10 @@ fn of_entry(entry: &Entry, server: &str) -> Option<Redacted<String>> {
     if let Some(token) = entry.identity_token.as_ref().filter(|token| !token.is_empty()) {
         return Some(encoded(&json!({ "identitytoken": token, "serveraddress": server })));
     }
-    let pair = String::from_utf8(BASE64_STANDARD.decode(entry.auth.as_ref()?).ok()?).ok()?;
+    let pair = match entry.auth.as_ref().filter(|pair| !pair.is_empty()) {
+        Some(pair) => String::from_utf8(BASE64_STANDARD.decode(pair).ok()?).ok()?,
+        None => format!("{}:{}", entry.username.as_ref()?, entry.password.as_ref()?),
+    };
     let (name, password) = pair.split_once(':')?;
     Some(encoded(&json!({ "username": name, "password": password, "serveraddress": server })))
 }
@@ -116,7 +122,7 @@ async fn ask(settings: &Settings, helper: &str, server: &str) -> Result<Option<R
     let output = tokio::time::timeout(HELPER_ANSWER, run).await.map_err(|_| failed("timeout".to_owned()))?;
     let output = output.map_err(|error| failed(error.to_string()))?;
     if !output.status.success() {
-        let said = String::from_utf8_lossy(&output.stdout).trim().to_owned();
+        let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).trim().to_owned();
         return if said.contains("credentials not found") { Ok(None) } else { Err(failed(said)) };
     }
     let Answer { username, secret } =
@@ -181,8 +187,15 @@ mod tests {
         }
         assert_eq!(found(&settings, "x.example/x").await, None);
         assert_eq!(found(&settings, "r.example:5000/x").await, None);
-        fs_err::write(home.path().join(".docker/config.json"), "{").unwrap();
-        assert!(find(&settings, "ubuntu").await.is_err());
+        let docker = home.path().join(".docker/config.json");
+        write(&docker, &json!({ "credsStore": "", "auths": { "x.example": { "username": "cy", "password": "5" } } }));
+        assert_eq!(found(&settings, "x.example/x").await, Some(("cy".to_owned(), "5".to_owned())));
+        assert_eq!(found(&settings, "r.example/x").await, None);
+        fs_err::write(&docker, "\n").unwrap();
+        assert_eq!(found(&settings, "r.example/x").await, None);
+        fs_err::write(&docker, "{").unwrap();
+        assert!(find(&settings, "r.example/x").await.is_err());
+        assert_eq!(found(&settings, "q.example/x").await, Some(("all".to_owned(), "3".to_owned())));
     }
 
     #[tokio::test]

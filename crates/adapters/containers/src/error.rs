@@ -56,9 +56,19 @@ pub enum ContainerError {
     NoGpus(String),
 }
 
+/// Most of the usual sockets do not exist on a machine, so those are only named.
 fn reasons(tried: &[ContainerError]) -> String {
-    let reasons = tried.iter().map(|error| format!("; {}", muster_stdx::chain(error)));
-    reasons.collect()
+    let (mut reasons, mut missing) = (String::new(), Vec::new());
+    for error in tried {
+        match error.unreachable_hosts().first() {
+            Some((host, Some(io::ErrorKind::NotFound))) if host.starts_with("unix://") => missing.push(*host),
+            _ => reasons.extend(["; ", &muster_stdx::chain(error)]),
+        }
+    }
+    if !missing.is_empty() {
+        reasons.extend(["; there is no socket ", &missing.join(", ")]);
+    }
+    reasons
 }
 
 impl ContainerError {
@@ -71,15 +81,13 @@ impl ContainerError {
         }
     }
 
-    /// Whether this user has no permission to use the engine.
-    pub fn is_forbidden(&self) -> bool {
+    /// The addresses that did not answer, each with the error of the operating system if there is one.
+    pub fn unreachable_hosts(&self) -> Vec<(&str, Option<io::ErrorKind>)> {
         match self {
-            Self::NoEngine { tried } => tried.iter().any(Self::is_forbidden),
-            Self::Unreachable { source, .. } => {
-                let error = source.downcast_ref::<io::Error>();
-                error.is_some_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
-            }
-            _ => false,
+            Self::NoEngine { tried } => tried.iter().flat_map(Self::unreachable_hosts).collect(),
+            Self::Pull { source, .. } => source.unreachable_hosts(),
+            Self::Unreachable { host, source } => vec![(host, source.downcast_ref::<io::Error>().map(io::Error::kind))],
+            _ => Vec::new(),
         }
     }
 

@@ -3,7 +3,6 @@
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,12 +14,12 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
-use tokio::process::Command;
 use tokio_rustls::TlsConnector;
 
 use crate::error::ContainerError;
 use crate::podman;
 use crate::settings::{Config, Settings, read};
+use crate::ssh::SshHost;
 
 const PORT: u16 = 2375;
 const PORT_TLS: u16 = 2376;
@@ -39,26 +38,6 @@ pub enum Host {
         certificates: Option<PathBuf>,
     },
     Ssh(SshHost),
-}
-
-/// A remote machine whose engine is reached through `ssh` and the command `docker` or `podman` there.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SshHost {
-    pub user: Option<String>,
-    pub name: String,
-    pub port: Option<u16>,
-    /// The key file; `None`: chosen by the settings of `ssh`.
-    pub identity: Option<PathBuf>,
-    /// The engine's socket on the remote machine; `None`: the program's default.
-    pub socket: Option<String>,
-    pub program: Program,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Program {
-    Docker,
-    Podman,
 }
 
 #[derive(Default, Deserialize)]
@@ -113,8 +92,9 @@ impl Host {
     /// The configured host: from `DOCKER_HOST`, else `DOCKER_CONTEXT`, else Podman's variables, else `docker context use`.
     fn named(settings: &Settings) -> Result<Option<Self>, ContainerError> {
         if let Some(address) = settings.get("DOCKER_HOST") {
+            let variables = ["DOCKER_TLS_VERIFY", "DOCKER_TLS", "DOCKER_CERT_PATH"];
             let wants_tls =
-                ["DOCKER_TLS_VERIFY", "DOCKER_TLS", "DOCKER_CERT_PATH"].iter().any(|name| settings.get(name).is_some());
+                address.starts_with("https://") || variables.iter().any(|name| settings.get(name).is_some());
             let certificates = settings.path("DOCKER_CERT_PATH").or_else(|| settings.docker());
             return Self::parse(address, certificates.filter(|_| wants_tls)).map(Some);
         }
@@ -137,7 +117,8 @@ impl Host {
 
     /// The machine's sockets first, then the user's.
     fn usual(settings: &Settings) -> Vec<Self> {
-        let machine = ["/run/docker.sock", "/var/run/docker.sock", "/run/podman/podman.sock"].map(PathBuf::from);
+        let docker = if Path::new("/var/run").is_symlink() { "/run/docker.sock" } else { "/var/run/docker.sock" };
+        let machine = [docker, "/run/podman/podman.sock"].map(PathBuf::from);
         let own = settings
             .path("XDG_RUNTIME_DIR")
             .map(|folder| ["docker.sock", "podman/podman.sock"].map(|name| folder.join(name)));
@@ -172,11 +153,25 @@ impl Host {
         let name = host.trim_start_matches('[').trim_end_matches(']').to_owned();
         match uri.scheme_str() {
             Some("tcp" | "http" | "https") => {
+                // The address is stored, and later commands may run in another folder.
+                let certificates = certificates.map(|folder| std::path::absolute(&folder).unwrap_or(folder));
                 let port = uri.port_u16().unwrap_or(if certificates.is_some() { PORT_TLS } else { PORT });
                 Ok(Self::Tcp { name, port, certificates })
             }
             Some("ssh") => SshHost::of(&uri, name).map(Self::Ssh).ok_or_else(unknown),
             _ => Err(unknown()),
+        }
+    }
+
+    /// Whether both have the same address, whatever their credentials are.
+    pub fn is_same_engine(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Unix(own), Self::Unix(other)) => {
+                own == other
+                    || fs_err::canonicalize(own)
+                        .is_ok_and(|own| fs_err::canonicalize(other).is_ok_and(|other| own == other))
+            }
+            _ => self.to_string() == other.to_string(),
         }
     }
 
@@ -201,59 +196,8 @@ impl Host {
                 let name = ServerName::try_from(name.clone()).map_err(io::Error::other)?;
                 Ok(Box::new(connector.connect(name, stream).await?))
             }
-            Self::Ssh(ssh_host) => {
-                // It exits when its files are closed; its errors go to the log of this process.
-                let mut ssh = Command::new("ssh");
-                let mut child = ssh.args(ssh_host.arguments()).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-                let (Some(output), Some(input)) = (child.stdout.take(), child.stdin.take()) else {
-                    return Err(io::ErrorKind::BrokenPipe.into());
-                };
-                Ok(Box::new(tokio::io::join(output, input)))
-            }
+            Self::Ssh(host) => Ok(Box::new(host.connect().await?)),
         }
-    }
-}
-
-impl SshHost {
-    /// `None` if the address contains a password, because arguments are visible to all users.
-    fn of(uri: &Uri, name: String) -> Option<Self> {
-        let user = uri.authority().and_then(|authority| authority.as_str().rsplit_once('@')).map(|(user, _)| user);
-        if user.is_some_and(|user| user.contains(':')) {
-            return None;
-        }
-        let socket = Some(uri.path().to_owned()).filter(|path| !matches!(path.as_str(), "" | "/"));
-        // The path becomes part of a command for the remote shell.
-        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/._-".contains(&byte);
-        if socket.as_ref().is_some_and(|path| !path.bytes().all(is_plain)) {
-            return None;
-        }
-        let user = user.map(str::to_owned);
-        Some(Self { user, name, port: uri.port_u16(), identity: None, socket, program: Program::Docker })
-    }
-
-    /// The arguments of `ssh`: the same as in Docker's own command, but without asking for a password.
-    pub(crate) fn arguments(&self) -> Vec<String> {
-        let mut arguments = ["-T", "-o", "BatchMode=yes", "-o", "ConnectTimeout=30"].map(str::to_owned).to_vec();
-        let mut add = |words: &[&str]| arguments.extend(words.iter().map(|word| (*word).to_owned()));
-        if let Some(user) = &self.user {
-            add(&["-l", user]);
-        }
-        if let Some(port) = self.port {
-            add(&["-p", &port.to_string()]);
-        }
-        if let Some(identity) = self.identity.as_ref().filter(|identity| !identity.as_os_str().is_empty()) {
-            add(&["-i", &identity.display().to_string()]);
-        }
-        let (program, option) = match self.program {
-            Program::Docker => ("docker", "--host"),
-            Program::Podman => ("podman", "--url"),
-        };
-        add(&["--", &self.name, program]);
-        if let Some(socket) = &self.socket {
-            add(&[option, &format!("unix://{socket}")]);
-        }
-        add(&["system", "dial-stdio"]);
-        arguments
     }
 }
 
@@ -328,6 +272,10 @@ mod tests {
         let host = ("DOCKER_HOST", "tcp://[fd00::7]:2400");
         assert_eq!(named(&[lab, host]).unwrap(), Some(tcp("fd00::7", 2400, None)));
         assert_eq!(named(&[host, ("DOCKER_TLS_VERIFY", "1")]).unwrap(), Some(tcp("fd00::7", 2400, Some(docker))));
+        let relative = [("DOCKER_HOST", "https://lab.example"), ("DOCKER_CERT_PATH", "certs")];
+        let certificates = std::env::current_dir().unwrap().join("certs");
+        assert_eq!(named(&relative).unwrap(), Some(tcp("lab.example", 2376, Some(certificates))));
+        assert_eq!(named(&relative[..1]).unwrap(), Some(tcp("lab.example", 2376, Some(home.path().join(".docker")))));
         let unix = [("DOCKER_HOST", "unix:///run/user/7/docker.sock")];
         assert_eq!(named(&unix).unwrap(), Some(Host::Unix("/run/user/7/docker.sock".into())));
         let two_slashes = [("DOCKER_HOST", "unix://var/run/docker.sock")];

@@ -13,9 +13,11 @@ mod images;
 mod podman;
 mod requests;
 mod settings;
+mod ssh;
 
 pub use client::{Call, Engine};
 pub use error::ContainerError;
 pub use frames::Frames;
-pub use host::{Host, Program, SshHost};
+pub use host::Host;
 pub use settings::Settings;
+pub use ssh::{Program, SshHost};

@@ -6,8 +6,9 @@ use std::path::PathBuf;
 use serde::Deserialize;
 
 use crate::error::ContainerError;
-use crate::host::{Host, Program};
+use crate::host::Host;
 use crate::settings::{Settings, read};
+use crate::ssh::{Program, SshHost};
 
 /// The file that `podman system connection add` writes, since Podman 5.
 #[derive(Default, Deserialize)]
@@ -68,7 +69,7 @@ fn host(destination: &Destination) -> Result<Host, ContainerError> {
     let host = Host::parse(&destination.uri, None)?;
     Ok(match host {
         Host::Ssh(ssh) => {
-            Host::Ssh(crate::SshHost { program: Program::Podman, identity: destination.identity.clone(), ..ssh })
+            Host::Ssh(SshHost { program: Program::Podman, identity: destination.identity.clone(), ..ssh })
         }
         host => host,
     })

@@ -24,7 +24,10 @@ pub(crate) struct Config {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Entry {
+    /// `USER:PASSWORD` in Base64; without it, the next two apply.
     pub(crate) auth: Option<String>,
+    pub(crate) username: Option<String>,
+    pub(crate) password: Option<String>,
     #[serde(rename = "identitytoken")]
     pub(crate) identity_token: Option<String>,
 }
@@ -70,10 +73,13 @@ impl Settings {
 
     /// The files written by `docker login`, and then those by `podman login` (containers-auth.json(5)).
     pub(crate) fn credentials(&self) -> Vec<PathBuf> {
+        // As under `sudo`, which removes the variable.
+        let without_runtime = || PathBuf::from(format!("/run/containers/{}", nix::unistd::geteuid()));
+        let runtime = self.path("XDG_RUNTIME_DIR").map_or_else(without_runtime, |folder| folder.join("containers"));
         let places = [
             self.docker().map(|folder| folder.join("config.json")),
             self.path("REGISTRY_AUTH_FILE"),
-            self.path("XDG_RUNTIME_DIR").map(|folder| folder.join("containers/auth.json")),
+            Some(runtime.join("auth.json")),
             self.own().map(|folder| folder.join("containers/auth.json")),
         ];
         places.into_iter().flatten().collect()
@@ -87,6 +93,7 @@ pub(crate) fn read<T: Default + for<'a> Deserialize<'a>>(path: &Path) -> Result<
     match fs_err::read(path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(T::default()),
         Err(error) => Err(failed(error.into())),
+        Ok(text) if text.trim_ascii().is_empty() => Ok(T::default()),
         Ok(text) => serde_json::from_slice(&text).map_err(|error| failed(error.into())),
     }
 }

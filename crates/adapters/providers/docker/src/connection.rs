@@ -31,10 +31,18 @@ impl Connection {
         let Some(remembered) = &self.scope.engine else {
             return Engine::locate(self.variables.clone()).await.map_err(failed(operation));
         };
-        if self.is_named {
-            self.check_same(remembered, operation)?;
-        }
-        let engine = Engine::at(remembered.clone(), self.variables.clone()).await;
+        let named = Host::candidates(&self.variables).ok().and_then(|hosts| hosts.into_iter().next());
+        let host = match named {
+            // The certificates may have been moved.
+            Some(named @ Host::Tcp { certificates: Some(_), .. }) if named.is_same_engine(remembered) => named,
+            Some(named) if self.is_named && !named.is_same_engine(remembered) => {
+                let message = format!("the cluster's containers are on {remembered}, but the file now names {named}");
+                let hint = "use the old address, or remove the cluster with `muster down` first";
+                return Err(ProviderError::permanent(operation, message).hint(hint));
+            }
+            _ => remembered.clone(),
+        };
+        let engine = Engine::at(host, self.variables.clone()).await;
         engine.map_err(|error| failed(operation)(ContainerError::NoEngine { tried: vec![error] }))
     }
 
@@ -45,23 +53,10 @@ impl Connection {
         }
         let wanted = Host::candidates(&with_block(self.variables.clone(), settings)).map_err(failed("create"))?;
         match wanted.first() {
-            Some(wanted) if wanted != engine.host() => {
+            Some(wanted) if !wanted.is_same_engine(engine.host()) => {
                 let message = format!("the group's engine is {wanted}, but the cluster's engine is {}", engine.host());
                 let hint = "name one engine for all groups: `docker: { host: … }` at the top of the file";
                 Err(ProviderError::permanent("create", message).hint(hint))
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Rejects another engine: existing containers cannot move.
-    fn check_same(&self, remembered: &Host, operation: &'static str) -> Result<(), ProviderError> {
-        let wanted = Host::candidates(&self.variables).map_err(failed(operation))?;
-        match wanted.first() {
-            Some(wanted) if wanted != remembered => {
-                let message = format!("the cluster's containers are on {remembered}, but the file now names {wanted}");
-                let hint = "use the old address, or remove the cluster with `muster down` first";
-                Err(ProviderError::permanent(operation, message).hint(hint))
             }
             _ => Ok(()),
         }

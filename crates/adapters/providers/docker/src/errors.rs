@@ -48,14 +48,17 @@ fn status(error: &ContainerError) -> Status {
 fn hint(error: &ContainerError) -> String {
     let said = muster_stdx::chain(error);
     let about = |words: &[&str]| words.iter().any(|word| said.contains(word));
-    let hint = if error.is_forbidden() {
-        "add yourself to the engine's group, then log in again: `sudo usermod -aG docker $USER`"
-    } else if error.is_unreachable() {
-        "start it (`sudo systemctl start docker`), install it (`sudo apt-get install docker.io`), or name another one by \
-         DOCKER_HOST or `docker: { host: … }`"
+    let hint = if error.is_unreachable() {
+        connection_hint(error)
     } else if about(&["toomanyrequests"]) {
         "the registry limits pulls: run `docker login`, or wait some hours"
-    } else if about(&["unauthorized", "authentication required", "access denied", "requested access"]) {
+    } else if about(&[
+        "unauthorized",
+        "authentication required",
+        "access denied",
+        "requested access",
+        "auth credentials",
+    ]) {
         "log in to its registry: `docker login REGISTRY`"
     } else if about(&["port is already allocated", "address already in use"]) {
         "choose another port of the engine's machine: `docker: { ports: … }`"
@@ -65,6 +68,28 @@ fn hint(error: &ContainerError) -> String {
         ""
     };
     hint.to_owned()
+}
+
+fn connection_hint(error: &ContainerError) -> &'static str {
+    let hosts = error.unreachable_hosts();
+    let forbidden = hosts.iter().find(|(_, kind)| *kind == Some(io::ErrorKind::PermissionDenied));
+    match forbidden.or(hosts.first()).map_or("", |(host, _)| host) {
+        host if host.starts_with("ssh://") => {
+            "`ssh` must log in there without a question, and the user must be able to run `docker version` or `podman version`"
+        }
+        host if host.starts_with("tcp://") => {
+            "check that the engine listens there; for TLS, set DOCKER_CERT_PATH to the folder with ca.pem, cert.pem and key.pem"
+        }
+        // Podman has no group: each user runs a service of their own.
+        host if host.contains("podman") => "start Podman's service: `systemctl --user start podman.socket`",
+        _ if forbidden.is_some() => {
+            "add yourself to the engine's group, then log in again: `sudo usermod -aG docker $USER`"
+        }
+        _ => {
+            "start it (`sudo systemctl start docker`, or `systemctl --user start podman.socket`), install it (`sudo apt-get \
+             install docker.io`), or name another one by DOCKER_HOST or `docker: { host: … }`"
+        }
+    }
 }
 
 #[cfg(test)]
@@ -83,5 +108,15 @@ mod tests {
         let closed = ContainerError::NoEngine { tried: vec![unreachable(io::ErrorKind::PermissionDenied)] };
         let closed = failed("create")(closed);
         assert!(closed.hint.contains("usermod") && closed.message.contains("unix:///x"), "{closed:?}");
+    }
+
+    #[test]
+    fn users_of_podman_are_not_sent_to_docker_s_group() {
+        let source = io::Error::from(io::ErrorKind::PermissionDenied).into();
+        let podman = ContainerError::Unreachable { host: "unix:///run/podman/podman.sock".to_owned(), source };
+        let tried = vec![unreachable(io::ErrorKind::NotFound), podman];
+        let closed = failed("create")(ContainerError::NoEngine { tried });
+        assert!(closed.hint.starts_with("start Podman's service"), "{closed:?}");
+        assert!(closed.message.ends_with("; there is no socket unix:///x"), "{closed:?}");
     }
 }
