@@ -68,6 +68,8 @@ pub(crate) struct Origin {
     /// Index in the infrastructure's list of nodes.
     pub(crate) node: usize,
     pub(crate) ways: Vec<Implementation>,
+    /// Whether its provider is `docker`.
+    pub(crate) is_container: bool,
 }
 
 /// The definition of one instance.
@@ -75,6 +77,7 @@ pub(crate) struct InstanceDefinition<'a> {
     /// Index in the infrastructure's list of nodes.
     pub(crate) node: usize,
     pub(crate) implementation: &'a Implementation,
+    pub(crate) is_container: bool,
 }
 
 impl OccopusParts {
@@ -91,6 +94,10 @@ impl OccopusParts {
     pub(crate) fn way(&self, node: &NodeValue) -> Option<InstanceDefinition<'_>> {
         let origin = self.origins.get(&node.group)?;
         let at = node.name.index().unwrap_or(1).saturating_sub(1) as usize % origin.ways.len();
-        Some(InstanceDefinition { node: origin.node, implementation: &origin.ways[at] })
+        Some(InstanceDefinition {
+            node: origin.node,
+            implementation: &origin.ways[at],
+            is_container: origin.is_container,
+        })
     }
 }

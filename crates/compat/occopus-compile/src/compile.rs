@@ -92,7 +92,8 @@ fn infrastructure(source: &Source, options: &Options<'_>, occopus: Occopus<'_>) 
         builder.diagnostics.extend(ways.iter().flat_map(|way| refuse::unsupported(&group.name, machines, way)));
         builder.diagnostics.extend(ways.iter().filter_map(|way| clouds.add(provider, &way.resource)));
         engine = engine.or_else(|| ways.iter().find_map(|way| engine_of(way, provider)));
-        origins.insert(group.name.clone(), Origin { node: origin.node, ways });
+        let is_container = provider == Plugin::Docker.name();
+        origins.insert(group.name.clone(), Origin { node: origin.node, ways, is_container });
         builder.place(group, provider, &variants);
     }
     builder.diagnostics.extend(refuse::mappings(&infrastructure));

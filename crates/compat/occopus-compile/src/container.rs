@@ -1,6 +1,7 @@
-//! Runs nodes that Occopus would create as containers on machines: starts their command with its environment, and monitors it.
+//! Runs nodes that Occopus would create as containers: starts their command with its environment, and monitors it.
 //!
-//! The container's image is not used, so everything that the command needs must be on the machine. See `docs/decisions/0010`.
+//! Providers other than `docker` do not use the container's image, so everything that the command needs must be on the machine.
+//! See `docs/decisions/0010`.
 
 use std::fmt::Write as _;
 
@@ -16,6 +17,7 @@ pub(crate) struct Given<'a> {
     pub(crate) node: &'a str,
     pub(crate) group: &'a GroupName,
     pub(crate) way: &'a Implementation,
+    pub(crate) is_container: bool,
 }
 
 const FOLDER: &str = "/etc/muster/container";
@@ -25,6 +27,9 @@ pub(crate) const CHECK_COMMAND: [&str; 1] = ["/etc/muster/container/check"];
 
 /// Set in the environment of every container.
 const PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+
+/// The provider `docker` has this in every container. It works like `env`, with the settings of the image.
+const AS_IMAGE: &str = "exec /run/muster/bin/muster container run";
 
 /// Stops the previous command as Docker stops a container: with SIGTERM, and after ten seconds with SIGKILL.
 const START: &str = r#"#!/bin/sh
@@ -113,8 +118,12 @@ fn run(given: &Given<'_>, out: &mut Vec<Diagnostic>) -> Option<String> {
         return None;
     };
     let words = words(command, out)?;
-    let mut text = String::from("#!/bin/sh\n# What the container would run.\ncd /\nexec env -i");
-    let own = [PATH.to_owned(), "HOME=/root".to_owned(), format!("HOSTNAME={}", given.node)];
+    let (start, own) = if given.is_container {
+        (AS_IMAGE, Vec::new())
+    } else {
+        ("cd /\nexec env -i", vec![PATH.to_owned(), "HOME=/root".to_owned(), format!("HOSTNAME={}", given.node)])
+    };
+    let mut text = format!("#!/bin/sh\n# What the container would run.\n{start}");
     for entry in own.iter().map(String::as_str).chain(environment(given.env, out)) {
         write!(text, " {}", quote(entry)).expect("writing to a String never fails");
     }

@@ -62,7 +62,7 @@ fn alike(one: &Implementation, other: &Implementation) -> bool {
 fn carry(group: &ImportedGroup<'_>, node: &str, context: &Context) -> Carried {
     // Mistakes were already reported when the infrastructure was compiled.
     let mut out = Vec::new();
-    let kind = Kind { group: &group.name, way: group.implementation };
+    let kind = Kind { group: &group.name, way: group.implementation, is_container: false };
     let mut config = config(context, node, kind, &mut out);
     if matches!(context, Context::Text { cloud_config: None, .. }) {
         without_mark(&mut config);

@@ -23,7 +23,7 @@ impl NodeRenderer for OccopusParts {
 
     fn render(&self, request: &NodeRequest<'_>) -> Result<NodeConfig, RenderFault> {
         let node = request.node;
-        let Some(InstanceDefinition { node: at, implementation: way }) = self.way(node) else {
+        let Some(InstanceDefinition { node: at, implementation: way, is_container }) = self.way(node) else {
             return Err(RenderFault::Bad(Vec::new()));
         };
         let node_id = self.node_id(&node.name);
@@ -43,7 +43,7 @@ impl NodeRenderer for OccopusParts {
             return Err(RenderFault::Waiting(missing));
         }
         let mut found = faults.found;
-        let kind = Kind { group: &node.group, way };
+        let kind = Kind { group: &node.group, way, is_container };
         let config = resolved.zip(health).map(|(resolved, health)| {
             let config = node_config(kind, &node.name, resolved, &mut found);
             NodeConfig { outside: Some(outside(health, &mut found)), ..config }
@@ -87,6 +87,8 @@ impl Faults {
 pub(crate) struct Kind<'a> {
     pub(crate) group: &'a GroupName,
     pub(crate) way: &'a Implementation,
+    /// Whether its machines are containers of its image.
+    pub(crate) is_container: bool,
 }
 
 /// Maps lines of a template's output to their position in the user's file.
@@ -131,7 +133,7 @@ impl<'a> Places<'a> {
 /// The configuration of a node without the checks that run on the owner's machine.
 fn node_config(kind: Kind<'_>, name: &NodeName, resolved: Resolved, out: &mut Vec<Diagnostic>) -> NodeConfig {
     let Resolved { context, mut warnings, commands, .. } = resolved;
-    let Kind { group, way } = kind;
+    let Kind { group, way, is_container } = kind;
     out.append(&mut warnings);
     out.extend(commands.iter().map(|command| run_here(command, way)));
     let name = name.as_str();
@@ -139,7 +141,7 @@ fn node_config(kind: Kind<'_>, name: &NodeName, resolved: Resolved, out: &mut Ve
     let mut config = config(&context, name, kind, out);
     let user_data = match &context {
         Context::Container { env, command } => {
-            let given = container::Given { env, command: command.as_ref(), node: name, group, way };
+            let given = container::Given { env, command: command.as_ref(), node: name, group, way, is_container };
             checks.extend(container::check(&given));
             Some(container::shown(&given))
         }
@@ -158,12 +160,12 @@ fn run_here(command: &str, way: &Implementation) -> Diagnostic {
 
 /// The cloud-config for an agent, which replaces the user-data that Occopus gives the machine.
 pub(crate) fn config(context: &Context, node: &str, kind: Kind<'_>, out: &mut Vec<Diagnostic>) -> Tree {
-    let Kind { group, way } = kind;
+    let Kind { group, way, is_container } = kind;
     match context {
         Context::CloudConfig(tree) | Context::Text { cloud_config: Some(tree), .. } => keep_going(tree.clone()),
         Context::Text { text, cloud_config: None } => keep_going(user_data::config(text, kind, out)),
         Context::Container { env, command } => {
-            container::config(&container::Given { env, command: command.as_ref(), node, group, way }, out)
+            container::config(&container::Given { env, command: command.as_ref(), node, group, way, is_container }, out)
         }
         Context::Nothing => Tree { node: Node::Map(Vec::new()), span: way.span },
     }

@@ -25,7 +25,7 @@ const MERGING: [&str; 2] = ["merge_how", "merge_type"];
 
 /// Converts user-data into a cloud-config for an agent. Parts that only cloud-init supports are errors.
 pub(crate) fn config(text: &str, kind: Kind<'_>, out: &mut Vec<Diagnostic>) -> Tree {
-    let Kind { group, way } = kind;
+    let Kind { group, way, .. } = kind;
     let span = way.span;
     let nothing = || Tree { node: Node::Map(Vec::new()), span };
     let parts = match user_data_parts(text) {
@@ -76,7 +76,7 @@ fn refused(group: &GroupName, error: &PartsError) -> Diagnostic {
 /// Merges several cloud-configs. A key replaces that of an earlier part, unless the part says how to merge: then lists are
 /// appended and mappings merged.
 fn joined(config: Tree, part: &Part, kind: Kind<'_>, out: &mut Vec<Diagnostic>) -> Tree {
-    let Kind { group, way } = kind;
+    let Kind { group, way, .. } = kind;
     let mut sources = SourceMap::default();
     let (tree, found) = muster_doc::parse(&mut sources, &part.name, &part.text);
     let wrong = found.iter().find(|found| found.is_error()).map(|found| found.message.clone());

@@ -1,5 +1,6 @@
 //! Runs inside a container: as its first process, as its agent, and as the end of connections from its owner.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, Shutdown, SocketAddr, TcpStream};
@@ -17,6 +18,7 @@ use muster_types::ByteSize;
 use nix::mount::{MntFlags, MsFlags, umount2};
 use serde::{Deserialize, Serialize};
 
+use crate::image_command::ImageCommand;
 use crate::ping::ping;
 use crate::program::PROGRAM;
 use crate::settings::Init;
@@ -35,7 +37,8 @@ const LAST_WORDS: Duration = Duration::from_mins(1);
 /// `/run` is empty at each start of a container.
 const FOLDER: &str = "/run/muster";
 const START: &str = "/run/muster/start.json";
-const SYSTEMD: [&str; 2] = ["/usr/lib/systemd/systemd", "/lib/systemd/systemd"];
+/// The paths of systemd with and without a merged `/usr`.
+pub(crate) const SYSTEMD: [&str; 2] = ["/usr/lib/systemd/systemd", "/lib/systemd/systemd"];
 const UNITS: &str = "/run/systemd/system";
 /// The value of the variable `container`, by which programs recognise a container of Docker.
 const CONTAINER: &str = "docker";
@@ -50,6 +53,11 @@ pub(crate) struct Start {
     pub(crate) init: Init,
     pub(crate) memory_bytes: Option<u64>,
     pub(crate) cpus: Option<f64>,
+    #[serde(default)]
+    pub(crate) command: ImageCommand,
+    /// What the engine has given the first process.
+    #[serde(default)]
+    pub(crate) environment: BTreeMap<String, String>,
     /// Changes with every start.
     #[serde(default)]
     pub(crate) boot_id: String,
@@ -75,6 +83,10 @@ pub fn run(words: &[String], mut agent: impl FnMut(ContainerStart) -> i32) -> io
         ["init", start] => begin(start).and_then(|()| become_init()).map(|never| match never {}),
         ["init"] => first_process(&mut agent),
         ["agent"] => Ok(agent(read()?.into())),
+        ["run", words @ ..] => {
+            let Start { command, environment, .. } = read()?;
+            command.exec(&environment, words).map(|never| match never {})
+        }
         [DIAL, address] => dial(address.parse().map_err(io::Error::other)?).map(|()| 0),
         [PING, address] => answer(address.parse().map_err(io::Error::other)?).map(|()| 0),
         _ => Err(io::Error::other("this command only works in containers that muster has created")),
@@ -96,7 +108,9 @@ fn begin(start: &str) -> io::Result<()> {
             fs_err::set_permissions(folder, std::fs::Permissions::from_mode(mode))?;
         }
     }
-    write(&serde_json::from_str(start).map_err(io::Error::other)?)
+    let variables = std::env::vars_os();
+    let variables = variables.filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+    write(&Start { environment: variables.collect(), ..serde_json::from_str(start).map_err(io::Error::other)? })
 }
 
 fn write(start: &Start) -> io::Result<()> {

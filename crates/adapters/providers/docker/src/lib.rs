@@ -12,6 +12,8 @@ mod dialer;
 mod errors;
 mod events;
 mod factory;
+mod image_command;
+mod images;
 mod inside;
 mod machine;
 mod network;

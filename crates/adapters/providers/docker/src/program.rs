@@ -12,6 +12,7 @@ use tokio::sync::Mutex;
 
 use crate::machine::SCOPE;
 use crate::scope::{Scope, short_hash};
+use crate::volumes;
 
 /// The mount point of the volume in containers.
 pub(crate) const FOLDER: &str = "/run/muster/bin";
@@ -22,8 +23,8 @@ const COMPLETE: &str = "complete";
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct Created {
-    pub(crate) id: String,
+struct Created {
+    id: String,
 }
 
 pub(crate) struct Program {
@@ -40,6 +41,7 @@ impl Program {
     pub(crate) async fn ensure(&self, engine: &Engine, scope: &Scope, image: &str) -> Result<(), ContainerError> {
         let mut is_copied = self.is_copied.lock().await;
         if !*is_copied {
+            volumes::ensure(engine, scope, &scope.shared_name()).await?;
             let mount = json!({ "Type": "volume", "Source": scope.shared_name(), "Target": FOLDER });
             let helper = helper(engine, scope, &Helper { image, purpose: "program", mounts: json!([mount]) }).await?;
             let copied = self.copy(engine, &helper).await;
@@ -82,7 +84,6 @@ pub(crate) struct Helper<'a> {
 pub(crate) async fn helper(engine: &Engine, scope: &Scope, wanted: &Helper<'_>) -> Result<String, ContainerError> {
     let Helper { image, purpose, mounts } = wanted;
     let name = format!("{}-{purpose}", scope.shared_name());
-    engine.remove(&name).await?;
     let document = json!({
         "Image": image,
         "Entrypoint": [PROGRAM],
@@ -91,7 +92,13 @@ pub(crate) async fn helper(engine: &Engine, scope: &Scope, wanted: &Helper<'_>) 
     });
     let call =
         Call::post("make a container", format!("/containers/create?name={}", percent_encode(&name))).json(&document);
-    Ok(engine.ask::<Created>(call).await?.id)
+    match engine.ask::<Created>(call.clone()).await {
+        Err(error) if error.is_taken() => {
+            engine.remove(&name).await?;
+            Ok(engine.ask::<Created>(call).await?.id)
+        }
+        created => Ok(created?.id),
+    }
 }
 
 /// An id that differs for each build of the program.

@@ -11,15 +11,16 @@ use muster_provider::{
     Provider, ProviderError, Repair, Tags,
 };
 use muster_stdx::{Backoff, percent_encode};
-use muster_types::MachineId;
+use muster_types::{ClientToken, MachineId};
 use serde_json::json;
 use tokio::sync::Mutex;
 
 use crate::addresses::Addresses;
 use crate::connection::Connection;
-use crate::creation::Images;
+use crate::creation::Progress;
 use crate::dialer::NetworkDialer;
 use crate::errors::{failed, failed_for};
+use crate::images::Images;
 use crate::machine::{INIT, Listed, MACHINE, NAME, SCOPE, find, list};
 use crate::network::{self, Network};
 use crate::program::Program;
@@ -44,6 +45,7 @@ pub(crate) struct Docker {
     pub(crate) settings: Settings,
     pub(crate) program: Program,
     pub(crate) images: Images,
+    pub(crate) progress: Progress,
     pub(crate) addresses: Addresses,
     /// Set once the network is known to exist.
     pub(crate) network: Mutex<Option<Network>>,
@@ -59,6 +61,7 @@ impl Docker {
             settings,
             program: Program::new(program),
             images: Images::default(),
+            progress: Progress::default(),
             addresses: Addresses::default(),
             network: Mutex::default(),
         }
@@ -130,6 +133,10 @@ impl Provider for Docker {
 
     async fn preflight_report(&self, wanted: &[MachineBatch]) -> Result<Vec<Finding>, ProviderError> {
         preflight::check(self.connection.engine("look at the engine").await?, wanted).await
+    }
+
+    fn creating(&self, token: &ClientToken) -> Option<String> {
+        Some(self.progress.of(token))
     }
 
     async fn create(&self, request: &MachineRequest) -> Result<Machine, ProviderError> {

@@ -7,7 +7,7 @@ use muster_provider::{MachineRequest, ProviderError};
 use muster_types::MachineId;
 use serde_json::{Value, json};
 
-use crate::debian;
+use crate::images::Image;
 use crate::inside::Start;
 use crate::machine::{ADDRESS, FOLDER, INIT, MACHINE, NAME, SCOPE, TOKEN};
 use crate::program;
@@ -29,18 +29,8 @@ pub(crate) struct Order<'a> {
     pub(crate) id: &'a MachineId,
     pub(crate) request: &'a MachineRequest,
     pub(crate) settings: &'a Settings,
-    pub(crate) image: &'a str,
-    pub(crate) init: Init,
+    pub(crate) image: &'a Image,
     pub(crate) address: Ipv4Addr,
-}
-
-/// The image's name at the engine.
-pub(crate) fn image<'a>(request: &'a MachineRequest, settings: &'a Settings) -> &'a str {
-    let chosen = request.image.as_deref().or(settings.image.as_ref().map(|image| image.name.as_str()));
-    match chosen {
-        None | Some(debian::NAME) => debian::OFFICIAL,
-        Some(image) => image,
-    }
 }
 
 /// Rejects requests that no engine supports, before anything is created.
@@ -61,12 +51,15 @@ pub(crate) fn check(request: &MachineRequest) -> Result<(), ProviderError> {
 
 /// The body of the request.
 pub(crate) fn document(scope: &Scope, order: &Order<'_>) -> Value {
-    let Order { id, request, settings, image, init, address } = order;
+    let Order { id, request, settings, image, address } = order;
+    let init = image.init;
     let start = Start {
         user_data: request.user_data.expose().clone(),
-        init: *init,
+        init,
         memory_bytes: request.size.memory.map(|memory| memory.0),
         cpus: request.size.cpus,
+        command: image.command.clone(),
+        environment: BTreeMap::new(),
         boot_id: String::new(),
         rebooted_from_inside: false,
     };
@@ -80,11 +73,11 @@ pub(crate) fn document(scope: &Scope, order: &Order<'_>) -> Value {
         (NAME, request.name.to_string()),
         (TOKEN, request.token.to_string()),
         (ADDRESS, address.to_string()),
-        (INIT, if *init == Init::Systemd { "systemd" } else { "agent" }.to_owned()),
+        (INIT, if init == Init::Systemd { "systemd" } else { "agent" }.to_owned()),
     ]);
     let ports: BTreeMap<&str, Value> = settings.ports.iter().map(|port| (port.target.as_str(), json!({}))).collect();
     json!({
-        "Image": image,
+        "Image": image.name,
         "Hostname": request.name.as_str(),
         "User": "0",
         "WorkingDir": "/",
@@ -94,9 +87,9 @@ pub(crate) fn document(scope: &Scope, order: &Order<'_>) -> Value {
         "ExposedPorts": ports,
         // The agent runs the node's health checks.
         "Healthcheck": { "Test": ["NONE"] },
-        "StopSignal": if *init == Init::Systemd { STOP_SYSTEMD } else { "SIGTERM" },
+        "StopSignal": if init == Init::Systemd { STOP_SYSTEMD } else { "SIGTERM" },
         // systemd needs a console.
-        "Tty": *init == Init::Systemd,
+        "Tty": init == Init::Systemd,
         "HostConfig": host(scope, order),
         "NetworkingConfig": { "EndpointsConfig": { scope.shared_name(): endpoint(request.name.as_str(), *address) } },
     })
@@ -108,7 +101,7 @@ pub(crate) fn endpoint(name: &str, address: Ipv4Addr) -> Value {
 }
 
 fn host(scope: &Scope, order: &Order<'_>) -> Value {
-    let Order { request, settings, init, .. } = order;
+    let Order { request, settings, image, .. } = order;
     let mut mounts =
         vec![json!({ "Type": "volume", "Source": scope.shared_name(), "Target": program::FOLDER, "ReadOnly": true })];
     mounts.extend(
@@ -136,7 +129,7 @@ fn host(scope: &Scope, order: &Order<'_>) -> Value {
         "Privileged": settings.privileged,
         "CapAdd": CAPABILITIES,
     });
-    if *init == Init::Systemd {
+    if image.init == Init::Systemd {
         host["CapAdd"] = json!(CAPABILITIES.iter().chain(&CAPABILITIES_OF_SYSTEMD).collect::<Vec<_>>());
         host["SecurityOpt"] = json!(["seccomp=unconfined", "apparmor=unconfined"]);
         host["CgroupnsMode"] = json!("private");

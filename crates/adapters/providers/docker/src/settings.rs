@@ -13,7 +13,7 @@ use crate::network::Subnet;
 const FOREIGN: [&str; 3] = ["type", "name", "network_mode"];
 
 /// The first process of a container.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Init {
     /// A minimal init that only runs the agent.
