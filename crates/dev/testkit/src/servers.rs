@@ -39,7 +39,10 @@ ssl_options.keyfile = $CERTIFICATE/key.pem
 END
 exec /usr/lib/rabbitmq/lib/rabbitmq_server-*/sbin/rabbitmq-server"#;
 
-const DOCKER: &str = r#"exec dockerd --data-root "$HOME/data" --exec-root "$HOME/run" --pidfile "$HOME/pid" \
+const DOCKER: &str = r#"ip link set lo up
+test -z "$CERTIFICATE" || set -- --host "tcp://127.0.0.1:$PORT" --tlsverify \
+    --tlscacert "$CERTIFICATE/cert.pem" --tlscert "$CERTIFICATE/cert.pem" --tlskey "$CERTIFICATE/key.pem"
+exec dockerd "$@" --data-root "$HOME/data" --exec-root "$HOME/run" --pidfile "$HOME/pid" \
     --host "unix://$HOME/docker.sock" --storage-driver overlay2 --oom-score-adjust 0 --bridge none \
     --iptables=false --ip6tables=false --ip-forward=false --ip-masq=false \
     --exec-opt native.cgroupdriver=cgroupfs --cgroup-parent "/$CGROUP" --log-level warn"#;
@@ -83,6 +86,10 @@ impl Certificate {
     pub fn file(&self) -> PathBuf {
         self.0.path().join("cert.pem")
     }
+
+    pub fn key(&self) -> PathBuf {
+        self.0.path().join("key.pem")
+    }
 }
 
 impl Server {
@@ -101,7 +108,12 @@ impl Server {
 
     /// Docker, whose containers are in a network that only they can reach. It has one image, `ubuntu`, with a shell and the usual small programs.
     pub fn docker() -> Option<Self> {
-        let mut server = Self::new("dockerd", DOCKER)?;
+        Self::docker_with_tls(None)
+    }
+
+    /// With a certificate, it also listens on `port` in its network, for clients that have the same certificate.
+    pub fn docker_with_tls(certificate: Option<&Certificate>) -> Option<Self> {
+        let mut server = Self::new("dockerd", DOCKER)?.showing(certificate);
         let cgroup = format!("muster-test-{}", server.port);
         server.environment.push(("CGROUP", cgroup.clone()));
         server.cgroup = Some(cgroup);
@@ -119,6 +131,10 @@ impl Server {
         let server = server.started();
         server.import("ubuntu");
         Some(server)
+    }
+
+    pub fn port(&self) -> u16 {
+        self.port
     }
 
     /// Where the containers of an engine can be reached by their addresses.
@@ -167,7 +183,8 @@ impl Server {
         }
     }
 
-    fn socket(&self) -> PathBuf {
+    /// That of a container engine.
+    pub fn socket(&self) -> PathBuf {
         self.folder.path().join("docker.sock")
     }
 
@@ -224,7 +241,9 @@ impl Server {
             (text == answer.as_bytes()).then_some(())
         };
         match self.program {
-            _ if self.is_tls => TcpStream::connect((Ipv4Addr::LOCALHOST, self.port)).is_ok(),
+            "redis-server" | "rabbitmq-server" if self.is_tls => {
+                TcpStream::connect((Ipv4Addr::LOCALHOST, self.port)).is_ok()
+            }
             "redis-server" => ask(b"PING\r\n", "+PONG").is_some(),
             // It responds to the protocol header with a method on channel 0.
             "rabbitmq-server" => ask(b"AMQP\0\0\x09\x01", "\x01\0\0").is_some(),

@@ -79,8 +79,10 @@ const SOAKS: [Soak; 18] = [
     },
     Soak {
         name: "containers",
-        what: "Runs jobs of the Slurm example on Docker, from a Debian image without systemd, like the official one.",
-        work: Work::Tests(&["--workspace", "--test", "docker", "guide::slurm"]),
+        what: "Runs jobs of the Slurm example on Docker, from a Debian image without systemd, like the official one. Kills \
+               `up` and `down` (SIGKILL) during each request that changes something in Docker or Podman, and runs `up` or \
+               `down` again: no node may have two containers, and no container, network or volume may be left.",
+        work: Work::Tests(&["--workspace", "--test", "docker", "--", "guide::slurm", "kills::"]),
     },
     Soak {
         name: "ec2",

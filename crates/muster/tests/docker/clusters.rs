@@ -2,7 +2,7 @@
 
 use muster_testkit::{Output, Running, Sandbox};
 
-use crate::support::{Bench, Kind, bench};
+use crate::support::{Bench, Kind, archive, bench, block_on};
 
 const FILE: &str = "\
 cluster: boxes
@@ -43,8 +43,7 @@ fn a_cluster_of_containers_is_made_changed_and_removed_without_a_trace() {
         place.muster(&["node", "reboot", "web-1", "--yes"]).success();
         place.muster(&["scale", "web=3", "--yes"]).success();
         place.muster(&["down", "boxes", "--yes"]).success();
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        assert_eq!(runtime.block_on(bench.left("boxes")), Vec::<String>::new(), "{kind:?}");
+        assert_eq!(bench.left("boxes"), Vec::<String>::new(), "{kind:?}");
     }
 }
 
@@ -64,46 +63,35 @@ const DEFINITIONS: &str = "\
   - resource: { type: docker, endpoint: ENGINE, origin: local, image: ubuntu, tag: latest }
     contextualisation: { type: docker, env: [ PORT=8000 ], command: sh -c 'echo served >/srv.txt; exec sleep $PORT' }
 'node_def:client':
-  - resource: { type: docker, endpoint: ENGINE, origin: local, image: ubuntu, tag: latest }
+  - resource: { type: docker, endpoint: ENGINE, origin: local, image: client, tag: latest }
     contextualisation:
       type: docker
       env: [ \"WORD={{variables.word}}\", \"SERVER={{getip('server')}}\" ]
-      command: sh -c 'echo $WORD $SERVER >/heard.txt; exec sleep 1000'
+      command: -c 'echo $GREETING $WORD $(id -u):$(id -g) $HOME $SERVER >heard.txt; exec sleep 1000'
+";
+
+const CLIENT: &str = "\
+FROM ubuntu
+COPY passwd /etc/passwd
+ENV GREETING=hello WORD=world
+WORKDIR /dev/shm
+USER ana
+ENTRYPOINT [\"sh\"]
 ";
 
 #[test]
 fn node_definitions_of_occopus_with_containers_work_as_they_stand() {
     let Some(bench) = bench(Kind::Docker) else { return };
     let place = Sandbox::new(&bench.program);
+    let files =
+        archive(&[("Dockerfile", CLIENT.as_bytes()), ("passwd", b"root:x:0:0::/root:\nana:x:7:8::/home/ana:\n")]);
+    block_on(async { bench.engine().await.build("client", files).await }).unwrap();
     place.write("infra.yaml", INFRASTRUCTURE);
     place.write("nodes/node_definitions.yaml", &DEFINITIONS.replace("ENGINE", &bench.server.address()));
     // No variable names the engine: the definitions do.
     place.muster(&["up", "infra.yaml", "--yes"]).success();
-    let heard = place.muster(&["exec", "client-1", "--", "cat", "/heard.txt"]).success();
-    assert!(heard.stdout.starts_with("moon 10."), "{heard}");
+    let heard = place.muster(&["exec", "client-1", "--", "cat", "/dev/shm/heard.txt"]).success();
+    assert!(heard.stdout.starts_with("hello moon 7:8 /home/ana 10."), "{heard}");
     place.muster(&["down", "greeters", "--yes"]).success();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    assert_eq!(runtime.block_on(bench.left("greeters")), Vec::<String>::new());
-}
-
-/// The first word of each is what has been made when the command is killed.
-#[test]
-fn after_a_kill_at_any_step_up_goes_on_and_down_leaves_nothing() {
-    let Some(bench) = bench(Kind::Docker) else { return };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    for kill_at in ["muster-kills-", "-program", "kills-web-1-", "kills-web-2-"] {
-        let place = Sandbox::new(&bench.program);
-        place.write("kills.yaml", &FILE.replace("boxes", "kills"));
-        let mut command = place.command(&["up", "kills.yaml", "--yes"]);
-        command.env("DOCKER_HOST", bench.server.address());
-        let running = Running::start(command);
-        muster_testkit::wait_for(kill_at, std::time::Duration::from_mins(1), || {
-            let there = runtime.block_on(bench.left("kills"));
-            (there.iter().any(|name| name.contains(kill_at)) || !running.is_running()).then_some(())
-        });
-        running.kill();
-        muster(&place, &bench, &["up", "kills.yaml", "--yes"]).success();
-        muster(&place, &bench, &["down", "kills", "--yes"]).success();
-        assert_eq!(runtime.block_on(bench.left("kills")), Vec::<String>::new(), "killed at {kill_at}");
-    }
+    assert_eq!(bench.left("greeters"), Vec::<String>::new());
 }

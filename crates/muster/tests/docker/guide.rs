@@ -3,9 +3,9 @@
 use std::process::Command;
 use std::time::Duration;
 
-use muster_testkit::{Running, Sandbox, count, figure, guide};
+use muster_testkit::{Running, count, figure, guide};
 
-use crate::support::{Bench, Kind, own_bench};
+use crate::support::{Kind, own_bench};
 
 const LONG: Duration = Duration::from_mins(20);
 
@@ -23,10 +23,6 @@ echo 'deb [trusted=yes] file:/srv/packages ./' >root/etc/apt/sources.list
 printf '#!/bin/sh\nexit 101\n' >root/usr/sbin/policy-rc.d
 chmod +x root/usr/sbin/policy-rc.d"#;
 
-fn sandbox(bench: &Bench) -> Sandbox {
-    Sandbox::new(&bench.program).with_variable("DOCKER_HOST", bench.server.address())
-}
-
 #[test]
 fn every_command_of_the_guide_does_what_the_page_says() {
     let Some(bench) = own_bench(Kind::Docker) else { return };
@@ -35,8 +31,7 @@ fn every_command_of_the_guide_does_what_the_page_says() {
     }
     // Ports of containers are opened on the engine's loopback.
     let _inside = bench.server.network().enter();
-    assert!(Command::new("ip").args(["link", "set", "lo", "up"]).status().unwrap().success());
-    let place = sandbox(&bench);
+    let place = bench.sandbox();
     place.write("examples/quickstart.yaml", include_str!("../../../../examples/quickstart.yaml"));
     guide::run(&place, include_str!("../../../../docs/guides/docker.md"));
 }
@@ -45,7 +40,7 @@ fn every_command_of_the_guide_does_what_the_page_says() {
 #[test]
 fn slurm_gets_an_image_with_systemd_and_runs_jobs() {
     let Some(bench) = own_bench(Kind::Docker) else { return };
-    let place = sandbox(&bench);
+    let place = bench.sandbox();
     place.write("slurm.yaml", include_str!("../../../../examples/slurm.yaml"));
     let up = || place.start(&["up", "slurm.yaml", "--provider", "docker", "--yes"]).wait_within(LONG);
     bench.server.import("debian:12");

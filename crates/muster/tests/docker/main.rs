@@ -7,7 +7,10 @@ mod clusters;
 #[path = "../contract_agent/mod.rs"]
 mod contract_agent;
 mod guide;
+mod kills;
 mod machines;
+mod registry;
+mod remote;
 mod support;
 
 mod docker {

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -15,7 +14,7 @@ use muster_provider::{
     Tags,
 };
 use muster_provider_docker::DockerFactory;
-use muster_testkit::Server;
+use muster_testkit::{Sandbox, Server};
 use muster_transport::{AgentClient, TransportError};
 use muster_types::{ClientToken, NodeName};
 use parking_lot::Mutex;
@@ -25,6 +24,7 @@ use tempfile::TempDir;
 pub(crate) use crate::contract_agent::authority;
 use crate::contract_agent::{self, enrol, user_data};
 
+pub(crate) const TOOLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/tools");
 /// A test engine's only image: a shell and the usual small programs.
 pub(crate) const IMAGE: &str = "ubuntu";
 
@@ -39,7 +39,6 @@ pub(crate) struct Bench {
     pub(crate) server: Server,
     /// Without what debuggers need, which is most of it.
     pub(crate) program: PathBuf,
-    _folder: TempDir,
 }
 
 /// One for all tests that run at the same time; it ends with the last of them. `None`, with a reason, where it cannot be had.
@@ -60,14 +59,19 @@ pub(crate) fn own_bench(kind: Kind) -> Option<Bench> {
         Kind::Docker => Server::docker()?,
         Kind::Podman => Server::podman()?,
     };
-    let folder = tempfile::tempdir().unwrap();
-    let program = folder.path().join("muster");
-    let stripped = Command::new("strip").arg("-o").arg(&program).arg(env!("CARGO_BIN_EXE_muster")).status();
-    assert!(stripped.unwrap().success());
-    Some(Bench { server, program, _folder: folder })
+    Some(Bench::new(server))
 }
 
 impl Bench {
+    pub(crate) fn new(server: Server) -> Self {
+        Self { server, program: muster_testkit::stripped(env!("CARGO_BIN_EXE_muster"), env!("CARGO_TARGET_TMPDIR")) }
+    }
+
+    /// A sandbox whose environment names this engine.
+    pub(crate) fn sandbox(&self) -> Sandbox {
+        Sandbox::new(&self.program).with_variable("DOCKER_HOST", self.server.address())
+    }
+
     fn variables(&self) -> BTreeMap<String, String> {
         BTreeMap::from([("DOCKER_HOST".to_owned(), self.server.address())])
     }
@@ -90,7 +94,11 @@ impl Bench {
     }
 
     /// Containers, networks and volumes whose names hold this text.
-    pub(crate) async fn left(&self, part: &str) -> Vec<String> {
+    pub(crate) fn left(&self, part: &str) -> Vec<String> {
+        block_on(self.names(part))
+    }
+
+    async fn names(&self, part: &str) -> Vec<String> {
         let engine = self.engine().await;
         let ask = async |path: &str| engine.ask::<Value>(Call::get("look for leftovers", path)).await.unwrap();
         let containers = ask("/containers/json?all=true").await;
@@ -103,6 +111,24 @@ impl Bench {
         let names = containers.chain(networks).chain(volumes).map(|name| name.as_str().unwrap_or_default().to_owned());
         names.filter(|name| name.contains(part)).collect()
     }
+}
+
+/// Has its own thread, because the caller may be inside a runtime.
+pub(crate) fn block_on<T: Send>(work: impl Future<Output = T> + Send) -> T {
+    let run = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(work);
+    std::thread::scope(|threads| threads.spawn(run).join().unwrap())
+}
+
+/// A tar archive of executable files.
+pub(crate) fn archive(files: &[(&str, &[u8])]) -> Vec<u8> {
+    let mut archive = tar::Builder::new(Vec::new());
+    for (name, content) in files {
+        let mut header = tar::Header::new_gnu();
+        header.set_size(content.len() as u64);
+        header.set_mode(0o755);
+        archive.append_data(&mut header, name, *content).unwrap();
+    }
+    archive.into_inner().unwrap()
 }
 
 pub(crate) fn request(name: &NodeName, ca: &str) -> MachineRequest {
@@ -145,17 +171,11 @@ pub(crate) async fn fixture_of(kind: Kind) -> Fixture {
 }
 
 /// The scope's folder, and what the engine has of it.
-fn leftovers(bench: &Arc<Bench>, folder: &Path) -> Vec<String> {
+fn leftovers(bench: &Bench, folder: &Path) -> Vec<String> {
     let data = folder.join("data");
     let scope = muster_provider_docker::scope_id("contract", &data);
     let mut left: Vec<String> = Some(data.display().to_string()).filter(|_| data.exists()).into_iter().collect();
-    let bench = Arc::clone(bench);
-    // The caller is inside a runtime.
-    let named = std::thread::spawn(move || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        runtime.block_on(bench.left(&scope))
-    });
-    left.extend(named.join().unwrap());
+    left.extend(bench.left(&scope));
     left
 }
 
