@@ -47,6 +47,18 @@ fn a_cluster_of_containers_is_made_changed_and_removed_without_a_trace() {
     }
 }
 
+#[test]
+fn sweep_removes_containers_whose_state_was_deleted() {
+    let Some(bench) = bench(Kind::Docker) else { return };
+    let place = bench.sandbox();
+    place.write("cluster.yaml", "cluster: lost\nprovider: docker\ngroups: { web: { image: ubuntu } }");
+    place.muster(&["up"]).success();
+    fs_err::remove_dir_all(place.state()).unwrap();
+    let swept = place.muster(&["sweep", "--yes"]).success();
+    assert!(swept.stdout.contains("of web-1"), "{swept}");
+    assert_eq!(bench.left("lost"), [""; 0]);
+}
+
 const INFRASTRUCTURE: &str = "\
 user_id: somebody@example.org
 infra_name: greeters

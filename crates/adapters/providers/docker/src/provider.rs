@@ -117,15 +117,14 @@ impl Provider for Docker {
         }
     }
 
+    /// Without its folder, a scope has created nothing or the folder was deleted: an engine is asked, but need not exist.
     async fn list(&self, tags: &Tags) -> Result<Vec<Machine>, ProviderError> {
-        // Nothing was created yet, so no engine is needed.
-        if tags.is_empty() && !self.scope().is_remembered() {
-            return Ok(Vec::new());
-        }
-        // Tags find machines even if the folder of their scope was deleted.
+        let engine = match self.connection.engine("list").await {
+            Err(_) if tags.is_empty() && !self.scope().is_remembered() => return Ok(Vec::new()),
+            engine => engine?,
+        };
         let mut labels: Vec<String> = tags.iter().map(|(key, value)| format!("{key}={value}")).collect();
         labels.push(if tags.is_empty() { format!("{SCOPE}={}", self.scope().id) } else { MACHINE.to_owned() });
-        let engine = self.connection.engine("list").await?;
         let found = list(engine, &labels).await.map_err(failed("list"))?;
         let ours = found.iter().filter(|listed| listed.is_machine() && listed.carries(tags));
         Ok(ours.filter_map(Listed::machine).collect())
@@ -235,9 +234,10 @@ impl Provider for Docker {
     }
 
     async fn release(&self) -> Result<(), ProviderError> {
-        if self.scope().is_remembered() {
-            let engine = self.connection.engine("release").await?;
-            self.remove_shared(engine).await?;
+        match self.connection.engine("release").await {
+            // As in `list`.
+            Err(_) if !self.scope().is_remembered() => {}
+            engine => self.remove_shared(engine?).await?,
         }
         *self.network.lock().await = None;
         self.program.forget().await;
