@@ -62,6 +62,8 @@ fn hint(error: &ContainerError) -> String {
         "log in to its registry: `docker login REGISTRY`"
     } else if about(&["port is already allocated", "address already in use"]) {
         "choose another port of the engine's machine: `docker: { ports: … }`"
+    } else if about(&["bind source path does not exist"]) {
+        "create that folder on the engine's machine, or correct `docker: { volumes: … }`"
     } else if about(&["no space left on device"]) {
         "free space on the engine's disk: `docker system df` shows what uses it"
     } else {

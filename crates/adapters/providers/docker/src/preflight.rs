@@ -13,6 +13,8 @@ use crate::volumes;
 const OPERATION: &str = "look at the engine";
 
 const KERNEL: &str = "start the engine's machine with the cgroup controllers `memory` and `cpu`, or remove the limit";
+const DELEGATE: &str = "without root, limits need cgroup version 2 and delegation: run `sudo systemctl edit user@.service`, \
+                        add `Delegate=cpu memory pids` under `[Service]`, and log in again; or remove the limit";
 /// Room for a few images.
 const DISK_AT_LEAST: ByteSize = ByteSize(2 << 30);
 
@@ -30,17 +32,51 @@ struct Info {
     cpu_cfs_quota: bool,
     #[serde(default)]
     docker_root_dir: PathBuf,
+    /// Podman says so here, and Docker in `security_options`.
+    #[serde(default)]
+    rootless: bool,
+    security_options: Option<Vec<String>>,
+}
+
+#[derive(Deserialize)]
+struct PodmanInfo {
+    host: PodmanHost,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct PodmanHost {
+    cgroup_controllers: Option<Vec<String>>,
+}
+
+impl Info {
+    async fn of(engine: &Engine) -> Result<Self, ContainerError> {
+        let mut info: Self = engine.ask(Call::get(OPERATION, "/info")).await?;
+        info.rootless |= info.security_options.iter().flatten().any(|option| option == "name=rootless");
+        if info.rootless && engine.is_podman() {
+            // It has reported what the kernel could limit, but ignores limits for which its user has no cgroup controller.
+            let PodmanInfo { host } = engine.ask(Call::get(OPERATION, "/libpod/info")).await?;
+            let has = |name: &str| host.cgroup_controllers.iter().flatten().any(|controller| controller == name);
+            (info.memory_limit, info.cpu_cfs_quota) = (has("memory"), has("cpu"));
+        }
+        Ok(info)
+    }
+
+    /// How to make limits work.
+    fn limits_remedy(&self) -> &'static str {
+        if self.rootless { DELEGATE } else { KERNEL }
+    }
 }
 
 /// What the engine's machine has, for `muster doctor`.
 pub(crate) async fn examine(engine: &Engine) -> Result<Vec<Finding>, ContainerError> {
-    let info: Info = engine.ask(Call::get(OPERATION, "/info")).await?;
+    let info = Info::of(engine).await?;
     let found = format!("{} of memory, {} processors", ByteSize(info.memory_bytes), info.cpus);
     let memory = if info.memory_limit && info.cpu_cfs_quota {
         Finding::good("memory", found)
     } else {
         Finding::gap("memory", found, "they cannot be limited, so cluster files with a `size` are refused")
-            .remedy(KERNEL)
+            .remedy(info.limits_remedy())
     };
     Ok(std::iter::once(memory).chain(disk(engine, &info)).collect())
 }
@@ -59,7 +95,7 @@ fn disk(engine: &Engine, info: &Info) -> Option<Finding> {
 
 /// Returns warnings.
 pub(crate) async fn check(engine: &Engine, wanted: &[MachineBatch]) -> Result<Vec<Finding>, ProviderError> {
-    let info = engine.ask(Call::get(OPERATION, "/info")).await.map_err(failed(OPERATION))?;
+    let info = Info::of(engine).await.map_err(failed(OPERATION))?;
     match refusal(&info, wanted) {
         Some((message, hint)) => Err(ProviderError::permanent(OPERATION, message).hint(hint)),
         None => Ok(disk(engine, &info).into_iter().filter(|disk| disk.remedy.is_some()).collect()),
@@ -92,10 +128,10 @@ fn refused_size(info: &Info, batch: &MachineBatch) -> Option<(String, &'static s
         return Some((message, "share a folder such as /home or /srv/data"));
     }
     if batch.size.memory.is_some() && !info.memory_limit {
-        return Some(("the engine cannot limit the memory of containers".to_owned(), KERNEL));
+        return Some(("the engine cannot limit the memory of containers".to_owned(), info.limits_remedy()));
     }
     if batch.size.cpus.is_some() && !info.cpu_cfs_quota {
-        return Some(("the engine cannot limit the processors of containers".to_owned(), KERNEL));
+        return Some(("the engine cannot limit the processors of containers".to_owned(), info.limits_remedy()));
     }
     let cpus = batch.size.cpus.filter(|cpus| *cpus > f64::from(info.cpus))?;
     let message = format!("a machine needs {cpus} processors, but the engine's machine has {}", info.cpus);
@@ -130,6 +166,8 @@ mod tests {
             memory_limit,
             cpu_cfs_quota: true,
             docker_root_dir: PathBuf::new(),
+            rootless: false,
+            security_options: None,
         };
         let batch = |count, memory: Option<u64>, cpus| MachineBatch {
             count,
