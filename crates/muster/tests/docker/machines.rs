@@ -78,6 +78,7 @@ async fn limits_hold_and_the_program_cannot_be_changed() {
 async fn a_reboot_from_inside_starts_the_machine_anew() {
     let Some(bench) = bench(Kind::Docker) else { return };
     let node = OneMachine::start(&bench, |_| ()).await;
+    assert!(node.provider.dialer().connects_max().await.is_some(), "connections go through the engine");
     node.sh("echo kept >/kept; echo gone >/run/gone").await;
     // It takes the answer with it.
     drop(node.probe.sh(&node.machine, "kill -INT 1; sleep 100").await);
@@ -137,6 +138,7 @@ fn machines_are_dialled_over_the_bridge_where_it_is_on_this_machine() {
                         node.provider.dialer().connect((address, muster_api::AGENT_PORT).into()).await.unwrap();
                     let reached = stream.peer_addr().unwrap().ip();
                     node.provider.dialer().ping(address).await.unwrap();
+                    assert_eq!(node.provider.dialer().connects_max().await, None);
                     node.end().await;
                     assert_eq!(reached, address, "{kind:?}");
                 });

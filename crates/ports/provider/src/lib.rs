@@ -288,6 +288,11 @@ pub trait Dialer: Send + Sync {
 
     /// Sends one ICMP echo and returns when the response has arrived. The caller sets the time limit.
     async fn ping(&self, address: IpAddr) -> std::io::Result<()>;
+
+    /// How many connections can be opened at once without delaying each other, if opening one is expensive.
+    async fn connects_max(&self) -> Option<usize> {
+        None
+    }
 }
 
 #[async_trait]

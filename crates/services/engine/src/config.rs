@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use muster_api::Event;
 use muster_plan::Policy;
+use muster_provider::Provider as _;
 use muster_store::{LeaseHolder, Store};
 use muster_types::Redacted;
 use tokio::sync::mpsc;
@@ -35,6 +36,13 @@ pub struct EngineConfig {
     pub drain: Drain,
     /// Secrets that are removed from events, records and results.
     pub redact: Vec<Redacted<String>>,
+}
+
+impl EngineConfig {
+    /// How many agents are queried at once, so that the time limit of a query is not spent on waiting for a connection.
+    pub(crate) async fn queries_max(&self) -> usize {
+        self.providers.dialer().connects_max().await.unwrap_or(self.limits.agents_max)
+    }
 }
 
 /// Whether nodes are drained before they are removed, and for how long.

@@ -27,6 +27,11 @@ impl Connection {
         self.engine.get_or_try_init(|| self.connect(operation)).await
     }
 
+    /// The engine, if it has answered before.
+    pub(crate) fn connected(&self) -> Option<&Engine> {
+        self.engine.get()
+    }
+
     async fn connect(&self, operation: &'static str) -> Result<Engine, ProviderError> {
         let Some(remembered) = &self.scope.engine else {
             return Engine::locate(self.variables.clone()).await.map_err(failed(operation));

@@ -20,13 +20,15 @@ use tokio::net::{TcpListener, TcpStream};
 use crate::connection::Connection;
 use crate::inside::{DIAL, PING};
 use crate::machine::{ADDRESS, Listed, SCOPE, list};
-use crate::network::{self, Network};
+use crate::network::{self, Network, Subnet};
 use crate::ping::ping;
 use crate::program::PROGRAM;
 use crate::relay::Relay;
 
 /// The timeout of one attempt; the caller limits the total time.
 const PING_LIMIT: Duration = Duration::from_secs(1);
+/// Each connection through the engine starts a process in the container, and over ssh needs a login.
+const RELAY_STARTS_MAX: usize = 4;
 
 pub(crate) struct NetworkDialer {
     connection: Arc<Connection>,
@@ -45,21 +47,23 @@ impl NetworkDialer {
         self.connection.engine("connect").await.map_err(io::Error::other)
     }
 
-    /// Whether the engine's bridge for this network is a device of this machine.
-    async fn is_here(&self, address: IpAddr) -> io::Result<bool> {
-        let engine = self.engine().await?;
+    /// The network's addresses, if its bridge is a device of this machine.
+    async fn bridged(&self, engine: &Engine) -> io::Result<Option<Subnet>> {
         if !engine.host().is_here() {
-            return Ok(false);
+            return Ok(None);
         }
+        let subnet = |network: &Network| has_bridge(network, engine.is_podman()).then_some(network.subnet);
         let known = self.network.lock().clone();
-        let network = match known.filter(|network| has_bridge(network, engine.is_podman())) {
-            Some(network) => Some(network),
-            None => network::find(engine, &self.connection.scope).await.map_err(io::Error::other)?,
-        };
-        let Some(network) = network else { return Err(io::ErrorKind::NetworkUnreachable.into()) };
-        let is_here = network.subnet.contains(address) && has_bridge(&network, engine.is_podman());
-        *self.network.lock() = Some(network);
-        Ok(is_here)
+        if let Some(subnet) = known.as_ref().and_then(subnet) {
+            return Ok(Some(subnet));
+        }
+        let network = network::find(engine, &self.connection.scope).await.map_err(io::Error::other)?;
+        let network = network.ok_or(io::ErrorKind::NetworkUnreachable)?;
+        Ok(subnet(self.network.lock().insert(network)))
+    }
+
+    async fn is_here(&self, address: IpAddr) -> io::Result<bool> {
+        Ok(self.bridged(self.engine().await?).await?.is_some_and(|subnet| subnet.contains(address)))
     }
 
     /// The running container that has this address.
@@ -132,6 +136,11 @@ impl Dialer for NetworkDialer {
                 answered => return answered,
             }
         }
+    }
+
+    async fn connects_max(&self) -> Option<usize> {
+        let engine = self.connection.connected().filter(|_| self.connection.scope.is_remembered())?;
+        self.bridged(engine).await.ok()?.is_none().then_some(RELAY_STARTS_MAX)
     }
 }
 

@@ -67,7 +67,8 @@ async fn ask_each(config: &EngineConfig, agents: &Agents, examines: bool) -> Rep
         });
         (node, status)
     });
-    futures_util::stream::iter(asked).buffer_unordered(config.limits.agents_max).collect().await
+    let queries_max = config.queries_max().await;
+    futures_util::stream::iter(asked).buffer_unordered(queries_max).collect().await
 }
 
 /// The nodes whose machine runs, with their addresses.

@@ -77,7 +77,8 @@ impl Engine {
             let reply = self.ask_agent(&record, &machine).await;
             (record.name, machine, reply)
         });
-        let asking = futures_util::stream::iter(asking).buffer_unordered(self.config.limits.agents_max);
+        let queries_max = self.config.queries_max().await;
+        let asking = futures_util::stream::iter(asking).buffer_unordered(queries_max);
         let (mut machines, mut replies) = (BTreeMap::new(), Replies::new());
         for (node, machine, reply) in asking.collect::<Vec<_>>().await {
             replies.extend(reply.map(|reply| (node.clone(), reply)));

@@ -87,7 +87,8 @@ pub(crate) async fn examine(
         let failing = subject.failing(config, patience).await;
         (subject.node, failing)
     });
-    let mut found: Failing = stream::iter(asked).buffer_unordered(config.limits.agents_max).collect().await;
+    let queries_max = config.queries_max().await;
+    let mut found: Failing = stream::iter(asked).buffer_unordered(queries_max).collect().await;
     found.retain(|_, failing| !failing.is_empty());
     found
 }

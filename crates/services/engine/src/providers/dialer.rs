@@ -40,4 +40,9 @@ impl Dialer for ClusterDialer {
     async fn ping(&self, address: IpAddr) -> io::Result<()> {
         self.of(address).await.ping(address).await
     }
+
+    async fn connects_max(&self) -> Option<usize> {
+        let limits = self.0.each().map(async |provider: Providers| provider.dialer().connects_max().await);
+        join_all(limits).await.into_iter().flatten().min()
+    }
 }
