@@ -41,6 +41,15 @@ cat >/dev/null"
 /// What each container runs: the same commands as a node, and then sshd.
 pub(super) const SSHD: &str = "/usr/lib/muster/ssh-host-keys; mkdir -p /run/sshd; exec /usr/sbin/sshd";
 
+/// The network of plain containers.
+#[derive(Clone, Copy)]
+pub(super) enum Network {
+    /// Shared by all containers of the engine, without names.
+    Default,
+    /// Created for them, like that of a cluster. Docker then starts a DNS server for each container.
+    Own,
+}
+
 pub(super) struct Docker {
     /// The `unshare` process, whose end also ends the namespaces.
     holder: Child,
@@ -130,11 +139,16 @@ impl Docker {
     }
 
     /// Runs this many containers with sshd, and returns the time until all have sent their banner.
-    pub(super) fn greeted(&self, count: u32) -> Result<Duration> {
+    pub(super) fn greeted(&self, count: u32, network: Network) -> Result<Duration> {
+        let (create, name) = match network {
+            Network::Default => ("true", "bridge"),
+            Network::Own => ("docker network create own >/dev/null", "own"),
+        };
         let begun = Instant::now();
         let script = format!(
-            "seq {count} | xargs -P{AT_ONCE} -I{{}} docker run --detach {IMAGE} sh -c '{SSHD} -D' >/dev/null && \
-             docker inspect --format '{{{{.NetworkSettings.IPAddress}}}}' $(docker ps --quiet)"
+            "{create} && seq {count} | \
+             xargs -P{AT_ONCE} -I{{}} docker run --detach --network {name} {IMAGE} sh -c '{SSHD} -D' >/dev/null && \
+             docker inspect --format '{{{{.NetworkSettings.Networks.{name}.IPAddress}}}}' $(docker ps --quiet)"
         );
         let listed = read(self.inside(&script))?;
         let addresses: Vec<IpAddr> = listed.lines().map(str::parse).collect::<Result<_, _>>()?;
@@ -144,7 +158,8 @@ impl Docker {
         super::banners::wait(self.first, &addresses)?;
         let took = begun.elapsed();
         run({
-            let mut remove = self.inside("docker rm --force $(docker ps --all --quiet)");
+            let mut remove =
+                self.inside("docker rm --force $(docker ps --all --quiet) && docker network prune --force");
             remove.stdout(Stdio::null());
             remove
         })?;

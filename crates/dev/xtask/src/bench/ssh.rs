@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result};
 use muster_testkit::{Output, Running, Sandbox};
 use serde::Deserialize;
 
-use super::docker::{self, Docker};
+use super::docker::{self, Docker, Network};
 use super::measure::{median, milliseconds, processes};
 use super::{banners, nodes};
 use crate::out::say;
@@ -23,7 +23,9 @@ const METHOD: &str = "Method: all use the same files, from the base image `debia
     host keys and start sshd. *muster* is the time from starting `up` until the SSH banner of every node has been \
     read, with `init: agent`; `up` ends when every node has joined, and has been configured and checked. *docker* \
     is the time from the first `docker run --detach` (16 in parallel) until the banner of every container has been \
-    read, with Debian's docker.io, overlay2 and the default network, in a separate network namespace. *containers* \
+    read, with Debian's docker.io, overlay2 and the default network, in a separate network namespace. *docker, own \
+    network* is the same with `docker network create` first, which gives the containers names and separates them from \
+    others, as in a cluster; Docker then sets up a DNS server for each. *containers* \
     is `up` with `provider: docker` on the same daemon, until the last banner. Images are built and imported before.\n\n\
     Aims: three times Docker's speed at 20 nodes, twice at 100; containers with agents in at most 1.1 times its time.";
 
@@ -36,10 +38,12 @@ struct Layer {
 }
 
 /// The times for one number of nodes.
+#[derive(Default)]
 struct Column {
     nodes: u32,
     muster: Vec<Duration>,
     docker: Vec<Duration>,
+    docker_own_network: Vec<Duration>,
     /// Nodes of the provider `docker`.
     containers: Vec<Duration>,
 }
@@ -58,15 +62,21 @@ pub(super) fn run(args: &nodes::Args, program: &Path) -> Result<String> {
     }
     let mut columns = Vec::new();
     for &nodes in &args.nodes {
-        let mut column = Column { nodes, muster: Vec::new(), docker: Vec::new(), containers: Vec::new() };
+        let mut column = Column { nodes, ..Column::default() };
         for number in 1..=args.runs {
             let took = greeted(&sandbox, nodes).with_context(|| format!("run {number} with {nodes} nodes"))?;
             say(&format!("{nodes} nodes, run {number}: every banner after {}", milliseconds(took)));
             column.muster.push(took);
             if let Ok(docker) = &docker {
-                let took = docker.greeted(nodes).with_context(|| format!("run {number} with {nodes} containers"))?;
-                say(&format!("{nodes} containers, run {number}: every banner after {}", milliseconds(took)));
-                column.docker.push(took);
+                for (network, times) in
+                    [(Network::Default, &mut column.docker), (Network::Own, &mut column.docker_own_network)]
+                {
+                    let took = docker
+                        .greeted(nodes, network)
+                        .with_context(|| format!("run {number} with {nodes} containers"))?;
+                    say(&format!("{nodes} containers, run {number}: every banner after {}", milliseconds(took)));
+                    times.push(took);
+                }
                 let took =
                     containers(&sandbox, docker, nodes).with_context(|| format!("run {number} of `up` with Docker"))?;
                 say(&format!("{nodes} nodes of Docker, run {number}: every banner after {}", milliseconds(took)));
@@ -174,6 +184,11 @@ fn table(columns: &[Column], no_docker: Option<&str>) -> Result<String> {
         let (ours, theirs) = (middle(&column.containers)?, middle(&column.docker)?);
         Some(format!("{:.2}×", ours.as_secs_f64() / theirs.as_secs_f64()))
     });
+    text += &row("docker, own network", &|column| middle(&column.docker_own_network).map(milliseconds));
+    text += &row("containers take, compared with that", &|column| {
+        let (ours, theirs) = (middle(&column.containers)?, middle(&column.docker_own_network)?);
+        Some(format!("{:.2}×", ours.div_duration_f64(theirs)))
+    });
     if let Some(reason) = no_docker {
         writeln!(text, "\nDocker: skipped: {reason}")?;
     }
@@ -193,16 +208,24 @@ mod tests {
                 nodes: 1,
                 muster: times(&[100, 300, 200]),
                 docker: times(&[500, 500, 900]),
+                docker_own_network: times(&[1100]),
                 containers: times(&[550]),
             },
-            Column { nodes: 20, muster: times(&[1000]), docker: times(&[3100]), containers: times(&[3100]) },
+            Column {
+                nodes: 20,
+                muster: times(&[1000]),
+                docker: times(&[3100]),
+                containers: times(&[3100]),
+                ..Column::default()
+            },
         ];
         let text = table(&columns, None).unwrap();
         assert!(text.contains("| muster | 200 ms | 1.00 s |\n| docker | 500 ms | 3.10 s |\n"), "{text}");
         assert!(text.contains("| docker takes | 2.5× | 3.1× |\n"), "{text}");
         assert!(text.contains("| containers take | 1.10× | 1.00× |\n"), "{text}");
-        let alone = [Column { nodes: 1, muster: times(&[100]), docker: Vec::new(), containers: Vec::new() }];
+        assert!(text.contains("| containers take, compared with that | 0.50× | - |\n"), "{text}");
+        let alone = [Column { nodes: 1, muster: times(&[100]), ..Column::default() }];
         let text = table(&alone, Some("no network")).unwrap();
-        assert!(text.contains("| containers take | - |\n\nDocker: skipped: no network\n"), "{text}");
+        assert!(text.contains("compared with that | - |\n\nDocker: skipped: no network\n"), "{text}");
     }
 }
