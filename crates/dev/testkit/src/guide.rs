@@ -71,7 +71,8 @@ pub fn shell(sandbox: &Sandbox, commands: &str) -> Running {
     let (like, mut bash) = (sandbox.command::<&str>(&[]), Command::new("bash"));
     bash.env_clear().envs(like.get_envs().filter_map(|(name, value)| Some((name, value?))));
     let folder = sandbox.program().with_file_name("");
-    bash.env("PATH", format!("{}:{}", folder.display(), std::env::var("PATH").unwrap_or_default()));
+    let path = like.get_envs().find_map(|(name, value)| value.filter(|_| name == "PATH"));
+    bash.env("PATH", format!("{}:{}", folder.display(), path.unwrap_or_default().display()));
     bash.args(["-euo", "pipefail", "-c", commands]).current_dir(sandbox.work());
     Running::start(bash)
 }
