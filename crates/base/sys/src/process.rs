@@ -5,6 +5,7 @@ use std::io;
 use std::os::fd::{AsRawFd as _, BorrowedFd};
 use std::time::Duration;
 
+use nix::errno::Errno;
 use nix::unistd::Pid;
 
 use crate::session::End;
@@ -38,12 +39,15 @@ pub fn kill_pidfd(pidfd: BorrowedFd<'_>) -> io::Result<()> {
     signal_pidfd(pidfd, libc::SIGKILL)
 }
 
-/// Sends a signal to the process that a pidfd refers to; no other process can receive it.
+/// Sends a signal to the process that a pidfd refers to; no other process can receive it. Does nothing if it has ended.
 pub fn signal_pidfd(pidfd: BorrowedFd<'_>, signal: i32) -> io::Result<()> {
     let no_info = std::ptr::null::<libc::siginfo_t>();
     // SAFETY: a system call with a file that is borrowed for the call, and no pointer.
     let result = unsafe { libc::syscall(libc::SYS_pidfd_send_signal, pidfd.as_raw_fd(), signal, no_info, 0) };
-    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+    match Errno::result(result) {
+        Ok(_) | Err(Errno::ESRCH) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Sets how many files this process and those that it starts may open; `None` for the highest allowed limit. Returns the
@@ -137,5 +141,15 @@ mod tests {
         assert!(is_alive(pid, ticks));
         assert!(!is_alive(pid, ticks + 1));
         assert_eq!(boot_id().unwrap().len(), 36);
+    }
+
+    #[test]
+    fn a_process_can_be_killed_twice() {
+        let mut child = std::process::Command::new("sleep").arg("600").spawn().unwrap();
+        let folder = fs_err::File::open(format!("/proc/{}", child.id())).unwrap();
+        let pidfd = std::os::fd::AsFd::as_fd(folder.file());
+        kill_pidfd(pidfd).unwrap();
+        assert!(!child.wait().unwrap().success());
+        kill_pidfd(pidfd).unwrap();
     }
 }
