@@ -11,15 +11,16 @@ use muster_provider::{
     Provider, ProviderError, Repair, Tags,
 };
 use muster_stdx::{Backoff, percent_encode};
-use muster_types::MachineId;
+use muster_types::{ClientToken, MachineId};
 use serde_json::json;
 use tokio::sync::Mutex;
 
 use crate::addresses::Addresses;
 use crate::connection::Connection;
-use crate::creation::Images;
+use crate::creation::Progress;
 use crate::dialer::NetworkDialer;
 use crate::errors::{failed, failed_for};
+use crate::images::Images;
 use crate::machine::{INIT, Listed, MACHINE, NAME, SCOPE, find, list};
 use crate::network::{self, Network};
 use crate::program::Program;
@@ -44,6 +45,7 @@ pub(crate) struct Docker {
     pub(crate) settings: Settings,
     pub(crate) program: Program,
     pub(crate) images: Images,
+    pub(crate) progress: Progress,
     pub(crate) addresses: Addresses,
     /// Set once the network is known to exist.
     pub(crate) network: Mutex<Option<Network>>,
@@ -59,6 +61,7 @@ impl Docker {
             settings,
             program: Program::new(program),
             images: Images::default(),
+            progress: Progress::default(),
             addresses: Addresses::default(),
             network: Mutex::default(),
         }
@@ -114,15 +117,14 @@ impl Provider for Docker {
         }
     }
 
+    /// Without its folder, a scope has created nothing or the folder was deleted: an engine is asked, but need not exist.
     async fn list(&self, tags: &Tags) -> Result<Vec<Machine>, ProviderError> {
-        // Nothing was created yet, so no engine is needed.
-        if tags.is_empty() && !self.scope().is_remembered() {
-            return Ok(Vec::new());
-        }
-        // Tags find machines even if the folder of their scope was deleted.
+        let engine = match self.connection.engine("list").await {
+            Err(_) if tags.is_empty() && !self.scope().is_remembered() => return Ok(Vec::new()),
+            engine => engine?,
+        };
         let mut labels: Vec<String> = tags.iter().map(|(key, value)| format!("{key}={value}")).collect();
         labels.push(if tags.is_empty() { format!("{SCOPE}={}", self.scope().id) } else { MACHINE.to_owned() });
-        let engine = self.connection.engine("list").await?;
         let found = list(engine, &labels).await.map_err(failed("list"))?;
         let ours = found.iter().filter(|listed| listed.is_machine() && listed.carries(tags));
         Ok(ours.filter_map(Listed::machine).collect())
@@ -130,6 +132,10 @@ impl Provider for Docker {
 
     async fn preflight_report(&self, wanted: &[MachineBatch]) -> Result<Vec<Finding>, ProviderError> {
         preflight::check(self.connection.engine("look at the engine").await?, wanted).await
+    }
+
+    fn creating(&self, token: &ClientToken) -> Option<String> {
+        Some(self.progress.of(token))
     }
 
     async fn create(&self, request: &MachineRequest) -> Result<Machine, ProviderError> {
@@ -228,9 +234,10 @@ impl Provider for Docker {
     }
 
     async fn release(&self) -> Result<(), ProviderError> {
-        if self.scope().is_remembered() {
-            let engine = self.connection.engine("release").await?;
-            self.remove_shared(engine).await?;
+        match self.connection.engine("release").await {
+            // As in `list`.
+            Err(_) if !self.scope().is_remembered() => {}
+            engine => self.remove_shared(engine?).await?,
         }
         *self.network.lock().await = None;
         self.program.forget().await;
