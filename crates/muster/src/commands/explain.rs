@@ -80,9 +80,9 @@ async fn node(subject: &str, context: &Context) -> Result<ExitStatus, Failure> {
         Some(record) => saved_files::look(&record, context).await,
         None => None,
     };
-    let blueprint = file.as_ref().map(|file| file as &dyn DesiredState);
+    let desired_state = file.as_ref().map(|file| file as &dyn DesiredState);
     let engine = opened.engine("explain", EngineOptions::default())?.engine;
-    let found = engine.explain(&opened.name, blueprint, &name).await?;
+    let found = engine.explain(&opened.name, desired_state, &name).await?;
     let Some(found) = found else {
         return Err(Failure::usage(format!("cluster {} has no node `{name}`", opened.name), hint));
     };

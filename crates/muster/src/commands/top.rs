@@ -116,24 +116,24 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 
 async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     let (opened, nodes) = select(&args.nodes, context).await?;
-    let (board, supervisor) = (LatestSamples::default(), Supervisor::new());
+    let (samples, supervisor) = (LatestSamples::default(), Supervisor::new());
     let agents = Arc::new(Agents::new(&opened)?);
     for node in nodes.clone() {
-        let (agents, board, every) = (Arc::clone(&agents), Arc::clone(&board), args.every);
-        supervisor.spawn("top", OnError::Log, async move { keep_looking(&agents, &node, every, &board).await });
+        let (agents, samples, every) = (Arc::clone(&agents), Arc::clone(&samples), args.every);
+        supervisor.spawn("top", OnError::Log, async move { keep_looking(&agents, &node, every, &samples).await });
     }
     let live = context.printer.is_text() && std::io::stdout().is_terminal();
     let status = if live {
-        Screen { opened: &opened, nodes: &nodes, board: &board }.draw(args.every, context).await
+        Screen { opened: &opened, nodes: &nodes, samples: &samples }.draw(args.every, context).await
     } else {
-        once(&board, &nodes, context).await
+        once(&samples, &nodes, context).await
     };
     supervisor.token().cancel();
     status
 }
 
-fn note(board: &LatestSamples, node: &NodeName, seen: Seen) {
-    board.send_modify(|board| drop(board.insert(node.clone(), seen)));
+fn note(samples: &LatestSamples, node: &NodeName, seen: Seen) {
+    samples.send_modify(|samples| drop(samples.insert(node.clone(), seen)));
 }
 
 /// Keeps sampling a node, even after it stopped answering, because it may recover.
@@ -141,11 +141,11 @@ async fn keep_looking(
     agents: &Agents,
     node: &NodeRecord,
     every: Duration,
-    board: &LatestSamples,
+    samples: &LatestSamples,
 ) -> Result<(), Infallible> {
     loop {
-        let Err(reason) = look(agents, node, every, board).await;
-        note(board, &node.name, Seen::Silent(reason));
+        let Err(reason) = look(agents, node, every, samples).await;
+        note(samples, &node.name, Seen::Silent(reason));
         tokio::time::sleep(every).await;
     }
 }
@@ -155,7 +155,7 @@ async fn look(
     agents: &Agents,
     node: &NodeRecord,
     every: Duration,
-    board: &LatestSamples,
+    samples: &LatestSamples,
 ) -> Result<Infallible, String> {
     let script =
         format!("while :; do cat /proc/[0-9]*/stat 2>/dev/null; echo; echo --; sleep {}; done", every.as_secs_f32());
@@ -182,7 +182,7 @@ async fn look(
         text.extend_from_slice(&frame.payload);
         if text.ends_with(END) {
             let look = read(&String::from_utf8_lossy(&text), Instant::now());
-            note(board, &node.name, Seen::Looks(look, last.replace(look)));
+            note(samples, &node.name, Seen::Looks(look, last.replace(look)));
             text.clear();
         }
         if text.len() > LOOK_BYTES_MAX {
@@ -214,11 +214,11 @@ fn cpus(now: &UsageSample, before: &UsageSample) -> f64 {
     ticks / TICKS_A_SECOND / seconds
 }
 
-fn rows(board: &LatestSamples, nodes: &[NodeRecord], context: &Context) -> Vec<Vec<String>> {
-    let board = board.borrow();
+fn rows(samples: &LatestSamples, nodes: &[NodeRecord], context: &Context) -> Vec<Vec<String>> {
+    let samples = samples.borrow();
     let row = |node: &NodeRecord| {
         let phase = context.printer.data_tone(node.phase.as_str(), tone(node.phase));
-        let [cpu, memory, processes, why] = match board.get(&node.name) {
+        let [cpu, memory, processes, why] = match samples.get(&node.name) {
             Some(Seen::Looks(now, before)) => [
                 before.as_ref().map_or_else(|| "…".to_owned(), |before| format!("{:.2}", cpus(now, before))),
                 bytes(now.memory),
@@ -239,13 +239,13 @@ const HEADER: [&str; 6] = ["NODE", "PHASE", "CPUS", "MEMORY", "PROCESSES", "WHY"
 struct Screen<'a> {
     opened: &'a Opened,
     nodes: &'a [NodeRecord],
-    board: &'a LatestSamples,
+    samples: &'a LatestSamples,
 }
 
 impl Screen<'_> {
     /// Redraws the table until Ctrl-C.
     async fn draw(self, every: Duration, context: &Context) -> Result<ExitStatus, Failure> {
-        let Self { opened, nodes, board } = self;
+        let Self { opened, nodes, samples } = self;
         let printer = &context.printer;
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut tick = tokio::time::interval(every.min(Duration::from_secs(1)));
@@ -259,7 +259,7 @@ impl Screen<'_> {
             let known = opened.nodes().await?;
             let now: Vec<NodeRecord> =
                 known.into_iter().filter(|node| nodes.iter().any(|one| one.name == node.name)).collect();
-            let text = table(printer, &HEADER, rows(board, &now, context));
+            let text = table(printer, &HEADER, rows(samples, &now, context));
             let height = terminal_size().1.saturating_sub(3).max(2);
             let shown: Vec<&str> = text.lines().take(height).collect();
             let hidden = text.lines().count().saturating_sub(height);
@@ -272,19 +272,19 @@ impl Screen<'_> {
 }
 
 /// Takes two samples of each node and prints them.
-async fn once(board: &LatestSamples, nodes: &[NodeRecord], context: &Context) -> Result<ExitStatus, Failure> {
+async fn once(samples: &LatestSamples, nodes: &[NodeRecord], context: &Context) -> Result<ExitStatus, Failure> {
     let is_known = |seen: &Seen| !matches!(seen, Seen::Looks(_, None));
-    let mut changes = board.subscribe();
-    let all = changes.wait_for(|board| board.values().filter(|seen| is_known(seen)).count() == nodes.len());
+    let mut changes = samples.subscribe();
+    let all = changes.wait_for(|samples| samples.values().filter(|seen| is_known(seen)).count() == nodes.len());
     // Nodes without samples are reported as such.
     tokio::time::timeout(FIRST_TIMEOUT, all).await.ok();
     if context.printer.is_text() {
-        context.printer.line(&table(&context.printer, &HEADER, rows(board, nodes, context)));
+        context.printer.line(&table(&context.printer, &HEADER, rows(samples, nodes, context)));
         return Ok(ExitStatus::DONE);
     }
-    let board = board.borrow();
+    let samples = samples.borrow();
     let nodes = nodes.iter().map(|node| {
-        let load = match board.get(&node.name) {
+        let load = match samples.get(&node.name) {
             Some(Seen::Looks(now, before)) => Load::Seen {
                 memory_bytes: now.memory,
                 processes: now.processes,

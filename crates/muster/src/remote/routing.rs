@@ -46,10 +46,10 @@ mod tests {
             ("| as the route that they ask |", Route::Here),
         ];
         let mut commands = BTreeMap::new();
-        for (begin, errand) in errands {
+        for (begin, route) in errands {
             let row = PAGE.lines().find(|line| line.starts_with(begin)).unwrap_or_else(|| panic!("no row `{begin}`"));
             let cell = row.split('|').nth(2).unwrap();
-            commands.extend(cell.split('`').skip(1).step_by(2).map(|name| (name.to_owned(), errand)));
+            commands.extend(cell.split('`').skip(1).step_by(2).map(|name| (name.to_owned(), route)));
         }
         commands
     }
@@ -100,15 +100,15 @@ mod tests {
             let wanted = documented.get(&line[1]);
             let wanted = wanted
                 .unwrap_or_else(|| panic!("`{}` is missing in docs/access.md: add it with its permission", line[1]));
-            let errand = command.execution().route;
+            let route = command.execution().route;
             assert_eq!(
-                (errand.permission(), errand == Route::HereOnly),
+                (route.permission(), route == Route::HereOnly),
                 (wanted.permission(), *wanted == Route::HereOnly),
                 "{line:?}"
             );
             for role in Role::ALL {
                 let caller = Caller { name: "somebody".to_owned(), role, uid: None };
-                let refused = errand.permission().and_then(|permission| caller.refusal(permission));
+                let refused = route.permission().and_then(|permission| caller.refusal(permission));
                 let is_refused = match wanted.permission() {
                     Some(Permission::Work) | None => false,
                     Some(Permission::Read) => role == Role::Work,

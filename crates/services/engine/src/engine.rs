@@ -31,7 +31,7 @@ pub struct Engine {
     hold: Mutex<Option<Arc<LeaseGuard>>>,
     pub(crate) prepared: Mutex<Option<Prepared>>,
     /// Recorded when a plan is executed.
-    pub(crate) wishes: Mutex<Overrides>,
+    pub(crate) overrides: Mutex<Overrides>,
 }
 
 impl Engine {
@@ -39,7 +39,7 @@ impl Engine {
         let voice = CurrentRun::default();
         let log = AuditLog { voice: Arc::clone(&voice), nodes: parking_lot::Mutex::default() };
         config.providers = config.providers.logged(Arc::new(log));
-        Self { config, voice, hold: Mutex::default(), prepared: Mutex::default(), wishes: Mutex::default() }
+        Self { config, voice, hold: Mutex::default(), prepared: Mutex::default(), overrides: Mutex::default() }
     }
 
     /// Acquires the cluster's lease, unless this engine holds it. It is renewed until `release`, or until the engine is
@@ -79,9 +79,9 @@ impl Engine {
     /// How many nodes each group of the file should have now.
     pub async fn numbers(&self, desired_state: &dyn DesiredState) -> Result<BTreeMap<GroupName, u32>, EngineError> {
         let observation = observe(&self.config, desired_state.cluster()).await?;
-        let wishes = Overrides::of(observation.cluster.as_ref(), &Overrides::default());
+        let overrides = Overrides::of(observation.cluster.as_ref(), &Overrides::default());
         let mut numbers = BTreeMap::new();
-        for node in desired_state.desired(&wishes.staying(observation.existing()), &wishes.scaled) {
+        for node in desired_state.desired(&overrides.staying(observation.existing()), &overrides.scaled) {
             *numbers.entry(node.group).or_default() += 1;
         }
         Ok(numbers)
@@ -90,12 +90,12 @@ impl Engine {
     /// Sets the number of nodes of groups from the next plan on, within the ranges of the file. The numbers are recorded when
     /// a plan is executed, and apply until the next call.
     pub async fn scale(&self, numbers: BTreeMap<GroupName, u32>) {
-        self.wishes.lock().await.scaled.extend(numbers);
+        self.overrides.lock().await.scaled.extend(numbers);
     }
 
     /// Selects nodes that are removed first if a group has too many, from the next plan on.
     pub async fn let_go(&self, nodes: BTreeSet<NodeName>) {
-        self.wishes.lock().await.leaving.extend(nodes);
+        self.overrides.lock().await.leaving.extend(nodes);
     }
 
     /// The nodes of each group that have a machine, oldest first.
@@ -174,13 +174,13 @@ impl Engine {
         let PlanOptions { policy, undone, asks_health } = options;
         let generation = self.hold.lock().await.as_ref().map(|hold| hold.generation());
         let observation = self.observe_for(desired_state, &policy).await?;
-        let mut wishes = Overrides::of(observation.cluster.as_ref(), &*self.wishes.lock().await);
+        let mut overrides = Overrides::of(observation.cluster.as_ref(), &*self.overrides.lock().await);
         if let Some(undone) = undone {
-            undone.take_back(&mut wishes);
+            undone.take_back(&mut overrides);
         }
-        let mut desired = desired_state.desired(&wishes.staying(observation.existing()), &wishes.scaled);
+        let mut desired = desired_state.desired(&overrides.staying(observation.existing()), &overrides.scaled);
         desired.retain(|node| undone.is_none_or(|undone| undone.leaves(&node.name, &observation)));
-        wishes.settle(|node| observation.is_known(node), &desired.iter().map(|node| &node.name).collect());
+        overrides.settle(|node| observation.is_known(node), &desired.iter().map(|node| &node.name).collect());
         let agents = agents(&self.config, &observation);
         let replies = examine_agents(&self.config, &agents).await;
         let reports = Reports { observation: &observation, replies: &replies };
@@ -201,7 +201,7 @@ impl Engine {
         let Planned { plan, inputs, known } = planned;
         let facts = inputs.facts;
         let renewals = renewals(&self.config, &replies, Timestamp::now());
-        Ok(Prepared { plan, desired, observation, known, renewals, wishes, is_partial, facts, replies, generation })
+        Ok(Prepared { plan, desired, observation, known, renewals, overrides, is_partial, facts, replies, generation })
     }
 
     /// A run that selects only some nodes does not need the providers of the others to answer.

@@ -64,7 +64,7 @@ fn later(from: Timestamp, by: Duration) -> Timestamp {
 impl Engine {
     /// Sets a new lifetime, which counts from the next run. Without this call, the expiry does not change.
     pub async fn live(&self, lifetime: Lifetime) {
-        self.wishes.lock().await.lifetime = Some(lifetime);
+        self.overrides.lock().await.lifetime = Some(lifetime);
     }
 
     /// Changes the expiry of a cluster that has one. Returns its record; `None` if the cluster is unknown.

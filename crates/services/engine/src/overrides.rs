@@ -60,19 +60,19 @@ mod tests {
         let group = GroupName::new("web").unwrap();
         let node = |index| NodeName::of(&group, index).unwrap();
         let existing = BTreeMap::from([(group.clone(), (1..=4).map(node).collect::<BTreeSet<_>>())]);
-        let wishes = |wanted, leaving: &[u32]| Overrides {
+        let overrides = |wanted, leaving: &[u32]| Overrides {
             scaled: BTreeMap::from([(group.clone(), wanted)]),
             leaving: leaving.iter().copied().map(node).collect(),
             lifetime: None,
         };
-        let staying = |wishes: Overrides| -> Vec<u32> {
-            wishes.staying(existing.clone())[&group].iter().filter_map(NodeName::index).collect()
+        let staying = |overrides: Overrides| -> Vec<u32> {
+            overrides.staying(existing.clone())[&group].iter().filter_map(NodeName::index).collect()
         };
-        assert_eq!(staying(wishes(3, &[2])), [1, 3, 4]);
-        assert_eq!(staying(wishes(3, &[1, 2])), [1, 3, 4]);
-        assert_eq!(staying(wishes(4, &[2])), [1, 2, 3, 4]);
-        assert_eq!(staying(Overrides { scaled: BTreeMap::new(), ..wishes(1, &[2]) }), [1, 2, 3, 4]);
-        let mut left = wishes(3, &[2, 3, 9]);
+        assert_eq!(staying(overrides(3, &[2])), [1, 3, 4]);
+        assert_eq!(staying(overrides(3, &[1, 2])), [1, 3, 4]);
+        assert_eq!(staying(overrides(4, &[2])), [1, 2, 3, 4]);
+        assert_eq!(staying(Overrides { scaled: BTreeMap::new(), ..overrides(1, &[2]) }), [1, 2, 3, 4]);
+        let mut left = overrides(3, &[2, 3, 9]);
         left.settle(|name| *name != node(9), &BTreeSet::from([&node(3)]));
         assert_eq!(left.leaving, BTreeSet::from([node(2)]));
     }

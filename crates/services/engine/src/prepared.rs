@@ -18,7 +18,7 @@ pub(crate) struct Prepared {
     pub(crate) known: InitialState,
     pub(crate) renewals: Vec<NodeName>,
     /// Of this run and earlier ones.
-    pub(crate) wishes: Overrides,
+    pub(crate) overrides: Overrides,
     /// Whether the run selects only some nodes.
     pub(crate) is_partial: bool,
     pub(crate) facts: BTreeMap<NodeName, Facts>,

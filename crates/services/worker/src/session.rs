@@ -43,7 +43,7 @@ pub(crate) enum SessionEnd {
 
 pub(crate) struct Session<'a> {
     pub(crate) source: Arc<dyn WorkSource>,
-    pub(crate) desk: &'a RunQueue,
+    pub(crate) run_queue: &'a RunQueue,
     pub(crate) slots: &'a Arc<Slots>,
     pub(crate) stops: &'a Stops,
     pub(crate) leased: &'a (dyn Fn(Duration) + Send + Sync),
@@ -115,21 +115,21 @@ impl Session<'_> {
                     Err(over) => return over,
                 },
                 // Each of the following only makes the loop check again.
-                () = self.desk.news.notified() => {}
-                () = self.stops.drain.cancelled(), if !self.desk.is_draining() => {
-                    self.desk.drain();
+                () = self.run_queue.news.notified() => {}
+                () = self.stops.drain.cancelled(), if !self.run_queue.is_draining() => {
+                    self.run_queue.drain();
                     state.remind_at = now;
                 }
                 () = sleep_until(due.unwrap_or(now)), if due.is_some() => {}
             }
-            if self.desk.is_draining() && state.remind_at <= now {
+            if self.run_queue.is_draining() && state.remind_at <= now {
                 state.remind_at = now + REMIND_EVERY;
-                let (running, longest) = (self.desk.running(), self.desk.longest_running());
+                let (running, longest) = (self.run_queue.running(), self.run_queue.longest_running());
                 (self.tell)(Notice::Draining { running, longest });
             }
             // If the task queue does not respond, everything may already have been reported.
-            let is_reported = calls.is_empty() || !state.is_heard && self.desk.has_told_all();
-            if self.desk.is_draining() && self.desk.is_empty() && is_reported {
+            let is_reported = calls.is_empty() || !state.is_heard && self.run_queue.has_told_all();
+            if self.run_queue.is_draining() && self.run_queue.is_empty() && is_reported {
                 return SessionEnd::Left;
             }
         }
@@ -137,7 +137,7 @@ impl Session<'_> {
 
     /// When to make the next call; `None` if a reply has to arrive first.
     fn due(&self, state: &State, calls: usize) -> Option<Instant> {
-        let at = match (calls, self.desk.urgency()) {
+        let at = match (calls, self.run_queue.urgency()) {
             (0, _) => Some(state.not_before),
             (CALLS_MAX.., _) | (_, Urgency::Nothing) => None,
             (_, Urgency::Now) => Some(state.not_before),
@@ -147,13 +147,13 @@ impl Session<'_> {
     }
 
     fn call(&self, state: &mut State) -> BoxFuture<'static, Call> {
-        let report = self.desk.report();
+        let report = self.run_queue.report();
         state.turn += 1;
         let sent = since_boot();
         state.reported_at = Instant::now();
         // Results are acknowledged at once, so that an idle worker has nothing to report and can stop even without the task
         // queue.
-        let is_answered_now = !report.ended.is_empty() || self.desk.is_draining() && self.desk.running() == 0;
+        let is_answered_now = !report.ended.is_empty() || self.run_queue.is_draining() && self.run_queue.running() == 0;
         let wait = if is_answered_now { Duration::ZERO } else { state.lease / 4 };
         let wait = wait.min(WAIT_MAX);
         let mut request = Exchange {
@@ -180,7 +180,7 @@ impl Session<'_> {
             Ok(mut reply) => {
                 state.lease_ends = state.lease_ends.max(call.sent + state.lease);
                 (self.leased)(state.lease_ends);
-                self.desk.answered(&call.ended);
+                self.run_queue.answered(&call.ended);
                 if !std::mem::replace(&mut state.is_heard, true) {
                     (self.tell)(Notice::HeardAgain);
                 }
@@ -188,11 +188,11 @@ impl Session<'_> {
                 if reply.number > state.seen {
                     let seen = std::mem::replace(&mut state.seen, reply.number);
                     reply.runs.retain(|run| run.reply > seen);
-                    if self.desk.hear(reply)
+                    if self.run_queue.hear(reply)
                         && let Err(error) = self.slots.grow()
                     {
                         tracing::warn!(%error, "cannot start another thread for tasks");
-                        self.desk.lacks_resources();
+                        self.run_queue.lacks_resources();
                     }
                 }
                 Ok(())
@@ -207,7 +207,7 @@ impl Session<'_> {
                     state.lease_ends = state.lease_ends.max(call.sent + state.lease);
                     (self.leased)(state.lease_ends);
                 }
-                self.desk.put_back(call.ended);
+                self.run_queue.put_back(call.ended);
                 state.not_before = Instant::now() + state.pauses.pause();
                 if std::mem::replace(&mut state.is_heard, false) {
                     (self.tell)(Notice::NotHeard { error: muster_stdx::chain(&error) });

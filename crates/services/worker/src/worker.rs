@@ -102,7 +102,7 @@ impl Worker {
             posting.spawn("output of tasks", OnError::Log, post(Arc::clone(&self.source), worker, Arc::clone(&outbox)));
             let conversation = Session {
                 source: Arc::clone(&self.source),
-                desk: &run_queue,
+                run_queue: &run_queue,
                 slots: &slots,
                 stops: &stops,
                 leased: &*leased,

@@ -30,8 +30,8 @@ struct PrintedState {
 
 impl Changes {
     /// Returns the line for an event, unless it repeats the previous one.
-    pub(super) fn line(&mut self, event: &EventBody, board: &RunProgress, printer: &Printer) -> Option<String> {
-        let elapsed = duration(board.started.elapsed().as_millis());
+    pub(super) fn line(&mut self, event: &EventBody, progress: &RunProgress, printer: &Printer) -> Option<String> {
+        let elapsed = duration(progress.started.elapsed().as_millis());
         match event {
             EventBody::Phase { node, phase, waiting_for, reason } => {
                 let why = if reason.is_empty() { waiting_for } else { reason };
@@ -39,7 +39,7 @@ impl Changes {
                     return None;
                 }
                 let phase = printer.tone(&format!("{phase:<11}"), tone(*phase));
-                let usually = board.nodes.get(node).and_then(|seen| seen.usually);
+                let usually = progress.nodes.get(node).and_then(|seen| seen.usually);
                 let usually =
                     usually.map(|time| format!("  (usually {})", duration(time.as_millis()))).unwrap_or_default();
                 Some(format!("{elapsed:>7}  {node}  {phase}  {}{usually}", one_line(why)).trim_end().to_owned())
@@ -71,13 +71,13 @@ impl Changes {
     }
 
     /// Returns a line for each reason to wait, with its nodes, if nothing was printed about one of them for a while.
-    pub(super) fn waits(&mut self, board: &RunProgress, printer: &Printer) -> Vec<String> {
+    pub(super) fn waits(&mut self, progress: &RunProgress, printer: &Printer) -> Vec<String> {
         let silent = |told: &PrintedState, limit| told.at.elapsed() >= limit;
         let is_waiting = |phase| !matches!(phase, Phase::Ready | Phase::Failed | Phase::Stopped);
-        let nodes = board.nodes.iter().filter(|(_, seen)| is_waiting(seen.phase));
+        let nodes = progress.nodes.iter().filter(|(_, seen)| is_waiting(seen.phase));
         let names: Vec<String> = nodes
             .map(|(node, _)| node.to_string())
-            .chain(board.images.keys().map(|image| format!("image {image}")))
+            .chain(progress.images.keys().map(|image| format!("image {image}")))
             .collect();
         if !names.iter().any(|name| self.0.get(name).is_none_or(|told| silent(told, SILENCE))) {
             return Vec::new();
@@ -90,21 +90,21 @@ impl Changes {
                 told.at = Instant::now();
             }
         }
-        still(board, &due, printer)
+        still(progress, &due, printer)
     }
 }
 
-fn still(board: &RunProgress, due: &BTreeSet<String>, printer: &Printer) -> Vec<String> {
-    let elapsed = duration(board.started.elapsed().as_millis());
-    let images = board.images.iter().map(|(image, baking)| (format!("image {image}"), &baking.step));
+fn still(progress: &RunProgress, due: &BTreeSet<String>, printer: &Printer) -> Vec<String> {
+    let elapsed = duration(progress.started.elapsed().as_millis());
+    let images = progress.images.iter().map(|(image, baking)| (format!("image {image}"), &baking.step));
     let images = images.filter(|(name, _)| due.contains(name));
     let images = images.map(|(name, step)| format!("{elapsed:>7}  {name}  {step}"));
     let mut waits: BTreeMap<(Phase, &str), Vec<&str>> = BTreeMap::new();
-    for (node, seen) in board.nodes.iter().filter(|(node, _)| due.contains(node.as_str())) {
+    for (node, seen) in progress.nodes.iter().filter(|(node, _)| due.contains(node.as_str())) {
         waits.entry((seen.phase, &seen.waiting_for)).or_default().push(node.as_str());
     }
     let nodes = waits.into_iter().map(|((phase, waiting_for), nodes)| {
-        let said = nodes.iter().find_map(|node| Some((node, board.output(node)?)));
+        let said = nodes.iter().find_map(|node| Some((node, progress.output(node)?)));
         let said = said.map(|(node, line)| format!("; last output of {node}: {line}")).unwrap_or_default();
         let phase = printer.tone(&format!("{phase:<11}"), tone(phase));
         format!("{elapsed:>7}  {}  {phase}  {}{said}", fold_names(nodes), one_line(waiting_for)).trim_end().to_owned()
@@ -141,16 +141,16 @@ mod tests {
 
     #[test]
     fn a_silent_run_prints_what_it_is_waiting_for() {
-        let mut board = RunProgress::new(UsualDurations::default());
-        board.take(&phase("db-1", Phase::Ready, ""));
+        let mut progress = RunProgress::new(UsualDurations::default());
+        progress.take(&phase("db-1", Phase::Ready, ""));
         for node in ["web-1", "web-2", "web-3"] {
-            board.take(&phase(node, Phase::Configuring, "step 2 of 3: runcmd[0]"));
+            progress.take(&phase(node, Phase::Configuring, "step 2 of 3: runcmd[0]"));
         }
         let text = "Get:1 packages\nwaiting for the mirror\n".to_owned();
         let (node, step) = (NodeName::new("web-2").unwrap(), "runcmd[0]".to_owned());
-        board.take(&EventBody::Output { node, step, stream: muster_api::LogStream::Stdout, text });
-        board.take(&phase("late-1", Phase::Planned, "group web"));
-        let lines = Changes::default().waits(&board, &Printer::new(Format::Text));
+        progress.take(&EventBody::Output { node, step, stream: muster_api::LogStream::Stdout, text });
+        progress.take(&phase("late-1", Phase::Planned, "group web"));
+        let lines = Changes::default().waits(&progress, &Printer::new(Format::Text));
         let lines: Vec<&str> = lines.iter().map(|line| words(line)).collect();
         let last = "web-[1-3]  configuring  step 2 of 3: runcmd[0]; last output of web-2: waiting for the mirror";
         assert_eq!(lines, ["late-1  planned      group web", last]);
@@ -158,7 +158,7 @@ mod tests {
 
     #[test]
     fn only_changes_get_a_line() {
-        let (board, printer) = (RunProgress::new(UsualDurations::default()), Printer::new(Format::Text));
+        let (progress, printer) = (RunProgress::new(UsualDurations::default()), Printer::new(Format::Text));
         let mut changes = Changes::default();
         let image = |step: &str| EventBody::Image {
             image: "debian-12".to_owned(),
@@ -176,7 +176,7 @@ mod tests {
             phase("db-1", Phase::Checking, "port 80: connection refused"),
             phase("db-1", Phase::Ready, ""),
         ];
-        let lines: Vec<String> = events.iter().filter_map(|event| changes.line(event, &board, &printer)).collect();
+        let lines: Vec<String> = events.iter().filter_map(|event| changes.line(event, &progress, &printer)).collect();
         let lines: Vec<&str> = lines.iter().map(|line| words(line)).collect();
         let expected = [
             "image debian-12  unpacking 1 of 58",
@@ -187,6 +187,6 @@ mod tests {
             "db-1  ready",
         ];
         assert_eq!(lines, expected);
-        assert!(changes.waits(&board, &printer).is_empty(), "no node is waiting");
+        assert!(changes.waits(&progress, &printer).is_empty(), "no node is waiting");
     }
 }

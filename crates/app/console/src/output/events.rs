@@ -153,7 +153,7 @@ pub fn tone(phase: Phase) -> Tone {
 
 /// Shows events until the sender is dropped.
 pub async fn show(mut events: mpsc::Receiver<Event>, printer: &Printer, paths: &Paths) -> Result<(), Failure> {
-    let mut board = RunProgress::new(UsualDurations::open(paths));
+    let mut progress = RunProgress::new(UsualDurations::open(paths));
     let mut live = printer.live.then(|| Live::new(printer));
     let mut tick = tokio::time::interval(TICK);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
@@ -167,7 +167,7 @@ pub async fn show(mut events: mpsc::Receiver<Event>, printer: &Printer, paths: &
                     printer.json_line(&event)?;
                     continue;
                 }
-                let news = board.take(&event.body);
+                let news = progress.take(&event.body);
                 match &mut live {
                     Some(live) => {
                         if let Some(text) = aside(&event.body, printer) {
@@ -175,20 +175,20 @@ pub async fn show(mut events: mpsc::Receiver<Event>, printer: &Printer, paths: &
                         }
                         // Several events at the same time cause a single update.
                         if news && events.is_empty() {
-                            live.draw(&board);
+                            live.draw(&progress);
                         }
                     }
                     None => {
-                        if let Some(line) = changes.line(&event.body, &board, printer) {
+                        if let Some(line) = changes.line(&event.body, &progress, printer) {
                             printer.note(&line);
                         }
                     }
                 }
             }
             _ = tick.tick() => match &mut live {
-                Some(live) => live.draw(&board),
+                Some(live) => live.draw(&progress),
                 None if printer.format != Format::JsonLines => {
-                    let lines = changes.waits(&board, printer);
+                    let lines = changes.waits(&progress, printer);
                     if !lines.is_empty() {
                         printer.note(&lines.join("\n"));
                     }
@@ -200,7 +200,7 @@ pub async fn show(mut events: mpsc::Receiver<Event>, printer: &Printer, paths: &
     if let Some(live) = live {
         live.finish();
     }
-    board.usual.save();
+    progress.usual.save();
     Ok(())
 }
 

@@ -40,9 +40,9 @@ impl Live {
         Self { bar, printer: printer.clone() }
     }
 
-    pub(crate) fn draw(&self, board: &RunProgress) {
+    pub(crate) fn draw(&self, progress: &RunProgress) {
         let (columns, rows) = terminal_size();
-        self.bar.set_message(shown(&drawing(board, &self.printer, columns, rows.saturating_sub(ROWS_LEFT).max(3))));
+        self.bar.set_message(shown(&drawing(progress, &self.printer, columns, rows.saturating_sub(ROWS_LEFT).max(3))));
     }
 
     pub(super) fn finish(self) {
@@ -51,21 +51,21 @@ impl Live {
     }
 }
 
-fn drawing(board: &RunProgress, printer: &Printer, columns: usize, rows: usize) -> String {
-    let mut busy: Vec<_> = board.nodes.iter().filter(|(_, seen)| seen.phase != Phase::Ready).collect();
+fn drawing(progress: &RunProgress, printer: &Printer, columns: usize, rows: usize) -> String {
+    let mut busy: Vec<_> = progress.nodes.iter().filter(|(_, seen)| seen.phase != Phase::Ready).collect();
     busy.sort_by(|(a, _), (b, _)| natural_order(a.as_str(), b.as_str()));
     let width = busy.iter().map(|(name, _)| name.as_str().len()).max().unwrap_or(0);
-    let images = board.images.iter().take(rows.saturating_sub(2));
+    let images = progress.images.iter().take(rows.saturating_sub(2));
     let mut lines: Vec<String> = images.map(|(name, baking)| image(name, baking, printer, columns)).collect();
     let room = rows - 1 - lines.len();
     let nodes =
         busy.iter().take(room).map(|(name, seen)| line(&format!("{:<width$}", name.as_str()), seen, printer, columns));
     lines.extend(nodes);
-    let ready = board.nodes.len() - busy.len();
+    let ready = progress.nodes.len() - busy.len();
     let more = busy.len().saturating_sub(room);
     let more = if more > 0 { format!(", {more} more not shown") } else { String::new() };
-    let elapsed = duration(board.started.elapsed().as_millis());
-    lines.push(printer.tone(&format!("{ready} of {} ready, {elapsed}{more}", board.nodes.len()), Tone::Strong));
+    let elapsed = duration(progress.started.elapsed().as_millis());
+    lines.push(printer.tone(&format!("{ready} of {} ready, {elapsed}{more}", progress.nodes.len()), Tone::Strong));
     lines.join("\n")
 }
 
@@ -119,9 +119,9 @@ mod tests {
         let baking =
             Baking { since: Instant::now(), step: "unpacking 3 of 30".to_owned(), detail: "slurmd ".repeat(30) };
         let images = BTreeMap::from([("debian-12 with munge, slurmd and more".to_owned(), baking)]);
-        let board = RunProgress { nodes, images, ..RunProgress::new(UsualDurations::default()) };
+        let progress = RunProgress { nodes, images, ..RunProgress::new(UsualDurations::default()) };
         let printer = Printer::new(Format::Json);
-        let text = drawing(&board, &printer, 60, 10);
+        let text = drawing(&progress, &printer, 60, 10);
         assert_eq!(text.lines().count(), 10);
         assert!(text.lines().all(|line| line.chars().count() <= 60), "{text}");
         assert!(text.starts_with("image debian-12 with munge"), "{text}");

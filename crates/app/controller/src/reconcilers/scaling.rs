@@ -99,10 +99,10 @@ impl ClusterReconciler for Scaling {
         }
         let name = &cluster.record.name;
         let nodes = cluster.clusters.state.store.nodes(name).await?;
-        let wishes = self.wishes(name, &groups, &nodes).await.map_err(anyhow::Error::from)?;
-        let has_scaled = !wishes.is_empty();
+        let wanted_counts = self.wanted_counts(name, &groups, &nodes).await.map_err(anyhow::Error::from)?;
+        let has_scaled = !wanted_counts.is_empty();
         if has_scaled {
-            Box::pin(self.scale(cluster, wishes)).await?;
+            Box::pin(self.scale(cluster, wanted_counts)).await?;
         }
         let leaving = groups.iter().filter(|scaled| has_scaled || scaled.may_leave(&nodes)).map(Scaled::pause).min();
         Ok(leaving.map_or(Next::Again, Next::Within))
@@ -129,13 +129,13 @@ impl Scaling {
     }
 
     /// Returns the desired number of nodes for groups where it differs from the current one.
-    async fn wishes(
+    async fn wanted_counts(
         &self,
         cluster: &ClusterName,
         groups: &[Scaled],
         nodes: &[NodeRecord],
     ) -> Result<BTreeMap<GroupName, u32>, QueueError> {
-        let mut wishes = BTreeMap::new();
+        let mut wanted_counts = BTreeMap::new();
         for scaled in groups {
             let Scaled { group, count, scale, queues, cpus } = scaled;
             let there = || nodes.iter().filter(|node| node.group == *group);
@@ -149,9 +149,10 @@ impl Scaling {
             let deadline_s = scale.deadline.map(|deadline| deadline.as_secs_f64());
             let mut scalers = self.scalers.lock();
             let scaler = scalers.entry((cluster.clone(), group.clone())).or_default();
-            wishes.extend(scaler.wish(now_ms, &load, &crew, deadline_s, idle_ms).map(|number| (group.clone(), number)));
+            wanted_counts
+                .extend(scaler.wish(now_ms, &load, &crew, deadline_s, idle_ms).map(|number| (group.clone(), number)));
         }
-        Ok(wishes)
+        Ok(wanted_counts)
     }
 
     /// Changes the number of nodes in groups. A node that still runs tasks is removed in a later pass.

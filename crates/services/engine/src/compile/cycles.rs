@@ -1,7 +1,7 @@
 //! Detects groups that would wait for each other forever, because of `needs` or because templates use each other's addresses.
 //!
 //! A node is created after the groups that it needs are ready, and becomes ready after the nodes whose addresses it uses were
-//! created. A circle in these dependencies would block every run, so it is reported before anything is created.
+//! created. A cycle in these dependencies would block every run, so it is reported before anything is created.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,10 +29,10 @@ struct Wait<'a> {
 }
 
 impl Compiled {
-    pub(super) fn circles(&self) -> Vec<Diagnostic> {
+    pub(super) fn cycles(&self) -> Vec<Diagnostic> {
         let uses = self.uses();
         let groups: Groups<'_> = self.spec.groups.iter().map(|group| (&group.name, group)).collect();
-        // Only these can be in a circle, and usually there are none.
+        // Only these can be in a cycle, and usually there are none.
         let blocked = blocked(&groups, &uses);
         let mut found = Vec::new();
         let mut reported = BTreeSet::new();
@@ -41,7 +41,7 @@ impl Compiled {
                 let Some(way) = way_to_ready(target, user, &groups, &uses) else { continue };
                 let members: BTreeSet<&GroupName> = way.iter().map(|wait| wait.group).chain([user]).collect();
                 if reported.insert(members) {
-                    found.push(self.circle(user, target, &way));
+                    found.push(self.cycle_error(user, target, &way));
                 }
             }
         }
@@ -71,7 +71,7 @@ impl Compiled {
         uses
     }
 
-    fn circle(&self, user: &GroupName, used: &GroupName, way: &[Wait<'_>]) -> Diagnostic {
+    fn cycle_error(&self, user: &GroupName, used: &GroupName, way: &[Wait<'_>]) -> Diagnostic {
         let span = self.spec.group(user).map_or(self.spec.name.span, |group| group.span);
         let message = format!(
             "`{user}` and `{used}` would wait for each other: templates of `{user}` use addresses of `{used}`, which is \

@@ -127,10 +127,10 @@ fn agent(reply: Option<&Result<StatusReply, LinkError>>) -> ReachabilityReport {
 }
 
 /// Summarises what the peers report about a node.
-fn said(testimony: Option<&PeerReport>) -> ReachabilityReport {
-    match testimony {
-        Some(testimony) if testimony.is_gone() => ReachabilityReport::Misses(testimony.reasons.join("; ")),
-        Some(testimony) if testimony.is_seen() => ReachabilityReport::Sees,
+fn said(peer_report: Option<&PeerReport>) -> ReachabilityReport {
+    match peer_report {
+        Some(peer_report) if peer_report.is_gone() => ReachabilityReport::Misses(peer_report.reasons.join("; ")),
+        Some(peer_report) if peer_report.is_seen() => ReachabilityReport::Sees,
         _ => ReachabilityReport::Silent,
     }
 }

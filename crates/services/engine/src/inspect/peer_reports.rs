@@ -45,10 +45,10 @@ fn given<'a>(
     // In a healthy cluster all views are equal, so each distinct view is parsed only once.
     let mut alive: BTreeMap<&str, (usize, HashSet<String>)> = BTreeMap::new();
     let mut doubts: BTreeMap<&str, Vec<(&NodeName, &SuspicionReport)>> = BTreeMap::new();
-    for (witness, view) in views {
+    for (reporter, view) in views {
         alive.entry(&view.alive).or_insert_with(|| (0, names(&view.alive))).0 += 1;
         for doubt in &view.doubts {
-            doubts.entry(&doubt.node).or_default().push((witness, doubt));
+            doubts.entry(&doubt.node).or_default().push((reporter, doubt));
         }
     }
     let takes_part: BTreeSet<&NodeName> = views.iter().map(|(node, _)| *node).collect();
@@ -58,31 +58,31 @@ fn given<'a>(
             alive.values().filter(|(_, names)| names.contains(node.as_str())).map(|(count, _)| count).sum();
         let doubts = doubts.get(node.as_str()).map_or(&[][..], Vec::as_slice);
         let (asked, alive) = (views.len() - usize::from(is_witness), seen - usize::from(is_witness && seen > 0));
-        testimony(node, asked, alive, doubts)
+        peer_report(node, asked, alive, doubts)
     };
     nodes.map(|node| (node.clone(), of(node))).collect()
 }
 
-fn testimony(node: &NodeName, asked: usize, alive: usize, doubts: &[(&NodeName, &SuspicionReport)]) -> PeerReport {
-    let mut testimony = PeerReport { asked, alive, ..PeerReport::default() };
+fn peer_report(node: &NodeName, asked: usize, alive: usize, doubts: &[(&NodeName, &SuspicionReport)]) -> PeerReport {
+    let mut peer_report = PeerReport { asked, alive, ..PeerReport::default() };
     let mut reasons: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-    for (witness, doubt) in doubts.iter().filter(|(witness, _)| *witness != node) {
+    for (reporter, doubt) in doubts.iter().filter(|(reporter, _)| *reporter != node) {
         match doubt.status {
             MemberStatus::Alive => {}
-            MemberStatus::Suspect => testimony.suspect += 1,
-            MemberStatus::Failed => testimony.failed += 1,
-            MemberStatus::Leaving | MemberStatus::Left => testimony.left += 1,
+            MemberStatus::Suspect => peer_report.suspect += 1,
+            MemberStatus::Failed => peer_report.failed += 1,
+            MemberStatus::Leaving | MemberStatus::Left => peer_report.left += 1,
         }
-        testimony.stream_only += usize::from(doubt.stream_only && doubt.status == MemberStatus::Alive);
+        peer_report.stream_only += usize::from(doubt.stream_only && doubt.status == MemberStatus::Alive);
         if let Some(words) = words(doubt) {
-            reasons.entry(words).or_default().push(witness.as_str());
+            reasons.entry(words).or_default().push(reporter.as_str());
         }
     }
-    let told = alive + testimony.suspect + testimony.failed + testimony.left;
-    testimony.unknown = asked.saturating_sub(told);
-    testimony.reasons =
-        reasons.into_iter().map(|(words, witnesses)| format!("{}: {words}", fold_names(witnesses))).collect();
-    testimony
+    let told = alive + peer_report.suspect + peer_report.failed + peer_report.left;
+    peer_report.unknown = asked.saturating_sub(told);
+    peer_report.reasons =
+        reasons.into_iter().map(|(words, reporters)| format!("{}: {words}", fold_names(reporters))).collect();
+    peer_report
 }
 
 /// What a node found itself, or else which other nodes reported it.

@@ -30,7 +30,7 @@ impl Preconditions {
             let phase = if record.phase == Phase::Ready { "ready" } else { "not ready" };
             things.insert(format!("node {}", record.name), format!("{phase}, with configuration {document}"));
         }
-        for (group, number) in &prepared.wishes.scaled {
+        for (group, number) in &prepared.overrides.scaled {
             things.insert(format!("group {group}"), format!("scaled to {number}"));
         }
         for intent in &observation.intents {

@@ -68,9 +68,9 @@ impl SeedNodes {
 impl Run<'_> {
     /// Makes other members announce that a node was removed permanently, so that its name becomes free. Otherwise it would
     /// count as failed for a day. Several members are used, since one may itself be about to be removed.
-    pub(crate) async fn farewell(&self, node: &NodeName) {
-        self.circle.leave(node);
-        let told = self.circle.some().into_iter().map(async |(other, address)| {
+    pub(crate) async fn announce_leave(&self, node: &NodeName) {
+        self.seeds.leave(node);
+        let told = self.seeds.some().into_iter().map(async |(other, address)| {
             let link = self.config.links.node(&other, address);
             // A member that does not answer learns of it by the gossip.
             tokio::time::timeout(self.config.limits.ask, link.ask(&FORGET_NODES, slice::from_ref(node))).await.ok();
@@ -96,26 +96,26 @@ mod tests {
 
     #[test]
     fn a_new_node_gets_earlier_members_as_seeds() {
-        let circle = SeedNodes(Mutex::default());
+        let seeds = SeedNodes(Mutex::default());
         let node = |index: u8| (NodeName::new(format!("web-{index}")).unwrap(), IpAddr::from([10, 0, 0, index]));
         let alike = |_: &NodeName| Some("local");
         let (first, address) = node(1);
-        assert!(circle.enter(&first, address, alike).is_empty());
+        assert!(seeds.enter(&first, address, alike).is_empty());
         for index in 2..20 {
             let (name, address) = node(index);
-            let contacts = circle.enter(&name, address, alike);
+            let contacts = seeds.enter(&name, address, alike);
             assert_eq!(contacts.len(), CONTACTS.min(usize::from(index) - 1));
             assert!(contacts.iter().all(|contact| *contact < address), "{contacts:?}");
         }
-        assert!(!circle.enter(&first, address, alike).contains(&address), "the first one, when it joins again");
-        circle.leave(&first);
-        assert_eq!(circle.0.lock().len(), 18);
+        assert!(!seeds.enter(&first, address, alike).contains(&address), "the first one, when it joins again");
+        seeds.leave(&first);
+        assert_eq!(seeds.0.lock().len(), 18);
         // The last node is on another provider.
         let provider = |name: &NodeName| Some(if name.index() == Some(19) { "docker" } else { "local" });
         let (last, last_address) = node(19);
         let (name, address) = node(20);
-        assert_eq!(circle.enter(&name, address, provider), [last_address]);
-        let contacts = circle.enter(&last, last_address, provider);
+        assert_eq!(seeds.enter(&name, address, provider), [last_address]);
+        let contacts = seeds.enter(&last, last_address, provider);
         assert!(contacts.len() == CONTACTS && !contacts.contains(&last_address), "{contacts:?}");
     }
 }

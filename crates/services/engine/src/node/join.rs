@@ -139,7 +139,7 @@ impl NodeRun<'_> {
     /// Returns `None` for a node that is not in the file.
     fn invitation(&self) -> Option<Invitation> {
         let provider_of = |node: &NodeName| self.run.board.provider_of(node);
-        let contacts = self.run.circle.enter(self.name(), self.address().ok()?, provider_of);
+        let contacts = self.run.seeds.enter(self.name(), self.address().ok()?, provider_of);
         let place = self.desired?.place.clone();
         Some(Invitation { generation: self.run.generation(), place, contacts })
     }

@@ -379,7 +379,7 @@ impl<'a> NodeRun<'a> {
         self.write_end(phase, &fault.reason).await?;
         self.tell_failure(&fault).await;
         self.run.board.end(self.name(), Err(fault.reason.clone()));
-        self.run.circle.leave(self.name());
+        self.run.seeds.leave(self.name());
         self.drop_member().await;
         Ok(self.outcome(Phase::Failed, fault))
     }

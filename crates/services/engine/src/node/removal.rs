@@ -70,7 +70,7 @@ impl NodeRun<'_> {
     /// Drains the node, removes it from the configuration of others, then removes it.
     pub(crate) async fn part(&mut self) -> Result<(), Stop> {
         self.drain().await?;
-        self.run.circle.leave(self.name());
+        self.run.seeds.leave(self.name());
         self.enter(Phase::Removing, "").await;
         if self.run.board.is_leaving(self.name()) {
             self.run.board.leave(self.name());
@@ -82,7 +82,7 @@ impl NodeRun<'_> {
         self.run.board.settle(self.name());
         self.be_left_out().await?;
         self.remove_self().await?;
-        self.run.farewell(self.name()).await;
+        self.run.announce_leave(self.name()).await;
         Ok(())
     }
 
@@ -111,14 +111,14 @@ impl NodeRun<'_> {
             self.begin_new_life();
             return Ok(());
         };
-        self.run.circle.leave(self.name());
+        self.run.seeds.leave(self.name());
         self.enter(Phase::Removing, "").await;
         // A node that failed in this run is removed at once; the others are reconfigured after that.
         if self.run.board.is_leaving(self.name()) {
             self.be_left_out().await?;
         }
         let intent = self.remove_machine(&machine).await?;
-        self.run.farewell(self.name()).await;
+        self.run.announce_leave(self.name()).await;
         self.machine = None;
         self.run.board.forget_address(self.name());
         self.begin_new_life();

@@ -105,8 +105,8 @@ impl Engine {
         agents: &Agents,
         replies: &mut Replies,
     ) {
-        let wishes = Overrides::of(observation.cluster.as_ref(), &Overrides::default());
-        let desired = desired_state.desired(&wishes.staying(observation.existing()), &wishes.scaled);
+        let overrides = Overrides::of(observation.cluster.as_ref(), &Overrides::default());
+        let desired = desired_state.desired(&overrides.staying(observation.existing()), &overrides.scaled);
         let reports = Reports { observation, replies };
         let members = members(&desired, reports, &BTreeSet::new());
         let asked = desired.iter().map(|node| &node.name).filter(|node| only.is_none_or(|only| only == *node));

@@ -69,7 +69,7 @@ impl Engine {
         let hold = self.hold(desired_state.cluster()).await?;
         let prepared = self.prepare(desired_state).await?;
         let observation = &prepared.observation;
-        let noted = Noted { observation, desired: &prepared.desired, wishes: prepared.wishes };
+        let noted = Noted { observation, desired: &prepared.desired, overrides: prepared.overrides };
         note_cluster(&self.config, &hold, desired_state, noted).await?;
         for node in &prepared.desired {
             let Some(record) = observation.records.get(&node.name) else { continue };

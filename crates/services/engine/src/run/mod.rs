@@ -61,7 +61,7 @@ pub(crate) struct Run<'a> {
     pub(crate) owner_tag: &'a str,
     pub(crate) desired_state: &'a dyn DesiredState,
     pub(crate) board: RunState,
-    pub(crate) circle: SeedNodes,
+    pub(crate) seeds: SeedNodes,
     pub(crate) kitchen: ImageBuilds,
     /// Limits concurrent provider calls.
     pub(crate) machine_slots: MachineSlots,
@@ -89,7 +89,7 @@ impl<'a> Run<'a> {
             owner_tag: &observation.owner_tag,
             desired_state,
             board: RunState::new(desired, known, plan.map(moving).unwrap_or_default()),
-            circle: SeedNodes::of(replies, observation),
+            seeds: SeedNodes::of(replies, observation),
             kitchen: ImageBuilds::new(config, desired_state),
             machine_slots: MachineSlots::new(config),
             agent_slots: Semaphore::new(config.limits.agents_max),

@@ -132,7 +132,7 @@ async fn tend_all(
                     open: observation.intents.iter().filter(|intent| intent.node == action.node).cloned().collect(),
                     machine: observation.machine(&action.node).cloned(),
                 };
-                Box::pin(NodeRun::new(run, part).be_tended(tend))
+                Box::pin(NodeRun::new(run, part).operate(tend))
             })
             .collect();
         let mut working = stream::iter(runs).buffer_unordered(run.config.limits.agents_max);
@@ -193,7 +193,7 @@ fn action(node: &NodeName, records: &BTreeMap<NodeName, NodeRecord>) -> Action {
 }
 
 impl NodeRun<'_> {
-    async fn be_tended(mut self, tend: NodeOperation) -> Result<NodeOutcome, EngineError> {
+    async fn operate(mut self, tend: NodeOperation) -> Result<NodeOutcome, EngineError> {
         let _turn = match self.run.rolling.turn(self.action).await {
             Ok(turn) => turn,
             Err(failed) => return Ok(self.stay_unchanged(self.record.phase, &failed).await),

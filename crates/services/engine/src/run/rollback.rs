@@ -80,10 +80,10 @@ impl RolledBack {
     }
 
     /// Restores the previous sizes of the groups.
-    pub(crate) fn take_back(&self, wishes: &mut Overrides) {
-        wishes.scaled.retain(|group, _| !self.groups.contains(group));
+    pub(crate) fn take_back(&self, overrides: &mut Overrides) {
+        overrides.scaled.retain(|group, _| !self.groups.contains(group));
         let before = self.scaled_before.iter().filter(|(group, _)| self.groups.contains(*group));
-        wishes.scaled.extend(before.map(|(group, number)| (group.clone(), *number)));
+        overrides.scaled.extend(before.map(|(group, number)| (group.clone(), *number)));
     }
 
     /// Whether a node exists and is kept.

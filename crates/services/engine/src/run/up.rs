@@ -77,7 +77,7 @@ impl Engine {
         }
         tell_end(&emitter, result.as_ref(), begun).await;
         if result.is_ok() {
-            *self.wishes.lock().await = Overrides::default();
+            *self.overrides.lock().await = Overrides::default();
         }
         result
     }
@@ -146,7 +146,7 @@ async fn execute(
     prepared: Prepared,
     token: &CancellationToken,
 ) -> Result<Parts, EngineError> {
-    let Prepared { plan, desired, observation, mut known, renewals, wishes, is_partial, replies, .. } = prepared;
+    let Prepared { plan, desired, observation, mut known, renewals, overrides, is_partial, replies, .. } = prepared;
     for event in preflight::check(context.config, desired_state, &plan, &desired).await? {
         context.emitter.emit(event).await;
     }
@@ -154,7 +154,7 @@ async fn execute(
     for action in plan.actions().iter().filter(|action| action.verb == Verb::Replace) {
         known.followers.remove(&action.node);
     }
-    let noted = Noted { observation: &observation, desired: &desired, wishes };
+    let noted = Noted { observation: &observation, desired: &desired, overrides };
     note_cluster(context.config, context.hold, desired_state, noted).await?;
     let start = Start { desired: &desired, observation: &observation, replies: &replies, known };
     let run = Run::new(context, desired_state, start, Some(&plan));
@@ -243,7 +243,7 @@ async fn drive(
 pub(crate) struct Noted<'a> {
     pub(crate) observation: &'a Observation,
     pub(crate) desired: &'a [DesiredNode],
-    pub(crate) wishes: Overrides,
+    pub(crate) overrides: Overrides,
 }
 
 /// Records the cluster before its first machine is created.
@@ -251,7 +251,7 @@ pub(crate) async fn note_cluster(
     config: &EngineConfig,
     hold: &LeaseGuard,
     desired_state: &dyn DesiredState,
-    Noted { observation, desired, wishes }: Noted<'_>,
+    Noted { observation, desired, overrides }: Noted<'_>,
 ) -> Result<(), EngineError> {
     let mut record = observation.record(&config.providers);
     record.file = whole_path(desired_state.file());
@@ -259,7 +259,7 @@ pub(crate) async fn note_cluster(
     let definitions = reading.definitions.as_deref().map(whole_path);
     record.reading = Reading { definitions, ..reading };
     note_providers(&mut record, desired_state, desired);
-    let Overrides { scaled, leaving, lifetime } = wishes;
+    let Overrides { scaled, leaving, lifetime } = overrides;
     (record.scaled, record.leaving) = (scaled, leaving);
     record.term = lifetime.map_or(record.term, |lifetime| expiry::from_now(lifetime, Timestamp::now()));
     expiry::tell_providers(config, hold, record.term).await?;
