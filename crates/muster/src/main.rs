@@ -55,6 +55,7 @@ fn main() -> ExitCode {
             muster_ssh::install::serve_program(address, &sha256).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
         }
         Command::Container { words } => ExitCode::from(commands::node_init::run_in_container(&words)),
+        Command::ServiceWatchdog => ExitCode::from(muster_agent::run_watchdog()),
         Command::ImageWorker { .. } => ExitCode::from(commands::image_worker::run()),
         Command::ProviderHelper { provider, helper, arguments } => {
             providers::run_helper(&provider, &helper, &arguments)

@@ -21,5 +21,5 @@ pub use error::PkiError;
 pub use node::NodeKey;
 pub use peer::{Peer, certificate_validity, peer_identity};
 pub use secrets::{SecretForm, SecretShape, Secrets};
-pub use signed_command::{Order, OrderError};
+pub use signed_command::{Order, OrderError, open_catalog, sign_catalog};
 pub use token::{new_token, proof, token_hash, token_matches, verify_proof};

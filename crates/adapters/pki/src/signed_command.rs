@@ -6,6 +6,8 @@
 
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1, ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, UnparsedPublicKey};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use jiff::{SignedDuration, Timestamp};
 use muster_types::{ClusterName, Generation};
 use rustls_pki_types::PrivateKeyDer;
@@ -22,6 +24,7 @@ use crate::{PkiError, certificate_validity};
 const VERSION: u8 = 1;
 /// Prevents other signatures by an operator's key from being accepted for an order.
 const CONTEXT: &[u8] = b"muster order\0";
+const CATALOG_CONTEXT: &[u8] = b"muster service catalog\0";
 /// The tolerated difference between the clocks of nodes and the operator.
 const SKEW: SignedDuration = SignedDuration::from_secs(30);
 
@@ -73,24 +76,11 @@ impl Order {
     }
 
     pub fn sign(&self, operator: &Identity) -> Result<Vec<u8>, PkiError> {
-        let certificate = one_certificate(&operator.certificate_pem).ok_or(PkiError::OrderKey)?;
-        let key =
-            PrivateKeyDer::from_pem_slice(operator.key_pem.expose().as_bytes()).map_err(|_| PkiError::OrderKey)?;
-        let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, key.secret_der());
-        let pair = pair.map_err(|_| PkiError::OrderKey)?;
         // Strings and numbers can always be converted to JSON.
         let mut body = serde_json::to_vec(self).map_err(|_| PkiError::OrderKey)?;
         body.push(0);
         body.extend_from_slice(&self.payload);
-        let signature = pair.sign(&SystemRandom::new(), &[CONTEXT, &body].concat()).map_err(|_| PkiError::Random)?;
-        let length = u16::try_from(certificate.len()).map_err(|_| PkiError::OrderKey)?;
-        let mut signed = vec![VERSION];
-        signed.extend_from_slice(&length.to_be_bytes());
-        signed.extend_from_slice(&certificate);
-        signed.push(u8::try_from(signature.as_ref().len()).map_err(|_| PkiError::OrderKey)?);
-        signed.extend_from_slice(signature.as_ref());
-        signed.extend_from_slice(&body);
-        Ok(signed)
+        sign(CONTEXT, &body, operator)
     }
 
     /// Verifies an order, and returns it with the operator who signed it. The caller must check that it is new, and for this node.
@@ -100,18 +90,7 @@ impl Order {
         cluster: &ClusterName,
         now: Timestamp,
     ) -> Result<(Self, String), OrderError> {
-        let (certificate_der, signature, body) = parts(signed).ok_or(OrderError::Unsigned)?;
-        let (_, certificate) = X509Certificate::from_der(certificate_der).map_err(|_| OrderError::Unsigned)?;
-        let ca_der = one_certificate(ca_pem).ok_or(OrderError::Stranger)?;
-        let (_, ca) = X509Certificate::from_der(&ca_der).map_err(|_| OrderError::Stranger)?;
-        let by_ca = certificate.issuer().as_raw() == ca.subject().as_raw()
-            && certificate.verify_signature(Some(ca.public_key())).is_ok();
-        let operator = match identity_of(&certificate) {
-            Some(Peer::Operator { cluster: of, name }) if by_ca && !certificate.is_ca() && of == *cluster => name,
-            _ => return Err(OrderError::Stranger),
-        };
-        let key = UnparsedPublicKey::new(&ECDSA_P256_SHA256_ASN1, &certificate.public_key().subject_public_key.data);
-        key.verify(&[CONTEXT, body].concat(), signature).map_err(|_| OrderError::Signature)?;
+        let Verified { certificate_der, operator, body } = verify(CONTEXT, signed, ca_pem, cluster)?;
         let valid =
             certificate_validity(certificate_der).is_some_and(|(from, until)| from <= now + SKEW && now <= until);
         if !valid {
@@ -129,6 +108,61 @@ impl Order {
     }
 }
 
+/// Signs the catalog of a cluster's services. Returns it in base64, in the format of orders.
+pub fn sign_catalog(catalog: &[u8], operator: &Identity) -> Result<String, PkiError> {
+    Ok(STANDARD.encode(sign(CATALOG_CONTEXT, catalog, operator)?))
+}
+
+/// Verifies a catalog and returns its content. It does not expire: services must not depend on an operator's presence.
+pub fn open_catalog(signed: &str, ca_pem: &str, cluster: &ClusterName) -> Result<Vec<u8>, OrderError> {
+    let signed = STANDARD.decode(signed).map_err(|_| OrderError::Unsigned)?;
+    Ok(verify(CATALOG_CONTEXT, &signed, ca_pem, cluster)?.body.to_vec())
+}
+
+fn sign(context: &[u8], body: &[u8], operator: &Identity) -> Result<Vec<u8>, PkiError> {
+    let certificate = one_certificate(&operator.certificate_pem).ok_or(PkiError::OrderKey)?;
+    let key = PrivateKeyDer::from_pem_slice(operator.key_pem.expose().as_bytes()).map_err(|_| PkiError::OrderKey)?;
+    let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, key.secret_der());
+    let pair = pair.map_err(|_| PkiError::OrderKey)?;
+    let signature = pair.sign(&SystemRandom::new(), &[context, body].concat()).map_err(|_| PkiError::Random)?;
+    let length = u16::try_from(certificate.len()).map_err(|_| PkiError::OrderKey)?;
+    let mut signed = vec![VERSION];
+    signed.extend_from_slice(&length.to_be_bytes());
+    signed.extend_from_slice(&certificate);
+    signed.push(u8::try_from(signature.as_ref().len()).map_err(|_| PkiError::OrderKey)?);
+    signed.extend_from_slice(signature.as_ref());
+    signed.extend_from_slice(body);
+    Ok(signed)
+}
+
+/// A body that an operator of the cluster has signed. The validity period of the certificate has not been checked.
+struct Verified<'a> {
+    certificate_der: &'a [u8],
+    operator: String,
+    body: &'a [u8],
+}
+
+fn verify<'a>(
+    context: &[u8],
+    signed: &'a [u8],
+    ca_pem: &str,
+    cluster: &ClusterName,
+) -> Result<Verified<'a>, OrderError> {
+    let (certificate_der, signature, body) = parts(signed).ok_or(OrderError::Unsigned)?;
+    let (_, certificate) = X509Certificate::from_der(certificate_der).map_err(|_| OrderError::Unsigned)?;
+    let ca_der = one_certificate(ca_pem).ok_or(OrderError::Stranger)?;
+    let (_, ca) = X509Certificate::from_der(&ca_der).map_err(|_| OrderError::Stranger)?;
+    let by_ca = certificate.issuer().as_raw() == ca.subject().as_raw()
+        && certificate.verify_signature(Some(ca.public_key())).is_ok();
+    let operator = match identity_of(&certificate) {
+        Some(Peer::Operator { cluster: of, name }) if by_ca && !certificate.is_ca() && of == *cluster => name,
+        _ => return Err(OrderError::Stranger),
+    };
+    let key = UnparsedPublicKey::new(&ECDSA_P256_SHA256_ASN1, &certificate.public_key().subject_public_key.data);
+    key.verify(&[context, body].concat(), signature).map_err(|_| OrderError::Signature)?;
+    Ok(Verified { certificate_der, operator, body })
+}
+
 /// Certificate, signature and body.
 fn parts(signed: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
     let (version, rest) = signed.split_first().filter(|(version, _)| **version == VERSION)?;
@@ -138,4 +172,24 @@ fn parts(signed: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
     let (length, rest) = rest.split_first()?;
     let (signature, body) = rest.split_at_checked(usize::from(*length))?;
     Some((certificate, signature, body))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Authority;
+
+    #[test]
+    fn a_catalog_counts_only_with_the_signature_of_an_operator_of_the_cluster() {
+        let (cluster, folders) = (ClusterName::new("demo").unwrap(), [(); 2].map(|()| tempfile::tempdir().unwrap()));
+        let [own, other] = [0, 1].map(|place| Authority::open_or_create(folders[place].path(), &cluster).unwrap());
+        let open = |signed: &str| open_catalog(signed, own.ca_pem(), &cluster);
+        let signed = sign_catalog(b"{}", &own.operator().unwrap()).unwrap();
+        assert_eq!(open(&signed).unwrap(), b"{}");
+        let changed = [STANDARD.decode(&signed).unwrap(), b" ".to_vec()].concat();
+        assert_eq!(open(&STANDARD.encode(changed)), Err(OrderError::Signature));
+        assert_eq!(open(&sign_catalog(b"{}", &other.operator().unwrap()).unwrap()), Err(OrderError::Stranger));
+        let order = sign(CONTEXT, b"{}", &own.operator().unwrap()).unwrap();
+        assert_eq!(open(&STANDARD.encode(order)), Err(OrderError::Signature));
+    }
 }

@@ -198,7 +198,7 @@ struct NodeTrust {
 }
 
 /// Whether the certificate contains the node's name.
-fn names(certificate: &[u8], node: &str) -> bool {
+pub(crate) fn names(certificate: &[u8], node: &str) -> bool {
     let Ok((_, certificate)) = X509Certificate::from_der(certificate) else { return false };
     let Ok(Some(alternatives)) = certificate.subject_alternative_name() else { return false };
     let is_node = |name: &GeneralName<'_>| matches!(name, GeneralName::DNSName(dns) if dns.eq_ignore_ascii_case(node));

@@ -20,4 +20,5 @@ pub mod remove;
 mod removed;
 pub mod run;
 pub mod select;
+pub mod services;
 pub mod startup;

@@ -102,7 +102,7 @@ impl Session {
                 _ => SessionError::Program(error),
             }
         })?;
-        match pidfd_open(&child) {
+        match pidfd_open(child.id()) {
             Ok(pidfd) => Ok(SessionChild { child, pidfd }),
             Err(error) => {
                 // It ends by SIGKILL, so the wait is short. Report the first error.
@@ -200,9 +200,10 @@ fn check_call(result: libc::c_long) -> io::Result<()> {
 }
 
 /// The child has not been waited for yet, so its id cannot have been reused.
-fn pidfd_open(child: &Child) -> io::Result<OwnedFd> {
+/// A descriptor that becomes readable when the process has ended.
+pub fn pidfd_open(pid: u32) -> io::Result<OwnedFd> {
     // SAFETY: a system call with plain numbers.
-    let result = unsafe { libc::syscall(libc::SYS_pidfd_open, child.id(), 0) };
+    let result = unsafe { libc::syscall(libc::SYS_pidfd_open, pid, 0) };
     let descriptor = RawFd::try_from(result).map_err(io::Error::other)?;
     if descriptor < 0 {
         return Err(io::Error::last_os_error());

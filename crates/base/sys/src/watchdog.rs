@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, SigmaskHow, Signal, kill, pthread_sigmask};
+use nix::sys::time::TimeSpec;
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::{ForkResult, Pid, fork, setpgid};
 
@@ -24,8 +25,8 @@ const PASSED_ON: [Signal; 6] =
 const END_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a worker may take to end by itself, with everything that it has started, after its watchdog has died.
 const QUIT_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often the worker's deadline is checked.
-static LOOK: libc::timespec = libc::timespec { tv_sec: 1, tv_nsec: 0 };
+/// The longest pause between checks of the worker's deadline.
+const LOOK: Duration = Duration::from_secs(1);
 
 /// What a worker gets from its watchdog.
 #[derive(Debug)]
@@ -68,6 +69,12 @@ impl Deadline {
     fn is_over(self) -> bool {
         let deadline = Duration::from_millis(self.0.load(Ordering::Relaxed));
         !deadline.is_zero() && since_boot().is_ok_and(|now| now > deadline)
+    }
+
+    /// The time until the next check: a deadline that is near is checked when it is due.
+    fn pause(self) -> Duration {
+        let deadline = Duration::from_millis(self.0.load(Ordering::Relaxed));
+        since_boot().ok().and_then(|now| deadline.checked_sub(now)).map_or(LOOK, |left| left.min(LOOK))
     }
 }
 
@@ -120,8 +127,9 @@ fn watch(
 ) -> io::Result<i32> {
     let (mut guard, mut quits_until) = (Some(guard), None);
     loop {
+        let pause = TimeSpec::from_duration(deadline.pause());
         // SAFETY: both pointers outlive the call; the signal information is not requested.
-        let signal = unsafe { libc::sigtimedwait(signals.as_ref(), std::ptr::null_mut(), &raw const LOOK) };
+        let signal = unsafe { libc::sigtimedwait(signals.as_ref(), std::ptr::null_mut(), pause.as_ref()) };
         if outer.is_some_and(Guarded::has_lost_guard) {
             // Whoever killed the outer watchdog may be about to kill this one: then only the worker could clean up.
             drop(guard.take());
@@ -152,7 +160,7 @@ fn watch(
 }
 
 /// Kills children until there are none: the children of a killed process become ours.
-fn end_descendants() {
+pub fn end_descendants() {
     let until = Instant::now() + END_TIMEOUT;
     loop {
         for child in adopted() {

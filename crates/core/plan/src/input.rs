@@ -171,6 +171,8 @@ pub struct Policy {
     pub allow_destroy: BTreeSet<NodeName>,
     /// How many of the existing nodes may be changed at once; `None`: all.
     pub batch: Option<Batch>,
+    /// The caller moves services off drained nodes, so nodes without a drain hook can be drained, too.
+    pub moves_services: bool,
 }
 
 impl Policy {

@@ -15,6 +15,7 @@ mod sandbox;
 mod scale;
 mod schema;
 mod servers;
+pub mod services;
 mod ssh_hosts;
 mod stripped;
 mod traces;

@@ -42,7 +42,7 @@ enum Work {
     Upgrade,
 }
 
-const SOAKS: [Soak; 18] = [
+const SOAKS: [Soak; 19] = [
     Soak {
         name: "kills",
         what: "Kills `up`, `scale`, `up --replace` and `down` of the real program on sandbox nodes (SIGKILL) at a \
@@ -111,6 +111,16 @@ const SOAKS: [Soak; 18] = [
                are disconnected. No item of a task may run twice at the same time, limits must hold, and each \
                accepted task must end with one result.",
         work: Work::Tests(&["--workspace", "--test", "queue"]),
+    },
+    Soak {
+        name: "services",
+        what: "Runs the agents' logic for services in simulated time with random faults from a seed: partitions, lost and \
+               delayed messages, pauses, clocks that drift or stand still, lost disks, restarts and replacement of voters. \
+               Then causes real failures on the node of a service: power loss, freezing, disconnection, and kills of its \
+               agent, its watchdog and itself. No two instances may run on running nodes, and exactly one afterwards. \
+               The overlap is the time from the resumption of a frozen node to the last write of its old instance, which \
+               writes every 5 ms; storage that checks `MUSTER_FENCE` must reject all of these writes. Also runs a systemd unit.",
+        work: Work::Tests(&["--workspace", "--test", "services", "--", "faults", "unit"]),
     },
     Soak {
         name: "agents",

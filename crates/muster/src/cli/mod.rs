@@ -109,6 +109,9 @@ pub(crate) enum Command {
         #[arg(hide = true, trailing_var_arg = true, allow_hyphen_values = true)]
         words: Vec<String>,
     },
+    /// Runs one service of a node under its lease; started by the agent
+    #[command(hide = true)]
+    ServiceWatchdog,
     /// Builds one image
     #[command(hide = true)]
     ImageWorker {

@@ -17,6 +17,11 @@ pub(crate) const NAMES: &[Name] = &[
     Name { word: "occopus-rest-service", about: "serve Occopus' REST interface", run: occopus },
     Name { word: "gislab-cluster", about: "Serf's command line, by the name that GIS.lab gives it", run: serf },
     Name { word: "serf", about: "Serf's command line", run: serf },
+    Name {
+        word: "sirikata-cluster",
+        about: "its commands for services and ad-hoc clusters",
+        run: muster_sirikata::run,
+    },
 ];
 
 #[derive(Debug)]

@@ -46,6 +46,7 @@ pub(crate) mod scale;
 pub(crate) mod schema;
 pub(crate) mod serf;
 pub(crate) mod serve;
+pub(crate) mod service;
 pub(crate) mod setup_links;
 pub(crate) mod shell;
 pub(crate) mod start;
@@ -135,6 +136,7 @@ commands! {
     Fmt(fmt),
     Schema(schema),
     Task(task),
+    Service(service),
     Status(status),
     Top(top),
     Ls(ls),

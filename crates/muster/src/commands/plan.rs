@@ -11,6 +11,7 @@ use muster_cluster::hosts;
 use muster_cluster::open::EngineOptions;
 use muster_cluster::run::apply::usually;
 use muster_cluster::run::plan_file::{self, Made, PlanFile};
+use muster_cluster::services::{self, Preview};
 use muster_console::documents;
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
@@ -63,6 +64,9 @@ struct Document<'a> {
     /// The changes in files; only with `--diff`.
     #[serde(skip_serializing_if = "Option::is_none")]
     files: Option<Vec<FileChange>>,
+    /// Only if the cluster has services.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    services: Option<&'a Preview>,
 }
 
 documents! {
@@ -98,6 +102,7 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     let engine = opened.engine("plan", EngineOptions { policy, ..EngineOptions::default() })?.engine;
     let hosts = opened.hosts(&context.printer);
     let plan = hosts::plan(&engine, &compiled, hosts.as_ref()).await?;
+    let services = services::preview(&compiled, &plan, context)?;
     let files = if args.diff { Some(engine.file_changes(&compiled).await) } else { None };
     if let Some(path) = &args.output {
         check_output(path, &compiled)?;
@@ -108,6 +113,9 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     }
     if context.printer.is_text() {
         context.printer.line(plan.to_string().trim_end());
+        if let Some(services) = &services {
+            context.printer.line(&format!("\n{services}"));
+        }
         for change in files.iter().flatten() {
             show_change(change, &context.printer);
         }
@@ -118,7 +126,7 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
             context.printer.line(&format!("\n{words}"));
         }
     } else {
-        context.printer.json(&Document { plan: &plan, files })?;
+        context.printer.json(&Document { plan: &plan, files, services: services.as_ref() })?;
     }
     if let Some(error) = engine.obstacle().await {
         let words = format!("{} `up` will be refused: {}", context.printer.tone("warning:", Tone::Busy), chain(&error));
@@ -127,7 +135,8 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     } else if let Some(hosts) = &hosts {
         hosts.warn_of_problems(&plan, &compiled).await;
     }
-    let pending = args.detailed_exitcode && !plan.is_empty();
+    let pending =
+        args.detailed_exitcode && (!plan.is_empty() || services.is_some_and(|services| !services.changes.is_empty()));
     Ok(if pending { ExitStatus::PENDING } else { ExitStatus::DONE })
 }
 

@@ -16,7 +16,8 @@ use crate::parts::Parts;
 use crate::serve::Service;
 use crate::status::Status;
 use crate::{
-    AgentConfig, AgentError, apply, boot, checks, exec, facts, load, membership, routes, serve, status, worker,
+    AgentConfig, AgentError, apply, boot, checks, exec, facts, load, membership, routes, serve, services, status,
+    worker,
 };
 
 /// An agent that is set up and listening, but does not answer requests yet.
@@ -37,6 +38,7 @@ fn add_parts(parts: &mut Parts, tickets: &Arc<TicketIssuer>) -> Result<(), Agent
     exec::routes::add(parts, &applier);
     membership::routes::add(parts, &applier);
     worker::add(parts, &applier);
+    services::add(parts);
     Ok(())
 }
 

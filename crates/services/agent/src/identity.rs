@@ -108,6 +108,12 @@ impl Identity {
         &self.tls
     }
 
+    /// The certificate and its key, once the node is enrolled.
+    pub(crate) fn credentials(&self) -> Option<(String, Redacted<String>)> {
+        let State::Enrolled { record, .. } = &*self.lock() else { return None };
+        Some((record.certificate.clone(), record.key.clone()))
+    }
+
     pub(crate) fn summary(&self) -> Summary {
         self.summary.read().clone()
     }

@@ -18,6 +18,7 @@ mod reply;
 mod request;
 mod routes;
 mod serve;
+mod services;
 mod status;
 mod worker;
 
@@ -27,3 +28,4 @@ mod tests;
 pub use agent::Agent;
 pub use config::{AgentConfig, AgentLimits, NodeLimits, Ready};
 pub use error::AgentError;
+pub use services::run_watchdog;

@@ -18,6 +18,10 @@ pub(crate) fn add(parts: &mut Parts) {
 }
 
 async fn load(Extension(node): Extension<Arc<Node>>) -> Json<LoadReply> {
+    Json(measure(&node))
+}
+
+pub(crate) fn measure(node: &Node) -> LoadReply {
     let read = |path: &str| fs_err::read_to_string(path).unwrap_or_default();
     let mut load = LoadReply { cpus: node.facts.cpus, memory_bytes: node.facts.memory_bytes, ..LoadReply::default() };
     // Only whole machines see the kernel's threads. In containers, the kernel's totals are those of the host.
@@ -35,7 +39,7 @@ async fn load(Extension(node): Extension<Arc<Node>>) -> Json<LoadReply> {
         load.disk_used_bytes = disk.blocks().saturating_sub(disk.blocks_free()) * disk.fragment_size();
         load.disk_free_bytes = disk.blocks_available() * disk.fragment_size();
     }
-    Json(load)
+    load
 }
 
 fn numbers(text: &str) -> Vec<u64> {

@@ -21,6 +21,7 @@ mod providers;
 mod redact;
 mod report;
 mod run;
+pub mod services;
 
 pub use agents::link::{AgentLink, AgentLinks, Invitation, LinkError, LinkStream, RunEvent};
 pub use agents::transport::TransportLinks;

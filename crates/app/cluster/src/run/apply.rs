@@ -31,6 +31,7 @@ use crate::remove;
 use crate::run::plan_file::{Made, PlanFile};
 use crate::run::scale::{Wanted, resolve};
 use crate::select::choose;
+use crate::services;
 
 /// Options for the execution.
 #[derive(Debug, clap::Args)]
@@ -136,7 +137,8 @@ impl Work {
         let hosts = opened.hosts(printer);
         hosts.iter().try_for_each(|hosts| hosts.begin(compiled))?;
         let plan = crate::hosts::plan(&engine, compiled, hosts.as_ref()).await?;
-        announce(&plan, context);
+        let preview = services::preview(compiled, &plan, context)?;
+        announce(&plan, preview.as_ref(), context);
         if let Some(kept) = &order.kept {
             let reality = engine.preconditions().await.unwrap_or_default();
             kept.check(&Made { plan: &plan, reality: &reality, sources: &compiled.sources })?;
@@ -154,6 +156,7 @@ impl Work {
             return Ok(ExitStatus::FAILED);
         }
         saved_files::keep(compiled, context)?;
+        interrupt.token.run_until_cancelled(services::before_plan(cluster, &plan, context)).await;
         let showing = show(events, &context.printer, &context.paths);
         let working = async {
             let result = engine.up(compiled, plan, interrupt.token.clone()).await;
@@ -170,9 +173,15 @@ impl Work {
         let (outcome, shown) = tokio::join!(working, showing);
         shown?;
         let outcome = outcome?;
+        let are_running = services::after_plan(cluster, &interrupt.token, context).await;
         summary(&outcome, printer)?;
         tell_end(opened, context).await?;
-        Ok(interrupt.status().filter(|_| outcome.exit != Exit::Done).unwrap_or(ExitStatus(outcome.exit.code())))
+        let status = if outcome.exit == Exit::Done && !are_running {
+            ExitStatus::PARTLY
+        } else {
+            ExitStatus(outcome.exit.code())
+        };
+        Ok(interrupt.status().filter(|_| status != ExitStatus::DONE).unwrap_or(status))
     }
 }
 
@@ -291,7 +300,7 @@ async fn scale(engine: &Engine, compiled: &Compiled, wanted: &[Wanted], victims:
 
 /// Prints the plan before it is carried out: completely if nodes are lost, if nothing is to be done or if there are
 /// problems, else as one line.
-fn announce(plan: &Plan, context: &Context) {
+fn announce(plan: &Plan, preview: Option<&services::Preview>, context: &Context) {
     let printer = &context.printer;
     if !printer.is_text() {
         return;
@@ -313,6 +322,9 @@ fn announce(plan: &Plan, context: &Context) {
         for image in plan.images() {
             printer.note(&format!("image {image} will be built first"));
         }
+    }
+    for change in preview.iter().flat_map(|preview| &preview.changes) {
+        printer.note(change);
     }
     if let Some(words) = usually(plan, context) {
         printer.note(&words);

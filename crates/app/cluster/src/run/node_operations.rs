@@ -10,7 +10,7 @@ use muster_console::output::outcome::{Document, accounts};
 use muster_console::output::printer::Tone;
 use muster_console::output::table::duration;
 use muster_console::output::{Format, Printer};
-use muster_engine::{Exit, NodeOperation, NodeOrder, Outcome};
+use muster_engine::{Drain, Exit, NodeOperation, NodeOrder, Outcome};
 use muster_plan::{Batch, Policy};
 use muster_types::NodeName;
 
@@ -19,6 +19,7 @@ use crate::file::ClusterFile;
 use crate::lease;
 use crate::open::{EngineOptions, Ready};
 use crate::run::apply::DrainOptions;
+use crate::services;
 
 /// Options for operations on nodes.
 #[derive(Debug, Default, clap::Args)]
@@ -51,10 +52,15 @@ pub async fn carry_out(
         hosts.ask_password(&[], &Vec::from_iter(nodes.clone())).await?;
     }
     let interrupt = Interrupt::listen(printer, again)?;
-    let policy = Policy { batch: manner.batch, ..Policy::default() };
+    let policy =
+        Policy { batch: manner.batch, moves_services: services::exist(&opened.name, context), ..Policy::default() };
     let orders = EngineOptions { drain: manner.draining.drain(), policy, ..EngineOptions::default() };
     let Ready { engine, events } = opened.engine(&format!("node {}", kind.as_str()), orders)?;
     lease::take(&engine, &opened.name, context).await?;
+    if manner.draining.drain() != Drain::Skip {
+        let moving = services::before_operation(cluster, kind, &nodes, context);
+        interrupt.token.run_until_cancelled(moving).await.transpose()?;
+    }
     let working = async {
         let result = engine.tend(compiled, NodeOrder { operation: kind, nodes: &nodes }, interrupt.token.clone()).await;
         // The engine holds the sender of the event channel; dropping it ends the display.
@@ -64,6 +70,9 @@ pub async fn carry_out(
     let (outcome, shown) = tokio::join!(working, show(events, &context.printer, &context.paths));
     shown?;
     let outcome = outcome?;
+    if kind != NodeOperation::Drain || outcome.exit != Exit::Done || manner.draining.drain() == Drain::Skip {
+        interrupt.token.run_until_cancelled(services::after_nodes_changed(opened, compiled, context)).await;
+    }
     summary(&outcome, kind, printer)?;
     Ok(interrupt.status().filter(|_| outcome.exit != Exit::Done).unwrap_or(ExitStatus(outcome.exit.code())))
 }

@@ -9,6 +9,7 @@ mod hosts;
 mod http;
 mod measure;
 mod nodes;
+mod services;
 mod slurm;
 mod ssh;
 mod tasks;
@@ -55,6 +56,8 @@ enum Name {
     Gossip(gossip::Args),
     /// Tasks per second, latency, and a million waiting tasks; compared with Celery, `xargs` and plain spawning
     Tasks(tasks::Args),
+    /// Failover, restart and drain of a service on three nodes; compared with Corosync and Pacemaker
+    Services(services::Args),
     /// The web interface with 500 nodes and a million tasks: time to the first view, size, and processor use
     Web(web::Args),
     /// Read SSH banners; the other benchmarks start it inside a network
@@ -84,6 +87,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         Name::Vms(vms) => ("vms", vms::run(vms, &program)?),
         Name::Gossip(gossip) => ("gossip", gossip::run(gossip, &program)?),
         Name::Tasks(tasks) => ("tasks", tasks::run(tasks, &program)?),
+        Name::Services(services) => ("services", services::run(services, &program)?),
         Name::Web(web) => ("web", web::run(web, &program)?),
         Name::Banners(_) => return Ok(()),
     };

@@ -33,9 +33,10 @@ In the headings below, `*` stands for any name and `[]` for each item of a list.
 ";
 
 /// Pages that describe a key of the file or of a group further.
-const PAGES: [(&str, &str); 19] = [
+const PAGES: [(&str, &str); 21] = [
     ("cloud_init", "cloud-config.md"),
     ("expires", "guides/trouble.md#a-cluster-that-nobody-uses"),
+    ("failover", "guides/services.md#voters"),
     ("healing", "guides/controller.md#nodes-that-fail-are-restored"),
     ("health", "recipes.md#ports-and-health"),
     ("hosts", "guides/existing-machines.md"),
@@ -51,6 +52,7 @@ const PAGES: [(&str, &str); 19] = [
     ("recipe", "recipes.md"),
     ("scale", "guides/tasks.md#start"),
     ("secrets", "guides/cluster-files.md#secrets"),
+    ("services", "guides/services.md"),
     ("vars", "templates.md"),
     ("worker", "guides/tasks.md#start"),
 ];

@@ -17,9 +17,11 @@ use super::{Compiled, Options, Rejected, Source, functions, layers, secrets};
 use crate::compile::placement::{Placement, choose};
 use crate::compile::render::early::EarlyRender;
 use crate::members::settings::GossipSettings;
+use crate::services::{Definitions, FailoverSettings};
 
 /// The sections of cluster files that are read by the code that implements them.
-pub const SECTIONS: &[KnownSection] = &[KnownSection::of::<GossipSettings>()];
+pub const SECTIONS: &[KnownSection] =
+    &[KnownSection::of::<GossipSettings>(), KnownSection::of::<Definitions>(), KnownSection::of::<FailoverSettings>()];
 
 /// Reads a cluster file with the recipes and files that it refers to.
 pub fn compile(source: Source, options: &Options<'_>) -> Result<Compiled, Rejected> {

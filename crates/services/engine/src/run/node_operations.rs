@@ -238,6 +238,10 @@ impl NodeRun<'_> {
         if self.withdraw(Drained::Asked).await? {
             return Ok(());
         }
+        if self.run.config.policy.moves_services {
+            self.record.drained = Some(Drained::Asked);
+            return Ok(self.save().await?);
+        }
         let hint = "add a `drain` hook to its recipe, or stop the node with `muster node stop`";
         Err(Fault::new("its recipe has no `drain` hook", hint).into())
     }

@@ -1,0 +1,293 @@
+//! Reads and publishes the catalog of a cluster's services, and collects the answers of its nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt as _, StreamExt as _, stream};
+use muster_api::AgentRoute;
+use muster_console::error::Failure;
+use muster_console::exit::ExitStatus;
+use muster_failover::{CATALOG_PATH, Catalog, LOG_PATH, NodeStatus, Publication, Query, STATUS_PATH, Table, VoterId};
+use muster_pki::{Secrets, open_catalog, sign_catalog};
+use muster_store::NodeRecord;
+use muster_transport::{AgentClient, TransportError};
+use muster_types::{ClusterName, Phase, Timestamp, fold_names};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::agents::Agents;
+use crate::context::Context;
+use crate::open::Opened;
+
+const CATALOG: AgentRoute<Publication, NodeStatus> = AgentRoute::post("the catalog of services", CATALOG_PATH);
+const STATUS: AgentRoute<Query, NodeStatus> = AgentRoute::post("the services", STATUS_PATH);
+const LOG: AgentRoute<String, String> = AgentRoute::post("the log of a service", LOG_PATH);
+const AT_ONCE: usize = 128;
+/// A round of requests ends when no node has answered for this long: before and after a majority of the voters has.
+const SILENCE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(1));
+
+type Request<R> = (String, BoxFuture<'static, Result<R, TransportError>>);
+
+pub struct ServiceClient<'a> {
+    pub(super) opened: &'a Opened,
+    pub(super) context: &'a Context,
+    pub(super) records: Vec<NodeRecord>,
+    agents: BTreeMap<String, AgentClient>,
+    /// The newest catalog that the operator or a node has.
+    pub catalog: Option<Catalog>,
+    /// The last answer of each node that answers.
+    pub answers: BTreeMap<String, NodeStatus>,
+    /// Why the others do not.
+    pub silent: BTreeMap<String, String>,
+    /// Voters that the user knows to be off for ever.
+    pub confirmed_off: BTreeSet<String>,
+    /// Whether to wait for slow nodes although a majority has answered.
+    is_patient: bool,
+    lock: Option<std::fs::File>,
+}
+
+/// Next to the keys, so that backups contain it.
+fn path(cluster: &ClusterName, context: &Context) -> PathBuf {
+    context.paths.pki(cluster).join("services.json")
+}
+
+/// The operator's copy of the catalog.
+pub(super) fn stored(cluster: &ClusterName, context: &Context) -> Result<Option<Catalog>, Failure> {
+    let path = path(cluster, context);
+    let text = match fs_err::read(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        text => text?,
+    };
+    serde_json::from_slice(&text).map_err(|error| {
+        let hint = "remove the file; `muster up` fetches the catalog from the nodes";
+        Failure::new(format!("cannot read {}: {error}", path.display()), hint, ExitStatus::FAILED)
+    })
+}
+
+fn request<Q, R>(node: &str, agent: &AgentClient, route: &'static AgentRoute<Q, R>, body: Q) -> Request<R>
+where
+    Q: Serialize + Send + Sync + 'static,
+    R: DeserializeOwned + Send + 'static,
+{
+    let agent = agent.clone();
+    (node.to_owned(), async move { agent.ask(route, &body).await }.boxed())
+}
+
+impl<'a> ServiceClient<'a> {
+    /// Asks all nodes. `explain`: the service for which the leader lists the obstacles of nodes.
+    pub async fn look(opened: &'a Opened, explain: Option<&str>, context: &'a Context) -> Result<Self, Failure> {
+        let mut client = Self::new(opened, context).await?;
+        client.survey(explain).await?;
+        Ok(client)
+    }
+
+    /// The same, after waiting for other commands that change the catalog.
+    pub async fn change(opened: &'a Opened, context: &'a Context) -> Result<Self, Failure> {
+        Self::new(opened, context).await?.locked().await
+    }
+
+    /// The same where there may be new machines, which get their first catalog only from an operator.
+    pub(super) async fn change_all(opened: &'a Opened, context: &'a Context) -> Result<Self, Failure> {
+        Self { is_patient: true, ..Self::new(opened, context).await? }.locked().await
+    }
+
+    async fn new(opened: &'a Opened, context: &'a Context) -> Result<Self, Failure> {
+        let (records, links) = (opened.nodes().await?, Agents::new(opened)?);
+        let (mut agents, mut silent) = (BTreeMap::new(), BTreeMap::new());
+        for record in &records {
+            match links.of(record).await {
+                Ok(agent) => drop(agents.insert(record.name.to_string(), agent)),
+                Err(why) => drop(silent.insert(record.name.to_string(), why.to_string())),
+            }
+        }
+        let (answers, confirmed_off) = (BTreeMap::new(), BTreeSet::new());
+        Ok(Self {
+            opened,
+            context,
+            records,
+            agents,
+            catalog: None,
+            answers,
+            silent,
+            confirmed_off,
+            is_patient: false,
+            lock: None,
+        })
+    }
+
+    async fn locked(mut self) -> Result<Self, Failure> {
+        let path = self.context.paths.cluster(&self.opened.name).join("services.lock");
+        let (lock, mut has_told) = (muster_stdx::append_private(&path)?.into_parts().0, false);
+        while let Err(error) = lock.try_lock() {
+            if let std::fs::TryLockError::Error(error) = error {
+                return Err(error.into());
+            }
+            if !std::mem::replace(&mut has_told, true) {
+                self.context.printer.note("Waiting for another command that changes services.");
+            }
+            sleep(Duration::from_millis(100)).await;
+        }
+        self.lock = Some(lock);
+        self.survey(None).await?;
+        self.catalog.iter().try_for_each(|catalog| self.store(catalog))?;
+        Ok(self)
+    }
+
+    async fn survey(&mut self, explain: Option<&str>) -> Result<(), Failure> {
+        self.catalog = stored(&self.opened.name, self.context)?;
+        let query = Query { catalog_after: Some(self.serial()), explain: explain.map(str::to_owned) };
+        let requests = self.agents.iter().map(|(node, agent)| request(node, agent, &STATUS, query.clone())).collect();
+        self.answers = self.gather(requests).await;
+        for signed in self.answers.values().filter_map(|answer| answer.catalog.as_ref()) {
+            let text = open_catalog(signed, self.opened.authority()?.ca_pem(), &self.opened.name).unwrap_or_default();
+            if let Some(found) =
+                serde_json::from_slice::<Catalog>(&text).ok().filter(|found| found.serial > self.serial())
+            {
+                self.catalog = Some(found);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn serial(&self) -> u64 {
+        self.catalog.as_ref().map_or(0, |catalog| catalog.serial)
+    }
+
+    /// The serial of the next catalog. From the clock if possible, so that a restored backup does not repeat one.
+    pub fn next_serial(&self) -> u64 {
+        Timestamp::now().as_millisecond().unsigned_abs().max(self.serial() + 1)
+    }
+
+    /// The newest table that a node has.
+    pub fn table(&self) -> Table {
+        self.answers.values().map(|answer| &answer.table).max_by_key(|table| table.version).cloned().unwrap_or_default()
+    }
+
+    /// The answer of a voter, if it still has its disk.
+    pub fn answer_of(&self, voter: &VoterId) -> Option<&NodeStatus> {
+        self.answers.get(&voter.name).filter(|answer| answer.disk == voter.disk)
+    }
+
+    /// Whether voters were stopped on purpose, and too few are left.
+    pub(super) fn is_switched_off(&self) -> bool {
+        self.require_majority().is_err() && self.records.iter().any(|record| record.phase == Phase::Stopped)
+    }
+
+    /// Without a majority, the newest catalog may be unknown, and a new one would have no effect.
+    pub fn require_majority(&self) -> Result<(), Failure> {
+        let Some(voters) = self.catalog.as_ref().map(|catalog| &catalog.voters) else { return Ok(()) };
+        let missing: Vec<&str> = voters
+            .members
+            .iter()
+            .filter(|voter| self.answer_of(voter).is_none())
+            .map(|voter| voter.name.as_str())
+            .collect();
+        if voters.members.len() - missing.len() >= voters.majority() {
+            return Ok(());
+        }
+        let why =
+            missing.iter().find_map(|name| self.silent.get(*name)).map(|why| format!(" ({why})")).unwrap_or_default();
+        let message = format!("no majority of the voters answers; missing: {}{why}", fold_names(missing));
+        let hint =
+            "start them, or give them new machines with `muster node replace`; `muster up` then appoints new voters";
+        Err(Failure::new(message, hint, ExitStatus::UNREACHABLE))
+    }
+
+    /// Asks the nodes that have answered so far again.
+    pub(super) async fn ask_again(&mut self) {
+        let requests =
+            self.answers.keys().map(|node| request(node, &self.agents[node], &STATUS, Query::default())).collect();
+        let answers = self.gather(requests).await;
+        // A node that was slow once is asked again; until it answers, only its disk is known.
+        for (node, answer) in &mut self.answers {
+            let unknown = || NodeStatus { disk: answer.disk, serial: answer.serial, ..NodeStatus::default() };
+            *answer = answers.get(node).cloned().unwrap_or_else(unknown);
+        }
+    }
+
+    /// The end of the log of a service on each node that answers.
+    pub async fn logs(&mut self, service: &str) -> BTreeMap<String, String> {
+        let requests =
+            self.answers.keys().map(|node| request(node, &self.agents[node], &LOG, service.to_owned())).collect();
+        self.gather(requests).await
+    }
+
+    /// Signs a catalog and sends it to the nodes. An unchanged one goes only to those that may lack it or their secrets.
+    pub async fn publish(&mut self, mut catalog: Catalog) -> Result<(), Failure> {
+        assert!(self.lock.is_some(), "changes need the lock");
+        if self.catalog.as_ref() != Some(&catalog) {
+            catalog.serial = catalog.serial.max(self.serial() + 1);
+            // Stored first: if this process dies, the next one continues from what some nodes may already have.
+            self.store(&catalog)?;
+        }
+        let text = serde_json::to_vec(&catalog).map_err(anyhow::Error::from)?;
+        let signed = sign_catalog(&text, &self.opened.authority()?.operator()?)?;
+        let values = Secrets::read(&self.context.paths.pki(&self.opened.name))?;
+        let mut requests = Vec::new();
+        for (node, agent) in &self.agents {
+            let allowed = catalog.services.values().filter(|service| service.allowed.contains(node));
+            let names = allowed.flat_map(|service| service.definition.program.secrets.values());
+            let secrets: BTreeMap<String, String> =
+                names.filter_map(|name| Some((name.clone(), values.get(name)?.expose().clone()))).collect();
+            // Nodes that do not answer get it from the voters when they are back.
+            if self.answers.get(node).is_some_and(|answer| answer.serial < catalog.serial || !secrets.is_empty()) {
+                requests.push(request(
+                    node,
+                    agent,
+                    &CATALOG,
+                    Publication { catalog: signed.clone(), secrets: Some(secrets) },
+                ));
+            }
+        }
+        self.catalog = Some(catalog);
+        let asked: Vec<String> = requests.iter().map(|(node, _)| node.clone()).collect();
+        let answers = self.gather(requests).await;
+        for node in asked.iter().filter(|node| !answers.contains_key(*node)) {
+            self.context
+                .printer
+                .note(&format!("warning: the catalog of services was not confirmed: {}", self.silent[node]));
+        }
+        self.answers.extend(answers);
+        Ok(())
+    }
+
+    fn store(&self, catalog: &Catalog) -> Result<(), Failure> {
+        let (path, text) =
+            (path(&self.opened.name, self.context), serde_json::to_vec(catalog).map_err(anyhow::Error::from)?);
+        if !fs_err::read(&path).is_ok_and(|found| found == text) {
+            muster_stdx::write_atomic(&path, &text, 0o600)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the answers, and notes the reasons for missing ones.
+    async fn gather<R: Send + 'static>(&mut self, requests: Vec<Request<R>>) -> BTreeMap<String, R> {
+        self.silent.extend(requests.iter().map(|(node, _)| (node.clone(), format!("{node} does not answer"))));
+        let named: Vec<BoxFuture<'static, _>> =
+            requests.into_iter().map(|(node, answer)| async move { (node, answer.await) }.boxed()).collect();
+        let (mut results, mut answers) = (stream::iter(named).buffer_unordered(AT_ONCE).boxed(), BTreeMap::new());
+        let mut until = Instant::now() + SILENCE.0;
+        while let Ok(Some((node, result))) = timeout_at(until, results.next()).await {
+            match result {
+                Ok(answer) => {
+                    self.silent.remove(&node);
+                    answers.insert(node, answer);
+                }
+                Err(error) if error.refusal() == Some("not_found") => {
+                    let why = format!("the agent of {node} is too old for services; `muster upgrade` replaces it");
+                    self.silent.insert(node, why);
+                }
+                Err(error) => drop(self.silent.insert(node, muster_stdx::chain(&error))),
+            }
+            let has_majority = self.catalog.as_ref().is_some_and(|Catalog { voters, .. }| {
+                voters.members.iter().filter(|voter| answers.contains_key(&voter.name)).count() >= voters.majority()
+            });
+            until = Instant::now() + if has_majority && !self.is_patient { SILENCE.1 } else { SILENCE.0 };
+        }
+        answers
+    }
+}

@@ -1,0 +1,201 @@
+//! The operator's side of highly available services: signs the catalog, sends it to the nodes, and waits for the result.
+//!
+//! The functions in this file are called around changes of nodes. For clusters without services they only look for one file.
+
+mod client;
+mod resolve;
+mod update;
+mod voters;
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use muster_console::error::Failure;
+use muster_console::output::table::duration;
+use muster_engine::NodeOperation;
+use muster_engine::compile::Compiled;
+use muster_engine::services::{Definitions, FailoverSettings};
+use muster_failover::Voters;
+use muster_plan::{Plan, Verb};
+use muster_types::{ClusterName, NodeName};
+use schemars::JsonSchema;
+use serde::Serialize;
+use tokio_util::sync::CancellationToken;
+
+pub use client::ServiceClient;
+use resolve::Nodes;
+
+use crate::context::Context;
+use crate::file::ClusterFile;
+use crate::open::Opened;
+
+/// What `up` would do with services.
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "ServicePlan")]
+pub struct Preview {
+    /// `add service db`.
+    pub changes: Vec<String>,
+    failover: FailoverTime,
+}
+
+/// The longest time from the failure of a node to the start of its services on another one.
+#[derive(Debug, Clone, Copy, Serialize, JsonSchema)]
+pub struct FailoverTime {
+    usual_ms: u64,
+    /// If the node was overloaded before it failed.
+    overloaded_ms: u64,
+}
+
+impl FailoverTime {
+    pub fn of(voters: &Voters) -> Self {
+        let (usual_ms, overloaded_ms) = voters.failover_ms();
+        Self { usual_ms, overloaded_ms }
+    }
+}
+
+impl fmt::Display for FailoverTime {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [usual, overloaded] = [self.usual_ms, self.overloaded_ms].map(|ms| duration(ms.into()));
+        write!(f, "Failover of services takes at most {usual}, or {overloaded} from an overloaded node.")
+    }
+}
+
+impl fmt::Display for Preview {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.changes.iter().try_for_each(|change| writeln!(f, "{change}"))?;
+        write!(f, "{}", self.failover)
+    }
+}
+
+/// Whether the cluster has services, according to the operator's copy of the catalog.
+pub fn exist(cluster: &ClusterName, context: &Context) -> bool {
+    // A damaged copy is reported where it is needed.
+    client::stored(cluster, context).map_or(true, |found| found.is_some_and(|catalog| !catalog.services.is_empty()))
+}
+
+/// Compares the file with the catalog, and checks that the planned nodes can run its services. `None`: there are none.
+pub fn preview(compiled: &Compiled, plan: &Plan, context: &Context) -> Result<Option<Preview>, Failure> {
+    let Definitions(wanted) = compiled.spec.section();
+    let known = client::stored(&compiled.spec.name.value, context)?.map(|catalog| catalog.services).unwrap_or_default();
+    if wanted.is_empty() && known.is_empty() {
+        return Ok(None);
+    }
+    let staying = plan.actions().iter().filter(|action| action.verb != Verb::Remove);
+    let nodes = Nodes::new(compiled, staying.map(|action| (&action.node, &action.group)));
+    let mut changes = Vec::new();
+    for (name, definition) in &wanted {
+        let found = known.get(name);
+        if found.is_some_and(|found| found.definition == *definition && found.previous.is_none()) {
+            continue;
+        }
+        nodes.check(name, definition)?;
+        changes.push(format!("{} service {name}", if found.is_some() { "update" } else { "add" }));
+    }
+    let removed = known.iter().filter(|(name, service)| service.from_file && !wanted.contains_key(*name));
+    changes.extend(removed.map(|(name, _)| format!("remove service {name}")));
+    if !wanted.is_empty() || known.values().any(|service| !service.from_file) {
+        nodes.voter_rule()?;
+    }
+    let settings: FailoverSettings = compiled.spec.section();
+    Ok(Some(Preview { changes, failover: FailoverTime::of(&Voters::first(Vec::new(), settings.lease_ms)) }))
+}
+
+/// Moves services, and voters if necessary, off the nodes whose machines a plan removes.
+pub async fn before_plan(cluster: &ClusterFile, plan: &Plan, context: &Context) {
+    let losses =
+        plan.actions().iter().filter(|action| matches!(action.verb, Verb::Remove | Verb::Replace) && !action.extra);
+    let leaving: BTreeSet<String> = losses.map(|action| action.node.to_string()).collect();
+    if leaving.is_empty() || !exist(&cluster.opened.name, context) {
+        return;
+    }
+    let work = async {
+        let mut client = ServiceClient::change(&cluster.opened, context).await?;
+        client.keep_majority_without(&cluster.compiled, &leaving).await?;
+        client.evacuate(&leaving, false).await
+    };
+    // The plan may be the repair of a cluster without a majority.
+    warn(Box::pin(work).await, context);
+}
+
+/// Brings the services in line with the file and the nodes. Returns whether that has succeeded.
+pub async fn after_plan(cluster: &ClusterFile, token: &CancellationToken, context: &Context) -> bool {
+    let Definitions(wanted) = cluster.compiled.spec.section();
+    if wanted.is_empty() && !exist(&cluster.opened.name, context) {
+        return true;
+    }
+    let work =
+        async { ServiceClient::change_all(&cluster.opened, context).await?.apply(&cluster.compiled, wanted).await };
+    token.run_until_cancelled(Box::pin(work)).await.is_some_and(|result| warn(result, context))
+}
+
+/// Stops the services on existing hosts, which outlive the cluster with their units, containers and addresses.
+pub async fn before_down(opened: &Opened, context: &Context) {
+    if opened.provider.existing_hosts().is_none() || !exist(&opened.name, context) {
+        return;
+    }
+    let all = async {
+        let mut client = ServiceClient::change(opened, context).await?;
+        let mut catalog = client.draft()?;
+        catalog.services.clear();
+        client.publish(catalog).await?;
+        client.wait_until_stopped().await
+    };
+    // Without a majority, they have stopped already.
+    warn(Box::pin(all).await, context);
+}
+
+/// Moves services off nodes that are drained, stopped or restarted.
+pub async fn before_operation(
+    cluster: &ClusterFile,
+    operation: NodeOperation,
+    nodes: &BTreeSet<NodeName>,
+    context: &Context,
+) -> Result<(), Failure> {
+    if operation == NodeOperation::Resume || !exist(&cluster.opened.name, context) {
+        return Ok(());
+    }
+    let nodes = nodes.iter().map(ToString::to_string).collect();
+    let stay_away = matches!(operation, NodeOperation::Drain | NodeOperation::Stop);
+    let work = async { ServiceClient::change(&cluster.opened, context).await?.evacuate(&nodes, stay_away).await };
+    let result = Box::pin(work).await;
+    if operation == NodeOperation::Drain {
+        return result;
+    }
+    warn(result, context);
+    Ok(())
+}
+
+/// Updates the nodes and voters in the catalog, but not the definitions of services.
+pub async fn after_nodes_changed(opened: &Opened, compiled: &Compiled, context: &Context) {
+    if !exist(&opened.name, context) {
+        return;
+    }
+    let work = async {
+        let mut client = ServiceClient::change_all(opened, context).await?;
+        if client.is_switched_off() { Ok(()) } else { client.refresh(compiled, &BTreeSet::new()).await }
+    };
+    warn(Box::pin(work).await, context);
+}
+
+/// The same after a change by the controller.
+pub async fn after_repair(compiled: &Compiled, context: &Context) {
+    let name = &compiled.spec.name.value;
+    if exist(name, context) {
+        match context.open(Some(name.as_str())).await {
+            Ok(opened) => after_nodes_changed(&opened, compiled, context).await,
+            Err(failure) => {
+                warn(Err(failure), context);
+            }
+        }
+    }
+}
+
+/// Prints a failure without ending the command. Returns whether there was none.
+fn warn(result: Result<(), Failure>, context: &Context) -> bool {
+    let Err(failure) = result else { return true };
+    context.printer.note(&format!("services: {}", failure.words()));
+    if let Failure::Error { hint, .. } = &failure {
+        context.printer.hint(hint);
+    }
+    false
+}

@@ -1,0 +1,116 @@
+//! Turns the node sets of services and voters into names, by the groups and tags of the cluster file.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use muster_console::error::Failure;
+use muster_engine::compile::{Compiled, DesiredNode};
+use muster_engine::services::FailoverSettings;
+use muster_failover::{Definition, Service};
+use muster_types::{Candidate, GroupName, NodeName, NodeSet, fold_names};
+
+use crate::select::wrong;
+
+/// The nodes of a cluster, in the order of its file.
+pub(super) struct Nodes<'a> {
+    compiled: &'a Compiled,
+    nodes: Vec<DesiredNode>,
+    pub(super) settings: FailoverSettings,
+}
+
+/// How many voters there are, and from which nodes they are chosen, the best first.
+pub(super) struct VoterRule {
+    pub(super) count: usize,
+    pub(super) candidates: Vec<String>,
+}
+
+impl<'a> Nodes<'a> {
+    pub(super) fn new<'n>(compiled: &'a Compiled, names: impl Iterator<Item = (&'n NodeName, &'n GroupName)>) -> Self {
+        let mut existing: BTreeMap<GroupName, BTreeSet<NodeName>> = BTreeMap::new();
+        for (name, group) in names {
+            existing.entry(group.clone()).or_default().insert(name.clone());
+        }
+        Self { compiled, nodes: compiled.desired(&existing, &BTreeMap::new()), settings: compiled.spec.section() }
+    }
+
+    /// Checks that a new definition refers to existing nodes and secrets.
+    pub(super) fn check(&self, name: &str, definition: &Definition) -> Result<(), Failure> {
+        let what = format!("service {name}");
+        definition.balancer.iter().try_for_each(|balancer| self.select(&balancer.nodes, &what).map(drop))?;
+        if self.allowed(definition, &what)?.is_empty() {
+            let hint = "compare its `nodes` and `capabilities` with the tags of the groups; a witness runs no services";
+            return Err(Failure::usage(format!("no node may run {what}"), hint));
+        }
+        let is_known = |secret: &String| {
+            self.compiled.wanted_secrets().contains_key(secret)
+                || self.compiled.spec.secrets.iter().any(|known| known.name.value == *secret)
+        };
+        match definition.program.secrets.values().find(|secret| !is_known(secret)) {
+            Some(secret) => Err(Failure::usage(
+                format!("{what} needs the unknown secret `{secret}`"),
+                "add it to `secrets` of the file",
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Sets the nodes of a service. If its node set names nodes that are gone, it keeps the others.
+    pub(super) fn place(&self, service: &mut Service) {
+        if let Ok(allowed) = self.allowed(&service.definition, "") {
+            service.allowed = allowed;
+        }
+        let balancer = service.definition.balancer.as_ref();
+        if let Ok(balancers) = balancer.map_or(Ok(Vec::new()), |balancer| self.select(&balancer.nodes, "")) {
+            service.balancers = balancers.into_iter().collect();
+        }
+    }
+
+    pub(super) fn voter_rule(&self) -> Result<VoterRule, Failure> {
+        if let Some(voters) = &self.settings.voters {
+            let candidates = self.select(voters, "`failover.voters`")?;
+            if ![1, 3, 5].contains(&candidates.len()) {
+                let message = format!("`failover.voters` selects {} nodes", candidates.len());
+                return Err(Failure::usage(message, "select one, three or five"));
+            }
+            return Ok(VoterRule { count: candidates.len(), candidates });
+        }
+        if self.nodes.len() == 2 && !self.settings.prefers_safety {
+            let message = "two nodes cannot tell whether the other one has failed or the network between them";
+            let hint = "add a small third node with `failover: { witness: NODE }`; or write `failover: { prefer: safety }`, \
+                        and services stop while the first node is down";
+            return Err(Failure::usage(message, hint));
+        }
+        let witnesses = self.witnesses()?;
+        let mut candidates: Vec<String> = self.nodes.iter().map(|node| node.name.to_string()).collect();
+        candidates.sort_by_key(|name| !witnesses.contains(name));
+        Ok(VoterRule { count: if candidates.len() < 3 { 1 } else { 3 }, candidates })
+    }
+
+    fn witnesses(&self) -> Result<Vec<String>, Failure> {
+        self.settings.witness.as_ref().map_or(Ok(Vec::new()), |witness| self.select(witness, "`failover.witness`"))
+    }
+
+    fn allowed(&self, definition: &Definition, what: &str) -> Result<BTreeSet<String>, Failure> {
+        let (selected, witnesses) = (self.select(&definition.rules.nodes, what)?, self.witnesses()?);
+        let selected: BTreeSet<String> = selected.into_iter().filter(|name| !witnesses.contains(name)).collect();
+        let is_capable = |node: &&DesiredNode| {
+            let tag = node.place.tags.get("capabilities").map_or("", String::as_str);
+            definition.rules.capabilities.iter().all(|needed| tag.split([',', ' ']).any(|word| word == needed))
+        };
+        let capable = self.nodes.iter().filter(is_capable).map(|node| node.name.to_string());
+        Ok(capable.filter(|name| selected.contains(name)).collect())
+    }
+
+    fn select(&self, expression: &str, what: &str) -> Result<Vec<String>, Failure> {
+        let candidates: Vec<Candidate<'_>> = self.nodes.iter().map(candidate).collect();
+        let selected = NodeSet::parse(expression).map_err(wrong)?.select_from(&candidates).map_err(|unknown| {
+            let there = fold_names(self.nodes.iter().map(|node| node.name.as_str()));
+            Failure::usage(format!("{what}: {unknown}"), format!("nodes of the cluster: {there}"))
+        })?;
+        Ok(selected.into_iter().map(str::to_owned).collect())
+    }
+}
+
+fn candidate(node: &DesiredNode) -> Candidate<'_> {
+    let attributes = node.place.tags.iter().map(|(tag, value)| (tag.as_str(), value.as_str())).collect();
+    Candidate { name: node.name.as_str(), group: node.group.as_str(), attributes }
+}

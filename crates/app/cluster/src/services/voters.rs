@@ -1,0 +1,161 @@
+//! Keeps the nodes and the voters of the catalog up to date. Voters are replaced in stages; see
+//! `docs/decisions/0061-service-voters.md`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use muster_console::error::Failure;
+use muster_console::exit::ExitStatus;
+use muster_console::output::table::duration;
+use muster_engine::compile::Compiled;
+use muster_failover::{Catalog, NodeEntry, VoterId, Voters};
+use muster_provider::Tags;
+use muster_store::{Drained, NodeRecord};
+use muster_types::fold_names;
+
+use super::ServiceClient;
+use super::resolve::{Nodes, VoterRule};
+
+fn names<'v>(voters: impl IntoIterator<Item = &'v VoterId>) -> String {
+    fold_names(voters.into_iter().map(|voter| voter.name.as_str()))
+}
+
+impl ServiceClient<'_> {
+    pub(super) fn nodes<'c>(&self, compiled: &'c Compiled) -> Nodes<'c> {
+        Nodes::new(compiled, self.records.iter().map(|record| (&record.name, &record.group)))
+    }
+
+    /// Publishes the current nodes, and replaces voters that are gone or `leaving`. Creates the first catalog.
+    pub async fn refresh(&mut self, compiled: &Compiled, leaving: &BTreeSet<String>) -> Result<(), Failure> {
+        let nodes = self.nodes(compiled);
+        let (members, lease_ms) = (self.choose(nodes.voter_rule()?, leaving)?, nodes.settings.lease_ms);
+        let mut catalog = self.catalog.clone().unwrap_or_else(|| Catalog {
+            serial: self.next_serial(),
+            port: nodes.settings.port,
+            voters: Voters::first(members.clone(), lease_ms),
+            nodes: BTreeMap::new(),
+            services: BTreeMap::new(),
+        });
+        catalog.port = nodes.settings.port;
+        catalog.nodes = self.records.iter().filter_map(entry).collect();
+        catalog.services.values_mut().for_each(|service| nodes.place(service));
+        if catalog.voters.next(&members, lease_ms).is_none() {
+            self.require_majority()?;
+        } else {
+            // Nothing is changed unless it can be completed: between the stages there is no failover.
+            self.require_retirement(catalog.voters.retiring().unwrap_or(&catalog.voters), 0).await?;
+            let wait = duration(u128::from(2 * catalog.voters.promise_max_ms()));
+            self.context
+                .printer
+                .note(&format!("Appointing {} as voters; waiting {wait} for old leases.", names(&members)));
+            // New voters would carry them out again.
+            catalog.services.values_mut().for_each(|service| service.moved = None);
+        }
+        loop {
+            self.publish(catalog.clone()).await?;
+            catalog.serial = self.serial();
+            if let Some(retiring) = catalog.voters.retiring() {
+                self.require_retirement(retiring, catalog.serial).await?;
+                tokio::time::sleep(Duration::from_millis(retiring.promise_max_ms())).await;
+            }
+            let Some(next) = catalog.voters.next(&members, lease_ms) else { return Ok(()) };
+            catalog.voters = next;
+        }
+    }
+
+    /// Replaces voters in advance, if the majority would leave with these nodes and there are others.
+    pub(super) async fn keep_majority_without(
+        &mut self,
+        compiled: &Compiled,
+        leaving: &BTreeSet<String>,
+    ) -> Result<(), Failure> {
+        let Some(voters) = self.catalog.as_ref().map(|catalog| &catalog.voters) else { return Ok(()) };
+        let staying = voters.members.iter().filter(|voter| !leaving.contains(&voter.name)).count();
+        if staying >= voters.majority() || self.choose(self.nodes(compiled).voter_rule()?, leaving).is_err() {
+            return Ok(());
+        }
+        self.refresh(compiled, leaving).await
+    }
+
+    /// Voters stay as long as they have their machine and their disk, also while they do not answer.
+    fn choose(&self, rule: VoterRule, leaving: &BTreeSet<String>) -> Result<Vec<VoterId>, Failure> {
+        let machine = |name: &str| {
+            let record = self.records.iter().find(|record| record.name.as_str() == name)?;
+            record.machine.as_ref().map(ToString::to_string)
+        };
+        let VoterRule { count, mut candidates } = rule;
+        candidates.retain(|name| !leaving.contains(name));
+        let current = self.catalog.iter().flat_map(|catalog| &catalog.voters.members).filter(|voter| {
+            candidates.contains(&voter.name)
+                && machine(&voter.name).as_ref() == Some(&voter.machine)
+                && self.answers.get(&voter.name).is_none_or(|answer| answer.disk == voter.disk)
+                && (self.answers.contains_key(&voter.name) || !self.confirmed_off.contains(&voter.name))
+        });
+        let mut members: Vec<VoterId> = current.take(count).cloned().collect();
+        for name in &candidates {
+            if let (Some(answer), Some(machine)) = (self.answers.get(name), machine(name))
+                && members.len() < count
+                && members.iter().all(|voter| voter.name != *name)
+            {
+                members.push(VoterId { name: name.clone(), disk: answer.disk, machine });
+            }
+        }
+        if members.len() == count {
+            return Ok(members);
+        }
+        let why = self.silent.values().next().map(|why| format!(": {why}")).unwrap_or_default();
+        let message = format!("services need {count} voters, but only {} nodes can vote{why}", members.len());
+        Err(Failure::new(message, "repair the nodes, then run `muster up`", ExitStatus::UNREACHABLE))
+    }
+
+    /// Fails if a majority of these voters could still act on a catalog before `serial`. A machine that is only stopped
+    /// counts among them, since it can be started again.
+    async fn require_retirement(&self, voters: &Voters, serial: u64) -> Result<(), Failure> {
+        let has_retired = |voter: &VoterId| match self.answers.get(&voter.name) {
+            Some(answer) if answer.disk == voter.disk => answer.serial >= serial,
+            _ => self.confirmed_off.contains(&voter.name) || self.has_lost_disk(voter),
+        };
+        let mut open: Vec<&VoterId> = voters.members.iter().filter(|voter| !has_retired(voter)).collect();
+        // An existing host that the provider no longer lists may still be running.
+        if open.len() >= voters.majority() && self.opened.provider.existing_hosts().is_none() {
+            let machines = self.opened.provider.list(&Tags::new()).await?;
+            let listed = machines.iter().map(|machine| &machine.id);
+            let recorded = self.records.iter().filter_map(|record| record.machine.as_ref());
+            let existing: BTreeSet<String> = listed.chain(recorded).map(ToString::to_string).collect();
+            open.retain(|voter| existing.contains(&voter.machine));
+        }
+        if open.len() < voters.majority() {
+            return Ok(());
+        }
+        let open = names(open);
+        let message = format!("cannot appoint new voters while {open} may still be voting");
+        let hint = format!(
+            "start them, or give them new machines with `muster node replace`; if you know that they are off and will never \
+             start with their disks: `muster service recover '{open}'`"
+        );
+        Err(Failure::new(message, hint, ExitStatus::UNREACHABLE))
+    }
+
+    /// Whether the voter's own machine answers with another disk.
+    fn has_lost_disk(&self, voter: &VoterId) -> bool {
+        let record = self.records.iter().find(|record| record.name.as_str() == voter.name);
+        let machine = record.and_then(|record| record.machine.as_ref());
+        self.answers.contains_key(&voter.name) && machine.is_some_and(|machine| machine.to_string() == voter.machine)
+    }
+
+    pub(super) fn check_addresses(&self, catalog: &Catalog) -> Result<(), Failure> {
+        for (name, service) in &catalog.services {
+            let Some(address) = service.definition.program.address else { continue };
+            if let Some(record) = self.records.iter().find(|record| record.addresses.contains(&address.into())) {
+                let message = format!("the address {address} of service {name} belongs to the node {}", record.name);
+                return Err(Failure::usage(message, "choose an address that no node can get"));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn entry(record: &NodeRecord) -> Option<(String, NodeEntry)> {
+    let entry = NodeEntry { address: *record.addresses.first()?, drained: record.drained == Some(Drained::Asked) };
+    Some((record.name.to_string(), entry))
+}

@@ -1,0 +1,305 @@
+//! The part of a node that runs services: it claims leases, and starts and stops processes under them.
+
+use std::collections::BTreeMap;
+
+use crate::member::Output;
+use crate::message::{Body, Claim, ClaimKind, Facts, Reply, Report, Stamp};
+use crate::table::STARTS_MAX;
+use crate::{Action, Catalog, InstanceStatus, NodeStatus, Service, State, TICK_MS, Table};
+
+/// The delay of the second restart; the first has none, and each further one doubles it.
+const RESTART_DELAY_MS: u64 = 250;
+const RESTART_DELAY_MAX_MS: u64 = 30_000;
+/// After running for this long, earlier failures of a service no longer count.
+const STABLE_MS: u64 = 60_000;
+/// How long a node refuses a service that has failed on it too often.
+const REFUSAL_MS: u64 = 30_000;
+/// How long a delay lengthens the node's leases.
+const OVERLOAD_MS: u64 = 60_000;
+
+pub(crate) struct Holder {
+    name: String,
+    incarnation: u64,
+    pub(crate) table: Table,
+    instances: BTreeMap<String, Instance>,
+    finished: BTreeMap<String, u64>,
+    failures: BTreeMap<String, Failure>,
+    pub(crate) free_memory_bytes: u64,
+    /// The number, time and content of the last report.
+    reported: (u64, u64, Option<Facts>),
+    ticked_at: u64,
+    /// The longest recent delay of this node or of its majority, and when it is forgotten.
+    delay: (u64, u64),
+}
+
+/// A service on this node, from its assignment until its processes are gone.
+struct Instance {
+    token: u64,
+    state: State,
+    /// The end of the lease; zero while it is being claimed.
+    until: u64,
+    /// For each voter, the end of the lease that it has granted.
+    grants: BTreeMap<String, u64>,
+    starts: u64,
+    /// Of the last start, or of the next one while waiting.
+    start_at: u64,
+    revision: u64,
+    failures: u32,
+}
+
+struct Failure {
+    revision: u64,
+    reason: String,
+    refused_until: u64,
+}
+
+impl Holder {
+    pub(crate) fn new(name: &str, incarnation: u64, now: u64) -> Self {
+        Self {
+            name: name.to_owned(),
+            incarnation,
+            table: Table::default(),
+            instances: BTreeMap::new(),
+            finished: BTreeMap::new(),
+            failures: BTreeMap::new(),
+            free_memory_bytes: 0,
+            reported: (0, now, None),
+            ticked_at: now,
+            delay: (0, 0),
+        }
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.instances.is_empty()
+    }
+
+    pub(crate) fn catalog_changed(&mut self, catalog: &Catalog, is_new_epoch: bool) {
+        if is_new_epoch {
+            // A majority consists of voters of one epoch.
+            self.instances.values_mut().for_each(|instance| instance.grants.clear());
+        }
+        let revision = |name: &str| catalog.services.get(name).map(|service| service.revision);
+        self.failures.retain(|name, failure| revision(name) == Some(failure.revision));
+        let assigned = &self.table.assigned;
+        self.finished.retain(|name, token| assigned.get(name).is_some_and(|assignment| assignment.token == *token));
+        self.reported.2 = None;
+    }
+
+    pub(crate) fn tick(&mut self, now: u64) {
+        self.note_delay(now.saturating_sub(self.ticked_at + TICK_MS), now);
+        self.ticked_at = now;
+    }
+
+    pub(crate) fn reply(&mut self, catalog: &Catalog, from: &str, reply: Reply, now: u64, out: &mut Output) {
+        let Reply { stamp, granted, superseded, table } = reply;
+        if let Some(table) = table.filter(|table| table.version > self.table.version) {
+            self.table = table;
+        }
+        if stamp.incarnation != self.incarnation {
+            return;
+        }
+        for (service, token) in superseded {
+            // The clock of a paused virtual machine may not have noticed that the lease has expired.
+            if let Some(instance) = self.instances.get_mut(&service).filter(|instance| instance.token == token) {
+                instance.until = instance.until.min(now);
+            }
+        }
+        for (service, token) in granted {
+            let Some(instance) = self.instances.get_mut(&service).filter(|instance| instance.token == token) else {
+                continue;
+            };
+            let was_held = instance.state != State::Claiming;
+            let Some(until) = instance.grant(from, stamp.sent + stamp.lease_ms, catalog.voters.majority(), now) else {
+                continue;
+            };
+            if instance.has_processes() {
+                out.actions.push(Action::Extend { service, until });
+            }
+            if was_held {
+                self.note_delay(now.saturating_sub(stamp.sent), now);
+            }
+        }
+    }
+
+    pub(crate) fn ready(&mut self, service: &str) {
+        if let Some(instance) = self.instances.get_mut(service).filter(|instance| instance.state == State::Starting) {
+            instance.state = State::Running;
+        }
+    }
+
+    /// No process of the service is left.
+    pub(crate) fn ended(&mut self, catalog: &Catalog, service: &str, reason: String, now: u64) {
+        let Some(instance) = self.instances.get_mut(service).filter(|instance| instance.has_processes()) else {
+            return;
+        };
+        if instance.state == State::Killing || now >= instance.until {
+            return self.finish(service);
+        }
+        let has_failed = std::mem::replace(&mut instance.state, State::Waiting) != State::Stopping;
+        let is_stable = now >= instance.start_at + STABLE_MS;
+        instance.start_at = now;
+        let Some(found) =
+            catalog.services.get(service).filter(|found| has_failed && found.revision == instance.revision)
+        else {
+            return;
+        };
+        instance.failures = if is_stable { 1 } else { instance.failures + 1 };
+        if let Some(doublings) = instance.failures.checked_sub(2) {
+            instance.start_at += (RESTART_DELAY_MS << doublings.min(16)).min(RESTART_DELAY_MAX_MS);
+        }
+        let gives_up = instance.failures > found.definition.rules.restarts;
+        let refused_until = if gives_up { now + REFUSAL_MS } else { 0 };
+        self.failures.insert(service.to_owned(), Failure { revision: found.revision, reason, refused_until });
+        if gives_up {
+            self.finish(service);
+        }
+    }
+
+    /// Brings the instances in line with table, catalog and time, and reports to the voters if that is due.
+    pub(crate) fn settle(&mut self, catalog: &Catalog, now: u64, out: &mut Output) {
+        for name in self.instances.keys().cloned().collect::<Vec<_>>() {
+            self.advance(catalog, &name, now, out);
+        }
+        for (name, assignment) in &self.table.assigned {
+            let is_new = !self.instances.contains_key(name) && self.finished.get(name) < Some(&assignment.token);
+            if is_new && self.wanted(catalog, name, assignment.token).is_some() {
+                self.instances.insert(name.clone(), Instance::new(assignment.token));
+            }
+        }
+        self.report(catalog, now, out);
+    }
+
+    pub(crate) fn status(&self, catalog: &Catalog, now: u64) -> NodeStatus {
+        let status = |instance: &Instance| InstanceStatus {
+            state: instance.state,
+            fence: instance.token + instance.starts.saturating_sub(1),
+            revision: instance.revision,
+            failures: instance.failures,
+        };
+        NodeStatus {
+            lease_ms: self.lease_ms(catalog, now),
+            table: self.table.clone(),
+            instances: self.instances.iter().map(|(name, instance)| (name.clone(), status(instance))).collect(),
+            failures: self.failures.iter().map(|(name, failure)| (name.clone(), failure.reason.clone())).collect(),
+            ..NodeStatus::default()
+        }
+    }
+
+    /// The service, if the voters have chosen this node for it and the operator's catalog allows that.
+    fn wanted<'c>(&self, catalog: &'c Catalog, name: &str, token: u64) -> Option<&'c Service> {
+        let assignment = self.table.assigned.get(name)?;
+        let is_ours =
+            assignment.node == self.name && (assignment.incarnation, assignment.token) == (self.incarnation, token);
+        catalog.services.get(name).filter(|service| is_ours && !service.stopped && service.allowed.contains(&self.name))
+    }
+
+    fn advance(&mut self, catalog: &Catalog, name: &str, now: u64, out: &mut Output) {
+        let wanted = self.wanted(catalog, name, self.instances[name].token);
+        // With an older catalog than the leader's, the node might start an outdated definition.
+        let may_start = catalog.serial >= self.table.serial
+            && !self.instances.iter().any(|(other, found)| found.has_processes() && catalog.are_apart(name, other));
+        let Some(instance) = self.instances.get_mut(name) else { return };
+        let has_expired = instance.state != State::Claiming && now >= instance.until;
+        match (instance.state, wanted) {
+            (State::Claiming | State::Waiting, None) => self.finish(name),
+            (State::Waiting, _) if has_expired || instance.starts == STARTS_MAX => self.finish(name),
+            (State::Waiting, Some(service)) => {
+                if instance.revision != service.revision {
+                    (instance.revision, instance.failures, instance.start_at) = (service.revision, 0, now);
+                }
+                if may_start && now >= instance.start_at {
+                    let fence = instance.token + instance.starts;
+                    (instance.state, instance.starts, instance.start_at) = (State::Starting, instance.starts + 1, now);
+                    out.actions.push(Action::Start { service: name.to_owned(), fence, until: instance.until });
+                }
+            }
+            (State::Starting | State::Running | State::Stopping, _) if has_expired => {
+                instance.state = State::Killing;
+                out.actions.push(Action::Kill { service: name.to_owned() });
+            }
+            (State::Starting | State::Running, _) if wanted.is_none_or(|found| found.revision != instance.revision) => {
+                instance.state = State::Stopping;
+                out.actions.push(Action::Stop { service: name.to_owned() });
+            }
+            _ => {}
+        }
+    }
+
+    /// Ends an instance without processes. Its token is never claimed again, because the next report releases the lease.
+    fn finish(&mut self, service: &str) {
+        if let Some(instance) = self.instances.remove(service) {
+            self.finished.insert(service.to_owned(), instance.token);
+        }
+    }
+
+    fn report(&mut self, catalog: &Catalog, now: u64, out: &mut Output) {
+        let refused = self.failures.iter().filter(|(_, failure)| now < failure.refused_until);
+        let facts = Facts {
+            claims: self.instances.iter().map(|(name, instance)| (name.clone(), instance.claim())).collect(),
+            finished: self.finished.clone(),
+            failed: refused.map(|(name, failure)| (name.clone(), failure.revision)).collect(),
+            free_memory_bytes: self.free_memory_bytes,
+        };
+        let voters = &catalog.voters;
+        let interval = voters.lease_ms / if self.is_idle() && !voters.contains(&self.name) { 3 } else { 8 };
+        let (number, sent, last) = &self.reported;
+        if now < sent + interval && last.as_ref() == Some(&facts) {
+            return;
+        }
+        let lease_ms = self.lease_ms(catalog, now);
+        let stamp = Stamp { incarnation: self.incarnation, number: number + 1, sent: now, lease_ms };
+        for voter in &voters.members {
+            let report = Report { stamp, table: self.table.version, facts: facts.clone() };
+            out.send(catalog, &voter.name, Body::Report(report));
+        }
+        self.reported = (stamp.number, now, Some(facts));
+    }
+
+    /// Longer than usual after delays of more than an eighth of a lease.
+    fn lease_ms(&self, catalog: &Catalog, now: u64) -> u64 {
+        let delay = if now < self.delay.1 { self.delay.0 } else { 0 };
+        (delay * 8).clamp(catalog.voters.lease_ms, catalog.voters.lease_max_ms())
+    }
+
+    fn note_delay(&mut self, delay: u64, now: u64) {
+        if delay >= self.delay.0 || now >= self.delay.1 {
+            self.delay = (delay, now + OVERLOAD_MS);
+        }
+    }
+}
+
+impl Instance {
+    fn new(token: u64) -> Self {
+        let grants = BTreeMap::new();
+        Self { token, state: State::Claiming, until: 0, grants, starts: 0, start_at: 0, revision: 0, failures: 0 }
+    }
+
+    fn has_processes(&self) -> bool {
+        !matches!(self.state, State::Claiming | State::Waiting)
+    }
+
+    /// Counts a grant. Returns the new end of the lease, if it is later. A lease that has expired is never extended.
+    fn grant(&mut self, voter: &str, until: u64, majority: usize, now: u64) -> Option<u64> {
+        if self.state != State::Claiming && now >= self.until {
+            return None;
+        }
+        let granted = self.grants.entry(voter.to_owned()).or_default();
+        *granted = until.max(*granted);
+        let mut ends: Vec<u64> = self.grants.values().copied().collect();
+        ends.sort_unstable();
+        self.until = ends.into_iter().nth_back(majority - 1).filter(|end| *end > now.max(self.until))?;
+        if self.state == State::Claiming {
+            self.state = State::Waiting;
+        }
+        Some(self.until)
+    }
+
+    fn claim(&self) -> Claim {
+        let kind = match self.state {
+            State::Claiming => ClaimKind::Acquire,
+            State::Killing => ClaimKind::Lost,
+            State::Waiting | State::Starting | State::Running | State::Stopping => ClaimKind::Renew,
+        };
+        Claim { token: self.token, kind, ready: self.state == State::Running }
+    }
+}

@@ -1,0 +1,27 @@
+//! Decides where highly available services run, and makes sure that each runs at most once. Pure: agents and the simulation
+//! pass in messages, events and the time, and carry out the returned actions.
+//!
+//! `docs/decisions/0060-service-leases.md` explains why this is safe. Times are milliseconds of a clock that is never set.
+
+mod catalog;
+mod definition;
+mod holder;
+mod member;
+mod message;
+mod placement;
+mod random;
+mod replica;
+mod status;
+mod table;
+mod voter;
+
+pub use catalog::{Catalog, LEASE_MS, Move, NodeEntry, PORT, Service, Stage, VoterId, Voters};
+pub use definition::{Balancer, Check, Definition, Kind, Program, Rules, SERVICES_MAX, check_name, check_together};
+pub use member::{Action, Event, Identity, Member, TICK_MS};
+pub use message::Message;
+pub use random::Random;
+pub use replica::Stored;
+pub use status::{
+    CATALOG_PATH, InstanceStatus, LOG_MARK, LOG_PATH, NodeStatus, Publication, Query, STATUS_PATH, State,
+};
+pub use table::{Assignment, Table};

@@ -1,0 +1,239 @@
+//! The state machine of one node: it holds leases, and votes if the catalog says so.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use crate::holder::Holder;
+use crate::message::Body;
+use crate::replica::Replica;
+use crate::voter::Voter;
+use crate::{Catalog, Message, NodeStatus, Stored, Table};
+
+/// The interval of `Event::Tick`.
+pub const TICK_MS: u64 = 50;
+/// The shortest interval at which a node is sent the catalog.
+const CATALOG_INTERVAL_MS: u64 = 500;
+
+#[derive(Debug, Clone)]
+pub struct Identity {
+    pub name: String,
+    /// See `VoterId::disk`.
+    pub disk: u64,
+    /// Random, and new for each `Member`.
+    pub incarnation: u64,
+    /// When the agent started, if it may have voted before.
+    pub restarted_at: Option<u64>,
+}
+
+#[derive(Debug)]
+pub enum Event {
+    Tick,
+    /// A catalog whose signature was verified, and which is on disk.
+    Catalog(Arc<Catalog>),
+    /// `from` must be authenticated.
+    Message {
+        from: String,
+        message: Message,
+    },
+    /// The answer to `Action::Save`.
+    Saved,
+    /// The service has passed its check.
+    Ready {
+        service: String,
+    },
+    /// No process of the service is left. Follows each `Action::Start` once.
+    Ended {
+        service: String,
+        reason: String,
+    },
+    FreeMemory {
+        bytes: u64,
+    },
+}
+
+#[derive(Debug)]
+pub enum Action {
+    Send {
+        to: String,
+        message: Message,
+    },
+    SendCatalog {
+        to: String,
+    },
+    /// Write this to disk, after all earlier ones, then pass `Event::Saved`.
+    Save(Stored),
+    /// Start the service of the current catalog under a watchdog, which kills it at `until` whatever happens to the agent.
+    Start {
+        service: String,
+        fence: u64,
+        until: u64,
+    },
+    Extend {
+        service: String,
+        until: u64,
+    },
+    /// Stop it in an orderly way; the lease is extended meanwhile.
+    Stop {
+        service: String,
+    },
+    Kill {
+        service: String,
+    },
+}
+
+#[derive(Default)]
+pub(crate) struct Output {
+    name: String,
+    pub(crate) actions: Vec<Action>,
+    /// Messages between the holder and the voter of this node.
+    own: VecDeque<Body>,
+}
+
+impl Output {
+    pub(crate) fn send(&mut self, catalog: &Catalog, to: &str, body: Body) {
+        if to == self.name {
+            return self.own.push_back(body);
+        }
+        let message = Message { serial: catalog.serial, epoch: catalog.voters.epoch, body };
+        self.actions.push(Action::Send { to: to.to_owned(), message });
+    }
+}
+
+pub struct Member {
+    identity: Identity,
+    catalog: Arc<Catalog>,
+    holder: Holder,
+    voter: Option<Voter>,
+    /// Writes that are not finished: all, and those of voters of earlier epochs.
+    saves: (usize, usize),
+    catalog_sent_at: BTreeMap<String, u64>,
+    out: Output,
+}
+
+impl Member {
+    /// `stored`: the state of the last `Action::Save` that reached the disk.
+    pub fn new(identity: Identity, catalog: Arc<Catalog>, stored: Option<Stored>, now: u64) -> Self {
+        let forgetful_until = identity.restarted_at.map_or(0, |at| at + catalog.voters.promise_max_ms());
+        Self {
+            holder: Holder::new(&identity.name, identity.incarnation, now),
+            voter: voter(&identity, &catalog, stored, forgetful_until, now),
+            saves: (0, 0),
+            catalog_sent_at: BTreeMap::new(),
+            out: Output { name: identity.name.clone(), ..Output::default() },
+            identity,
+            catalog,
+        }
+    }
+
+    pub fn catalog(&self) -> &Arc<Catalog> {
+        &self.catalog
+    }
+
+    /// The newest table that this node knows.
+    pub fn table(&self) -> &Table {
+        &self.holder.table
+    }
+
+    /// Whether no service runs or is about to run on this node.
+    pub fn is_idle(&self) -> bool {
+        self.holder.is_idle()
+    }
+
+    pub fn status(&self, explain: Option<&str>, now: u64) -> NodeStatus {
+        let leader = self.voter.as_ref().filter(|voter| voter.is_leader(&self.catalog, now));
+        let obstacles = leader.zip(explain).map(|(leader, name)| leader.placement(&self.catalog).obstacles(name));
+        NodeStatus {
+            is_leader: leader.is_some(),
+            obstacles: obstacles.unwrap_or_default(),
+            ..self.holder.status(&self.catalog, now)
+        }
+    }
+
+    pub fn handle(&mut self, event: Event, now: u64) -> Vec<Action> {
+        match event {
+            Event::Tick => {
+                self.holder.tick(now);
+                self.voter.iter_mut().for_each(|voter| voter.tick(&self.catalog, now, &mut self.out));
+            }
+            Event::Catalog(catalog) => self.accept(catalog, now),
+            Event::Message { from, message } => self.receive(&from, message, now),
+            Event::Saved => self.saved(now),
+            Event::Ready { service } => self.holder.ready(&service),
+            Event::Ended { service, reason } => self.holder.ended(&self.catalog, &service, reason, now),
+            Event::FreeMemory { bytes } => self.holder.free_memory_bytes = bytes,
+        }
+        loop {
+            self.holder.settle(&self.catalog, now, &mut self.out);
+            self.voter.iter_mut().for_each(|voter| voter.settle(&self.catalog, now, &mut self.out));
+            let Some(body) = self.out.own.pop_front() else { break };
+            self.deliver(&self.identity.name.clone(), body, now);
+        }
+        self.saves.0 += self.out.actions.iter().filter(|action| matches!(action, Action::Save(_))).count();
+        std::mem::take(&mut self.out.actions)
+    }
+
+    fn accept(&mut self, catalog: Arc<Catalog>, now: u64) {
+        if catalog.serial <= self.catalog.serial {
+            return;
+        }
+        let is_new_epoch = catalog.voters.epoch != self.catalog.voters.epoch;
+        if is_new_epoch {
+            self.voter = voter(&self.identity, &catalog, None, 0, now);
+            self.saves.1 = self.saves.0;
+        }
+        self.voter.iter_mut().for_each(|voter| voter.catalog_changed(&catalog));
+        self.holder.catalog_changed(&catalog, is_new_epoch);
+        self.catalog_sent_at.clear();
+        self.catalog = catalog;
+    }
+
+    fn saved(&mut self, now: u64) {
+        let is_outdated = self.saves.1 > 0;
+        self.saves = (self.saves.0.saturating_sub(1), self.saves.1.saturating_sub(1));
+        if let Some(voter) = self.voter.as_mut().filter(|_| !is_outdated) {
+            voter.saved(&self.catalog, now, &mut self.out);
+        }
+    }
+
+    fn receive(&mut self, from: &str, message: Message, now: u64) {
+        let catalog = &self.catalog;
+        if !catalog.nodes.contains_key(from) {
+            return;
+        }
+        let is_due = || self.catalog_sent_at.get(from).is_none_or(|at| now >= at + CATALOG_INTERVAL_MS);
+        if message.serial < catalog.serial && is_due() {
+            self.catalog_sent_at.insert(from.to_owned(), now);
+            self.out.actions.push(Action::SendCatalog { to: from.to_owned() });
+        } else if message.serial > catalog.serial {
+            self.out.send(catalog, from, Body::Outdated);
+        }
+        if message.epoch == catalog.voters.epoch {
+            self.deliver(from, message.body, now);
+        }
+    }
+
+    fn deliver(&mut self, from: &str, body: Body, now: u64) {
+        let (catalog, out) = (&*self.catalog, &mut self.out);
+        match (body, &mut self.voter) {
+            (Body::Report(report), Some(voter)) => voter.report(catalog, from, report, now, out),
+            (Body::Raft(message), Some(voter)) => voter.raft(catalog, from, message, now),
+            (Body::Reply(reply), _) if catalog.voters.contains(from) => {
+                self.holder.reply(catalog, from, reply, now, out)
+            }
+            _ => {}
+        }
+    }
+}
+
+fn voter(
+    identity: &Identity,
+    catalog: &Catalog,
+    stored: Option<Stored>,
+    forgetful_until: u64,
+    now: u64,
+) -> Option<Voter> {
+    let members = &catalog.voters.members;
+    let id = members.iter().position(|voter| voter.name == identity.name && voter.disk == identity.disk)?;
+    let replica = Replica::new(id as u64, &catalog.voters, stored, identity.incarnation, now);
+    Some(Voter::new(&identity.name, replica, forgetful_until, now))
+}

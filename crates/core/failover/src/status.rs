@@ -1,0 +1,77 @@
+//! Defines the requests of operators to agents, and their answers.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::Table;
+
+/// Takes a `Publication`, returns a `NodeStatus`.
+pub const CATALOG_PATH: &str = "/v1/services/catalog";
+/// Takes a `Query`, returns a `NodeStatus`.
+pub const STATUS_PATH: &str = "/v1/services/status";
+/// Takes the name of a service, returns the end of its log.
+pub const LOG_PATH: &str = "/v1/services/log";
+
+/// Begins the lines that watchdogs write to the log of a service. The fencing token follows.
+pub const LOG_MARK: &str = "--- muster ";
+
+/// Not `Debug`, because of the secrets.
+#[derive(Serialize, Deserialize)]
+pub struct Publication {
+    /// The signed catalog.
+    pub catalog: String,
+    /// The values of the secrets that this node needs; `None` keeps those that it has.
+    pub secrets: Option<BTreeMap<String, String>>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Query {
+    /// Asks for the node's catalog, if its serial is higher.
+    pub catalog_after: Option<u64>,
+    /// Asks the leader which nodes could run this service.
+    pub explain: Option<String>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct NodeStatus {
+    pub disk: u64,
+    /// Of the stored catalog; zero if there is none.
+    pub serial: u64,
+    pub catalog: Option<String>,
+    /// Why the node cannot take part.
+    pub problem: Option<String>,
+    pub is_leader: bool,
+    /// The length of the leases that the node asks for.
+    pub lease_ms: u64,
+    pub table: Table,
+    pub instances: BTreeMap<String, InstanceStatus>,
+    /// The last failure of each service on this node, in its current revision.
+    pub failures: BTreeMap<String, String>,
+    /// For each node, why it cannot run the service of `Query::explain`; `None` if it can.
+    pub obstacles: BTreeMap<String, Option<String>>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct InstanceStatus {
+    pub state: State,
+    /// The token of the last start.
+    pub fence: u64,
+    pub revision: u64,
+    /// Failures in a row.
+    pub failures: u32,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum State {
+    /// Waits for a majority of the voters.
+    Claiming,
+    /// Has the lease, and waits for its start.
+    Waiting,
+    Starting,
+    Running,
+    Stopping,
+    /// Has lost the lease.
+    Killing,
+}

@@ -1,0 +1,233 @@
+//! The part of a node that votes: it grants leases, and as the leader it places services.
+
+use std::collections::BTreeMap;
+
+use crate::catalog::promise_ms;
+use crate::member::Output;
+use crate::message::{Body, Claim, ClaimKind, Reply, Report, Stamp};
+use crate::placement::{Placement, Seen};
+use crate::replica::{RaftMessage, Replica, Stored};
+use crate::{Action, Catalog, Stage, Table};
+
+/// Limit for Raft messages that wait for a slow disk; older ones are dropped.
+const HELD_MAX: usize = 64;
+
+pub(crate) struct Voter {
+    name: String,
+    replica: Replica,
+    /// The last committed table that is on disk. Leases are granted by this one.
+    table: Table,
+    /// The table of the state that is being written, and the messages that wait for it.
+    saving: Option<(Table, Vec<(u64, RaftMessage)>)>,
+    promises: BTreeMap<String, Promise>,
+    /// Until then, promises from before a restart may exist.
+    forgetful_until: u64,
+    started_at: u64,
+    nodes: BTreeMap<String, Seen>,
+    /// Whether something has changed since the last placement.
+    must_place: bool,
+}
+
+/// No other claim to the service is granted before `until`.
+struct Promise {
+    node: String,
+    token: u64,
+    /// Of the newest report that was granted.
+    stamp: Stamp,
+    until: u64,
+}
+
+impl Voter {
+    pub(crate) fn new(name: &str, replica: Replica, forgetful_until: u64, now: u64) -> Self {
+        Self {
+            name: name.to_owned(),
+            table: replica.committed().clone(),
+            replica,
+            saving: None,
+            promises: BTreeMap::new(),
+            forgetful_until,
+            started_at: now,
+            nodes: BTreeMap::new(),
+            must_place: true,
+        }
+    }
+
+    pub(crate) fn is_leader(&self, catalog: &Catalog, now: u64) -> bool {
+        self.replica.is_leader() && self.hears_majority(catalog, now)
+    }
+
+    pub(crate) fn placement<'a>(&'a self, catalog: &'a Catalog) -> Placement<'a> {
+        Placement { catalog, before: self.replica.committed(), nodes: &self.nodes }
+    }
+
+    pub(crate) fn catalog_changed(&mut self, catalog: &Catalog) {
+        self.nodes.retain(|name, _| catalog.nodes.contains_key(name));
+        self.must_place = true;
+    }
+
+    pub(crate) fn report(&mut self, catalog: &Catalog, from: &str, report: Report, now: u64, out: &mut Output) {
+        let (stamp, known) = (report.stamp, self.nodes.get(from));
+        let same = known.filter(|seen| seen.report.stamp.incarnation == stamp.incarnation);
+        if stamp.lease_ms > catalog.voters.lease_max_ms()
+            || same.is_some_and(|seen| seen.report.stamp.number >= stamp.number)
+        {
+            return;
+        }
+        self.must_place |= !same.is_some_and(|seen| seen.is_alive && seen.report.facts == report.facts);
+        let promised = self.promises.len();
+        self.promises.retain(|service, promise| {
+            let is_later = promise.stamp.incarnation == stamp.incarnation && promise.stamp.number < stamp.number;
+            let is_claimed = report.facts.claims.get(service).is_some_and(|claim| claim.token == promise.token);
+            promise.node != from || !is_later || is_claimed
+        });
+        self.nodes.insert(from.to_owned(), Seen { report, heard_at: now, is_alive: true });
+        self.answer(catalog, from, now, out);
+        if self.promises.len() < promised {
+            self.answer_waiting(catalog, now, out);
+        }
+    }
+
+    pub(crate) fn raft(&mut self, catalog: &Catalog, from: &str, message: RaftMessage, now: u64) {
+        if let Some(id) = catalog.voters.members.iter().position(|voter| voter.name == from) {
+            self.replica.receive(id as u64, message, self.hears_majority(catalog, now), now);
+        }
+    }
+
+    pub(crate) fn tick(&mut self, catalog: &Catalog, now: u64, out: &mut Output) {
+        for seen in self.nodes.values_mut().filter(|seen| seen.is_alive && now >= seen.alive_until()) {
+            seen.is_alive = false;
+            self.must_place = true;
+        }
+        let promised = self.promises.len();
+        self.promises.retain(|_, promise| now < promise.until);
+        if self.promises.len() < promised {
+            self.answer_waiting(catalog, now, out);
+        }
+        self.replica.tick(self.hears_majority(catalog, now), now);
+    }
+
+    /// The state of the last `Action::Save` is on disk.
+    pub(crate) fn saved(&mut self, catalog: &Catalog, now: u64, out: &mut Output) {
+        let Some((table, messages)) = self.saving.take() else { return };
+        send(catalog, messages, out);
+        if table.version == self.table.version {
+            return;
+        }
+        self.table = table;
+        self.must_place = true;
+        if self.replica.is_leader() {
+            for node in catalog.nodes.keys() {
+                self.answer(catalog, node, now, out);
+            }
+        } else {
+            self.answer_waiting(catalog, now, out);
+        }
+    }
+
+    /// Places services if that is due, and passes on what Raft has produced.
+    pub(crate) fn settle(&mut self, catalog: &Catalog, now: u64, out: &mut Output) {
+        if self.must_place
+            && let Some(version) = self.replica.next_version()
+            && self.may_place(catalog, now)
+        {
+            self.must_place = false;
+            if let Some(table) = self.placement(catalog).next(version) {
+                self.replica.propose(table, now);
+            }
+        }
+        if self.saving.is_some() {
+            let excess = self.replica.outbox.len().saturating_sub(HELD_MAX);
+            self.replica.outbox.drain(..excess);
+            return;
+        }
+        let messages = std::mem::take(&mut self.replica.outbox);
+        match self.replica.take_unsaved() {
+            Some(stored) => self.save(stored, messages, out),
+            None => send(catalog, messages, out),
+        }
+    }
+
+    fn save(&mut self, stored: Stored, messages: Vec<(u64, RaftMessage)>, out: &mut Output) {
+        self.saving = Some((stored.table.clone(), messages));
+        out.actions.push(Action::Save(stored));
+    }
+
+    fn may_place(&self, catalog: &Catalog, now: u64) -> bool {
+        // A node that has not reported to this voter yet may be running services.
+        let knows_all =
+            self.nodes.len() == catalog.nodes.len() || now >= self.started_at + promise_ms(catalog.voters.lease_ms);
+        catalog.voters.stage == Stage::Open
+            && catalog.serial >= self.replica.committed().serial
+            && knows_all
+            && self.hears_majority(catalog, now)
+    }
+
+    fn hears_majority(&self, catalog: &Catalog, now: u64) -> bool {
+        let voters = &catalog.voters;
+        let is_heard = |name: &String| {
+            *name == self.name || self.nodes.get(name).is_some_and(|seen| now < seen.heard_at + voters.lease_ms / 2)
+        };
+        voters.members.iter().filter(|voter| is_heard(&voter.name)).count() >= voters.majority()
+    }
+
+    /// Answers the nodes that wait for a lease again, so that they need not wait for their next report.
+    fn answer_waiting(&mut self, catalog: &Catalog, now: u64, out: &mut Output) {
+        let waits = |seen: &Seen| seen.report.facts.claims.values().any(|claim| claim.kind == ClaimKind::Acquire);
+        let waiting: Vec<String> =
+            self.nodes.iter().filter(|(_, seen)| waits(seen)).map(|(node, _)| node.clone()).collect();
+        for node in waiting {
+            self.answer(catalog, &node, now, out);
+        }
+    }
+
+    /// Answers the last report of a node. Promises count from its arrival, which is later than the start of the leases.
+    fn answer(&mut self, catalog: &Catalog, node: &str, now: u64, out: &mut Output) {
+        let Some(seen) = self.nodes.get(node).filter(|seen| now < seen.alive_until()) else { return };
+        let (stamp, mut granted, mut superseded) = (seen.report.stamp, Vec::new(), Vec::new());
+        for (service, claim) in &seen.report.facts.claims {
+            let promise = self.promises.get(service).filter(|promise| now < promise.until);
+            let is_other = |promise: &&Promise| {
+                (promise.node.as_str(), promise.stamp.incarnation, promise.token)
+                    != (node, stamp.incarnation, claim.token)
+            };
+            if let Some(other) = promise.filter(is_other) {
+                superseded.extend((other.token > claim.token).then(|| (service.clone(), claim.token)));
+            } else if self.may_grant(catalog, service, (node, stamp.incarnation), claim, now) {
+                let until = promise.map_or(0, |promise| promise.until).max(seen.alive_until());
+                let stamp =
+                    promise.map(|promise| promise.stamp).filter(|old| old.number > stamp.number).unwrap_or(stamp);
+                self.promises
+                    .insert(service.clone(), Promise { node: node.to_owned(), token: claim.token, stamp, until });
+                granted.push((service.clone(), claim.token));
+            }
+        }
+        let table = (self.table.version > seen.report.table).then(|| self.table.clone());
+        out.send(catalog, node, Body::Reply(Reply { stamp, granted, superseded, table }));
+    }
+
+    /// Whether a claim is granted that no known promise contradicts.
+    fn may_grant(&self, catalog: &Catalog, service: &str, holder: (&str, u64), claim: &Claim, now: u64) -> bool {
+        let assignment = self.table.assigned.get(service);
+        let is_assigned = assignment
+            .is_some_and(|found| (found.node.as_str(), found.incarnation) == holder && found.token == claim.token);
+        let knows_promises = now >= self.forgetful_until;
+        match claim.kind {
+            ClaimKind::Acquire => is_assigned && knows_promises && catalog.voters.stage == Stage::Open,
+            // A forgotten promise to a newer holder would have left its assignment in the table. While an epoch is opening,
+            // there are no newer holders.
+            ClaimKind::Renew => {
+                let is_opening = matches!(catalog.voters.stage, Stage::Opening { .. });
+                is_opening || is_assigned || knows_promises
+            }
+            ClaimKind::Lost => false,
+        }
+    }
+}
+
+fn send(catalog: &Catalog, messages: Vec<(u64, RaftMessage)>, out: &mut Output) {
+    for (to, message) in messages {
+        if let Some(voter) = usize::try_from(to).ok().and_then(|to| catalog.voters.members.get(to)) {
+            out.send(catalog, &voter.name, Body::Raft(message));
+        }
+    }
+}

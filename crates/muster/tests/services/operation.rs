@@ -1,0 +1,120 @@
+//! Moves, drains, updates and removes services, and replaces their voters.
+
+use crate::{Lab, assert_says};
+
+/// Succeeds if something listens on port 7378.
+const LISTENS: &str = "grep -q ':1CD2 00000000:0000 0A' /proc/net/tcp";
+const SERVER: &str = r#"use IO::Socket; $| = 1; print "serving on $ENV{MUSTER_NODE}\n";
+$server = IO::Socket::INET->new(LocalPort => 8000, Listen => 8, ReuseAddr => 1) or die;
+while ($client = $server->accept) { print $client "$ENV{MUSTER_NODE} $ENV{VERSION}\n"; close $client }"#;
+
+fn web(command: &str, version: u8) -> String {
+    format!(
+        "services:
+  web:
+    command: {command}
+    env: {{ VERSION: {version} }}
+    check: {{ port: 8000 }}
+    address: 10.77.0.200
+    metrics_port: 8000
+  side:
+    command: sleep 1000
+    with: web
+    after: web
+    balancer: {{ nodes: n-3, listen: 80, port: 81, file: /tmp/side.cfg, reload: cp /tmp/side.cfg /tmp/loaded }}"
+    )
+}
+
+#[test]
+fn a_service_is_found_wherever_it_moves_and_a_bad_update_is_rolled_back() {
+    let Some(lab) = Lab::new() else { return };
+    lab.sandbox.write("shared/server.pl", SERVER);
+    lab.describe("count: 3", "");
+    lab.muster("up").success();
+    lab.shell("n-1", &format!("! {LISTENS} && ! test -e /var/lib/muster/services")).success();
+    lab.describe("count: 3", &web("perl /shared/server.pl", 1));
+    let plan = lab.muster("plan --detailed-exitcode").exits(2);
+    assert_says(&plan, "add service web");
+    assert_says(&plan, "Failover of services takes at most 2.5");
+    assert!(
+        lab.muster("plan --json").json()["actions"].as_array().unwrap().iter().all(|action| action["verb"] == "keep")
+    );
+    lab.muster("up").success();
+    lab.muster("plan --detailed-exitcode").success();
+    let answers =
+        |text: &str| lab.until("n-3", &format!("timeout 1 cat </dev/tcp/web.service/8000 | grep -x '{text}'"));
+    answers("n-1 1");
+    lab.until("n-2", "grep -q 10.77.0.200:8000 /run/muster-services/targets.json");
+
+    lab.muster("service move web n-2").success();
+    answers("n-2 1");
+    assert_says(&lab.muster("service explain web").success(), "an operator moved it there");
+    lab.until("n-3", "grep -q \"server side $(getent hosts n-2 | cut -d' ' -f1):81\" /tmp/loaded");
+    lab.muster("node drain n-2").success();
+    assert_eq!((lab.node_of("web").as_str(), lab.node_of("side").as_str()), ("n-1", "n-1"));
+    assert_eq!(lab.muster("service explain web --json").json()["obstacles"]["n-2"], "is drained");
+    assert_says(&lab.muster("service move web n-2").exits(1), "does not run on n-2");
+    lab.muster("node resume n-2").success();
+    let logs = lab.muster("service logs web").success().stdout;
+    let served: Vec<&str> = logs.lines().filter_map(|line| line.strip_prefix("serving on ")).collect();
+    assert_eq!(served, ["n-1", "n-2", "n-1"], "{logs}");
+
+    lab.describe("count: 3", &web("perl /shared/server.pl", 2));
+    lab.muster("up").success();
+    answers("n-1 2");
+    lab.describe("count: 3", &web("exit 7", 3));
+    let failed = lab.muster("up").exits(3);
+    assert_says(&failed, "exit code 7");
+    assert_says(&failed, "was rolled back");
+    answers("n-. 2");
+
+    lab.muster("service stop web").success();
+    lab.muster("service status web").exits(1);
+    assert_eq!(lab.muster("service start web --json").success().json()["services"][1]["state"], "running");
+    assert_says(&lab.muster("service rm web").exits(64), "defined in the cluster file");
+    lab.describe("count: 3", "");
+    lab.muster("up").success();
+    lab.shell("*", "! grep -q 10.77.0.200 /proc/net/fib_trie").success();
+    lab.until("n-1", &format!("! {LISTENS} && ! grep -q web.service /etc/hosts"));
+}
+
+#[test]
+fn new_voters_are_appointed_only_when_the_old_ones_cannot_return() {
+    let Some(mut lab) = Lab::new() else { return };
+    let sections = "failover: { lease: 1s }\nservices: { writer: { command: [/shared/writer] } }";
+    lab.describe("count: 2", sections);
+    assert_says(&lab.muster("up").exits(64), "prefer: safety");
+    lab.describe("count: 3", sections);
+    lab.muster("up").success();
+    let first = lab.storage.current();
+    lab.muster("node stop n-[2-3]").success();
+    assert_says(&lab.muster("service stop writer").exits(69), "no majority");
+    lab.muster("node replace n-[2-3] --yes").success();
+    assert!(lab.storage.current().fence > first.fence + 1_000_000_000);
+    // One voter instead of three; the service keeps running meanwhile.
+    lab.muster("service move writer n-2").success();
+    lab.describe("count: 2", &sections.replace("1s", "1s, prefer: safety"));
+    lab.muster("up --yes").success();
+    let status = lab.muster("service status --json").success().json();
+    assert_eq!(status["voters"].as_array().unwrap().len(), 1, "{status}");
+}
+
+#[test]
+fn mistakes_in_definitions_are_reported_with_their_place() {
+    let lab = Lab::of(muster_testkit::Sandbox::new(env!("CARGO_BIN_EXE_muster")));
+    for (sections, message) in [
+        ("services: { a: { user: x } }", "exactly one of"),
+        ("services: { a: { unit: x, user: x } }", "`user` does not apply"),
+        ("services: { a: { ocf: ../../x } }", "not the name of an OCF agent"),
+        ("services: { a: { command: x, after: a } }", "depends on itself"),
+        ("services: { a: { command: x, address: '::1' } }", "IPv6 is not supported"),
+        ("services: { a/b: { command: x } }", "not a valid name"),
+        ("failover: { lease: 10ms }", "out of range"),
+        ("failover: { prefer: availability }", "is not supported"),
+    ] {
+        lab.describe("count: 3", sections);
+        let output = lab.muster("validate").exits(65);
+        assert_says(&output, message);
+        assert_says(&output, "cluster.yaml:4");
+    }
+}

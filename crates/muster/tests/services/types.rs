@@ -1,0 +1,78 @@
+//! Runs the types of services, with their settings.
+
+use muster_testkit::{Sandbox, can_make_nodes, count};
+
+use crate::{Lab, assert_says};
+
+const AGENT: &str = "#!/bin/sh
+case $1 in
+  start) echo $MUSTER_FENCE >$OCF_RESKEY_state;;
+  stop) rm -f $OCF_RESKEY_state;;
+  monitor) test -e $OCF_RESKEY_state || exit 7;;
+esac";
+
+const SERVICES: &str = r#"secrets: { token: "file:token" }
+failover: { witness: other-1 }
+services:
+  daemon:
+    command: 'setsid sleep 1000 & echo $! >PIDFILE; echo "$(id -un) $PWD $(ulimit -n) $TOKEN" >/tmp/settings'
+    user: nobody
+    cwd: /tmp
+    limits: { open_files: 99 }
+    secrets: { TOKEN: token }
+    nodes: n-1
+  resource: { ocf: "test:State", params: { state: /tmp/state }, check: { interval: 100ms }, capabilities: disk, apart: daemon }
+  hungry: { command: sleep 1000, free_memory: 1M, check: { command: "! test -e /tmp/sick$MUSTER_FENCE", interval: 100ms } }"#;
+
+#[test]
+fn daemons_and_resource_agents_run_with_their_settings_and_are_restarted() {
+    let Some(lab) = Lab::new() else { return };
+    lab.sandbox.write("token", "very-secret");
+    let file = format!("{{ /usr/lib/ocf/resource.d/test/State: {{ content: {AGENT:?}, mode: '755' }} }}");
+    lab.describe(
+        &format!("count: 2, tags: {{ capabilities: 'gpu,disk' }}, files: {file}"),
+        &format!("  other: {{}}\n{SERVICES}"),
+    );
+    lab.muster("up").success();
+    lab.until("n-1", "grep -x 'nobody /tmp 99 very-secret' /tmp/settings");
+    lab.shell("n-2,other-1", "! grep -rq very-secret /var/lib/muster/services").success();
+    let [daemon, resource, hungry] = ["daemon", "resource", "hungry"].map(|name| lab.service(name));
+    lab.shell("n-1", "kill $(cat /run/muster-services/daemon/pid)").success();
+    assert_says(&lab.shell("n-2", "cat /tmp/state && rm /tmp/state").success(), &resource["fence"].to_string());
+    lab.shell("@n", &format!("touch /tmp/sick{}", hungry["fence"])).success();
+    for (before, failure) in [(daemon, "main process"), (resource, "no longer running"), (hungry, "its check failed")] {
+        let after = lab.restarted(&before);
+        assert_eq!(after["node"], before["node"]);
+        assert!(after["last_failure"].as_str().unwrap().contains(failure), "{after}");
+    }
+    lab.muster("service stop resource").success();
+    lab.shell("n-2", "! test -e /tmp/state").success();
+    assert_says(&lab.muster("service add missing --nodes n-1 -- /no/program").exits(1), "does not exist on this node");
+    lab.muster("service rm missing").success();
+}
+
+/// Only in the soak: it needs the image of Debian.
+#[test]
+fn a_unit_runs_on_one_node_with_its_token() {
+    if !count(false, true) || !can_make_nodes() {
+        return;
+    }
+    let mut lab = Lab::of(Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images());
+    let unit = r#"{ /etc/systemd/system/writer.service: "[Service]\nExecStart=/shared/writer\nRestart=always\n" }"#;
+    let group = format!("count: 3, image: debian-12, files: {unit}");
+    lab.describe(&group, "local: { init: systemd }\nservices: { writer: { unit: writer } }");
+    lab.muster("up").success();
+    let first = lab.storage.current();
+    assert_eq!(lab.service("writer")["fence"], first.fence);
+    lab.shell(&first.node, &format!("kill -9 {}", first.pid)).success();
+    let second = lab.storage.successor(&first);
+    assert_eq!((second.fence, &second.node), (first.fence + 1, &first.node));
+    let node = muster_testkit::services::NodeProcesses::of(&lab.sandbox, &second.node);
+    node.set_link("down");
+    let third = lab.storage.successor(&second);
+    node.set_link("up");
+    assert_ne!(third.node, second.node);
+    lab.storage.current();
+    assert!(lab.storage.writes.is_sorted_by_key(|write| write.fence));
+    assert_says(&lab.muster("service logs writer").success(), &format!("writing on {}", third.node));
+}

@@ -1,0 +1,75 @@
+//! Adds and removes floating IPv4 addresses (rtnetlink(7)), and announces them to the network (RFC 5227).
+
+use std::io;
+use std::net::Ipv4Addr;
+use std::os::fd::AsRawFd as _;
+
+use nix::ifaddrs::{InterfaceAddress, getifaddrs};
+use nix::net::if_::{InterfaceFlags, if_nametoindex};
+use nix::sys::socket::{
+    AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, SockaddrStorage, recv, send, sendto, socket,
+};
+
+/// Adds the address to the interface whose network contains it, unless it is there already, and announces it.
+pub(super) fn add(address: Ipv4Addr) -> io::Result<()> {
+    let all: Vec<InterfaceAddress> = getifaddrs()?.collect();
+    let contains = |found: &&InterfaceAddress| {
+        let network = ipv4(found.address.as_ref()).zip(ipv4(found.netmask.as_ref()));
+        network.is_some_and(|(own, mask)| own != address && own & mask == address & mask)
+    };
+    let outside = || io::Error::other(format!("the address {address} is in no network of this node"));
+    let interface = &all.iter().find(contains).ok_or_else(outside)?.interface_name;
+    let flags = libc::NLM_F_CREATE | libc::NLM_F_REPLACE;
+    change(libc::RTM_NEWADDR, flags, interface, address)
+        .map_err(|error| io::Error::other(format!("cannot add the address {address} to {interface}: {error}")))?;
+    // Without it, neighbours find the new node when their entry for the old one has expired.
+    announce(address, all.iter().filter(|found| found.interface_name == *interface)).ok();
+    Ok(())
+}
+
+/// Removes the address only in the form in which `add` adds it, so never one of the node's own.
+pub(super) fn remove(address: Ipv4Addr) -> io::Result<()> {
+    let is_ours = |found: &InterfaceAddress| {
+        (ipv4(found.address.as_ref()), ipv4(found.netmask.as_ref())) == (Some(address), Some(Ipv4Addr::BROADCAST))
+    };
+    getifaddrs()?.filter(is_ours).try_for_each(|found| change(libc::RTM_DELADDR, 0, &found.interface_name, address))
+}
+
+/// The addresses of this node, apart from loopback.
+pub(super) fn own() -> Vec<Ipv4Addr> {
+    let outer = getifaddrs().into_iter().flatten().filter(|found| !found.flags.contains(InterfaceFlags::IFF_LOOPBACK));
+    outer.filter_map(|found| ipv4(found.address.as_ref())).collect()
+}
+
+fn ipv4(address: Option<&SockaddrStorage>) -> Option<Ipv4Addr> {
+    Some(address?.as_sockaddr_in()?.ip())
+}
+
+fn change(kind: u16, flags: i32, interface: &str, address: Ipv4Addr) -> io::Result<()> {
+    let flags = u16::try_from(flags | libc::NLM_F_REQUEST | libc::NLM_F_ACK).map_err(io::Error::other)?;
+    // `nlmsghdr`: length, type, flags, sequence number and port.
+    let header = [&32_u32.to_ne_bytes()[..], &kind.to_ne_bytes(), &flags.to_ne_bytes(), &[0; 8]].concat();
+    // `ifaddrmsg`: AF_INET, prefix length, flags, scope, interface.
+    let body = [[2, 32, 0, 0], if_nametoindex(interface)?.to_ne_bytes()].concat();
+    let attribute = [&8_u16.to_ne_bytes()[..], &libc::IFA_LOCAL.to_ne_bytes(), &address.octets()].concat();
+    let kernel = socket(AddressFamily::Netlink, SockType::Raw, SockFlag::SOCK_CLOEXEC, SockProtocol::NetlinkRoute)?;
+    send(kernel.as_raw_fd(), &[header, body, attribute].concat(), MsgFlags::empty())?;
+    let mut answer = [0; 128];
+    recv(kernel.as_raw_fd(), &mut answer, MsgFlags::empty())?;
+    match i32::from_ne_bytes([answer[16], answer[17], answer[18], answer[19]]) {
+        0 => Ok(()),
+        code => Err(io::Error::from_raw_os_error(-code)),
+    }
+}
+
+/// Broadcasts an ARP request in which the address is both sender and target.
+fn announce<'a>(address: Ipv4Addr, mut interface: impl Iterator<Item = &'a InterfaceAddress>) -> io::Result<()> {
+    let Some(link) = interface.find_map(|found| found.address.as_ref()?.as_link_addr()) else { return Ok(()) };
+    let (own, address) = (link.addr().unwrap_or_default(), address.octets());
+    // ARP; Ethernet and IPv4 with the lengths of their addresses; a request.
+    let kind = [0x08, 0x06, 0, 1, 0x08, 0x00, 6, 4, 0, 1];
+    let frame = [&[0xff; 6][..], &own, &kind, &own, &address, &[0; 6], &address].concat();
+    let network = socket(AddressFamily::Packet, SockType::Raw, SockFlag::SOCK_CLOEXEC, None)?;
+    sendto(network.as_raw_fd(), &frame, link, MsgFlags::empty())?;
+    Ok(())
+}

@@ -1,0 +1,198 @@
+//! Runs the state machine of services on a thread of its own, so that other work of the agent cannot delay leases.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use muster_failover::{Action, Catalog, Event, Identity, Member, NodeStatus, Stored, TICK_MS};
+use muster_stdx::{OnError, Supervisor};
+use muster_transport::PeerTls;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::{MissedTickBehavior, interval, sleep};
+
+use super::discovery::{self, Known};
+use super::instance::{Order, Slot};
+use super::peers::{Frame, Peers};
+use super::{Services, blocking, now};
+
+const INPUTS_MAX: usize = 1024;
+/// The state machine has one write outstanding for each epoch.
+const WRITES_MAX: usize = 64;
+const MEMORY_INTERVAL: Duration = Duration::from_secs(2);
+pub(super) const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+pub(super) enum Input {
+    Event(Event),
+    Status { explain: Option<String>, answer: oneshot::Sender<NodeStatus> },
+}
+
+/// What the tasks of the driver share. Cheap to clone.
+#[derive(Clone)]
+pub(super) struct Context {
+    pub(super) services: Arc<Services>,
+    pub(super) tasks: Supervisor,
+    pub(super) known: watch::Receiver<Known>,
+    inputs: mpsc::Sender<Input>,
+}
+
+impl Context {
+    pub(super) async fn tell(&self, event: Event) {
+        // Fails only while the driver ends.
+        self.inputs.send(Input::Event(event)).await.ok();
+    }
+}
+
+struct Driver {
+    context: Context,
+    member: Member,
+    peers: Peers,
+    slots: BTreeMap<String, Slot>,
+    known: watch::Sender<Known>,
+    writes: mpsc::Sender<Stored>,
+}
+
+pub(super) fn start(services: &Arc<Services>, catalog: Arc<Catalog>) -> io::Result<mpsc::Sender<Input>> {
+    let node = &services.node;
+    let (certificate, key) = node.identity.credentials().ok_or_else(|| io::Error::other("the node is not enrolled"))?;
+    let tls = PeerTls::new(&node.ca, &certificate, &key).map_err(io::Error::other)?;
+    // A voter has two connections with each node.
+    muster_sys::limits::raise_open_files()?;
+    let (disk, stored) = services.store.votes()?;
+    let (name, restarted_at) = (node.name.to_string(), services.restarted_at);
+    let identity = Identity { name, disk, incarnation: rand::random(), restarted_at };
+    let (known, watching) = watch::channel(Known { catalog: Arc::clone(&catalog), table: Arc::default() });
+    let ((inputs, received), (writes, to_write)) = (mpsc::channel(INPUTS_MAX), mpsc::channel(WRITES_MAX));
+    let context =
+        Context { services: Arc::clone(services), tasks: Supervisor::new(), known: watching, inputs: inputs.clone() };
+    let member = Member::new(identity, catalog, stored, now());
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let work = async move {
+        context.tasks.spawn("write votes", OnError::Log, write_votes(context.clone(), disk, to_write));
+        context.tasks.spawn("measure memory", OnError::Log, measure_memory(context.clone()));
+        context.tasks.spawn("publish services", OnError::Log, discovery::follow(context.clone()));
+        let (peers, stop) = (Peers::start(&context, tls), context.services.node.supervisor.token());
+        let driver = Driver { context, member, peers, slots: BTreeMap::new(), known, writes };
+        stop.run_until_cancelled(driver.run(received)).await;
+    };
+    // Dropping the runtime closes the pipes to the watchdogs, which then kill their services.
+    std::thread::Builder::new().name("services".to_owned()).spawn(move || runtime.block_on(Box::pin(work)))?;
+    Ok(inputs)
+}
+
+impl Driver {
+    async fn run(mut self, mut inputs: mpsc::Receiver<Input>) {
+        let mut ticks = interval(Duration::from_millis(TICK_MS));
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut needed_at = now();
+        self.catalog_changed();
+        loop {
+            let input = tokio::select! {
+                // Both can be cancelled without loss.
+                _ = ticks.tick() => Input::Event(Event::Tick),
+                Some(input) = inputs.recv() => input,
+            };
+            match input {
+                Input::Event(event) => self.handle(event),
+                Input::Status { explain, answer } => drop(answer.send(self.member.status(explain.as_deref(), now()))),
+            }
+            let catalog = self.member.catalog();
+            if !catalog.services.is_empty() || !self.member.is_idle() {
+                needed_at = now();
+            }
+            // By then all promises have expired, so the next driver need not know them.
+            if now() > needed_at + catalog.voters.promise_max_ms()
+                && self.context.services.retire_driver(catalog.serial)
+            {
+                return;
+            }
+        }
+    }
+
+    fn handle(&mut self, event: Event) {
+        let actions = self.member.handle(event, now());
+        let Known { catalog, table } = self.known.borrow().clone();
+        if catalog.serial != self.member.catalog().serial {
+            self.known.send_modify(|known| known.catalog = Arc::clone(self.member.catalog()));
+            self.catalog_changed();
+        }
+        if table.version != self.member.table().version {
+            self.known.send_modify(|known| known.table = Arc::new(self.member.table().clone()));
+        }
+        for action in actions {
+            self.act(action);
+        }
+    }
+
+    fn catalog_changed(&mut self) {
+        let catalog = self.member.catalog();
+        self.peers.keep(catalog);
+        self.slots.retain(|name, slot| catalog.services.contains_key(name) || slot.is_busy());
+        let own = self.context.services.node.name.as_str();
+        for (name, service) in catalog.services.iter().filter(|(_, service)| service.allowed.contains(own)) {
+            self.slots
+                .entry(name.clone())
+                .or_insert_with(|| Slot::new(&self.context, name, &service.definition.program));
+        }
+    }
+
+    fn act(&mut self, action: Action) {
+        let catalog = self.member.catalog();
+        let (service, order) = match action {
+            Action::Send { to, message } => return self.peers.send(catalog, &to, Frame::Message(message)),
+            Action::SendCatalog { to } => {
+                let signed = self.context.services.current.lock().catalog.clone();
+                if let Some((_, signed)) = signed {
+                    self.peers.send(catalog, &to, Frame::Catalog(signed));
+                }
+                return;
+            }
+            // If it is dropped, this voter falls silent, which is safe.
+            Action::Save(stored) => return drop(self.writes.try_send(stored)),
+            Action::Start { service, fence, until } => {
+                tracing::info!(service, fence, "starting a service");
+                let slot = self.slots.get_mut(&service).expect("only allowed services are started");
+                return slot.start(&self.context, &catalog.services[&service].definition.program, fence, until);
+            }
+            Action::Extend { service, until } => (service, Order::Until(until)),
+            Action::Stop { service } => (service, Order::Stop),
+            Action::Kill { service } => (service, Order::Until(0)),
+        };
+        if let Some(slot) = self.slots.get(&service) {
+            slot.order(order);
+        }
+    }
+}
+
+async fn write_votes(context: Context, disk: u64, mut writes: mpsc::Receiver<Stored>) -> Result<(), Infallible> {
+    while let Some(stored) = writes.recv().await {
+        let write = || {
+            let (services, stored) = (Arc::clone(&context.services), stored.clone());
+            blocking(move || services.store.keep_votes(disk, stored))
+        };
+        while let Err(error) = write().await {
+            context.services.report(Some(format!("cannot store its votes: {error}")));
+            sleep(RETRY_PAUSE).await;
+            context.services.report(None);
+        }
+        context.tell(Event::Saved).await;
+    }
+    Ok(())
+}
+
+/// Measures only while a service asks for free memory.
+async fn measure_memory(mut context: Context) -> Result<(), watch::error::RecvError> {
+    let is_needed =
+        |known: &Known| known.catalog.services.values().any(|found| found.definition.rules.memory_bytes > 0);
+    loop {
+        drop(context.known.wait_for(is_needed).await?);
+        let node = Arc::clone(&context.services.node);
+        if let Ok(load) = tokio::task::spawn_blocking(move || crate::load::measure(&node)).await {
+            // Whole mebibytes, since each change is reported at once.
+            let bytes = (load.memory_bytes.saturating_sub(load.memory_used_bytes) >> 20) << 20;
+            context.tell(Event::FreeMemory { bytes }).await;
+        }
+        sleep(MEMORY_INTERVAL).await;
+    }
+}

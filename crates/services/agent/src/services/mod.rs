@@ -1,0 +1,201 @@
+//! The part of the agent that runs highly available services. Until an operator sends a catalog with a service, it has no port,
+//! no thread and no traffic.
+
+mod address;
+mod commands;
+mod discovery;
+mod driver;
+mod instance;
+mod peers;
+mod store;
+mod supervise;
+mod watchdog;
+
+use std::io;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use muster_failover::{
+    CATALOG_PATH, Catalog, Event, LOG_PATH, NodeStatus, Publication, Query, STATUS_PATH, check_name,
+};
+use muster_pki::{OrderError, open_catalog};
+use muster_stdx::chain;
+use parking_lot::Mutex;
+use tokio::sync::{mpsc, oneshot};
+
+use driver::Input;
+use store::Store;
+pub use watchdog::run_watchdog;
+
+use crate::node::Node;
+use crate::parts::{Parts, When};
+use crate::reply::{Payload, Refusal};
+
+/// The limit for a signed catalog, and for any message between nodes.
+const MESSAGE_BYTES_MAX: usize = 8 << 20;
+
+#[derive(Debug, thiserror::Error)]
+enum ServicesError {
+    #[error("the catalog of services is refused")]
+    Signature(#[from] OrderError),
+    #[error("the catalog of services was made by another version of muster")]
+    Format(#[from] serde_json::Error),
+    #[error("cannot use the node's files for services")]
+    Files(#[from] io::Error),
+}
+
+struct Services {
+    node: Arc<Node>,
+    store: Store,
+    /// When the agent started, if it had a catalog then.
+    restarted_at: Option<u64>,
+    /// Allows one change of the catalog at a time, including the write.
+    changing: Mutex<()>,
+    current: Mutex<Current>,
+    problem: Mutex<Option<String>>,
+}
+
+#[derive(Default, Clone)]
+struct Current {
+    /// With its signed form.
+    catalog: Option<(Arc<Catalog>, Arc<str>)>,
+    driver: Option<mpsc::Sender<Input>>,
+}
+
+pub(crate) fn add(parts: &mut Parts) {
+    let store = Store::new(&parts.node.state_dir);
+    let stored = store.catalog();
+    let services = Arc::new(Services {
+        node: Arc::clone(&parts.node),
+        store,
+        restarted_at: stored.as_ref().map(|_| now()),
+        changing: Mutex::default(),
+        current: Mutex::default(),
+        problem: Mutex::default(),
+    });
+    if let Some(catalog) = stored {
+        let services = Arc::clone(&services);
+        parts.start(async move {
+            if let Err(error) = services.accept(Publication { catalog, secrets: None }).await {
+                tracing::error!(error = chain(&error), "cannot resume the services");
+            }
+        });
+    }
+    parts.routes(When::Enrolled, services).post(CATALOG_PATH, publish).post(STATUS_PATH, status).post(LOG_PATH, log);
+}
+
+/// Milliseconds since boot, including suspend: the clock of all leases.
+fn now() -> u64 {
+    let time = muster_sys::clock::since_boot().expect("every supported kernel has this clock");
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
+async fn blocking<T: Send + 'static, E: From<io::Error> + Send + 'static>(
+    work: impl FnOnce() -> Result<T, E> + Send + 'static,
+) -> Result<T, E> {
+    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
+}
+
+async fn publish(
+    State(services): State<Arc<Services>>,
+    Payload(publication): Payload<Publication, MESSAGE_BYTES_MAX>,
+) -> Result<Json<NodeStatus>, Refusal> {
+    services.accept(publication).await?;
+    Ok(Json(services.status(Query::default()).await?))
+}
+
+async fn status(
+    State(services): State<Arc<Services>>,
+    Payload(query): Payload<Query, 1024>,
+) -> Result<Json<NodeStatus>, Refusal> {
+    Ok(Json(services.status(query).await?))
+}
+
+async fn log(
+    State(services): State<Arc<Services>>,
+    Payload(name): Payload<String, 256>,
+) -> Result<Json<String>, Refusal> {
+    check_name(&name).map_err(|message| Refusal::new(StatusCode::BAD_REQUEST, "bad_request", message))?;
+    Ok(Json(blocking(move || Ok::<_, ServicesError>(services.store.log_end(&name)?)).await?))
+}
+
+impl From<ServicesError> for Refusal {
+    fn from(error: ServicesError) -> Self {
+        let is_ours = matches!(error, ServicesError::Files(_));
+        let status = if is_ours { StatusCode::INTERNAL_SERVER_ERROR } else { StatusCode::BAD_REQUEST };
+        Self::new(status, "services", chain(&error))
+    }
+}
+
+impl Services {
+    /// Stores a catalog from an operator or another node and acts on it, unless the node has a newer one.
+    async fn accept(self: &Arc<Self>, publication: Publication) -> Result<(), ServicesError> {
+        let services = Arc::clone(self);
+        blocking(move || services.accept_blocking(&publication)).await
+    }
+
+    fn accept_blocking(self: &Arc<Self>, publication: &Publication) -> Result<(), ServicesError> {
+        let signed = &publication.catalog;
+        let catalog: Arc<Catalog> = serde_json::from_slice(&open_catalog(signed, &self.node.ca, &self.node.cluster)?)?;
+        let _changing = self.changing.lock();
+        let Current { catalog: known, driver } = self.current.lock().clone();
+        let serial = known.map(|(known, _)| known.serial);
+        if let Some(secrets) = publication.secrets.as_ref().filter(|_| Some(catalog.serial) >= serial) {
+            self.store.keep_secrets(secrets)?;
+        }
+        if Some(catalog.serial) <= serial {
+            return Ok(());
+        }
+        self.store.keep_catalog(signed)?;
+        let driver = match driver {
+            Some(driver) => {
+                let sent = driver.blocking_send(Input::Event(Event::Catalog(Arc::clone(&catalog))));
+                sent.map_err(|_| io::Error::other("the agent is stopping"))?;
+                Some(driver)
+            }
+            None if catalog.services.is_empty() => None,
+            None => Some(driver::start(self, Arc::clone(&catalog))?),
+        };
+        *self.current.lock() = Current { catalog: Some((catalog, signed.as_str().into())), driver };
+        Ok(())
+    }
+
+    async fn status(self: &Arc<Self>, query: Query) -> Result<NodeStatus, ServicesError> {
+        // Read first: the driver gets each catalog before it appears here, so it has acted on this one when it answers.
+        let Current { catalog, driver } = self.current.lock().clone();
+        let (answer, answered) = oneshot::channel();
+        if let Some(driver) = driver {
+            driver.send(Input::Status { explain: query.explain, answer }).await.ok();
+        } else {
+            drop(answer);
+        }
+        let services = Arc::clone(self);
+        let mut status = answered.await.unwrap_or_default();
+        status.disk = blocking(move || services.store.disk()).await?;
+        status.problem.clone_from(&self.problem.lock());
+        if let Some((catalog, signed)) = catalog {
+            status.serial = catalog.serial;
+            status.catalog = query.catalog_after.filter(|known| catalog.serial > *known).map(|_| signed.to_string());
+        }
+        Ok(status)
+    }
+
+    /// Lets the driver end, unless a catalog after `serial` is on its way to it.
+    fn retire_driver(&self, serial: u64) -> bool {
+        let Some(_changing) = self.changing.try_lock() else { return false };
+        let mut current = self.current.lock();
+        let is_newest = current.catalog.as_ref().is_some_and(|(catalog, _)| catalog.serial == serial);
+        current.driver.take_if(|_| is_newest).is_some()
+    }
+
+    /// Sets or clears what `muster service status` shows as the problem of this node.
+    fn report(&self, problem: Option<String>) {
+        let mut known = self.problem.lock();
+        if let Some(problem) = problem.as_ref().filter(|_| *known != problem) {
+            tracing::error!(problem, "the node cannot take part in running services");
+        }
+        *known = problem;
+    }
+}

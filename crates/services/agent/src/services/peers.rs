@@ -1,0 +1,195 @@
+//! Carries messages about services between nodes: JSON with its length in front, on one TLS connection for each direction.
+//! Messages that cannot be delivered at once are dropped.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use muster_failover::{Catalog, Event, Message, Publication};
+use muster_pki::{Peer, peer_identity};
+use muster_stdx::{OnError, chain};
+use muster_transport::PeerTls;
+use muster_types::NodeName;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::mpsc;
+use tokio::sync::watch::error::RecvError;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use super::MESSAGE_BYTES_MAX;
+use super::driver::{Context, RETRY_PAUSE};
+
+const QUEUE_MAX: usize = 64;
+/// Shorter than the second after which TCP repeats its first packet.
+const CONNECT_FIRST: Duration = Duration::from_millis(700);
+/// For handshakes with slow nodes, and for writes.
+const WAIT_MAX: Duration = Duration::from_secs(5);
+/// Connections in the handshake; if there are more, the oldest is closed.
+const HANDSHAKES_MAX: usize = 256;
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Frame {
+    Message(Message),
+    Catalog(Arc<str>),
+}
+
+pub(super) struct Peers {
+    context: Context,
+    tls: PeerTls,
+    queues: BTreeMap<String, (SocketAddr, mpsc::Sender<Frame>)>,
+}
+
+/// The incoming connection of each node; a new one ends the old one.
+type Connections = Arc<Mutex<BTreeMap<NodeName, DropGuard>>>;
+
+fn address_of(catalog: &Catalog, node: &str) -> Option<SocketAddr> {
+    catalog.nodes.get(node).map(|entry| SocketAddr::new(entry.address, catalog.port))
+}
+
+impl Peers {
+    pub(super) fn start(context: &Context, tls: PeerTls) -> Self {
+        context.tasks.spawn("listen for nodes", OnError::Log, listen(context.clone(), tls.clone()));
+        Self { context: context.clone(), tls, queues: BTreeMap::new() }
+    }
+
+    /// Closes connections to addresses that are no longer in the catalog.
+    pub(super) fn keep(&mut self, catalog: &Catalog) {
+        self.queues.retain(|node, (address, _)| address_of(catalog, node) == Some(*address));
+    }
+
+    pub(super) fn send(&mut self, catalog: &Catalog, to: &str, frame: Frame) {
+        let (Some(address), Ok(node)) = (address_of(catalog, to), NodeName::new(to)) else { return };
+        let (_, queue) = self.queues.entry(to.to_owned()).or_insert_with(|| {
+            let (queue, frames) = mpsc::channel(QUEUE_MAX);
+            let sending = Box::pin(send_all(self.tls.clone(), node, address, frames));
+            self.context.tasks.spawn("send to a node", OnError::Log, sending);
+            (address, queue)
+        });
+        queue.try_send(frame).ok();
+    }
+}
+
+async fn send_all(
+    tls: PeerTls,
+    node: NodeName,
+    address: SocketAddr,
+    mut frames: mpsc::Receiver<Frame>,
+) -> Result<(), Infallible> {
+    let mut failures = 0_u32;
+    while let Some(first) = frames.recv().await {
+        // Most attempts are short, so that a node that returns is reached soon.
+        let limit = if failures % 4 == 3 { CONNECT_FIRST * 4 } else { CONNECT_FIRST };
+        let Ok(Ok(mut stream)) = timeout(limit, tls.connect(&node, address)).await else {
+            failures = failures.wrapping_add(1);
+            while frames.try_recv().is_ok() {}
+            continue;
+        };
+        failures = 0;
+        let mut next = Some(first);
+        while let Some(frame) = next {
+            let write = async {
+                let body = serde_json::to_vec(&frame)?;
+                let length = u32::try_from(body.len()).map_err(io::Error::other)?;
+                stream.write_all(&[&length.to_be_bytes(), &body[..]].concat()).await?;
+                stream.flush().await
+            };
+            if !matches!(timeout(WAIT_MAX, write).await, Ok(Ok(()))) {
+                break;
+            }
+            next = tokio::select! {
+                // Both can be cancelled without loss. The other side never writes, so a read ends with the connection.
+                frame = frames.recv() => frame,
+                _ = stream.read_u8() => None,
+            };
+        }
+    }
+    Ok(())
+}
+
+/// Listens on the port of the current catalog.
+async fn listen(mut context: Context, tls: PeerTls) -> Result<(), RecvError> {
+    let (accepting, connections) = (context.clone(), Connections::default());
+    loop {
+        let catalog = Arc::clone(&context.known.borrow().catalog);
+        let is_v6 = address_of(&catalog, context.services.node.name.as_str()).is_some_and(|own| own.is_ipv6());
+        let everywhere = if is_v6 { IpAddr::from(Ipv6Addr::UNSPECIFIED) } else { Ipv4Addr::UNSPECIFIED.into() };
+        let listener = match TcpListener::bind((everywhere, catalog.port)).await {
+            Ok(listener) => listener,
+            Err(error) => {
+                context.services.report(Some(format!("cannot listen on port {}: {error}", catalog.port)));
+                sleep(RETRY_PAUSE).await;
+                continue;
+            }
+        };
+        context.services.report(None);
+        tokio::select! {
+            // Accepted connections have tasks of their own.
+            () = accept_all(&accepting, &listener, &tls, &connections) => {}
+            changed = context.known.wait_for(|known| known.catalog.port != catalog.port) => drop(changed?),
+        }
+    }
+}
+
+async fn accept_all(context: &Context, listener: &TcpListener, tls: &PeerTls, connections: &Connections) {
+    let mut handshakes = std::collections::VecDeque::new();
+    loop {
+        let Ok((tcp, _)) = listener.accept().await else {
+            sleep(RETRY_PAUSE).await;
+            continue;
+        };
+        let crowded = CancellationToken::new();
+        handshakes.truncate(HANDSHAKES_MAX);
+        handshakes.push_front(crowded.clone().drop_guard());
+        let receiving = receive(context.clone(), tls.clone(), tcp, crowded, Arc::clone(connections));
+        context.tasks.spawn("receive from a node", OnError::Log, Box::pin(receiving));
+    }
+}
+
+/// `crowded` ends the handshake.
+async fn receive(
+    context: Context,
+    tls: PeerTls,
+    tcp: TcpStream,
+    crowded: CancellationToken,
+    connections: Connections,
+) -> io::Result<()> {
+    let Some(stream) = crowded.run_until_cancelled(timeout(WAIT_MAX, tls.accept(tcp))).await else { return Ok(()) };
+    let mut stream = stream??;
+    let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+    let node = match shown.and_then(|certificate| peer_identity(certificate)) {
+        Some(Peer::Node { cluster, name }) if cluster == context.services.node.cluster => name,
+        _ => return Err(io::Error::other("the client is not a node of this cluster")),
+    };
+    let replaced = CancellationToken::new();
+    connections.lock().insert(node.clone(), replaced.clone().drop_guard());
+    while let Some(frame) = replaced.run_until_cancelled(read(&mut stream)).await {
+        match frame? {
+            Frame::Message(message) => context.tell(Event::Message { from: node.to_string(), message }).await,
+            Frame::Catalog(signed) => {
+                if let Err(error) =
+                    context.services.accept(Publication { catalog: signed.to_string(), secrets: None }).await
+                {
+                    tracing::warn!(from = %node, error = chain(&error), "cannot use a catalog");
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn read(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Frame> {
+    let length = stream.read_u32().await? as usize;
+    if length > MESSAGE_BYTES_MAX {
+        return Err(io::Error::other("a message is too long"));
+    }
+    let mut body = vec![0; length];
+    stream.read_exact(&mut body).await?;
+    Ok(serde_json::from_slice(&body)?)
+}

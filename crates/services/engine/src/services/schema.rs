@@ -1,0 +1,97 @@
+//! The JSON Schemas of the sections `services` and `failover`.
+
+use muster_failover::PORT;
+use muster_spec::port_schema;
+use serde_json::{Value, json};
+
+fn value(kind: impl Into<Value>, description: &str, example: impl Into<Value>) -> Value {
+    json!({"type": kind.into(), "description": description, "examples": [example.into()]})
+}
+
+fn text(description: &str, example: &str) -> Value {
+    value("string", description, example)
+}
+
+fn names(description: &str, example: &str) -> Value {
+    with(value(vec!["array", "string"], description, vec![example]), "items", json!({"type": "string"}))
+}
+
+fn mapping(description: &str, example: Value, properties: Value) -> Value {
+    with(with(value("object", description, example), "properties", properties), "additionalProperties", false)
+}
+
+fn with(mut schema: Value, key: &str, value: impl Into<Value>) -> Value {
+    schema[key] = value.into();
+    schema
+}
+
+fn time(description: &str, default: &str) -> Value {
+    with(text(description, default), "default", default)
+}
+
+pub(super) fn services() -> Value {
+    let check = json!({
+        "port": port_schema("A TCP port that must accept connections", 7777),
+        "command": text("A shell command that must succeed", "pg_isready"),
+        "interval": time("The time between checks", "2s"),
+    });
+    let limits = json!({
+        "open_files": value("integer", "Open files of each process", 4096),
+        "memory": text("Data of each process, or all memory of a container", "2G"),
+    });
+    let balancer = json!({
+        "nodes": text("The nodes that run HAProxy", "@front"),
+        "listen": port_schema("The port of the load balancer", 80),
+        "port": port_schema("The port of the service", 8080),
+        "file": text("The file to write; default: /etc/haproxy/conf.d/SERVICE.cfg", "/etc/haproxy/app.cfg"),
+        "reload": text("A shell command that runs after the file has changed", "systemctl reload haproxy"),
+    });
+    let command = "A shell command or a list of words; with `PIDFILE` in it, a daemon";
+    let service = json!({
+        "command": value(vec!["string", "array"], command, "/opt/app --port 8080"),
+        "pid_file": text("The file to which the command, a daemon, writes its process id", "/run/app.pid"),
+        "unit": text("A systemd unit", "flexlm.service"),
+        "ocf": text("An OCF resource agent, as PROVIDER:TYPE", "heartbeat:Filesystem"),
+        "params": value("object", "Parameters of the OCF agent", json!({"device": "/dev/sdb"})),
+        "container": text("An image for Docker or Podman on the node", "redis:7"),
+        "user": with(text("The user that runs it", "app"), "default", "root"),
+        "cwd": with(text("The working directory", "/srv/app"), "default", "/"),
+        "env": value("object", "Environment variables", json!({"MODE": "production"})),
+        "secrets": value("object", "Environment variables, each with the name of a secret", json!({"TOKEN": "token"})),
+        "limits": mapping("Limits of its processes", json!({"open_files": 4096}), limits),
+        "check": mapping("It is ready when this passes, and has failed after three failures", json!({"port": 7777}), check),
+        "start_timeout": time("The time in which it must become ready", "1m"),
+        "stop_timeout": time("The time in which it must stop before it is killed", "10s"),
+        "restarts": with(value("integer", "Restarts on the same node before it moves", 3), "default", 3),
+        "nodes": with(text("The nodes that may run it: names, @group, TAG=VALUE", "@compute"), "default", "*"),
+        "capabilities": names("Words that the node's tag `capabilities` must contain", "redis"),
+        "free_memory": text("The free memory that a node needs to get it", "4G"),
+        "after": names("Services that must be ready before it starts", "db"),
+        "with": text("The service on whose node it runs", "db"),
+        "apart": names("Services with which it never shares a node", "backup"),
+        "priority": with(value("integer", "Services with higher numbers choose their nodes first", 10), "default", 0),
+        "address": text("A floating IPv4 address that moves with it", "10.77.0.200"),
+        "metrics_port": port_schema("The port that is listed as a target for Prometheus", 9100),
+        "balancer": mapping(
+            "A configuration of HAProxy that follows it",
+            json!({"nodes": "@front", "listen": 80, "port": 8080}),
+            balancer,
+        ),
+    });
+    let description = "Programs that run on one node at a time, and move when it fails ";
+    let all = value(vec!["object", "null"], description, json!({"app": {"command": "/opt/app"}}));
+    with(all, "additionalProperties", mapping("A service", json!({"command": "/opt/app"}), service))
+}
+
+pub(super) fn failover() -> Value {
+    let prefer = text("Lets two nodes do without a witness: only the first one votes", "safety");
+    let settings = json!({
+        "voters": text("One, three or five nodes that grant leases; default: three that `up` chooses", "head-[1-3]"),
+        "witness": text("A node that votes but runs no services", "witness-1"),
+        "prefer": with(prefer, "enum", vec!["safety"]),
+        "lease": time("How long a node may run its services without reaching the voters", "2s"),
+        "port": with(port_schema("TCP port for messages between nodes", PORT), "default", PORT),
+    });
+    let all = mapping("Settings for the failover of `services`", json!({"lease": "5s"}), settings);
+    with(all, "type", vec!["object", "null"])
+}
