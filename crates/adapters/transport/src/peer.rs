@@ -29,6 +29,9 @@ use crate::tls::{self, CertificatePolicy, Shown, certificates, names, private_ke
 /// A connection fails when data has not been acknowledged for this long: a new one is faster than TCP's growing pauses.
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_millis(1500);
 
+/// Shorter than the second after which TCP repeats its first packet, so that a node that returns is reached soon.
+const CONNECT_MAX: Duration = Duration::from_millis(700);
+
 #[derive(Clone)]
 pub struct PeerTls {
     connector: TlsConnector,
@@ -55,7 +58,7 @@ impl PeerTls {
     }
 
     pub async fn connect(&self, node: &NodeName, address: SocketAddr) -> io::Result<client::TlsStream<TcpStream>> {
-        let tcp = TcpStream::connect(address).await?;
+        let tcp = tokio::time::timeout(CONNECT_MAX, TcpStream::connect(address)).await??;
         tcp.set_nodelay(true)?;
         socket2::SockRef::from(&tcp).set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX))?;
         self.connector.connect(server_name(node), tcp).await

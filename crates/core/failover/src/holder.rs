@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::delay::RecentDelay;
 use crate::member::Output;
 use crate::message::{Body, Claim, ClaimKind, Facts, Reply, Report, Stamp};
 use crate::table::STARTS_MAX;
@@ -14,8 +15,6 @@ const RESTART_DELAY_MAX_MS: u64 = 30_000;
 const STABLE_MS: u64 = 60_000;
 /// How long a node refuses a service that has failed on it too often.
 const REFUSAL_MS: u64 = 30_000;
-/// How long a delay lengthens the node's leases.
-const OVERLOAD_MS: u64 = 60_000;
 
 pub(crate) struct Holder {
     name: String,
@@ -28,8 +27,8 @@ pub(crate) struct Holder {
     /// The number, time and content of the last report.
     reported: (u64, u64, Option<Facts>),
     ticked_at: u64,
-    /// The longest recent delay of this node or of its majority, and when it is forgotten.
-    delay: (u64, u64),
+    /// The longest recent delay of this node or of its majority.
+    delay: RecentDelay,
 }
 
 /// A service on this node, from its assignment until its processes are gone.
@@ -65,7 +64,7 @@ impl Holder {
             free_memory_bytes: 0,
             reported: (0, now, None),
             ticked_at: now,
-            delay: (0, 0),
+            delay: RecentDelay::default(),
         }
     }
 
@@ -86,7 +85,7 @@ impl Holder {
     }
 
     pub(crate) fn tick(&mut self, now: u64) {
-        self.note_delay(now.saturating_sub(self.ticked_at + TICK_MS), now);
+        self.delay.note(now.saturating_sub(self.ticked_at + TICK_MS), now);
         self.ticked_at = now;
     }
 
@@ -116,7 +115,7 @@ impl Holder {
                 out.actions.push(Action::Extend { service, until });
             }
             if was_held {
-                self.note_delay(now.saturating_sub(stamp.sent), now);
+                self.delay.note(now.saturating_sub(stamp.sent), now);
             }
         }
     }
@@ -257,14 +256,7 @@ impl Holder {
 
     /// Longer than usual after delays of more than an eighth of a lease.
     fn lease_ms(&self, catalog: &Catalog, now: u64) -> u64 {
-        let delay = if now < self.delay.1 { self.delay.0 } else { 0 };
-        (delay * 8).clamp(catalog.voters.lease_ms, catalog.voters.lease_max_ms())
-    }
-
-    fn note_delay(&mut self, delay: u64, now: u64) {
-        if delay >= self.delay.0 || now >= self.delay.1 {
-            self.delay = (delay, now + OVERLOAD_MS);
-        }
+        (self.delay.get(now) * 8).clamp(catalog.voters.lease_ms, catalog.voters.lease_max_ms())
     }
 }
 

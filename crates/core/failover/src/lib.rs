@@ -5,6 +5,7 @@
 
 mod catalog;
 mod definition;
+mod delay;
 mod holder;
 mod member;
 mod message;

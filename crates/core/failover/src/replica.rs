@@ -51,6 +51,10 @@ pub(crate) struct Replica {
     epoch: u64,
     /// The shortest election timeout.
     election_ms: u64,
+    /// Added to it while voters or their disks are slow.
+    pub(crate) patience_ms: u64,
+    /// Elections that this voter has started since it last knew a leader.
+    elections: u32,
     random: Random,
     timeout_at: u64,
     leader_heard_at: Option<u64>,
@@ -78,6 +82,8 @@ impl Replica {
             node,
             epoch: voters.epoch,
             election_ms: voters.lease_ms * 3 / 10,
+            patience_ms: 0,
+            elections: 0,
             random: Random(seed),
             timeout_at: now,
             leader_heard_at: None,
@@ -114,6 +120,7 @@ impl Replica {
     /// A voter that does not hear a majority neither starts an election nor sends heartbeats: it could only disturb the others.
     pub(crate) fn tick(&mut self, hears_majority: bool, now: u64) {
         if now >= self.timeout_at && hears_majority {
+            self.elections = if self.is_leader() { 0 } else { self.elections + 1 };
             self.node.handle_election_timeout();
             self.settle(now);
         }
@@ -135,7 +142,7 @@ impl Replica {
             }
             RaftMessage::Append { term, commit, entries } => {
                 if term >= self.node.current_term().get() {
-                    self.leader_heard_at = Some(now);
+                    (self.leader_heard_at, self.elections) = (Some(now), 0);
                 }
                 let entries = entries.unpack(&mut self.tables);
                 Message::AppendEntriesCall { from, term: Term::new(term), commit_index: LogIndex::new(commit), entries }
@@ -180,7 +187,9 @@ impl Replica {
             match action {
                 Action::SetElectionTimeout if self.is_leader() => self.timeout_at = now + self.election_ms / 4,
                 Action::SetElectionTimeout => {
-                    self.timeout_at = now + self.election_ms + self.random.below(self.election_ms);
+                    // Elections that fail again and again take longer than the timeout.
+                    let timeout = (self.election_ms << self.elections.saturating_sub(2).min(3)) + self.patience_ms;
+                    self.timeout_at = now + timeout + self.random.below(timeout);
                 }
                 Action::SaveCurrentTerm | Action::SaveVotedFor | Action::AppendLogEntries(_) => self.is_unsaved = true,
                 Action::BroadcastMessage(message) => self.broadcast(&self.wire(message)),

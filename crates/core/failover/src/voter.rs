@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use crate::catalog::promise_ms;
+use crate::delay::RecentDelay;
 use crate::member::Output;
 use crate::message::{Body, Claim, ClaimKind, Reply, Report, Stamp};
 use crate::placement::{Placement, Seen};
-use crate::replica::{RaftMessage, Replica, Stored};
+use crate::replica::{RaftMessage, Replica};
 use crate::{Action, Catalog, Stage, Table};
 
 /// Limit for Raft messages that wait for a slow disk; older ones are dropped.
@@ -19,6 +20,9 @@ pub(crate) struct Voter {
     table: Table,
     /// The table of the state that is being written, and the messages that wait for it.
     saving: Option<(Table, Vec<(u64, RaftMessage)>)>,
+    /// When that write began.
+    saving_since: u64,
+    slowest_write: RecentDelay,
     promises: BTreeMap<String, Promise>,
     /// Until then, promises from before a restart may exist.
     forgetful_until: u64,
@@ -44,6 +48,8 @@ impl Voter {
             table: replica.committed().clone(),
             replica,
             saving: None,
+            saving_since: now,
+            slowest_write: RecentDelay::default(),
             promises: BTreeMap::new(),
             forgetful_until,
             started_at: now,
@@ -103,12 +109,20 @@ impl Voter {
         if self.promises.len() < promised {
             self.answer_waiting(catalog, now, out);
         }
-        self.replica.tick(self.hears_majority(catalog, now), now);
+        let voters = catalog.voters.members.iter().filter_map(|voter| self.nodes.get(&voter.name));
+        let leases = voters.filter(|seen| seen.is_alive).map(|seen| seen.report.stamp.lease_ms);
+        let overload = leases.max().unwrap_or(0).saturating_sub(catalog.voters.lease_ms) / 2;
+        // An election needs two writes, one after the other.
+        self.replica.patience_ms = overload + 2 * self.slowest_write.get(now);
+        if self.saving.is_none() {
+            self.replica.tick(self.hears_majority(catalog, now), now);
+        }
     }
 
     /// The state of the last `Action::Save` is on disk.
     pub(crate) fn saved(&mut self, catalog: &Catalog, now: u64, out: &mut Output) {
         let Some((table, messages)) = self.saving.take() else { return };
+        self.slowest_write.note(now - self.saving_since, now);
         send(catalog, messages, out);
         if table.version == self.table.version {
             return;
@@ -142,14 +156,12 @@ impl Voter {
         }
         let messages = std::mem::take(&mut self.replica.outbox);
         match self.replica.take_unsaved() {
-            Some(stored) => self.save(stored, messages, out),
+            Some(stored) => {
+                (self.saving, self.saving_since) = (Some((stored.table.clone(), messages)), now);
+                out.actions.push(Action::Save(stored));
+            }
             None => send(catalog, messages, out),
         }
-    }
-
-    fn save(&mut self, stored: Stored, messages: Vec<(u64, RaftMessage)>, out: &mut Output) {
-        self.saving = Some((stored.table.clone(), messages));
-        out.actions.push(Action::Save(stored));
     }
 
     fn may_place(&self, catalog: &Catalog, now: u64) -> bool {
@@ -165,7 +177,8 @@ impl Voter {
     fn hears_majority(&self, catalog: &Catalog, now: u64) -> bool {
         let voters = &catalog.voters;
         let is_heard = |name: &String| {
-            *name == self.name || self.nodes.get(name).is_some_and(|seen| now < seen.heard_at + voters.lease_ms / 2)
+            *name == self.name
+                || self.nodes.get(name).is_some_and(|seen| now < seen.heard_at + seen.report.stamp.lease_ms / 2)
         };
         voters.members.iter().filter(|voter| is_heard(&voter.name)).count() >= voters.majority()
     }

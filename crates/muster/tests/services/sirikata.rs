@@ -31,7 +31,10 @@ fn an_adhoc_cluster_runs_services() {
         &adhoc("add service world space 1 /opt/sirikata/space --pid-file=PIDFILE FQDN").success(),
         "runs on n1-1",
     );
-    assert_says(&adhoc("node ssh world n1 cat /var/tmp/space.out").success(), "/var/tmp n1");
+    assert_says(
+        &adhoc("node ssh world n1 cat /var/tmp/space.out").success(),
+        &format!("/var/tmp {}", hosts.run("n1", "hostname")),
+    );
     adhoc("add service world pause any --force-daemonize=true --user=nobody -- /bin/sleep 1000").success();
     adhoc("service status world pause").success();
     adhoc("remove service world pause").success();

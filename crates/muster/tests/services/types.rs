@@ -21,14 +21,20 @@ services:
     limits: { open_files: 99 }
     secrets: { TOKEN: token }
     nodes: n-1
-  resource: { ocf: "test:State", params: { state: /tmp/state }, check: { interval: 100ms }, capabilities: disk, apart: daemon }
+  resource:
+    ocf: test:State
+    env: { OCF_ROOT: /opt/ocf }
+    params: { state: /tmp/state }
+    check: { interval: 100ms }
+    capabilities: disk
+    apart: daemon
   hungry: { command: sleep 1000, free_memory: 1M, check: { command: "! test -e /tmp/sick$MUSTER_FENCE", interval: 100ms } }"#;
 
 #[test]
 fn daemons_and_resource_agents_run_with_their_settings_and_are_restarted() {
     let Some(lab) = Lab::new() else { return };
     lab.sandbox.write("token", "very-secret");
-    let file = format!("{{ /usr/lib/ocf/resource.d/test/State: {{ content: {AGENT:?}, mode: '755' }} }}");
+    let file = format!("{{ /opt/ocf/resource.d/test/State: {{ content: {AGENT:?}, mode: '755' }} }}");
     lab.describe(
         &format!("count: 2, tags: {{ capabilities: 'gpu,disk' }}, files: {file}"),
         &format!("  other: {{}}\n{SERVICES}"),

@@ -17,6 +17,9 @@ const PROBATION: Duration = Duration::from_secs(1);
 /// A service without a node has failed when nothing has changed for this long.
 const STANDSTILL: Duration = Duration::from_secs(1);
 
+/// Voters that have no leader after this long probably cannot reach each other.
+const LEADERLESS: Duration = Duration::from_secs(45);
+
 impl ServiceClient<'_> {
     /// Makes the file's services those of the catalog. Updates happen one after the other, and end at the first failure.
     pub(super) async fn apply(
@@ -215,7 +218,12 @@ impl ServiceClient<'_> {
             let is_stuck = table.serial >= self.serial()
                 && pending.iter().all(|name| table.unassigned.contains_key(*name))
                 && changed_at.elapsed() >= STANDSTILL;
-            if is_stuck || !waiting.pause(self, &format!("Waiting for {} to become ready.", pending.join(", "))).await {
+            let is_leaderless =
+                changed_at.elapsed() >= LEADERLESS && !self.answers.values().any(|answer| answer.is_leader);
+            if is_stuck
+                || is_leaderless
+                || !waiting.pause(self, &format!("Waiting for {} to become ready.", pending.join(", "))).await
+            {
                 return Err(self.not_running(pending.iter().find(|name| self.failure(name).is_some()).unwrap_or(first)));
             }
         }
@@ -289,7 +297,7 @@ struct Waiting {
 
 impl Waiting {
     fn new(limit_ms: u64) -> Self {
-        let pauses = Backoff::new(Duration::from_millis(10), Duration::from_millis(100));
+        let pauses = Backoff::new(Duration::from_millis(10), Duration::from_millis(250));
         Self { begun: Instant::now(), limit: Duration::from_millis(limit_ms), pauses, has_told: false }
     }
 

@@ -78,7 +78,7 @@ pub(crate) fn run(seed: u64) -> usize {
         let pause = world.random.below(limit);
         world.run(pause);
     }
-    (world.loss_percent, world.disk_ms_max) = (0, 5);
+    (world.loss_percent, world.disk_ms) = (0, 1..6);
     world.cut.clear();
     world.catalog.nodes.values_mut().for_each(|node| node.drained = false);
     for node in 0..count {
@@ -133,7 +133,7 @@ fn fault(world: &mut World, operator: &mut Operator) {
             found.unaware_until = found.unaware_until.max(unaware_until);
         }
         16 | 17 => world.node(node).clock_rate = 970 + world.random.below(61),
-        18 => (world.loss_percent, world.disk_ms_max) = (world.random.below(30), 1 + world.random.below(400)),
+        18 => (world.loss_percent, world.disk_ms) = (world.random.below(30), 1..2 + world.random.below(400)),
         19 if world.random.below(2) == 0 => world.lose_disk(any),
         19 | 20 => world.crash(node, service),
         21 if world.random.below(2) == 0 => {

@@ -106,6 +106,18 @@ fn a_node_that_stalls_asks_for_longer_leases() {
 }
 
 #[test]
+fn voters_whose_writes_take_longer_than_an_election_timeout_still_agree() {
+    for seed in 0..5 {
+        let mut world = World::new(seed, 3, 3);
+        world.disk_ms = 1500..2500;
+        world.define("a");
+        world.publish();
+        world.run(60_000);
+        assert_eq!((world.running("a").len(), world.starts.len()), (1, 1), "seed {seed}");
+    }
+}
+
+#[test]
 fn a_paused_node_whose_clock_stood_still_stops_at_the_first_reply() {
     let mut world = cluster(5, 3);
     let (node, until) = (world.running("a")[0], world.now + 5000);

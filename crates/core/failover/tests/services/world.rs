@@ -21,7 +21,7 @@ pub(crate) struct World {
     pub(crate) cut: BTreeSet<(usize, usize)>,
     /// Of messages, how many in a hundred are lost, and how many are delayed by seconds and repeated.
     pub(crate) loss_percent: u64,
-    pub(crate) disk_ms_max: u64,
+    pub(crate) disk_ms: std::ops::Range<u64>,
     /// Services that fail right after their start on a node.
     pub(crate) broken: BTreeSet<(usize, String)>,
     /// The time, service and node of each start.
@@ -131,7 +131,7 @@ impl World {
             catalog,
             cut: BTreeSet::new(),
             loss_percent: 0,
-            disk_ms_max: 5,
+            disk_ms: 1..6,
             broken: BTreeSet::new(),
             starts: Vec::new(),
             fences: BTreeMap::new(),
@@ -311,7 +311,8 @@ impl World {
             }
             Action::Save(stored) => {
                 let found = &mut self.nodes[node];
-                found.written_at = found.written_at.max(self.now) + 1 + self.random.below(self.disk_ms_max);
+                let took = self.disk_ms.start + self.random.below(self.disk_ms.end - self.disk_ms.start);
+                found.written_at = found.written_at.max(self.now) + took;
                 let (delay, life) = (found.written_at - self.now, found.life);
                 self.later(delay, node, Pending::Written { life, stored });
             }

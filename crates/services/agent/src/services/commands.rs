@@ -43,7 +43,7 @@ impl Job {
         set("MUSTER_FENCE", &self.fence.unwrap_or(0).to_string());
         if let Kind::Ocf { agent, params } = &self.program.kind {
             let (provider, kind) = agent.split_once(':').unwrap_or_default();
-            set("OCF_ROOT", OCF_ROOT);
+            set("OCF_ROOT", self.program.env.get("OCF_ROOT").map_or(OCF_ROOT, String::as_str));
             set("OCF_RA_VERSION_MAJOR", "1");
             set("OCF_RA_VERSION_MINOR", "1");
             set("OCF_RESOURCE_INSTANCE", &self.service);
@@ -153,7 +153,7 @@ pub(super) fn shell(script: &str) -> Vec<String> {
 }
 
 fn ocf_program(agent: &str) -> String {
-    quoted(&format!("{OCF_ROOT}/resource.d/{}", agent.replace(':', "/")))
+    format!("\"$OCF_ROOT\"/resource.d/{}", quoted(&agent.replace(':', "/")))
 }
 
 pub(super) fn quoted(word: &str) -> String {

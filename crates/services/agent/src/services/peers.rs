@@ -26,8 +26,6 @@ use super::MESSAGE_BYTES_MAX;
 use super::driver::{Context, RETRY_PAUSE};
 
 const QUEUE_MAX: usize = 64;
-/// Shorter than the second after which TCP repeats its first packet.
-const CONNECT_FIRST: Duration = Duration::from_millis(700);
 /// For handshakes with slow nodes, and for writes.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 /// Connections in the handshake; if there are more, the oldest is closed.
@@ -82,16 +80,11 @@ async fn send_all(
     address: SocketAddr,
     mut frames: mpsc::Receiver<Frame>,
 ) -> Result<(), Infallible> {
-    let mut failures = 0_u32;
     while let Some(first) = frames.recv().await {
-        // Most attempts are short, so that a node that returns is reached soon.
-        let limit = if failures % 4 == 3 { CONNECT_FIRST * 4 } else { CONNECT_FIRST };
-        let Ok(Ok(mut stream)) = timeout(limit, tls.connect(&node, address)).await else {
-            failures = failures.wrapping_add(1);
+        let Ok(Ok(mut stream)) = timeout(WAIT_MAX, tls.connect(&node, address)).await else {
             while frames.try_recv().is_ok() {}
             continue;
         };
-        failures = 0;
         let mut next = Some(first);
         while let Some(frame) = next {
             let write = async {
