@@ -161,6 +161,13 @@ fn unreachable(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io
 
 #[async_trait]
 impl Dialer for Routes {
+    async fn look_up(&self, address: IpAddr) -> io::Result<()> {
+        if self.listing.find(|found| found.machine.addresses.contains(&address)).is_some() {
+            return Ok(());
+        }
+        self.listing.recent().await.map(drop).map_err(unreachable)
+    }
+
     async fn connect(&self, address: SocketAddr) -> io::Result<TcpStream> {
         let result = self.connect_once(address).await;
         if result.is_err() {

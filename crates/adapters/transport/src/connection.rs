@@ -34,6 +34,9 @@ use crate::{Limits, TransportError, watch_connection};
 /// Largest error response of an agent.
 const ERROR_BYTES_MAX: usize = 64 * 1024;
 
+/// For a log-in to a cloud's API and a list of its machines.
+const LOOK_UP_TIMEOUT: std::time::Duration = std::time::Duration::from_mins(1);
+
 /// State shared by all connections of an owner to a cluster.
 pub(crate) struct Shared {
     pub(crate) tls: ClientTls,
@@ -48,7 +51,11 @@ pub(crate) struct Shared {
 impl Shared {
     pub(crate) async fn dial(&self, endpoint: &AgentEndpoint) -> Result<TcpStream, TransportError> {
         let (node, address) = (&endpoint.node, endpoint.address);
-        let dialled = timeout(self.limits.connect, self.dialer.connect(address)).await;
+        let dialled = match timeout(LOOK_UP_TIMEOUT, self.dialer.look_up(address.ip())).await {
+            Ok(Ok(())) => timeout(self.limits.connect, self.dialer.connect(address)).await,
+            Ok(Err(error)) => Ok(Err(error)),
+            Err(_) => Ok(Err(io::Error::new(io::ErrorKind::TimedOut, "its provider did not list it in time"))),
+        };
         dialled
             .unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "no answer in time")))
             .and_then(|tcp| watch_connection(&tcp).map(|()| tcp))

@@ -183,12 +183,17 @@ fn an_interruption_notice_drains_and_replaces_the_node() {
 }
 
 #[test]
-fn port_22_is_enough() {
+fn port_22_is_enough_and_a_slow_api_only_delays_commands() {
     let Some(user) = User::with_image() else { return };
     let environment = user.cloud.machines().image(Some("ami-agent")).join("etc/environment");
     let firewall = "ip rule add sport 7374 to 10.91.0.1 blackhole\n";
     fs_err::write(&environment, fs_err::read_to_string(&environment).unwrap() + firewall).unwrap();
     user.file("groups: { web: }");
     user.muster("up").success();
-    assert_says(&user.muster("exec web-1 -- ip rule").success(), "7374 blackhole");
+    // The server does not answer for longer than a connection to an agent may take.
+    let model = user.cloud.model();
+    let command = user.sandbox.start(&["exec", "web-1", "--", "ip", "rule"]);
+    std::thread::sleep(Duration::from_secs(6));
+    drop(model);
+    assert_says(&command.wait_within(LIMIT).success(), "7374 blackhole");
 }

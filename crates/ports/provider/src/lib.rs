@@ -284,6 +284,12 @@ pub trait Provider: Send + Sync {
 /// Connects to addresses that may exist only inside the provider's network.
 #[async_trait]
 pub trait Dialer: Send + Sync {
+    /// Looks up how an address is reached, if that needs a slow API. `connect` does the same if needed, so callers use this only
+    /// to give it a longer time limit than the connection.
+    async fn look_up(&self, _address: IpAddr) -> std::io::Result<()> {
+        Ok(())
+    }
+
     async fn connect(&self, address: SocketAddr) -> std::io::Result<TcpStream>;
 
     /// Sends one ICMP echo and returns when the response has arrived. The caller sets the time limit.

@@ -33,6 +33,10 @@ impl ClusterDialer {
 
 #[async_trait]
 impl Dialer for ClusterDialer {
+    async fn look_up(&self, address: IpAddr) -> io::Result<()> {
+        self.of(address).await.look_up(address).await
+    }
+
     async fn connect(&self, address: SocketAddr) -> io::Result<TcpStream> {
         self.of(address.ip()).await.connect(address).await
     }
