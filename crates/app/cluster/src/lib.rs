@@ -20,5 +20,4 @@ pub mod remove;
 mod removed;
 pub mod run;
 pub mod select;
-pub mod services;
 pub mod startup;

@@ -5,13 +5,15 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::Definition;
 use crate::definition::root_of;
-use crate::{Definition, TICK_MS};
 
 /// The default TCP port for messages between nodes.
 pub const PORT: u16 = 7378;
 /// The default length of a lease.
 pub const LEASE_MS: u64 = 2000;
+/// The interval of `Event::Tick`.
+pub const TICK_MS: u64 = 50;
 /// An overloaded node asks for leases that are up to this many times as long.
 const LEASE_FACTOR_MAX: u64 = 3;
 

@@ -16,9 +16,9 @@ mod status;
 mod table;
 mod voter;
 
-pub use catalog::{Catalog, LEASE_MS, Move, NodeEntry, PORT, Service, Stage, VoterId, Voters};
+pub use catalog::{Catalog, LEASE_MS, Move, NodeEntry, PORT, Service, Stage, TICK_MS, VoterId, Voters};
 pub use definition::{Balancer, Check, Definition, Kind, Program, Rules, SERVICES_MAX, check_name, check_together};
-pub use member::{Action, Event, Identity, Member, TICK_MS};
+pub use member::{Action, Event, Identity, Member};
 pub use message::Message;
 pub use random::Random;
 pub use replica::Stored;

@@ -9,8 +9,6 @@ use crate::replica::Replica;
 use crate::voter::Voter;
 use crate::{Catalog, Message, NodeStatus, Stored, Table};
 
-/// The interval of `Event::Tick`.
-pub const TICK_MS: u64 = 50;
 /// The shortest interval at which a node is sent the catalog.
 const CATALOG_INTERVAL_MS: u64 = 500;
 

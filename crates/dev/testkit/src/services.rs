@@ -10,7 +10,7 @@ use nix::unistd::Pid;
 
 use crate::{Sandbox, wait_for};
 
-/// Writes its token, its node, its process id and the time every 5 ms. Groups need `mounts: { /shared: ./shared }`.
+/// Writes its token, its node, its process id and the time every 5 ms. Nodes must mount `./shared` at `/shared`, writable.
 const WRITER: &str = r#"#!/bin/bash
 rm -f /tmp/pause; mkfifo /tmp/pause; exec 9<>/tmp/pause
 echo "writing on $HOSTNAME"

@@ -81,7 +81,7 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     let interrupt = Interrupt::listen(printer, format!("muster down {name}"))?;
     let Ready { engine, events } = opened.engine("down", EngineOptions::default())?;
     lease::take(&engine, &name, context).await?;
-    interrupt.token.run_until_cancelled(muster_cluster::services::before_down(&opened, context)).await;
+    interrupt.token.run_until_cancelled(muster_cluster::run::services::before_down(&opened, context)).await;
     let working = remove(&name, engine, interrupt.token.clone(), context);
     let (outcome, shown) = tokio::join!(working, show(events, &context.printer, &context.paths));
     shown?;

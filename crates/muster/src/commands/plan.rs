@@ -11,7 +11,7 @@ use muster_cluster::hosts;
 use muster_cluster::open::EngineOptions;
 use muster_cluster::run::apply::usually;
 use muster_cluster::run::plan_file::{self, Made, PlanFile};
-use muster_cluster::services::{self, Preview};
+use muster_cluster::run::services::{self, Preview};
 use muster_console::documents;
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;

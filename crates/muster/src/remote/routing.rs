@@ -97,7 +97,7 @@ mod tests {
                 .or_else(|_| Cli::try_parse_from(words().take(2).chain(["web-1"]).chain(words().skip(2))))
                 .unwrap_or_else(|error| panic!("{line:?}: {error}"))
                 .command;
-            let wanted = documented.get(&line[1]);
+            let wanted = line.get(1..3).and_then(|verb| documented.get(&verb.join(" "))).or(documented.get(&line[1]));
             let wanted = wanted
                 .unwrap_or_else(|| panic!("`{}` is missing in docs/access.md: add it with its permission", line[1]));
             let errand = command.execution().route;

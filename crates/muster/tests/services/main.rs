@@ -32,7 +32,9 @@ impl Lab {
 
     /// Writes a file with these further keys of the group `n` and these further sections.
     fn describe(&self, group: &str, sections: &str) {
-        let file = format!("cluster: ha\ngroups:\n  n: {{ mounts: {{ /shared: ./shared }}, {group} }}\n{sections}\n");
+        let file = format!(
+            "cluster: ha\ngroups:\n  n: {{ mounts: {{ /shared: {{ from: ./shared, write: true }} }}, {group} }}\n{sections}\n"
+        );
         self.sandbox.write("cluster.yaml", &file);
     }
 

@@ -91,7 +91,7 @@ fn new_voters_are_appointed_only_when_the_old_ones_cannot_return() {
     assert_says(&lab.muster("service stop writer").exits(69), "no majority");
     lab.muster("node replace n-[2-3] --yes").success();
     assert!(lab.storage.current().fence > first.fence + 1_000_000_000);
-    // One voter instead of three; the service keeps running meanwhile.
+    // One voter instead of three.
     lab.muster("service move writer n-2").success();
     lab.describe("count: 2", &sections.replace("1s", "1s, prefer: safety"));
     lab.muster("up --yes").success();

@@ -82,3 +82,26 @@ fn a_unit_runs_on_one_node_with_its_token() {
     assert!(lab.storage.writes.is_sorted_by_key(|write| write.fence));
     assert_says(&lab.muster("service logs writer").success(), &format!("writing on {}", third.node));
 }
+
+/// Stands for Docker, which cannot run inside sandbox nodes.  A file is its container.
+const ENGINE: &str = "#!/bin/sh
+case $1 in
+  run) echo $* $MUSTER_FENCE >/tmp/container; exec sleep 1000;;
+  rm) rm -f /tmp/container;;
+  ps) ls /tmp/container 2>/dev/null; true;;
+esac";
+
+#[test]
+fn a_container_is_started_with_its_settings_and_removed_at_its_end() {
+    let Some(lab) = Lab::new() else { return };
+    let service =
+        "{ container: 'redis:7', command: [serve], user: '7', limits: { memory: 1M }, env: { PATH: '/opt:/bin' } }";
+    let file = format!("files: {{ /opt/docker: {{ content: {ENGINE:?}, mode: '755' }} }}");
+    lab.describe(&file, &format!("services: {{ db: {service} }}"));
+    lab.muster("up").success();
+    let started = lab.shell("n-1", "cat /tmp/container").success();
+    assert_says(&started, "--env=MUSTER_FENCE ");
+    assert_says(&started, &format!("--user=7 --memory=1048576 -- redis:7 serve {}", lab.service("db")["fence"]));
+    lab.muster("service stop db").success();
+    lab.shell("n-1", "! test -e /tmp/container").success();
+}

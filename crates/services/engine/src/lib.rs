@@ -21,7 +21,6 @@ mod providers;
 mod redact;
 mod report;
 mod run;
-pub mod services;
 
 pub use agents::link::{AgentLink, AgentLinks, Invitation, LinkError, LinkStream, RunEvent};
 pub use agents::transport::TransportLinks;
@@ -36,6 +35,7 @@ pub use inspect::observe::{CLUSTER_TAG, GROUP_TAG, NODE_TAG};
 pub use inspect::preconditions::{Preconditions, sources_hash};
 pub use lease::{Clock, SystemClock};
 pub use limits::Limits;
+pub use members::services;
 pub use providers::Providers;
 pub use redact::Redactor;
 pub use report::drift::{DRIFT_VERSION, DriftReport, Finding, Level};

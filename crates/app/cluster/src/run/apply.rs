@@ -30,8 +30,8 @@ use crate::open::{EngineOptions, Opened, Ready};
 use crate::remove;
 use crate::run::plan_file::{Made, PlanFile};
 use crate::run::scale::{Wanted, resolve};
+use crate::run::services;
 use crate::select::choose;
-use crate::services;
 
 /// Options for the execution.
 #[derive(Debug, clap::Args)]
@@ -306,7 +306,8 @@ fn announce(plan: &Plan, preview: Option<&services::Preview>, context: &Context)
         return;
     }
     let is_notable = |action: &Action| action.protected || !action.failing.is_empty();
-    if plan.is_destructive() || plan.is_empty() || plan.actions().iter().any(is_notable) {
+    let changes = preview.map(|preview| preview.changes.as_slice()).unwrap_or_default();
+    if plan.is_destructive() || (plan.is_empty() && changes.is_empty()) || plan.actions().iter().any(is_notable) {
         printer.note(plan.to_string().trim_end());
     } else {
         let summary = plan.summary();
@@ -323,7 +324,7 @@ fn announce(plan: &Plan, preview: Option<&services::Preview>, context: &Context)
             printer.note(&format!("image {image} will be built first"));
         }
     }
-    for change in preview.iter().flat_map(|preview| &preview.changes) {
+    for change in changes {
         printer.note(change);
     }
     if let Some(words) = usually(plan, context) {

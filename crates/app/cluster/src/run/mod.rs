@@ -4,3 +4,4 @@ pub mod apply;
 pub mod node_operations;
 pub mod plan_file;
 pub mod scale;
+pub mod services;

@@ -19,7 +19,7 @@ use crate::file::ClusterFile;
 use crate::lease;
 use crate::open::{EngineOptions, Ready};
 use crate::run::apply::DrainOptions;
-use crate::services;
+use crate::run::services;
 
 /// Options for operations on nodes.
 #[derive(Debug, Default, clap::Args)]

@@ -72,7 +72,7 @@ impl ClusterPass<'_> {
             };
             let (all, shown) = tokio::join!(working, show(events, &context.printer, &context.paths));
             shown?;
-            Box::pin(muster_cluster::services::after_repair(change.compiled, context)).await;
+            Box::pin(muster_cluster::run::services::after_repair(change.compiled, context)).await;
             Ok(if all? { ExitStatus::DONE } else { ExitStatus::PARTLY })
         });
         Ok(Box::pin(status).await? == ExitStatus::DONE)

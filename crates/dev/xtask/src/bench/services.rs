@@ -102,7 +102,9 @@ impl Cluster {
             Contender::Muster => "services: { writer: { command: [/shared/writer], restarts: 100 } }",
             _ => "    image: debian-12\n    cloud_init: { packages: [corosync, pacemaker, pacemaker-cli-utils] }",
         };
-        let file = format!("cluster: ha\ngroups:\n  n:\n    count: 3\n    mounts: {{ /shared: ./shared }}\n{rest}\n");
+        let file = format!(
+            "cluster: ha\ngroups:\n  n:\n    count: 3\n    mounts: {{ /shared: {{ from: ./shared, write: true }} }}\n{rest}\n"
+        );
         cluster.sandbox.write("cluster.yaml", &file);
         cluster.sandbox.start(&["up"]).wait_within(LIMIT).success();
         if contender != Contender::Muster {

@@ -2,7 +2,7 @@
 
 use muster_cluster::context::Context;
 use muster_cluster::open::Opened;
-use muster_cluster::services::ServiceClient;
+use muster_cluster::run::services::ServiceClient;
 use muster_console::documents;
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;

@@ -10,8 +10,8 @@ use muster_api::Permission;
 use muster_cluster::audit::Order;
 use muster_cluster::context::Context;
 use muster_cluster::file;
+use muster_cluster::run::services::ServiceClient;
 use muster_cluster::select::wrong;
-use muster_cluster::services::ServiceClient;
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
 use muster_failover::Move;
@@ -157,7 +157,7 @@ async fn relocate(client: &mut ServiceClient<'_>, name: String, node: String) ->
     }
     client.edit(&name, |service, serial| service.moved = Some(Move { to: node.clone(), serial })).await?;
     client.wait_until_running(&BTreeSet::from([name.clone()]), &BTreeSet::new()).await?;
-    if client.running(&name).is_some_and(|(found, _)| found == node) {
+    if client.running(&name) == Some(node.as_str()) {
         return Ok(());
     }
     Err(Failure::new(format!("service {name} does not run on {node}"), explain, ExitStatus::FAILED))

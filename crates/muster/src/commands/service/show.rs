@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use muster_cluster::context::Context;
-use muster_cluster::services::{FailoverTime, ServiceClient};
+use muster_cluster::run::services::{FailoverTime, ServiceClient};
 use muster_console::documents;
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;

@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use std::io;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
+use std::time::Duration;
 
 use muster_failover::{Event, Program};
 use muster_stdx::{OnError, chain};
@@ -13,7 +14,7 @@ use serde::Serialize;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::unix::pipe;
 use tokio::sync::{Mutex, watch};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::commands::Job;
 use super::driver::{Context, RETRY_PAUSE};
@@ -58,9 +59,11 @@ impl Slot {
             (self.job(context, program, Some(fence)), self.lease.subscribe(), Arc::clone(&self.turn));
         let running = context.clone();
         context.tasks.spawn("run a service", OnError::Log, async move {
-            let _turn = turn.lock().await;
-            let service = job.service.clone();
-            let reason = run(&running, job, lease).await;
+            let (service, limit) = (job.service.clone(), Duration::from_millis(job.program.stop_timeout_ms));
+            let reason = match timeout(limit, turn.lock()).await {
+                Ok(_turn) => run(&running, job, lease).await,
+                Err(_) => "the node cannot make sure that it is stopped; its log says why".to_owned(),
+            };
             tracing::info!(service, fence, reason, "a service has ended");
             running.tell(Event::Ended { service, reason }).await;
             Ok::<_, Infallible>(())

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
+use muster_stdx::Backoff;
 use muster_sys::watchdog::{self, Guarded, adopt_orphans, adopted, end_descendants};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{WaitPidFlag, waitpid};
@@ -17,7 +18,6 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::commands::Job;
-use super::driver::RETRY_PAUSE;
 use super::{address, now, supervise};
 
 /// Timers stand still during suspend, so the clock is read at least this often.
@@ -129,6 +129,7 @@ fn keep_time(job: &Arc<Job>, mut lease: Lease, guarded: Guarded) -> i32 {
 
 /// Returns when the service is stopped. If that is impossible, the node keeps the lease, so that it does not start elsewhere.
 fn clean(job: &Job) {
+    let mut pauses = Backoff::new(Duration::from_millis(200), Duration::from_secs(30));
     loop {
         end_descendants();
         let removed = job.program.address.map_or(Ok(()), address::remove).map_err(|error| error.to_string());
@@ -139,7 +140,7 @@ fn clean(job: &Job) {
             Ok(()) => break,
             Err(reason) => job.note(&format!("cannot be stopped yet: {reason}")),
         }
-        std::thread::sleep(RETRY_PAUSE);
+        std::thread::sleep(pauses.pause());
     }
     notify(&Notice::Clean);
     if job.fence.is_some() {

@@ -16,8 +16,8 @@ use super::load::{Loader, files_of, with_inventories};
 use super::{Compiled, Options, Rejected, Source, functions, layers, secrets};
 use crate::compile::placement::{Placement, choose};
 use crate::compile::render::early::EarlyRender;
+use crate::members::services::{Definitions, FailoverSettings};
 use crate::members::settings::GossipSettings;
-use crate::services::{Definitions, FailoverSettings};
 
 /// The sections of cluster files that are read by the code that implements them.
 pub const SECTIONS: &[KnownSection] =

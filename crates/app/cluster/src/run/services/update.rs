@@ -14,8 +14,8 @@ use super::ServiceClient;
 
 /// A new or updated service without a check must run for this long to count as healthy.
 const PROBATION: Duration = Duration::from_secs(1);
-/// A service without a node has failed when nothing has changed for this long.
-const STANDSTILL: Duration = Duration::from_secs(1);
+/// A service without a node has failed when nothing has changed for this long: if it has crashed, and if nodes may only be slow.
+const STANDSTILL: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(15));
 
 /// Voters that have no leader after this long probably cannot reach each other.
 const LEADERLESS: Duration = Duration::from_secs(45);
@@ -164,8 +164,8 @@ impl ServiceClient<'_> {
         Ok(())
     }
 
-    /// The node on which the current revision of a service is running, and its fencing token.
-    pub fn running(&self, name: &str) -> Option<(&str, u64)> {
+    /// The node on which the current revision of a service is running.
+    pub fn running(&self, name: &str) -> Option<&str> {
         let revision = self.catalog.as_ref()?.services.get(name)?.revision;
         let (node, answer) = self.answers.iter().find(|(node, answer)| {
             let is_assigned = |table: &muster_failover::Table| {
@@ -173,9 +173,8 @@ impl ServiceClient<'_> {
             };
             answer.table.serial >= self.serial() && is_assigned(&answer.table)
         })?;
-        let instance =
-            answer.instances.get(name).filter(|found| found.state == State::Running && found.revision == revision)?;
-        Some((node, instance.fence))
+        let instance = answer.instances.get(name)?;
+        (instance.state == State::Running && instance.revision == revision).then_some(node.as_str())
     }
 
     /// Waits until the services that are not stopped are ready. Those that are `new` may not fail once.
@@ -215,9 +214,10 @@ impl ServiceClient<'_> {
                 waiting.pause(self, "").await;
                 continue;
             };
+            let has_crashed = pending.iter().any(|name| self.failure(name).is_some());
             let is_stuck = table.serial >= self.serial()
                 && pending.iter().all(|name| table.unassigned.contains_key(*name))
-                && changed_at.elapsed() >= STANDSTILL;
+                && changed_at.elapsed() >= if has_crashed { STANDSTILL.0 } else { STANDSTILL.1 };
             let is_leaderless =
                 changed_at.elapsed() >= LEADERLESS && !self.answers.values().any(|answer| answer.is_leader);
             if is_stuck
@@ -227,10 +227,14 @@ impl ServiceClient<'_> {
                 return Err(self.not_running(pending.iter().find(|name| self.failure(name).is_some()).unwrap_or(first)));
             }
         }
-        for (name, (node, _)) in names.iter().filter_map(|name| Some((name, self.running(name)?))) {
+        self.tell_nodes(&names);
+        Ok(())
+    }
+
+    fn tell_nodes(&self, names: &[&String]) {
+        for (name, node) in names.iter().filter_map(|name| Some((name, self.running(name)?))) {
             self.context.printer.note(&format!("service {name} runs on {node}"));
         }
-        Ok(())
     }
 
     /// Waits until no node has an instance of a service that is stopped or removed, and no drained node has any.
