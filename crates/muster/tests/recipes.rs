@@ -2,6 +2,11 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+#[path = "recipes/operation.rs"]
+mod operation;
+#[path = "recipes/tools.rs"]
+mod tools;
+
 use muster_testkit::{Sandbox, can_make_nodes};
 use serde_json::Value;
 

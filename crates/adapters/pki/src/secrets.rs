@@ -9,6 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use muster_types::Redacted;
 use serde::{Deserialize, Serialize};
 
+use crate::secret_keys::{self, RecipeAuthority, ssh_public_key};
 use crate::{PkiError, files};
 
 const FILE: &str = "secrets.json";
@@ -26,6 +27,10 @@ pub enum SecretForm {
     Hex,
     /// As many letters and digits as needed for this amount of randomness.
     Text,
+    /// A private key in the format of OpenSSH.
+    SshKey,
+    /// The key and the certificate of a certificate authority, in PEM.
+    Authority,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,6 +47,8 @@ impl SecretShape {
             SecretForm::Base64 => STANDARD.encode(vec![0; self.bytes]),
             SecretForm::Hex => hex::encode(vec![0; self.bytes]),
             SecretForm::Text => "x".repeat(self.letters()),
+            SecretForm::SshKey => secret_keys::ssh_key(&[0; 32]).unwrap_or_default(),
+            SecretForm::Authority => secret_keys::authority(&[0; 32]).unwrap_or_default(),
         }
     }
 
@@ -51,6 +58,12 @@ impl SecretShape {
             SecretForm::Base64 => STANDARD.decode(text).is_err().then_some("base64"),
             SecretForm::Hex => text.bytes().any(|byte| !byte.is_ascii_hexdigit()).then_some("hexadecimal digits"),
             SecretForm::Text => text.contains(char::is_control).then_some("one line of text"),
+            SecretForm::SshKey => {
+                ssh_public_key(text).is_none().then_some("an OpenSSH private key without a passphrase")
+            }
+            SecretForm::Authority => {
+                RecipeAuthority::parse(text).is_none().then_some("an Ed25519 key and its CA certificate in PEM")
+            }
         }
     }
 
@@ -68,6 +81,8 @@ impl SecretShape {
         let text = match self.form {
             SecretForm::Base64 => STANDARD.encode(random(self.bytes)?),
             SecretForm::Hex => hex::encode(random(self.bytes)?),
+            SecretForm::SshKey => secret_keys::ssh_key(&random(32)?).ok_or(PkiError::Random)?,
+            SecretForm::Authority => secret_keys::authority(&random(32)?)?,
             SecretForm::Text => {
                 let mut text = String::with_capacity(self.letters());
                 while text.len() < self.letters() {

@@ -64,6 +64,7 @@ codes! {
     SECRET_UNREADABLE = "M0333": "A secret cannot be read from the source that the file names.";
     PROFILE_UNKNOWN = "M0334": "The selected profile is not defined in the file.";
     FILE_INCLUDED = "M0335": "An included file cannot be read, includes itself, or is not a valid part of a cluster file.";
+    RECIPE_CONFLICT = "M0360": "Two recipes of one group use the same file, unit, port or variable.";
 
     TEMPLATE_SYNTAX = "M0401": "Invalid Jinja2 syntax in a template.";
     TEMPLATE_UNDEFINED = "M0402": "A template uses an undefined variable.";

@@ -87,7 +87,15 @@ fn members(nodes: &BTreeMap<NodeName, DesiredNode>, turn: u8) -> Members {
         let public = IpAddr::from([198, 18 + turn, high, low]);
         let addresses = if turn == 0 { vec![private] } else { vec![public, private] };
         let facts = NodeFacts { cpus: 2, memory_bytes: 2 << 30, ..NodeFacts::default() };
-        members.0.insert(name.clone(), Member { group: node.group.clone(), addresses, facts: Some(facts) });
+        members.0.insert(
+            name.clone(),
+            Member {
+                group: node.group.clone(),
+                addresses,
+                facts: Some(facts),
+                values: muster_engine::compile::NodeValues::default(),
+            },
+        );
     }
     members
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use muster_doc::{Span, Spanned, Tree};
 
-use crate::model::{HookSpec, Recipe, Role, SecretSpec, SharedFolder};
+use crate::model::{HookKind, HookSpec, Recipe, Role, SecretSpec, SharedFolder, Step, StepKind};
 use crate::schema::Var;
 
 /// Why a role cannot be selected.
@@ -85,12 +85,28 @@ impl<'r> Function<'r> {
         self.parts.iter().rev().find_map(|part| part.keep).unwrap_or(false)
     }
 
-    pub fn drain(&self) -> Option<&'r HookSpec> {
-        self.parts.iter().rev().find_map(|part| part.drain.as_ref())
+    pub fn one_at_a_time(&self) -> bool {
+        self.parts.iter().rev().find_map(|part| part.one_at_a_time).unwrap_or(false)
     }
 
-    pub fn resume(&self) -> Option<&'r HookSpec> {
-        self.parts.iter().rev().find_map(|part| part.resume.as_ref())
+    /// Those of the role override shared ones.
+    pub fn hooks(&self) -> BTreeMap<HookKind, &'r HookSpec> {
+        self.parts.iter().flat_map(|part| &part.hooks).map(|(kind, hook)| (*kind, hook)).collect()
+    }
+
+    /// In the order in which they run; those of the role override shared ones.
+    pub fn steps(&self) -> Vec<&'r Step> {
+        let mut steps: Vec<&Step> = Vec::new();
+        for step in self.parts.iter().flat_map(|part| &part.steps) {
+            steps.retain(|known| (known.kind.key(), &known.name.value) != (step.kind.key(), &step.name.value));
+            steps.push(step);
+        }
+        // Units keep the order in which they are written.
+        steps.sort_by_key(|step| match step.kind {
+            StepKind::Unit { .. } => StepKind::Unit { reloads: false },
+            kind => kind,
+        });
+        steps
     }
 
     pub fn ports(&self) -> BTreeSet<u16> {

@@ -6,8 +6,10 @@ mod function;
 mod model;
 mod read;
 mod schema;
+mod scripts;
 
 pub use check::ClusterNames;
 pub use function::{Function, RoleFault};
-pub use model::{HookSpec, Recipe, RecipeFile, Role, SecretForm, SecretSpec, SharedFolder};
+pub use model::{HookKind, HookSpec, Recipe, RecipeFile, Role, SecretForm, SecretSpec, SharedFolder, Step, StepKind};
 pub use schema::{Pattern, Schema, Var, VarKind};
+pub use scripts::{HOLD_FILE, SETUP_FOLDER, Script};

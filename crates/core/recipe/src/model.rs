@@ -16,6 +16,8 @@ pub struct Recipe {
     /// Settings that all roles share; if there are no roles, these are all settings.
     pub common: Role,
     pub roles: BTreeMap<String, Role>,
+    /// What `muster recipe test` does; that command reads it.
+    pub test: Option<Tree>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -34,8 +36,10 @@ pub struct Role {
     pub shared_folders: Vec<SharedFolder>,
     /// A list of `{name, files, command}` whose values may be templates.
     pub reload: Option<Tree>,
-    pub drain: Option<HookSpec>,
-    pub resume: Option<HookSpec>,
+    pub steps: Vec<Step>,
+    pub hooks: BTreeMap<HookKind, HookSpec>,
+    /// Whether the nodes of a group are changed and stopped one after the other.
+    pub one_at_a_time: Option<bool>,
     /// Whether its machines hold data, so that they are deleted only if the node is named.
     pub keep: Option<bool>,
     /// Roles whose groups must be ready before a node of this one is created.
@@ -58,6 +62,10 @@ pub enum SecretForm {
     Hex,
     /// Letters and digits.
     Text,
+    /// A private key in the format of OpenSSH.
+    SshKey,
+    /// The key and the certificate of a certificate authority.
+    Authority,
 }
 
 impl SecretForm {
@@ -66,6 +74,8 @@ impl SecretForm {
             Self::Base64 => "base64",
             Self::Hex => "hex",
             Self::Text => "text",
+            Self::SshKey => "ssh-key",
+            Self::Authority => "ca",
         }
     }
 }
@@ -91,6 +101,90 @@ pub struct SharedFolder {
     pub span: Span,
     /// The variable that switches it on.
     pub when: Option<Spanned<String>>,
+}
+
+/// An entry of a recipe that becomes a script on the nodes.
+#[derive(Debug, Clone)]
+pub struct Step {
+    pub kind: StepKind,
+    /// Its key in the recipe: a name or a path.
+    pub name: Spanned<String>,
+    /// Shell commands, which may be a template. For a unit, those that run before it is started.
+    pub commands: String,
+    /// The files whose changes restart a unit.
+    pub files: Vec<Tree>,
+    pub timeout: Duration,
+}
+
+/// In the order in which the steps run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum StepKind {
+    Repository,
+    Archive,
+    Pip,
+    Disk,
+    /// `reloads`: whether a running unit is reloaded instead of restarted.
+    Unit {
+        reloads: bool,
+    },
+    Once,
+    Publish,
+}
+
+impl StepKind {
+    /// The key in recipes.
+    pub fn key(self) -> &'static str {
+        match self {
+            Self::Repository => "repositories",
+            Self::Archive => "archives",
+            Self::Pip => "pip",
+            Self::Disk => "disks",
+            Self::Unit { .. } => "units",
+            Self::Once => "once",
+            Self::Publish => "publish",
+        }
+    }
+
+    /// Whether it installs software, and so can be part of an image.
+    pub fn installs(self) -> bool {
+        matches!(self, Self::Repository | Self::Archive | Self::Pip)
+    }
+}
+
+/// When a hook runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum HookKind {
+    /// A new machine has passed its health checks.
+    Join,
+    /// The node is about to be removed, replaced or stopped; the hook ends when nothing uses it any more.
+    Drain,
+    /// A drained node is used again.
+    Resume,
+    /// Its machine is about to be stopped or rebooted.
+    Stop,
+    /// Its machine is about to be removed.
+    Leave,
+    /// Its machine is gone.
+    Left,
+    /// All nodes are ready: the health check of the whole cluster.
+    ClusterHealth,
+}
+
+impl HookKind {
+    /// The keys of `hooks`.
+    pub(crate) const OF_NODES: [Self; 6] = [Self::Join, Self::Drain, Self::Resume, Self::Stop, Self::Leave, Self::Left];
+
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Join => "join",
+            Self::Drain => "drain",
+            Self::Resume => "resume",
+            Self::Stop => "stop",
+            Self::Leave => "leave",
+            Self::Left => "left",
+            Self::ClusterHealth => "cluster_health",
+        }
+    }
 }
 
 /// A command that runs before or after a change of members.

@@ -18,7 +18,7 @@ pub(crate) fn read(name: GroupName, span: Span, tree: &Tree, context: &Context<'
     let spares = hosts::split_spares(&mut map, &mut population, out);
     let scale = work::scale(&mut map, &mut population, out);
     let group = GroupSpec {
-        recipe: map.field("recipe").and_then(|field| values::recipe(&field, out)),
+        recipes: map.field("recipe").map(|field| values::recipes(&field, out)).unwrap_or_default(),
         population_span: map.get("count").or_else(|| map.get("hosts")).map_or(span, |tree| tree.span),
         population,
         spares,
@@ -73,7 +73,7 @@ fn empty(name: GroupName, span: Span) -> GroupSpec {
     GroupSpec {
         name,
         span,
-        recipe: None,
+        recipes: Vec::new(),
         population: Population::Count(Count { min: 1, max: 1 }),
         spares: Vec::new(),
         population_span: span,

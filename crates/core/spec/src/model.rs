@@ -88,7 +88,8 @@ pub struct GroupSpec {
     pub name: GroupName,
     /// Position of the name.
     pub span: Span,
-    pub recipe: Option<Spanned<RecipeRef>>,
+    /// In the order in which they are applied.
+    pub recipes: Vec<Spanned<RecipeRef>>,
     pub population: Population,
     /// The last entries of `hosts`, which are not part of `population`: replacements for the others.
     pub spares: Vec<HostSpec>,

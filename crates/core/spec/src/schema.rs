@@ -304,8 +304,8 @@ fn file(context: &SchemaContext<'_>) -> Entries {
 
 fn group(context: &SchemaContext<'_>) -> Entries {
     let variant = object("", variant(context));
-    let mut recipe = words(context.recipes).example("hello");
-    recipe["description"] = "The recipe that configures the nodes, or a role of a recipe".into();
+    let recipe = one_or_many("The recipes that configure the nodes, or roles of recipes", words(context.recipes))
+        .example("hello");
     let mut all = self::variant(context);
     all.extend(entries([
         ("recipe", recipe),

@@ -113,8 +113,14 @@ pub(crate) fn check_bounds(count: Count, span: Span, out: &mut Findings) -> Opti
     None
 }
 
+/// One recipe, or a list of them.
+pub(crate) fn recipes(field: &Field<'_>, out: &mut Findings) -> Vec<Spanned<RecipeRef>> {
+    let items = field.tree.as_seq().unwrap_or(std::slice::from_ref(field.tree));
+    items.iter().filter_map(|item| recipe(&Field::new(field.name, item), out)).collect()
+}
+
 /// `hello` or `slurm/head`.
-pub(crate) fn recipe(field: &Field<'_>, out: &mut Findings) -> Option<Spanned<RecipeRef>> {
+fn recipe(field: &Field<'_>, out: &mut Findings) -> Option<Spanned<RecipeRef>> {
     const HINT: &str = "write the name of a recipe, as in `hello`, or of a role in one, as in `slurm/head`";
     let scalar = field.scalar("the name of a recipe", HINT, out)?;
     let (name, role) = match scalar.text.split_once('/') {

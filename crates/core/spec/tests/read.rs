@@ -30,7 +30,7 @@ fn everything_has_a_default() {
     let group = group("");
     assert_eq!(group.population, Population::Count(Count { min: 1, max: 1 }));
     assert_eq!((group.on_failure.value, group.timeout), (OnFailure::Keep, None));
-    assert!(group.recipe.is_none() && group.needs.is_empty() && group.size.is_empty() && group.files.is_empty());
+    assert!(group.recipes.is_empty() && group.needs.is_empty() && group.size.is_empty() && group.files.is_empty());
 }
 
 #[test]
@@ -41,7 +41,7 @@ fn a_group_with_every_setting() {
          cloud_init: config/web.yaml, health: { ping: true }, ports: [80, \"443\"], on_failure: { retry: 3 }, timeout: 1h30m, \
          local: { any: [1] } }",
     );
-    let recipe = group.recipe.unwrap().value;
+    let recipe = group.recipes[0].value.clone();
     assert_eq!((recipe.name.as_str(), recipe.role.as_deref()), ("slurm", Some("head")));
     assert_eq!(group.population.bounds(), Count { min: 2, max: 10 });
     assert_eq!(group.needs[0].value.as_str(), "db");

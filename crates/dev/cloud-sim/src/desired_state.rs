@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use muster_api::{Check, CheckKind, Place};
 use muster_engine::DesiredState;
-use muster_engine::compile::{DesiredNode, Hook, Hooks, Members, RenderFault, Rendered};
+use muster_engine::compile::{DesiredNode, Hook, HookKind, Members, RenderFault, Rendered};
 use muster_provider::{Size, Tags};
 use muster_spec::OnFailure;
 use muster_types::{ClusterName, GroupName, NodeName};
@@ -143,17 +143,23 @@ impl DesiredState for TestBlueprint {
                 on_failure: group.on_failure,
                 keep: group.keep,
                 timeout: group.timeout,
+                recipes: std::sync::Arc::default(),
             })
         });
         nodes.collect()
     }
 
-    fn hooks(&self, node: &NodeName, members: &Members) -> Result<Hooks, RenderFault> {
-        let Some(by) = self.find(node).and_then(|group| group.drained_by) else { return Ok(Hooks::default()) };
+    fn hooks(&self, node: &NodeName, kind: HookKind, members: &Members) -> Result<Vec<Hook>, RenderFault> {
+        let Some(by) = self
+            .find(node)
+            .and_then(|group| group.drained_by)
+            .filter(|_| matches!(kind, HookKind::Drain | HookKind::Resume))
+        else {
+            return Ok(Vec::new());
+        };
         let on: Vec<NodeName> =
             members.0.iter().filter(|(_, of)| of.group.as_str() == by).map(|(n, _)| n.clone()).collect();
-        let hook = |what| Hook { on: on.clone(), command: format!("{what} {node}"), timeout: Duration::from_secs(20) };
-        Ok(Hooks { drain: Some(hook("drain")), resume: Some(hook("resume")) })
+        Ok(vec![Hook { on, command: format!("{} {node}", kind.as_str()), timeout: Duration::from_secs(20) }])
     }
 
     fn render(&self, node: &NodeName, members: &Members) -> Result<Rendered, RenderFault> {

@@ -220,7 +220,7 @@ fn variables(recipe: &Recipe) -> Vec<String> {
 /// Whether the nodes need packages, which this machine may not have.
 fn software(recipe: &Recipe, role: Option<&str>) -> Result<bool, Failure> {
     let Function { parts, .. } = recipe.function(role).map_err(|fault| Failure::usage(fault, "look at the recipe"))?;
-    Ok(parts.iter().any(|part| part.packages.is_some()))
+    Ok(parts.iter().any(|part| part.packages.is_some() || !part.steps.is_empty()))
 }
 
 fn group(text: &mut String, name: &str, recipe: &str, count: u32, software: bool) {

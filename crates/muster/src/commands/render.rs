@@ -190,7 +190,15 @@ async fn members(args: &Args, compiled: &Compiled, context: &Context) -> Result<
             known.remove(&node.name).map_or_else(Default::default, |record| (record.addresses, record.facts));
         let facts = facts.or_else(|| given.is_some().then(small_machine));
         let addresses = given.unwrap_or(addresses);
-        members.insert(node.name, Member { group: node.group, addresses, facts });
+        members.insert(
+            node.name,
+            Member {
+                group: node.group,
+                addresses,
+                facts,
+                values: muster_engine::compile::NodeValues::placeholders("<known to the cluster>"),
+            },
+        );
     }
     if let Some((name, _)) = args.addresses.iter().find(|(name, _)| !members.contains_key(name)) {
         return Err(Failure::usage(format!("the file has no node `{name}`"), "check the names in `--address`"));

@@ -46,6 +46,7 @@ const COMMANDS: [(&str, &str); 47] = [
     ("query", "query load"),
     ("reachability", "reachability"),
     ("recipe-ls", "recipe ls"),
+    ("recipe-written", "recipe new mine"),
     ("recipe-show", "recipe show slurm/head"),
     ("render", "render"),
     ("setup-links", "setup-links ."),
@@ -67,7 +68,8 @@ const COMMANDS: [(&str, &str); 47] = [
 ];
 
 /// These need more than a cluster, and are covered by other tests.
-const ELSEWHERE: [&str; 6] = ["chaos", "chaos-line", "image-build-line", "image-import", "image-rm", "import-occopus"];
+const ELSEWHERE: [&str; 7] =
+    ["chaos", "chaos-line", "image-build-line", "image-import", "image-rm", "import-occopus", "recipe-test"];
 
 #[test]
 fn whatever_is_printed_is_as_published() {

@@ -56,10 +56,11 @@ pub enum EventBody {
         error: Option<String>,
         duration_ms: u64,
     },
-    /// A provider has checked a condition for creating machines, and it holds.
+    /// A provider has checked a condition for creating machines, and it holds; or the `cluster_health` of a recipe has passed.
     Checked {
+        /// For the topic `cluster`: the group.
         provider: String,
-        /// `credentials`, `quota`.
+        /// `credentials`, `quota`, `cluster`.
         topic: String,
         found: String,
     },

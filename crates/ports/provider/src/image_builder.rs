@@ -36,11 +36,37 @@ impl std::fmt::Display for ImageId {
 pub struct BakeRequest {
     /// The base image as named in a cluster file; `None` for the provider's default.
     pub image: Option<String>,
+    /// Names of packages; for builders that run them, also the entries of `SetupScript`.
     pub packages: BTreeSet<String>,
     /// The provider's block of the cluster file, already checked.
     pub settings: Option<Tree>,
     /// Build again with the current packages from the package servers. Existing machines keep their image.
     pub refresh: bool,
+}
+
+/// A shell script that runs in an image after its packages are installed. It is an entry of the image's set of packages, so
+/// that it is part of the image's identity wherever they are.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SetupScript<'a> {
+    /// One word, for display.
+    pub name: &'a str,
+    pub text: &'a str,
+}
+
+impl<'a> SetupScript<'a> {
+    /// `None` if the entry is the name of a package.
+    pub fn of(entry: &'a str) -> Option<Self> {
+        entry.split_once('\n').map(|(name, text)| Self { name, text })
+    }
+
+    pub fn entry(self) -> String {
+        format!("{}\n{}", self.name, self.text)
+    }
+
+    /// An entry for display.
+    pub fn shown(entry: &'a str) -> &'a str {
+        Self::of(entry).map_or(entry, |script| script.name)
+    }
 }
 
 /// The progress of a build, for display.
@@ -68,6 +94,11 @@ pub struct BakedImage {
 
 #[async_trait]
 pub trait ImageBuilder: Send + Sync {
+    /// Whether requests may contain setup scripts. Otherwise each node runs them itself.
+    fn runs_setup_scripts(&self) -> bool {
+        false
+    }
+
     /// Whether `bake` would return immediately. Changes nothing.
     async fn is_baked(&self, request: &BakeRequest) -> Result<bool, ProviderError>;
 

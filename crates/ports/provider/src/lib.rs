@@ -22,7 +22,7 @@ pub use diagnosis::{Finding, Verdict};
 pub use error::{ProviderError, Status};
 pub use helper::{Helper, HelperError, find_helper, helper_command};
 pub use hosts::{ExistingHosts, Remains};
-pub use image_builder::{BakeProgress, BakeRequest, BakedImage, ImageBuilder, ImageContext, ImageId};
+pub use image_builder::{BakeProgress, BakeRequest, BakedImage, ImageBuilder, ImageContext, ImageId, SetupScript};
 pub use snapshots::{Snapshot, SnapshotAction, Snapshots};
 pub use types::{
     Capabilities, HostFolder, Machine, MachineBatch, MachineRequest, MachineState, PUBLIC_ADDRESS_TAG, PrivateNetwork,

@@ -176,6 +176,10 @@ pub struct NodeRecord {
     /// The file declares that its machine holds data: it must not be removed unless the node is named explicitly.
     #[serde(default)]
     pub keep: bool,
+    /// What belongs to its current machine and is known only to the owner: values that it has published, and commands that
+    /// need not run again.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub values: BTreeMap<String, Redacted<String>>,
 }
 
 /// Why a node accepts no new work.

@@ -7,7 +7,7 @@ use muster_provider::Publication;
 use muster_store::Reading;
 use muster_types::{ClusterName, GroupName, NodeName};
 
-use crate::compile::{Compiled, DesiredNode, Hooks, Members, RenderFault, Rendered};
+use crate::compile::{Compiled, DesiredNode, Hook, HookKind, Members, RenderFault, Rendered};
 
 /// The nodes that should exist, with the configuration of each. Implemented by compiled files, and by simpler types in tests.
 pub trait DesiredState: Send + Sync {
@@ -45,9 +45,9 @@ pub trait DesiredState: Send + Sync {
         None
     }
 
-    /// Drain and resume hooks of a node, which may also be one that is to be removed, if its group is in the file.
-    fn hooks(&self, _node: &NodeName, _members: &Members) -> Result<Hooks, RenderFault> {
-        Ok(Hooks::default())
+    /// Hooks of a node, which may also be one that is to be removed, if its group is in the file.
+    fn hooks(&self, _node: &NodeName, _kind: HookKind, _members: &Members) -> Result<Vec<Hook>, RenderFault> {
+        Ok(Vec::new())
     }
 }
 
@@ -88,7 +88,7 @@ impl DesiredState for Compiled {
         Compiled::render_as_before(self, node, members)
     }
 
-    fn hooks(&self, node: &NodeName, members: &Members) -> Result<Hooks, RenderFault> {
-        Compiled::hooks(self, node, members)
+    fn hooks(&self, node: &NodeName, kind: HookKind, members: &Members) -> Result<Vec<Hook>, RenderFault> {
+        Compiled::hooks(self, node, kind, members)
     }
 }

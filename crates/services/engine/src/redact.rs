@@ -1,10 +1,14 @@
 //! Removes secrets from events, records and results.
 
+use std::sync::Arc;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use muster_api::EventBody;
 use muster_types::Redacted;
+use parking_lot::RwLock;
 
+use crate::compile::Members;
 use crate::run::outcome::NodeOutcome;
 
 /// Replaces a secret.
@@ -16,7 +20,7 @@ const BYTES_MIN: usize = 8;
 #[derive(Debug, Clone, Default)]
 pub struct Redactor {
     /// Longest first, since one may be part of another.
-    values: Vec<Redacted<String>>,
+    values: Arc<RwLock<Vec<Redacted<String>>>>,
 }
 
 /// Minimum length at which single lines of a multi-line secret are replaced, too, since logs contain single lines.
@@ -33,17 +37,29 @@ fn forms(value: &Redacted<String>) -> Vec<Redacted<String>> {
 }
 
 impl Redactor {
-    pub fn new(mut values: Vec<Redacted<String>>) -> Self {
-        let forms: Vec<_> = values.iter().flat_map(forms).collect();
-        values.extend(forms);
-        values.retain(|value| value.expose().len() >= BYTES_MIN);
+    pub fn new(values: Vec<Redacted<String>>) -> Self {
+        let redactor = Self::default();
+        redactor.add(values);
+        redactor
+    }
+
+    pub(crate) fn add(&self, mut added: Vec<Redacted<String>>) {
+        let forms: Vec<_> = added.iter().flat_map(forms).collect();
+        added.extend(forms);
+        added.retain(|value| value.expose().len() >= BYTES_MIN);
+        let mut values = self.values.write();
+        values.append(&mut added);
         values.sort_by_key(|value| std::cmp::Reverse(value.expose().len()));
-        Self { values }
+    }
+
+    /// Adds the values that these nodes have published.
+    pub(crate) fn learn(&self, members: &Members) {
+        self.add(members.0.values().flat_map(|member| member.values.published()).cloned().collect());
     }
 
     /// Replaces the secrets in a text.
     pub fn clean(&self, text: &mut String) {
-        for value in self.values.iter().map(Redacted::expose) {
+        for value in self.values.read().iter().map(Redacted::expose) {
             if text.contains(value) {
                 *text = text.replace(value, MARK);
             }
@@ -57,7 +73,7 @@ impl Redactor {
     }
 
     pub(crate) fn clean_event(&self, body: &mut EventBody) {
-        if self.values.is_empty() {
+        if self.values.read().is_empty() {
             return;
         }
         match body {

@@ -101,6 +101,7 @@ fn node(index: u32) -> NodeRecord {
         facts: None,
         drained: None,
         keep: false,
+        values: std::collections::BTreeMap::new(),
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod parts;
 mod schema;
+mod steps;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,9 +60,10 @@ fn recipe(name: &str, tree: &Tree, texts: &mut Texts<'_>, out: &mut Findings) ->
             roles.insert(key.text.clone(), read);
         }
     }
+    let test = map.get("test").filter(|tree| !tree.is_null()).cloned();
     map.finish(out);
     let description = common.description.clone();
-    let recipe = Recipe { name: name.to_owned(), description, common, roles };
+    let recipe = Recipe { name: name.to_owned(), description, common, roles, test };
     refer(&recipe, out);
     shared_secrets(&recipe, out);
     Some(recipe)
@@ -97,7 +99,7 @@ fn refer(recipe: &Recipe, out: &mut Findings) {
             let hint = suggest::hint(&when.value, &vars, "variable");
             out.push(Diagnostic::error(codes::RECIPE_BAD, message, hint).at(when.span, "no such variable"));
         }
-        let on = [&part.drain, &part.resume].into_iter().flatten().filter_map(|hook| hook.on.as_ref());
+        let on = part.hooks.values().filter_map(|hook| hook.on.as_ref());
         for role in on.chain(&part.needs).filter(|role| !roles.contains(&role.value.as_str())) {
             let message = format!("the recipe has no role `{}`", role.value);
             let hint = suggest::hint(&role.value, &roles, "role");
@@ -116,7 +118,6 @@ fn role(map: &mut MapReader<'_>, texts: &mut Texts<'_>, out: &mut Findings) -> R
     if let Some(field) = cloud_init.filter(|field| field.tree.as_map().is_none()) {
         field.wrong("a mapping", "write cloud-config as a mapping", out);
     }
-    let (drain, resume) = parts::hooks(map, out);
     Role {
         description: map.optional("description", out).unwrap_or_default(),
         vars: schema::vars(map, out),
@@ -129,8 +130,9 @@ fn role(map: &mut MapReader<'_>, texts: &mut Texts<'_>, out: &mut Findings) -> R
         files: files(map, texts, out),
         shared_folders: parts::shared_folders(map, out),
         reload: parts::reload(map, out),
-        drain,
-        resume,
+        steps: steps::read(map, texts, out),
+        hooks: parts::hooks(map, out),
+        one_at_a_time: map.optional("one_at_a_time", out),
         keep: map.optional("keep", out),
         needs: parts::needs(map, out),
     }

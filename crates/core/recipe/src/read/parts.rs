@@ -7,17 +7,23 @@ use std::time::Duration;
 use muster_doc::read::{Field, Findings, MapReader, int};
 use muster_doc::{Diagnostic, Key, Node, Spanned, Tree, codes};
 
-use crate::model::{HookSpec, SecretForm, SecretSpec, SharedFolder};
+use crate::model::{HookKind, HookSpec, SecretForm, SecretSpec, SharedFolder};
 
 /// Default number of random bytes in a secret.
 const SECRET_BYTES: usize = 32;
 const SECRET_BYTES_MIN: i128 = 16;
 const SECRET_BYTES_MAX: i128 = 1024;
 
-const HOOK_TIMEOUT: Duration = Duration::from_mins(10);
+pub(super) const HOOK_TIMEOUT: Duration = Duration::from_mins(10);
+const CLUSTER_HEALTH_TIMEOUT: Duration = Duration::from_mins(2);
 
-const FORMS: [(&str, SecretForm); 3] =
-    [("base64", SecretForm::Base64), ("hex", SecretForm::Hex), ("text", SecretForm::Text)];
+const FORMS: [(&str, SecretForm); 5] = [
+    ("base64", SecretForm::Base64),
+    ("hex", SecretForm::Hex),
+    ("text", SecretForm::Text),
+    ("ssh-key", SecretForm::SshKey),
+    ("ca", SecretForm::Authority),
+];
 
 pub(super) fn secrets(map: &mut MapReader<'_>, out: &mut Findings) -> BTreeMap<String, SecretSpec> {
     let Some(tree) = map.get("secrets").filter(|tree| !tree.is_null()) else { return BTreeMap::new() };
@@ -91,22 +97,34 @@ pub(super) fn reload(map: &mut MapReader<'_>, out: &mut Findings) -> Option<Tree
     Some(field.tree.clone())
 }
 
-/// Reads the hooks `drain` and `resume`.
-pub(super) fn hooks(map: &mut MapReader<'_>, out: &mut Findings) -> (Option<HookSpec>, Option<HookSpec>) {
-    let Some(tree) = map.get("hooks").filter(|tree| !tree.is_null()) else { return (None, None) };
-    let Some(mut map) = MapReader::new(tree, "`hooks`", out) else { return (None, None) };
-    let drain = map.field("drain").and_then(|field| hook(&field, "the hook `drain`", out));
-    let resume = map.field("resume").and_then(|field| hook(&field, "the hook `resume`", out));
+/// Reads `hooks` and `cluster_health`.
+pub(super) fn hooks(map: &mut MapReader<'_>, out: &mut Findings) -> BTreeMap<HookKind, HookSpec> {
+    let mut hooks = BTreeMap::new();
+    let check = map.field(HookKind::ClusterHealth.as_str()).filter(|field| !field.tree.is_null());
+    let check = check.and_then(|field| hook(&field, "`cluster_health`", CLUSTER_HEALTH_TIMEOUT, out));
+    hooks.extend(check.map(|check| (HookKind::ClusterHealth, check)));
+    let Some(tree) = map.get("hooks").filter(|tree| !tree.is_null()) else { return hooks };
+    let Some(mut map) = MapReader::new(tree, "`hooks`", out) else { return hooks };
+    for kind in HookKind::OF_NODES {
+        let Some(field) = map.field(kind.as_str()) else { continue };
+        let Some(hook) = hook(&field, &format!("the hook `{}`", kind.as_str()), HOOK_TIMEOUT, out) else { continue };
+        if kind == HookKind::Left && hook.on.is_none() {
+            let message = "the hook `left` cannot run on the node itself, whose machine is gone";
+            let found = Diagnostic::error(codes::RECIPE_BAD, message, "name the role that runs it, as in `on: head`");
+            out.push(found.at(field.tree.span, "no `on`"));
+        }
+        hooks.insert(kind, hook);
+    }
     map.finish(out);
-    (drain, resume)
+    hooks
 }
 
-fn hook(field: &Field<'_>, what: &str, out: &mut Findings) -> Option<HookSpec> {
+fn hook(field: &Field<'_>, what: &str, timeout: Duration, out: &mut Findings) -> Option<HookSpec> {
     const HINT: &str = "write a shell command, as in `command: drain-node {{ node.name }}`";
     let mut map = MapReader::new(field.tree, what, out)?;
     let on = map.optional("on", out);
     let command = map.required::<Tree>("command", HINT, out);
-    let timeout = map.optional::<Duration>("timeout", out).unwrap_or(HOOK_TIMEOUT);
+    let timeout = map.optional::<Duration>("timeout", out).unwrap_or(timeout);
     map.finish(out);
     let command = command?;
     if command.as_str().is_none_or(|text| text.trim().is_empty()) {

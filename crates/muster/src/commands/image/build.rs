@@ -129,10 +129,11 @@ fn wanted(args: &Args, context: &Context) -> Result<Vec<Wanted>, Failure> {
     }
     let mut distinct: BTreeMap<String, BTreeSet<_>> = BTreeMap::new();
     for node in nodes {
-        distinct.entry(node.provider).or_default().insert((node.image, node.packages));
+        permitted(&node.provider, context)?;
+        let content = node.image_content(&*image_builder(&node.provider, context)?);
+        distinct.entry(node.provider).or_default().insert((node.image, content));
     }
     let of_provider = |(provider, images): (String, BTreeSet<_>)| -> Result<Wanted, Failure> {
-        permitted(&provider, context)?;
         let settings = with_mirror(&*context.factory(&provider)?, compiled.spec.blocks.get(&provider), mirror)?;
         let request =
             |(image, packages)| BakeRequest { image, packages, settings: settings.clone(), refresh: args.refresh };
@@ -173,5 +174,8 @@ fn title(image: &str, packages: &BTreeSet<String>) -> String {
     if packages.is_empty() {
         return image.to_owned();
     }
-    format!("{image} with {}", packages.iter().map(String::as_str).collect::<Vec<_>>().join(", "))
+    format!(
+        "{image} with {}",
+        packages.iter().map(|entry| muster_provider::SetupScript::shown(entry)).collect::<Vec<_>>().join(", ")
+    )
 }

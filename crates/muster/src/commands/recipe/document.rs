@@ -37,6 +37,16 @@ pub(crate) struct Document<'a> {
     shared_folders: Vec<RecipePath<'a>>,
     reload: Vec<RecipeReload>,
     hooks: Vec<RecipeHook<'a>>,
+    /// In the order in which they run.
+    steps: Vec<RecipeStep<'a>>,
+}
+
+/// An entry of a recipe that becomes a script on the nodes.
+#[derive(Debug, Serialize, JsonSchema)]
+struct RecipeStep<'a> {
+    /// `repositories`, `archives`, `pip`, `disks`, `units`, `once` or `publish`.
+    kind: &'a str,
+    name: &'a str,
 }
 
 /// A variable of a recipe.
@@ -79,7 +89,7 @@ struct RecipeSecret<'a> {
     name: &'a str,
     /// Number of random bytes.
     bytes: usize,
-    /// The encoding: `base64`, `hex` or `text`.
+    /// The encoding: `base64`, `hex`, `text`, `ssh-key` or `ca`.
     #[serde(rename = "as")]
     form: &'a str,
     help: &'a str,
@@ -103,7 +113,7 @@ struct RecipeReload {
 /// A command that runs before or after a membership change.
 #[derive(Debug, Serialize, JsonSchema)]
 struct RecipeHook<'a> {
-    /// `drain` or `resume`.
+    /// `join`, `drain`, `resume`, `stop`, `leave`, `left` or `cluster_health`.
     name: &'a str,
     /// The group on whose nodes it runs; null for the node itself.
     on: Option<&'a str>,
@@ -149,6 +159,11 @@ impl<'a> Document<'a> {
             reload: reloads(function)
                 .into_iter()
                 .map(|(name, files, command)| RecipeReload { name, files, command })
+                .collect(),
+            steps: function
+                .steps()
+                .into_iter()
+                .map(|step| RecipeStep { kind: step.kind.key(), name: &step.name.value })
                 .collect(),
             hooks: hooks(function)
                 .into_iter()

@@ -1,9 +1,12 @@
-//! `muster recipe`: lists recipes, and shows their content.
+//! `muster recipe`: lists, shows, creates, fetches and tests recipes.
 
+mod add;
 pub(crate) mod document;
+mod new;
 pub(crate) mod show;
+mod test;
+mod test_plan;
 
-use std::future::ready;
 use std::path::{Path, PathBuf};
 
 use muster_cluster::context::Context;
@@ -12,18 +15,22 @@ use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
 use muster_console::output::table::table;
 use muster_console::output::{VERSION, Version};
-use muster_engine::compile::{Listed, recipes};
+use muster_engine::compile::{Listed, Rejected, find_recipe, recipes};
 use muster_recipe::Recipe;
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
 
-/// List and show recipes, which define the function of machines
+/// The folder for recipes next to a cluster file.
+const RECIPES: &str = "recipes";
+
+/// List, write, fetch and test recipes, which define the function of machines
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  muster recipe ls                list all recipes\n  muster recipe show hello        \
-                        show what it does, and its variables\n  muster recipe show slurm/head   one of its roles"
+                        show what it does, and its variables\n  muster recipe show slurm/head   one of its roles\n  \
+                        muster recipe new mine          write a first recipe\n  muster recipe test mine         test it with failures"
 )]
 pub(crate) struct Args {
     #[command(subcommand)]
@@ -49,6 +56,17 @@ enum Command {
         /// The cluster file; default: the one in this folder
         file: Option<PathBuf>,
     },
+    New(new::Args),
+    Add(add::Args),
+    Test(test::Args),
+}
+
+/// A recipe that was written into the folder `recipes`.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct Written<'a> {
+    version: Version,
+    name: &'a str,
+    folder: &'a Path,
 }
 
 /// The available recipes.
@@ -79,20 +97,56 @@ documents! {
     const DOCUMENTS:
     "recipe-ls" => Document<'_>,
     "recipe-show" => document::Document<'_>,
+    "recipe-written" => Written<'_>,
+    "recipe-test" => test::Document<'_>,
 }
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: Some(Section::Files(5)),
     documents: &[DOCUMENTS],
-    execution: |_| Execution::new(Route::Here),
-    run: Run::Command(|args, context| Box::pin(ready(run(&args, context)))),
+    execution: |args| {
+        Execution::new(if matches!(args.command, Command::Test(_)) { Route::HereOnly } else { Route::Here })
+    },
+    run: Run::Command(|args, context| Box::pin(run(args, context))),
 };
 
-fn run(args: &Args, context: &Context) -> Result<ExitStatus, Failure> {
+async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     match &args.command {
         Command::Ls { file } => list(&folder(file.as_deref()), context),
         Command::Show { name, file } => show::run(name, &folder(file.as_deref()), context),
+        Command::New(args) => new::run(args, context),
+        Command::Add(args) => add::run(args, context).await,
+        Command::Test(args) => Box::pin(test::run(args, context)).await,
     }
+}
+
+/// Finds a recipe that has no mistakes; also returns where it is from.
+fn usable(folder: &Path, name: &str) -> Result<(Recipe, String), Failure> {
+    let listed = find_recipe(folder, name)
+        .map_err(|hint| Failure::usage(format!("unknown recipe `{name}`"), format!("{hint}; `muster recipe ls`")))?;
+    let from = place(&listed);
+    let rejected =
+        |rejected: Rejected| Failure::Rejected { sources: rejected.sources, diagnostics: rejected.diagnostics };
+    Ok((listed.recipe.map_err(rejected)?, from))
+}
+
+/// The folder for a new recipe, below the current one.
+fn target(name: &str) -> Result<PathBuf, Failure> {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
+    if !name.starts_with(|c: char| c.is_ascii_alphabetic()) || !name.chars().all(is_allowed) || name.len() > 30 {
+        let hint = "use at most 30 letters, digits, dashes and underscores, and begin with a letter";
+        return Err(Failure::usage(format!("`{name}` cannot be the name of a recipe"), hint));
+    }
+    Ok(Path::new(RECIPES).join(name))
+}
+
+fn report_written(name: &str, folder: &Path, context: &Context) -> Result<ExitStatus, Failure> {
+    if context.printer.is_text() {
+        context.printer.line(&format!("Wrote {}. Next: muster recipe test {name}", folder.display()));
+    } else {
+        context.printer.json(&Written { version: VERSION, name, folder })?;
+    }
+    Ok(ExitStatus::DONE)
 }
 
 /// The folder that contains the cluster file; also accepts the folder itself.

@@ -11,21 +11,15 @@ use muster_console::output::printer::Tone;
 use muster_console::output::table::{duration, table};
 use muster_doc::template::to_plain_value;
 use muster_doc::{Node, Tree, scalar, suggest};
-use muster_engine::compile::find_recipe;
-use muster_recipe::{Function, HookSpec, Recipe, Schema, Var};
+use muster_recipe::{Function, HookSpec, Recipe, Schema, SecretForm, Var};
 use serde_json::{Value, json};
 
 use super::document::Document;
-use super::place;
+use super::usable;
 
 pub(super) fn run(name: &str, folder: &Path, context: &Context) -> Result<ExitStatus, Failure> {
     let (name, role) = name.split_once('/').map_or((name, None), |(name, role)| (name, Some(role)));
-    let listed = find_recipe(folder, name)
-        .map_err(|hint| Failure::usage(format!("unknown recipe `{name}`"), format!("{hint}; `muster recipe ls`")))?;
-    let from = place(&listed);
-    let recipe = listed
-        .recipe
-        .map_err(|rejected| Failure::Rejected { sources: rejected.sources, diagnostics: rejected.diagnostics })?;
+    let (recipe, from) = usable(folder, name)?;
     let function = function(&recipe, role)?;
     if context.printer.is_text() {
         context.printer.line(page(&function, role, &from, &context.printer).trim_end());
@@ -92,7 +86,10 @@ fn sections(function: &Function<'_>) -> Vec<Section> {
     let folders = folders
         .map(|folder| vec![folder.path.display().to_string(), when(folder.when.as_ref().map(|when| &when.value))]);
     let secrets = function.secrets().into_iter().map(|(name, secret)| {
-        let shape = format!("{} bytes as {}", secret.bytes, secret.form.as_str());
+        let shape = match secret.form {
+            SecretForm::SshKey | SecretForm::Authority => secret.form.as_str().to_owned(),
+            form => format!("{} bytes as {}", secret.bytes, form.as_str()),
+        };
         vec![name.to_owned(), shape, secret.help.clone()]
     });
     let reloads = reloads(function).into_iter().map(|(name, files, command)| vec![name, command, files.join(", ")]);
@@ -104,6 +101,10 @@ fn sections(function: &Function<'_>) -> Vec<Section> {
     vec![
         ("Roles that must be ready first", function.needs().iter().map(|need| one(need.value.clone())).collect()),
         ("Packages", packages(function).into_iter().map(one).collect()),
+        (
+            "Steps",
+            function.steps().iter().map(|step| vec![step.kind.key().to_owned(), step.name.value.clone()]).collect(),
+        ),
         ("Ports", function.ports().iter().map(|port| one(port.to_string())).collect()),
         ("Secrets, generated once for each cluster", secrets.collect()),
         ("Files", files.collect()),
@@ -114,8 +115,7 @@ fn sections(function: &Function<'_>) -> Vec<Section> {
 }
 
 pub(super) fn hooks<'r>(function: &Function<'r>) -> Vec<(&'static str, &'r HookSpec)> {
-    let hooks = [("drain", function.drain()), ("resume", function.resume())];
-    hooks.into_iter().filter_map(|(name, hook)| Some((name, hook?))).collect()
+    function.hooks().into_iter().map(|(kind, hook)| (kind.as_str(), hook)).collect()
 }
 
 /// As in the recipe; may be templates.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use muster_doc::template::Templates;
-use muster_doc::{Diagnostic, SourceMap, Span, Spanned, Tree, codes, suggest};
+use muster_doc::{Diagnostic, SourceMap, Span, Tree, codes, suggest};
 use muster_pki::Secrets;
 use muster_provider::Factory;
 use muster_spec::{ClusterSpec, Context, GroupSpec, KnownSection, is_memory};
@@ -13,6 +13,7 @@ use muster_types::{ClusterName, GroupName};
 use super::context::LastView;
 use super::group::{Group, GroupBuilder};
 use super::load::{Loader, files_of, with_inventories};
+use super::recipe_list::role_needs;
 use super::{Compiled, Options, Rejected, Source, functions, layers, secrets};
 use crate::compile::placement::{Placement, choose};
 use crate::compile::render::early::EarlyRender;
@@ -125,44 +126,13 @@ fn unused_vars(spec: &ClusterSpec, groups: &BTreeMap<GroupName, Group>) -> Vec<D
     let known: BTreeSet<&str> = known.into_iter().flatten().flatten().map(String::as_str).collect();
     let entries = spec.vars.as_map().unwrap_or_default().iter();
     let unused = entries.filter(|(key, _)| !known.is_empty() && !known.contains(key.text.as_str()));
-    let names: Vec<&str> = known.iter().copied().collect();
+    let names: Vec<&str> = known.iter().copied().filter(|name| !name.contains('/')).collect();
     let found = unused.map(|(key, _)| {
         let message = format!("no recipe of the file declares the variable `{}`", key.text);
         let hint = suggest::hint(&key.text, &names, "variable");
         Diagnostic::warning(codes::RECIPE_VAR_UNKNOWN, message, hint).at(key.span, "unused")
     });
     found.collect()
-}
-
-/// Adds the groups of the roles that recipes need to the groups' own needs, and checks for circular dependencies again.
-fn role_needs(spec: &mut ClusterSpec, groups: &BTreeMap<GroupName, Group>) -> Vec<Diagnostic> {
-    let mut found = Vec::new();
-    let known = spec.groups.clone();
-    for group in &mut spec.groups {
-        let Some(reference) = &group.recipe else { continue };
-        let recipe = &reference.value.name;
-        for role in groups.get(&group.name).map_or(&[][..], |group| &group.needs) {
-            let of_role = |other: &&GroupSpec| {
-                let of = other.recipe.as_ref().map(|reference| &reference.value);
-                of.is_some_and(|of| of.name == *recipe && of.role.as_ref() == Some(role))
-            };
-            let mut needed = known.iter().filter(of_role).map(|other| other.name.clone()).peekable();
-            if needed.peek().is_none() {
-                let message =
-                    format!("`{}` needs a group with the role `{recipe}/{role}`, but there is none", group.name);
-                let hint = format!("add one, as in `{role}: {{ recipe: {recipe}/{role} }}`");
-                let missing = Diagnostic::error(codes::RECIPE_ROLE_MISSING, message, hint);
-                found.push(missing.at(reference.span, "its recipe needs it"));
-            }
-            for value in needed {
-                if !group.needs.iter().any(|need| need.value == value) {
-                    group.needs.push(Spanned { value, span: reference.span });
-                }
-            }
-        }
-    }
-    found.extend(muster_spec::check_needs(&spec.groups));
-    found
 }
 
 pub(super) fn rejected(sources: SourceMap, diagnostics: Vec<Diagnostic>) -> Rejected {

@@ -11,13 +11,14 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use muster_api::NodeFacts;
+use muster_doc::Spanned;
 use muster_doc::template::{Enumerator, Object, Value};
 use muster_spec::RecipeRef;
 use muster_types::{GroupName, NodeName};
 use parking_lot::Mutex;
 
 use super::ids::node_id;
-use super::{Member, Members, functions};
+use super::{Member, Members, NodeValues, functions};
 
 /// Placeholder for an unknown address. The result of a rendering with it is discarded.
 pub(super) const PLACEHOLDER: &str = "0.0.0.0";
@@ -57,6 +58,7 @@ pub struct NodeValue {
     pub group: GroupName,
     addresses: Vec<IpAddr>,
     facts: Option<NodeFacts>,
+    pub(super) values: NodeValues,
     /// Id of the cluster, from which the node's id is derived.
     cluster_id: Arc<str>,
 }
@@ -65,8 +67,8 @@ const NODE_KEYS: &[&str] = &["name", "group", "index", "id", "address", "address
 
 impl NodeValue {
     pub(super) fn new(name: NodeName, member: &Member, cluster_id: Arc<str>) -> Self {
-        let Member { group, addresses, facts } = member.clone();
-        Self { name, group, addresses, facts, cluster_id }
+        let Member { group, addresses, facts, values } = member.clone();
+        Self { name, group, addresses, facts, values, cluster_id }
     }
 
     /// Whether its address and facts are known.
@@ -120,6 +122,13 @@ impl Object for NodeValue {
             "id" => Some(Value::from(node_id(&self.cluster_id, &self.name))),
             "address" => Some(self.address()),
             "addresses" => Some(self.all()),
+            // Not among the keys, so that templates that print whole nodes do not depend on it.
+            "machine" => {
+                if self.facts.is_none() {
+                    note_missing(&self.name);
+                }
+                Some(Value::from(self.values.get(NodeValues::MACHINE).unwrap_or_default()))
+            }
             "facts" => Some(Value::from_object(FactsValue(Arc::clone(self)))),
             _ => None,
         }
@@ -170,7 +179,7 @@ pub(super) struct GroupValue {
     name: GroupName,
     pub(super) nodes: Vec<Arc<NodeValue>>,
     ports: Arc<[u16]>,
-    recipe: Option<RecipeRef>,
+    recipes: Vec<Spanned<RecipeRef>>,
 }
 
 const GROUP_KEYS: &[&str] = &["name", "count", "nodes", "ports"];
@@ -244,7 +253,7 @@ pub(super) fn joined(groups: &[Arc<GroupValue>]) -> Vec<Arc<NodeValue>> {
 pub(super) struct GroupFrame<'a> {
     pub(super) name: &'a GroupName,
     pub(super) ports: &'a Arc<[u16]>,
-    pub(super) recipe: Option<&'a RecipeRef>,
+    pub(super) recipes: &'a [Spanned<RecipeRef>],
 }
 
 impl ClusterView {
@@ -263,7 +272,7 @@ impl ClusterView {
             nodes_by_name: HashMap::with_capacity(members.0.len()),
             cluster_id,
         };
-        for GroupFrame { name, ports, recipe } in groups {
+        for GroupFrame { name, ports, recipes } in groups {
             let mut nodes = of_group.remove(name).unwrap_or_default();
             nodes.sort_by_cached_key(|node| node.name.index());
             for node in &nodes {
@@ -271,8 +280,8 @@ impl ClusterView {
                 view.nodes.push(Arc::clone(node));
             }
             view.groups_by_name.insert(name.to_string(), view.groups.len());
-            let (name, ports, recipe) = (name.clone(), Arc::clone(ports), recipe.cloned());
-            view.groups.push(Arc::new(GroupValue { name, nodes, ports, recipe }));
+            let (name, ports, recipes) = (name.clone(), Arc::clone(ports), recipes.to_vec());
+            view.groups.push(Arc::new(GroupValue { name, nodes, ports, recipes }));
         }
         view
     }
@@ -289,8 +298,8 @@ impl ClusterView {
 
     /// The groups with a role of a recipe.
     pub(super) fn of_role(&self, recipe: &str, role: &str) -> Vec<Arc<GroupValue>> {
-        let fits = |of: &RecipeRef| of.name == recipe && of.role.as_deref() == Some(role);
-        self.groups.iter().filter(|group| group.recipe.as_ref().is_some_and(fits)).cloned().collect()
+        let fits = |of: &Spanned<RecipeRef>| of.value.name == recipe && of.value.role.as_deref() == Some(role);
+        self.groups.iter().filter(|group| group.recipes.iter().any(fits)).cloned().collect()
     }
 
     pub(super) fn group(&self, name: &str) -> Option<&Arc<GroupValue>> {
@@ -317,6 +326,7 @@ pub(super) struct Scope {
     pub(super) vars: Value,
     /// Secrets of the file and of the group's recipe.
     pub(super) secrets: Value,
+    pub(super) has_secrets: bool,
     pub(super) origin: Option<Origin>,
     /// `None` when machines are described, which are the same for all nodes of a group.
     pub(super) node: Option<Arc<NodeValue>>,
@@ -324,13 +334,15 @@ pub(super) struct Scope {
     pub(super) view: Arc<ClusterView>,
 }
 
-/// The recipe of a group.
+/// A recipe of a group.
 #[derive(Debug, Clone)]
 pub(super) struct Origin {
     pub(super) recipe: String,
     /// All roles of the recipe.
     pub(super) roles: Vec<String>,
     pub(super) secrets: Vec<String>,
+    /// The roles that the group needs, each with the names of the values that it publishes.
+    pub(super) readable: BTreeMap<String, Vec<String>>,
 }
 
 const SCOPE_KEYS: &[&str] =
@@ -338,7 +350,7 @@ const SCOPE_KEYS: &[&str] =
 
 impl Scope {
     pub(super) fn without_secrets(self) -> Self {
-        Self { secrets: Value::from_pairs(std::iter::empty::<(String, Value)>()), ..self }
+        Self { secrets: Value::from_pairs(std::iter::empty::<(String, Value)>()), has_secrets: false, ..self }
     }
 }
 

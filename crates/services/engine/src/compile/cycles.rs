@@ -10,7 +10,7 @@ use muster_spec::GroupSpec;
 use muster_types::{GroupName, NodeName};
 
 use super::context::noting;
-use super::{Compiled, Member, Members};
+use super::{Compiled, Member, Members, NodeValues};
 
 /// How many nodes of a group are rendered; all nodes of a group use the same templates.
 const TRIED_MAX: u32 = 2;
@@ -53,7 +53,12 @@ impl Compiled {
         let mut members = Members::default();
         for spec in &self.spec.groups {
             for index in 1..=spec.population.bounds().min.max(1) {
-                let member = Member { group: spec.name.clone(), addresses: Vec::new(), facts: None };
+                let member = Member {
+                    group: spec.name.clone(),
+                    addresses: Vec::new(),
+                    facts: None,
+                    values: NodeValues::default(),
+                };
                 members.0.extend(NodeName::of(&spec.name, index).ok().map(|name| (name, member)));
             }
         }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use muster_api::Place;
 use muster_doc::{Key, Node, Tree, emit};
@@ -82,6 +83,7 @@ impl Compiled {
             on_failure: spec.on_failure.value,
             keep: group.keep,
             timeout: spec.timeout,
+            recipes: Arc::clone(&group.for_owner),
         })
     }
 
@@ -117,10 +119,10 @@ impl Compiled {
     }
 }
 
-/// Tags of a node in the gossip: its group, recipe and role, and the tags from the file.
+/// Tags of a node in the gossip: its group, its first recipe and role, and the tags from the file.
 fn member_tags(spec: &GroupSpec, choice: &Placement) -> BTreeMap<String, String> {
     let mut tags = choice.tags.clone();
-    if let Some(recipe) = &spec.recipe {
+    if let Some(recipe) = spec.recipes.first() {
         tags.entry("recipe".to_owned()).or_insert_with(|| recipe.value.name.clone());
         if let Some(role) = &recipe.value.role {
             tags.entry("role".to_owned()).or_insert_with(|| role.clone());

@@ -1,16 +1,18 @@
-//! Determines the settings that a group gets from its recipe.
+//! Determines the settings that a group gets from its recipes.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use muster_doc::{Diagnostic, Span, Spanned, Tree, codes};
-use muster_recipe::{ClusterNames, Function, HookSpec, Recipe, Role, RoleFault};
+use muster_recipe::{ClusterNames, Function, HookKind, HookSpec, Recipe, Role, RoleFault, Script, StepKind};
 use muster_spec::{GroupSpec, RecipeRef};
 
 use super::context::Origin;
 use super::group::write_file;
 use super::handlers::handlers;
 use super::load::Verbatim;
+use super::recipe_list::{RoleNeed, Selected, conflicts, declared, undeclared, vars_of};
+use super::{NodeValues, OwnerTask, RecipeSettings};
 
 /// A part of the cloud-config, which a variable may switch off.
 pub(super) struct Piece {
@@ -20,81 +22,148 @@ pub(super) struct Piece {
     pub(super) tree: Tree,
     /// Whether it may contain templates of other programs.
     pub(super) is_foreign: bool,
+    /// The position in the group's list of the recipe whose variables and secrets it uses.
+    pub(super) recipe: usize,
 }
 
 impl From<Tree> for Piece {
     fn from(tree: Tree) -> Self {
-        Self { when: None, path: None, tree, is_foreign: false }
+        Self { when: None, path: None, tree, is_foreign: false, recipe: 0 }
     }
 }
 
+/// What differs between the recipes of a group.
 #[derive(Default)]
-pub(super) struct FromRecipe {
+pub(super) struct OfRecipe {
     pub(super) origin: Option<Origin>,
-    /// The variables, converted to the types that the recipe declares; one entry for each kind of node.
+    /// The variables with their defaults; one entry for each kind of node.
+    pub(super) vars: Vec<Tree>,
+    /// The same, converted to the types that the recipe declares.
     pub(super) typed_vars: Vec<Tree>,
-    pub(super) pieces: Vec<Piece>,
     pub(super) health: Option<Tree>,
+    /// The scripts of its systemd units.
+    pub(super) units: Vec<String>,
+}
+
+/// The numbers are positions in `each`.
+#[derive(Default)]
+pub(super) struct FromRecipes {
+    /// At least one: the group's own templates see what the first recipe sees.
+    pub(super) each: Vec<OfRecipe>,
+    pub(super) pieces: Vec<Piece>,
     pub(super) ports: Vec<u16>,
-    pub(super) shared_folders: Vec<(PathBuf, Option<String>)>,
-    pub(super) drain: Option<HookSpec>,
-    pub(super) resume: Option<HookSpec>,
+    pub(super) shared_folders: Vec<(usize, PathBuf, Option<String>)>,
+    pub(super) hooks: Vec<(usize, HookKind, HookSpec)>,
+    pub(super) for_owner: RecipeSettings,
     /// Whether its machines hold data.
     pub(super) keep: bool,
-    /// Roles whose groups must be ready first.
-    pub(super) needs: Vec<String>,
-    /// The variables that the recipe declares, if nothing else uses variables.
+    pub(super) needs: Vec<RoleNeed>,
+    /// The variables that the recipes declare, if nothing else uses variables.
     pub(super) known_vars: Option<BTreeSet<String>>,
 }
 
 /// The inputs from the cluster file.
 pub(super) struct RecipeInputs<'a> {
-    pub(super) reference: &'a RecipeRef,
-    pub(super) span: Span,
     pub(super) group: &'a GroupSpec,
+    /// The variables in the file, one entry for each kind of node.
+    pub(super) vars: &'a [Tree],
     /// The names of the file's groups.
     pub(super) groups: &'a [&'a str],
-    /// Whether only the recipe uses the group's variables.
+    /// Whether only the recipes use the group's variables.
     pub(super) lone: bool,
 }
 
-/// Reads the settings of the recipe's role. `vars` are the variables in the file, one entry for each kind of node; they are
-/// checked and completed with defaults.
-pub(super) fn from_recipe(
-    recipe: &Recipe,
-    asking: &RecipeInputs<'_>,
-    vars: &mut [Tree],
+/// Reads the settings of the group's recipes, and checks its variables. `recipes` are those of its list that can be read.
+pub(super) fn from_recipes(
+    recipes: &[(&Spanned<RecipeRef>, &Recipe)],
+    inputs: &RecipeInputs<'_>,
     out: &mut Vec<Diagnostic>,
-) -> FromRecipe {
-    let secrets = recipe.secrets().keys().map(|name| (*name).to_owned()).collect();
-    let roles = recipe.roles.keys().cloned().collect();
-    let origin = Some(Origin { recipe: recipe.name.clone(), roles, secrets });
-    let Some(function) = function(recipe, asking.reference.role.as_deref(), asking.span, out) else {
-        return FromRecipe { origin, ..FromRecipe::default() };
-    };
-    let surroundings = ClusterNames { groups: Some(asking.groups) };
-    let own = asking.lone.then_some(&asking.group.vars);
-    let mut typed_vars = Vec::with_capacity(vars.len());
-    for vars in vars {
-        let merged = function.defaults(asking.span).merged(vars);
-        out.extend(function.check_vars(&merged, own, asking.span, surroundings));
-        *vars = function.completed(&merged);
-        typed_vars.push(function.typed(vars));
+) -> FromRecipes {
+    let selected = recipes.iter().filter_map(|&(reference, recipe)| {
+        Some(Selected { reference, function: function(recipe, reference.value.role.as_deref(), reference.span, out)? })
+    });
+    let selected: Vec<Selected<'_>> = selected.collect();
+    let mut all = FromRecipes::default();
+    if selected.is_empty() {
+        let origin = recipes.first().map(|(_, recipe)| origin(recipe, &[]));
+        let (vars, typed_vars) = (inputs.vars.to_vec(), inputs.vars.to_vec());
+        all.each.push(OfRecipe { origin, vars, typed_vars, ..OfRecipe::default() });
+        return all;
     }
-    let known_vars = asking.lone.then(|| function.vars().keys().map(|name| (*name).to_owned()).collect());
-    let shared_folders = function.shared_folders().into_iter();
-    FromRecipe {
-        origin,
-        typed_vars,
-        pieces: of_parts(&function, out),
-        health: function.health().cloned(),
-        ports: function.ports().into_iter().collect(),
-        shared_folders: shared_folders.map(|folder| (folder.path.clone(), when(folder.when.as_ref()))).collect(),
-        drain: function.drain().cloned(),
-        resume: function.resume().cloned(),
-        keep: function.keep(),
-        needs: needs(&function, asking.reference),
-        known_vars,
+    out.extend(inputs.vars.iter().flat_map(|vars| conflicts(&selected, vars)));
+    let is_lone = inputs.lone && selected.len() == inputs.group.recipes.len();
+    all.known_vars = is_lone.then(|| declared(&selected));
+    let unknown = all.known_vars.as_ref().map(|known| undeclared(&inputs.group.vars, known));
+    for (at, Selected { reference, function }) in selected.iter().enumerate() {
+        let needs = needs(function, &reference.value);
+        let mut own = OfRecipe { origin: Some(origin(function.recipe, &needs)), ..OfRecipe::default() };
+        for vars in inputs.vars {
+            let merged = function.defaults(reference.span).merged(&vars_of(&function.recipe.name, vars));
+            let (unknown, names) = (unknown.as_ref().filter(|_| at == 0), ClusterNames { groups: Some(inputs.groups) });
+            out.extend(function.check_vars(&merged, unknown, reference.span, names));
+            let completed = function.completed(&merged);
+            own.typed_vars.push(function.typed(&completed));
+            own.vars.push(completed);
+        }
+        all.needs.extend(needs.into_iter().map(|role| RoleNeed {
+            role: RecipeRef { name: function.recipe.name.clone(), role: Some(role) },
+            span: reference.span,
+        }));
+        let is_repeated = selected[..at].iter().any(|earlier| earlier.function.recipe.name == function.recipe.name);
+        all.add(own, function, usize::from(is_repeated), out);
+    }
+    all
+}
+
+impl FromRecipes {
+    /// `skipped`: 1 if another role of the same recipe has brought the part that they share.
+    fn add(&mut self, mut own: OfRecipe, function: &Function<'_>, skipped: usize, out: &mut Vec<Diagnostic>) {
+        let at = self.each.len();
+        let mut added = Vec::new();
+        for script in function.scripts() {
+            added.extend(of_script(&script));
+            let (kind, timeout) = (script.step.kind, script.step.timeout);
+            let key = NodeValues::key(kind, &function.recipe.name, &script.step.name.value);
+            if matches!(kind, StepKind::Unit { .. }) {
+                own.units.push(script.path);
+            } else if script.reload().is_none() && !self.for_owner.tasks.iter().any(|task| task.key == key) {
+                self.for_owner.tasks.push(OwnerTask { key, path: script.path, once: kind == StepKind::Once, timeout });
+            }
+        }
+        // Handlers of the role are stored next to the shared ones.
+        for (part, place) in function.parts.iter().zip(["recipe", "role"]).skip(skipped) {
+            let place = if at == 0 { place.to_owned() } else { format!("{place}-{}", at + 1) };
+            added.extend(pieces(part));
+            added.extend(part.on.as_ref().and_then(|on| handlers(on, &place, out)).map(Piece::from));
+        }
+        self.pieces.extend(added.into_iter().map(|piece| Piece { recipe: at, ..piece }));
+        for (kind, hook) in function.hooks() {
+            if !self.hooks.iter().any(|(_, of, known)| *of == kind && known.command.span == hook.command.span) {
+                self.hooks.push((at, kind, hook.clone()));
+            }
+            self.for_owner.has_join_hook |= kind == HookKind::Join;
+            self.for_owner.has_cluster_health |= kind == HookKind::ClusterHealth;
+        }
+        let folders = function.shared_folders().into_iter();
+        self.shared_folders.extend(folders.map(|folder| (at, folder.path.clone(), when(folder.when.as_ref()))));
+        self.ports.extend(function.ports());
+        self.keep |= function.keep();
+        self.for_owner.one_at_a_time |= function.one_at_a_time();
+        self.each.push(OfRecipe { health: function.health().cloned(), ..own });
+    }
+}
+
+fn origin(recipe: &Recipe, needs: &[String]) -> Origin {
+    let readable = needs.iter().filter_map(|role| {
+        let steps = recipe.function(Some(role)).ok()?.steps().into_iter();
+        let values = steps.filter(|step| step.kind == StepKind::Publish).map(|step| step.name.value.clone());
+        Some((role.clone(), values.collect()))
+    });
+    Origin {
+        recipe: recipe.name.clone(),
+        roles: recipe.roles.keys().cloned().collect(),
+        secrets: recipe.secrets().keys().map(|name| (*name).to_owned()).collect(),
+        readable: readable.collect(),
     }
 }
 
@@ -131,15 +200,32 @@ fn function<'r>(recipe: &'r Recipe, role: Option<&str>, span: Span, out: &mut Ve
         .ok()
 }
 
-fn of_parts(function: &Function<'_>, out: &mut Vec<Diagnostic>) -> Vec<Piece> {
-    // Handlers of the role are stored next to the shared ones.
-    let places = ["recipe", "role"];
-    let mut all = Vec::new();
-    for (part, place) in function.parts.iter().zip(places) {
-        all.extend(pieces(part));
-        all.extend(part.on.as_ref().and_then(|on| handlers(on, place, out)).map(Piece::from));
+/// Turns a script into cloud-configs: its file, the reload that runs it, and what it needs.
+fn of_script(script: &Script<'_>) -> Vec<Piece> {
+    let span = script.step.name.span;
+    let text = |text: &str| Tree::text(text, span);
+    let file = |path: &str, content: &str, mode| {
+        let content = Verbatim { content: text(content), base64: false };
+        write_file(&Spanned { value: path.to_owned(), span }, content, Some(mode), None)
+    };
+    let mut files = vec![file(&script.path, &script.text, "0700")];
+    files.extend(script.hold().map(|(path, content)| file(&path, &content, "0644")));
+    let mut configs = vec![("write_files", Tree::seq(files, span))];
+    if script.step.kind == StepKind::Pip {
+        configs.push(("packages", Tree::seq(vec![text("python3-venv")], span)));
     }
-    all
+    if let Some(name) = script.reload() {
+        let watched = std::iter::once(text(&script.path)).chain(script.watched.iter().cloned()).collect();
+        let timeout = text(&format!("{}s", script.step.timeout.as_secs().max(1)));
+        let entries = [
+            ("name", text(&name)),
+            ("files", Tree::seq(watched, span)),
+            ("command", text(&script.path)),
+            ("timeout", timeout),
+        ];
+        configs.push(("muster", Tree::map([("reload", Tree::seq(vec![Tree::map(entries, span)], span))], span)));
+    }
+    configs.into_iter().map(|entry| Tree::map([entry], span).into()).collect()
 }
 
 /// Turns a part of a recipe into cloud-configs: packages, files, reloads and its own cloud-config.
@@ -159,7 +245,7 @@ fn pieces(role: &Role) -> Vec<Piece> {
         let span = written.span;
         let tree = Tree::map([("write_files", Tree::seq(vec![written], span))], span);
         let path = file.when.as_ref().map(|_| file.path.value.clone());
-        pieces.push(Piece { when: when(file.when.as_ref()), path, tree, is_foreign: false });
+        pieces.push(Piece { when: when(file.when.as_ref()), path, ..tree.into() });
     }
     if let Some(reload) = &role.reload {
         let span = reload.span;

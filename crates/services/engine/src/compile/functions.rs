@@ -9,6 +9,7 @@ use muster_doc::template::{Environment, Names, Rest, TemplateError, TemplateErro
 use sha2::{Digest as _, Sha256, Sha512};
 
 use super::context::{ClusterView, GroupValue, NodeValue, Origin, Scope, joined, list};
+use super::{key_filters, values};
 
 /// Names by which a template is recognised as ours, and not as one of another program.
 pub(super) const NAMES: Names = Names {
@@ -23,6 +24,7 @@ pub(super) const NAMES: Names = Names {
         "members",
         "role_members",
         "role_nodes",
+        "published",
         "getip",
         "getprivip",
         "getipall",
@@ -36,6 +38,7 @@ pub(super) fn configure(environment: &mut Environment<'static>) {
     environment.add_filter("b64encode", |text: &str| base64::engine::general_purpose::STANDARD.encode(text));
     environment.add_filter("hash", |text: Cow<'_, str>, kind: Option<String>| hash(&text, kind.as_deref()));
     environment.add_filter("pick", pick);
+    key_filters::add(environment);
     environment.add_function("cut", |text: &str, start: usize, end: usize| -> String {
         text.chars().skip(start).take(end.saturating_sub(start)).collect()
     });
@@ -63,7 +66,7 @@ fn pick(items: &Value, Rest(keys): Rest<String>) -> Result<Value, TemplateError>
 }
 
 /// Returns a function that looks up nodes.
-pub(super) fn find(name: &str, scope: &Scope) -> Option<Value> {
+pub(super) fn find(name: &str, scope: &Arc<Scope>) -> Option<Value> {
     let view = Arc::clone(&scope.view);
     let origin = scope.origin.clone();
     let function = match name {
@@ -80,6 +83,10 @@ pub(super) fn find(name: &str, scope: &Scope) -> Option<Value> {
             let nodes: Vec<Arc<NodeValue>> = groups.iter().flat_map(|group| group.nodes.clone()).collect();
             Ok::<Value, TemplateError>(list(&nodes))
         }),
+        "published" => {
+            let scope = Arc::clone(scope);
+            Value::from_function(move |role: &str, name: &str| values::published(&scope, role, name))
+        }
         "getip" => Value::from_function(move |of: Value| first(&view, &of).map(|node| node.address())),
         "getprivip" => Value::from_function(move |of: Value| first(&view, &of).map(|node| node.private_address())),
         "getipall" => Value::from_function(move |of: Value| {
@@ -144,6 +151,6 @@ fn nodes(view: &ClusterView, of: &Value) -> Result<Vec<Arc<NodeValue>>, Template
     Err(error(format!("there is no group or node `{name}`; {hint}")))
 }
 
-fn error(message: String) -> TemplateError {
+pub(super) fn error(message: String) -> TemplateError {
     TemplateError::new(TemplateErrorKind::InvalidOperation, message)
 }

@@ -8,15 +8,16 @@ use std::time::Duration;
 use muster_doc::template::{Prepared, Templates, Value, is_template, to_plain_value, to_value};
 use muster_doc::{Diagnostic, Key, Node, SourceMap, Spanned, Tree, codes};
 use muster_provider::HostFolder;
-use muster_recipe::HookSpec;
+use muster_recipe::{HookKind, HookSpec};
 use muster_spec::{CloudInit, ClusterSpec, Content, FileSpec, GroupSpec, HostSpec};
 
 use super::context::Origin;
-use super::from_recipe::{FromRecipe, Piece, RecipeInputs, from_recipe};
+use super::from_recipe::{FromRecipes, OfRecipe, Piece, RecipeInputs, from_recipes};
 use super::functions::NAMES;
 use super::handlers::handlers;
 use super::load::{Loader, Verbatim};
-use super::work;
+use super::recipe_list::RoleNeed;
+use super::{RecipeSettings, work};
 use crate::compile::placement::Placement;
 
 /// A prepared group.
@@ -26,37 +27,49 @@ pub(super) struct Group {
     choices: Vec<Placement>,
     pub(super) provider: Value,
     pub(super) ports: Arc<[u16]>,
-    /// One entry for all nodes, or one for each host.
-    vars: Vec<Value>,
-    /// The same with normalised numbers, as used by conditions, and by templates before
-    /// `docs/decisions/0032-templates.md`.
-    plain_vars: Vec<Value>,
+    /// Its recipes; one without an origin if it has none. Empty if its configuration is rendered elsewhere.
+    pub(super) recipes: Vec<PreparedRecipe>,
     /// Cloud-configs in the order in which they are merged.
     parts: Vec<Part>,
-    pub(super) health: Option<Prepared>,
-    /// The part of `health` with database logins, whose templates may use secrets.
-    pub(super) logins: Option<Prepared>,
-    pub(super) origin: Option<Origin>,
     /// Packages of its nodes' configuration; known after the trial rendering.
     pub(super) packages: BTreeSet<String>,
-    shared_folders: Vec<(PathBuf, Option<String>)>,
+    shared_folders: Vec<(usize, PathBuf, Option<String>)>,
     pub(super) host_folders: Vec<HostFolder>,
-    pub(super) drain: Option<PreparedHook>,
-    pub(super) resume: Option<PreparedHook>,
+    /// In the order of its recipes.
+    pub(super) hooks: Vec<PreparedHook>,
+    pub(super) for_owner: Arc<RecipeSettings>,
     /// Whether its machines hold data, so that they are deleted only if the node is named.
     pub(super) keep: bool,
-    /// Roles of its recipe whose groups must be ready first.
-    pub(super) needs: Vec<String>,
-    /// The variables that its recipe declares, if nothing else uses variables.
+    /// Roles of its recipes whose groups must be ready first.
+    pub(super) needs: Vec<RoleNeed>,
+    /// The variables that its recipes declare, if nothing else uses variables.
     pub(super) known_vars: Option<BTreeSet<String>>,
     hosts: Vec<Tree>,
     /// The node numbers of `hosts`, in the same order; `None` for spares.
     pub(super) numbers: Vec<Option<u32>>,
 }
 
+/// The variables and the health checks of one recipe of a group.
+#[derive(Debug)]
+pub(super) struct PreparedRecipe {
+    pub(super) origin: Option<Origin>,
+    /// One entry for all nodes, or one for each host.
+    vars: Vec<Value>,
+    /// The same with normalised numbers, as used by conditions, and by templates before
+    /// `docs/decisions/0032-templates.md`.
+    plain_vars: Vec<Value>,
+    pub(super) health: Option<Prepared>,
+    /// The part of `health` with database logins, whose templates may use secrets.
+    pub(super) logins: Option<Prepared>,
+    /// The scripts of its systemd units.
+    pub(super) units: Vec<String>,
+}
+
 /// A cloud-config with the variable that it depends on.
 #[derive(Debug)]
 pub(super) struct Part {
+    /// A position in `Group::recipes`.
+    recipe: usize,
     when: Option<String>,
     /// Path of the file that it writes, if it depends on a variable.
     path: Option<String>,
@@ -65,6 +78,9 @@ pub(super) struct Part {
 
 #[derive(Debug)]
 pub(super) struct PreparedHook {
+    /// A position in `Group::recipes`.
+    pub(super) recipe: usize,
+    pub(super) kind: HookKind,
     /// The role whose nodes run it.
     pub(super) on: Option<String>,
     pub(super) command: Prepared,
@@ -79,17 +95,13 @@ impl Group {
             provider: Value::from(choices[0].provider.as_str()),
             choices,
             ports: Arc::new([]),
-            vars: Vec::new(),
-            plain_vars: Vec::new(),
+            recipes: Vec::new(),
             parts: Vec::new(),
-            health: None,
-            logins: None,
-            origin: None,
             packages: BTreeSet::new(),
             shared_folders: Vec::new(),
             host_folders: Vec::new(),
-            drain: None,
-            resume: None,
+            hooks: Vec::new(),
+            for_owner: Arc::default(),
             keep: false,
             needs: Vec::new(),
             known_vars: None,
@@ -115,31 +127,33 @@ impl Group {
     }
 
     /// Whether a part that depends on a variable is used: not if the variable is false, empty or null.
-    fn holds(&self, when: Option<&String>, index: u32) -> bool {
-        when.is_none_or(|name| self.plain_vars(index).get_attr(name).is_ok_and(|value| value.is_true()))
+    fn holds(&self, recipe: usize, when: Option<&String>, index: u32) -> bool {
+        when.is_none_or(|name| self.plain_vars(recipe, index).get_attr(name).is_ok_and(|value| value.is_true()))
     }
 
-    pub(super) fn parts(&self, index: u32) -> impl Iterator<Item = &Prepared> {
-        self.parts.iter().filter(move |part| self.holds(part.when.as_ref(), index)).map(|part| &part.tree)
+    /// Each with the position of its recipe.
+    pub(super) fn parts(&self, index: u32) -> impl Iterator<Item = (usize, &Prepared)> {
+        let parts = self.parts.iter().filter(move |part| self.holds(part.recipe, part.when.as_ref(), index));
+        parts.map(|part| (part.recipe, &part.tree))
     }
 
     /// Files that a variable has switched off.
     pub(super) fn left_out(&self, index: u32) -> BTreeSet<&str> {
-        let parts = self.parts.iter().filter(|part| !self.holds(part.when.as_ref(), index));
+        let parts = self.parts.iter().filter(|part| !self.holds(part.recipe, part.when.as_ref(), index));
         parts.filter_map(|part| part.path.as_deref()).collect()
     }
 
     pub(super) fn shared_folders(&self, index: u32) -> BTreeSet<PathBuf> {
-        let folders = self.shared_folders.iter().filter(|(_, when)| self.holds(when.as_ref(), index));
-        folders.map(|(path, _)| path.clone()).collect()
+        let folders = self.shared_folders.iter().filter(|(recipe, _, when)| self.holds(*recipe, when.as_ref(), index));
+        folders.map(|(_, path, _)| path.clone()).collect()
     }
 
-    pub(super) fn vars(&self, index: u32) -> Value {
-        of_node(&self.vars, self.position(index))
+    pub(super) fn vars(&self, recipe: usize, index: u32) -> Value {
+        of_node(&self.recipes[recipe].vars, self.position(index))
     }
 
-    pub(super) fn plain_vars(&self, index: u32) -> Value {
-        of_node(&self.plain_vars, self.position(index))
+    pub(super) fn plain_vars(&self, recipe: usize, index: u32) -> Value {
+        of_node(&self.recipes[recipe].plain_vars, self.position(index))
     }
 
     /// How many nodes have settings of their own.
@@ -189,7 +203,7 @@ impl GroupBuilder<'_, '_> {
         if vars.is_empty() {
             vars.push(shared);
         }
-        let given = self.given(spec, &choice, &mut vars);
+        let mut given = self.given(spec, &choice, &vars);
         let mut pieces = given.pieces;
         pieces.extend(self.files(&spec.files).map(Piece::from));
         let on = [(&self.spec.on, "cluster"), (&spec.on, "group")];
@@ -198,12 +212,11 @@ impl GroupBuilder<'_, '_> {
         let cloud_init = choice.cloud_init.iter().filter_map(|cloud_init| self.cloud_init(cloud_init));
         pieces.extend(cloud_init);
         self.diagnostics.extend(same_host_name(spec, &pieces));
-        let health = given.health.into_iter().chain(choice.health.iter().cloned());
-        let (health, logins) = health.reduce(|base, over| base.merged(&over)).map(without_logins).unzip();
-        let (mut drain, mut resume) = (given.drain, given.resume);
+        // The group's own checks override those of its first recipe.
+        let health = given.each[0].health.take().into_iter().chain(choice.health.iter().cloned());
+        given.each[0].health = health.reduce(|base, over| base.merged(&over));
         if spec.worker.is_some() {
-            drain = Some(work::before_leaving(drain, spec.span));
-            resume = Some(work::when_it_stays(resume, spec.span));
+            given.hooks.extend(work::hooks(spec.span).map(|(kind, hook)| (0, kind, hook)));
         }
         let mut ports = spec.ports.clone();
         ports.extend(given.ports);
@@ -213,18 +226,13 @@ impl GroupBuilder<'_, '_> {
             } else {
                 self.prepare(&piece.tree)?
             };
-            Some(Part { when: piece.when, path: piece.path, tree })
+            Some(Part { recipe: piece.recipe, when: piece.when, path: piece.path, tree })
         });
-        let typed = if given.typed_vars.is_empty() { &vars } else { &given.typed_vars };
         Group {
             parts: parts.collect(),
             provider: Value::from(choice.provider.as_str()),
             ports: ports.into(),
-            vars: typed.iter().map(to_value).collect(),
-            plain_vars: vars.iter().map(to_plain_value).collect(),
-            health: health.and_then(|tree| self.prepare(&tree)),
-            logins: logins.flatten().and_then(|tree| self.prepare(&tree)),
-            origin: given.origin,
+            recipes: given.each.into_iter().map(|recipe| self.recipe(recipe)).collect(),
             packages: BTreeSet::new(),
             shared_folders: given.shared_folders,
             host_folders: spec
@@ -232,8 +240,8 @@ impl GroupBuilder<'_, '_> {
                 .iter()
                 .filter_map(|mount| self.loader.host_folder(mount, self.diagnostics))
                 .collect(),
-            drain: drain.and_then(|hook| self.hook(hook)),
-            resume: resume.and_then(|hook| self.hook(hook)),
+            hooks: given.hooks.into_iter().filter_map(|(recipe, kind, hook)| self.hook(recipe, kind, hook)).collect(),
+            for_owner: Arc::new(given.for_owner),
             keep: spec.keep.unwrap_or(given.keep),
             needs: given.needs,
             known_vars: given.known_vars,
@@ -247,21 +255,39 @@ impl GroupBuilder<'_, '_> {
         }
     }
 
-    fn given(&mut self, group: &GroupSpec, choice: &Placement, vars: &mut [Tree]) -> FromRecipe {
-        let Some(reference) = &group.recipe else { return FromRecipe::default() };
-        let name = Spanned { value: reference.value.name.clone(), span: reference.span };
-        let Some(recipe) = self.loader.recipe(&name, self.sources, self.diagnostics) else {
-            return FromRecipe::default();
-        };
+    fn given(&mut self, group: &GroupSpec, choice: &Placement, vars: &[Tree]) -> FromRecipes {
+        for reference in &group.recipes {
+            let name = Spanned { value: reference.value.name.clone(), span: reference.span };
+            self.loader.load_recipe(&name, self.sources, self.diagnostics);
+        }
+        let loader = &*self.loader;
+        let recipes = group.recipes.iter().filter_map(|reference| {
+            Some((reference, loader.loaded().find(|recipe| recipe.name == reference.value.name)?))
+        });
         let groups: Vec<&str> = self.spec.groups.iter().map(|group| group.name.as_str()).collect();
         let lone = group.files.is_empty() && choice.cloud_init.is_empty() && choice.health.is_empty();
-        let asking = RecipeInputs { reference: &reference.value, span: name.span, group, groups: &groups, lone };
-        from_recipe(recipe, &asking, vars, self.diagnostics)
+        from_recipes(
+            &recipes.collect::<Vec<_>>(),
+            &RecipeInputs { group, vars, groups: &groups, lone },
+            self.diagnostics,
+        )
     }
 
-    fn hook(&mut self, hook: HookSpec) -> Option<PreparedHook> {
+    fn recipe(&mut self, recipe: OfRecipe) -> PreparedRecipe {
+        let (health, logins) = recipe.health.map(without_logins).unzip();
+        PreparedRecipe {
+            origin: recipe.origin,
+            vars: recipe.typed_vars.iter().map(to_value).collect(),
+            plain_vars: recipe.vars.iter().map(to_plain_value).collect(),
+            health: health.and_then(|tree| self.prepare(&tree)),
+            logins: logins.flatten().and_then(|tree| self.prepare(&tree)),
+            units: recipe.units,
+        }
+    }
+
+    fn hook(&mut self, recipe: usize, kind: HookKind, hook: HookSpec) -> Option<PreparedHook> {
         let on = hook.on.map(|role| role.value);
-        Some(PreparedHook { on, command: self.prepare(&hook.command)?, timeout: hook.timeout })
+        Some(PreparedHook { recipe, kind, on, command: self.prepare(&hook.command)?, timeout: hook.timeout })
     }
 
     fn prepare(&mut self, tree: &Tree) -> Option<Prepared> {

@@ -15,14 +15,17 @@ mod group;
 mod handlers;
 mod hosts;
 mod ids;
+mod key_filters;
 mod layers;
 mod load;
 mod machine_hash;
 mod merge;
 mod placement;
+mod recipe_list;
 mod render;
 mod secrets;
 mod types;
+mod values;
 mod work;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,9 +51,14 @@ pub use ids::{cluster_id, node_id};
 pub use load::{Reach, files_of, read_bounded, within};
 pub use machine_hash::MachineParts;
 pub use merge::merge as merge_cloud_configs;
+pub use muster_recipe::HookKind;
 pub use render::NodeConfig;
 pub(crate) use render::written;
-pub use types::{DesiredNode, ExternalChecks, Hook, Hooks, Member, MemberMap, Members, RenderFault, Rendered, Source};
+pub use types::{
+    DesiredNode, ExternalChecks, Hook, Member, MemberMap, Members, OwnerTask, RecipeSettings, RenderFault, Rendered,
+    Source,
+};
+pub use values::NodeValues;
 
 #[derive(Clone, Copy)]
 pub struct Options<'a> {

@@ -92,6 +92,8 @@ fn shape(secret: &muster_recipe::SecretSpec) -> SecretShape {
         muster_recipe::SecretForm::Base64 => SecretForm::Base64,
         muster_recipe::SecretForm::Hex => SecretForm::Hex,
         muster_recipe::SecretForm::Text => SecretForm::Text,
+        muster_recipe::SecretForm::SshKey => SecretForm::SshKey,
+        muster_recipe::SecretForm::Authority => SecretForm::Authority,
     };
     SecretShape { bytes: secret.bytes, form }
 }

@@ -10,10 +10,11 @@ use std::time::Duration;
 
 use muster_api::{MysqlLogin, NodeFacts, Place};
 use muster_doc::{Diagnostic, Tree};
-use muster_provider::{HostFolder, Size, Tags};
+use muster_provider::{HostFolder, ImageBuilder, Size, Tags};
 use muster_spec::OnFailure;
 use muster_types::{GroupName, NodeName};
 
+use crate::compile::NodeValues;
 use crate::compile::machine_hash::MachineParts;
 
 /// A cluster file as it was read.
@@ -55,17 +56,42 @@ pub struct DesiredNode {
     pub keep: bool,
     /// How long the configuration may take, if the file sets a limit.
     pub timeout: Option<Duration>,
+    pub recipes: Arc<RecipeSettings>,
 }
 
-/// Commands that run before or after a change of members, rendered for one node.
+impl DesiredNode {
+    /// What its image contains if this builder makes it.
+    pub fn image_content(&self, builder: &dyn ImageBuilder) -> BTreeSet<String> {
+        let scripts = self.recipes.setup.iter().filter(|_| builder.runs_setup_scripts());
+        self.packages.iter().chain(scripts).cloned().collect()
+    }
+}
+
+/// What the recipes of a group ask of the owner.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Hooks {
-    /// Runs before the node is removed; finishes when nothing uses the node any more.
-    pub drain: Option<Hook>,
-    /// Runs when a drained node is kept after all.
-    pub resume: Option<Hook>,
+pub struct RecipeSettings {
+    /// Entries of `SetupScript` for its image; known after the trial rendering.
+    pub setup: BTreeSet<String>,
+    /// Whether its nodes are changed and stopped one after the other.
+    pub one_at_a_time: bool,
+    /// In the order in which they run after the health checks of a node.
+    pub tasks: Vec<OwnerTask>,
+    pub has_join_hook: bool,
+    pub has_cluster_health: bool,
 }
 
+/// A script on a node that the owner runs, and whose result it records.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OwnerTask {
+    /// Its key in `NodeValues`.
+    pub key: String,
+    pub path: String,
+    /// Whether it runs on only one node of the cluster; otherwise its output is a published value.
+    pub once: bool,
+    pub timeout: Duration,
+}
+
+/// A command that runs before or after a change of members, rendered for one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Hook {
     /// The nodes that can run it; the first one that answers does. The node itself, unless the recipe names a role.
@@ -110,6 +136,7 @@ pub struct Member {
     pub addresses: Vec<IpAddr>,
     /// Facts that the node has reported when it joined.
     pub facts: Option<NodeFacts>,
+    pub values: NodeValues,
 }
 
 /// The configuration of one node. It may contain secrets, so `Debug` shows only a part of it.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use muster_doc::{Span, Tree};
-use muster_recipe::HookSpec;
+use muster_recipe::{HookKind, HookSpec};
 
 /// As long as batch systems usually give jobs to finish. After that, the user has to decide.
 const DRAIN: Duration = Duration::from_hours(1);
@@ -17,24 +17,8 @@ echo 'waiting for the tasks that run on it'
 tail --pid=\"$pid\" -f /dev/null";
 const STAY: &str = "rm -f /run/muster/worker.off";
 
-/// The recipe's own hook runs first.
-pub(super) fn before_leaving(recipe: Option<HookSpec>, span: Span) -> HookSpec {
-    after(recipe, LEAVE, DRAIN, span)
-}
-
-pub(super) fn when_it_stays(recipe: Option<HookSpec>, span: Span) -> HookSpec {
-    after(recipe, STAY, RESUME, span)
-}
-
-/// Appends a command to a recipe's hook. A hook that runs on another node is not changed; the queue then reassigns the tasks
-/// after the node is gone.
-fn after(recipe: Option<HookSpec>, command: &str, timeout: Duration, span: Span) -> HookSpec {
-    let Some(first) = recipe else { return HookSpec { on: None, command: Tree::text(command, span), timeout } };
-    match first.command.as_str().filter(|_| first.on.is_none()) {
-        Some(text) => {
-            let command = Tree::text(format!("(\n{text}\n) || exit\n{command}"), first.command.span);
-            HookSpec { command, timeout: first.timeout.max(timeout), ..first }
-        }
-        None => first,
-    }
+/// They run after the hooks of the node's recipes.
+pub(super) fn hooks(span: Span) -> [(HookKind, HookSpec); 2] {
+    let hook = |command, timeout| HookSpec { on: None, command: Tree::text(command, span), timeout };
+    [(HookKind::Drain, hook(LEAVE, DRAIN)), (HookKind::Resume, hook(STAY, RESUME))]
 }

@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use muster_api::NodeFacts;
 use muster_types::NodeName;
 
-use crate::compile::{Member, Members};
+use crate::compile::{Member, Members, NodeValues};
 use crate::desired_state::DesiredState;
 
 /// Nodes that are not selected, but whose configuration differs with and without the selected nodes (`about`).
@@ -20,7 +20,10 @@ pub(crate) fn concerned(
     for node in about {
         let group = without.0.remove(node).map_or_else(|| node.group(), |member| member.group);
         let addresses = vec![IpAddr::V4(Ipv4Addr::UNSPECIFIED)];
-        with.0.insert(node.clone(), Member { group, addresses, facts: Some(NodeFacts::default()) });
+        with.0.insert(
+            node.clone(),
+            Member { group, addresses, facts: Some(NodeFacts::default()), values: NodeValues::placeholders("") },
+        );
     }
     let given = |node: &NodeName, members| desired_state.render(node, members).ok().map(|rendered| rendered.hash);
     let others = members.0.keys().filter(|node| !about.contains(node));

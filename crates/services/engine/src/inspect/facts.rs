@@ -13,7 +13,7 @@ use muster_types::{GroupName, NodeName, Phase, SignedDuration, Timestamp};
 use crate::EngineError;
 use crate::agents::link::LinkError;
 use crate::agents::link::{Agents, Replies};
-use crate::compile::{DesiredNode, Member, Members, RenderFault, Rendered};
+use crate::compile::{DesiredNode, Member, Members, NodeValues, RenderFault, Rendered};
 use crate::config::EngineConfig;
 use crate::desired_state::DesiredState;
 use crate::inspect::health_checks::Failing;
@@ -85,7 +85,8 @@ pub(crate) fn members(desired: &[DesiredNode], reports: Reports<'_>, moving: &BT
     let member = |node: &DesiredNode| {
         let stays = !moving.contains(&node.name);
         let member = stays.then(|| member(&node.name, &node.group, reports));
-        let none = || Member { group: node.group.clone(), addresses: Vec::new(), facts: None };
+        let none =
+            || Member { group: node.group.clone(), addresses: Vec::new(), facts: None, values: NodeValues::default() };
         (node.name.clone(), member.unwrap_or_else(none))
     };
     Members(desired.iter().map(member).collect())
@@ -98,10 +99,12 @@ fn member(node: &NodeName, group: &GroupName, Reports { observation, replies }: 
         Some(Ok(status)) => Some(status.facts.clone()),
         _ => observation.records.get(node).and_then(|record| record.facts.clone()),
     };
+    let record = observation.records.get(node).filter(|_| machine.is_some());
     Member {
         group: group.clone(),
         addresses: machine.map(|machine| machine.addresses.clone()).unwrap_or_default(),
         facts: said.filter(|_| machine.is_some()),
+        values: NodeValues::of(record.map(|record| record.values.clone()).unwrap_or_default()),
     }
 }
 
@@ -189,6 +192,7 @@ pub(crate) fn facts(
         let rendering = Rendering { desired_state, node: &node.name, members: &known.members };
         let change = with_reason(change, rendering, record);
         let change = with_place(with_drift(change, status), status, &node.place);
+        let change = with_values(change, known.members.0.get(&node.name), node);
         let health = match reply {
             None => Health::Unasked,
             Some(Ok(_)) => Health::Answers,
@@ -295,6 +299,14 @@ fn with_place(change: Change, status: Option<&StatusReply>, wanted: &Place) -> C
     match is_missing(status.and_then(|status| status.membership.as_ref()), wanted) {
         Some(reason) if matches!(change, Change::None) => apply(reason),
         _ => change,
+    }
+}
+
+/// The results of `once`, `publish` and `join` are recorded after the configuration, and may be missing after a crash.
+fn with_values(change: Change, member: Option<&Member>, node: &DesiredNode) -> Change {
+    match (member.and_then(|member| member.values.missing(&node.recipes)), change) {
+        (Some(key), Change::None | Change::Later { .. }) => apply(&format!("`{key}` has not run on it")),
+        (_, change) => change,
     }
 }
 

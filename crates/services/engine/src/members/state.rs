@@ -11,7 +11,7 @@ use muster_types::{GroupName, MachineId, NodeName, Phase};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::compile::{DesiredNode, Member, Members};
+use crate::compile::{DesiredNode, Member, Members, NodeValues};
 use crate::members::versions::{Follower, MemberVersions};
 
 /// Whether the address of a node is known to the others.
@@ -212,6 +212,26 @@ impl RunState {
         }
     }
 
+    /// Stores the values of a node. If one that others may have used changes, the run is planned again.
+    pub(crate) fn set_values(&self, node: &NodeName, values: NodeValues) {
+        let mut members = self.members.lock();
+        // Changing the members copies them, and most nodes have no values.
+        let Some(before) = members.0.get(node).map(|member| &member.values).filter(|before| **before != values) else {
+            return;
+        };
+        if before.known.iter().any(|(key, value)| values.known.get(key) != Some(value)) {
+            self.moved.store(true, Ordering::Relaxed);
+        }
+        members.0.entry(node.clone()).and_modify(|member| member.values = values);
+    }
+
+    /// Whether the machine of any node has this value, even one that is about to be removed.
+    pub(crate) fn any_has(&self, key: &str) -> bool {
+        let has = |member: &Member| member.values.known.contains_key(key);
+        let is_on_leaving = self.leaving.lock().values().any(has);
+        is_on_leaving || self.with_members(|members| members.0.values().any(has))
+    }
+
     /// The node's machine was removed and will be replaced.
     pub(crate) fn forget_address(&self, node: &NodeName) {
         let has_one = |state: &Address| matches!(state, Address::Known | Address::Joined | Address::Silent);
@@ -222,6 +242,7 @@ impl RunState {
         if let Some(member) = self.members.lock().0.get_mut(node) {
             member.addresses.clear();
             member.facts = None;
+            member.values = NodeValues::default();
         }
         address.send_replace(Address::Unknown);
         self.change(node);
@@ -294,7 +315,7 @@ impl RunState {
         for name in wanted {
             let reason = match self.address(name) {
                 Some(Address::Unknown | Address::Known) => continue,
-                Some(Address::Joined) => format!("its configuration waits for facts of {name}"),
+                Some(Address::Joined) => format!("its configuration waits for facts or published values of {name}"),
                 Some(Address::Silent) => format!("its configuration needs {name}, which did not join"),
                 Some(Address::Dropped) => format!("its configuration needs {name}, which could not be created"),
                 None => format!("its configuration needs {name}, which is not in the file"),

@@ -138,6 +138,19 @@ impl RunState {
         end.is_ok_and(|tide| tide.version > seen)
     }
 
+    /// Nodes of the same group with a lower number that are not ready yet, and have not failed.
+    pub(crate) fn ahead_of(&self, node: &NodeName) -> BTreeSet<NodeName> {
+        let is_ahead =
+            |other: &&NodeName| other.index() < node.index() && self.group_of.get(*other) == self.group_of.get(node);
+        self.tide.borrow().moving.iter().filter(is_ahead).cloned().collect()
+    }
+
+    /// Returns when all these nodes are ready or have failed.
+    pub(crate) async fn settled(&self, nodes: &BTreeSet<NodeName>) {
+        // The sender belongs to `self`, so it is never closed here.
+        drop(self.tide.subscribe().wait_for(|tide| tide.moving.is_disjoint(nodes)).await);
+    }
+
     /// Returns when no node is about to join, or after this time.
     pub(crate) async fn gather(&self, limit: Duration) {
         let mut tide = self.tide.subscribe();

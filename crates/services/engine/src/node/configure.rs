@@ -54,7 +54,9 @@ struct Progress {
 impl NodeRun<'_> {
     /// Applies the configuration and runs the checks.
     pub(crate) async fn configure(&mut self) -> Result<(), Stop> {
+        self.wait_for_lower_numbers().await;
         let (version, rendered) = self.render().await?;
+        let _turn = self.configuration_turn().await;
         let _slot = self.run.agent_slots.acquire().await;
         self.enter(Phase::Configuring, "").await;
         let link = self.link()?;
@@ -99,7 +101,9 @@ impl NodeRun<'_> {
                 rendered.map(|rendered| as_run(rendering, rendered, Some(&self.record)))
             };
             let mut rendered = self.run.board.with_members(render);
-            if rendered.as_ref().is_ok_and(|rendered| rendered.follows) {
+            // Peers that wait for their turn to be replaced still have their addresses; a second pass corrects them.
+            let takes_turns = self.run.turns.applies_to(&self.action.group);
+            if rendered.as_ref().map_or(takes_turns, |rendered| rendered.follows) {
                 rendered = self.run.board.with_leaving(render).unwrap_or(rendered);
             }
             let wanted = match rendered {

@@ -1,4 +1,4 @@
-//! Drains nodes before their removal, with a hook of their recipe, and resumes nodes that are kept after all.
+//! Runs the hooks of recipes: drains nodes before their removal, and resumes nodes that are kept after all.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -12,15 +12,32 @@ use tokio::time::Instant;
 
 use crate::EngineError;
 use crate::agents::link::{LinkError, RunEvent};
-use crate::compile::{Hook, Hooks, Members, RenderFault};
+use crate::compile::{Hook, HookKind, Members, NodeValues, RenderFault};
 use crate::config::Drain;
 use crate::node::NodeRun;
 use crate::node::configure::some;
 use crate::run::fault::{Fault, LOG_LINES_MAX, Stop};
 
+/// Why a hook runs; it gets the name in lower case as `MUSTER_REASON`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reason {
+    Join,
+    Resume,
+    /// An operator has asked for it.
+    Drain,
+    Remove,
+    Replace,
+    /// The machine has disappeared.
+    Lost,
+    Reboot,
+    Stop,
+    /// All nodes are stopped.
+    Shutdown,
+}
+
 /// A running hook.
 struct Running<'h> {
-    step: &'static str,
+    step: &'h str,
     hook: &'h Hook,
     limit: Duration,
     deadline: Instant,
@@ -28,19 +45,22 @@ struct Running<'h> {
 }
 
 impl NodeRun<'_> {
-    /// Runs the drain hook of a node that other nodes know. The state is recorded before and after, so that a later run can
+    /// Runs the hooks `drain` and `leave` of a node that other nodes know. The state is recorded before and after, so that a later run can
     /// continue, or resume the node.
-    pub(crate) async fn drain(&mut self) -> Result<(), Stop> {
-        let policy = self.run.config.drain;
-        if policy == Drain::Skip || !self.run.board.is_leaving(self.name()) {
+    pub(crate) async fn drain(&mut self, reason: Reason) -> Result<(), Stop> {
+        if self.run.config.drain == Drain::Skip || !self.run.board.is_leaving(self.name()) {
             return Ok(());
         }
-        let Some(hook) = self.hooks()?.drain else { return Ok(()) };
+        if self.hooks(HookKind::Drain)?.is_empty() && self.hooks(HookKind::Leave)?.is_empty() {
+            return Ok(());
+        }
         self.leaving = true;
+        // If the node is kept after all, it has to join again.
+        self.record.values.remove(NodeValues::JOINED);
         self.note_leaving(Phase::Draining, "").await?;
         self.enter(Phase::Draining, "").await;
-        let limit = if let Drain::Within(limit) = policy { limit } else { hook.timeout };
-        if let Err(stop) = self.run_hook("drain", &hook, limit).await {
+        for kind in [HookKind::Drain, HookKind::Leave] {
+            let Err(stop) = self.run_hooks(kind, reason).await else { continue };
             if let Stop::Node(fault) = &stop {
                 self.note_leaving(Phase::Draining, &fault.reason).await?;
             }
@@ -56,27 +76,60 @@ impl NodeRun<'_> {
         }
         // The node counts as being removed until the hook has finished.
         self.leaving = true;
-        if let Some(hook) = self.hooks()?.resume {
-            self.run_hook("resume", &hook, hook.timeout).await?;
-        }
+        self.run_hooks(HookKind::Resume, Reason::Resume).await?;
         self.leaving = false;
         self.record.drained = None;
         Ok(())
     }
 
     /// Runs the drain hook of a node that is kept. Returns false if its recipe has none, or if draining is switched off.
-    pub(crate) async fn withdraw(&mut self, why: Drained) -> Result<bool, Stop> {
-        let policy = self.run.config.drain;
-        let Some(hook) = self.hooks()?.drain.filter(|_| policy != Drain::Skip) else { return Ok(false) };
+    pub(crate) async fn withdraw(&mut self, why: Drained, reason: Reason) -> Result<bool, Stop> {
+        if self.hooks(HookKind::Drain)?.is_empty() || self.run.config.drain == Drain::Skip {
+            return Ok(false);
+        }
         // A drain that an operator requested is kept when the node is stopped.
         if self.record.drained != Some(Drained::Asked) {
             self.record.drained = Some(why);
         }
         self.save().await?;
         self.run.emitter.phase(self.name(), Phase::Draining, "", "").await;
-        let limit = if let Drain::Within(limit) = policy { limit } else { hook.timeout };
-        self.run_hook("drain", &hook, limit).await?;
+        self.run_hooks(HookKind::Drain, reason).await?;
         Ok(true)
+    }
+
+    /// Runs the hook `left` if the node's last machine has been a member. A failure is only a warning: the machine is gone.
+    pub(crate) async fn tell_left(&mut self, reason: Reason) -> Result<(), Stop> {
+        if self.record.facts.is_none() {
+            return Ok(());
+        }
+        match self.run_hooks(HookKind::Left, reason).await {
+            Err(Stop::Node(fault)) => self.run.emitter.warn(Some(self.name()), fault.reason).await,
+            result => result?,
+        }
+        Ok(())
+    }
+
+    /// Runs hooks that `--no-drain` switches off.
+    pub(crate) async fn run_unless_skipped(&mut self, kind: HookKind, reason: Reason) -> Result<(), Stop> {
+        if self.run.config.drain == Drain::Skip { Ok(()) } else { self.run_hooks(kind, reason).await }
+    }
+
+    pub(crate) async fn run_hooks(&mut self, kind: HookKind, reason: Reason) -> Result<(), Stop> {
+        for mut hook in self.hooks(kind)? {
+            if kind == HookKind::Left {
+                hook.on.retain(|node| node != self.name());
+                if hook.on.is_empty() {
+                    continue;
+                }
+            }
+            hook.command = format!("export MUSTER_REASON={}\n{}", format!("{reason:?}").to_lowercase(), hook.command);
+            let limit = match (kind, self.run.config.drain) {
+                (HookKind::Drain, Drain::Within(limit)) => limit,
+                _ => hook.timeout,
+            };
+            self.run_hook(kind.as_str(), &hook, limit).await?;
+        }
+        Ok(())
     }
 
     async fn note_leaving(&mut self, phase: Phase, reason: &str) -> Result<(), EngineError> {
@@ -86,8 +139,8 @@ impl NodeRun<'_> {
         self.save().await
     }
 
-    fn hooks(&self) -> Result<Hooks, Stop> {
-        let hooks = |members: &Members| self.run.desired_state.hooks(self.name(), members);
+    fn hooks(&self, kind: HookKind) -> Result<Vec<Hook>, Stop> {
+        let hooks = |members: &Members| self.run.desired_state.hooks(self.name(), kind, members);
         let found = self.run.board.with_leaving(hooks).unwrap_or_else(|| self.run.board.with_members(hooks));
         found.map_err(|fault| match fault {
             RenderFault::Waiting(nodes) => {
@@ -103,7 +156,7 @@ impl NodeRun<'_> {
     }
 
     /// Runs the hook on the first node that answers, and repeats it if the connection breaks: hooks must allow this.
-    async fn run_hook(&mut self, step: &'static str, hook: &Hook, limit: Duration) -> Result<(), Stop> {
+    pub(crate) async fn run_hook(&mut self, step: &str, hook: &Hook, limit: Duration) -> Result<(), Stop> {
         let deadline = Instant::now() + limit;
         let mut running = Running { step, hook, limit, deadline, log: VecDeque::new() };
         self.tell_hook(step, StepOutcome::Running).await;
@@ -190,6 +243,10 @@ impl Running<'_> {
     }
 
     fn hint(&self, first: &str) -> String {
-        if self.step == "drain" { format!("{first}, or skip draining with `--no-drain`") } else { first.to_owned() }
+        match self.step {
+            "drain" => format!("{first}, or skip draining with `--no-drain`"),
+            "leave" | "stop" => format!("{first}, or skip the hook with `--no-drain`"),
+            _ => first.to_owned(),
+        }
     }
 }

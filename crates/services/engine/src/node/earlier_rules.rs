@@ -8,7 +8,7 @@ use muster_provider::Publication;
 use muster_store::{NodeRecord, Reading};
 use muster_types::{ClusterName, GroupName, NodeName};
 
-use crate::compile::{DesiredNode, Hooks, Members, RenderFault, Rendered, written};
+use crate::compile::{DesiredNode, Hook, HookKind, Members, RenderFault, Rendered, written};
 use crate::desired_state::DesiredState;
 use crate::node::config_diff::CHANGED;
 
@@ -77,8 +77,8 @@ impl DesiredState for WithExecutedCommands<'_> {
         self.desired_state.render_as_before(node, members)
     }
 
-    fn hooks(&self, node: &NodeName, members: &Members) -> Result<Hooks, RenderFault> {
-        self.desired_state.hooks(node, members)
+    fn hooks(&self, node: &NodeName, kind: HookKind, members: &Members) -> Result<Vec<Hook>, RenderFault> {
+        self.desired_state.hooks(node, kind, members)
     }
 }
 

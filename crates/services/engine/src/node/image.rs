@@ -1,4 +1,4 @@
-//! Builds the images of a run, each once, before the first machine that needs it. Only nodes that need an image wait for it.
+//! Builds the images of a run, each once, and all at its start. Only nodes that need an image wait for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -61,7 +61,14 @@ impl ImageBuilds {
     /// For a running machine that cannot download its packages itself.
     pub(crate) fn packages(&self, desired: &DesiredNode) -> Option<(Arc<dyn ImageBuilder>, BakeRequest)> {
         let builder = self.builders.get(&desired.provider)?;
-        Some((Arc::clone(&builder.image_builder), builder.request(desired)))
+        let request = BakeRequest { packages: desired.packages.clone(), ..builder.request(desired) };
+        Some((Arc::clone(&builder.image_builder), request))
+    }
+
+    /// The packages and setup scripts by which the provider finds the node's image.
+    pub(crate) fn content(&self, desired: &DesiredNode) -> BTreeSet<String> {
+        let builder = self.builders.get(&desired.provider);
+        builder.map_or_else(|| desired.packages.clone(), |builder| desired.image_content(&*builder.image_builder))
     }
 
     /// Returns `None` if the provider does not build images.
@@ -82,8 +89,8 @@ impl ImageBuilds {
 
 impl ImageKey {
     fn of(desired: &DesiredNode) -> Self {
-        let DesiredNode { provider, image, packages, .. } = desired;
-        Self { provider: provider.clone(), image: image.clone(), packages: packages.clone() }
+        let DesiredNode { provider, image, packages, recipes, .. } = desired;
+        Self { provider: provider.clone(), image: image.clone(), packages: packages | &recipes.setup }
     }
 }
 
@@ -101,7 +108,7 @@ impl Builder {
     fn request(&self, desired: &DesiredNode) -> BakeRequest {
         BakeRequest {
             image: desired.image.clone(),
-            packages: desired.packages.clone(),
+            packages: desired.image_content(&*self.image_builder),
             settings: self.settings.clone(),
             refresh: false,
         }

@@ -185,6 +185,7 @@ impl NodeRun<'_> {
             let words = format!("its enrolment token was used again {} times by someone else", status.token_reuses);
             self.run.emitter.warn(Some(self.name()), words).await;
         }
+        self.name_machine();
         self.run.board.set_facts(self.name(), &status.facts);
         self.run.board.arrived(self.name());
         self.is_starting = is_starting(&status);

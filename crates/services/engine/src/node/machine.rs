@@ -68,6 +68,7 @@ impl NodeRun<'_> {
         self.record.document = None;
         self.record.document_hash = None;
         self.record.facts = None;
+        self.record.values.clear();
         self.record.since = Timestamp::now();
         self.record.reason = String::new();
         self.enter(Phase::Creating, "").await;
@@ -121,6 +122,7 @@ impl NodeRun<'_> {
         self.record.document = None;
         self.record.document_hash = None;
         self.record.facts = None;
+        self.record.values.clear();
         self.token_chosen = true;
     }
 
@@ -150,7 +152,7 @@ impl NodeRun<'_> {
             token: self.record.token.clone(),
             tags,
             image: desired.image.clone(),
-            packages: desired.packages.clone(),
+            packages: self.run.kitchen.content(desired),
             shared_folders: desired.shared_folders.clone(),
             host_folders: desired.host_folders.clone(),
             size: desired.size.clone(),

@@ -10,10 +10,12 @@ pub(crate) mod image;
 pub(crate) mod join;
 pub(crate) mod machine;
 pub(crate) mod outcome;
+pub(crate) mod owner_tasks;
 pub(crate) mod packages;
 pub(crate) mod reconfigure;
 pub(crate) mod removal;
 pub(crate) mod resize;
+pub(crate) mod turns;
 pub(crate) mod unlisted;
 
 use std::time::{Duration, Instant};
@@ -27,6 +29,7 @@ use muster_types::{ClientToken, MachineId, NodeName, Phase, Timestamp};
 
 use crate::EngineError;
 use crate::compile::DesiredNode;
+use crate::node::drain::Reason;
 use crate::run::Run;
 use crate::run::fault::{Fault, Stop};
 use crate::run::outcome::NodeOutcome;
@@ -209,18 +212,27 @@ impl<'a> NodeRun<'a> {
     async fn become_ready(&mut self) -> Result<NodeOutcome, EngineError> {
         let before = self.record.phase;
         self.record.keep = self.desired.is_some_and(|desired| desired.keep);
-        let waiting = self.run.board.unready(&self.action.needs);
+        // All images are built at the start of the run. If one cannot be, the attempt below reports it at once.
+        let is_new = matches!(self.action.verb, Verb::Create | Verb::Replace);
+        let needs = if is_new && Box::pin(self.bake()).await.is_err() { &[][..] } else { &self.action.needs[..] };
+        let waiting = self.run.board.unready(needs);
         if !waiting.is_empty() {
             let words: Vec<String> = waiting.iter().map(|group| format!("group {group}")).collect();
             self.enter(Phase::Planned, &words.join(", ")).await;
         }
-        if let Err(blocked) = self.run.board.ready(&self.action.needs).await {
+        if let Err(blocked) = self.run.board.ready(needs).await {
             return self.stay_planned(blocked.reason).await;
         }
         let turn = match self.run.rolling.turn(self.action).await {
             Ok(turn) => turn,
             Err(failed) => return Ok(self.stay_unchanged(before, &failed).await),
         };
+        let group_turn = self.change_turn(before).await;
+        if let Some(failed) = self.run.turns.failed(&self.action.group).filter(|_| group_turn.is_some()) {
+            // If it was to be replaced, no other node may wait for its new address.
+            self.run.board.drop_member(self.name());
+            return Ok(self.stay_unchanged(before, &failed).await);
+        }
         let mut verb = self.action.verb;
         while let Err(stop) = self.attempt(verb).await {
             let fault = match stop {
@@ -229,12 +241,15 @@ impl<'a> NodeRun<'a> {
             };
             let Some(next) = self.try_again(&fault).await else {
                 self.run.rolling.fail(self.action);
+                if group_turn.is_some() {
+                    self.run.turns.fail(&self.action.group, self.name());
+                }
                 return self.fail(fault).await;
             };
             verb = next;
         }
         self.be_ready().await?;
-        drop(turn);
+        drop((turn, group_turn));
         self.stay().await
     }
 
@@ -269,12 +284,13 @@ impl<'a> NodeRun<'a> {
         // An intent of the last attempt is open, like one of an earlier run.
         self.open.extend(self.intent.take());
         if verb == Verb::Create {
+            Box::pin(self.tell_left(Reason::Lost)).await?;
             self.choose_token().await?;
         }
         self.settle(verb).await?;
         match verb {
             Verb::Replace => {
-                self.drain().await?;
+                self.drain(Reason::Replace).await?;
                 self.remove_for_replacement().await?;
                 self.create().await?;
             }
@@ -285,6 +301,7 @@ impl<'a> NodeRun<'a> {
         self.join().await?;
         self.be_taken_in().await?;
         self.configure().await?;
+        Box::pin(self.run_owner_tasks()).await?;
         self.resume().await
     }
 
@@ -506,6 +523,7 @@ fn blank(run: &Run<'_>, action: &Action, machine: Option<&Machine>) -> NodeRecor
         facts: None,
         drained: None,
         keep: false,
+        values: std::collections::BTreeMap::new(),
     }
 }
 

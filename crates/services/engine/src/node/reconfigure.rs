@@ -52,7 +52,15 @@ impl NodeRun<'_> {
             (seen, rendered) = self.render().await?;
             let left_out = rendered.left_out.clone();
             if self.record.document_hash.as_ref() != Some(&rendered.hash) {
-                self.take_in(rendered).await?;
+                let (turns, group) = (&self.run.turns, &self.action.group);
+                let _turn = turns.configuration(group).await;
+                if let Some(failed) = turns.failed(group) {
+                    let words = format!("not changed: a change has failed on {failed}");
+                    self.run.emitter.warn(Some(self.name()), words.clone()).await;
+                    board.fall_behind(self.name(), &words);
+                    return Ok(());
+                }
+                self.take_in(rendered).await.inspect_err(|_| turns.fail(group, &self.action.node))?;
             }
             version = seen;
             board.took_in(self.name(), version, left_out);

@@ -7,6 +7,7 @@ use muster_types::{MachineId, Phase};
 
 use crate::EngineError;
 use crate::node::NodeRun;
+use crate::node::drain::Reason;
 use crate::node::unlisted::look;
 use crate::run::fault::{Fault, Stop};
 
@@ -69,7 +70,9 @@ impl NodeRun<'_> {
 
     /// Drains the node, removes it from the configuration of others, then removes it.
     pub(crate) async fn part(&mut self) -> Result<(), Stop> {
-        self.drain().await?;
+        let turn = self.run.turns.change(&self.action.group).await;
+        self.drain(Reason::Remove).await?;
+        drop(turn);
         self.run.circle.leave(self.name());
         self.enter(Phase::Removing, "").await;
         if self.run.board.is_leaving(self.name()) {
@@ -93,6 +96,7 @@ impl NodeRun<'_> {
         if let Some(machine) = self.action.machine.clone() {
             intents.push(self.remove_machine(&machine).await?);
         }
+        Box::pin(self.tell_left(Reason::Remove)).await?;
         intents.append(&mut self.open);
         if intents.is_empty() {
             let gone = self.run.config.store.remove_node(&self.record.cluster, self.name(), self.run.generation());
@@ -119,6 +123,7 @@ impl NodeRun<'_> {
         }
         let intent = self.remove_machine(&machine).await?;
         self.run.farewell(self.name()).await;
+        Box::pin(self.tell_left(Reason::Replace)).await?;
         self.machine = None;
         self.run.board.forget_address(self.name());
         self.begin_new_life();

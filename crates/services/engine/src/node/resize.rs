@@ -89,6 +89,7 @@ mod tests {
             on_failure: muster_spec::OnFailure::Keep,
             keep: false,
             timeout: None,
+            recipes: std::sync::Arc::default(),
         }
     }
 

@@ -48,6 +48,7 @@ impl Engine {
         let Some(prepared) = prepared.as_ref() else { return Vec::new() };
         let guesses = [2, 64].map(|seed| guessed(&prepared.known.members, seed));
         let redactor = Redactor::new(self.config.redact.clone());
+        redactor.learn(&prepared.known.members);
         let comparison = Comparison { engine: self, desired_state, prepared, guesses, redactor };
         let changed = prepared.plan.actions().iter().filter(|action| !matches!(action.verb, Verb::Keep | Verb::Remove));
         let verbs: BTreeMap<&NodeName, Verb> = changed.map(|action| (&action.node, action.verb)).collect();
@@ -141,6 +142,7 @@ fn guessed(members: &Members, seed: u8) -> Members {
         if member.addresses.is_empty() {
             member.addresses.push(IpAddr::V4((u32::from_be_bytes([10, seed, seed, seed]) + number).into()));
         }
+        member.values.placeholder = Some(seed.to_string());
         member.facts.get_or_insert_with(|| NodeFacts {
             cpus: seed.into(),
             memory_bytes: u64::from(seed) << 30,

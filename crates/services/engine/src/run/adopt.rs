@@ -144,5 +144,6 @@ fn recorded(cluster: &ClusterName, machine: &Machine, reply: Option<&StatusReply
         facts: reply.map(|reply| reply.facts.clone()),
         drained: None,
         keep: false,
+        values: std::collections::BTreeMap::new(),
     }
 }

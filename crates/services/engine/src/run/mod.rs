@@ -1,8 +1,10 @@
 //! Defines the shared state of a run, and the function through which all provider calls are made.
 
 pub(crate) mod adopt;
+pub(crate) mod cluster_health;
 pub(crate) mod down;
 pub(crate) mod fault;
+pub(crate) mod group_turns;
 pub(crate) mod machines;
 pub(crate) mod node_operations;
 pub(crate) mod outcome;
@@ -34,6 +36,7 @@ use crate::members::seeds::SeedNodes;
 use crate::members::state::{InitialState, RunState};
 use crate::node::image::ImageBuilds;
 use crate::run::fault::{Fault, Stop};
+use crate::run::group_turns::GroupTurns;
 use crate::run::machines::{MachineLists, MachineSlots};
 use crate::run::rolling::Rolling;
 use crate::run::stragglers::StragglerDetector;
@@ -68,6 +71,9 @@ pub(crate) struct Run<'a> {
     /// Limits concurrent work on agents.
     pub(crate) agent_slots: Semaphore,
     pub(crate) rolling: Rolling,
+    pub(crate) turns: GroupTurns,
+    /// Held while a node runs commands that only one node of the cluster may run.
+    pub(crate) once: tokio::sync::Mutex<()>,
     pub(crate) pace: StragglerDetector,
     pub(crate) machine_lists: MachineLists,
 }
@@ -82,6 +88,7 @@ impl<'a> Run<'a> {
     ) -> Self {
         let RunContext { config, hold, emitter } = context;
         let Start { desired, observation, replies, known } = start;
+        emitter.redactor.learn(&known.members);
         Self {
             config,
             hold,
@@ -94,6 +101,8 @@ impl<'a> Run<'a> {
             machine_slots: MachineSlots::new(config),
             agent_slots: Semaphore::new(config.limits.agents_max),
             rolling: Rolling::new(&config.policy, desired.len()),
+            turns: GroupTurns::new(desired),
+            once: tokio::sync::Mutex::default(),
             pace: plan.map(StragglerDetector::new).unwrap_or_default(),
             machine_lists: MachineLists::new(&config.providers),
         }

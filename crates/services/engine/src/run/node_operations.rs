@@ -1,5 +1,6 @@
 //! Drains, resumes, stops and reboots nodes, without changing anything else.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
 use std::time::{Duration, Instant};
@@ -14,8 +15,9 @@ use muster_store::{Drained, Intent, IntentAction, NodeRecord};
 use muster_types::{GroupName, NodeName, Phase};
 use tokio_util::sync::CancellationToken;
 
-use crate::compile::DesiredNode;
+use crate::compile::{DesiredNode, HookKind};
 use crate::desired_state::DesiredState;
+use crate::node::drain::Reason;
 use crate::node::{NodePart, NodeRun};
 use crate::prepared::Prepared;
 use crate::run::fault::{Fault, Stop};
@@ -118,6 +120,8 @@ async fn tend_all(
         run.board.drop_member(&node.name);
     }
     let by_name: BTreeMap<&NodeName, &DesiredNode> = desired.iter().map(|node| (&node.name, node)).collect();
+    let is_all = desired.iter().all(|node| nodes.contains(&node.name));
+    let stop = if is_all { Reason::Shutdown } else { Reason::Stop };
     let mut parts = Parts::default();
     for stage in stages(nodes, &by_name, tend) {
         let actions: Vec<Action> = stage.into_iter().map(|node| action(node, &observation.records)).collect();
@@ -132,7 +136,7 @@ async fn tend_all(
                     open: observation.intents.iter().filter(|intent| intent.node == action.node).cloned().collect(),
                     machine: observation.machine(&action.node).cloned(),
                 };
-                Box::pin(NodeRun::new(run, part).be_tended(tend))
+                Box::pin(NodeRun::new(run, part).be_tended(tend, stop))
             })
             .collect();
         let mut working = stream::iter(runs).buffer_unordered(run.config.limits.agents_max);
@@ -160,7 +164,7 @@ async fn tend_all(
 }
 
 /// Groups the nodes that may be processed at the same time. A group is stopped before those that it needs, because they run
-/// its hooks.
+/// its hooks. Nodes that take turns are stopped one by one, the first one last.
 fn stages<'n>(
     nodes: &'n BTreeSet<NodeName>,
     desired: &BTreeMap<&NodeName, &DesiredNode>,
@@ -178,9 +182,10 @@ fn stages<'n>(
         let group = &desired.get(node)?.group;
         levels.iter().position(|level| level.contains(&group))
     };
-    let mut stages: BTreeMap<std::cmp::Reverse<usize>, Vec<&NodeName>> = BTreeMap::new();
+    let mut stages: BTreeMap<Reverse<(usize, u32)>, Vec<&NodeName>> = BTreeMap::new();
     for node in nodes {
-        stages.entry(std::cmp::Reverse(level_of(node).unwrap_or_default())).or_default().push(node);
+        let turn = node.index().filter(|_| desired.get(node).is_some_and(|node| node.recipes.one_at_a_time));
+        stages.entry(Reverse((level_of(node).unwrap_or_default(), turn.unwrap_or_default()))).or_default().push(node);
     }
     stages.into_values().collect()
 }
@@ -193,11 +198,19 @@ fn action(node: &NodeName, records: &BTreeMap<NodeName, NodeRecord>) -> Action {
 }
 
 impl NodeRun<'_> {
-    async fn be_tended(mut self, tend: NodeOperation) -> Result<NodeOutcome, EngineError> {
+    /// `stop`: the reason that hooks get if the node is stopped.
+    async fn be_tended(mut self, tend: NodeOperation, stop: Reason) -> Result<NodeOutcome, EngineError> {
         let _turn = match self.run.rolling.turn(self.action).await {
             Ok(turn) => turn,
             Err(failed) => return Ok(self.stay_unchanged(self.record.phase, &failed).await),
         };
+        let (turns, group) = (&self.run.turns, &self.action.group);
+        let _group_turn = turns.change(group).await;
+        if let Some(failed) =
+            turns.failed(group).filter(|_| matches!(tend, NodeOperation::Reboot | NodeOperation::Upgrade))
+        {
+            return Ok(self.stay_unchanged(self.record.phase, &failed).await);
+        }
         let done = match self.machine.as_ref().map(|machine| machine.state) {
             _ if self.desired.is_none() => Err(self.not_in_the_file().into()),
             None => {
@@ -207,7 +220,7 @@ impl NodeRun<'_> {
             Some(state) => match tend {
                 NodeOperation::Drain => self.take_out().await,
                 NodeOperation::Resume => self.take_back().await,
-                NodeOperation::Stop => self.stop(state).await,
+                NodeOperation::Stop => self.stop(state, stop).await,
                 NodeOperation::Reboot => self.reboot().await,
                 NodeOperation::Upgrade => self.upgrade().await,
             },
@@ -223,6 +236,7 @@ impl NodeRun<'_> {
             Err(Stop::Run(error)) => Err(*error),
             Err(Stop::Node(fault)) => {
                 self.run.rolling.fail(self.action);
+                turns.fail(group, self.name());
                 self.tell_failure(&fault).await;
                 Ok(self.outcome(Phase::Failed, *fault))
             }
@@ -235,7 +249,7 @@ impl NodeRun<'_> {
     }
 
     async fn take_out(&mut self) -> Result<(), Stop> {
-        if self.withdraw(Drained::Asked).await? {
+        if self.withdraw(Drained::Asked, Reason::Drain).await? {
             return Ok(());
         }
         let hint = "add a `drain` hook to its recipe, or stop the node with `muster node stop`";
@@ -250,9 +264,10 @@ impl NodeRun<'_> {
         Ok(self.save().await?)
     }
 
-    async fn stop(&mut self, state: MachineState) -> Result<(), Stop> {
+    async fn stop(&mut self, state: MachineState, reason: Reason) -> Result<(), Stop> {
         if state == MachineState::Running {
-            self.withdraw(Drained::Stopped).await?;
+            self.withdraw(Drained::Stopped, reason).await?;
+            self.run_unless_skipped(HookKind::Stop, reason).await?;
         }
         let machine = self.machine.as_ref().map(|machine| machine.id.clone());
         let provider = machine.as_ref().map(|machine| self.run.config.providers.of(machine));
@@ -286,7 +301,8 @@ impl NodeRun<'_> {
         let ask = self.run.config.limits.ask;
         let boot =
             tokio::time::timeout(ask, link.status()).await.ok().and_then(Result::ok).map(|status| status.boot_id);
-        self.withdraw(Drained::Stopped).await?;
+        self.withdraw(Drained::Stopped, Reason::Reboot).await?;
+        self.run_unless_skipped(HookKind::Stop, Reason::Reboot).await?;
         let machine = self.machine.as_ref().map(|machine| machine.id.clone());
         let intent = self.begin(IntentAction::Reboot, machine.clone()).await?;
         self.enter(Phase::Booting, "").await;
@@ -368,6 +384,7 @@ mod tests {
             on_failure: muster_spec::OnFailure::Keep,
             keep: false,
             timeout: None,
+            recipes: std::sync::Arc::default(),
         };
         let nodes = [node("db-1", &[]), node("web-1", &["db"]), node("web-2", &["db"]), node("front-1", &["web"])];
         let desired: BTreeMap<&NodeName, &DesiredNode> = nodes.iter().map(|node| (&node.name, node)).collect();

@@ -64,7 +64,17 @@ impl Engine {
         emitter.emit(planned(&prepared.plan)).await;
         emitter.decided(&prepared.plan).await;
         let context = RunContext { config: &self.config, hold: &hold, emitter: &emitter };
-        let result = Box::pin(self.execute_until_true(context, desired_state, prepared, &token)).await;
+        let has_cluster_health = prepared.desired.iter().any(|node| node.recipes.has_cluster_health);
+        let mut result = Box::pin(self.execute_until_true(context, desired_state, prepared, &token)).await;
+        if let Some(parts) = result.as_mut().ok().filter(|parts| has_cluster_health && !parts.interrupted) {
+            let check = Box::pin(self.check_cluster(desired_state, &emitter, &mut parts.nodes));
+            let checked = token.run_until_cancelled(check).await;
+            match checked {
+                Some(Ok(())) => {}
+                Some(Err(error)) => result = Err(error),
+                None => parts.interrupted = true,
+            }
+        }
         let mut result = result.map(|parts| parts.into_outcome(cluster, &emitter, begun));
         if let Ok(outcome) = &mut result {
             // Nodes that were neither selected nor changed are not reported.

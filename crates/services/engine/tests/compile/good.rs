@@ -317,6 +317,7 @@ fn functions_look_up_nodes() {
             group: GroupName::new("db").unwrap(),
             addresses: vec![[1, 2, 3, 4].into(), [10, 0, 0, 9].into()],
             facts: None,
+            values: muster_engine::compile::NodeValues::default(),
         },
     );
     let document = compiled.render(&name("web-1"), &members).unwrap().document;

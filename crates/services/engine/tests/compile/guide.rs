@@ -48,7 +48,7 @@ fn the_whole_example_does_what_is_said() {
     }
     assert!(head.follows && head.left_out.len() == 2);
     assert!(rendered(&compiled, "big-1").document.contains("head 10.0.0.1:7000\n"));
-    let drain = compiled.hooks(&"big-1".parse().unwrap(), &members).unwrap().drain.unwrap();
+    let drain = compiled.hooks(&"big-1".parse().unwrap(), muster_recipe::HookKind::Drain, &members).unwrap().remove(0);
     assert_eq!((drain.command.as_str(), drain.timeout.as_secs()), ("queue drain --wait big-1", 1800));
 }
 
@@ -126,19 +126,7 @@ fn every_key_has_an_example_that_is_right() {
         }
         assert_eq!(compile_beside(&files, &cluster).warnings, [], "{text}");
     }
-    let known = [
-        "cloud_init",
-        "files",
-        "health",
-        "hooks",
-        "keep",
-        "packages",
-        "ports",
-        "reload",
-        "roles",
-        "secrets",
-        "shared_folders",
-        "vars",
-    ];
-    assert_eq!(keys.keys().map(String::as_str).collect::<Vec<_>>(), known);
+    let known = "archives cloud_init cluster_health disks files health hooks keep one_at_a_time packages pip ports reload \
+                 repositories roles secrets shared_folders test units vars";
+    assert_eq!(keys.keys().map(String::as_str).collect::<Vec<_>>().join(" "), known);
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use muster_doc::Diagnostic;
-use muster_engine::compile::{Compiled, Hook, Members, RenderFault};
+use muster_engine::compile::{Compiled, Hook, HookKind, Members, RenderFault};
 use muster_pki::{SecretForm, SecretShape, Secrets};
 use muster_types::Redacted;
 
@@ -182,28 +182,31 @@ fn hooks_are_rendered_for_one_node() {
         command: command.to_owned(),
         timeout: Duration::from_mins(minutes),
     };
-    let hooks = compiled.hooks(&name("low-2"), &members).unwrap();
-    assert_eq!((hooks.drain, hooks.resume), (Some(hook(&[], "drain low-2 1", 60)), None));
+    let hooks = |node: &str, kind, members: &Members| compiled.hooks(&name(node), kind, members).unwrap();
+    assert_eq!(hooks("low-2", HookKind::Drain, &members), [hook(&[], "drain low-2 1", 60)]);
+    assert_eq!(hooks("low-2", HookKind::Resume, &members), []);
     join(&mut members, "top-1", 1);
-    let hooks = compiled.hooks(&name("top-1"), &members).unwrap();
-    assert_eq!(hooks.drain, Some(hook(&["top-1"], "drain top-1 6817", 60)));
-    assert_eq!(hooks.resume, Some(hook(&["top-1"], "resume top-1", 10)));
+    assert_eq!(hooks("top-1", HookKind::Drain, &members), [hook(&["top-1"], "drain top-1 6817", 60)]);
+    assert_eq!(hooks("top-1", HookKind::Resume, &members), [hook(&["top-1"], "resume top-1", 10)]);
     // One that is not desired any more, and one that never was of this file.
-    let hooks = compiled.hooks(&name("low-9"), &members).unwrap();
-    assert_eq!(hooks.drain, Some(hook(&["top-1"], "drain low-9 1", 60)));
-    assert_eq!(compiled.hooks(&name("alien-1"), &members).unwrap(), muster_engine::compile::Hooks::default());
-    assert!(matches!(compiled.hooks(&name("low-1"), &Members::default()), Ok(hooks) if hooks.drain.is_some()));
+    assert_eq!(hooks("low-9", HookKind::Drain, &members), [hook(&["top-1"], "drain low-9 1", 60)]);
+    assert_eq!(hooks("alien-1", HookKind::Drain, &members), []);
+    assert_eq!(hooks("low-1", HookKind::Drain, &Members::default()).len(), 1);
 }
 
 #[test]
 fn a_hook_that_speaks_of_an_address_waits_for_it() {
     let recipe = "name: one\nhooks: { drain: { command: \"bye {{ node.address }}\" } }\n";
     let compiled = compile_beside(&[("one/recipe.yaml", recipe)], "cluster: demo\ngroups: { web: { recipe: one } }\n");
-    let Err(RenderFault::Waiting(missing)) = compiled.hooks(&name("web-7"), &members(&compiled)) else {
+    let Err(RenderFault::Waiting(missing)) = compiled.hooks(&name("web-7"), HookKind::Drain, &members(&compiled))
+    else {
         panic!("it must wait")
     };
     assert_eq!(missing, BTreeSet::from([name("web-7")]));
-    assert_eq!(compiled.hooks(&name("web-1"), &members(&compiled)).unwrap().drain.unwrap().command, "bye 10.0.0.1");
+    assert_eq!(
+        compiled.hooks(&name("web-1"), HookKind::Drain, &members(&compiled)).unwrap()[0].command,
+        "bye 10.0.0.1"
+    );
 }
 
 fn said(recipes: &[(&str, &str)], text: &str) -> Vec<Diagnostic> {

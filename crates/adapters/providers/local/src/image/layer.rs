@@ -6,6 +6,7 @@ use std::io;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
+use muster_provider::SetupScript;
 use muster_sys::mount;
 use nix::mount::MsFlags;
 
@@ -17,6 +18,7 @@ use crate::image::output::Cause;
 use crate::image::prepare::empty;
 use crate::image::report::{WorkError, system, tell};
 use crate::image::runner::Runner;
+use crate::image::setup;
 use crate::node::root::make_manual_folders;
 
 /// Tells maintainer scripts not to start services.
@@ -59,6 +61,7 @@ pub(crate) fn build(order: &Order, runner: &Runner<'_>, plan: &Plan<'_>) -> Resu
         }
         result => result?,
     }
+    setup::run(order, runner, &root, plan.packages)?;
     let content = installed(&root)?;
     clean(&upper).map_err(system("clean the layer"))?;
     Ok((upper, content))
@@ -80,7 +83,7 @@ fn install(order: &Order, runner: &Runner<'_>, target: &Target<'_>, plan: &Plan<
     let mut arguments: Vec<OsString> = vec!["install".into()];
     arguments.extend((!plan.recommended).then(|| "--no-install-recommends".into()));
     arguments.push("--".into());
-    arguments.extend(plan.packages.iter().map(OsString::from));
+    arguments.extend(plan.packages.iter().filter(|entry| SetupScript::of(entry).is_none()).map(OsString::from));
     let arguments: Vec<&OsStr> = arguments.iter().map(OsString::as_os_str).collect();
     tell("installing packages", "");
     runner.run("apt-get", "installing packages", &arguments, &[("APT_CONFIG", configuration.as_os_str())])
@@ -132,7 +135,7 @@ pub(crate) fn kernel_file_systems(root: &Path) -> Result<(), WorkError> {
 
 /// Removes files that only document how the layer was built.
 fn clean(upper: &Path) -> io::Result<()> {
-    for name in ["var/cache/ldconfig", "var/cache/apt", "var/log/apt"] {
+    for name in ["var/cache/ldconfig", "var/cache/apt", "var/lib/apt/lists", "var/log/apt"] {
         empty(&upper.join(name))?;
     }
     for name in ["etc/resolv.conf", "etc/hosts", "usr/sbin/policy-rc.d", "etc/.pwd.lock", "var/log/dpkg.log"] {

@@ -19,6 +19,7 @@ mod refs;
 mod removal;
 mod report;
 mod runner;
+mod setup;
 mod sources;
 mod spawn;
 mod store;

@@ -325,7 +325,11 @@ impl Store {
         Ok(BakedImage {
             id: record.id.clone(),
             image: record.image.clone(),
-            packages: record.packages.clone(),
+            packages: record
+                .packages
+                .iter()
+                .map(|entry| muster_provider::SetupScript::shown(entry).to_owned())
+                .collect(),
             bytes: record.bytes,
             built_at: record.built_at,
             used_by,

@@ -46,7 +46,18 @@ pub(crate) fn build(start: &NodeStart) -> Result<(), NodeError> {
     let plain = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
     let options = format!("mode=755,size={}", share_of(memory, 20));
     mount::pseudo("tmpfs", &start.root.join("run"), plain, &options)?;
-    fs_err::create_dir(start.root.join("run/lock")).map_err(system("make /run/lock"))
+    fs_err::create_dir(start.root.join("run/lock")).map_err(system("make /run/lock"))?;
+    own_disk(start)
+}
+
+/// Gives the node a folder on this machine's file system, for the `disks` of recipes: container engines and file servers
+/// cannot work on an overlay. It is removed with the machine.
+fn own_disk(start: &NodeStart) -> Result<(), NodeError> {
+    let (source, target) = (start.upper.with_file_name("disk"), start.root.join("run/muster-disk"));
+    for folder in [&source, &target] {
+        fs_err::create_dir_all(folder).map_err(system("make the node's disk"))?;
+    }
+    Ok(mount::bind(&source, &target)?)
 }
 
 /// The size of a tmpfs: a percentage of the node's memory limit, or of this machine's memory if there is none.
@@ -92,7 +103,8 @@ fn folder_in(root: &Path, path: &Path) -> io::Result<PathBuf> {
 
 fn devices(dev: &Path, memory: Option<u64>) -> Result<(), NodeError> {
     mount::pseudo("tmpfs", dev, MsFlags::MS_NOSUID, "mode=755,size=64k")?;
-    for name in ["null", "zero", "full", "random", "urandom", "tty"] {
+    let fuse = Path::new("/dev/fuse").exists().then_some("fuse");
+    for name in ["null", "zero", "full", "random", "urandom", "tty"].into_iter().chain(fuse) {
         let target = dev.join(name);
         fs_err::write(&target, "").map_err(system("make a device"))?;
         mount::bind(&Path::new("/dev").join(name), &target)?;

@@ -114,7 +114,8 @@ impl Local {
         let image = request.image.as_deref().unwrap_or(IMAGES[0]);
         let layers = self.store.layers(image, &request.packages).map_err(image_error)?;
         let layers = layers.ok_or_else(|| {
-            let packages: Vec<&str> = request.packages.iter().map(String::as_str).collect();
+            let packages: Vec<&str> =
+                request.packages.iter().map(|entry| muster_provider::SetupScript::shown(entry)).collect();
             let with = if packages.is_empty() { String::new() } else { format!(" --with {}", packages.join(",")) };
             ProviderError::permanent("create", format!("the image `{image}` has not been built"))
                 .hint(format!("build it: `muster image build {image}{with}`"))

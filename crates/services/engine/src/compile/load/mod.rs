@@ -44,19 +44,13 @@ impl<'a> Loader<'a> {
         Self { folders, recipes: BTreeMap::new() }
     }
 
-    /// Finds a recipe by name; a folder next to the cluster file takes precedence over a built-in recipe. Each recipe is read
+    /// Loads a recipe by name; a folder next to the cluster file takes precedence over a built-in recipe. Each recipe is read
     /// once, and its mistakes are reported then.
-    pub(super) fn recipe(
-        &mut self,
-        name: &Spanned<String>,
-        sources: &mut SourceMap,
-        out: &mut Vec<Diagnostic>,
-    ) -> Option<&Recipe> {
+    pub(super) fn load_recipe(&mut self, name: &Spanned<String>, sources: &mut SourceMap, out: &mut Vec<Diagnostic>) {
         if !self.recipes.contains_key(&name.value) {
             let recipe = self.read_recipe(name, sources, out);
             self.recipes.insert(name.value.clone(), recipe);
         }
-        self.recipes.get(&name.value).and_then(Option::as_ref)
     }
 
     /// The recipes that were loaded without errors.

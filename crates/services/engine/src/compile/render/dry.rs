@@ -7,11 +7,13 @@ use std::sync::Arc;
 use muster_api::{DOCUMENT_BYTES_MAX, NodeFacts};
 use muster_cloudinit::{Document, StepKind};
 use muster_doc::{Diagnostic, codes, emit};
+use muster_provider::SetupScript;
+use muster_recipe::{HOLD_FILE, SETUP_FOLDER};
 use muster_types::{GroupName, NodeName};
 
 use crate::compile::context::{ClusterView, noting};
 use crate::compile::render::NodeConfig;
-use crate::compile::{Compiled, Member, Members, RenderFault};
+use crate::compile::{Compiled, Member, Members, NodeValues, RenderFault};
 
 /// Documentation addresses (RFC 5737) as placeholders for unknown ones.
 const TRIAL_ADDRESS: [u8; 3] = [192, 0, 2];
@@ -30,13 +32,15 @@ impl Compiled {
         let mut following = Vec::new();
         let view = self.view(&members);
         for (name, group) in tried {
-            if let Err(RenderFault::Bad(mut errors)) = self.hooks(&name, &members) {
-                found.append(&mut errors);
+            for hook in self.groups.get(&group).map_or(&[][..], |group| &group.hooks) {
+                if let Err(RenderFault::Bad(mut errors)) = self.hooks(&name, hook.kind, &members) {
+                    found.append(&mut errors);
+                }
             }
             let (document, asked) = noting(|| self.try_node(&name, &view));
             match document {
                 Ok(document) => {
-                    packages.entry(group).or_default().extend(packages_of(&document));
+                    packages.entry(group).or_default().extend(packages_of(&document).chain(setup_of(&document)));
                     found.extend(document.warnings);
                 }
                 Err(mut errors) => found.append(&mut errors),
@@ -53,7 +57,8 @@ impl Compiled {
         }
         for (name, packages) in packages {
             if let Some(group) = self.groups.get_mut(&name) {
-                group.packages = packages;
+                (Arc::make_mut(&mut group.for_owner).setup, group.packages) =
+                    packages.into_iter().partition(|entry| SetupScript::of(entry).is_some());
             }
         }
         found
@@ -89,12 +94,31 @@ impl Compiled {
                 let [a, b, c] = TRIAL_ADDRESS;
                 let last = u8::try_from(members.0.len() % 254 + 1).unwrap_or(1);
                 let addresses = vec![IpAddr::from([a, b, c, last])];
-                let member = Member { group: spec.name.clone(), addresses, facts: Some(trial_facts()) };
+                let values = NodeValues::placeholders("unknown");
+                let member = Member { group: spec.name.clone(), addresses, facts: Some(trial_facts()), values };
                 members.0.insert(name, member);
             }
         }
         (members, tried)
     }
+}
+
+/// The scripts that install software, and those that keep units from starting when a machine boots from the image.
+fn setup_of(document: &Document) -> impl Iterator<Item = String> {
+    document.steps.iter().filter_map(|step| {
+        let StepKind::File(file) = &step.kind else { return None };
+        let ((folder, name), text) = (file.path.rsplit_once('/')?, std::str::from_utf8(&file.content).ok()?);
+        if folder == SETUP_FOLDER {
+            return Some(SetupScript { name, text }.entry());
+        }
+        let unit = folder.rsplit('/').next()?.strip_suffix(".service.d").filter(|_| name == HOLD_FILE)?;
+        // A unit that only the configuration brings cannot start earlier.
+        if document.step(&format!("write_files[{}]", folder.strip_suffix(".d")?)).is_some() {
+            return None;
+        }
+        let text = format!("mkdir -p '{folder}' && cat > '{}' <<'END'\n{text}END\n", file.path);
+        Some(SetupScript { name: &format!("units-{unit}"), text: &text }.entry())
+    })
 }
 
 /// Packages in the form that `apt-get install` accepts.

@@ -24,10 +24,12 @@ impl Compiled {
             return self.foreign_config(renderer.as_ref(), &node, view, true).ok().map(|config| config.config);
         }
         let group = self.groups.get(&node.group)?;
-        let vars = group.plain_vars(name.index().unwrap_or(1));
-        let scope = Value::from_object(Scope { vars, ..self.scope(node, group, view) });
         let mut found = Vec::new();
-        let render = |part: &Prepared| self.templates.render_as_before(part, &scope).ok_or_else(Vec::new);
+        let render = |recipe: usize, part: &Prepared| {
+            let vars = group.plain_vars(recipe, name.index().unwrap_or(1));
+            let scope = Value::from_object(Scope { vars, ..self.scope(Arc::clone(&node), group, recipe, view) });
+            self.templates.render_as_before(part, &scope).ok_or_else(Vec::new)
+        };
         let config = self.config(name, group, &render, &mut found);
         found.is_empty().then_some(config)
     }

@@ -19,7 +19,7 @@ use muster_types::NodeName;
 use sha2::{Digest, Sha256};
 
 use super::context::{Asked, ClusterView, GroupFrame, NodeValue, Scope, noting};
-use super::group::Group;
+use super::group::{Group, PreparedRecipe};
 use super::ids::cluster_id;
 use super::{Compiled, ExternalChecks, Members, RenderFault, Rendered, merge};
 
@@ -69,7 +69,7 @@ impl Compiled {
     fn new_view(&self, members: &Members) -> ClusterView {
         let groups = self.spec.groups.iter().filter_map(|spec| {
             let ports = &self.groups.get(&spec.name)?.ports;
-            Some(GroupFrame { name: &spec.name, ports, recipe: spec.recipe.as_ref().map(|recipe| &recipe.value) })
+            Some(GroupFrame { name: &spec.name, ports, recipes: &spec.recipes })
         });
         ClusterView::new(groups, members, &self.cluster_id())
     }
@@ -91,26 +91,36 @@ impl Compiled {
         if let Some(renderer) = &self.renderer {
             return self.foreign_config(renderer.as_ref(), &node, view, false);
         }
-        let scope = Value::from_object(self.scope(Arc::clone(&node), group, view));
+        let scope = |recipe| self.scope(Arc::clone(&node), group, recipe, view);
+        let scopes: Vec<Value> = (0..group.recipes.len()).map(|recipe| Value::from_object(scope(recipe))).collect();
         let mut out = Vec::new();
-        let render = |part: &Prepared| self.templates.render(part, &scope, &self.sources);
+        let render = |recipe: usize, part: &Prepared| self.templates.render(part, &scopes[recipe], &self.sources);
         let config = self.config(name, group, &render, &mut out);
-        // No secrets, since checks are shown to users, and commands are visible in process lists.
-        let plain = Value::from_object(self.scope(node, group, view).without_secrets());
-        let (checks, outside) = self.checks(group, &CheckScopes { plain, logins: scope }, &mut out);
+        let (mut checks, mut outside): (Vec<Check>, Option<ExternalChecks>) = (Vec::new(), None);
+        for (at, (recipe, logins)) in group.recipes.iter().zip(scopes).enumerate() {
+            // No secrets, since checks are shown to users, and commands are visible in process lists.
+            let plain = Value::from_object(scope(at).without_secrets());
+            let (mut own, own_outside) = self.checks(recipe, &CheckScopes { plain, logins }, &mut out);
+            own.retain(|check| !checks.iter().any(|known| known.kind == check.kind));
+            checks.append(&mut own);
+            outside = outside.into_iter().chain(own_outside).reduce(ExternalChecks::and);
+        }
         if out.iter().any(Diagnostic::is_error) {
             return Err(out);
         }
         Ok(NodeConfig { config, checks, user_data: None, outside, warnings: Vec::new() })
     }
 
-    pub(super) fn scope(&self, node: Arc<NodeValue>, group: &Group, view: &Arc<ClusterView>) -> Scope {
+    /// `recipe`: a position in the group's list of recipes.
+    pub(super) fn scope(&self, node: Arc<NodeValue>, group: &Group, recipe: usize, view: &Arc<ClusterView>) -> Scope {
+        let origin = group.recipes[recipe].origin.clone();
         Scope {
             cluster: Value::from(self.spec.name.value.as_str()),
             provider: group.provider.clone(),
-            vars: group.vars(node.name.index().unwrap_or(1)),
-            secrets: self.secrets_of(group.origin.as_ref()),
-            origin: group.origin.clone(),
+            vars: group.vars(recipe, node.name.index().unwrap_or(1)),
+            secrets: self.secrets_of(origin.as_ref()),
+            has_secrets: true,
+            origin,
             group: view.group(node.group.as_str()).cloned(),
             node: Some(node),
             view: Arc::clone(view),
@@ -122,14 +132,14 @@ impl Compiled {
         &self,
         name: &NodeName,
         group: &Group,
-        render: &dyn Fn(&Prepared) -> Result<Tree, Vec<Diagnostic>>,
+        render: &impl Fn(usize, &Prepared) -> Result<Tree, Vec<Diagnostic>>,
         out: &mut Vec<Diagnostic>,
     ) -> Tree {
         let span = self.spec.name.span;
         let mut merged = Tree { node: Node::Map(Vec::new()), span };
         let index = name.index().unwrap_or(1);
-        for part in group.parts(index) {
-            match render(part) {
+        for (recipe, part) in group.parts(index) {
+            match render(recipe, part) {
                 Ok(tree) => merged = merge::merge(merged, tree, out),
                 Err(mut found) => out.append(&mut found),
             }
@@ -151,14 +161,14 @@ impl Compiled {
     /// Renders the health checks; only database logins can use secrets.
     fn checks(
         &self,
-        group: &Group,
+        recipe: &PreparedRecipe,
         scopes: &CheckScopes,
         out: &mut Vec<Diagnostic>,
     ) -> (Vec<Check>, Option<ExternalChecks>) {
         let render = |prepared: &Prepared, scope| self.templates.render(prepared, scope, &self.sources);
-        let health = match &group.health {
+        let health = match &recipe.health {
             None => HealthSpec::default(),
-            Some(prepared) => match render(prepared, &scopes.plain).and_then(|tree| match &group.logins {
+            Some(prepared) => match render(prepared, &scopes.plain).and_then(|tree| match &recipe.logins {
                 Some(logins) => Ok(tree.merged(&render(logins, &scopes.logins)?)),
                 None => Ok(tree),
             }) {
@@ -175,7 +185,7 @@ impl Compiled {
             },
         };
         let outside = health.outside.clone().map(ExternalChecks::from);
-        (checks(health), outside)
+        (checks(health, &recipe.units), outside)
     }
 }
 
@@ -184,6 +194,20 @@ pub(crate) fn written(config: &Tree) -> (String, String) {
     let document = format!("#cloud-config\n{}", emit(config));
     let hash = hex::encode(Sha256::digest(&document));
     (document, hash)
+}
+
+impl ExternalChecks {
+    /// The checks of two recipes.
+    fn and(self, other: Self) -> Self {
+        Self {
+            ping: self.ping || other.ping,
+            ports: [self.ports, other.ports].concat(),
+            urls: [self.urls, other.urls].concat(),
+            databases: [self.databases, other.databases].concat(),
+            timeout: self.timeout.max(other.timeout),
+            stable: self.stable.max(other.stable),
+        }
+    }
 }
 
 impl From<OutsideSpec> for ExternalChecks {
@@ -197,7 +221,7 @@ fn login(MysqlDatabase { name, user, password, .. }: MysqlDatabase) -> MysqlLogi
 }
 
 /// The checks in the order in which they run: cheap ones, and those with the clearest reasons, first.
-fn checks(health: HealthSpec) -> Vec<Check> {
+fn checks(health: HealthSpec, units: &[String]) -> Vec<Check> {
     let milliseconds = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let (timeout_ms, stable_ms) = (milliseconds(health.timeout), milliseconds(health.stable));
     let kinds = health
@@ -205,6 +229,7 @@ fn checks(health: HealthSpec) -> Vec<Check> {
         .then_some(CheckKind::Agent)
         .into_iter()
         .chain(health.ping.then_some(CheckKind::Ping))
+        .chain(units.iter().map(|script| CheckKind::Command { command: vec![script.clone(), "check".to_owned()] }))
         .chain(health.ports.into_iter().map(|port| CheckKind::Port { port }))
         .chain(health.urls.into_iter().map(|url| CheckKind::Url { url }))
         .chain(health.commands.into_iter().map(|command| CheckKind::Command { command }))

@@ -391,6 +391,8 @@ impl AgentLink for Link {
     async fn run(&self, command: &str) -> Result<LinkStream<RunEvent>, LinkError> {
         let (machine, _) = self.enrolled()?;
         let mut state = self.agents.lock();
+        // The first line of a hook sets its reason.
+        let command = command.lines().last().unwrap_or_default();
         state.ran.push(format!("{}: {command}", self.node));
         let subject = command.split_whitespace().last().unwrap_or_default();
         let document = state.machines.get(&machine.id).map(|memory| memory.document.clone()).unwrap_or_default();

@@ -8,7 +8,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use muster_provider::{BakeProgress, BakeRequest, BakedImage, ImageBuilder, ImageContext, ImageId, ProviderError};
+use muster_provider::{
+    BakeProgress, BakeRequest, BakedImage, ImageBuilder, ImageContext, ImageId, ProviderError, SetupScript,
+};
 use muster_stdx::Backoff;
 use muster_types::Timestamp;
 use tokio::sync::Semaphore;
@@ -20,7 +22,7 @@ use crate::image::error::BakeError;
 use crate::image::lock::{Held, Mode, try_lock};
 use crate::image::order::{ImageJob, Order, WorkerLine};
 use crate::image::store::{LayerRecord, NewLayer, Store, StoreError, base_key, imported_key, layer_key, packages_key};
-use crate::image::{HOST, IMAGES, disk, removal, spawn};
+use crate::image::{HOST, IMAGES, disk, removal, setup, spawn};
 use crate::settings;
 use crate::vm::programs::{self, QEMU_IMG};
 
@@ -268,7 +270,10 @@ impl LocalImageBuilder {
                 ImageJob::Packages { status: status.to_owned(), packages: packages.clone() }
             }
         };
-        let environment = PROXIES.iter().filter_map(|name| Some(((*name).to_owned(), std::env::var(name).ok()?)));
+        let environment = PROXIES
+            .iter()
+            .chain(&setup::PIP_SETTINGS)
+            .filter_map(|name| Some(((*name).to_owned(), std::env::var(name).ok()?)));
         Ok(Order {
             what,
             work: making.join("work"),
@@ -340,7 +345,7 @@ fn named(request: &BakeRequest) -> Option<&str> {
 /// have stars, and a name a release (`nginx/bookworm-backports`) or the mark of a task (`lamp-server^`).
 fn check_names(packages: &BTreeSet<String>) -> Result<(), BakeError> {
     let plain = |text: &str| text.chars().all(|letter| letter.is_ascii_alphanumeric() || "+-.:~".contains(letter));
-    for package in packages {
+    for package in packages.iter().filter(|entry| SetupScript::of(entry).is_none()) {
         let (name, version) = package.split_once('=').unwrap_or((package, "0"));
         let (name, release) = name.split_once('/').unwrap_or((name, "stable"));
         let name = name.strip_suffix('^').unwrap_or(name);
@@ -375,6 +380,10 @@ fn memory_to_use(meminfo: &str) -> Option<u64> {
 
 #[async_trait]
 impl ImageBuilder for LocalImageBuilder {
+    fn runs_setup_scripts(&self) -> bool {
+        self.layers.is_none()
+    }
+
     async fn is_baked(&self, request: &BakeRequest) -> Result<bool, ProviderError> {
         let look = || -> Result<bool, BakeError> {
             if self.layers.is_some() {

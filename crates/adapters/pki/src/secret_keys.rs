@@ -1,0 +1,139 @@
+//! Secrets that are keys: SSH keys, and certificate authorities from which templates derive certificates.
+//!
+//! All keys are Ed25519, whose signatures are deterministic: the same secret and names always give the same certificate, so
+//! nothing has to be stored for each node, and a node's configuration does not change from one rendering to the next.
+
+use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
+use aws_lc_rs::{digest, hmac};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use rcgen::{
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose, PKCS_ED25519,
+};
+use rustls_pki_types::PrivatePkcs8KeyDer;
+
+use crate::PkiError;
+
+/// What precedes the seed in a PKCS #8 document (RFC 8410, section 7).
+const PKCS8_PREFIX: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
+/// The start of an unencrypted file with one key (PROTOCOL.key of OpenSSH): no cipher, no key derivation, no options.
+const SSH_HEADER: &[u8] = b"openssh-key-v1\0\0\0\0\x04none\0\0\0\x04none\0\0\0\0\0\0\0\x01";
+const SSH_LABEL: &str = "OPENSSH PRIVATE KEY";
+const SSH_TYPE: &[u8] = b"ssh-ed25519";
+
+/// A certificate authority that is a secret of a recipe. Its certificates are valid as long as the cluster exists.
+pub struct RecipeAuthority {
+    certificate: String,
+    issuer: Issuer<'static, KeyPair>,
+    /// Derives the keys of certificates.
+    derivation: hmac::Key,
+}
+
+impl RecipeAuthority {
+    /// `None` unless the text contains an Ed25519 key and a certificate.
+    pub fn parse(secret: &str) -> Option<Self> {
+        let certificate = block(secret, "CERTIFICATE")?.to_owned();
+        let key =
+            KeyPair::from_pem(block(secret, "PRIVATE KEY")?).ok().filter(|key| key.is_compatible(&PKCS_ED25519))?;
+        let derivation = hmac::Key::new(hmac::HMAC_SHA256, key.serialized_der());
+        let issuer = Issuer::from_ca_cert_pem(&certificate, key).ok()?;
+        Some(Self { certificate, issuer, derivation })
+    }
+
+    /// Its own certificate, in PEM.
+    pub fn certificate(&self) -> &str {
+        &self.certificate
+    }
+
+    /// The private key for these host names and addresses, in PEM.
+    pub fn key_for(&self, names: &[String]) -> Result<String, PkiError> {
+        Ok(self.pair_for(names)?.serialize_pem().trim_end().to_owned())
+    }
+
+    /// The certificate of that key for servers and clients, in PEM.
+    pub fn certificate_for(&self, names: &[String]) -> Result<String, PkiError> {
+        let failed = |source| PkiError::Sign { subject: names.join(", "), source };
+        let mut params = params(names.first().map_or("", String::as_str));
+        params.subject_alt_names = CertificateParams::new(names.to_vec()).map_err(failed)?.subject_alt_names;
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.use_authority_key_identifier_extension = true;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+        let certificate = params.signed_by(&self.pair_for(names)?, &self.issuer).map_err(failed)?;
+        Ok(certificate.pem().trim_end().to_owned())
+    }
+
+    fn pair_for(&self, names: &[String]) -> Result<KeyPair, PkiError> {
+        pair(hmac::sign(&self.derivation, names.join("\n").as_bytes()).as_ref())
+    }
+}
+
+/// The key and the certificate of a new authority, from 32 bytes.
+pub(crate) fn authority(seed: &[u8]) -> Result<String, PkiError> {
+    let key = pair(seed)?;
+    // Trust stores find authorities by name, so each has its own.
+    let id = hex::encode(&digest::digest(&digest::SHA256, seed).as_ref()[..4]);
+    let mut params = params(&format!("muster recipe CA {id}"));
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    let signed = params.self_signed(&key).map_err(|source| PkiError::Sign { subject: "a CA".to_owned(), source })?;
+    Ok(key.serialize_pem() + signed.pem().trim_end())
+}
+
+fn pair(seed: &[u8]) -> Result<KeyPair, PkiError> {
+    let document = PrivatePkcs8KeyDer::from([&PKCS8_PREFIX, seed].concat());
+    KeyPair::from_pkcs8_der_and_sign_algo(&document, &PKCS_ED25519).map_err(|source| PkiError::Generate { source })
+}
+
+fn params(common_name: &str) -> CertificateParams {
+    let mut params = CertificateParams::default();
+    params.distinguished_name = DistinguishedName::new();
+    params.distinguished_name.push(DnType::CommonName, common_name);
+    params.not_before = rcgen::date_time_ymd(2020, 1, 1);
+    params.not_after = rcgen::date_time_ymd(2120, 1, 1);
+    params
+}
+
+/// The first PEM block with this label, including its first and last line.
+fn block<'t>(text: &'t str, label: &str) -> Option<&'t str> {
+    let (begin, end) = (format!("-----BEGIN {label}-----"), format!("-----END {label}-----"));
+    let rest = &text[text.find(&begin)?..];
+    Some(&rest[..rest.find(&end)? + end.len()])
+}
+
+/// A private key in the format of OpenSSH, from 32 bytes.
+pub(crate) fn ssh_key(seed: &[u8]) -> Option<String> {
+    let pair = Ed25519KeyPair::from_seed_unchecked(seed).ok()?;
+    let public = pair.public_key().as_ref();
+    // Two equal check numbers, the key, an empty comment, and padding to a multiple of 8.
+    let mut private = [vec![0; 8], strings(&[SSH_TYPE, public, &[seed, public].concat(), b""])?].concat();
+    let padding = private.len().next_multiple_of(8) - private.len();
+    private.extend((1u8..8).take(padding));
+    let text = STANDARD.encode([SSH_HEADER, &strings(&[&strings(&[SSH_TYPE, public])?, &private])?].concat());
+    let lines: Vec<_> = text.as_bytes().chunks(70).map(String::from_utf8_lossy).collect();
+    Some(format!("-----BEGIN {SSH_LABEL}-----\n{}\n-----END {SSH_LABEL}-----", lines.join("\n")))
+}
+
+/// The line for `authorized_keys` of an unencrypted OpenSSH private key of any type.
+pub fn ssh_public_key(private: &str) -> Option<String> {
+    let lines = block(private, SSH_LABEL)?.lines().filter(|line| !line.starts_with("-----"));
+    let bytes = STANDARD.decode(lines.map(str::trim).collect::<String>()).ok()?;
+    let public = first_string(bytes.strip_prefix(SSH_HEADER)?)?;
+    Some(format!("{} {}", std::str::from_utf8(first_string(public)?).ok()?, STANDARD.encode(public)))
+}
+
+/// Each value after its length (RFC 4251, section 5).
+fn strings(values: &[&[u8]]) -> Option<Vec<u8>> {
+    let mut bytes = Vec::new();
+    for value in values {
+        bytes.extend(u32::try_from(value.len()).ok()?.to_be_bytes());
+        bytes.extend(*value);
+    }
+    Some(bytes)
+}
+
+fn first_string(bytes: &[u8]) -> Option<&[u8]> {
+    let (length, rest) = bytes.split_first_chunk::<4>()?;
+    rest.get(..usize::try_from(u32::from_be_bytes(*length)).ok()?)
+}

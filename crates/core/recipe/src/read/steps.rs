@@ -1,0 +1,130 @@
+//! Reads the keys of a recipe that become scripts: software from other sources, disks, units, `once` and `publish`.
+
+use std::time::Duration;
+
+use muster_doc::read::{Field, Findings, MapReader};
+use muster_doc::{Diagnostic, Key, Node, Spanned, Tree, codes};
+
+use super::Texts;
+use super::parts::HOOK_TIMEOUT;
+use crate::model::{Step, StepKind};
+use crate::scripts;
+
+const INSTALL_TIMEOUT: Duration = Duration::from_mins(30);
+/// Leaves room for a prefix in the name of a reload step.
+const NAME_BYTES_MAX: usize = 50;
+
+pub(super) fn read(map: &mut MapReader<'_>, texts: &mut Texts<'_>, out: &mut Findings) -> Vec<Step> {
+    let mut steps = Vec::new();
+    let unit = StepKind::Unit { reloads: false };
+    for kind in [StepKind::Repository, StepKind::Archive, StepKind::Pip, unit, StepKind::Once, StepKind::Publish] {
+        let Some(tree) = map.get(kind.key()).filter(|tree| !tree.is_null()) else { continue };
+        let what = format!("`{}`", kind.key());
+        let entries = MapReader::new(tree, &what, out).map_or(&[][..], |map| map.entries());
+        steps.extend(entries.iter().filter_map(|(key, tree)| entry(kind, key, tree, texts, out)));
+    }
+    for path in map.list::<Spanned<String>>(StepKind::Disk.key(), true, out) {
+        let commands = scripts::disk(&path.value);
+        steps.extend(named(StepKind::Disk, path, out).map(|step| Step { commands, ..step }));
+    }
+    steps
+}
+
+/// A step without commands, if its name can be used in scripts without quotes.
+fn named(kind: StepKind, name: Spanned<String>, out: &mut Findings) -> Option<Step> {
+    let is_path = matches!(kind, StepKind::Archive | StepKind::Pip | StepKind::Disk);
+    let is_word = |word: &str| {
+        word.starts_with(|c: char| c.is_ascii_alphanumeric())
+            && word.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
+    };
+    let (fits, hint) = if is_path {
+        let fits = name.value.strip_prefix('/').is_some_and(|rest| rest.split('/').all(is_word));
+        (fits, "write an absolute path of at most 50 letters, digits, dots, dashes and underscores, as in `/opt/app`")
+    } else {
+        (is_word(&name.value), "use at most 50 letters, digits, dots, dashes and underscores")
+    };
+    if !fits || name.value.len() > NAME_BYTES_MAX {
+        let message = format!("`{}` cannot be an entry of `{}`", name.value, kind.key());
+        out.push(Diagnostic::error(codes::RECIPE_BAD, message, hint).at(name.span, "not allowed"));
+        return None;
+    }
+    let timeout = if kind.installs() { INSTALL_TIMEOUT } else { HOOK_TIMEOUT };
+    Some(Step { kind, name, commands: String::new(), files: Vec::new(), timeout })
+}
+
+fn entry(kind: StepKind, key: &Key, tree: &Tree, texts: &mut Texts<'_>, out: &mut Findings) -> Option<Step> {
+    let name = if matches!(kind, StepKind::Unit { .. }) { key.text.trim_end_matches(".service") } else { &key.text };
+    let mut step = named(kind, Spanned { value: name.to_owned(), span: key.span }, out)?;
+    if kind == StepKind::Pip {
+        let requirements = lines(Some(Field::new(name, tree)), out);
+        return Some(Step { commands: scripts::pip(name, &requirements), ..step });
+    }
+    let what = format!("`{}` of `{}`", key.text, kind.key());
+    let nothing = Tree { node: Node::Map(Vec::new()), span: key.span };
+    let mut map = MapReader::new(if tree.is_null() { &nothing } else { tree }, &what, out)?;
+    step.timeout = map.optional("timeout", out).unwrap_or(step.timeout);
+    let commands = match kind {
+        StepKind::Repository => repository(name, &mut map, texts, out),
+        StepKind::Archive => archive(name, &mut map, out),
+        StepKind::Unit { .. } => {
+            let files = map.field("files").map(|field| field.tree);
+            step.files =
+                files.map(|files| files.as_seq().map_or(vec![files.clone()], <[_]>::to_vec)).unwrap_or_default();
+            let choices = [("restart", false), ("reload", true)];
+            let reloads = map.field("on_change").and_then(|field| field.choice(&choices, out));
+            step.kind = StepKind::Unit { reloads: reloads.unwrap_or(false) };
+            Some(text(map.field("before"), out).unwrap_or_default())
+        }
+        _ => required(&mut map, "command", "write a shell command", out),
+    };
+    map.finish(out);
+    Some(Step { commands: commands?, ..step })
+}
+
+fn repository(name: &str, map: &mut MapReader<'_>, texts: &mut Texts<'_>, out: &mut Findings) -> Option<String> {
+    let hint = "write what follows `deb` in a sources.list, as in `source: https://example.org/debian stable main`";
+    let source = required(map, "source", hint, out);
+    let key = required(map, "key", "name the repository's signing key: a file of the recipe, or an https URL", out);
+    let packages = lines(map.field("packages"), out);
+    let key = key?;
+    let key = if key.starts_with("https://") {
+        scripts::SigningKey::Url(key)
+    } else {
+        let file = texts.scalar(&Spanned { value: key, span: map.get("key")?.span }, out)?;
+        scripts::SigningKey::Text(file.as_str()?.to_owned())
+    };
+    Some(scripts::repository(name, &source?, &key, &packages))
+}
+
+fn archive(folder: &str, map: &mut MapReader<'_>, out: &mut Findings) -> Option<String> {
+    let url = required(map, "url", "write the address of a tar archive", out);
+    let sha256 = required(map, "sha256", "write the archive's hash, as `sha256sum` prints it", out);
+    let strip: u16 = map.optional("strip", out).unwrap_or_default();
+    Some(scripts::archive(folder, &url?, &sha256?, strip))
+}
+
+/// A text that may be a template.
+fn text(field: Option<Field<'_>>, out: &mut Findings) -> Option<String> {
+    let field = field.filter(|field| !field.tree.is_null())?;
+    let text = field.tree.as_str();
+    if text.is_none() {
+        field.wrong("a text", "write one value, in quotes if it begins with a brace", out);
+    }
+    text.map(str::to_owned)
+}
+
+fn required(map: &mut MapReader<'_>, key: &'static str, hint: &str, out: &mut Findings) -> Option<String> {
+    let field = map.field(key).filter(|field| !field.tree.is_null());
+    if field.is_none() {
+        map.missing(key, hint, out);
+    }
+    text(field, out)
+}
+
+/// One text or a list of them, one in each line.
+fn lines(field: Option<Field<'_>>, out: &mut Findings) -> String {
+    let Some(field) = field else { return String::new() };
+    let items = field.tree.as_seq().unwrap_or(std::slice::from_ref(field.tree));
+    let texts: Vec<String> = items.iter().filter_map(|item| text(Some(Field::new(field.name, item)), out)).collect();
+    texts.join("\n")
+}

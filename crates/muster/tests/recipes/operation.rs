@@ -1,0 +1,138 @@
+//! What recipes do when nodes come, change and go: published values, `once`, hooks, turns, and the check of the cluster.
+
+use muster_testkit::{Sandbox, can_make_nodes};
+
+/// All nodes write what happens into one log.
+const RECIPE: &str = r#"
+name: ring
+vars: { release: { type: text, default: one } }
+shared_folders: { /srv/log: }
+roles:
+  head:
+    publish:
+      token: { command: "test -e /etc/token || cat /proc/sys/kernel/random/uuid > /etc/token; cat /etc/token" }
+    cluster_health:
+      command: "echo {{ role_members('member') | length }} members answer; test ! -e /srv/log/split"
+      timeout: 1s
+  member:
+    needs: [head]
+    one_at_a_time: true
+    files:
+      /etc/token: { template: token.j2, mode: "0600" }
+      /etc/release: { template: release.j2 }
+    reload:
+      - { name: token, files: [/etc/token], command: cat /etc/token }
+      - name: release
+        files: [/etc/release]
+        command: mkdir /srv/log/busy && sleep 0.1 && rmdir /srv/log/busy && echo start {{ node.name }} >> /srv/log/all && ! grep bad /etc/release
+    once:
+      schema: { command: "echo once {{ node.name }} >> /srv/log/all" }
+    hooks:
+      join: { command: "echo join {{ node.name }} >> /srv/log/all" }
+      stop: { command: "echo stop {{ node.name }} $MUSTER_REASON >> /srv/log/all" }
+      leave: { command: "echo leave {{ node.name }} $MUSTER_REASON >> /srv/log/all" }
+      left: { on: head, command: "echo left {{ node.name }} $MUSTER_REASON >> /srv/log/all" }
+"#;
+const CLUSTER: &str =
+    "cluster: ring\ngroups:\n  head: { recipe: ring/head }\n  m: { recipe: [ring/member, hello], count: 2..3 }\n";
+
+fn place() -> Sandbox {
+    let place = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    place.write("recipes/ring/recipe.yaml", RECIPE);
+    place.write("recipes/ring/token.j2", "{{ published('head', 'token') }}\n");
+    place.write("recipes/ring/release.j2", "{{ vars.release }}\n");
+    place.write("cluster.yaml", CLUSTER);
+    place
+}
+
+fn shell(place: &Sandbox, node: &str, script: &str) -> String {
+    place.muster(&["exec", node, "--", "sh", "-ec", script]).success().stdout
+}
+
+/// The lines since the last call.
+fn happened(place: &Sandbox) -> String {
+    shell(place, "head-1", "cat /srv/log/all; : > /srv/log/all").trim().replace('\n', ", ")
+}
+
+#[test]
+fn published_values_follow_the_machine_and_are_not_shown() {
+    if !can_make_nodes() {
+        return;
+    }
+    let place = place();
+    let up = place.muster(&["up", "--jsonl"]).success();
+    let token = shell(&place, "head-1", "cat /etc/token");
+    assert_eq!(shell(&place, "m-2", "cat /etc/token; test -e /etc/hello"), token);
+    assert!(up.stdout.contains("<secret>") && up.stdout.contains("2 members answer"), "{up}");
+    for said in [up, place.muster(&["render"]).success(), place.muster(&["logs"]).success()] {
+        assert!(!said.stdout.contains(token.trim()), "{said}");
+    }
+    place.muster(&["plan", "--detailed-exitcode"]).success();
+    place.muster(&["node", "replace", "head-1", "--yes"]).success();
+    let renewed = shell(&place, "head-1", "cat /etc/token");
+    assert_ne!(renewed, token);
+    assert_eq!(shell(&place, "m-1", "cat /etc/token"), renewed);
+    // A value that changes on the same machine is passed on when its node is configured.
+    shell(&place, "head-1", "echo rotated-token > /etc/token");
+    place.write("cluster.yaml", &CLUSTER.replace("ring/head }", "ring/head, files: { /etc/other: text } }"));
+    place.muster(&["up"]).success();
+    assert_eq!(shell(&place, "m-2", "cat /etc/token"), "rotated-token\n");
+    shell(&place, "head-1", "touch /srv/log/split");
+    let split = place.muster(&["up"]).exits(3);
+    assert!(
+        format!("{split}").contains("the check of the whole cluster did not pass within 1 s: 2 members"),
+        "{split}"
+    );
+}
+
+#[test]
+fn nodes_take_turns_and_hooks_know_the_reason() {
+    if !can_make_nodes() {
+        return;
+    }
+    let place = place();
+    let run = |words: &str| {
+        place.muster(&words.split(' ').chain(["--yes"]).collect::<Vec<_>>()).success();
+        happened(&place)
+    };
+    assert_eq!(run("up"), "start m-1, once m-1, join m-1, start m-2, join m-2");
+    assert_eq!(run("scale m=3"), "start m-3, join m-3");
+    let replaced = |node: &str| format!("leave {node} replace, left {node} replace, start {node}, join {node}");
+    assert_eq!(run("node replace @m --allow-destroy=@m"), ["m-1", "m-2", "m-3"].map(replaced).join(", "));
+    assert_eq!(run("node reboot m-2"), "stop m-2 reboot");
+    place.muster(&["stop"]).success();
+    assert_eq!(run("start"), "stop m-3 shutdown, stop m-2 shutdown, stop m-1 shutdown");
+    place.write("cluster.yaml", &format!("{CLUSTER}vars: {{ ring/release: bad }}\n"));
+    place.muster(&["up"]).exits(3);
+    assert_eq!(happened(&place), "start m-1", "a change that breaks one node does not reach the others");
+    place.write("cluster.yaml", &format!("{CLUSTER}vars: {{ ring/release: two }}\n"));
+    assert_eq!(run("up").matches("start").count(), 3);
+    assert_eq!(run("scale m=2"), "leave m-3 remove, left m-3 remove");
+}
+
+#[test]
+fn mistakes_are_reported_before_anything_is_created() {
+    let place = place();
+    let refused = |words: &str| {
+        let output = place.muster(&["validate"]).exits(65);
+        assert!(output.stderr.contains(words), "{words}: {output}");
+    };
+    let other = |recipe: &str| place.write("recipes/hello/recipe.yaml", recipe);
+    other("vars: { release: { default: 1 } }\nreload: [{ name: token, files: [/etc/token], command: \"true\" }]\n");
+    refused("`ring/member` and `hello` both use the reload `token`");
+    place.write("cluster.yaml", &format!("{CLUSTER}vars: {{ release: two }}\n"));
+    refused("as in `hello/release`");
+    place.write("cluster.yaml", CLUSTER);
+    other("cloud_init: { runcmd: [\"echo {{ published('head', 'token') }}\"] }\n");
+    refused("only a role that needs `head` can use its values");
+    other("units: { web: { before: \"echo {{ vars.nothing }}\" } }\n");
+    refused("nothing");
+    other("pip: { \"/opt/my app\": [six] }\nhooks: { left: { command: \"true\" } }\n");
+    refused("`/opt/my app` cannot be an entry of `pip`");
+    refused("the hook `left` cannot run on the node itself");
+    other("name: hello\n");
+    place.write("recipes/ring/token.j2", "{{ published('head', 'tokn') }}\n");
+    refused("did you mean `token`?");
+    place.write("recipes/ring/recipe.yaml", &RECIPE.replace("echo join", "echo {{ published('head', 'token') }}"));
+    refused("checks and hooks cannot use published values");
+}

@@ -1,0 +1,111 @@
+//! The commands for authors of recipes, and software from other sources than Debian.
+
+use std::time::Duration;
+
+use muster_testkit::guide::shell;
+use muster_testkit::{HttpMock, Sandbox, can_make_nodes, count};
+
+/// Includes the build of an image.
+const LIMIT: Duration = Duration::from_mins(10);
+
+fn sandbox() -> Sandbox {
+    Sandbox::new(env!("CARGO_BIN_EXE_muster"))
+}
+
+fn output(place: &Sandbox, commands: &str) -> String {
+    shell(place, commands).wait().success().stdout.trim().to_owned()
+}
+
+#[test]
+fn a_recipe_is_copied_from_the_commit_or_archive_that_its_hash_names() {
+    let place = sandbox();
+    let commit = |text: &str| {
+        place.write("source/all/mine/recipe.yaml", text);
+        output(
+            &place,
+            "cd source; git init -q; git add .; git -c user.name=a -c user.email=a@b commit -qm c; git rev-parse HEAD",
+        )
+    };
+    let (first, broken, _) = (commit("description: first\n"), commit("vras: {}\n"), commit("description: last\n"));
+    let add = |words: &str| place.muster(&["recipe", "add"].into_iter().chain(words.split(' ')).collect::<Vec<_>>());
+    let described = || place.muster(&["recipe", "show", "mine", "--json"]).success().json()["description"].clone();
+    add(&format!("mine --git source --commit {first} --json")).success().json();
+    assert_eq!(described(), "first");
+    assert!(add(&format!("mine --git source --commit {broken}")).exits(65).stderr.contains("did you mean `vars`?"));
+    assert!(add("mine --git source --commit main").exits(64).stderr.contains("write the whole hash"));
+    assert!(add(&format!("mine --git source --commit {}", "0".repeat(40))).exits(64).stderr.contains("has no commit"));
+    let sum = output(&place, "tar -czf all.tgz -C source all; sha256sum all.tgz | cut -c 1-64");
+    assert!(add(&format!("mine --archive all.tgz --sha256 {}", "0".repeat(64))).exits(1).stderr.contains(&sum));
+    assert_eq!(described(), "first", "a failed update leaves the copy as it was");
+    let archive = fs_err::read(place.work().join("all.tgz")).unwrap();
+    let server = HttpMock::start("127.0.0.1:0", move |_| (200, archive.clone()));
+    add(&format!("mine --archive {}/all.tgz --sha256 {sum}", server.url())).success();
+    assert_eq!(described(), "last");
+    place.muster(&["recipe", "new", "own"]).success();
+    assert!(add(&format!("own --archive all.tgz --sha256 {sum}")).exits(64).stderr.contains("is not a copy"));
+}
+
+#[test]
+fn a_new_recipe_passes_its_test_and_a_broken_one_says_why_not() {
+    if !can_make_nodes() {
+        return;
+    }
+    let place = sandbox().with_images();
+    place.muster(&["recipe", "new", "mine"]).success();
+    let (only, scenarios) = count(("--only=scale", 2), ("--only=scale,crash,replace,restart,interrupt", 6));
+    let report = place.start(&["recipe", "test", "mine", only, "--json"]).wait_within(LIMIT).success().json();
+    assert_eq!(report["scenarios"].as_array().unwrap().len(), scenarios, "{report}");
+    output(
+        &place,
+        "sed -i 's|^ExecStart=.*|Type=oneshot\\nExecStart=/bin/cat /no/such/file|' recipes/mine/server.service.j2",
+    );
+    let broken = place.muster(&["recipe", "test", "mine"]).exits(1);
+    assert!(broken.stdout.contains("/no/such/file: No such file or directory"), "{broken}");
+    assert_eq!(place.muster(&["ls", "--json"]).success().json()["clusters"], serde_json::json!([]));
+}
+
+/// Prints the hash of an archive that it puts into `served`, next to a signed repository with one package.
+const SOURCES: &str = r"
+mkdir -p served package/DEBIAN package/usr/share app-1; chmod 755 package/DEBIAN
+echo packaged > package/usr/share/vendor; echo archived > app-1/file
+printf 'Package: vendor\nVersion: 1\nArchitecture: all\nMaintainer: a <a@b>\nDescription: a\n' > package/DEBIAN/control
+dpkg-deb --build package served/vendor.deb >&2; tar -czf served/app.tgz app-1; cd served
+sum() { sha256sum $1 | cut -c 1-64; }
+{ cat ../package/DEBIAN/control; printf 'Filename: vendor.deb\nSize: %s\nSHA256: %s\n' $(stat -c %s vendor.deb) $(sum vendor.deb); } > Packages
+export GNUPGHOME=$(mktemp -d); trap 'gpgconf --kill gpg-agent; rm -rf $GNUPGHOME' EXIT
+gpg --quiet --batch --passphrase '' --quick-generate-key a@b ed25519; gpg --armor --export > ../recipes/other/key.asc
+printf 'Date: %s\nSHA256:\n %s %s Packages\n' $'Wed, 01 Jan 2020 00:00:00 UTC' $(sum Packages) $(stat -c %s Packages) | gpg --clearsign > InRelease
+sum app.tgz
+";
+
+#[test]
+fn software_from_other_sources_is_in_the_image() {
+    // Each run builds an image of its own, since the address of the server is part of it.
+    if count(true, false) || !can_make_nodes() {
+        return;
+    }
+    let place = sandbox().with_images();
+    place.write("recipes/other/key.asc", "");
+    let sum = output(&place, SOURCES);
+    let served = place.work().join("served");
+    let server = HttpMock::start("127.0.0.1:0", move |request| {
+        let name = request.path.rsplit('/').next().unwrap();
+        fs_err::read(served.join(name)).map_or((404, Vec::new()), |content| (200, content))
+    });
+    let recipe = |sum: &str| {
+        let url = server.url();
+        let text = format!(
+            "pip: {{ /opt/python: [six] }}\narchives: {{ /opt/app: {{ url: \"{url}/app.tgz\", sha256: \"{sum}\", strip: 1 }} }}\n\
+             repositories: {{ vendor: {{ source: \"{url} ./\", key: key.asc, packages: [vendor] }} }}\n"
+        );
+        place.write("recipes/other/recipe.yaml", &text);
+    };
+    place.write("cluster.yaml", "cluster: other\ngroups:\n  n: { recipe: other, image: debian-12 }\n");
+    recipe(&"0".repeat(64));
+    let refused = place.start(&["up"]).wait_within(LIMIT).exits(1);
+    assert!(format!("{refused}").contains(&format!("has the SHA-256 {sum}")), "{refused}");
+    recipe(&sum);
+    place.start(&["up"]).wait_within(LIMIT).success();
+    let script = "cat /opt/app/file /usr/share/vendor; /opt/python/bin/python -c 'import six; print(six.__name__)'";
+    assert_eq!(place.muster(&["exec", "n-1", "--", "sh", "-c", script]).success().stdout, "archived\npackaged\nsix\n");
+}

@@ -1,0 +1,40 @@
+//! Template filters for secrets that are keys: `ssh_public_key`, `ca_certificate`, `certificate` and `private_key`.
+
+use muster_doc::template::{Environment, TemplateError};
+use muster_pki::{PkiError, RecipeAuthority};
+
+use super::functions::error;
+
+pub(super) fn add(environment: &mut Environment<'static>) {
+    environment.add_filter("ssh_public_key", |secret: &str| {
+        let key = hidden(secret, "public key").or_else(|| muster_pki::ssh_public_key(secret));
+        key.ok_or_else(|| error("`ssh_public_key` takes a secret with `as: ssh-key`".to_owned()))
+    });
+    environment.add_filter("ca_certificate", |secret: &str| {
+        derive(secret, "certificate", |authority| Ok(authority.certificate().to_owned()))
+    });
+    environment.add_filter("certificate", |secret: &str, names: Vec<String>| {
+        derive(secret, "certificate", |authority| authority.certificate_for(&names))
+    });
+    environment.add_filter("private_key", |secret: &str, names: Vec<String>| {
+        derive(secret, "private key", |authority| authority.key_for(&names))
+    });
+}
+
+/// `muster render` gives templates the name of a secret instead of its value.
+fn hidden(secret: &str, what: &str) -> Option<String> {
+    secret.strip_prefix("<secret ").map(|name| format!("<{what} from the secret {name}"))
+}
+
+fn derive(
+    secret: &str,
+    what: &str,
+    make: impl FnOnce(&RecipeAuthority) -> Result<String, PkiError>,
+) -> Result<String, TemplateError> {
+    if let Some(text) = hidden(secret, what) {
+        return Ok(text);
+    }
+    let authority = RecipeAuthority::parse(secret);
+    let authority = authority.ok_or_else(|| error(format!("a {what} is made from a secret with `as: ca`")))?;
+    make(&authority).map_err(|failed| error(format!("{failed}; use host names and addresses in ASCII")))
+}

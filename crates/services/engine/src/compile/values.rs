@@ -1,0 +1,86 @@
+//! Values that belong to the current machine of a node, and the template function that reads published ones.
+
+use std::collections::BTreeMap;
+
+use muster_doc::suggest;
+use muster_doc::template::{TemplateError, Value};
+use muster_recipe::StepKind;
+use muster_types::Redacted;
+
+use super::RecipeSettings;
+use super::context::{Scope, note_missing};
+use super::functions::error;
+
+/// What the owner has recorded about the machine of a node. A new machine starts without any.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct NodeValues {
+    pub known: BTreeMap<String, Redacted<String>>,
+    /// What templates get for an unknown value, in renderings that are not applied. Without it, they wait.
+    pub placeholder: Option<String>,
+}
+
+impl NodeValues {
+    /// A random id of the machine.
+    pub(crate) const MACHINE: &str = "machine";
+    /// Present when the hooks `join` have run.
+    pub(crate) const JOINED: &str = "join";
+
+    pub fn of(known: BTreeMap<String, Redacted<String>>) -> Self {
+        Self { known, placeholder: None }
+    }
+
+    pub fn placeholders(text: &str) -> Self {
+        Self { known: BTreeMap::new(), placeholder: Some(text.to_owned()) }
+    }
+
+    pub(super) fn key(kind: StepKind, recipe: &str, name: &str) -> String {
+        format!("{}/{recipe}/{name}", kind.key())
+    }
+
+    pub(super) fn get(&self, key: &str) -> Option<&str> {
+        self.known.get(key).map(Redacted::expose).or(self.placeholder.as_ref()).map(String::as_str)
+    }
+
+    /// The published values, which are treated as secrets.
+    pub(crate) fn published(&self) -> impl Iterator<Item = &Redacted<String>> {
+        self.known.iter().filter(|(key, _)| key.starts_with(StepKind::Publish.key())).map(|(_, value)| value)
+    }
+
+    /// The first result that these recipes expect, but that is not recorded.
+    pub(crate) fn missing<'a>(&self, recipes: &'a RecipeSettings) -> Option<&'a str> {
+        let keys = recipes.tasks.iter().map(|task| task.key.as_str());
+        keys.chain(recipes.has_join_hook.then_some(Self::JOINED)).find(|key| !self.known.contains_key(*key))
+    }
+}
+
+/// `published(ROLE, NAME)`: a value of the first node with a role. The role must be one that the reader needs: its nodes are
+/// then ready before the reader is configured, so no node ever waits in a circle.
+pub(super) fn published(scope: &Scope, role: &str, name: &str) -> Result<Value, TemplateError> {
+    if !scope.has_secrets {
+        let hint = "write it into a file, and let the command read that";
+        return Err(error(format!("checks and hooks cannot use published values, since commands are visible; {hint}")));
+    }
+    let Some((origin, names)) = scope.origin.as_ref().and_then(|origin| Some((origin, origin.readable.get(role)?)))
+    else {
+        return Err(error(format!("only a role that needs `{role}` can use its values; add `needs: [{role}]`")));
+    };
+    if !names.iter().any(|known| known == name) {
+        let hint = suggest::hint(name, &names.iter().map(String::as_str).collect::<Vec<_>>(), "value");
+        return Err(error(format!("the role `{role}` does not publish `{name}`; {hint}")));
+    }
+    let groups = scope.view.of_role(&origin.recipe, role);
+    let Some(node) = groups.iter().find_map(|group| group.nodes.first()) else {
+        return Err(error(format!("no node has the role `{role}`, which publishes `{name}`; give its group a node")));
+    };
+    if scope.node.as_ref().is_some_and(|reader| reader.group == node.group) {
+        return Err(error(format!(
+            "`{}` cannot use its own value `{name}`; put the roles into two groups",
+            node.group
+        )));
+    }
+    let value = node.values.get(&NodeValues::key(StepKind::Publish, &origin.recipe, name));
+    if value.is_none() {
+        note_missing(&node.name);
+    }
+    Ok(Value::from(value.unwrap_or_default()))
+}

@@ -1,0 +1,55 @@
+//! Lets the nodes of a group with `one_at_a_time` take turns, so that only one of them is unavailable at any time.
+//!
+//! There are two locks, because a node that is replaced waits until its peers are configured without it.
+
+use std::collections::BTreeMap;
+
+use muster_types::{GroupName, NodeName};
+use tokio::sync::{Mutex, MutexGuard};
+
+use crate::compile::DesiredNode;
+
+pub(crate) struct GroupTurns(BTreeMap<GroupName, Turns>);
+
+#[derive(Default)]
+struct Turns {
+    change: Mutex<()>,
+    configuration: Mutex<()>,
+    /// The first working node that a change has broken.
+    failed: parking_lot::Mutex<Option<NodeName>>,
+}
+
+/// `None` in groups whose nodes do not take turns.
+pub(crate) type GroupTurn<'a> = Option<MutexGuard<'a, ()>>;
+
+impl GroupTurns {
+    pub(crate) fn new(desired: &[DesiredNode]) -> Self {
+        let nodes = desired.iter().filter(|node| node.recipes.one_at_a_time);
+        Self(nodes.map(|node| (node.group.clone(), Turns::default())).collect())
+    }
+
+    pub(crate) fn applies_to(&self, group: &GroupName) -> bool {
+        self.0.contains_key(group)
+    }
+
+    /// Held while a working node is changed, replaced, rebooted or drained, until it is healthy again.
+    pub(crate) async fn change(&self, group: &GroupName) -> GroupTurn<'_> {
+        Some(self.0.get(group)?.change.lock().await)
+    }
+
+    /// Held while a configuration is applied and checked; its holder waits for no other node.
+    pub(crate) async fn configuration(&self, group: &GroupName) -> GroupTurn<'_> {
+        Some(self.0.get(group)?.configuration.lock().await)
+    }
+
+    pub(crate) fn fail(&self, group: &GroupName, node: &NodeName) {
+        if let Some(turns) = self.0.get(group) {
+            turns.failed.lock().get_or_insert_with(|| node.clone());
+        }
+    }
+
+    /// The node after whose failure the others are not changed any more.
+    pub(crate) fn failed(&self, group: &GroupName) -> Option<NodeName> {
+        self.0.get(group)?.failed.lock().clone()
+    }
+}
