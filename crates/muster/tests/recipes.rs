@@ -2,6 +2,8 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+#[path = "recipes/catalogue.rs"]
+mod catalogue;
 #[path = "recipes/operation.rs"]
 mod operation;
 #[path = "recipes/tools.rs"]

@@ -42,7 +42,7 @@ enum Work {
     Upgrade,
 }
 
-const SOAKS: [Soak; 18] = [
+const SOAKS: [Soak; 19] = [
     Soak {
         name: "kills",
         what: "Kills `up`, `scale`, `up --replace` and `down` of the real program on sandbox nodes (SIGKILL) at a \
@@ -69,6 +69,13 @@ const SOAKS: [Soak; 18] = [
                disconnected from all nodes of a cluster for more than a minute: it must replace nothing, and the \
                cluster must be healthy afterwards.",
         work: Work::Tests(&["--workspace", "--test", "controller", "healing"]),
+    },
+    Soak {
+        name: "recipes",
+        what: "Runs `muster recipe test` for the built-in recipes with a guide, and the commands of these guides: scaling \
+               under load, power failures, replaced machines, a restart of the cluster, and a killed `up`. Also builds an \
+               image with software from PyPI, an archive and another apt repository.",
+        work: Work::Tests(&["--workspace", "--test", "recipes", "--", "catalogue::", "tools::", "--test-threads=1"]),
     },
     Soak {
         name: "vms",

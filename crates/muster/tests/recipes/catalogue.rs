@@ -1,0 +1,86 @@
+//! The built-in recipes do their real jobs: by their guides, and in the soak `recipes` with `muster recipe test`.
+
+use std::time::Duration;
+
+use muster_testkit::{Sandbox, can_make_nodes, count, figure, guide};
+
+const LIMIT: Duration = Duration::from_hours(1);
+
+fn sandbox() -> Sandbox {
+    Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images()
+}
+
+fn is_soak() -> bool {
+    count(false, true) && can_make_nodes()
+}
+
+fn follow(name: &str) {
+    let page = fs_err::read_to_string(format!("{}/../../docs/guides/{name}.md", env!("CARGO_MANIFEST_DIR"))).unwrap();
+    let place = sandbox();
+    place.write("examples/site.yaml", include_str!("../../../../examples/site.yaml"));
+    guide::run(&place, &page);
+}
+
+fn survives_failures(recipe: &str) {
+    let report = sandbox().start(&["recipe", "test", recipe, "--json"]).wait_within(LIMIT).success().json();
+    let scenarios = report["scenarios"].as_array().unwrap();
+    assert_eq!(scenarios.len(), 6, "{report}");
+    figure(&format!("scenarios-of-{recipe}"), scenarios.len());
+}
+
+/// `public` stands for Docker Hub.
+const MIRROR: &str = r#"
+cluster: mirror
+vars: { upstream: "http://public-1:5000" }
+groups:
+  public:
+    image: debian-12
+    files:
+      /etc/docker/registry/config.yml: "{ version: 0.1, storage: { inmemory: }, http: { addr: ':5000' } }"
+    cloud_init: { packages: [docker-registry, skopeo], runcmd: [systemctl restart docker-registry] }
+    health: { ports: [5000] }
+  mirror: { recipe: registry/mirror, image: debian-12, needs: [public] }
+  engine: { recipe: [swarm/manager, registry/mirror-client], image: debian-12 }
+"#;
+const PULL: &str = "
+muster up
+muster exec public-1 -- sh -ec 'tar -C /etc -cf /tmp/layer.tar os-release
+  skopeo copy --dest-tls-verify=false tarball:/tmp/layer.tar docker://localhost:5000/library/public:1'
+muster exec engine-1 -- docker pull public:1
+muster exec mirror-1 -- test -d /var/lib/docker-registry/docker/registry/v2/repositories/library/public
+";
+
+fn docker_pulls_through_the_mirror() {
+    let place = sandbox();
+    place.write("cluster.yaml", MIRROR);
+    guide::shell(&place, PULL).wait_within(LIMIT).success();
+}
+
+#[test]
+fn a_shared_folder_a_registry_and_monitoring_work_together() {
+    if can_make_nodes() {
+        follow("shared-services");
+    }
+}
+
+macro_rules! soak {
+    ($($name:ident: $($call:expr),+;)*) => {
+        $(#[test]
+        fn $name() {
+            if is_soak() {
+                $($call;)+
+            }
+        })*
+    };
+}
+
+soak! {
+    nfs: survives_failures("nfs");
+    registry: survives_failures("registry"), docker_pulls_through_the_mirror();
+    monitoring: survives_failures("monitoring");
+    galera: survives_failures("galera"), follow("galera");
+    rabbitmq: survives_failures("rabbitmq"), follow("rabbitmq");
+    swarm: survives_failures("swarm"), follow("swarm");
+    spark: survives_failures("spark"), follow("spark");
+    site: follow("site");
+}

@@ -1,0 +1,69 @@
+name: galera
+description: MariaDB with Galera; every node has all data, and accepts reads and writes.
+
+vars:
+  database: { type: text, default: app, pattern: "[a-z][a-z0-9_]*", help: "the first database, and the name of its user" }
+
+secrets:
+  password: { bytes: 24, help: password of that user }
+  ca: { as: ca, help: nodes authenticate each other with its certificates }
+
+keep: true
+one_at_a_time: true
+packages: [mariadb-server, galera-4, rsync, stunnel4]
+ports: [3306, 4444, 4567, 4568]
+
+files:
+  /etc/mysql/mariadb.conf.d/70-galera.cnf: { template: galera.cnf.j2 }
+  # Read only at a start, so that a change of members restarts no node.
+  /etc/mysql/mariadb.conf.d/71-members.cnf: { template: members.cnf.j2 }
+  /etc/mysql/tls/ca.crt: { template: ca.crt.j2 }
+  /etc/mysql/tls/node.crt: { template: node.crt.j2 }
+  /etc/mysql/tls/node.key: { template: node.key.j2, mode: "0640", owner: "root:mysql" }
+  /etc/mysql/database.sql: { template: database.sql.j2, mode: "0600" }
+  /etc/mysql/galera-bootstrap: { template: bootstrap.sh.j2, mode: "0755" }
+  /etc/systemd/system/mariadb.service.d/galera.conf: { source: unit.conf }
+
+units:
+  mariadb: { files: [/etc/mysql/mariadb.conf.d/70-galera.cnf, /etc/mysql/tls/node.crt], timeout: 1h }
+
+reload:
+  - name: galera-database
+    files: [/etc/mysql/database.sql]
+    command: |
+      until mariadb -Nse 'SHOW STATUS LIKE "wsrep_ready"' | grep -qw ON; do sleep 1; done
+      mariadb < /etc/mysql/database.sql
+
+hooks:
+  # A node that stops in order leaves the quorum, and the last one remembers that it has the newest data.
+  drain: { command: systemctl stop mariadb }
+  resume: { command: systemctl start mariadb, timeout: 1h }
+
+health:
+  command: mariadb -Nse 'SHOW STATUS LIKE "wsrep_local_state_comment"' | tee /dev/stderr | grep -qE 'Synced|Donor'
+  timeout: 5m
+
+cluster_health:
+  command: |
+    size=$(mariadb -Nse 'SHOW STATUS LIKE "wsrep_cluster_size"' | cut -f2)
+    echo "$size of {{ group.count }} members of {{ group.name }}"
+    test "$size" = {{ group.count }}
+
+test:
+  cluster:
+    groups:
+      db: { recipe: galera, image: debian-12, count: 3..4 }
+  write:
+    on: db-1
+    command: mariadb app -e 'CREATE TABLE IF NOT EXISTS t (id SERIAL PRIMARY KEY, v TEXT); INSERT INTO t (v) VALUES ("stored")'
+  verify:
+    - { on: "@db", command: "mariadb app -Nse 'SELECT v FROM t' | grep -x stored" }
+    - on: db-2
+      command: MYSQL_PWD=$(sed -n "s/^ALTER.* BY '\(.*\)';/\1/p" /etc/mysql/database.sql) mariadb -h db-3 -u app app -e 'SELECT 1'
+  load:
+    on: db-1
+    # As a client with several hosts does: the node that copies its data to a new one accepts no writes meanwhile.
+    command: |
+      export MYSQL_PWD=$(sed -n "s/^ALTER.* BY '\(.*\)';/\1/p" /etc/mysql/database.sql)
+      for host in db-1 db-2; do mariadb -h $host -u app app -e 'INSERT INTO t (v) VALUES ("load")' && exit; done
+      exit 1

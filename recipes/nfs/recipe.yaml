@@ -1,0 +1,63 @@
+name: nfs
+description: A folder that one server shares with its clients.
+
+vars:
+  mount_point: { type: text, default: /shared, pattern: "(/[A-Za-z0-9._-]+)+", help: where clients see the folder }
+  protocol:
+    type: text
+    default: auto
+    choices: [auto, nfs, sftp]
+    help: how clients mount it; auto uses SFTP only if their kernel has no NFS client
+
+secrets:
+  client_key: { as: ssh-key, help: authenticates clients that use SFTP }
+  host_key: { as: ssh-key, help: authenticates the server to them }
+
+roles:
+  server:
+    description: stores the folder in /srv/nfs/share, and exports it to the current clients
+    keep: true
+    packages: [nfs-ganesha, nfs-ganesha-vfs, openssh-server]
+    ports: [2049, 2050]
+    disks: [/srv/nfs]
+    files:
+      /etc/ganesha/ganesha.conf: { template: ganesha.conf.j2 }
+      /etc/nfs-share/sshd_config: { source: sshd_config }
+      /etc/nfs-share/host_key: { template: host_key.j2, mode: "0600" }
+      /etc/nfs-share/authorized_keys: { template: authorized_keys.j2 }
+      /etc/systemd/system/nfs-share-sftp.service: { source: sftp.service }
+    units:
+      nfs-ganesha:
+        files: [/etc/ganesha/ganesha.conf]
+        on_change: reload
+        before: test -d /srv/nfs/share || install -d -m 1777 /srv/nfs/share
+      nfs-share-sftp: { files: [/etc/nfs-share/sshd_config, /etc/nfs-share/host_key] }
+    health: { ports: [2049, 2050] }
+
+  client:
+    description: mounts the folder
+    needs: [server]
+    packages: [nfs-common, sshfs]
+    files:
+      /etc/nfs-share/mount: { template: mount.sh.j2, mode: "0755" }
+      /etc/nfs-share/client_key: { template: client_key.j2, mode: "0600" }
+      /etc/nfs-share/known_hosts: { template: known_hosts.j2 }
+      /etc/systemd/system/nfs-share.service: { template: mount.service.j2 }
+    units:
+      nfs-share: { files: [/etc/nfs-share/mount, /etc/nfs-share/client_key, /etc/nfs-share/known_hosts] }
+    health:
+      command: "mountpoint {{ vars.mount_point }} && timeout 5 stat --file-system {{ vars.mount_point }}"
+      timeout: 2m
+
+test:
+  cluster:
+    groups:
+      files: { recipe: nfs/server, image: debian-12 }
+      client: { recipe: nfs/client, image: debian-12, count: 2..3, cloud_init: { packages: [libnfs-utils] } }
+  write: { on: client-1, command: echo stored > /shared/kept }
+  verify:
+    - { on: "@client", command: grep -x stored /shared/kept }
+    # The protocol NFS, whatever the kernel of the nodes supports.
+    - { on: "@client", command: "nfs-cat 'nfs://files-1/share/kept?version=4' | grep -x stored" }
+  load: { on: client-1, command: date > /shared/load }
+  loses_data: [files]

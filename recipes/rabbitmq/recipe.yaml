@@ -1,0 +1,67 @@
+name: rabbitmq
+description: A RabbitMQ cluster whose quorum queues have a replica on every node.
+
+vars:
+  user: { type: text, default: app, pattern: "[a-z][a-z0-9_-]*", help: "the first user, an administrator" }
+
+secrets:
+  password: { bytes: 24, help: password of that user when the cluster is founded }
+  cookie: { bytes: 32, help: authenticates the nodes to each other }
+
+roles:
+  node:
+    description: a member of the cluster
+    keep: true
+    one_at_a_time: true
+    packages: [rabbitmq-server]
+    ports: [4369, 5672, 15672, 25672]
+    files:
+      /etc/rabbitmq/rabbitmq.conf: { template: rabbitmq.conf.j2, mode: "0640", owner: "root:rabbitmq" }
+      # Read only at a node's first start, so that a change of members restarts no node.
+      /etc/rabbitmq/conf.d/members.conf: { template: members.conf.j2 }
+      /etc/rabbitmq/enabled_plugins: { source: enabled_plugins }
+      /etc/rabbitmq/curl.conf: { template: curl.conf.j2, mode: "0600" }
+      /var/lib/rabbitmq/.erlang.cookie: { template: cookie.j2, mode: "0400", owner: "rabbitmq:rabbitmq" }
+    units:
+      rabbitmq-server: { files: [/etc/rabbitmq/rabbitmq.conf, /etc/rabbitmq/enabled_plugins] }
+    hooks:
+      join: { command: "rabbitmq-queues --quiet grow rabbit@$(hostname -s) all" }
+      # Moves leaders and clients to the other nodes, if any stay.
+      drain: { command: '[ "$MUSTER_REASON" = shutdown ] || rabbitmq-upgrade --quiet drain' }
+      resume: { command: rabbitmq-upgrade --quiet revive }
+      leave: { command: systemctl stop rabbitmq-server }
+      left:
+        on: node
+        # The others need up to a minute to notice that a lost machine is gone.
+        command: |
+          while rabbitmqctl --quiet eval 'rabbit_nodes:all().' | grep -qE "rabbit@{{ node.name }}['],]"; do
+            rabbitmqctl --quiet forget_cluster_node rabbit@{{ node.name }} || sleep 3
+          done
+        timeout: 3m
+    health: { ports: [5672, 15672], timeout: 5m }
+    cluster_health:
+      command: |
+        running=$(rabbitmqctl --quiet eval 'length(rabbit_nodes:all_running()).')
+        echo "$running of {{ role_nodes('node') | length }} RabbitMQ nodes"
+        test "$running" = {{ role_nodes('node') | length }}
+
+test:
+  cluster:
+    groups:
+      mq: { recipe: rabbitmq/node, image: debian-12, count: 3..4 }
+  write:
+    on: mq-1
+    command: |
+      api="curl -K /etc/rabbitmq/curl.conf localhost:15672/api"
+      for queue in kept load; do $api/queues/%2F/$queue -X PUT -d '{"durable": true, "arguments": {"x-queue-type": "quorum"}}'; done
+      $api/exchanges/%2F/amq.default/publish -d '{"routing_key": "kept", "payload": "stored", "payload_encoding": "string", "properties": {}}'
+  verify:
+    - on: mq-2
+      command: |
+        curl -K /etc/rabbitmq/curl.conf localhost:15672/api/queues/%2F/kept/get -d '{"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"}' | grep stored
+    - { on: mq-2, command: "test $(rabbitmq-queues --quiet quorum_status kept | grep -cE 'leader|follower') = $(echo $MUSTER_NODES | wc -w)" }
+  load:
+    on: mq-1
+    command: |
+      curl -K /etc/rabbitmq/curl.conf --max-time 60 localhost:15672/api/exchanges/%2F/amq.default/publish \
+        -d '{"routing_key": "load", "payload": "load", "payload_encoding": "string", "properties": {}}' | grep '"routed":true'

@@ -1,0 +1,74 @@
+name: registry
+description: A private registry for container images, with TLS and a password, and a mirror of a public one.
+
+vars:
+  port: { type: number, default: 5000, min: 1024, max: 65535, help: port of the registry and of the mirror }
+  user: { type: text, default: cluster, pattern: "[a-z][a-z0-9_-]*", help: the account that pushes and pulls }
+
+secrets:
+  password: { bytes: 24, help: password of that account }
+  ca: { as: ca, help: signs the certificates of the registry and the mirror }
+
+roles:
+  server:
+    description: stores images
+    keep: true
+    packages: [docker-registry, apache2-utils]
+    ports: [5000]
+    files:
+      /etc/docker/registry/config.yml: { template: server.yml.j2 }
+      /etc/docker/registry/node.crt: { template: node.crt.j2 }
+      /etc/docker/registry/node.key: { template: node.key.j2, mode: "0640", owner: "root:docker-registry" }
+      /etc/docker/registry/password: { template: password.j2, mode: "0600" }
+    units:
+      docker-registry:
+        files: [/etc/docker/registry/config.yml, /etc/docker/registry/node.crt, /etc/docker/registry/password]
+        before: |
+          install -m 640 -g docker-registry /dev/null /etc/docker/registry/htpasswd
+          htpasswd -inB {{ vars.user }} < /etc/docker/registry/password > /etc/docker/registry/htpasswd
+    health: { ports: ["{{ vars.port }}"] }
+
+  mirror:
+    description: caches the images of a public registry
+    vars:
+      upstream: { type: text, default: "https://registry-1.docker.io", pattern: "https?://\\S+", help: the public registry }
+    packages: [docker-registry]
+    ports: [5000]
+    files:
+      /etc/docker/registry/config.yml: { template: mirror.yml.j2 }
+      /etc/docker/registry/node.crt: { template: node.crt.j2 }
+      /etc/docker/registry/node.key: { template: node.key.j2, mode: "0640", owner: "root:docker-registry" }
+      /etc/systemd/system/docker-registry.service.d/restart.conf: { source: restart.conf }
+    units:
+      docker-registry: { files: [/etc/docker/registry/config.yml, /etc/docker/registry/node.crt] }
+    health: { ports: ["{{ vars.port }}"] }
+
+  client:
+    description: lets root push and pull with Docker, Podman and Skopeo
+    needs: [server]
+    files:
+      "/etc/docker/certs.d/{{ role_nodes('server')[0].name }}:{{ vars.port }}/ca.crt": { template: ca.crt.j2 }
+      /root/.docker/config.json: { template: login.json.j2, mode: "0600" }
+
+  mirror-client:
+    description: lets Docker pull public images through the mirror
+    needs: [mirror]
+    files:
+      "/etc/docker/certs.d/{{ role_nodes('mirror')[0].name }}:{{ vars.port }}/ca.crt": { template: ca.crt.j2 }
+      /etc/systemd/system/docker.service.d/registry-mirror.conf: { template: docker-mirror.conf.j2 }
+
+test:
+  cluster:
+    groups:
+      registry: { recipe: registry/server, image: debian-12 }
+      client: { recipe: registry/client, image: debian-12, count: 2..3, cloud_init: { packages: [skopeo] } }
+  write:
+    on: client-1
+    command: |
+      tar -C /etc -cf /tmp/layer.tar os-release
+      skopeo copy tarball:/tmp/layer.tar docker://registry-1:5000/kept:1
+  verify:
+    - { on: "@client", command: "skopeo copy docker://registry-1:5000/kept:1 dir:/tmp/pulled" }
+    - { on: client-1, command: "skopeo inspect --no-creds docker://registry-1:5000/kept:1 2>&1 | grep -i 'authentication required'" }
+  load: { on: client-1, command: "skopeo inspect docker://registry-1:5000/kept:1" }
+  loses_data: [registry]
