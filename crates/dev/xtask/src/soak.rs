@@ -71,6 +71,13 @@ const SOAKS: [Soak; 19] = [
         work: Work::Tests(&["--workspace", "--test", "controller", "healing"]),
     },
     Soak {
+        name: "recipes",
+        what: "Runs `muster recipe test` for the built-in recipes with a guide, and the commands of these guides: scaling \
+               under load, power failures, replaced machines, a restart of the cluster, and a killed `up`. Also builds an \
+               image with software from PyPI, an archive and another apt repository.",
+        work: Work::Tests(&["--workspace", "--test", "recipes", "--", "catalogue::", "tools::", "--test-threads=1"]),
+    },
+    Soak {
         name: "vms",
         what: "Runs virtual machines of QEMU. With a small guest: the provider contract, and kills of `up`, the supervisor \
                and QEMU at each step of a creation. With Debian: the commands of the guide (LVM, kernel NFS, snapshots), \
