@@ -44,7 +44,7 @@ impl PeerTls {
         let chain = certificates("the node's certificate", certificate_pem)?;
         let key = private_key("the node's key", key_pem)?;
         let failed = |source| TlsError::Tls { what: "the node's certificate with its key", source };
-        let client = tls::client(Arc::new(Servers(Arc::clone(&roots))))?;
+        let client = tls::client(tls::for_agents(), Arc::new(Servers(Arc::clone(&roots))))?;
         let mut client = client.with_client_auth_cert(chain.clone(), key.clone_key()).map_err(failed)?;
         (client.enable_sni, client.resumption) = (false, Resumption::disabled());
         let clients = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider)).build();

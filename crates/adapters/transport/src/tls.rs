@@ -82,7 +82,7 @@ impl ClientTls {
 
 /// The algorithms for agents, with each of which a command makes a handshake. The defaults add a key on P-384 that no agent uses,
 /// and prefer SHA-384, for which processors have no instructions.
-fn for_agents() -> CryptoProvider {
+pub(crate) fn for_agents() -> CryptoProvider {
     CryptoProvider {
         cipher_suites: vec![aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256],
         kx_groups: vec![aws_lc_rs::kx_group::X25519MLKEM768, aws_lc_rs::kx_group::X25519],

@@ -216,7 +216,7 @@ impl Member {
             (Body::Report(report), Some(voter)) => voter.report(catalog, from, report, now, out),
             (Body::Raft(message), Some(voter)) => voter.raft(catalog, from, message, now),
             (Body::Reply(reply), _) if catalog.voters.contains(from) => {
-                self.holder.reply(catalog, from, reply, now, out)
+                self.holder.reply(catalog, from, reply, now, out);
             }
             _ => {}
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use muster_doc::{SourceMap, Span, Tree, parse};
-use muster_recipe::{ClusterNames, Recipe, RoleFault};
+use muster_recipe::{ClusterNames, HookKind, Recipe, RoleFault};
 
 fn read(files: &[(&str, &str)]) -> (SourceMap, Option<Recipe>, Vec<(&'static str, String)>) {
     let files: BTreeMap<String, String> =
@@ -127,10 +127,10 @@ fn settings_of_a_role_override_shared_ones() {
     assert_eq!(found, []);
     let recipe = recipe.unwrap();
     let function = recipe.function(Some("y")).unwrap();
-    let drain = function.drain().unwrap();
+    let drain = function.hooks()[&HookKind::Drain];
     assert_eq!((drain.command.as_str(), drain.timeout.as_secs()), (Some("own"), 5));
     assert_eq!(drain.on.as_ref().map(|on| on.value.as_str()), Some("x"));
-    assert_eq!(function.resume().unwrap().command.as_str(), Some("all"));
+    assert_eq!(function.hooks()[&HookKind::Resume].command.as_str(), Some("all"));
     assert_eq!(function.needs().iter().map(|need| need.value.as_str()).collect::<Vec<_>>(), ["x", "z"]);
     assert_eq!(function.ports(), [1, 2].into());
     assert_eq!(function.secrets().keys().copied().collect::<Vec<_>>(), ["a", "b"]);

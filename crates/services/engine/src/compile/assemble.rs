@@ -63,6 +63,7 @@ fn assemble(source: Source, options: &Options<'_>) -> Result<Compiled, Rejected>
         diagnostics.extend(unknown_image(group, &choice, options));
         diagnostics.extend(unreachable(group, &choice, options));
         diagnostics.extend(without_type(group, &choice, options));
+        diagnostics.extend(without_limits(group, &choice));
         diagnostics.extend(without_agent(group, &choice, options));
         let mut bench = GroupBuilder {
             spec: &spec,
@@ -216,6 +217,16 @@ fn without_type(group: &GroupSpec, choice: &Placement, options: &Options<'_>) ->
     let message =
         format!("`{}` has no machine types, so the size `{name}` of `{}` has no effect", choice.provider, group.name);
     let hint = "set limits for its nodes, as in `size: { memory: 512M, cpus: 1 }`";
+    Some(Diagnostic::warning(codes::UNSUPPORTED, message, hint).at(group.span, "this group"))
+}
+
+/// Warns of limits for existing hosts. They are no error, so that the same group can also be built from new machines.
+fn without_limits(group: &GroupSpec, choice: &Placement) -> Option<Diagnostic> {
+    if group.hosts().next().is_none() || choice.size.is_empty() {
+        return None;
+    }
+    let message = format!("`size` of `{}` has no effect: existing hosts keep their memory and processors", group.name);
+    let hint = "remove `size`, or limit single services with systemd's `MemoryMax=` and `CPUQuota=`";
     Some(Diagnostic::warning(codes::UNSUPPORTED, message, hint).at(group.span, "this group"))
 }
 

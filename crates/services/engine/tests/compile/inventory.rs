@@ -50,3 +50,12 @@ fn mistakes_name_the_inventory() {
         assert!(message.contains(words), "{listed}: {message}");
     }
 }
+
+#[test]
+fn limits_for_existing_hosts_cause_a_warning() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let text = "cluster: lab\ngroups: { web: { hosts: [w1], size: { memory: 1G } } }\n";
+    let compiled = compile_in(folder.path(), "cluster.yaml", text.as_bytes(), None, &["local", "ssh"]);
+    let Ok(muster_engine::compile::Compiled { warnings, .. }) = compiled else { panic!("the file is valid") };
+    assert!(warnings.iter().any(|found| found.message.starts_with("`size` of `web` has no effect")), "{warnings:?}");
+}
