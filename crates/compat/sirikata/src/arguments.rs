@@ -23,7 +23,7 @@ impl Arguments {
             match option.map(|option| option.split_once('=').unwrap_or((option, "true"))) {
                 Some(("", _)) => has_ended = true,
                 Some((name, value)) if OPTIONS.contains(&name) => {
-                    drop(options.insert(name.to_owned(), value.to_owned()))
+                    drop(options.insert(name.to_owned(), value.to_owned()));
                 }
                 _ => words.push(word),
             }

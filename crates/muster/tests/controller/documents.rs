@@ -16,7 +16,7 @@ groups:
 const PUBLISHED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/output.schema.json");
 
 /// Commands that return immediately, in an order in which all of them succeed.
-const COMMANDS: [(&str, &str); 47] = [
+const COMMANDS: [(&str, &str); 48] = [
     ("audit", "audit"),
     ("backup", "backup kept.muster-backup"),
     ("context-ls", "context ls"),

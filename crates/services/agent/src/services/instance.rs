@@ -146,7 +146,7 @@ async fn watch_over(context: &Context, job: &Job, mut lease: watch::Receiver<Lea
     let ordering = async {
         // Writing fails when the watchdog has ended, which the other half notices.
         io::Result::<Infallible>::ok(ordering.await);
-        std::future::pending().await
+        std::future::pending::<()>().await;
     };
     tokio::select! {
         // Orders are of no use after the end.

@@ -42,6 +42,9 @@ pub(super) enum Notice {
     Clean,
 }
 
+/// Runs on a thread of its own. Its result is the last input that it sends.
+type ThreadWork = Box<dyn FnOnce(&SyncSender<Input>) -> Input + Send>;
+
 enum Input {
     Lease(Lease),
     End(String),
@@ -87,7 +90,7 @@ fn keep_time(job: &Arc<Job>, mut lease: Lease, guarded: Guarded) -> i32 {
     let (sender, inputs) = sync_channel(16);
     let (Ok(()), Ok((stop, stopper))) = (adopt_orphans(), io::pipe()) else { return 1 };
     let (mut stop, mut stopper) = (Some(stop), Some(stopper));
-    let in_thread = |work: Box<dyn FnOnce(&SyncSender<Input>) -> Input + Send>| {
+    let in_thread = |work: ThreadWork| {
         let sender = sender.clone();
         std::thread::spawn(move || sender.send(work(&sender)));
     };

@@ -13,7 +13,7 @@ use crate::select::wrong;
 /// The nodes of a cluster, in the order of its file.
 pub(super) struct Nodes<'a> {
     compiled: &'a Compiled,
-    nodes: Vec<DesiredNode>,
+    all: Vec<DesiredNode>,
     pub(super) settings: FailoverSettings,
 }
 
@@ -29,7 +29,7 @@ impl<'a> Nodes<'a> {
         for (name, group) in names {
             existing.entry(group.clone()).or_default().insert(name.clone());
         }
-        Self { compiled, nodes: compiled.desired(&existing, &BTreeMap::new()), settings: compiled.spec.section() }
+        Self { compiled, all: compiled.desired(&existing, &BTreeMap::new()), settings: compiled.spec.section() }
     }
 
     /// Checks that a new definition refers to existing nodes and secrets.
@@ -73,14 +73,14 @@ impl<'a> Nodes<'a> {
             }
             return Ok(VoterRule { count: candidates.len(), candidates });
         }
-        if self.nodes.len() == 2 && !self.settings.prefers_safety {
+        if self.all.len() == 2 && !self.settings.prefers_safety {
             let message = "two nodes cannot tell whether the other one has failed or the network between them";
             let hint = "add a small third node with `failover: { witness: NODE }`; or write `failover: { prefer: safety }`, \
                         and services stop while the first node is down";
             return Err(Failure::usage(message, hint));
         }
         let witnesses = self.witnesses()?;
-        let mut candidates: Vec<String> = self.nodes.iter().map(|node| node.name.to_string()).collect();
+        let mut candidates: Vec<String> = self.all.iter().map(|node| node.name.to_string()).collect();
         candidates.sort_by_key(|name| !witnesses.contains(name));
         Ok(VoterRule { count: if candidates.len() < 3 { 1 } else { 3 }, candidates })
     }
@@ -96,14 +96,14 @@ impl<'a> Nodes<'a> {
             let tag = node.place.tags.get("capabilities").map_or("", String::as_str);
             definition.rules.capabilities.iter().all(|needed| tag.split([',', ' ']).any(|word| word == needed))
         };
-        let capable = self.nodes.iter().filter(is_capable).map(|node| node.name.to_string());
+        let capable = self.all.iter().filter(is_capable).map(|node| node.name.to_string());
         Ok(capable.filter(|name| selected.contains(name)).collect())
     }
 
     fn select(&self, expression: &str, what: &str) -> Result<Vec<String>, Failure> {
-        let candidates: Vec<Candidate<'_>> = self.nodes.iter().map(candidate).collect();
+        let candidates: Vec<Candidate<'_>> = self.all.iter().map(candidate).collect();
         let selected = NodeSet::parse(expression).map_err(wrong)?.select_from(&candidates).map_err(|unknown| {
-            let there = fold_names(self.nodes.iter().map(|node| node.name.as_str()));
+            let there = fold_names(self.all.iter().map(|node| node.name.as_str()));
             Failure::usage(format!("{what}: {unknown}"), format!("nodes of the cluster: {there}"))
         })?;
         Ok(selected.into_iter().map(str::to_owned).collect())
