@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use muster_types::{GroupName, MachineId, NodeName, Phase};
 
-use crate::assign::{Assignment, assign};
+use crate::match_machines::{Assignment, assign};
 use crate::{
     Action, Begun, BegunAction, Change, DependencyChange, Desired, Facts, Health, Inputs, MachineState, Observed, Plan,
     Recorded, Verb,

@@ -13,7 +13,7 @@ use muster_stdx::OnError;
 
 use super::journal::{Memo, Started};
 use super::limit::{Limit, in_words};
-use super::run::milliseconds;
+use super::progress::milliseconds;
 use super::shell::{self, Places, SHELL, SessionEvent, ShellEvent, Unit};
 use super::steps::StepError;
 use crate::apply::step_runner::{Stop, Worker, broken, pending};

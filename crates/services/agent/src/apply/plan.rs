@@ -5,7 +5,7 @@ use muster_doc::{Diagnostic, SourceMap};
 
 use super::ApplyRefusal;
 use super::journal::{Done, Facts, Started};
-use super::run::Slot;
+use super::progress::Slot;
 
 /// The steps of the new document that are already done.
 pub(super) fn carry(facts: &Facts, old: &[Slot], new: &Document) -> Result<Vec<Done>, ApplyRefusal> {

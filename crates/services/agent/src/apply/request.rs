@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::follow::follow;
 use super::journal::{Opened, Opening};
 use super::limit::in_words;
-use super::run::Run;
+use super::progress::Run;
 use super::{Applier, ApplyRefusal, Shared, plan};
 use crate::apply::step_runner::Mode;
 

@@ -90,7 +90,7 @@ impl Worker {
                 Waited::GivenUp
             }
         };
-        self.run.ended(index, StepOutcome::Unchanged, super::run::milliseconds(begun.elapsed()), None);
+        self.run.ended(index, StepOutcome::Unchanged, super::progress::milliseconds(begun.elapsed()), None);
         waited
     }
 

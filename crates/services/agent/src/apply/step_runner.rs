@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use super::Shared;
 use super::journal::{Done, Failed, Memo, Started};
 use super::limit::{Limit, PACKAGES_TIMEOUT};
-use super::run::{Failure, Run, milliseconds};
+use super::progress::{Failure, Run, milliseconds};
 use super::steps::{self, PowerDue, StepError};
 use crate::apply::steps::{Applied, Context};
 use crate::apply::subprocess::StepLog;

@@ -11,7 +11,7 @@ use muster_sys::SEARCH_PATH;
 use muster_sys::session::Session;
 
 use super::log::Writer;
-use super::run::Run;
+use super::progress::Run;
 use super::shell::SHELL;
 use super::steps::StepError;
 use crate::apply::steps::Context;

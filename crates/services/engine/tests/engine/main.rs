@@ -3,7 +3,6 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests panic like tests do")]
 
 mod audit;
-mod baking;
 mod cost;
 mod crash;
 mod drain;
@@ -12,7 +11,9 @@ mod facts;
 mod failures;
 mod follow;
 mod health;
+mod image_builds;
 mod lease;
+mod node_operations;
 mod occopus;
 mod order;
 mod owners;
@@ -24,5 +25,4 @@ mod scale;
 mod sim;
 mod status;
 mod support;
-mod tend;
 mod up;

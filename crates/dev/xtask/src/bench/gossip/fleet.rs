@@ -15,7 +15,7 @@ use muster_stdx::{OnError, Supervisor};
 use muster_testkit::{Network, Running};
 use tokio::sync::mpsc;
 
-use super::rest::{Rest, Usage};
+use super::idle_usage::{Rest, Usage};
 
 /// Much longer than any measured operation.
 const PATIENCE: Duration = Duration::from_mins(2);

@@ -1,7 +1,7 @@
 //! Compares our gossip agent with Serf's own in the same run: resource usage, and how fast information spreads.
 
 mod fleet;
-mod rest;
+mod idle_usage;
 mod table;
 
 use std::path::Path;
@@ -13,7 +13,7 @@ use super::measure::milliseconds;
 use crate::out::say;
 use crate::{setup, workspace};
 use fleet::{Asked, Fleet, Kind, Spread};
-use rest::Rest;
+use idle_usage::Rest;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 
 use super::super::measure::{mebibytes, median, milliseconds, percentile};
-use super::rest::Rest;
+use super::idle_usage::Rest;
 use super::{Both, Figures};
 
 const METHOD: &str = "Method: `muster serf agent` and Debian's `serf agent`, each kind in a separate network with only a loopback \

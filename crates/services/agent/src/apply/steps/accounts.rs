@@ -10,7 +10,7 @@ use nix::fcntl::{FcntlArg, fcntl};
 use tokio::time::Instant;
 
 use super::StepError;
-use super::tables::Table;
+use super::account_files::Table;
 use crate::apply::steps::context::Machine;
 
 /// Same waiting time as the shadow tools.

@@ -11,7 +11,7 @@ use muster_cloudinit::{FileStep, Followed, Owner};
 use nix::fcntl::OFlag;
 use nix::sys::statfs::{PROC_SUPER_MAGIC, SYSFS_MAGIC, TMPFS_MAGIC, statfs};
 
-use super::tables::Names;
+use super::account_files::Names;
 use super::{StepError, originals};
 use crate::apply::steps::context::Machine;
 use crate::apply::steps::safe_path::{SafePath, dress};

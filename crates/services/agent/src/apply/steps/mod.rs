@@ -1,5 +1,6 @@
 //! Applies each kind of step to the node. All steps can be repeated: they only change what differs.
 
+mod account_files;
 mod accounts;
 mod append;
 mod blocks;
@@ -16,7 +17,6 @@ mod power;
 mod reload;
 mod safe_path;
 pub(super) mod services;
-mod tables;
 mod users;
 
 #[cfg(test)]

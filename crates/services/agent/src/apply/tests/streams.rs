@@ -7,7 +7,7 @@ use muster_stdx::OnError;
 
 use super::{Node, last, request, told, within, word};
 use crate::apply::ApplyRefusal;
-use crate::apply::run::Run;
+use crate::apply::progress::Run;
 use crate::apply::step_runner::Unwinding;
 
 const WAITING: &str = "runcmd: [echo before, 'echo waiting; read x < gate; echo $x', echo after]";

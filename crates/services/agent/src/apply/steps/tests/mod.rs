@@ -15,7 +15,7 @@ use super::{StepError, apply, holds};
 use crate::apply::journal::Memo;
 use crate::apply::limit::Limit;
 use crate::apply::log::Logs;
-use crate::apply::run::Run;
+use crate::apply::progress::Run;
 use crate::apply::steps::context::{Applied, Context, Machine};
 use crate::apply::subprocess::StepLog;
 
