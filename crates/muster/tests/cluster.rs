@@ -378,14 +378,14 @@ mod machine {
     fn doctor_tells_what_this_machine_can_do_and_changes_nothing() {
         let place = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
         let before = place.traces();
-        let told = place.muster(&["doctor", "--json"]);
-        let report = told.json();
+        let reported = place.muster(&["doctor", "--json"]);
+        let report = reported.json();
         let local = &report["providers"][0];
         assert_eq!((&report["version"], &local["provider"]), (&1.into(), &"local".into()), "{report}");
         let can = can_make_nodes();
         assert_eq!(local["verdict"] != "bad", can, "{report}");
-        let told = told.exits(i32::from(!can));
-        assert_eq!(told.stderr, "");
+        let reported = reported.exits(i32::from(!can));
+        assert_eq!(reported.stderr, "");
         let findings = local["findings"].as_array().unwrap();
         for topic in ["kernel", "permission", "namespaces", "overlay", "cgroups", "inotify", "disk", "image debian-12"]
         {

@@ -131,8 +131,8 @@ mod nodes {
         fs_err::remove_file(&program).unwrap();
         std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_muster"), &program).unwrap();
         place.muster(&["exec", "*", "--", "true"]).success();
-        let told = place.muster(&["status"]).success();
-        assert!(told.stderr.contains("3 agents are older"), "{told}");
+        let reported = place.muster(&["status"]).success();
+        assert!(reported.stderr.contains("3 agents are older"), "{reported}");
         let done = place.muster(&["upgrade", "--jsonl"]).success();
         let phases = done.stdout.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
         let phases = phases.filter(|event| event["phase"] == "booting" || event["phase"] == "ready");

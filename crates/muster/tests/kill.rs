@@ -103,16 +103,16 @@ impl Tally {
     /// Kills a command once, and sometimes cuts the power as well. Returns a description for messages.
     fn kill(&mut self, place: &Sandbox, arguments: &[&str], after: usize) -> String {
         let (step, running) = kill_after(place, arguments, after);
-        let told = format!("kill {}, after {after} events ({step})", self.total);
+        let reported = format!("kill {}, after {after} events ({step})", self.total);
         *self.steps.entry(step).or_default() += 1;
         self.total += 1;
         self.running += u64::from(running);
         if self.total % POWER_EVERY == 2 {
             self.power += 1;
             cut_the_power(place);
-            return format!("{told}, then without power");
+            return format!("{reported}, then without power");
         }
-        told
+        reported
     }
 
     fn report(&self, command: &str) {
@@ -140,11 +140,11 @@ fn cluster() -> Sandbox {
     place
 }
 
-fn assert_state(place: &Sandbox, wanted: &[(String, String, String)], told: &str) {
-    assert_eq!(state(place), wanted, "{told}");
-    assert_eq!(machines(place), wanted.len(), "{told}");
+fn assert_state(place: &Sandbox, wanted: &[(String, String, String)], reported: &str) {
+    assert_eq!(state(place), wanted, "{reported}");
+    assert_eq!(machines(place), wanted.len(), "{reported}");
     let plan = place.muster(&["plan", "--detailed-exitcode"]);
-    assert_eq!(plan.code, 0, "{told}: {}{}", plan.stdout, plan.stderr);
+    assert_eq!(plan.code, 0, "{reported}: {}{}", plan.stdout, plan.stderr);
 }
 
 #[test]
@@ -162,9 +162,9 @@ fn kill_up_anywhere_and_up_continues() {
     let mut tally = Tally::default();
     for _ in 0..count(KILLS_OF_UP.0, KILLS_OF_UP.1) {
         // The last event is the end of the run, after which there is almost nothing left to kill.
-        let told = tally.kill(&place, &up, numbers.below(undisturbed.len() - 1));
+        let reported = tally.kill(&place, &up, numbers.below(undisturbed.len() - 1));
         place.muster(&up).success();
-        assert_state(&place, &wanted, &told);
+        assert_state(&place, &wanted, &reported);
         place.muster(&["down", "--yes"]).success();
         Traces::assert_same(&before, &place.traces());
     }
@@ -185,14 +185,14 @@ fn kill_down_anywhere_and_down_continues() {
     let mut tally = Tally::default();
     for _ in 0..count(KILLS_OF_DOWN.0, KILLS_OF_DOWN.1) {
         place.muster(&["up"]).success();
-        let told = tally.kill(&place, &down, numbers.below(undisturbed.len() - 1));
+        let reported = tally.kill(&place, &down, numbers.below(undisturbed.len() - 1));
         // Either it had finished before the signal, or it is run again.
         if place.muster(&["ls", "--json"]).success().json()["clusters"] != serde_json::json!([])
             || place.state().join("clusters/killed").exists()
         {
             place.muster(&["down", "--yes", "killed"]).success();
         }
-        assert_eq!(before.difference(&place.traces()), Vec::<String>::new(), "{told}");
+        assert_eq!(before.difference(&place.traces()), Vec::<String>::new(), "{reported}");
     }
     tally.report("down");
 }
@@ -220,9 +220,9 @@ fn kill_scale_anywhere_and_scale_continues() {
         let ((_, _, events), (number, wanted, _)) = if round % 2 == 0 { (&few, &many) } else { (&many, &few) };
         let arguments = scale(*number);
         let arguments = arguments.each_ref().map(String::as_str);
-        let told = tally.kill(&place, &arguments, numbers.below(events - 1));
+        let reported = tally.kill(&place, &arguments, numbers.below(events - 1));
         place.muster(&arguments).success();
-        assert_state(&place, wanted, &told);
+        assert_state(&place, wanted, &reported);
     }
     place.muster(&["down", "--yes"]).success();
     Traces::assert_same(&before, &place.traces());
@@ -243,9 +243,9 @@ fn kill_a_replacement_anywhere_and_up_continues() {
     let mut numbers = Numbers(seed());
     let mut tally = Tally::default();
     for _ in 0..count(KILLS_OF_REPLACE.0, KILLS_OF_REPLACE.1) {
-        let told = tally.kill(&place, &replace, numbers.below(undisturbed.len() - 1));
+        let reported = tally.kill(&place, &replace, numbers.below(undisturbed.len() - 1));
         place.muster(&["up", "--yes"]).success();
-        assert_state(&place, &wanted, &told);
+        assert_state(&place, &wanted, &reported);
     }
     place.muster(&["down", "--yes"]).success();
     Traces::assert_same(&before, &place.traces());

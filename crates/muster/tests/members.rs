@@ -68,8 +68,8 @@ fn programs_on_nodes_take_orders_of_operators_and_answer() {
     place.muster(&["event", "deploy", "v7", "--nodes", "web-[1-2]"]).success();
     let deployed = |node: &str| place.muster(&["exec", node, "--", "cat", "/srv/deployed"]);
     for node in ["web-1", "web-2"] {
-        let told = wait_for("the event", PATIENCE, || Some(deployed(node)).filter(|output| output.code == 0));
-        assert_eq!(told.stdout, format!("{node} deploy v7\n"));
+        let reported = wait_for("the event", PATIENCE, || Some(deployed(node)).filter(|output| output.code == 0));
+        assert_eq!(reported.stdout, format!("{node} deploy v7\n"));
     }
     // Queries end when all nodes have answered, which takes longer with a busy disk, because nodes store accepted orders.
     // Long answers are complete.
@@ -122,8 +122,8 @@ fn peer_reports_are_shown_and_members_reconnect() {
     // UDP packets are lost, but TCP works: the node stays alive, and the problem is reported.
     filter("nft add rule inet t c udp dport 7400 drop");
     let cause = wait_for("the doubt", PATIENCE, || {
-        let told = place.muster(&["explain", "web-3", "--json"]).success().json();
-        told["cause"].as_str().filter(|cause| cause.contains("by TCP but not by UDP")).map(str::to_owned)
+        let reported = place.muster(&["explain", "web-3", "--json"]).success().json();
+        reported["cause"].as_str().filter(|cause| cause.contains("by TCP but not by UDP")).map(str::to_owned)
     });
     assert!(cause.contains("packets"), "{cause}");
     assert!(place.muster(&["status"]).success().stdout.contains("TCP but not by UDP"));

@@ -176,8 +176,8 @@ mod cluster_files {
             ("latin.yaml", 65, "not UTF-8"),
             (closed, 77, "ermission denied"),
         ] {
-            let told = place.muster(&["validate", file]).exits(code);
-            assert!(told.stderr.contains(words), "{told}");
+            let reported = place.muster(&["validate", file]).exits(code);
+            assert!(reported.stderr.contains(words), "{reported}");
         }
     }
 
@@ -214,9 +214,9 @@ mod cluster_files {
         if !can_make_nodes() {
             return;
         }
-        let told = place.muster(&["up"]).exits(65).stderr;
+        let reported = place.muster(&["up"]).exits(65).stderr;
         for part in ["APP_TOKEN is not set", "the secret `key` cannot be read", "the secret `word` cannot be read"] {
-            assert!(told.contains(part), "{part} in {told}");
+            assert!(reported.contains(part), "{part} in {reported}");
         }
         place.write("key.txt", "sleeping-dogs\n");
         let up = with(&place, "swordfish-42", &["up", "--profile", "more"]).success();

@@ -148,10 +148,10 @@ async fn a_task_is_done_and_its_result_kept(place: &Place, queue: &BrokerQueue) 
         reply.runs.extend(more.runs);
     }
     assert_eq!(queue.status(&ids[1]).await.unwrap().state, TaskState::Running);
-    let told = vec![ended(&reply, 0, Outcome::Exited { code: 0 }), ended(&reply, 1, Outcome::Exited { code: 4 })];
-    worker.say(2, 0, told.clone()).await.unwrap();
+    let reported = vec![ended(&reply, 0, Outcome::Exited { code: 0 }), ended(&reply, 1, Outcome::Exited { code: 4 })];
+    worker.say(2, 0, reported.clone()).await.unwrap();
     // A repeated report counts once.
-    worker.say(2, 0, told).await.unwrap();
+    worker.say(2, 0, reported).await.unwrap();
     let done = queue.status(&ids[0]).await.unwrap();
     assert_eq!((done.state, done.stdout.0.as_slice()), (TaskState::Succeeded, &b"what it said\n"[..]));
     let failed = queue.status(&ids[1]).await.unwrap();

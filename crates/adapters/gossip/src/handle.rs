@@ -76,7 +76,9 @@ impl Member {
                 self.answer(query, Answer::Done(outcome));
                 self.asking.remove(&query);
             }
-            Event::JoinDone { operation, .. } | Event::Told { operation, .. } | Event::KeysDone { operation, .. } => {
+            Event::JoinDone { operation, .. }
+            | Event::BroadcastDone { operation, .. }
+            | Event::KeysDone { operation, .. } => {
                 if let Some(waiting) = self.waiting.remove(&operation) {
                     // The caller may have gone.
                     waiting.send(event).ok();
@@ -212,5 +214,5 @@ impl Handle {
 }
 
 fn was_in_time(event: &Event) -> bool {
-    matches!(event, Event::Told { in_time: true, .. })
+    matches!(event, Event::BroadcastDone { in_time: true, .. })
 }

@@ -157,11 +157,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
             return Ok(packet);
         }
         // Before the login, a server sends errors in the older format, without a state.
-        let told = [CAPABILITIES, CapabilityFlags::empty()].into_iter().find_map(|capabilities| {
+        let reported = [CAPABILITIES, CapabilityFlags::empty()].into_iter().find_map(|capabilities| {
             let error: ErrPacket<'_> = ParseBuf(&packet).parse(capabilities).ok()?;
             error.is_error().then(|| error.server_error().message_str().into_owned())
         });
-        Err(told.map_or(LoginError::Protocol, |message| LoginError::Refused { message }))
+        Err(reported.map_or(LoginError::Protocol, |message| LoginError::Refused { message }))
     }
 
     async fn write(&mut self, data: &[u8]) -> Result<(), LoginError> {

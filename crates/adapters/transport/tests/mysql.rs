@@ -87,8 +87,8 @@ async fn logins_are_taken_and_refused_as_the_server_says() {
         (("web", "se cret"), "missing", "to database 'missing'"),
     ] {
         let error = login(&socket, who.0, who.1, database).await.expect_err("refused");
-        let told = error.to_string();
-        assert!(matches!(error, LoginError::Refused { .. }) && told.contains(words), "{told}");
+        let reported = error.to_string();
+        assert!(matches!(error, LoginError::Refused { .. }) && reported.contains(words), "{reported}");
     }
     child.kill().await.expect("the server ends");
 }

@@ -305,8 +305,8 @@ fn tags_of_an_application_are_reported_with_their_places() {
     let id = sources.add("t.yaml", text);
     let (tree, tagged, found) = parse_tagged(&sources, id, &["!include"]);
     let tree = tree.expect("a tree");
-    let told: Vec<&str> = tagged.iter().map(|tagged| &text[tagged.span.start..tagged.span.end]).collect();
-    assert_eq!((told.len(), told[1]), (2, "d"));
+    let reported: Vec<&str> = tagged.iter().map(|tagged| &text[tagged.span.start..tagged.span.end]).collect();
+    assert_eq!((reported.len(), reported[1]), (2, "d"));
     assert_eq!(tagged[0].span, tree.get("a").unwrap().span);
     let alias = &tree.get("c").unwrap().as_seq().unwrap()[1];
     assert_eq!((alias.span, tagged[0].tag.as_str()), (tagged[0].span, "!include"));

@@ -27,8 +27,8 @@ pub fn last_killed_for_memory(cgroup: &str) -> Option<String> {
 
 /// `…;oom-kill:constraint=CONSTRAINT_MEMCG,…,task_memcg=/muster/demo/web-1,task=tail,pid=12,uid=0`
 fn killed(record: &str, cgroup: &str) -> Option<String> {
-    let (_, told) = record.lines().next()?.split_once("oom-kill:")?;
-    let (_, task) = told.split_once(",task_memcg=")?;
+    let (_, reported) = record.lines().next()?.split_once("oom-kill:")?;
+    let (_, task) = reported.split_once(",task_memcg=")?;
     let (group, rest) = task.split_once(",task=")?;
     let is_it = group.split('/').any(|part| part == cgroup);
     is_it.then(|| rest.rsplit_once(",pid=").map_or(rest, |(name, _)| name).to_owned())

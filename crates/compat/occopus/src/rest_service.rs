@@ -91,9 +91,9 @@ async fn serve_with(served: Served, context: &Context, voice: &OccopusLog) -> Re
     }
     // Only systemd reads this.
     muster_stdx::notify("READY=1").ok();
-    let keeper = service.keeper().clone();
+    let reconciler = service.reconciler().clone();
     listening.serve(router(service, access), interrupt.token.clone()).await;
-    if !keeper.shutdown(SHUTDOWN).await {
+    if !reconciler.shutdown(SHUTDOWN).await {
         voice.info("Passes were interrupted; they resume at the next start");
     }
     Ok(ExitStatus::DONE)

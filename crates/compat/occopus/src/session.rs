@@ -144,11 +144,11 @@ impl Session {
     /// Waits while another process works on the cluster.
     async fn lease(&self, engine: &Engine, opened: &Opened, token: &CancellationToken) -> Result<(), Failure> {
         let begun = std::time::Instant::now();
-        let mut told = false;
+        let mut reported = false;
         loop {
             match engine.lease(&opened.name).await {
                 Err(error @ EngineError::Locked { .. }) if begun.elapsed() < LEASE_WAIT && !token.is_cancelled() => {
-                    if !std::mem::replace(&mut told, true) {
+                    if !std::mem::replace(&mut reported, true) {
                         self.voice.info(&format!("Waiting: {error}"));
                     }
                 }

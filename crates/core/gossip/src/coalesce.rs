@@ -14,7 +14,7 @@ pub(crate) struct Coalescer {
     members: Window,
     latest: BTreeMap<Arc<str>, (MemberEvent, Member)>,
     /// The last event emitted for each member: repeated ones are dropped.
-    told: BTreeMap<Arc<str>, MemberEvent>,
+    reported: BTreeMap<Arc<str>, MemberEvent>,
     users: Window,
     /// By name: the newest Lamport time and all events with it.
     newest: BTreeMap<String, (u64, Vec<Event>)>,
@@ -43,7 +43,7 @@ impl Coalescer {
             settings,
             members: Window::default(),
             latest: BTreeMap::new(),
-            told: BTreeMap::new(),
+            reported: BTreeMap::new(),
             users: Window::default(),
             newest: BTreeMap::new(),
         }
@@ -99,8 +99,8 @@ impl Coalescer {
         let mut by_kind: BTreeMap<MemberEvent, Vec<Member>> = BTreeMap::new();
         for (name, (kind, member)) in std::mem::take(&mut self.latest) {
             if kind == MemberEvent::Reap {
-                self.told.remove(&name);
-            } else if self.told.insert(name, kind) == Some(kind) && kind != MemberEvent::Update {
+                self.reported.remove(&name);
+            } else if self.reported.insert(name, kind) == Some(kind) && kind != MemberEvent::Update {
                 continue;
             }
             by_kind.entry(kind).or_default().push(member);

@@ -104,7 +104,7 @@ pub enum Event {
         failures: Vec<JoinFailure>,
     },
     /// The end of changing tags or removing a member: whether all reachable members were notified in time.
-    Told {
+    BroadcastDone {
         operation: Operation,
         in_time: bool,
     },

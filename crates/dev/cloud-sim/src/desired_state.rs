@@ -165,7 +165,7 @@ impl DesiredState for TestBlueprint {
     fn render(&self, node: &NodeName, members: &Members) -> Result<Rendered, RenderFault> {
         let group = self.group(node);
         let mut waiting = BTreeSet::new();
-        let mut told = String::new();
+        let mut reported = String::new();
         let mut left_out = BTreeSet::new();
         for (name, member) in members.0.iter() {
             let wanted = match &group.wants {
@@ -175,12 +175,12 @@ impl DesiredState for TestBlueprint {
             };
             match member.addresses.first() {
                 _ if !wanted => {}
-                Some(address) => write!(told, " {name}={address}").unwrap(),
+                Some(address) => write!(reported, " {name}={address}").unwrap(),
                 None => drop(waiting.insert(name.clone())),
             }
             if group.follows.contains(&member.group.as_str()) {
                 match (member.addresses.first(), &member.facts) {
-                    (Some(address), Some(facts)) => write!(told, " {name}~{address}/{}", facts.cpus).unwrap(),
+                    (Some(address), Some(facts)) => write!(reported, " {name}~{address}/{}", facts.cpus).unwrap(),
                     _ => drop(left_out.insert(name.clone())),
                 }
             }
@@ -192,7 +192,7 @@ impl DesiredState for TestBlueprint {
         let service = "muster: {reload: [{name: app, files: [/etc/motd], command: start}]}\n";
         let service = if group.service { service } else { "" };
         let document = format!(
-            "#cloud-config\nwrite_files:\n- path: /etc/motd\n  content: \"{motd} {node}:{told}\"\nruncmd:\n- {command}\n{service}"
+            "#cloud-config\nwrite_files:\n- path: /etc/motd\n  content: \"{motd} {node}:{reported}\"\nruncmd:\n- {command}\n{service}"
         );
         let mut hash = String::new();
         for byte in Sha256::digest(&document) {

@@ -97,12 +97,12 @@ struct Stream {
 }
 
 #[derive(Default)]
-struct Board {
+struct Capture {
     seen: Mutex<Seen>,
     changed: Condvar,
 }
 
-impl Board {
+impl Capture {
     fn lock(&self) -> MutexGuard<'_, Seen> {
         self.seen.lock()
     }
@@ -123,7 +123,7 @@ impl Board {
 pub struct Running {
     command: String,
     child: Child,
-    board: Arc<Board>,
+    capture: Arc<Capture>,
     start: Instant,
     /// The number of lines of stdout that `wait_line` has examined.
     read: usize,
@@ -141,18 +141,18 @@ impl Running {
         let start = Instant::now();
         let mut child =
             command.spawn().unwrap_or_else(|error| panic!("cannot start {}: {error}", program.to_string_lossy()));
-        let board = Arc::new(Board::default());
+        let capture = Arc::new(Capture::default());
         let pid = Pid::from_raw(child.id().cast_signed());
-        watch(&board, child.stdout.take().expect("it was piped"), |seen| &mut seen.stdout);
-        watch(&board, child.stderr.take().expect("it was piped"), |seen| &mut seen.stderr);
-        let waiting = Arc::clone(&board);
+        watch(&capture, child.stdout.take().expect("it was piped"), |seen| &mut seen.stdout);
+        watch(&capture, child.stderr.take().expect("it was piped"), |seen| &mut seen.stderr);
+        let waiting = Arc::clone(&capture);
         std::thread::spawn(move || {
             // Does not reap: until `wait` does, the id stays valid and a signal cannot reach another process. An error
             // means that it has already been reaped.
             waitid(Id::Pid(pid), WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT).ok();
             waiting.change(|seen| seen.ended = true);
         });
-        Self { command: format!("{name} {words}"), child, board, start, read: 0, status: None }
+        Self { command: format!("{name} {words}"), child, capture, start, read: 0, status: None }
     }
 
     pub fn pid(&self) -> u32 {
@@ -165,14 +165,14 @@ impl Running {
 
     /// Whether the process is still running.
     pub fn is_running(&self) -> bool {
-        !self.board.lock().ended
+        !self.capture.lock().ended
     }
 
     /// The next line of stdout that matches `wanted`; `None` if stdout ends without one. Each line is examined once.
     pub fn wait_line(&mut self, timeout: Duration, mut wanted: impl FnMut(&str) -> bool) -> Option<String> {
         let mut found = None;
         let read = &mut self.read;
-        let in_time = self.board.wait(timeout, |seen| {
+        let in_time = self.capture.wait(timeout, |seen| {
             while let (None, Some(line)) = (&found, seen.stdout.lines.get(*read)) {
                 *read += 1;
                 found = wanted(line).then(|| line.clone());
@@ -185,7 +185,7 @@ impl Running {
 
     /// Its output to stderr so far.
     pub fn stderr(&self) -> String {
-        self.board.lock().stderr.lines.concat()
+        self.capture.lock().stderr.lines.concat()
     }
 
     /// Sends a signal to the process, not to its group.
@@ -210,17 +210,17 @@ impl Running {
     /// As `wait`, with a longer time limit, counted from its start.
     pub fn wait_within(mut self, limit: Duration) -> Output {
         let left = limit.saturating_sub(self.start.elapsed());
-        assert!(self.board.wait(left, |seen| seen.ended), "the process does not end: {}", self.so_far());
+        assert!(self.capture.wait(left, |seen| seen.ended), "the process does not end: {}", self.so_far());
         self.status = Some(self.child.wait().expect("a child can be waited for"));
         let elapsed = self.start.elapsed();
-        let closed = self.board.wait(END_OF_FILE_TIMEOUT, |seen| seen.stdout.closed && seen.stderr.closed);
+        let closed = self.capture.wait(END_OF_FILE_TIMEOUT, |seen| seen.stdout.closed && seen.stderr.closed);
         let output = Output { elapsed, ..self.so_far() };
         assert!(closed, "its output is still open in another process: {output}");
         output
     }
 
     fn so_far(&self) -> Output {
-        let seen = self.board.lock();
+        let seen = self.capture.lock();
         let status = self.status;
         let code = status.and_then(|status| status.code().or_else(|| status.signal().map(|signal| 128 + signal)));
         Output {
@@ -243,14 +243,14 @@ impl Drop for Running {
     }
 }
 
-fn watch(board: &Arc<Board>, file: impl Read + Send + 'static, stream: fn(&mut Seen) -> &mut Stream) {
-    let board = Arc::clone(board);
+fn watch(capture: &Arc<Capture>, file: impl Read + Send + 'static, stream: fn(&mut Seen) -> &mut Stream) {
+    let capture = Arc::clone(capture);
     std::thread::spawn(move || {
         let mut reader = BufReader::new(file);
         let mut bytes = Vec::new();
         while reader.read_until(b'\n', &mut bytes).is_ok_and(|length| length > 0) {
             let line = String::from_utf8_lossy(&bytes).into_owned();
-            board.change(|seen| {
+            capture.change(|seen| {
                 let stream = stream(seen);
                 stream.bytes += line.len();
                 assert!(stream.bytes <= OUTPUT_BYTES_MAX, "a test's program wrote more than {OUTPUT_BYTES_MAX} bytes");
@@ -258,7 +258,7 @@ fn watch(board: &Arc<Board>, file: impl Read + Send + 'static, stream: fn(&mut S
             });
             bytes.clear();
         }
-        board.change(|seen| stream(seen).closed = true);
+        capture.change(|seen| stream(seen).closed = true);
     });
 }
 

@@ -8,6 +8,6 @@ mod run;
 mod schedule;
 mod watch;
 
-pub(crate) use run::{Told, Trial, run};
+pub(crate) use run::{ChaosLine, Trial, run};
 pub(crate) use schedule::{Disruption, Fault, schedule};
 pub(crate) use watch::{NodeLoss, Verdict};

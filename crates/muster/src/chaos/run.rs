@@ -41,7 +41,7 @@ pub(crate) struct Trial<'a> {
 /// An event during the test.
 #[derive(Debug, Serialize, JsonSchema)]
 #[serde(tag = "type", rename_all = "lowercase")]
-pub(crate) enum Told<'a> {
+pub(crate) enum ChaosLine<'a> {
     Chaos {
         v: u32,
         /// Time since the first fault.
@@ -145,9 +145,9 @@ impl ActiveFault<'_> {
         let at = self.begun.elapsed();
         match printer.format {
             Format::JsonLines => {
-                let told = Told::Chaos { v: EVENT_VERSION, at_ms: milliseconds(at), text: words };
+                let reported = ChaosLine::Chaos { v: EVENT_VERSION, at_ms: milliseconds(at), text: words };
                 // Numbers and strings can always be serialised.
-                printer.json_line(&told).ok();
+                printer.json_line(&reported).ok();
             }
             Format::Json | Format::Text => printer.note(&format!("{:>7}  {words}", duration(at.as_millis()))),
         }

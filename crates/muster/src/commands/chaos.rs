@@ -86,7 +86,7 @@ pub(crate) struct Document<'a> {
 documents! {
     const DOCUMENTS:
     "chaos" => Document<'_>,
-    "chaos-line" => chaos::Told<'_>,
+    "chaos-line" => chaos::ChaosLine<'_>,
 }
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {

@@ -114,9 +114,9 @@ fn a_reader_that_has_enough_is_no_nodes_fault(place: &Sandbox) {
     let mut line = String::new();
     BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();
     assert!(line.ends_with("  y\n"), "{line}");
-    let mut told = String::new();
-    child.stderr.take().unwrap().read_to_string(&mut told).unwrap();
-    assert_eq!((told.as_str(), child.wait().unwrap().code()), ("", Some(141)));
+    let mut reported = String::new();
+    child.stderr.take().unwrap().read_to_string(&mut reported).unwrap();
+    assert_eq!((reported.as_str(), child.wait().unwrap().code()), ("", Some(141)));
 }
 
 fn a_process_that_stays_may_go_on_printing(place: &Sandbox) {
@@ -149,15 +149,15 @@ fn nodes_that_go_are_told_as_such(place: &Sandbox) {
     let mut running = place.start(&["exec", "web-1", "--", "sh", "-c", "echo up; exec sleep 1000"]);
     running.wait_line(PATIENCE, |line| line.trim_end() == "up").unwrap();
     place.muster(&["node", "stop", "web-1"]).success();
-    let told = running.wait().exits(255).stderr;
-    assert!(told.contains("web-1 disconnected before the command finished"), "{told}");
-    let told = place.muster(&["exec", "*", "--", "true"]).exits(3).stderr;
+    let reported = running.wait().exits(255).stderr;
+    assert!(reported.contains("web-1 disconnected before the command finished"), "{reported}");
+    let reported = place.muster(&["exec", "*", "--", "true"]).exits(3).stderr;
     assert!(
-        told.contains("web-1 is stopped: `muster node start web-1`") && told.contains("2 of 3 succeeded"),
-        "{told}"
+        reported.contains("web-1 is stopped: `muster node start web-1`") && reported.contains("2 of 3 succeeded"),
+        "{reported}"
     );
     for command in [["logs", "web-1"], ["info", "web-1"]] {
-        let told = place.muster(&command).exits(69).stderr;
-        assert!(told.contains("web-1 is stopped") && told.contains("muster node start web-1"), "{told}");
+        let reported = place.muster(&command).exits(69).stderr;
+        assert!(reported.contains("web-1 is stopped") && reported.contains("muster node start web-1"), "{reported}");
     }
 }

@@ -55,7 +55,7 @@ fn systemd_is_notified_of_the_state() {
     let path = place.root().join("notify");
     let socket = UnixDatagram::bind(&path).unwrap();
     socket.set_read_timeout(Some(crate::LINE_TIMEOUT)).unwrap();
-    let told = || {
+    let reported = || {
         let mut buffer = [0; 100];
         let length = socket.recv(&mut buffer).unwrap();
         String::from_utf8(buffer[..length].to_vec()).unwrap()
@@ -63,9 +63,9 @@ fn systemd_is_notified_of_the_state() {
     let mut command = place.command(&["serve", "--listen", "127.0.0.1:0"]);
     command.env("NOTIFY_SOCKET", &path);
     let running = muster_testkit::Running::start(command);
-    assert_eq!(told(), "READY=1");
+    assert_eq!(reported(), "READY=1");
     running.signal(nix::sys::signal::Signal::SIGTERM);
-    assert_eq!(told(), "STOPPING=1");
+    assert_eq!(reported(), "STOPPING=1");
     running.wait().success();
 }
 

@@ -77,8 +77,8 @@ fn each_route_takes_the_permission_that_the_document_names() {
                 let (status, body) = ask(method, path, token);
                 let is_refused = needed.is_some_and(|needed| !permissions.contains(&needed));
                 assert_eq!(status == "403", is_refused, "{place} as {role}: {status} {body}");
-                let told = needed.map(|needed| format!("scope=\"{needed}\"")).unwrap_or_default();
-                assert!(!is_refused || body.contains(&told), "{place}: {body}");
+                let reported = needed.map(|needed| format!("scope=\"{needed}\"")).unwrap_or_default();
+                assert!(!is_refused || body.contains(&reported), "{place}: {body}");
             }
         }
     }

@@ -7,7 +7,7 @@ const OTHERS: [&str; 4] = ["web-2", "web-3", "web-4", "web-5"];
 
 struct Journey {
     place: Sandbox,
-    told: String,
+    reported: String,
 }
 
 impl Journey {
@@ -32,8 +32,8 @@ impl Journey {
     }
 
     fn tell(&mut self, line: &str) {
-        self.told.push_str(line);
-        self.told.push('\n');
+        self.reported.push_str(line);
+        self.reported.push('\n');
     }
 }
 
@@ -50,7 +50,7 @@ fn quickstart_edit_mistake_scale_crash_removal() {
         return;
     }
     let file = fs_err::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/quickstart.yaml")).unwrap();
-    let mut journey = Journey { place: Sandbox::new(env!("CARGO_BIN_EXE_muster")), told: String::new() };
+    let mut journey = Journey { place: Sandbox::new(env!("CARGO_BIN_EXE_muster")), reported: String::new() };
     journey.types("muster status");
     journey.edits("quickstart.yaml", &file);
     journey.types("muster up quickstart.yaml").success();
@@ -69,7 +69,7 @@ fn quickstart_edit_mistake_scale_crash_removal() {
     let identity: serde_json::Value = serde_json::from_slice(&identity).unwrap();
     let pid = nix::unistd::Pid::from_raw(identity["pid"].as_i64().unwrap().try_into().unwrap());
     nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGKILL).unwrap();
-    journey.told += "(the machine crashes)\n\n";
+    journey.reported += "(the machine crashes)\n\n";
     journey.types("muster status").exits(1);
     journey.types("muster up quickstart.yaml").success();
     journey.types("muster down").exits(64);
@@ -84,5 +84,5 @@ fn quickstart_edit_mistake_scale_crash_removal() {
     settings.add_filter(r"machine [a-z0-9-]+-[0-9a-f]{8}", "machine [id]");
     settings.add_filter(r"/[^\s]*/work/", "/work/");
     settings.set_snapshot_path("../snapshots");
-    settings.bind(|| insta::assert_snapshot!("journey", journey.told));
+    settings.bind(|| insta::assert_snapshot!("journey", journey.reported));
 }

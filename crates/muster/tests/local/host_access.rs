@@ -62,8 +62,8 @@ fn ports_lead_to_the_nodes_of_a_group_in_turn_and_close_with_it() {
     // Forwarding connects to one node, and ends with the command.
     let mut forward = place.start(&["forward", "--json", "web-2", "0:80"]);
     let line = forward.wait_line(LIMIT, |_| true).unwrap();
-    let told: serde_json::Value = serde_json::from_str(&line).unwrap();
-    let listens = told["forwards"][0]["listens"].as_str().unwrap().to_owned();
+    let reported: serde_json::Value = serde_json::from_str(&line).unwrap();
+    let listens = reported["forwards"][0]["listens"].as_str().unwrap().to_owned();
     let forwarded = listens.rsplit(':').next().unwrap().parse().unwrap();
     assert_eq!([get(forwarded), get(forwarded)], ["web-2", "web-2"]);
     forward.signal(nix::sys::signal::Signal::SIGINT);

@@ -17,8 +17,8 @@ fn one_account_is_enough_for_the_machine_s_own_programs() {
     assert!(map.success().stdout.starts_with("0\n1\n"));
     let refused = place.muster(&["exec", "-u", "nobody", "web-1", "--", "true"]);
     assert!(refused.code != 0 && refused.stderr.contains("muster doctor"), "{refused}");
-    let told = place.muster(&["doctor", "--json"]).success().json();
-    let findings = told["providers"][0]["findings"].as_array().unwrap();
+    let reported = place.muster(&["doctor", "--json"]).success().json();
+    let findings = reported["providers"][0]["findings"].as_array().unwrap();
     let image = findings.iter().find(|finding| finding["topic"] == "image debian-12").unwrap();
     assert!(image["remedy"].as_str().unwrap().contains("--add-subuids"), "{image}");
     // An image with several accounts is refused with a reason, before anything is created.
@@ -32,8 +32,8 @@ fn one_account_is_enough_for_the_machine_s_own_programs() {
 #[test]
 fn a_user_needs_no_name() {
     let place = Sandbox::of_unnamed_user(PROGRAM);
-    let told = place.muster(&["doctor", "--json"]).json();
-    assert!(told["providers"][0]["findings"].is_array(), "{told}");
+    let reported = place.muster(&["doctor", "--json"]).json();
+    assert!(reported["providers"][0]["findings"].is_array(), "{reported}");
 }
 
 /// A part of every cgroup hierarchy that is delegated to a user, as by service managers.

@@ -30,9 +30,9 @@ fn the_examples_of_the_guide_build_scale_and_go() {
     let status = place.muster(&["status", &ping, "--json"]).success().json();
     let address = status["nodes"].as_array().unwrap().iter().find(|node| node["group"] == "ping-receiver").unwrap();
     let address = address["addresses"][0].as_str().unwrap();
-    let told =
+    let reported =
         place.muster(&["-c", "ping", "exec", "ping-sender-2", "--", "cat", "/tmp/ping-result.txt"]).success().stdout;
-    assert!(told.contains(&format!("64 bytes from {address}")), "{told}");
+    assert!(reported.contains(&format!("64 bytes from {address}")), "{reported}");
     // The imported cluster file takes over the running cluster without changes.
     place.muster(&["import", "occopus", &example("ping"), "--provider", "local"]).success();
     let plan = place.muster(&["plan", "--detailed-exitcode", "cluster.yaml"]).success();

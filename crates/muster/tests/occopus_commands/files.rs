@@ -57,8 +57,8 @@ fn ping_of_every_plug_in_builds() {
         let up = up(&place, &set(&name));
         let address = node(&up, "ping-receiver-1")["addresses"][0].as_str().unwrap().to_owned();
         let path = if plugin == "docker" { "/var/log/container.log" } else { "/tmp/ping-result.txt" };
-        let told = read(&place, &name, "ping-sender-1", path);
-        assert!(told.contains(&format!("64 bytes from {address}")), "{plugin}: {told}");
+        let reported = read(&place, &name, "ping-sender-1", path);
+        assert!(reported.contains(&format!("64 bytes from {address}")), "{plugin}: {reported}");
     }
 }
 
@@ -92,8 +92,8 @@ fn a_replaced_node_is_known_by_its_new_address_and_nothing_is_left_in_the_end() 
     let worker = |path: &str| read(&place, "moves", "worker-1", path);
     // A failing command is reported, but does not stop the configuration.
     worker("/srv/after");
-    let told = place.muster(&["explain", "worker-1"]).stdout;
-    assert!(told.contains("runcmd[1] failed with exit code 2"), "{told}");
+    let reported = place.muster(&["explain", "worker-1"]).stdout;
+    assert!(reported.contains("runcmd[1] failed with exit code 2"), "{reported}");
     let (first, machine) = (address(&status(), "master-1"), node(&status(), "worker-1")["id"].clone());
     assert_eq!(worker("/srv/joined"), format!("{first}\n"));
     // The next node gets the lowest free address, and this frees one that is lower than the master's.
@@ -175,12 +175,12 @@ fn commands_of_containers_run_follow_their_file_and_come_back_and_failures_are_r
     let definitions = place.write("other/definitions.yaml", DEFINITIONS);
     let (file, definitions) = (file.to_str().unwrap(), definitions.to_str().unwrap());
     let args = ["up", "--json", "--provider", "local", "--nodes", definitions, file];
-    let told = place.muster(&args).exits(3).json();
-    assert_eq!(node(&told, "box-1")["phase"], "ready", "{told}");
+    let reported = place.muster(&args).exits(3).json();
+    assert_eq!(node(&reported, "box-1")["phase"], "ready", "{reported}");
     let reason = |of: &Value, name: &str| node(of, name)["reason"].as_str().unwrap().to_owned();
-    let ends = reason(&told, "ends-1");
+    let ends = reason(&reported, "ends-1");
     assert!(ends.contains("ended with code 127") && ends.contains("/nowhere/start.sh"), "{ends}");
-    let shut = reason(&told, "shut-1");
+    let shut = reason(&reported, "shut-1");
     assert!(shut.contains("check port 81 did not pass from here within 1 s: connection refused"), "{shut}");
     assert_eq!(read(&place, "small", "box-1", "/srv/w/word"), "one\n");
     // The files are found again by their recorded paths.
@@ -192,8 +192,8 @@ fn commands_of_containers_run_follow_their_file_and_come_back_and_failures_are_r
             .replace("word: one", "word: two")
             .replace("  - { name: ends, type: ends }\n  - { name: shut, type: shut }\n", ""),
     );
-    let told = place.muster(&[&args[..], &["--yes", "--allow-destroy=2"]].concat()).success().json();
-    assert_eq!(told["removed"].as_array().unwrap().len(), 2, "{told}");
+    let reported = place.muster(&[&args[..], &["--yes", "--allow-destroy=2"]].concat()).success().json();
+    assert_eq!(reported["removed"].as_array().unwrap().len(), 2, "{reported}");
     assert_eq!(read(&place, "small", "box-1", "/srv/w/word"), "two\n");
 }
 

@@ -275,18 +275,18 @@ fn a_wrong_filter_is_reported_with_the_right_one() {
     let agents = cluster();
     let ask = |words: &[&str]| agents[0].ask(Program::Ours, words);
     // The command from the guide of GIS.lab: misspelt, and not an expression.
-    let told = ask(&["members", "-tag", "sesion-active=*."]).exits(1);
+    let reported = ask(&["members", "-tag", "sesion-active=*."]).exits(1);
     assert_eq!(
-        told.stdout,
+        reported.stdout,
         "Error retrieving members: the expression \"*.\" of -tag sesion-active is invalid: there is nothing before \"*\"\n"
     );
-    let corrected = told.stderr.lines().next().unwrap();
+    let corrected = reported.stderr.lines().next().unwrap();
     assert_eq!(corrected, "hint: serf members -tag session-active=.+");
     let found = ask(&["members", "-tag", "session-active=.+"]).success();
     assert!(found.stdout.starts_with("c51 ") && found.stdout.lines().count() == 1, "{found}");
     // The real agent closes the connection.
-    let told = ask(&["members", "-status", "(alive"]).exits(1);
-    assert!(told.stdout.contains("the expression \"(alive\" of -status is invalid: unclosed group"), "{told}");
+    let reported = ask(&["members", "-status", "(alive"]).exits(1);
+    assert!(reported.stdout.contains("the expression \"(alive\" of -status is invalid: unclosed group"), "{reported}");
 }
 
 #[test]

@@ -78,6 +78,6 @@ fn no_running_agent_is_declared_failed() {
     figure(&format!("{run}:-pauses"), stopped);
     figure(&format!("{run}:-suspicions-refuted"), lines("Refuting a suspect message"));
     figure(&format!("{run}:-declared-failed"), failed);
-    let told: Vec<&str> = said.iter().flat_map(|said| said.lines()).filter(|line| line.contains(FAILED)).collect();
-    assert!(told.is_empty(), "running agents were reported as failed {failed} times:\n{}", told.join("\n"));
+    let reported: Vec<&str> = said.iter().flat_map(|said| said.lines()).filter(|line| line.contains(FAILED)).collect();
+    assert!(reported.is_empty(), "running agents were reported as failed {failed} times:\n{}", reported.join("\n"));
 }

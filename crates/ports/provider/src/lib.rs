@@ -88,7 +88,7 @@ pub trait Factory: Send + Sync {
     }
 
     /// Finds what still runs although its folder, somewhere below `state`, was deleted manually.
-    fn forsaken(&self, _state: &Path) -> Result<Vec<Scope>, ProviderError> {
+    fn orphaned(&self, _state: &Path) -> Result<Vec<Scope>, ProviderError> {
         Ok(Vec::new())
     }
 

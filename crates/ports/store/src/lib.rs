@@ -3,8 +3,8 @@
 mod types;
 
 pub use types::{
-    ClusterRecord, Drained, Intent, IntentAction, IntentId, Lease, LeaseHolder, NodeRecord, ProviderChoice,
-    ProviderRecord, Reading, Revision, StoreError, Term,
+    ClusterRecord, Drained, Expiry, Intent, IntentAction, IntentId, Lease, LeaseHolder, NodeRecord, ProviderChoice,
+    ProviderRecord, Reading, Revision, StoreError,
 };
 
 use async_trait::async_trait;

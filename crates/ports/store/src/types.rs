@@ -44,7 +44,7 @@ pub struct ClusterRecord {
     pub leaving: BTreeSet<NodeName>,
     /// When it expires; `None` if never.
     #[serde(default)]
-    pub term: Option<Term>,
+    pub term: Option<Expiry>,
 }
 
 /// A provider of a cluster, with what is needed to open it again.
@@ -90,7 +90,7 @@ impl ClusterRecord {
 
 /// The expiry of a cluster, unless it is extended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Term {
+pub struct Expiry {
     /// The last time that it was confirmed to be needed: by `up`, or by extending it.
     pub wanted_at: Timestamp,
     pub ends_at: Option<Timestamp>,

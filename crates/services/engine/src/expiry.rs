@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use muster_provider::{MachineState, Provider as _};
 use muster_spec::Lifetime;
-use muster_store::{ClusterRecord, Term};
+use muster_store::{ClusterRecord, Expiry};
 use muster_types::{ClusterName, SignedDuration, Timestamp};
 
 use crate::config::EngineConfig;
@@ -29,13 +29,13 @@ pub enum ExpiryReason {
     Idle(Timestamp),
 }
 
-pub(crate) fn from_now(lifetime: Lifetime, now: Timestamp) -> Option<Term> {
+pub(crate) fn from_now(lifetime: Lifetime, now: Timestamp) -> Option<Expiry> {
     let Lifetime { expires, idle } = lifetime;
     if lifetime == Lifetime::default() {
         return None;
     }
     let idle_ms = idle.map(|idle| u64::try_from(idle.as_millis()).unwrap_or(u64::MAX));
-    Some(Term { wanted_at: now, ends_at: expires.map(|expires| later(now, expires)), idle_ms })
+    Some(Expiry { wanted_at: now, ends_at: expires.map(|expires| later(now, expires)), idle_ms })
 }
 
 /// Passes the expiry on to machines that end by themselves. Called before it is recorded: a cluster must not seem to be
@@ -43,7 +43,7 @@ pub(crate) fn from_now(lifetime: Lifetime, now: Timestamp) -> Option<Term> {
 pub(crate) async fn tell_providers(
     config: &EngineConfig,
     hold: &LeaseGuard,
-    term: Option<Term>,
+    term: Option<Expiry>,
 ) -> Result<(), EngineError> {
     for provider in config.providers.each() {
         hold.check()?;
@@ -80,7 +80,7 @@ impl Engine {
         let now = Timestamp::now();
         record.term = match (how, record.term) {
             (ExpiryChange::Forever, _) | (_, None) => None,
-            (ExpiryChange::By(time), Some(term)) => Some(Term {
+            (ExpiryChange::By(time), Some(term)) => Some(Expiry {
                 // Until then the cluster does not count as idle.
                 wanted_at: later(now, time),
                 ends_at: term.ends_at.map(|ends| later(ends.max(now), time)),
@@ -111,7 +111,7 @@ impl Engine {
 
     /// Since when no node has been used. `None` if unknown: a running node that does not answer may be in use, and stopped
     /// nodes were stopped on purpose.
-    async fn unused_since(&self, cluster: &ClusterName, term: Term) -> Result<Option<Timestamp>, EngineError> {
+    async fn unused_since(&self, cluster: &ClusterName, term: Expiry) -> Result<Option<Timestamp>, EngineError> {
         let observation = observe(&self.config, cluster).await?;
         let running = observation.machines.values().filter(|machine| machine.state == MachineState::Running);
         let asked = running.map(|machine| async {
@@ -126,7 +126,7 @@ impl Engine {
 }
 
 /// When any node was last used; `None` if there are no answers, or if one is missing.
-pub(crate) fn last_use(term: Term, answers: impl Iterator<Item = Option<Timestamp>>) -> Option<Timestamp> {
+pub(crate) fn last_use(term: Expiry, answers: impl Iterator<Item = Option<Timestamp>>) -> Option<Timestamp> {
     let used: Vec<Timestamp> = answers.collect::<Option<_>>()?;
     used.into_iter().max().map(|used| used.max(term.wanted_at))
 }

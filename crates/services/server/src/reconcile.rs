@@ -80,12 +80,12 @@ impl Reconciler {
             }
             all.insert(id.to_owned(), kept.clone());
         }
-        let (keeper, id) = (self.clone(), id.to_owned());
+        let (reconciler, id) = (self.clone(), id.to_owned());
         self.inner.supervisor.spawn("reconciler of a cluster", OnError::Log, async move {
             // Signals the end however the task ends.
             let _ended = kept.ended.clone().drop_guard();
-            keeper.keep(&id, &kept).await;
-            keeper.kept().remove(&id);
+            reconciler.keep(&id, &kept).await;
+            reconciler.kept().remove(&id);
             Ok::<(), std::convert::Infallible>(())
         });
         true
@@ -147,7 +147,7 @@ mod tests {
 
     use super::*;
 
-    fn keeper(pause: Duration, next: Next) -> (Reconciler, mpsc::Receiver<String>) {
+    fn reconciler(pause: Duration, next: Next) -> (Reconciler, mpsc::Receiver<String>) {
         let (sender, passes) = mpsc::channel(16);
         let pass = move |id: String, _| {
             let sender = sender.clone();
@@ -162,29 +162,29 @@ mod tests {
 
     #[tokio::test]
     async fn a_nudge_makes_a_pass_and_the_pause_does_too() {
-        let (keeper, mut passes) = keeper(Duration::from_hours(1), Next::Again);
-        assert!(keeper.attach("a") && !keeper.attach("a"));
+        let (reconciler, mut passes) = reconciler(Duration::from_hours(1), Next::Again);
+        assert!(reconciler.attach("a") && !reconciler.attach("a"));
         assert_eq!(passes.recv().await.as_deref(), Some("a"));
-        keeper.nudge("a");
+        reconciler.nudge("a");
         assert_eq!(passes.recv().await.as_deref(), Some("a"));
-        assert!(keeper.detach("a").await && !keeper.keeps("a") && !keeper.detach("a").await);
-        assert!(keeper.attach("a"));
+        assert!(reconciler.detach("a").await && !reconciler.keeps("a") && !reconciler.detach("a").await);
+        assert!(reconciler.attach("a"));
         assert_eq!(passes.recv().await.as_deref(), Some("a"));
-        assert!(keeper.shutdown(Duration::from_mins(1)).await);
+        assert!(reconciler.shutdown(Duration::from_mins(1)).await);
         for (pause, next) in [(Duration::ZERO, Next::Again), (Duration::from_hours(1), Next::Within(Duration::ZERO))] {
-            let (keeper, mut passes) = self::keeper(pause, next);
-            keeper.attach("b");
+            let (reconciler, mut passes) = self::reconciler(pause, next);
+            reconciler.attach("b");
             assert_eq!((passes.recv().await, passes.recv().await), (Some("b".into()), Some("b".into())));
-            assert!(keeper.shutdown(Duration::from_mins(1)).await);
+            assert!(reconciler.shutdown(Duration::from_mins(1)).await);
         }
     }
 
     #[tokio::test]
     async fn what_is_gone_is_not_looked_after() {
-        let (keeper, mut passes) = keeper(Duration::from_hours(1), Next::Gone);
-        keeper.attach("a");
+        let (reconciler, mut passes) = reconciler(Duration::from_hours(1), Next::Gone);
+        reconciler.attach("a");
         assert_eq!(passes.recv().await.as_deref(), Some("a"));
-        keeper.ended("a").await;
-        assert!(!keeper.keeps("a"));
+        reconciler.ended("a").await;
+        assert!(!reconciler.keeps("a"));
     }
 }

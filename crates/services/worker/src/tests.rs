@@ -174,14 +174,14 @@ struct Running {
 #[expect(clippy::disallowed_methods, reason = "the test waits for it")]
 fn start(cpus: u64) -> Running {
     let (fake, notices, stops) = (Arc::new(Fake::default()), Arc::new(Mutex::new(Vec::new())), Stops::default());
-    let told = Arc::clone(&notices);
+    let reported = Arc::clone(&notices);
     let total = Resources { cpu_milli: cpus * 1000, ..Resources::default() };
     let config = Config {
         hello: Attach { name: "here".to_owned(), total, ..Attach::default() },
         environment: BTreeMap::from([("PATH".to_owned(), "/usr/bin:/bin".to_owned())]),
         containers: None,
         lease: Arc::new(|_| {}),
-        tell: Arc::new(move |notice| told.lock().push(notice)),
+        tell: Arc::new(move |notice| reported.lock().push(notice)),
     };
     let worker = Worker::new(config, Arc::clone(&fake) as Arc<dyn WorkSource>);
     let work = tokio::spawn(worker.run(stops.clone()));

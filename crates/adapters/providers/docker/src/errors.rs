@@ -26,8 +26,8 @@ pub(crate) fn failed_for<'a>(
 }
 
 fn fault(operation: &'static str, error: &ContainerError) -> ProviderError {
-    let told = ProviderError::permanent(operation, muster_stdx::chain(error)).hint(hint(error));
-    ProviderError { status: status(error), ..told }
+    let reported = ProviderError::permanent(operation, muster_stdx::chain(error)).hint(hint(error));
+    ProviderError { status: status(error), ..reported }
 }
 
 fn status(error: &ContainerError) -> Status {

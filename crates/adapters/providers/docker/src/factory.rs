@@ -70,23 +70,25 @@ impl Factory for DockerFactory {
             Ok(findings) => findings,
             // Most machines have no engine, and need none.
             Err(error) => {
-                let told = failed("examine")(error);
-                vec![Finding::gap(TOPIC, told.message, "the provider `docker` cannot be used").remedy(told.hint)]
+                let reported = failed("examine")(error);
+                vec![
+                    Finding::gap(TOPIC, reported.message, "the provider `docker` cannot be used").remedy(reported.hint),
+                ]
             }
         })
     }
 
     /// Only scopes of this user and machine: the same path on another machine is another folder.
-    fn forsaken(&self, state: &Path) -> Result<Vec<Scope>, ProviderError> {
+    fn orphaned(&self, state: &Path) -> Result<Vec<Scope>, ProviderError> {
         let variables = self.variables();
         let found = apart(async {
             let Some(engine) = Engine::find(variables).await? else { return Ok(Vec::new()) };
             list(&engine, &[MACHINE.to_owned()]).await
         });
         let mut scopes: BTreeMap<PathBuf, String> = BTreeMap::new();
-        for listed in found.map_err(failed("look for forsaken containers"))?.iter().filter(|listed| listed.is_machine())
+        for listed in found.map_err(failed("look for orphaned containers"))?.iter().filter(|listed| listed.is_machine())
         {
-            scopes.extend(forsaken_scope(listed, state));
+            scopes.extend(orphaned_scope(listed, state));
         }
         let runtime_dir = PathBuf::new();
         let scopes =
@@ -108,7 +110,7 @@ impl Factory for DockerFactory {
 }
 
 /// The folder and name of a machine's scope, if the folder was deleted.
-fn forsaken_scope(listed: &Listed, state: &Path) -> Option<(PathBuf, String)> {
+fn orphaned_scope(listed: &Listed, state: &Path) -> Option<(PathBuf, String)> {
     let folder = PathBuf::from(listed.label(FOLDER)?);
     let id = listed.label(SCOPE)?;
     let (name, _) = id.rsplit_once('-')?;

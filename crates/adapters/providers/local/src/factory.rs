@@ -51,7 +51,7 @@ impl Factory for LocalFactory {
         doctor::examine(state, images).map_err(unreadable)
     }
 
-    fn forsaken(&self, state: &Path) -> Result<Vec<Scope>, ProviderError> {
+    fn orphaned(&self, state: &Path) -> Result<Vec<Scope>, ProviderError> {
         orphans::find(state).map_err(io_error("find orphaned nodes", "cannot list processes"))
     }
 

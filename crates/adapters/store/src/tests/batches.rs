@@ -146,8 +146,8 @@ async fn a_failed_transaction_fails_all_its_writes() {
         )
     };
     let ((small, old, large, after), ()) = tokio::join!(batch, hold.until(&store, 4));
-    let told = muster_stdx::chain(&large.unwrap_err());
-    assert!(told.contains("the disk is full; free some space"), "{told}");
+    let reported = muster_stdx::chain(&large.unwrap_err());
+    assert!(reported.contains("the disk is full; free some space"), "{reported}");
     assert_conflict(&old, 0, 1);
     let names: Vec<_> = store.nodes(&demo()).await.unwrap().iter().map(|node| node.name.to_string()).collect();
     let expected: Vec<_> = [("web-1", &small), ("web-3", &after)]

@@ -21,8 +21,8 @@ fn refusal(path: &Path) -> (StoreError, String) {
     match SqliteStore::open(path) {
         Ok(_) => panic!("it was opened"),
         Err(error) => {
-            let told = chain(&error);
-            (error, told)
+            let reported = chain(&error);
+            (error, reported)
         }
     }
 }
@@ -97,10 +97,10 @@ fn garbage_is_refused_with_advice_and_left_alone() {
     let garbage = b"cluster: demo\n".repeat(1000);
     fs_err::create_dir_all(place.path().parent().unwrap()).unwrap();
     fs_err::write(place.path(), &garbage).unwrap();
-    let (error, told) = refusal(&place.path());
+    let (error, reported) = refusal(&place.path());
     assert!(matches!(error, StoreError::Open { .. }));
-    assert!(told.contains(&place.path().display().to_string()), "{told}");
-    assert!(told.contains("damaged or is not a state file of muster; restore it from a copy"), "{told}");
+    assert!(reported.contains(&place.path().display().to_string()), "{reported}");
+    assert!(reported.contains("damaged or is not a state file of muster; restore it from a copy"), "{reported}");
     assert_eq!(fs_err::read(place.path()).unwrap(), garbage);
 }
 
@@ -117,11 +117,11 @@ async fn a_torn_file_is_refused_with_advice() {
     for part in [1, 99, 100, 4096, 5000, whole.len() / 2, whole.len() - 4096, whole.len() - 1] {
         fs_err::write(place.path(), &whole[..part]).unwrap();
         // Some damage is found immediately; damage to pages that opening the file does not need is found when they are read.
-        let told = match SqliteStore::open(&place.path()) {
+        let reported = match SqliteStore::open(&place.path()) {
             Err(error) => chain(&error),
             Ok(store) => chain(&store.nodes(&demo()).await.unwrap_err()),
         };
-        assert!(told.contains("damaged or is not a state file"), "cut to {part} of {}: {told}", whole.len());
+        assert!(reported.contains("damaged or is not a state file"), "cut to {part} of {}: {reported}", whole.len());
     }
     fs_err::write(place.path(), &whole).unwrap();
     assert_eq!(place.open().nodes(&demo()).await.unwrap().len(), 50);
@@ -132,9 +132,9 @@ fn a_newer_version_is_refused() {
     let place = Place::new();
     drop(place.open());
     Connection::open(place.path()).unwrap().pragma_update(None, "user_version", 7).unwrap();
-    let (error, told) = refusal(&place.path());
+    let (error, reported) = refusal(&place.path());
     assert!(matches!(error, StoreError::Newer { found: 7, known: 2, .. }), "{error:?}");
-    assert!(told.contains("newer version (7; this one knows 2)"), "{told}");
+    assert!(reported.contains("newer version (7; this one knows 2)"), "{reported}");
 }
 
 #[test]
@@ -152,8 +152,8 @@ fn the_database_of_another_program_is_refused() {
     let place = Place::new();
     fs_err::create_dir_all(place.path().parent().unwrap()).unwrap();
     Connection::open(place.path()).unwrap().execute_batch("CREATE TABLE theirs (a)").unwrap();
-    let (_, told) = refusal(&place.path());
-    assert!(told.contains("a database of another program; move it away"), "{told}");
+    let (_, reported) = refusal(&place.path());
+    assert!(reported.contains("a database of another program; move it away"), "{reported}");
     let tables: i64 = Connection::open(place.path())
         .unwrap()
         .query_row("SELECT count(*) FROM sqlite_schema", (), |row| row.get(0))
@@ -175,8 +175,8 @@ fn an_invalid_path_is_reported() {
     let place = Place::new();
     let file = place.folder.path().join("file");
     fs_err::write(&file, b"").unwrap();
-    let (_, told) = refusal(&file.join("muster.db"));
-    assert!(told.starts_with("cannot open the state at") && told.contains("file"), "{told}");
-    let (_, told) = refusal(place.folder.path());
-    assert!(told.contains("Is a directory"), "{told}");
+    let (_, reported) = refusal(&file.join("muster.db"));
+    assert!(reported.starts_with("cannot open the state at") && reported.contains("file"), "{reported}");
+    let (_, reported) = refusal(place.folder.path());
+    assert!(reported.contains("Is a directory"), "{reported}");
 }

@@ -44,9 +44,9 @@ async fn a_held_lease_is_refused_and_says_who_holds_it() {
     let held = lease(&one).await;
     assert_eq!(held.generation, Generation(1));
     let error = two.acquire(&demo(), &here(), LONG_MS).await.unwrap_err();
-    let told = error.to_string();
+    let reported = error.to_string();
     assert!(matches!(error, StoreError::Leased { lease } if *lease == held));
-    assert!(told.contains(&format!("process {} on here (test)", std::process::id())), "{told}");
+    assert!(reported.contains(&format!("process {} on here (test)", std::process::id())), "{reported}");
     one.release(&held).await.unwrap();
     assert_eq!(two.acquire(&demo(), &here(), LONG_MS).await.unwrap().generation, Generation(2));
 }

@@ -44,7 +44,7 @@ enum Event {
         file: String,
     },
     /// It reported that this node's write, and all before it, are on disk.
-    Told(u32),
+    Confirmed(u32),
 }
 
 /// Writes nodes one after the other, and reports each when its write has returned.
@@ -107,7 +107,7 @@ fn parse(line: &str, database: &Path) -> Option<Event> {
         "write" => {
             let (_, data) = rest.split_once('"')?;
             let text = String::from_utf8(unescape(data.split_once('"')?.0)).ok()?;
-            Some(Event::Told(text.strip_prefix("told ")?.parse().ok()?))
+            Some(Event::Confirmed(text.strip_prefix("told ")?.parse().ok()?))
         }
         "pwrite64" => {
             let file = ours(path?)?;
@@ -162,7 +162,7 @@ fn apply(files: &mut Files, event: &Event) {
         }
         Event::Truncate { file, length } => files.entry(file.clone()).or_default().resize(*length, 0),
         Event::Remove { file } => drop(files.remove(file)),
-        Event::Flush { .. } | Event::FlushFolder | Event::Told(_) => {}
+        Event::Flush { .. } | Event::FlushFolder | Event::Confirmed(_) => {}
     }
 }
 
@@ -193,10 +193,10 @@ fn tear(event: &Event, dice: &mut Dice) -> Vec<Event> {
 fn disk_after(events: &[Event], until: usize, dice: &mut Dice) -> (Files, Option<u32>) {
     let mut files = Files::new();
     let mut pending: Vec<&Event> = Vec::new();
-    let mut told = None;
+    let mut reported = None;
     for event in &events[..until] {
         match event {
-            Event::Told(index) => told = Some(*index),
+            Event::Confirmed(index) => reported = Some(*index),
             Event::Flush { .. } | Event::FlushFolder => {
                 let of = |pending: &&Event| match (pending, event) {
                     (Event::Write { file, .. } | Event::Truncate { file, .. }, Event::Flush { file: flushed }) => {
@@ -220,32 +220,32 @@ fn disk_after(events: &[Event], until: usize, dice: &mut Dice) -> (Files, Option
             apply(&mut files, &part);
         }
     }
-    (files, told)
+    (files, reported)
 }
 
 /// Fails if anything that was reported as written is missing or damaged.
-async fn look(files: &Files, told: Option<u32>) -> Result<(), String> {
+async fn look(files: &Files, reported: Option<u32>) -> Result<(), String> {
     let place = Place::new();
     let folder = place.path().parent().unwrap().to_owned();
     fs_err::create_dir_all(&folder).unwrap();
     for (name, content) in files {
         fs_err::write(folder.join(name), content).unwrap();
     }
-    let Some(told) = told else { return Ok(()) };
+    let Some(reported) = reported else { return Ok(()) };
     let unreadable = |error: StoreError| muster_stdx::chain(&error);
     let store = SqliteStore::open(&place.path()).map_err(unreadable)?;
     let nodes = store.nodes(&demo()).await.map_err(unreadable)?;
     let there: Vec<u32> = nodes.iter().filter_map(|node| node.name.index()).collect();
-    if let Some(missing) = (1..=told).find(|index| !there.contains(index)) {
+    if let Some(missing) = (1..=reported).find(|index| !there.contains(index)) {
         return Err(format!("node {missing} was told to be there, and there are {there:?}"));
     }
     // Beyond the reported writes, the next node may exist completely, or its intent.
     let is_whole = |node: &NodeRecord| node.reason.len() == 700 * node.name.index().unwrap() as usize % 5000;
-    if nodes.len() > told as usize + 1 || !nodes.iter().all(is_whole) {
+    if nodes.len() > reported as usize + 1 || !nodes.iter().all(is_whole) {
         return Err(format!("there are {there:?}, and some are not whole"));
     }
     let open = store.open_intents(&demo()).await.map_err(unreadable)?;
-    if open.len() > 1 || !open.is_empty() && nodes.len() != told as usize {
+    if open.len() > 1 || !open.is_empty() && nodes.len() != reported as usize {
         return Err(format!("these intents are open: {open:?}"));
     }
     let mine = store.acquire(&demo(), &here(), LONG_MS).await.map_err(unreadable)?;
@@ -261,15 +261,16 @@ async fn a_power_failure_keeps_acknowledged_writes() {
         return skipped("strace is not installed; `cargo xtask setup` installs it");
     }
     let events = trace(&Place::new());
-    let last = events.iter().rev().find_map(|event| if let Event::Told(index) = event { Some(*index) } else { None });
+    let last =
+        events.iter().rev().find_map(|event| if let Event::Confirmed(index) = event { Some(*index) } else { None });
     assert_eq!(last, Some(WRITES), "the trace is whole: {} events", events.len());
     assert!(events.iter().filter(|event| matches!(event, Event::Flush { .. })).count() >= WRITES as usize);
     let disks: u64 = count(200, 20_000);
     for seed in 1..=disks {
         let mut dice = Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         let until = dice.roll(events.len() + 1);
-        let (files, told) = disk_after(&events, until, &mut dice);
-        let found = look(&files, told).await;
+        let (files, reported) = disk_after(&events, until, &mut dice);
+        let found = look(&files, reported).await;
         assert_eq!(found, Ok(()), "disk {seed}, after {until} of {} events", events.len());
     }
     figure("power-cuts", disks);
@@ -282,9 +283,9 @@ async fn assert_flushes_matter(events: &[Event]) {
     let unflushed: Vec<Event> = events.iter().filter(|event| !is_flush(event)).cloned().collect();
     let mut losses = 0;
     for seed in 1..=DISKS_WITHOUT_FLUSHES {
-        let (files, told) =
+        let (files, reported) =
             disk_after(&unflushed, unflushed.len(), &mut Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15)));
-        losses += u64::from(look(&files, told).await.is_err());
+        losses += u64::from(look(&files, reported).await.is_err());
     }
     assert!(losses * 10 >= DISKS_WITHOUT_FLUSHES * 9, "only {losses} of {DISKS_WITHOUT_FLUSHES} disks lost something");
 }

@@ -125,15 +125,15 @@ async fn write_until_killed(path: &Path) {
 
 /// What a killed child reported: the last write of each node that was started, and that was finished.
 #[derive(Debug, Default, Clone, Copy)]
-struct Told {
+struct Confirmed {
     begun: u64,
     done: u64,
 }
 
 /// Kills a child after it has reported this many lines, and reads the rest of its output.
-fn listen_and_kill(path: &Path, lines_before: usize) -> BTreeMap<u32, Told> {
+fn listen_and_kill(path: &Path, lines_before: usize) -> BTreeMap<u32, Confirmed> {
     let mut child = spawn("a_killed_writer_loses_no_acknowledged_write", path);
-    let mut told = BTreeMap::<u32, Told>::new();
+    let mut reported = BTreeMap::<u32, Confirmed>::new();
     let lines = BufReader::new(child.stdout.take().unwrap()).lines();
     let mut heard = 0;
     for line in lines {
@@ -142,7 +142,7 @@ fn listen_and_kill(path: &Path, lines_before: usize) -> BTreeMap<u32, Told> {
             continue;
         };
         let Some((index, number)) = rest.split_once(' ') else { continue };
-        let entry = told.entry(index.parse().unwrap()).or_default();
+        let entry = reported.entry(index.parse().unwrap()).or_default();
         let last = if what == "begun" { &mut entry.begun } else { &mut entry.done };
         // The kill may have truncated the very last line; then its number is smaller or missing.
         *last = (*last).max(number.parse().unwrap_or(0));
@@ -152,7 +152,7 @@ fn listen_and_kill(path: &Path, lines_before: usize) -> BTreeMap<u32, Told> {
         }
     }
     assert!(!child.wait().unwrap().success(), "the child ended by itself");
-    told
+    reported
 }
 
 #[tokio::test]
@@ -162,7 +162,7 @@ async fn a_killed_writer_loses_no_acknowledged_write() {
     }
     let place = Place::new();
     for lines_before in [1, 7, 40, 41, 163, 500] {
-        let told = listen_and_kill(&place.path(), lines_before);
+        let reported = listen_and_kill(&place.path(), lines_before);
         let healthy: String =
             Connection::open(place.path()).unwrap().query_row("PRAGMA integrity_check", (), |row| row.get(0)).unwrap();
         assert_eq!(healthy, "ok");
@@ -176,12 +176,16 @@ async fn a_killed_writer_loses_no_acknowledged_write() {
             .collect();
         let open: Vec<String> =
             store.open_intents(&demo()).await.unwrap().iter().map(|intent| intent.id.as_str().to_owned()).collect();
-        for (index, told) in told {
+        for (index, reported) in reported {
             let revision = nodes.get(&index).map_or(0, |record| record.revision);
-            assert!(revision >= told.done, "node {index} was told to be at {told:?} and is at {revision}");
+            assert!(revision >= reported.done, "node {index} was told to be at {reported:?} and is at {revision}");
             // Between the intent and its result, only the intent exists; afterwards, only the result.
-            let begun = open.contains(&format!("{index}-{}", told.begun));
-            assert_eq!(begun, revision < told.begun, "node {index} at {revision}, told {told:?}, open {open:?}");
+            let begun = open.contains(&format!("{index}-{}", reported.begun));
+            assert_eq!(
+                begun,
+                revision < reported.begun,
+                "node {index} at {revision}, told {reported:?}, open {open:?}"
+            );
         }
         for record in nodes.values() {
             assert_eq!(record.reason, format!("{}-{}", record.name.index().unwrap(), record.revision));

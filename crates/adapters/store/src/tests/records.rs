@@ -145,6 +145,6 @@ async fn a_damaged_record_is_reported_with_what_was_done() {
     raw.execute("UPDATE cluster SET record = '{'", ()).unwrap();
     let error = store.clusters().await.unwrap_err();
     assert!(matches!(error, StoreError::Io { operation: "list the clusters", .. }), "{error:?}");
-    let told = muster_stdx::chain(&error);
-    assert!(told.starts_with("cannot list the clusters in the state: the file is damaged"), "{told}");
+    let reported = muster_stdx::chain(&error);
+    assert!(reported.starts_with("cannot list the clusters in the state: the file is damaged"), "{reported}");
 }

@@ -2,7 +2,7 @@
 
 use muster_console::error::Failure;
 use muster_console::output::{VERSION, Version};
-use muster_store::Term;
+use muster_store::Expiry;
 use muster_types::{ClusterName, Phase, Timestamp};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -36,7 +36,7 @@ pub struct ListedCluster {
     /// The cluster also expires when it was not used for this long.
     idle_ms: Option<u64>,
     #[serde(skip)]
-    pub term: Option<Term>,
+    pub term: Option<Expiry>,
 }
 
 pub async fn document(context: &Context) -> Result<Document, Failure> {

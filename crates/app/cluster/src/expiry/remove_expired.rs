@@ -16,7 +16,7 @@ use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
 use muster_engine::{Exit, ExpiryReason};
 use muster_stdx::Backoff;
-use muster_store::{ClusterRecord, Term};
+use muster_store::{ClusterRecord, Expiry};
 use muster_sys::{clock, process};
 use muster_types::{ClusterName, SignedDuration, Timestamp};
 use tokio::signal::unix::{SignalKind, signal};
@@ -73,7 +73,7 @@ pub async fn due(context: &Context, record: &ClusterRecord) -> Result<Option<Str
     Ok(over.map(|over| words(over, term)))
 }
 
-fn words(over: ExpiryReason, term: Term) -> String {
+fn words(over: ExpiryReason, term: Expiry) -> String {
     match over {
         ExpiryReason::Expired(at) => format!("it expired at {}", at.strftime("%Y-%m-%d %H:%M:%S UTC")),
         ExpiryReason::Idle(since) => {
@@ -84,7 +84,7 @@ fn words(over: ExpiryReason, term: Term) -> String {
 }
 
 /// The time until the next possible expiry.
-fn next(term: &Term, now: Timestamp) -> Duration {
+fn next(term: &Expiry, now: Timestamp) -> Duration {
     let idle = term.idle_ms.and_then(|idle| {
         term.wanted_at.checked_add(SignedDuration::from_millis(i64::try_from(idle).unwrap_or(i64::MAX))).ok()
     });
@@ -170,11 +170,11 @@ async fn watch(context: &Context, woken: &mut tokio::signal::unix::Signal) -> Re
 struct ExpiryState {
     not_before: Option<Instant>,
     /// The expiry and its time on the monotonic clock, so that a jump of the wall clock does not remove a cluster.
-    seen: Option<(Term, Duration)>,
+    seen: Option<(Expiry, Duration)>,
 }
 
 impl ExpiryState {
-    fn left(&mut self, term: &Term) -> Duration {
+    fn left(&mut self, term: &Expiry) -> Duration {
         let by_wall = next(term, Timestamp::now());
         let now = clock::since_boot().unwrap_or_default();
         let (_, until) = *match &mut self.seen {
@@ -217,9 +217,9 @@ fn idle_pause(record: &ClusterRecord) -> Duration {
 mod tests {
     use super::*;
 
-    fn term(ends: Option<i64>, idle_ms: Option<u64>) -> Term {
+    fn term(ends: Option<i64>, idle_ms: Option<u64>) -> Expiry {
         let at = |second| Timestamp::from_second(second).unwrap();
-        Term { wanted_at: at(100), ends_at: ends.map(at), idle_ms }
+        Expiry { wanted_at: at(100), ends_at: ends.map(at), idle_ms }
     }
 
     #[test]
@@ -235,13 +235,15 @@ mod tests {
     fn a_jump_of_the_wall_clock_removes_nothing() {
         let hour = SignedDuration::from_hours(1);
         let now = Timestamp::now();
-        let term = Term { wanted_at: now, ends_at: Some(now + hour), idle_ms: None };
+        let term = Expiry { wanted_at: now, ends_at: Some(now + hour), idle_ms: None };
         let mut patience = ExpiryState::default();
         assert!(patience.left(&term) > Duration::from_mins(59));
         // Simulates a change of the wall clock: the expiry has passed on that clock only.
-        patience.seen =
-            Some((Term { ends_at: Some(now - hour), ..term }, clock::since_boot().unwrap() + Duration::from_mins(50)));
-        assert!(patience.left(&Term { ends_at: Some(now - hour), ..term }) > Duration::from_mins(49));
+        patience.seen = Some((
+            Expiry { ends_at: Some(now - hour), ..term },
+            clock::since_boot().unwrap() + Duration::from_mins(50),
+        ));
+        assert!(patience.left(&Expiry { ends_at: Some(now - hour), ..term }) > Duration::from_mins(49));
     }
 
     #[test]

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use muster_console::output::table::duration;
 use muster_spec::Lifetime;
-use muster_store::Term;
+use muster_store::Expiry;
 use muster_types::Timestamp;
 
 const MINUTE_MS: u128 = 60_000;
 const HOUR_MS: u128 = 60 * MINUTE_MS;
 
 /// `in 3 h`, `idle for 1 h`; empty if the cluster does not expire.
-pub fn short(term: Option<&Term>) -> String {
+pub fn short(term: Option<&Expiry>) -> String {
     let Some(term) = term else { return String::new() };
     let ends = term.ends_at.map(|ends| format!("in {}", left(ends)));
     let idle = term.idle_ms.map(|idle| format!("idle for {}", duration(idle.into())));
@@ -49,7 +49,7 @@ mod tests {
     #[test]
     fn expiries_are_described() {
         let hour = Duration::from_hours(1);
-        let term = Term { wanted_at: Timestamp::now(), ends_at: None, idle_ms: Some(3_600_000) };
+        let term = Expiry { wanted_at: Timestamp::now(), ends_at: None, idle_ms: Some(3_600_000) };
         assert_eq!((short(Some(&term)).as_str(), short(None).as_str()), ("idle for 1 h", ""));
         assert!(sentence("demo", term.ends_at, term.idle_ms).contains("when idle for 1 h"));
         assert_eq!(planned(Lifetime::default()), None);

@@ -62,7 +62,8 @@ pub async fn carry_out(
         interrupt.token.run_until_cancelled(moving).await.transpose()?;
     }
     let working = async {
-        let result = engine.tend(compiled, NodeOrder { operation: kind, nodes: &nodes }, interrupt.token.clone()).await;
+        let result =
+            engine.operate(compiled, NodeOrder { operation: kind, nodes: &nodes }, interrupt.token.clone()).await;
         // The engine holds the sender of the event channel; dropping it ends the display.
         drop(engine);
         result

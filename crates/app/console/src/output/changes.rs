@@ -59,35 +59,36 @@ impl Changes {
     fn is_news(&mut self, subject: &str, phase: Option<Phase>, reason: &str) -> bool {
         let now = Instant::now();
         let new = || PrintedState { at: now, phase, reasons: BTreeSet::new() };
-        let told = self.0.entry(subject.to_owned()).or_insert_with(new);
-        if told.phase != phase {
-            *told = new();
+        let reported = self.0.entry(subject.to_owned()).or_insert_with(new);
+        if reported.phase != phase {
+            *reported = new();
         }
-        let is_news = told.reasons.len() < REASONS_MAX && told.reasons.insert(without_numbers(reason));
+        let is_news = reported.reasons.len() < REASONS_MAX && reported.reasons.insert(without_numbers(reason));
         if is_news {
-            told.at = now;
+            reported.at = now;
         }
         is_news
     }
 
     /// Returns a line for each reason to wait, with its nodes, if nothing was printed about one of them for a while.
     pub(super) fn waits(&mut self, progress: &RunProgress, printer: &Printer) -> Vec<String> {
-        let silent = |told: &PrintedState, limit| told.at.elapsed() >= limit;
+        let silent = |reported: &PrintedState, limit| reported.at.elapsed() >= limit;
         let is_waiting = |phase| !matches!(phase, Phase::Ready | Phase::Failed | Phase::Stopped);
         let nodes = progress.nodes.iter().filter(|(_, seen)| is_waiting(seen.phase));
         let names: Vec<String> = nodes
             .map(|(node, _)| node.to_string())
             .chain(progress.images.keys().map(|image| format!("image {image}")))
             .collect();
-        if !names.iter().any(|name| self.0.get(name).is_none_or(|told| silent(told, SILENCE))) {
+        if !names.iter().any(|name| self.0.get(name).is_none_or(|reported| silent(reported, SILENCE))) {
             return Vec::new();
         }
         // Includes nodes that are due soon, so that all are printed at the same time.
-        let due = names.into_iter().filter(|name| self.0.get(name).is_none_or(|told| silent(told, SILENCE / 2)));
+        let due =
+            names.into_iter().filter(|name| self.0.get(name).is_none_or(|reported| silent(reported, SILENCE / 2)));
         let due: BTreeSet<String> = due.collect();
         for name in &due {
-            if let Some(told) = self.0.get_mut(name) {
-                told.at = Instant::now();
+            if let Some(reported) = self.0.get_mut(name) {
+                reported.at = Instant::now();
             }
         }
         still(progress, &due, printer)
@@ -96,7 +97,7 @@ impl Changes {
 
 fn still(progress: &RunProgress, due: &BTreeSet<String>, printer: &Printer) -> Vec<String> {
     let elapsed = duration(progress.started.elapsed().as_millis());
-    let images = progress.images.iter().map(|(image, baking)| (format!("image {image}"), &baking.step));
+    let images = progress.images.iter().map(|(image, image_progress)| (format!("image {image}"), &image_progress.step));
     let images = images.filter(|(name, _)| due.contains(name));
     let images = images.map(|(name, step)| format!("{elapsed:>7}  {name}  {step}"));
     let mut waits: BTreeMap<(Phase, &str), Vec<&str>> = BTreeMap::new();

@@ -40,14 +40,14 @@ pub(crate) struct RunProgress {
     pub started: Instant,
     pub nodes: BTreeMap<NodeName, Seen>,
     /// Images that are being built.
-    pub images: BTreeMap<String, Baking>,
+    pub images: BTreeMap<String, ImageProgress>,
     pub cluster: Option<ClusterName>,
     pub usual: UsualDurations,
 }
 
 /// The state of an image build.
 #[derive(Debug, Clone)]
-pub(crate) struct Baking {
+pub(crate) struct ImageProgress {
     pub since: Instant,
     pub step: String,
     pub detail: String,
@@ -115,10 +115,10 @@ impl RunProgress {
                 true
             }
             EventBody::Image { image, step, detail } => {
-                let new = || Baking { since: Instant::now(), step: String::new(), detail: String::new() };
-                let baking = self.images.entry(image.clone()).or_insert_with(new);
-                baking.step.clone_from(step);
-                baking.detail.clone_from(detail);
+                let new = || ImageProgress { since: Instant::now(), step: String::new(), detail: String::new() };
+                let image_progress = self.images.entry(image.clone()).or_insert_with(new);
+                image_progress.step.clone_from(step);
+                image_progress.detail.clone_from(detail);
                 true
             }
             EventBody::RunFinished { .. }

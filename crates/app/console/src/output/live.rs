@@ -5,7 +5,7 @@ use muster_types::{Phase, natural_order};
 use parking_lot::Mutex;
 
 use crate::output::Printer;
-use crate::output::events::{Baking, RunProgress, Seen, tone};
+use crate::output::events::{ImageProgress, RunProgress, Seen, tone};
 use crate::output::printer::{Tone, one_line, shown, terminal_size};
 use crate::output::table::duration;
 
@@ -56,7 +56,8 @@ fn drawing(progress: &RunProgress, printer: &Printer, columns: usize, rows: usiz
     busy.sort_by(|(a, _), (b, _)| natural_order(a.as_str(), b.as_str()));
     let width = busy.iter().map(|(name, _)| name.as_str().len()).max().unwrap_or(0);
     let images = progress.images.iter().take(rows.saturating_sub(2));
-    let mut lines: Vec<String> = images.map(|(name, baking)| image(name, baking, printer, columns)).collect();
+    let mut lines: Vec<String> =
+        images.map(|(name, image_progress)| image(name, image_progress, printer, columns)).collect();
     let room = rows - 1 - lines.len();
     let nodes =
         busy.iter().take(room).map(|(name, seen)| line(&format!("{:<width$}", name.as_str()), seen, printer, columns));
@@ -70,14 +71,14 @@ fn drawing(progress: &RunProgress, printer: &Printer, columns: usize, rows: usiz
 }
 
 /// Shortens the name so that there is room for the progress.
-fn image(name: &str, baking: &Baking, printer: &Printer, columns: usize) -> String {
-    let age = duration(baking.since.elapsed().as_millis());
+fn image(name: &str, image_progress: &ImageProgress, printer: &Printer, columns: usize) -> String {
+    let age = duration(image_progress.since.elapsed().as_millis());
     let name: String = name.chars().take(columns / 3).collect();
-    let detail = if baking.detail.is_empty() { String::new() } else { format!(": {}", baking.detail) };
+    let detail = if image_progress.detail.is_empty() { String::new() } else { format!(": {}", image_progress.detail) };
     let head = format!("image {name}");
     let used = head.chars().count() + 2 + 8 + 2;
     let words: String =
-        one_line(&format!("{}{detail}", baking.step)).chars().take(columns.saturating_sub(used + 1)).collect();
+        one_line(&format!("{}{detail}", image_progress.step)).chars().take(columns.saturating_sub(used + 1)).collect();
     format!("{}  {age:>8}  {words}", printer.tone(&head, Tone::Busy))
 }
 
@@ -116,9 +117,9 @@ mod tests {
         let name = |index: usize| format!("web-{index}").parse().unwrap();
         let mut nodes: BTreeMap<_, _> = (1..=100).map(|index| (name(index), seen(Phase::Booting))).collect();
         nodes.insert(name(7), seen(Phase::Ready));
-        let baking =
-            Baking { since: Instant::now(), step: "unpacking 3 of 30".to_owned(), detail: "slurmd ".repeat(30) };
-        let images = BTreeMap::from([("debian-12 with munge, slurmd and more".to_owned(), baking)]);
+        let image_progress =
+            ImageProgress { since: Instant::now(), step: "unpacking 3 of 30".to_owned(), detail: "slurmd ".repeat(30) };
+        let images = BTreeMap::from([("debian-12 with munge, slurmd and more".to_owned(), image_progress)]);
         let progress = RunProgress { nodes, images, ..RunProgress::new(UsualDurations::default()) };
         let printer = Printer::new(Format::Json);
         let text = drawing(&progress, &printer, 60, 10);

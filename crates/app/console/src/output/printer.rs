@@ -110,10 +110,10 @@ impl Printer {
 
     /// Writes data that users may save to files, byte by byte.
     pub fn data(&self, text: &str) {
-        self.raw(self.told(text).as_bytes());
+        self.raw(self.reported(text).as_bytes());
     }
 
-    fn told<'t>(&self, text: &'t str) -> Cow<'t, str> {
+    fn reported<'t>(&self, text: &'t str) -> Cow<'t, str> {
         self.elsewhere.as_ref().map_or(Cow::Borrowed(text), |root| text.replace(root, "").into())
     }
 
@@ -149,7 +149,7 @@ impl Printer {
     }
 
     fn drawn(&self, text: &str) {
-        live::above(|| self.raw_error(format!("{}\n", self.told(text)).as_bytes()));
+        live::above(|| self.raw_error(format!("{}\n", self.reported(text)).as_bytes()));
     }
 
     /// Ignores errors, because there is no other place to report them.

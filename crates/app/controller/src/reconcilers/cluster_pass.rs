@@ -84,7 +84,7 @@ async fn work(engine: &Engine, change: &Change<'_>, token: CancellationToken) ->
     let mut all = true;
     if !reboot.is_empty() {
         let order = NodeOrder { operation: NodeOperation::Reboot, nodes: reboot };
-        all = Box::pin(engine.tend(*compiled, order, token.clone())).await?.exit == Exit::Done;
+        all = Box::pin(engine.operate(*compiled, order, token.clone())).await?.exit == Exit::Done;
     }
     if *plans {
         let plan = engine.plan(*compiled).await?;

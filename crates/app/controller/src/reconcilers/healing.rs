@@ -119,8 +119,8 @@ impl ClusterReconciler for Healing {
         let mut seen = 0;
         loop {
             written.mark_unchanged();
-            let told = opened.provider.changed(seen).await;
-            let now = told.ok().flatten().unwrap_or_default();
+            let reported = opened.provider.changed(seen).await;
+            let now = reported.ok().flatten().unwrap_or_default();
             if now != seen {
                 nudge();
                 seen = now;

@@ -25,7 +25,7 @@ pub(super) type RepairOrders = BTreeMap<NodeName, Order>;
 pub(super) struct HealingState {
     healer: Healer,
     /// The last logged verdict on each node.
-    told: BTreeMap<NodeName, Verdict>,
+    reported: BTreeMap<NodeName, Verdict>,
     /// Nodes that were repaired and have not been healthy since.
     pub(super) helping: BTreeSet<NodeName>,
     /// Whether the cluster was checked before.
@@ -64,7 +64,7 @@ impl HealingState {
                     || cluster_health.statements[node].machine == MachineWitness::Missing;
                 helps.insert(node.clone(), Order { help: *help, replaces });
             }
-            let before = self.told.get(node).unwrap_or(&Verdict::Well);
+            let before = self.reported.get(node).unwrap_or(&Verdict::Well);
             // A new end of the same wait is not logged.
             let same = match (before, verdict) {
                 (Verdict::Wait { why: before, .. }, Verdict::Wait { why, .. }) => before == why,
@@ -75,7 +75,7 @@ impl HealingState {
                 judgements.push(HealthDecision { node: node.clone(), verb: verb(verdict).to_owned(), reason });
             }
         }
-        self.told = verdicts;
+        self.reported = verdicts;
         (judgements, helps)
     }
 
@@ -94,7 +94,7 @@ impl HealingState {
     /// Time after which a verdict may change without any event.
     pub(super) fn pause(&self, now: Moment) -> Option<Duration> {
         let until = |verdict: &Verdict| if let Verdict::Wait { until, .. } = verdict { *until } else { None };
-        self.told.values().filter_map(until).min().map(|until| until.saturating_sub(now))
+        self.reported.values().filter_map(until).min().map(|until| until.saturating_sub(now))
     }
 
     pub(super) fn begin(&mut self, now: Moment, helps: &RepairOrders) {

@@ -191,7 +191,7 @@ fn operators_work_from_left_to_right() {
 
 #[test]
 fn patterns_without_a_node_are_reported() {
-    for (text, told) in [
+    for (text, expression) in [
         ("web-*!mail-*", "mail-*"),
         ("@w?", "@w?"),
         ("role=workr", "role=workr"),
@@ -199,7 +199,7 @@ fn patterns_without_a_node_are_reported() {
         ("~web", "node whose whole name matches ~web"),
         ("*!web-3", "web-3"),
     ] {
-        assert_eq!(select_with_attributes(text).unwrap_err().names[0], told, "{text}");
+        assert_eq!(select_with_attributes(text).unwrap_err().names[0], expression, "{text}");
     }
 }
 
@@ -285,16 +285,16 @@ fn ten_thousand_irregular_names_fold_to_themselves() {
 
 /// An expression, and its meaning by the definition of its operators, computed with plain sets.
 #[derive(Debug, Clone)]
-enum Told {
+enum Expression {
     Names(Vec<u32>),
     All,
-    Without(Box<Told>, Vec<u32>),
-    And(Box<Told>, Vec<u32>),
-    Either(Box<Told>, Vec<u32>),
-    Both(Box<Told>, Vec<u32>),
+    Without(Box<Expression>, Vec<u32>),
+    And(Box<Expression>, Vec<u32>),
+    Either(Box<Expression>, Vec<u32>),
+    Both(Box<Expression>, Vec<u32>),
 }
 
-impl Told {
+impl Expression {
     fn text(&self) -> String {
         let list = |numbers: &[u32]| {
             let numbers: Vec<_> =
@@ -323,17 +323,17 @@ impl Told {
     }
 }
 
-fn told() -> impl Strategy<Value = Told> {
+fn expression() -> impl Strategy<Value = Expression> {
     let numbers = || prop::collection::vec(0_u32..30, 1..8);
-    let leaf = prop_oneof![numbers().prop_map(Told::Names), Just(Told::All)];
+    let leaf = prop_oneof![numbers().prop_map(Expression::Names), Just(Expression::All)];
     leaf.prop_recursive(6, 8, 1, move |inner| {
         (inner, numbers(), 0..4).prop_map(|(left, right, operator)| {
             let left = Box::new(left);
             match operator {
-                0 => Told::And(left, right),
-                1 => Told::Without(left, right),
-                2 => Told::Both(left, right),
-                _ => Told::Either(left, right),
+                0 => Expression::And(left, right),
+                1 => Expression::Without(left, right),
+                2 => Expression::Both(left, right),
+                _ => Expression::Either(left, right),
             }
         })
     })
@@ -341,12 +341,12 @@ fn told() -> impl Strategy<Value = Told> {
 
 proptest! {
     #[test]
-    fn expressions_mean_what_sets_mean(told in told()) {
+    fn expressions_mean_what_sets_mean(expression in expression()) {
         let names: Vec<_> = (0..30).map(|number| name(&format!("n{number}"))).collect();
         let n = group("n");
-        let selected = NodeSet::parse(&told.text()).unwrap().select(names.iter().map(|name| (name, &n))).unwrap();
-        let expected: Vec<_> = (0..30).filter(|number| told.holds(*number)).map(|n| name(&format!("n{n}"))).collect();
-        prop_assert_eq!(selected, expected, "{}", told.text());
+        let selected = NodeSet::parse(&expression.text()).unwrap().select(names.iter().map(|name| (name, &n))).unwrap();
+        let expected: Vec<_> = (0..30).filter(|number| expression.holds(*number)).map(|n| name(&format!("n{n}"))).collect();
+        prop_assert_eq!(selected, expected, "{}", expression.text());
     }
 
     #[test]

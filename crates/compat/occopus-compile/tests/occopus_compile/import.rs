@@ -48,7 +48,7 @@ fn written(imported: &Imported, folder: &Path) -> Result<Compiled, Box<Rejected>
 }
 
 /// An infrastructure and its definitions in a folder, imported; what was found, and the differences.
-fn told(infrastructure: &str, definitions: &str) -> (String, String, Vec<Diagnostic>) {
+fn reported(infrastructure: &str, definitions: &str) -> (String, String, Vec<Diagnostic>) {
     let folder = tempfile::tempdir().expect("a folder");
     fs_err::create_dir(folder.path().join("nodes")).expect("a folder");
     let path = folder.path().join("infra.yaml");
@@ -98,7 +98,7 @@ fn template(more: &str, template: &str) -> (String, String, Vec<Diagnostic>) {
         "'node_def:b':\n  - {RESOURCE}\n    health_check: {{ ping: False }}\n'node_def:t':\n  - {RESOURCE}\n    contextualisation:\n      \
          type: cloudinit\n      context_template:{template}    health_check: {{ ping: False }}\n"
     );
-    told(&infrastructure, &definitions)
+    reported(&infrastructure, &definitions)
 }
 
 fn codes(found: &[Diagnostic]) -> Vec<&str> {
@@ -150,9 +150,9 @@ fn ways_that_differ_in_their_clouds_alone_are_one_way() {
         )
     };
     let infra = "infra_name: demo\nuser_id: me\nnodes: [{ name: w, type: t, scaling: { min: 2 } }]\n";
-    let (cluster, _, found) = told(infra, &format!("'node_def:t':\n{}{}", way("r", "work"), way("s", "work")));
+    let (cluster, _, found) = reported(infra, &format!("'node_def:t':\n{}{}", way("r", "work"), way("s", "work")));
     assert!(found.is_empty() && cluster.contains("work"), "{found:?}\n{cluster}");
-    let (_, _, found) = told(infra, &format!("'node_def:t':\n{}{}", way("r", "work"), way("s", "rest")));
+    let (_, _, found) = reported(infra, &format!("'node_def:t':\n{}{}", way("r", "work"), way("s", "rest")));
     assert_eq!(codes(&found), ["M0720"]);
 }
 
@@ -213,7 +213,7 @@ fn texts_are_taken_over_where_their_shape_is_fixed() {
 
 #[test]
 fn words_of_containers_keep_their_quotes() {
-    let (cluster, files, found) = told(
+    let (cluster, files, found) = reported(
         "infra_name: demo\nuser_id: me\nnodes:\n  - &M { name: m, type: t }\n  - &W { name: w, type: t, variables: { word: \"it's\" } }\n\
          dependencies: [ [ *W, *M ] ]\nvariables: { word: plain }\n",
         "'node_def:t':\n  - resource: { type: docker, endpoint: e, origin: local, image: i, tag: x }\n    contextualisation:\n      type: \
@@ -227,7 +227,7 @@ fn words_of_containers_keep_their_quotes() {
 
 #[test]
 fn comments_come_along() {
-    let (cluster, _, found) = told(
+    let (cluster, _, found) = reported(
         "# Two machines that greet.\n\ninfra_name: demo\nuser_id: me # whoever\nnodes:\n  # The first.\n  - &M\n    name: m  # short\n    type: t\n  \
          - &W { name: w, type: t }\nvariables:\n  # What they say.\n  word: hello # kind\n# Order matters.\ndependencies:\n  # w waits.\n  - [ *W, *M ]\n# The end.\n",
         "# One type.\n'node_def:t':\n  -\n    resource: # where from\n      type: ec2\n      endpoint: e\n      regionname: r\n      image_id: i # ours\n      \
@@ -304,7 +304,7 @@ fn small_cases_are_taken_over_or_refused() {
     let mut cases: Vec<PathBuf> =
         fs_err::read_dir(cases).expect("cases").map(|case| case.expect("a case").path()).collect();
     cases.sort();
-    let (mut same, mut told) = (0, String::new());
+    let (mut same, mut reported) = (0, String::new());
     for path in cases {
         let folder = tempfile::tempdir().expect("a folder");
         let text = fs_err::read_to_string(&path).expect("a case");
@@ -323,9 +323,9 @@ fn small_cases_are_taken_over_or_refused() {
                 "the same"
             }
         };
-        told += format!("{name}: {outcome} {codes}").trim_end();
-        told += "\n";
+        reported += format!("{name}: {outcome} {codes}").trim_end();
+        reported += "\n";
     }
-    assert!(same >= 40, "{same} are the same:\n{told}");
-    insta::assert_snapshot!(told);
+    assert!(same >= 40, "{same} are the same:\n{reported}");
+    insta::assert_snapshot!(reported);
 }

@@ -40,18 +40,18 @@ fn sets() -> Vec<PathBuf> {
 /// Names, scaling, order and checks of every set, as one table.
 #[test]
 fn the_sets_of_occopus_become_clusters() {
-    let mut told = String::new();
+    let mut reported = String::new();
     for path in sets() {
         let compiled = taken(compile_for(source(&path), Some("local"), Occopus::default()));
         let warnings = compiled.warnings.len();
-        writeln!(told, "{} ({warnings} warnings)", compiled.spec.name.value).unwrap();
+        writeln!(reported, "{} ({warnings} warnings)", compiled.spec.name.value).unwrap();
         for group in &compiled.spec.groups {
             let needs: Vec<&str> = group.needs.iter().map(|need| need.value.as_str()).collect();
             let bounds = group.population.bounds();
             let first = rendered(&compiled, &format!("{}-1", group.name));
             let outside = first.outside.expect("probes");
             writeln!(
-                told,
+                reported,
                 "  {} {}..{} needs {needs:?}; ping {}, ports {:?}, urls {:?}, {} s; {} agent checks",
                 group.name,
                 bounds.min,
@@ -66,9 +66,9 @@ fn the_sets_of_occopus_become_clusters() {
         }
         let nodes = compiled.desired(&BTreeMap::new(), &BTreeMap::new());
         let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
-        writeln!(told, "  nodes {}", names.join(" ")).unwrap();
+        writeln!(reported, "  nodes {}", names.join(" ")).unwrap();
     }
-    insta::assert_snapshot!(told);
+    insta::assert_snapshot!(reported);
 }
 
 /// What a node is given is what its user would have seen under Occopus; the agent's document says the same.
@@ -172,8 +172,8 @@ fn one(rest: &str) -> Result<Compiled, Box<Rejected>> {
 fn unsupported_features_are_refused_by_name() {
     let chef = "    config_management: { type: chef, endpoint: e, run_list: [r] }\n";
     let rejected = one(chef).expect_err("refused");
-    let told = messages(&rejected.diagnostics);
-    assert!(told.contains("`n` is configured by Chef"), "{told}");
+    let reported = messages(&rejected.diagnostics);
+    assert!(reported.contains("`n` is configured by Chef"), "{reported}");
     assert!(rejected.diagnostics.iter().all(|found| found.span.is_some()));
     let text = |text: &str| format!("    contextualisation: {{ type: cloudinit, context_template: \"{text}\" }}\n");
     let rejected = one(&text("#include\\nhttp://a/b\\n")).expect_err("refused");
@@ -430,8 +430,8 @@ fn containers_run_their_command_with_its_environment() {
                        contextualisation: { type: docker, env: [\"message=it's {{variables.word}}\", nothing], command: \"echo 'a b'  c\" }\n";
     let infra = "infra_name: a\nuser_id: u\nvariables: { word: me }\nnodes: [{ name: n, type: t }]\n";
     let compiled = taken(small(infra, definitions));
-    let told = messages(&compiled.warnings);
-    assert!(told.contains("without the image `hello`") && told.contains("this sets no variable"), "{told}");
+    let reported = messages(&compiled.warnings);
+    assert!(reported.contains("without the image `hello`") && reported.contains("this sets no variable"), "{reported}");
     let given = rendered(&compiled, "n-1");
     assert!(
         given.document.contains(r"'message=it'\\''s me' 'echo' 'a b' 'c'")
@@ -444,8 +444,8 @@ fn containers_run_their_command_with_its_environment() {
     assert_eq!(given.checks.len(), 1);
     let bad = definitions.replace("echo 'a b'  c", "/root/start.sh now");
     let rejected = small(infra, &bad).expect_err("it is in the image");
-    let told = messages(&rejected.diagnostics);
-    assert!(told.contains("runs `/root/start.sh`, which exists only in the image `hello`"), "{told}");
+    let reported = messages(&rejected.diagnostics);
+    assert!(reported.contains("runs `/root/start.sh`, which exists only in the image `hello`"), "{reported}");
     let bad = definitions.replace("echo 'a b'  c", "echo 'a");
     let rejected = small(infra, &bad).expect_err("no command");
     assert!(messages(&rejected.diagnostics).contains("cannot be run as the command"));

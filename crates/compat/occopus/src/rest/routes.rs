@@ -31,7 +31,7 @@ const BODY_BYTES_MAX: usize = 1 << 20;
 #[derive(Clone)]
 pub(crate) struct Service {
     work: Arc<dyn Infrastructures>,
-    keeper: Reconciler,
+    reconciler: Reconciler,
     /// Runs removals, which continue if their client disconnects.
     supervisor: Supervisor,
     token: CancellationToken,
@@ -47,20 +47,20 @@ impl Service {
                 Box::pin(async move { if work.pass(&id, token).await { After::Again } else { After::Gone } });
             pass
         };
-        Self { work, keeper: Reconciler::new(PASS_EVERY, Box::new(pass)), supervisor: Supervisor::new(), token }
+        Self { work, reconciler: Reconciler::new(PASS_EVERY, Box::new(pass)), supervisor: Supervisor::new(), token }
     }
 
     /// Resumes the infrastructures that were maintained when the service stopped. Returns their ids.
     pub(crate) async fn resume(&self) -> Result<Vec<String>, Refusal> {
         let ids = self.work.maintained().await?;
         for id in &ids {
-            self.keeper.attach(id);
+            self.reconciler.attach(id);
         }
         Ok(ids)
     }
 
-    pub(crate) fn keeper(&self) -> &Reconciler {
-        &self.keeper
+    pub(crate) fn reconciler(&self) -> &Reconciler {
+        &self.reconciler
     }
 
     async fn known(&self, id: &str) -> Result<(), Refusal> {
@@ -130,7 +130,7 @@ async fn submit(State(service): State<Service>, body: Bytes) -> Response {
         Ok(id) => id,
         Err(refusal) => return refusal.into_response(),
     };
-    service.keeper.attach(&id);
+    service.reconciler.attach(&id);
     Json(json!({ "infraid": id })).into_response()
 }
 
@@ -156,7 +156,7 @@ async fn destroy(State(service): State<Service>, Path(id): Path<String>) -> Resp
     let (sender, receiver) = oneshot::channel();
     let (own, removed) = (service.clone(), id.clone());
     service.supervisor.spawn("removal of an infrastructure", OnError::Log, async move {
-        own.keeper.detach(&removed).await;
+        own.reconciler.detach(&removed).await;
         let result = own.work.destroy(&removed, own.token.clone()).await;
         if sender.send(result).is_err() {
             tracing::info!(id = removed, "the client disconnected before the removal finished");
@@ -175,7 +175,7 @@ async fn destroy(State(service): State<Service>, Path(id): Path<String>) -> Resp
 async fn attach(State(service): State<Service>, Path(id): Path<String>) -> Result<Response, Refusal> {
     service.known(&id).await?;
     service.work.set_maintained(&id, true).await?;
-    if !service.keeper.attach(&id) {
+    if !service.reconciler.attach(&id) {
         return Ok(mistake(300, &format!("ERROR: Infrastructure {id} already being maintained!")));
     }
     Ok(Json(json!({ "infraid": id })).into_response())
@@ -184,7 +184,7 @@ async fn attach(State(service): State<Service>, Path(id): Path<String>) -> Resul
 async fn detach(State(service): State<Service>, Path(id): Path<String>) -> Result<Response, Refusal> {
     service.known(&id).await?;
     service.work.set_maintained(&id, false).await?;
-    if !service.keeper.detach(&id).await {
+    if !service.reconciler.detach(&id).await {
         return Ok(mistake(300, &format!("ERROR: Infrastructure {id} is not maintained!")));
     }
     Ok(Json(json!({ "infraid": id })).into_response())
@@ -197,7 +197,7 @@ async fn notify(State(service): State<Service>, Path(id): Path<String>, body: St
 
 async fn wish(service: &Service, id: &str, node: &str, wish: ScaleChange) -> Result<(), Refusal> {
     service.work.wish(id, node, wish).await?;
-    service.keeper.nudge(id);
+    service.reconciler.nudge(id);
     Ok(())
 }
 

@@ -186,16 +186,16 @@ async fn what_is_submitted_is_looked_after_until_it_is_removed() {
     let service = Service::new(Arc::clone(&memory) as Arc<dyn Infrastructures>, CancellationToken::new());
     let (_, made) = ask_service(&service, "POST /infrastructures/", "infra_name: x").await;
     assert_eq!(made, json!({ "infraid": "id-1" }));
-    assert!(service.keeper().keeps("id-1"));
+    assert!(service.reconciler().keeps("id-1"));
     let (_, again) = ask_service(&service, "POST /infrastructures/id-1/attach", "").await;
     assert_eq!(again["reason"], "ERROR: Infrastructure id-1 already being maintained!");
     ask_service(&service, "POST /infrastructures/id-1/detach", "").await;
-    assert!(!service.keeper().keeps("id-1"));
+    assert!(!service.reconciler().keeps("id-1"));
     assert_eq!(service.resume().await.unwrap(), ["id-1"]);
-    assert!(service.keeper().keeps("id-1"));
+    assert!(service.reconciler().keeps("id-1"));
     let (_, gone) = ask_service(&service, "DELETE /infrastructures/id-1", "").await;
     assert_eq!(gone, json!({ "infraid": "id-1" }));
-    assert!(!service.keeper().keeps("id-1"));
+    assert!(!service.reconciler().keeps("id-1"));
 }
 
 #[tokio::test]

@@ -101,8 +101,8 @@ mod tests {
             match parse(&text) {
                 Ok(duration) => prop_assert!(duration <= LONGEST),
                 Err(error) => {
-                    let told = error.to_string();
-                    prop_assert!(told.starts_with("time: ") && told.ends_with(&format!("\"{text}\"")), "{}", told);
+                    let reported = error.to_string();
+                    prop_assert!(reported.starts_with("time: ") && reported.ends_with(&format!("\"{text}\"")), "{}", reported);
                 }
             }
         }

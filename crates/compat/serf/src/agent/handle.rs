@@ -177,9 +177,9 @@ impl Handle {
         if let Some(path) = &self.0.tags_file {
             files::write_tags(path, &tags)?;
         }
-        let told = self.0.gossip.set_tags(tags.clone()).await??;
+        let reported = self.0.gossip.set_tags(tags.clone()).await??;
         *self.0.tags.lock() = Arc::new(tags);
-        if told { Ok(()) } else { Err(HandleError::TagsLate) }
+        if reported { Ok(()) } else { Err(HandleError::TagsLate) }
     }
 
     pub async fn user_event(&self, name: String, payload: Vec<u8>, coalesce: bool) -> Result<(), HandleError> {

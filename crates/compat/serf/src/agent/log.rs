@@ -236,9 +236,9 @@ mod tests {
         assert_eq!(lines[0], "==> Serf agent running!");
         assert!(lines[1].starts_with("    20") && lines[1].ends_with(" [INFO] agent: one"), "{text}");
         let mut monitor = log.monitor(Level::Debug);
-        let told: Vec<Arc<str>> = std::iter::from_fn(|| monitor.try_recv().ok()).collect();
-        assert_eq!(told.len(), 3);
-        assert!(told[1].ends_with("[DEBUG] agent: two"));
+        let reported: Vec<Arc<str>> = std::iter::from_fn(|| monitor.try_recv().ok()).collect();
+        assert_eq!(reported.len(), 3);
+        assert!(reported[1].ends_with("[DEBUG] agent: two"));
         assert_eq!("warn".parse::<Level>(), Ok(Level::Warn));
         assert_eq!("foo".parse::<Level>().unwrap_err().to_string(), "Unknown log level: FOO");
     }

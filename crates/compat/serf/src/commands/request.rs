@@ -31,8 +31,8 @@ pub(crate) async fn force_leave(call: &mut Call<'_, '_>) -> Result<(), Stop> {
     };
     let (name, prune) = (name.clone(), call.flags.is_set("prune"));
     let mut client = call.connect().await?;
-    let told = client.force_leave(&name, prune).await;
-    call.done("Error force leaving", told)
+    let reported = client.force_leave(&name, prune).await;
+    call.done("Error force leaving", reported)
 }
 
 pub(crate) async fn join(call: &mut Call<'_, '_>) -> Result<(), Stop> {
@@ -63,7 +63,7 @@ pub(crate) async fn tags(call: &mut Call<'_, '_>) -> Result<(), Stop> {
         Ok(set) => set,
         Err(mistake) => return call.fail(format!("Error: {mistake}")),
     };
-    let told = client.tags(set, delete).await;
-    call.done("Error setting tags", told)?;
+    let reported = client.tags(set, delete).await;
+    call.done("Error setting tags", reported)?;
     call.line("Successfully updated agent tags")
 }

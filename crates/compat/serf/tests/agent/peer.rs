@@ -166,8 +166,8 @@ impl Peer {
 
     /// Repeats a command until its output meets the condition.
     pub(crate) async fn until(&self, command: &str, arguments: &[&str], so: impl Fn(&str) -> bool) -> String {
-        let told = self.within(PATIENCE, command, arguments, so).await;
-        told.unwrap_or_else(|last| panic!("{}: serf {command} {arguments:?} never came to it: {last}", self.name))
+        let reported = self.within(PATIENCE, command, arguments, so).await;
+        reported.unwrap_or_else(|last| panic!("{}: serf {command} {arguments:?} never came to it: {last}", self.name))
     }
 
     /// As [`Self::until`]. The error is the last output.

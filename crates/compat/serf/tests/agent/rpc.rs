@@ -83,8 +83,8 @@ async fn streams_tell_what_happens_and_queries_are_answered() {
     let stream = listener.stream("user:deploy,query").await.expect("it is a filter");
     asker.event(event("other", b"", false)).await.expect("it is sent");
     asker.event(event("deploy", b"abc", false)).await.expect("it is sent");
-    let (seq, StreamRecord::Event(told)) = record(&mut listener).await else { panic!("an event comes") };
-    assert_eq!((seq, told.name.as_str(), &told.payload[..]), (stream, "deploy", &b"abc"[..]));
+    let (seq, StreamRecord::Event(reported)) = record(&mut listener).await else { panic!("an event comes") };
+    assert_eq!((seq, reported.name.as_str(), &reported.payload[..]), (stream, "deploy", &b"abc"[..]));
 
     let question =
         Query { end_early: true, name: "up".into(), request_ack: true, timeout_ns: 30_000_000_000, ..Query::default() };
@@ -162,9 +162,9 @@ async fn handlers_keep_their_order_and_do_not_wait_for_each_other() {
 #[tokio::test]
 async fn a_handler_outlives_its_agent() {
     let folder = tempfile::tempdir().expect("a folder can be made");
-    let (begun, told, fifo) = (folder.path().join("begun"), folder.path().join("told"), folder.path().join("gate"));
+    let (begun, reported, fifo) = (folder.path().join("begun"), folder.path().join("told"), folder.path().join("gate"));
     nix::unistd::mkfifo(&fifo, nix::sys::stat::Mode::S_IRWXU).expect("it can be made");
-    let [begin, wait, tell] = [&begun, &fifo, &told].map(|path| path.display().to_string());
+    let [begin, wait, tell] = [&begun, &fifo, &reported].map(|path| path.display().to_string());
     let handler = format!("user:off=echo begun > {begin}; read x < {wait}; echo gone; echo off > {tell}");
     let mut peer = Peer::start(Ours, "one", json!({"event_handlers": [handler]})).await;
     let mut asker = client(&peer).await;
@@ -173,7 +173,7 @@ async fn a_handler_outlives_its_agent() {
     asker.leave().await.expect("it is answered before the agent ends");
     peer.ends().await;
     tokio::task::spawn_blocking(move || fs_err::write(fifo, "go\n")).await.expect("it runs").expect("it is read");
-    holds(told, "off\n").await;
+    holds(reported, "off\n").await;
 }
 
 /// Waits until a file has this content.
@@ -189,19 +189,19 @@ async fn holds(path: std::path::PathBuf, wanted: &'static str) {
 #[tokio::test]
 async fn a_reload_changes_handlers_and_takes_tags_back() {
     let folder = tempfile::tempdir().expect("a folder can be made");
-    let told = folder.path().join("told");
+    let reported = folder.path().join("told");
     let peer = Peer::start(Ours, "one", json!({"tags": {"a": "1"}})).await;
     let mut asker = client(&peer).await;
     asker.tags([("b".to_owned(), "2".to_owned())].into(), Vec::new()).await.expect("they are set");
     assert_eq!(asker.members().await.expect("it answers")[0].tags.len(), 2);
-    let handler = format!("user:go=echo $SERF_TAG_A > {}", told.display());
+    let handler = format!("user:go=echo $SERF_TAG_A > {}", reported.display());
     let config = json!({"tags": {"a": "3"}, "event_handlers": [handler]}).to_string();
     let config = Config::parse(&config).expect("the keys are known");
     peer.handle().reload(config).await.expect("it is good");
     let tags = asker.members().await.expect("it answers").remove(0).tags;
     assert_eq!(tags, [("a".to_owned(), "3".to_owned())].into());
     asker.event(event("go", b"", false)).await.expect("it is sent");
-    holds(told, "3\n").await;
+    holds(reported, "3\n").await;
     let stats = asker.stats().await.expect("it answers");
     assert!(stats["event_handlers"].contains_key("user:go"), "{stats:?}");
 }

@@ -214,7 +214,7 @@ impl Gossip {
 
     pub(super) fn finished(&mut self, token: Token) {
         match token {
-            Token::Operation(operation) => self.told(operation, true),
+            Token::Operation(operation) => self.broadcast_done(operation, true),
             Token::LeaveIntent => self.leave_step(super::timers::LeaveStep::Intended),
             Token::Leave => self.leave_step(super::timers::LeaveStep::Announced),
         }
@@ -224,13 +224,13 @@ impl Gossip {
     pub(super) fn telling(&mut self) -> Operation {
         let operation = self.operation();
         self.telling.insert(operation);
-        self.timers.arm(self.now + self.config.serf.broadcast_timeout, Timer::Told(operation));
+        self.timers.arm(self.now + self.config.serf.broadcast_timeout, Timer::BroadcastDone(operation));
         operation
     }
 
-    pub(super) fn told(&mut self, operation: Operation, in_time: bool) {
+    pub(super) fn broadcast_done(&mut self, operation: Operation, in_time: bool) {
         if self.telling.remove(&operation) {
-            self.tell(Event::Told { operation, in_time });
+            self.tell(Event::BroadcastDone { operation, in_time });
         }
     }
 

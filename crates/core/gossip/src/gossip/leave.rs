@@ -81,7 +81,7 @@ impl Gossip {
         }
     }
 
-    /// Marks a failed member as left; `Event::Told` follows. With `prune` it is forgotten at once.
+    /// Marks a failed member as left; `Event::BroadcastDone` follows. With `prune` it is forgotten at once.
     pub fn remove(&mut self, now: Time, name: &str, prune: bool) -> Result<Operation, RemoveError> {
         self.advance(now);
         if self.phase != Phase::Running {
@@ -97,7 +97,7 @@ impl Gossip {
         self.leave_intent(&leave);
         let operation = self.telling();
         if self.is_alone() {
-            self.told(operation, true);
+            self.broadcast_done(operation, true);
         } else {
             self.broadcast_serf(Kind::Intent, &SerfMessage::Leave(leave), Some(Token::Operation(operation)));
         }
@@ -114,7 +114,7 @@ impl Gossip {
         }
     }
 
-    /// Replaces all tags; `Event::Told` follows.
+    /// Replaces all tags; `Event::BroadcastDone` follows.
     pub fn set_tags(&mut self, now: Time, tags: BTreeMap<String, String>) -> Result<Operation, ConfigError> {
         self.advance(now);
         let meta = encode_tags(&tags);
@@ -132,7 +132,7 @@ impl Gossip {
             self.member_updated(&own);
         }
         if self.is_alone() {
-            self.told(operation, true);
+            self.broadcast_done(operation, true);
         }
         Ok(operation)
     }

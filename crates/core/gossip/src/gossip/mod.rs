@@ -295,7 +295,7 @@ impl Gossip {
             Timer::QueueCheck => self.check_queues(),
             Timer::Query(query) => self.query_ended(query, false),
             Timer::Answering(query) => self.answering_ended(query),
-            Timer::Told(operation) => self.told(operation, false),
+            Timer::BroadcastDone(operation) => self.broadcast_done(operation, false),
             Timer::Leave(step) => self.leave_step(step),
             Timer::Coalesce => self.flush_coalesced(),
         }

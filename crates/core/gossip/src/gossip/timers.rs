@@ -31,7 +31,7 @@ pub(super) enum Timer {
     Query(QueryId),
     /// The deadline of a query of another member.
     Answering(QueryId),
-    Told(Operation),
+    BroadcastDone(Operation),
     Leave(LeaveStep),
     Coalesce,
 }

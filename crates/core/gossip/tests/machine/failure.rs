@@ -151,8 +151,11 @@ fn confirmations_shorten_the_suspicion() {
         let took = lone.now.saturating_sub(begin);
         assert!(took > least * SECOND && took < most * SECOND, "{confirmations}: {took:?}");
         assert_eq!(lone.status("node-2"), Some(Status::Failed));
-        let told = lone.sent.iter().any(|(_, message)| matches!(message, Message::Dead(dead) if dead.node == "node-2"));
-        assert!(told || lone.run_until(SECOND, |lone| lone.sent.iter().any(|(_, m)| matches!(m, Message::Dead(_)))));
+        let reported =
+            lone.sent.iter().any(|(_, message)| matches!(message, Message::Dead(dead) if dead.node == "node-2"));
+        assert!(
+            reported || lone.run_until(SECOND, |lone| lone.sent.iter().any(|(_, m)| matches!(m, Message::Dead(_))))
+        );
     }
 }
 

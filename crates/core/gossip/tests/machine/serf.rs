@@ -180,14 +180,14 @@ fn messages_longer_than_a_packet_are_not_forwarded() {
 
 #[test]
 fn events_before_a_join_are_reported_only_on_request() {
-    for (replay, told) in [(false, vec![]), (true, vec!["old"])] {
+    for (replay, reported) in [(false, vec![]), (true, vec!["old"])] {
         let mut lone = Lone::new(|_| {});
         let events = vec![EventInSlot { name: "deploy".to_owned(), payload: b"old".to_vec() }];
         let mut slots = vec![None; 512];
         slots[30] = Some(EventSlot { events, time: 30 });
         let state = PushPullState { event_time: 31, events: slots, time: 9, query_time: 4, ..PushPullState::default() };
         lone.join(JoinOptions { replay }, vec![node_state(2, 0)], state);
-        assert_eq!(payloads(&lone), told);
+        assert_eq!(payloads(&lone), reported);
         let done = |event: &Event| matches!(event, Event::JoinDone { contacted: 1, .. });
         assert!(lone.events.iter().any(done));
         lone.hear_serf(2, &user_event(31, "new"));
@@ -260,8 +260,9 @@ fn a_query_is_answered_once_and_in_time() {
     lone.hear_serf(3, &asked);
     lone.hear_serf(3, &asked);
     let id = QueryId { time: 9, id: 77 };
-    let told = lone.events.iter().filter(|event| matches!(event, Event::Query { query, .. } if *query == id)).count();
-    assert_eq!(told, 1);
+    let reported =
+        lone.events.iter().filter(|event| matches!(event, Event::Query { query, .. } if *query == id)).count();
+    assert_eq!(reported, 1);
     let answers = |lone: &Lone, flags: u32| {
         let is = |(to, message): &&(_, Message)| {
             let Message::User(bytes) = message else { return false };
@@ -391,8 +392,8 @@ fn tags_are_announced_with_a_new_incarnation_and_have_a_limit() {
     let mut lone = Lone::with_others(2, |_| {});
     let tags = BTreeMap::from([("a".to_owned(), "b".to_owned())]);
     let operation = lone.act(|gossip, now| gossip.set_tags(now, tags)).expect("they are short");
-    let told = Event::Told { operation, in_time: true };
-    assert!(lone.run_until(4 * SECOND, |lone| lone.events.contains(&told)));
+    let reported = Event::BroadcastDone { operation, in_time: true };
+    assert!(lone.run_until(4 * SECOND, |lone| lone.events.contains(&reported)));
     assert_eq!(lone.member_events(), [(MemberEvent::Update, "own".to_owned())]);
     let own =
         |message: &Message| matches!(message, Message::Alive(alive) if alive.node == "own" && alive.incarnation == 2);
@@ -422,7 +423,9 @@ fn a_removed_member_that_failed_counts_as_left() {
     lone.hear(3, &dead("node-2", "node-3"));
     let operation = lone.act(|gossip, now| gossip.remove(now, "node-2", true)).expect("it is another one");
     assert_eq!(lone.status("node-2"), None, "pruned");
-    assert!(lone.run_until(5 * SECOND, |lone| lone.events.contains(&Event::Told { operation, in_time: true })));
+    assert!(
+        lone.run_until(5 * SECOND, |lone| lone.events.contains(&Event::BroadcastDone { operation, in_time: true }))
+    );
     assert!(lone.act(|gossip, now| gossip.remove(now, "own", false)).is_err());
 }
 

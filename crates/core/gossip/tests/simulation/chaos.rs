@@ -6,11 +6,11 @@ use std::time::Duration;
 use muster_gossip::{Gossip, MemberEvent, Status};
 use rand::RngExt as _;
 
-use crate::world::{Told, World, name};
+use crate::world::{Observed, World, name};
 use crate::{all_see, cluster, with_seeds};
 
 fn failures(world: &World) -> usize {
-    world.told.iter().filter(|(.., told)| matches!(told, Told::Member(MemberEvent::Failed, _))).count()
+    world.observed.iter().filter(|(.., observed)| matches!(observed, Observed::Member(MemberEvent::Failed, _))).count()
 }
 
 #[test]
@@ -45,8 +45,11 @@ fn pauses_cause_no_failures() {
             world.pause(paused, Duration::from_secs(5));
             world.run_for(Duration::from_secs(6));
         }
-        let running: Vec<_> =
-            world.told.iter().filter(|(.., told)| matches!(told, Told::Member(MemberEvent::Failed, _))).collect();
+        let running: Vec<_> = world
+            .observed
+            .iter()
+            .filter(|(.., observed)| matches!(observed, Observed::Member(MemberEvent::Failed, _)))
+            .collect();
         muster_testkit::figure(&format!("{count}-members:-false-failures-in-{minutes}-min-of-pauses"), running.len());
         assert!(running.is_empty(), "members failed that only paused: {running:?}");
         world.run_for(Duration::from_secs(30));
@@ -93,7 +96,7 @@ fn after_any_faults_views_converge() {
         let mut left = BTreeSet::new();
         let end = world.now + Duration::from_hours(hours);
         while world.now < end {
-            world.told.clear();
+            world.observed.clear();
             fault(&mut world, &mut left);
             let calm = Duration::from_secs(world.rng.random_range(1..120));
             world.run_for(calm);

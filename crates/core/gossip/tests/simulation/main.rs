@@ -45,7 +45,7 @@ fn cluster_by(world: &mut World, count: usize, tuning: Tuning) {
     }
     let joined = world.run_until(Duration::from_mins(2), |world| all_see(world, count));
     assert!(joined.is_some(), "{count} members do not know each other after two minutes");
-    world.told.clear();
+    world.observed.clear();
 }
 
 /// Whether every running member considers this many members alive.

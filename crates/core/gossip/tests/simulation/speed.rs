@@ -5,7 +5,7 @@ use std::time::Duration;
 use muster_gossip::{MemberEvent, QueryRequest, Tuning};
 use rand::RngExt as _;
 
-use crate::world::{Told, World};
+use crate::world::{Observed, World};
 use crate::{all_see, cluster, cluster_by, percentile, with_seeds};
 
 /// All members join the first one at the same time.
@@ -118,14 +118,14 @@ fn events(seed: u64, count: usize, rounds: usize, tuning: Tuning) -> Vec<Vec<Dur
     cluster_by(&mut world, count, tuning);
     world.run_for(Duration::from_secs(10));
     let event = |round| {
-        world.told.clear();
+        world.observed.clear();
         let sender = world.rng.random_range(0..count);
         let sent = world.now;
         let name = format!("event-{round}");
         tell(&mut world, sender, &name);
         world.run_for(Duration::from_secs(5));
-        let wanted = Told::User(name);
-        let received = world.told.iter().filter(|(_, number, told)| *number != sender && *told == wanted);
+        let wanted = Observed::User(name);
+        let received = world.observed.iter().filter(|(_, number, observed)| *number != sender && *observed == wanted);
         received.map(|(at, ..)| at.saturating_sub(sent)).collect()
     };
     (0..rounds).map(event).collect()
@@ -165,9 +165,9 @@ fn a_dead_neighbour_does_not_stop_events() {
             let name = format!("event-of-{sender}");
             tell(&mut world, sender, &name);
             world.run_for(Duration::from_millis(100));
-            let wanted = Told::User(name);
-            let told = world.told.iter().filter(|(.., told)| *told == wanted).count();
-            assert_eq!(told, count - 1, "{wanted:?}");
+            let wanted = Observed::User(name);
+            let observed = world.observed.iter().filter(|(.., observed)| *observed == wanted).count();
+            assert_eq!(observed, count - 1, "{wanted:?}");
         }
     });
 }
@@ -221,7 +221,7 @@ fn a_burst_of_events_reaches_all() {
         }
         let wanted = burst * count;
         let took = world.run_until(Duration::from_secs(30), |world| {
-            world.told.iter().filter(|(.., told)| matches!(told, Told::User(_))).count() >= wanted
+            world.observed.iter().filter(|(.., observed)| matches!(observed, Observed::User(_))).count() >= wanted
         });
         let took = took.expect("all 500 events reach all 10 members");
         muster_testkit::figure("burst-of-500-events-ms", took.as_millis());
@@ -242,8 +242,10 @@ fn lost_events_are_requested() {
             let name = format!("event-{number}");
             tell(&mut world, 0, &name);
         }
-        let told = |world: &mut World| world.told.iter().filter(|(.., told)| matches!(told, Told::User(_))).count();
-        let took = world.run_until(Duration::from_secs(30), |world| told(world) >= burst * count);
+        let observed = |world: &mut World| {
+            world.observed.iter().filter(|(.., observed)| matches!(observed, Observed::User(_))).count()
+        };
+        let took = world.run_until(Duration::from_secs(30), |world| observed(world) >= burst * count);
         slowest.lock().push(took.expect("all events reach all members"));
     });
     let slowest = percentile(slowest.get_mut(), 100);
@@ -259,13 +261,13 @@ fn every_member_of_a_small_cluster_receives_each_query() {
         cluster(&mut world, 4);
         for _ in 0..20 {
             world.run_for(Duration::from_millis(500));
-            world.told.clear();
+            world.observed.clear();
             let asked =
                 QueryRequest { name: "_serf_ping".to_owned(), ack: true, relay_factor: 2, ..Default::default() };
             world.with(0, |gossip, now| gossip.query(now, asked)).expect("anybody may ask that");
             world.run_for(Duration::from_secs(4));
-            let outcome: Vec<_> = world.told.iter().map(|(.., told)| told).collect();
-            assert_eq!(outcome, [&Told::Silent(Vec::new())]);
+            let outcome: Vec<_> = world.observed.iter().map(|(.., observed)| observed).collect();
+            assert_eq!(outcome, [&Observed::Silent(Vec::new())]);
         }
     });
 }
@@ -276,15 +278,16 @@ fn kill_one(seed: u64, count: usize) -> (Duration, Duration) {
     cluster(&mut world, count);
     world.run_for(Duration::from_secs(10));
     let victim = world.rng.random_range(0..count);
-    world.told.clear();
+    world.observed.clear();
     world.kill(victim);
-    let failed = Told::Member(MemberEvent::Failed, victim);
+    let failed = Observed::Member(MemberEvent::Failed, victim);
     let begin = world.now;
     let seen = world.run_until(Duration::from_mins(2), |world| {
-        world.told.iter().filter(|(.., told)| *told == failed).count() == count - 1
+        world.observed.iter().filter(|(.., observed)| *observed == failed).count() == count - 1
     });
     assert!(seen.is_some(), "not all mark the killed one as failed");
-    let times = world.told.iter().filter(|(.., told)| *told == failed).map(|(at, ..)| at.saturating_sub(begin));
+    let times =
+        world.observed.iter().filter(|(.., observed)| *observed == failed).map(|(at, ..)| at.saturating_sub(begin));
     let (first, last) = (times.clone().min(), times.max());
     (first.unwrap_or_default(), last.unwrap_or_default())
 }

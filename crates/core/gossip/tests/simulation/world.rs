@@ -60,7 +60,7 @@ struct Node {
 
 /// An event reported by a member.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) enum Told {
+pub(crate) enum Observed {
     /// About the member with this number.
     Member(MemberEvent, usize),
     User(String),
@@ -76,7 +76,7 @@ pub(crate) struct World {
     happenings: BTreeMap<(Time, u64), (u64, Happening)>,
     count: u64,
     /// The events since the last check, with time and member.
-    pub(crate) told: Vec<(Time, usize, Told)>,
+    pub(crate) observed: Vec<(Time, usize, Observed)>,
     pub(crate) packets: u64,
     pub(crate) bytes: u64,
 }
@@ -90,7 +90,7 @@ impl World {
             nodes: Vec::new(),
             happenings: BTreeMap::new(),
             count: 0,
-            told: Vec::new(),
+            observed: Vec::new(),
             packets: 0,
             bytes: 0,
         }
@@ -303,11 +303,13 @@ impl World {
             Event::Members { kind, members } => {
                 for member in members {
                     let subject = number_of(member.address);
-                    self.told.push((self.now, number, Told::Member(kind, subject)));
+                    self.observed.push((self.now, number, Observed::Member(kind, subject)));
                 }
             }
-            Event::User { name, .. } => self.told.push((self.now, number, Told::User(name))),
-            Event::QueryDone { outcome, .. } => self.told.push((self.now, number, Told::Silent(outcome.silent))),
+            Event::User { name, .. } => self.observed.push((self.now, number, Observed::User(name))),
+            Event::QueryDone { outcome, .. } => {
+                self.observed.push((self.now, number, Observed::Silent(outcome.silent)))
+            }
             _ => {}
         }
     }

@@ -91,8 +91,8 @@ pub(super) struct WriterInputs<'a> {
 }
 
 /// Returns the text of all files.
-pub(super) fn write(import: &Import<'_>, groups: &[Group<'_>], told: &WriterInputs<'_>) -> Imported {
-    let WriterInputs { folded, kept, sources } = *told;
+pub(super) fn write(import: &Import<'_>, groups: &[Group<'_>], inputs: &WriterInputs<'_>) -> Imported {
+    let WriterInputs { folded, kept, sources } = *inputs;
     let mut files: BTreeMap<String, (String, Tree)> = BTreeMap::new();
     let infrastructure = import.infrastructure;
     let mut entries = vec![(key("cluster", infrastructure.name.span), Tree::text(&infrastructure.name.value, NOWHERE))];

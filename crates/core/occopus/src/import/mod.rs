@@ -303,14 +303,14 @@ impl Bench<'_, '_> {
         of: impl Fn(&Self, &Arc<View>) -> Vec<(String, Value)>,
     ) -> Scope {
         let infrastructure = self.import.infrastructure;
-        let sights = self.views.iter().map(|view| {
+        let samples = self.views.iter().map(|view| {
             let lookup: Arc<View> = Arc::clone(view);
             let theirs = Value::from_pairs(of(self, view));
             TemplateScope::new(jinja(lookup), theirs, view, &self.vars)
         });
         let at = self.views.first().map_or(0, |view| view.group);
         let any = infrastructure.before(at).next().map(|node| node.name.value.clone());
-        Scope { sights: sights.collect(), names: changed, any, aliases: self.aliases() }
+        Scope { samples: samples.collect(), names: changed, any, aliases: self.aliases() }
     }
 
     /// A container's own variables, unless their names are already in use.

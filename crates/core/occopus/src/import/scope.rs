@@ -25,7 +25,7 @@ pub(super) struct TemplateScope {
 
 /// The names available to templates of one kind, in several views.
 pub(super) struct Scope {
-    pub(super) sights: Vec<TemplateScope>,
+    pub(super) samples: Vec<TemplateScope>,
     /// Names that must be replaced, and their replacements.
     pub(super) names: &'static [(&'static str, &'static str)],
     /// The node that an undefined name stands for, if there is one.
@@ -100,8 +100,8 @@ impl Scope {
     }
 
     fn yields(&self, tried: &Tree, expected: &[&Tree]) -> bool {
-        self.sights.iter().zip(expected).all(|(sight, expected)| {
-            native::rendered(tried, &sight.ours).is_some_and(|rendered| rendered.same(expected))
+        self.samples.iter().zip(expected).all(|(sample, expected)| {
+            native::rendered(tried, &sample.ours).is_some_and(|rendered| rendered.same(expected))
         })
     }
 
@@ -202,15 +202,18 @@ impl Scope {
     /// The output of an expression of Occopus in each view; `None` if it fails or needs names defined in the template.
     fn printed(&self, code: &str) -> Option<Vec<String>> {
         let source = format!("{{{{ {} }}}}", code.trim_matches(['-', '+']));
-        self.sights.iter().map(|sight| sight.jinja.render(&source, &sight.theirs).ok().map(|done| done.text)).collect()
+        self.samples
+            .iter()
+            .map(|sample| sample.jinja.render(&source, &sample.theirs).ok().map(|done| done.text))
+            .collect()
     }
 
     fn prints(&self, source: &str, printed: &[String]) -> bool {
         // Surrounding white space keeps the result from being parsed as a value.
         let tried =
             Tree::text(format!("x{source}x"), muster_doc::Span { source: muster_doc::SourceId(0), start: 0, end: 0 });
-        self.sights.iter().zip(printed).all(|(sight, printed)| {
-            let done = native::rendered(&tried, &sight.ours);
+        self.samples.iter().zip(printed).all(|(sample, printed)| {
+            let done = native::rendered(&tried, &sample.ours);
             let whole = format!("x{printed}x");
             // Whether line breaks fold is checked for the whole scalar.
             done.as_ref().and_then(Tree::as_str).is_some_and(|text| text == whole || text == fold(&whole))
@@ -220,9 +223,9 @@ impl Scope {
     /// Whether the code has no value, so that a function uses any node.
     fn is_nothing(&self, code: &str) -> bool {
         let source = format!("{{{{ 'x' if ({code}) else '' }}}}");
-        self.sights
+        self.samples
             .iter()
-            .all(|sight| sight.jinja.render(&source, &sight.theirs).is_ok_and(|done| done.text.is_empty()))
+            .all(|sample| sample.jinja.render(&source, &sample.theirs).is_ok_and(|done| done.text.is_empty()))
     }
 }
 

@@ -237,15 +237,15 @@ fn what_is_rendered_is_what_the_original_renders() {
             };
             *tallied.borrow_mut().entry(verdict.to_owned()).or_default() += 1;
             if matches!(verdict, "different" | "refused" | "unreadable") {
-                let told = format!("{verdict}\n{}\n{}", sentence(answer), sentence(question));
-                return Err(TestCaseError::fail(told));
+                let reported = format!("{verdict}\n{}\n{}", sentence(answer), sentence(question));
+                return Err(TestCaseError::fail(reported));
             }
         }
         Ok(())
     });
     if let Err(error) = outcome {
-        let told = error.to_string();
-        panic!("{}", told.split("minimal failing input").next().unwrap_or_default());
+        let reported = error.to_string();
+        panic!("{}", reported.split("minimal failing input").next().unwrap_or_default());
     }
     let same = tally.get("same").copied().unwrap_or_default();
     let all: usize = tally.values().sum();

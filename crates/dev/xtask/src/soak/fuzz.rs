@@ -67,9 +67,9 @@ pub(super) fn run() -> Result<Seen> {
             let succeeded = child.wait()?.success();
             let log = root.join(target.name).join("log");
             // The log may contain the parser's input, which need not be UTF-8.
-            let told = String::from_utf8_lossy(&fs_err::read(&log)?).into_owned();
-            let inputs = after(&told, "stat::number_of_executed_units:").unwrap_or("no");
-            let found = after(&told, "Test unit written to");
+            let reported = String::from_utf8_lossy(&fs_err::read(&log)?).into_owned();
+            let inputs = after(&reported, "stat::number_of_executed_units:").unwrap_or("no");
+            let found = after(&reported, "Test unit written to");
             say(&format!("{}: {inputs} inputs; found: {}", target.name, found.unwrap_or("nothing")));
             if succeeded {
                 seen.figures.push(format!("{}_inputs {inputs}", target.name));

@@ -109,18 +109,18 @@ mod tests {
         let text = "ein Löffel\n\n東京\nlast".as_bytes();
         for cut in 0..text.len() {
             let mut lines = Lines::default();
-            let mut told = texts(lines.push(&text[..cut]));
-            told += &texts(lines.push(&text[cut..]));
-            told += &texts(lines.last());
-            assert_eq!(told, "ein Löffel||東京|last|", "cut at {cut}");
+            let mut reported = texts(lines.push(&text[..cut]));
+            reported += &texts(lines.push(&text[cut..]));
+            reported += &texts(lines.last());
+            assert_eq!(reported, "ein Löffel||東京|last|", "cut at {cut}");
         }
     }
 
     #[test]
     fn a_long_line_is_split_between_characters() {
         let mut lines = Lines::default();
-        let told: String = "äöüß\nab".as_bytes().chunks(3).map(|part| texts(lines.push_within(part, 4))).collect();
-        assert_eq!(told, "äöü…ß|");
+        let reported: String = "äöüß\nab".as_bytes().chunks(3).map(|part| texts(lines.push_within(part, 4))).collect();
+        assert_eq!(reported, "äöü…ß|");
         assert_eq!(texts(lines.last()), "ab|");
     }
 

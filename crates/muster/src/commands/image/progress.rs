@@ -23,7 +23,7 @@ struct Seen {
     /// The current step of each image.
     now: BTreeMap<String, BakeProgress>,
     /// Steps that were already logged, without their counts.
-    told: BTreeSet<String>,
+    reported: BTreeSet<String>,
 }
 
 impl Progress {
@@ -52,7 +52,7 @@ impl Progress {
             let mut lines: Vec<String> = seen.now.iter().map(|(image, now)| line(image, now, columns)).collect();
             lines.push(self.printer.tone(&elapsed, Tone::Strong));
             bar.set_message(shown(&lines.join("\n")));
-        } else if seen.told.insert(words(&format!("{image}: {}", now.step))) {
+        } else if seen.reported.insert(words(&format!("{image}: {}", now.step))) {
             self.printer.note(&format!("{elapsed:>7}  {image}: {}", now.step));
         }
     }

@@ -104,13 +104,13 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 
 async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     match args.verb {
-        Verb::Drain(tended) => operate(NodeOperation::Drain, tended, context).await,
+        Verb::Drain(arguments) => operate(NodeOperation::Drain, arguments, context).await,
         Verb::Resume(chosen) => {
             operate(NodeOperation::Resume, NodeOperationArgs { chosen, manner: OperationOptions::default() }, context)
                 .await
         }
-        Verb::Stop(tended) => operate(NodeOperation::Stop, tended, context).await,
-        Verb::Reboot(tended) => operate(NodeOperation::Reboot, tended, context).await,
+        Verb::Stop(arguments) => operate(NodeOperation::Stop, arguments, context).await,
+        Verb::Reboot(arguments) => operate(NodeOperation::Reboot, arguments, context).await,
         Verb::Start(worked) => work("start", worked, context).await,
         Verb::Replace(worked) => work("replace", worked, context).await,
         Verb::Snapshot(args) => snapshot::run(args, context).await,
@@ -118,8 +118,8 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     }
 }
 
-async fn operate(kind: NodeOperation, tended: NodeOperationArgs, context: &Context) -> Result<ExitStatus, Failure> {
-    let NodeOperationArgs { chosen, manner } = tended;
+async fn operate(kind: NodeOperation, arguments: NodeOperationArgs, context: &Context) -> Result<ExitStatus, Failure> {
+    let NodeOperationArgs { chosen, manner } = arguments;
     let (cluster, nodes) = chosen.open(context).await?;
     let nodes = nodes.into_iter().map(|node| node.name).collect();
     let again = format!("muster node {} {}", kind.as_str(), chosen.nodes);

@@ -68,7 +68,7 @@ struct Stray {
     folder: Option<PathBuf>,
     /// Set if the folder was deleted by hand but the process that runs its machines still exists.
     #[serde(skip)]
-    forsaken: Option<Scope>,
+    orphaned: Option<Scope>,
     /// Why it was not removed.
     error: Option<String>,
     /// With `--provider`: the tag of its resources in the cloud.
@@ -84,7 +84,7 @@ impl Stray {
             cluster,
             machines,
             folder: None,
-            forsaken: None,
+            orphaned: None,
             error: None,
             scope: None,
             resources: Vec::new(),
@@ -162,7 +162,7 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
 
 async fn find(context: &Context, store: &dyn Store) -> Result<Vec<Stray>, Failure> {
     let known = store.clusters().await?;
-    let mut strays = forsaken(context, &known).await?;
+    let mut strays = orphaned(context, &known).await?;
     for record in &known {
         let foreign = |machine: &Machine| machine.tags.get(CLUSTER_TAG).is_some_and(|tag| *tag != record.owner_tag);
         for provider in context.providers_of(record).await?.each() {
@@ -217,10 +217,10 @@ async fn unknown(context: &Context, cluster: &ClusterName) -> Result<Vec<Stray>,
 }
 
 /// Finds machines whose cluster folder was deleted. Machines of known clusters are removed by `muster down` instead.
-async fn forsaken(context: &Context, known: &[ClusterRecord]) -> Result<Vec<Stray>, Failure> {
+async fn orphaned(context: &Context, known: &[ClusterRecord]) -> Result<Vec<Stray>, Failure> {
     let mut strays = Vec::new();
     for factory in context.factories()? {
-        for scope in factory.forsaken(&context.paths.state)? {
+        for scope in factory.orphaned(&context.paths.state)? {
             let Ok(cluster) = scope.name.parse::<ClusterName>() else { continue };
             if known.iter().any(|record| record.name == cluster) {
                 continue;
@@ -228,7 +228,7 @@ async fn forsaken(context: &Context, known: &[ClusterRecord]) -> Result<Vec<Stra
             let machines = open(context, factory.name(), &scope).await?.list(&Tags::new()).await?;
             let machines = machines.iter().map(named).collect();
             let provider = factory.name();
-            strays.push(Stray { forsaken: Some(scope), ..Stray::new(provider, cluster, machines) });
+            strays.push(Stray { orphaned: Some(scope), ..Stray::new(provider, cluster, machines) });
         }
     }
     Ok(strays)
@@ -254,12 +254,12 @@ fn show(strays: &[Stray], context: &Context) {
     let rows = strays.iter().flat_map(|stray| {
         let folder = stray.folder.iter().map(|folder| ("folder", folder.display().to_string()));
         let machines = stray.machines.iter().map(|(id, node)| ("machine", format!("{id} of {node}")));
-        let forsaken = stray
-            .forsaken
+        let orphaned = stray
+            .orphaned
             .iter()
             .map(|scope| ("process", format!("runs machines whose folder was deleted: {}", scope.data_dir.display())));
         let resources = stray.resources.iter().map(|resource| ("resource", resource.clone()));
-        let rows: Vec<_> = machines.chain(resources).chain(folder).chain(forsaken).collect();
+        let rows: Vec<_> = machines.chain(resources).chain(folder).chain(orphaned).collect();
         rows.into_iter()
             .map(|(kind, what)| vec![stray.cluster.to_string(), stray.provider.to_owned(), kind.to_owned(), what])
     });
@@ -298,7 +298,7 @@ async fn remove_held(stray: &Stray, context: &Context, store: &dyn Store) -> Res
             ExitStatus::FAILED,
         ));
     }
-    let provider: Arc<dyn Provider> = match (&stray.forsaken, &record) {
+    let provider: Arc<dyn Provider> = match (&stray.orphaned, &record) {
         (Some(scope), _) => open(context, stray.provider, scope).await?,
         // Machines of a known cluster were listed with their ids in the cluster.
         (None, Some(record)) => Arc::new(context.providers_of(record).await?),
@@ -307,7 +307,7 @@ async fn remove_held(stray: &Stray, context: &Context, store: &dyn Store) -> Res
     for (machine, _) in &stray.machines {
         provider.destroy(machine).await?;
     }
-    if stray.folder.is_some() || stray.forsaken.is_some() {
+    if stray.folder.is_some() || stray.orphaned.is_some() {
         provider.release().await?;
     }
     // Checks the provider's list twice, because the first one may be outdated.

@@ -42,7 +42,7 @@ pub(super) struct State {
     guests: BTreeMap<u32, Guest>,
     made: Vec<Made>,
     /// The result of the last list.
-    told: Option<Vec<Machine>>,
+    reported: Option<Vec<Machine>>,
     /// `None` if machines can start from any image.
     pub(super) images: Option<Images>,
     /// The number of machines that it has room for.
@@ -82,7 +82,7 @@ impl FakeCloud {
             handles: 0,
             guests: BTreeMap::new(),
             made: Vec::new(),
-            told: None,
+            reported: None,
             images: None,
             room: usize::MAX,
             network,
@@ -226,11 +226,11 @@ impl State {
     }
 
     pub(super) fn list(&mut self, tags: &Tags, met: &InjectedFaults) -> Vec<Machine> {
-        if let Some(told) = self.told.as_ref().filter(|_| met.stale) {
-            return told.clone();
+        if let Some(reported) = self.reported.as_ref().filter(|_| met.stale) {
+            return reported.clone();
         }
         let listed = self.list_now(tags);
-        self.told = Some(listed.clone());
+        self.reported = Some(listed.clone());
         listed
     }
 

@@ -159,7 +159,7 @@ impl Worker {
                     self.output(script, stream, session.bytes(stream, length))?;
                     continue;
                 }
-                SessionEvent::Told(message) => message,
+                SessionEvent::Message(message) => message,
             };
             match message {
                 ShellEvent::Ready => self.begin(script, 0, process)?,
@@ -398,8 +398,8 @@ async fn listen(script: &mut Script, session: &mut shell::Session) -> io::Result
                     current.log.output(stream, session.bytes(stream, length))?;
                 }
             }
-            SessionEvent::Told(ShellEvent::Exited(_)) => return Ok(()),
-            SessionEvent::Told(_) => {}
+            SessionEvent::Message(ShellEvent::Exited(_)) => return Ok(()),
+            SessionEvent::Message(_) => {}
         }
     }
 }

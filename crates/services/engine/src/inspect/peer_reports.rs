@@ -78,8 +78,8 @@ fn peer_report(node: &NodeName, asked: usize, alive: usize, doubts: &[(&NodeName
             reasons.entry(words).or_default().push(reporter.as_str());
         }
     }
-    let told = alive + peer_report.suspect + peer_report.failed + peer_report.left;
-    peer_report.unknown = asked.saturating_sub(told);
+    let reported = alive + peer_report.suspect + peer_report.failed + peer_report.left;
+    peer_report.unknown = asked.saturating_sub(reported);
     peer_report.reasons =
         reasons.into_iter().map(|(words, reporters)| format!("{}: {words}", fold_names(reporters))).collect();
     peer_report

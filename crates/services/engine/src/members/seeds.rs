@@ -70,12 +70,12 @@ impl Run<'_> {
     /// count as failed for a day. Several members are used, since one may itself be about to be removed.
     pub(crate) async fn announce_leave(&self, node: &NodeName) {
         self.seeds.leave(node);
-        let told = self.seeds.some().into_iter().map(async |(other, address)| {
+        let reported = self.seeds.some().into_iter().map(async |(other, address)| {
             let link = self.config.links.node(&other, address);
             // A member that does not answer learns of it by the gossip.
             tokio::time::timeout(self.config.limits.ask, link.ask(&FORGET_NODES, slice::from_ref(node))).await.ok();
         });
-        join_all(told).await;
+        join_all(reported).await;
     }
 }
 

@@ -50,7 +50,7 @@ pub(crate) struct RunState {
     standings: Mutex<BTreeMap<NodeName, NodeRunState>>,
     /// Nodes that are being removed. Followers keep them in their configuration until they have left.
     pub(crate) leaving: Mutex<BTreeMap<NodeName, Member>>,
-    pub(crate) tide: watch::Sender<MemberVersions>,
+    pub(crate) member_versions: watch::Sender<MemberVersions>,
     pub(crate) followers: BTreeMap<NodeName, watch::Sender<Follower>>,
     /// Nodes that may be in the configuration of others since earlier runs.
     pub(crate) members_before: BTreeSet<NodeName>,
@@ -119,7 +119,7 @@ impl RunState {
         Self {
             members: Mutex::new(members),
             leaving: Mutex::new(leaving),
-            tide: MemberVersions::of(moving),
+            member_versions: MemberVersions::of(moving),
             followers,
             members_before,
             standings: Mutex::default(),

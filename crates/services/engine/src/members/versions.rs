@@ -75,7 +75,7 @@ impl Follower {
 
 impl RunState {
     pub(crate) fn version(&self) -> Version {
-        self.tide.borrow().version
+        self.member_versions.borrow().version
     }
 
     /// Calls a pure function with the members as followers see them, including those that are being removed. `None` if there
@@ -92,28 +92,32 @@ impl RunState {
 
     /// Whether any node may still change the members.
     pub(crate) fn is_moving(&self) -> bool {
-        !self.tide.borrow().moving.is_empty()
+        !self.member_versions.borrow().moving.is_empty()
     }
 
     /// A node is about to join, so followers may wait briefly for it.
     pub(crate) fn coming(&self, node: &NodeName) {
-        self.tide.send_if_modified(|tide| tide.moving.contains(node) && tide.coming.insert(node.clone()));
+        self.member_versions.send_if_modified(|member_versions| {
+            member_versions.moving.contains(node) && member_versions.coming.insert(node.clone())
+        });
     }
 
     pub(crate) fn arrived(&self, node: &NodeName) {
-        self.tide.send_if_modified(|tide| tide.coming.remove(node));
+        self.member_versions.send_if_modified(|member_versions| member_versions.coming.remove(node));
     }
 
     /// The node will not change the member list any more in this run.
     pub(crate) fn settle(&self, node: &NodeName) {
-        self.tide.send_if_modified(|tide| tide.moving.remove(node) | tide.coming.remove(node));
+        self.member_versions.send_if_modified(|member_versions| {
+            member_versions.moving.remove(node) | member_versions.coming.remove(node)
+        });
     }
 
     /// The node's entry in the configuration of others has changed.
     pub(crate) fn change(&self, node: &NodeName) {
-        self.tide.send_modify(|tide| {
-            tide.version += 1;
-            tide.changed.insert(node.clone(), tide.version);
+        self.member_versions.send_modify(|member_versions| {
+            member_versions.version += 1;
+            member_versions.changed.insert(node.clone(), member_versions.version);
         });
     }
 
@@ -132,29 +136,39 @@ impl RunState {
 
     /// Returns true when the members have changed since `seen`, and false when they will not change any more.
     pub(crate) async fn news(&self, seen: Version) -> bool {
-        let mut tide = self.tide.subscribe();
-        let end = tide.wait_for(|tide| tide.version > seen || tide.moving.is_empty()).await;
+        let mut member_versions = self.member_versions.subscribe();
+        let end = member_versions
+            .wait_for(|member_versions| member_versions.version > seen || member_versions.moving.is_empty())
+            .await;
         // The sender belongs to `self`, so it is never closed here.
-        end.is_ok_and(|tide| tide.version > seen)
+        end.is_ok_and(|member_versions| member_versions.version > seen)
     }
 
     /// Nodes of the same group with a lower number that are not ready yet, and have not failed.
     pub(crate) fn ahead_of(&self, node: &NodeName) -> BTreeSet<NodeName> {
         let is_ahead =
             |other: &&NodeName| other.index() < node.index() && self.group_of.get(*other) == self.group_of.get(node);
-        self.tide.borrow().moving.iter().filter(is_ahead).cloned().collect()
+        self.member_versions.borrow().moving.iter().filter(is_ahead).cloned().collect()
     }
 
     /// Returns when all these nodes are ready or have failed.
     pub(crate) async fn settled(&self, nodes: &BTreeSet<NodeName>) {
         // The sender belongs to `self`, so it is never closed here.
-        drop(self.tide.subscribe().wait_for(|tide| tide.moving.is_disjoint(nodes)).await);
+        drop(
+            self.member_versions
+                .subscribe()
+                .wait_for(|member_versions| member_versions.moving.is_disjoint(nodes))
+                .await,
+        );
     }
 
     /// Returns when no node is about to join, or after this time.
     pub(crate) async fn gather(&self, limit: Duration) {
-        let mut tide = self.tide.subscribe();
-        drop(tokio::time::timeout(limit, tide.wait_for(|tide| tide.coming.is_empty())).await);
+        let mut member_versions = self.member_versions.subscribe();
+        drop(
+            tokio::time::timeout(limit, member_versions.wait_for(|member_versions| member_versions.coming.is_empty()))
+                .await,
+        );
     }
 
     /// The version of the member list in the node's configuration, if it lists members.
@@ -239,7 +253,7 @@ impl RunState {
     }
 
     fn changed(&self, node: &NodeName) -> Version {
-        self.tide.borrow().changed.get(node).copied().unwrap_or_default()
+        self.member_versions.borrow().changed.get(node).copied().unwrap_or_default()
     }
 
     /// Whether the follower's configuration lists the node, or will: it was left out so far, or was a member before the run.

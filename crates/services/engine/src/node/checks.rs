@@ -56,7 +56,7 @@ impl NodeRun<'_> {
     async fn ping(&mut self, link: &Arc<dyn AgentLink>, limit: Duration) -> Result<(), Stop> {
         let deadline = Instant::now() + limit;
         let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_LONGEST);
-        let mut told = String::new();
+        let mut reported = String::new();
         loop {
             let reason = match tokio::time::timeout_at(deadline.min(Instant::now() + PING_LIMIT), link.ping()).await {
                 Ok(Ok(())) => return Ok(()),
@@ -67,7 +67,7 @@ impl NodeRun<'_> {
             if Instant::now() + pause >= deadline {
                 return Err(failed("ping", &reason, limit).into());
             }
-            self.tell_waiting(&mut told, format!("ping: {reason}")).await;
+            self.tell_waiting(&mut reported, format!("ping: {reason}")).await;
             tokio::time::sleep(pause).await;
         }
     }
@@ -79,10 +79,10 @@ impl NodeRun<'_> {
         let limit = Duration::from_millis(longest) + self.run.config.limits.ask;
         let deadline = Instant::now() + limit;
         let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_LONGEST);
-        let mut told = String::new();
+        let mut reported = String::new();
         loop {
             self.run.hold.check()?;
-            let asked = tokio::time::timeout_at(deadline, self.ask_checks_once(link, checks, &mut told)).await;
+            let asked = tokio::time::timeout_at(deadline, self.ask_checks_once(link, checks, &mut reported)).await;
             let error = match asked {
                 Ok(Ok(None)) => return Ok(()),
                 Ok(Ok(Some(fault))) => return Err(fault.into()),
@@ -94,7 +94,7 @@ impl NodeRun<'_> {
             if Instant::now() + pause >= deadline {
                 return Err(failed("of the agent", &error, limit).into());
             }
-            self.tell_waiting(&mut told, format!("its agent: {error}")).await;
+            self.tell_waiting(&mut reported, format!("its agent: {error}")).await;
             self.wait_for_agent(pause).await?;
         }
     }
@@ -104,7 +104,7 @@ impl NodeRun<'_> {
         &mut self,
         link: &Arc<dyn AgentLink>,
         checks: &[Check],
-        told: &mut String,
+        reported: &mut String,
     ) -> Result<Option<Fault>, LinkError> {
         let mut events = link.checks(checks).await?;
         let mut passed = BTreeSet::new();
@@ -116,7 +116,7 @@ impl NodeRun<'_> {
                 let remark = self.trouble(self.run.moment()).await;
                 if remark.is_some() && remark != remarked {
                     remarked = remark;
-                    self.say_waiting(told).await;
+                    self.say_waiting(reported).await;
                 }
                 look_at = Instant::now() + MACHINE_LOOK;
                 continue;
@@ -126,7 +126,7 @@ impl NodeRun<'_> {
             let reason = reason.unwrap_or_default();
             match state {
                 CheckState::Passed => drop(passed.insert(index)),
-                CheckState::Waiting => self.tell_waiting(told, format!("{check}: {reason}")).await,
+                CheckState::Waiting => self.tell_waiting(reported, format!("{check}: {reason}")).await,
                 CheckState::Failed => {
                     let limit = checks.get(index).map(|check| Duration::from_millis(check.timeout_ms));
                     return Ok(Some(failed(&check, &reason, limit.unwrap_or_default())));
@@ -148,10 +148,10 @@ impl NodeRun<'_> {
         remark(self.machine.as_ref().filter(|machine| machine.state == MachineState::Running)).map(str::to_owned)
     }
 
-    async fn tell_waiting(&mut self, told: &mut String, words: String) {
-        if *told != words {
+    async fn tell_waiting(&mut self, reported: &mut String, words: String) {
+        if *reported != words {
             self.say_waiting(&words).await;
-            *told = words;
+            *reported = words;
         }
     }
 

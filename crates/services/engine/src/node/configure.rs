@@ -39,7 +39,7 @@ pub(crate) enum Reloads {
 #[derive(Default)]
 struct Progress {
     /// Steps whose end was reported; after a reconnect, the stream starts again from the beginning.
-    told: BTreeSet<String>,
+    reported: BTreeSet<String>,
     warned: BTreeSet<String>,
     step: Option<String>,
     index: usize,
@@ -74,7 +74,7 @@ impl NodeRun<'_> {
         self.record.document_hash = Some(rendered.hash.clone());
         self.become_healthy(&link, &rendered).await?;
         if rendered.follows {
-            self.run.board.took_in(self.name(), version, rendered.left_out);
+            self.run.run_state.took_in(self.name(), version, rendered.left_out);
         }
         Ok(())
     }
@@ -94,17 +94,17 @@ impl NodeRun<'_> {
     /// Renders its configuration; also returns the version of the member list that was used.
     pub(crate) async fn render(&mut self) -> Result<(Version, Rendered), Stop> {
         loop {
-            let version = self.run.board.version();
+            let version = self.run.run_state.version();
             let render = |members: &Members| {
                 let rendered = self.run.desired_state.render(self.name(), members);
                 let rendering = Rendering { desired_state: self.run.desired_state, node: self.name(), members };
                 rendered.map(|rendered| as_run(rendering, rendered, Some(&self.record)))
             };
-            let mut rendered = self.run.board.with_members(render);
+            let mut rendered = self.run.run_state.with_members(render);
             // Peers that wait for their turn to be replaced still have their addresses; a second pass corrects them.
             let takes_turns = self.run.turns.applies_to(&self.action.group);
             if rendered.as_ref().map_or(takes_turns, |rendered| rendered.follows) {
-                rendered = self.run.board.with_leaving(render).unwrap_or(rendered);
+                rendered = self.run.run_state.with_leaving(render).unwrap_or(rendered);
             }
             let wanted = match rendered {
                 Ok(rendered) => return Ok((version, self.possible(rendered))),
@@ -120,9 +120,9 @@ impl NodeRun<'_> {
                 let hint = "remove that address from the template, or change the `needs` of the groups";
                 Stop::from(Fault::new(blocked.reason, hint))
             };
-            self.run.board.check_wanted(&wanted).map_err(blocked)?;
+            self.run.run_state.check_wanted(&wanted).map_err(blocked)?;
             self.enter(Phase::Configuring, &format!("the address of {}", some(&wanted))).await;
-            self.run.board.addresses(self.name(), &wanted).await.map_err(blocked)?;
+            self.run.run_state.addresses(self.name(), &wanted).await.map_err(blocked)?;
         }
     }
 
@@ -163,7 +163,7 @@ impl NodeRun<'_> {
         let limits = &self.run.config.limits;
         let mut backoff = Backoff::new(limits.pause_first, limits.pause_longest);
         let mut progress = Progress { reloads: reload, ..Progress::default() };
-        let mut told = String::new();
+        let mut reported = String::new();
         let mut brought = false;
         loop {
             let generation = self.run.hold.check()?;
@@ -202,9 +202,9 @@ impl NodeRun<'_> {
             if Instant::now() + pause >= deadline {
                 return Err(progress.out_of_time(limit.as_secs()).into());
             }
-            if told != error.to_string() {
-                told = error.to_string();
-                self.enter(Phase::Configuring, &format!("its agent: {told}")).await;
+            if reported != error.to_string() {
+                reported = error.to_string();
+                self.enter(Phase::Configuring, &format!("its agent: {reported}")).await;
             }
             self.wait_for_agent(pause).await?;
         }
@@ -257,7 +257,7 @@ impl NodeRun<'_> {
             }
             ApplyEvent::Started { step, index, total, timeout_ms } => {
                 (progress.index, progress.total, progress.timeout_ms) = (index, total, timeout_ms);
-                if !progress.told.contains(&step) && progress.step.as_ref() != Some(&step) {
+                if !progress.reported.contains(&step) && progress.step.as_ref() != Some(&step) {
                     self.tell_step(&step, StepOutcome::Running, progress).await;
                 }
                 progress.step = Some(step);
@@ -265,14 +265,14 @@ impl NodeRun<'_> {
             }
             ApplyEvent::Output { step, stream, text } => {
                 progress.keep(&text);
-                if !progress.told.contains(&step) {
+                if !progress.reported.contains(&step) {
                     self.run.emitter.emit(EventBody::Output { node, step, stream, text }).await;
                 }
             }
             ApplyEvent::Done { step, outcome, .. } => {
-                if !progress.told.contains(&step) {
+                if !progress.reported.contains(&step) {
                     self.tell_step(&step, outcome, progress).await;
-                    progress.told.insert(step);
+                    progress.reported.insert(step);
                 }
             }
             ApplyEvent::Failed { step, exit_code, message, log } => {

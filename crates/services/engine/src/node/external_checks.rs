@@ -63,7 +63,7 @@ impl NodeRun<'_> {
         let target = Target { name: self.name().as_str(), address, dialer: dialer.as_ref() };
         let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_LONGEST);
         let mut deadline: Option<Instant> = None;
-        let mut told = String::new();
+        let mut reported = String::new();
         let mut passes_since: Option<Instant> = None;
         loop {
             self.run.hold.check()?;
@@ -83,9 +83,9 @@ impl NodeRun<'_> {
                 return Err(self.gave_up(missed, link, outside.timeout).await.into());
             }
             let words = format!("{}: {}", missed.probe, missed.reason);
-            if told != words {
+            if reported != words {
                 self.enter(Phase::Checking, &words).await;
-                told = words;
+                reported = words;
             }
             tokio::time::sleep(backoff.pause().min(left)).await;
         }

@@ -166,7 +166,7 @@ impl NodeRun<'_> {
     /// Returns when the image of the node's machine exists. The first node that needs it triggers the build.
     pub(crate) async fn bake(&mut self) -> Result<(), Stop> {
         let run = self.run;
-        let Some((image_builder, image)) = self.desired.and_then(|desired| run.kitchen.image(desired)) else {
+        let Some((image_builder, image)) = self.desired.and_then(|desired| run.image_builds.image(desired)) else {
             return Ok(());
         };
         let mut at = image.at.subscribe();
@@ -198,7 +198,7 @@ impl Image {
         let call = ProviderCall { operation: "build the image", limit: run.config.limits.bake };
         let baked = ask(run.config, run.hold, call, || image_builder.bake(&self.request, &report));
         tokio::pin!(baked);
-        let mut told: Option<Instant> = None;
+        let mut reported: Option<Instant> = None;
         let result = loop {
             tokio::select! {
                 biased;
@@ -207,8 +207,8 @@ impl Image {
                 // The sender is a local variable. Only outdated values can be missed.
                 Ok(()) = progress.changed() => {
                     let at = progress.borrow_and_update().clone();
-                    if let Some(at) = at.filter(|_| told.is_none_or(|told| told.elapsed() >= TOLD_EVERY)) {
-                        told = Some(Instant::now());
+                    if let Some(at) = at.filter(|_| reported.is_none_or(|reported| reported.elapsed() >= TOLD_EVERY)) {
+                        reported = Some(Instant::now());
                         self.tell(run, at).await;
                     }
                 }
@@ -216,7 +216,7 @@ impl Image {
         };
         match result {
             Ok(_) => {
-                if told.is_some() {
+                if reported.is_some() {
                     self.tell(run, BakeProgress { step: String::new(), detail: String::new() }).await;
                 }
                 Ok(Ok(()))
@@ -231,9 +231,9 @@ impl Image {
 
     async fn tell(&self, run: &Run<'_>, at: BakeProgress) {
         let words = if at.step.is_empty() { String::new() } else { format!("image {}: {}", self.name, at.step) };
-        self.at.send_if_modified(|told| {
-            let is_news = *told != words;
-            *told = words;
+        self.at.send_if_modified(|reported| {
+            let is_news = *reported != words;
+            *reported = words;
             is_news
         });
         let body = EventBody::Image { image: self.name.clone(), step: at.step, detail: at.detail };

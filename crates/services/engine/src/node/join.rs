@@ -54,7 +54,7 @@ impl NodeRun<'_> {
         let mut backoff = Backoff::new(limits.pause_first.min(FIRST_PAUSE), limits.pause_longest);
         let mut ask = if self.fresh { Ask::Enrol } else { Ask::Status };
         let mut refusal: Option<LinkError> = None;
-        let mut told = String::new();
+        let mut reported = String::new();
         loop {
             self.run.hold.check()?;
             let invitation = if ask == Ask::Join { self.invitation() } else { None };
@@ -105,9 +105,9 @@ impl NodeRun<'_> {
             if Instant::now() + pause >= deadline {
                 return Err(self.late(ask, &error).into());
             }
-            if told != error.to_string() {
-                told = error.to_string();
-                self.enter(Phase::Joining, &format!("its agent: {told}")).await;
+            if reported != error.to_string() {
+                reported = error.to_string();
+                self.enter(Phase::Joining, &format!("its agent: {reported}")).await;
             }
             self.wait_for_agent(pause).await?;
         }
@@ -138,7 +138,7 @@ impl NodeRun<'_> {
 
     /// Returns `None` for a node that is not in the file.
     fn invitation(&self) -> Option<Invitation> {
-        let provider_of = |node: &NodeName| self.run.board.provider_of(node);
+        let provider_of = |node: &NodeName| self.run.run_state.provider_of(node);
         let contacts = self.run.seeds.enter(self.name(), self.address().ok()?, provider_of);
         let place = self.desired?.place.clone();
         Some(Invitation { generation: self.run.generation(), place, contacts })
@@ -159,8 +159,9 @@ impl NodeRun<'_> {
 
     /// Says why it reached none of these seed nodes. If they are on another provider, that is probably the cause.
     fn unconnected(&self, seeds: &[IpAddr], reason: &str) -> String {
-        let other = seeds.first().and_then(|address| self.run.board.twin_elsewhere(self.name(), *address));
-        let providers = other.as_ref().map(|other| [self.name(), other].map(|node| self.run.board.provider_of(node)));
+        let other = seeds.first().and_then(|address| self.run.run_state.twin_elsewhere(self.name(), *address));
+        let providers =
+            other.as_ref().map(|other| [self.name(), other].map(|node| self.run.run_state.provider_of(node)));
         match (other, providers) {
             (Some(other), Some([Some(own), Some(theirs)])) => {
                 format!("{} on {own} cannot reach {other} on {theirs}: {reason}", self.name())
@@ -186,8 +187,8 @@ impl NodeRun<'_> {
             self.run.emitter.warn(Some(self.name()), words).await;
         }
         self.name_machine();
-        self.run.board.set_facts(self.name(), &status.facts);
-        self.run.board.arrived(self.name());
+        self.run.run_state.set_facts(self.name(), &status.facts);
+        self.run.run_state.arrived(self.name());
         self.is_starting = is_starting(&status);
         self.record.facts = Some(status.facts);
         Ok(())

@@ -27,7 +27,7 @@ impl NodeRun<'_> {
     /// Called after the step `packages` has failed on the node. Returns true if they are installed now. If not, the reason is
     /// only a warning, since the node's own error is reported anyway.
     pub(crate) async fn bring_packages(&mut self, link: &dyn AgentLink) -> Result<bool, Stop> {
-        let found = self.desired.and_then(|desired| self.run.kitchen.packages(desired));
+        let found = self.desired.and_then(|desired| self.run.image_builds.packages(desired));
         let Some((image_builder, request)) = found else { return Ok(false) };
         self.run.hold.check()?;
         self.enter(Phase::Configuring, "packages, which it cannot download itself").await;
@@ -74,13 +74,13 @@ impl NodeRun<'_> {
     }
 
     /// Runs a command to its end; returns what it printed.
-    async fn run_there(&self, link: &dyn AgentLink, command: &str, told: bool) -> Result<(i32, String), LinkError> {
+    async fn run_there(&self, link: &dyn AgentLink, command: &str, reported: bool) -> Result<(i32, String), LinkError> {
         let mut events = link.run(command).await?;
         let mut printed = String::new();
         while let Some(event) = events.next().await {
             match event? {
                 RunEvent::Ended { code } => return Ok((code, printed)),
-                RunEvent::Output { stream, text } if told => {
+                RunEvent::Output { stream, text } if reported => {
                     let (node, step) = (self.name().clone(), PACKAGES.to_owned());
                     self.run.emitter.emit(EventBody::Output { node, step, stream, text }).await;
                 }

@@ -142,8 +142,8 @@ fn is_failed(prepared: &Prepared, node: &NodeName) -> bool {
 }
 
 /// Nodes that the last run left failed or unfinished, if there is no other finding for them.
-fn unfinished(prepared: &Prepared, told: &[Finding]) -> Vec<Finding> {
-    let is_told = |node: &NodeName| told.iter().any(|finding| finding.node == *node);
+fn unfinished(prepared: &Prepared, reported: &[Finding]) -> Vec<Finding> {
+    let is_told = |node: &NodeName| reported.iter().any(|finding| finding.node == *node);
     let actions = prepared.plan.actions().iter().filter(|action| action.verb == Verb::Configure && !action.follows);
     let left = actions.filter(|action| !is_told(&action.node));
     left.map(|action| finding(&action.node, Level::Health, &action.reason, "`muster up` continues with it")).collect()

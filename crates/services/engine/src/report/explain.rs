@@ -81,8 +81,8 @@ impl Engine {
         // Events of an earlier cluster with the same name are skipped.
         let begun = observation.cluster.as_ref().map(|record| record.created_at);
         let ours = events.iter().filter(|event| begun.is_none_or(|begun| event.at >= begun));
-        let told: Vec<String> = ours.filter_map(|event| Some(line(event.at, &words(&event.body, node)?))).collect();
-        evidence.extend(told.into_iter().rev().take(EVENTS_SHOWN_MAX).rev());
+        let reported: Vec<String> = ours.filter_map(|event| Some(line(event.at, &words(&event.body, node)?))).collect();
+        evidence.extend(reported.into_iter().rev().take(EVENTS_SHOWN_MAX).rev());
         let redactor = Redactor::new(self.config.redact.clone());
         for text in &mut evidence {
             redactor.clean(text);

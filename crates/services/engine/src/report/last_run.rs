@@ -39,7 +39,7 @@ pub(crate) async fn last_run(
     if ended_well(&read(LAST_EVENTS).await?) {
         return Ok(BTreeMap::new());
     }
-    Ok(told(&read(EVENTS_MAX).await?))
+    Ok(last_runs(&read(EVENTS_MAX).await?))
 }
 
 fn ended_well(events: &[Event]) -> bool {
@@ -51,7 +51,7 @@ fn ended_well(events: &[Event]) -> bool {
     end == Some(true)
 }
 
-fn told(events: &[Event]) -> BTreeMap<NodeName, LastRun> {
+fn last_runs(events: &[Event]) -> BTreeMap<NodeName, LastRun> {
     let is_start = |event: &&Event| matches!(event.body, EventBody::RunStarted { .. });
     let Some(run) = events.iter().rfind(is_start).map(|event| &event.run) else { return BTreeMap::new() };
     let mut nodes: BTreeMap<NodeName, LastRun> = BTreeMap::new();
@@ -59,16 +59,16 @@ fn told(events: &[Event]) -> BTreeMap<NodeName, LastRun> {
         match &event.body {
             EventBody::Decided { node, verb, .. } => {
                 let is_new = verb == Verb::Create.as_str();
-                let told = LastRun { at: event.at, waiting_for: String::new(), reason: String::new(), is_new };
-                nodes.insert(node.clone(), told);
+                let last_runs = LastRun { at: event.at, waiting_for: String::new(), reason: String::new(), is_new };
+                nodes.insert(node.clone(), last_runs);
             }
             EventBody::Phase { node, waiting_for, reason, .. } => {
-                let Some(told) = nodes.get_mut(node) else { continue };
-                told.at = event.at;
-                told.waiting_for.clone_from(waiting_for);
+                let Some(last_runs) = nodes.get_mut(node) else { continue };
+                last_runs.at = event.at;
+                last_runs.waiting_for.clone_from(waiting_for);
                 // The reason of a failure is kept after a rollback.
                 if !reason.is_empty() {
-                    told.reason.clone_from(reason);
+                    last_runs.reason.clone_from(reason);
                 }
             }
             _ => {}

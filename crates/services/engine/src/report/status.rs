@@ -48,13 +48,14 @@ impl Engine {
             self.renew_health(asked, &observation, &agents, &mut replies).await;
         }
         let mut said = testimonies(&replies, observation.records.keys());
-        let told = last_run(&self.config, observation.cluster.as_ref()).await?;
+        let reported = last_run(&self.config, observation.cluster.as_ref()).await?;
         let redactor = Redactor::new(self.config.redact.clone());
         let nodes = observation.records.values().map(|record| {
             let mut status = recorded(&observation, record, &replies);
             let is_under_way = !matches!(status.phase, Phase::Ready | Phase::Failed | Phase::Stopped);
-            if let Some(told) = told.get(&record.name).filter(|_| is_under_way && status.waiting_for.is_empty()) {
-                status.waiting_for.clone_from(&told.waiting_for);
+            if let Some(reported) = reported.get(&record.name).filter(|_| is_under_way && status.waiting_for.is_empty())
+            {
+                status.waiting_for.clone_from(&reported.waiting_for);
             }
             // It may contain output of a command.
             redactor.clean(&mut status.waiting_for);
@@ -69,8 +70,8 @@ impl Engine {
                 .any(|(name, assigned)| assigned.machine == machine.id && observation.records.contains_key(name))
         };
         nodes.extend(observation.machines.values().filter(|machine| !known(machine)).map(unrecorded));
-        let new = told.iter().filter(|(node, told)| told.is_new && !observation.is_known(node));
-        nodes.extend(new.map(|(node, told)| planned(node, told)));
+        let new = reported.iter().filter(|(node, reported)| reported.is_new && !observation.is_known(node));
+        nodes.extend(new.map(|(node, reported)| planned(node, reported)));
         nodes.sort_by(|a, b| {
             (&a.group, a.name.index(), &a.name, &a.id).cmp(&(&b.group, b.name.index(), &b.name, &b.id))
         });
@@ -125,12 +126,12 @@ impl Engine {
 /// Adds what the peers report about a node. It is shown only if there is a problem, or if the node does not answer.
 fn with_peers(mut status: NodeStatus, said: Option<PeerReport>, is_silent: bool) -> NodeStatus {
     status.peers = said.filter(|said| said.asked > 0);
-    let told = status.peers.as_ref().and_then(|said| if is_silent { said.words() } else { said.news() });
-    if let Some(told) = told.filter(|_| matches!(status.phase, Phase::Ready | Phase::Failed)) {
+    let reported = status.peers.as_ref().and_then(|said| if is_silent { said.words() } else { said.news() });
+    if let Some(reported) = reported.filter(|_| matches!(status.phase, Phase::Ready | Phase::Failed)) {
         if !status.reason.is_empty() {
             status.reason.push_str("; ");
         }
-        status.reason.push_str(&told);
+        status.reason.push_str(&reported);
     }
     status
 }
@@ -283,8 +284,8 @@ fn running_step(config: &ConfigState) -> Option<String> {
 }
 
 /// A node that a run was to create, but did not start or has rolled back.
-fn planned(name: &NodeName, told: &LastRun) -> NodeStatus {
-    let reason = match (told.waiting_for.as_str(), told.reason.as_str()) {
+fn planned(name: &NodeName, reported: &LastRun) -> NodeStatus {
+    let reason = match (reported.waiting_for.as_str(), reported.reason.as_str()) {
         ("", "") => "the last run did not create it, or rolled it back",
         ("", reason) => reason,
         _ => "",
@@ -295,8 +296,8 @@ fn planned(name: &NodeName, told: &LastRun) -> NodeStatus {
         phase: Phase::Planned,
         addresses: Vec::new(),
         id: String::new(),
-        since: told.at,
-        waiting_for: told.waiting_for.clone(),
+        since: reported.at,
+        waiting_for: reported.waiting_for.clone(),
         reason: reason.to_owned(),
         agent: None,
         health: None,

@@ -63,9 +63,9 @@ pub(crate) struct Run<'a> {
     pub(crate) emitter: &'a Emitter,
     pub(crate) owner_tag: &'a str,
     pub(crate) desired_state: &'a dyn DesiredState,
-    pub(crate) board: RunState,
+    pub(crate) run_state: RunState,
     pub(crate) seeds: SeedNodes,
-    pub(crate) kitchen: ImageBuilds,
+    pub(crate) image_builds: ImageBuilds,
     /// Limits concurrent provider calls.
     pub(crate) machine_slots: MachineSlots,
     /// Limits concurrent work on agents.
@@ -95,9 +95,9 @@ impl<'a> Run<'a> {
             emitter,
             owner_tag: &observation.owner_tag,
             desired_state,
-            board: RunState::new(desired, known, plan.map(moving).unwrap_or_default()),
+            run_state: RunState::new(desired, known, plan.map(moving).unwrap_or_default()),
             seeds: SeedNodes::of(replies, observation),
-            kitchen: ImageBuilds::new(config, desired_state),
+            image_builds: ImageBuilds::new(config, desired_state),
             machine_slots: MachineSlots::new(config),
             agent_slots: Semaphore::new(config.limits.agents_max),
             rolling: Rolling::new(&config.policy, desired.len()),

@@ -73,7 +73,7 @@ type NodeTask<'a> = Pin<Box<dyn Future<Output = Result<NodeOutcome, EngineError>
 impl Engine {
     /// Applies the operation to these nodes, concurrently; but nodes are stopped only after the nodes that need them. Can be
     /// repeated, also after a crash.
-    pub async fn tend(
+    pub async fn operate(
         &self,
         desired_state: &dyn DesiredState,
         order: NodeOrder<'_>,
@@ -93,7 +93,7 @@ impl Engine {
         let Prepared { desired, observation, replies, .. } = &prepared;
         let start = Start { desired, observation, replies, known };
         let run = Run::new(context, desired_state, start, None);
-        let result = Box::pin(tend_all(&run, &prepared, order, &token)).await;
+        let result = Box::pin(operate_all(&run, &prepared, order, &token)).await;
         let result = result.map(|parts| {
             let interrupted = parts.interrupted;
             let mut outcome = parts.into_outcome(cluster, &emitter, begun);
@@ -108,22 +108,22 @@ impl Engine {
     }
 }
 
-async fn tend_all(
+async fn operate_all(
     run: &Run<'_>,
     prepared: &Prepared,
-    NodeOrder { operation: tend, nodes }: NodeOrder<'_>,
+    NodeOrder { operation: operation, nodes }: NodeOrder<'_>,
     token: &CancellationToken,
 ) -> Result<Parts, EngineError> {
     let Prepared { desired, observation, .. } = prepared;
     // No machines are created here, so waiting for a missing address would never end.
     for node in desired {
-        run.board.drop_member(&node.name);
+        run.run_state.drop_member(&node.name);
     }
     let by_name: BTreeMap<&NodeName, &DesiredNode> = desired.iter().map(|node| (&node.name, node)).collect();
     let is_all = desired.iter().all(|node| nodes.contains(&node.name));
     let stop = if is_all { Reason::Shutdown } else { Reason::Stop };
     let mut parts = Parts::default();
-    for stage in stages(nodes, &by_name, tend) {
+    for stage in stages(nodes, &by_name, operation) {
         let actions: Vec<Action> = stage.into_iter().map(|node| action(node, &observation.records)).collect();
         let runs: Vec<NodeTask<'_>> = actions
             .iter()
@@ -136,7 +136,7 @@ async fn tend_all(
                     open: observation.intents.iter().filter(|intent| intent.node == action.node).cloned().collect(),
                     machine: observation.machine(&action.node).cloned(),
                 };
-                Box::pin(NodeRun::new(run, part).operate(tend, stop))
+                Box::pin(NodeRun::new(run, part).operate(operation, stop))
             })
             .collect();
         let mut working = stream::iter(runs).buffer_unordered(run.config.limits.agents_max);
@@ -168,9 +168,9 @@ async fn tend_all(
 fn stages<'n>(
     nodes: &'n BTreeSet<NodeName>,
     desired: &BTreeMap<&NodeName, &DesiredNode>,
-    tend: NodeOperation,
+    operation: NodeOperation,
 ) -> Vec<Vec<&'n NodeName>> {
-    if tend != NodeOperation::Stop {
+    if operation != NodeOperation::Stop {
         return vec![nodes.iter().collect()];
     }
     let mut needs: BTreeMap<&GroupName, BTreeSet<&GroupName>> = BTreeMap::new();
@@ -199,7 +199,7 @@ fn action(node: &NodeName, records: &BTreeMap<NodeName, NodeRecord>) -> Action {
 
 impl NodeRun<'_> {
     /// `stop`: the reason that hooks get if the node is stopped.
-    async fn operate(mut self, tend: NodeOperation, stop: Reason) -> Result<NodeOutcome, EngineError> {
+    async fn operate(mut self, operation: NodeOperation, stop: Reason) -> Result<NodeOutcome, EngineError> {
         let _turn = match self.run.rolling.turn(self.action).await {
             Ok(turn) => turn,
             Err(failed) => return Ok(self.stay_unchanged(self.record.phase, &failed).await),
@@ -207,7 +207,7 @@ impl NodeRun<'_> {
         let (turns, group) = (&self.run.turns, &self.action.group);
         let _group_turn = turns.change(group).await;
         if let Some(failed) =
-            turns.failed(group).filter(|_| matches!(tend, NodeOperation::Reboot | NodeOperation::Upgrade))
+            turns.failed(group).filter(|_| matches!(operation, NodeOperation::Reboot | NodeOperation::Upgrade))
         {
             return Ok(self.stay_unchanged(self.record.phase, &failed).await);
         }
@@ -217,7 +217,7 @@ impl NodeRun<'_> {
                 let hint = "see `muster status`; `muster up` creates missing machines";
                 Err(Fault::new("it has no machine", hint).into())
             }
-            Some(state) => match tend {
+            Some(state) => match operation {
                 NodeOperation::Drain => self.take_out().await,
                 NodeOperation::Resume => self.take_back().await,
                 NodeOperation::Stop => self.stop(state, stop).await,
@@ -228,8 +228,8 @@ impl NodeRun<'_> {
         match done {
             Ok(()) => {
                 self.ready_after = self.begun.elapsed();
-                self.run.emitter.phase(self.name(), tend.aim(), "", "").await;
-                let mut outcome = self.outcome(tend.aim(), Fault::default());
+                self.run.emitter.phase(self.name(), operation.aim(), "", "").await;
+                let mut outcome = self.outcome(operation.aim(), Fault::default());
                 outcome.took = self.ready_after;
                 Ok(outcome)
             }
@@ -393,8 +393,8 @@ mod tests {
         let nodes = [node("db-1", &[]), node("web-1", &["db"]), node("web-2", &["db"]), node("front-1", &["web"])];
         let desired: BTreeMap<&NodeName, &DesiredNode> = nodes.iter().map(|node| (&node.name, node)).collect();
         let chosen: BTreeSet<NodeName> = nodes.iter().map(|node| node.name.clone()).collect();
-        let names = |tend| -> Vec<String> {
-            let stages = stages(&chosen, &desired, tend);
+        let names = |operation| -> Vec<String> {
+            let stages = stages(&chosen, &desired, operation);
             stages.iter().map(|stage| stage.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")).collect()
         };
         assert_eq!(names(NodeOperation::Stop), ["front-1", "web-1 web-2", "db-1"]);

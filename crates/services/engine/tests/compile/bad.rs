@@ -74,10 +74,10 @@ fn nodes_without_agents_are_refused_wherever_that_is_set() {
     }
     for (text, agent) in [(plain, Some(false)), (without, None)] {
         let rejected = compile_with(text, agent).expect_err("refused");
-        let told = &rejected.diagnostics[0].message;
+        let reported = &rejected.diagnostics[0].message;
         assert!(
-            told.contains("`web` has `agent: false`, but `local` does not support nodes without an agent yet"),
-            "{told}"
+            reported.contains("`web` has `agent: false`, but `local` does not support nodes without an agent yet"),
+            "{reported}"
         );
     }
 }

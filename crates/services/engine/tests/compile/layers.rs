@@ -95,7 +95,7 @@ fn profiles_lie_above_the_file_in_their_order() {
 
 #[test]
 fn invalid_layers_are_reported_with_their_place() {
-    let told = messages(compile_files(
+    let reported = messages(compile_files(
         &[
             (
                 "cluster.yaml",
@@ -114,7 +114,7 @@ fn invalid_layers_are_reported_with_their_place() {
         "M0103 bad.yaml:2",
         "M0201 cluster.yaml:8 the profile `x` must be a mapping, but it is a single value",
     ] {
-        assert!(told.iter().any(|told| told.starts_with(expected)), "{expected}\nin {told:#?}");
+        assert!(reported.iter().any(|reported| reported.starts_with(expected)), "{expected}\nin {reported:#?}");
     }
 }
 
@@ -140,9 +140,12 @@ fn a_secret_in_the_file_is_refused_and_not_shown() {
     let Err(rejected) = compile_files(&[("cluster.yaml", text)], &[]) else { panic!("it was taken") };
     let codes: Vec<&str> = rejected.diagnostics.iter().map(|found| found.code).collect();
     assert_eq!(codes, ["M0331", "M0331", "M0301", "M0332"]);
-    let told = muster_doc::report(&rejected.diagnostics, &rejected.sources, false, 100);
-    assert!(told.contains("one: *******") && !told.contains("hunter2") && !told.contains("swordfish"), "{told}");
-    assert!(Path::new("cluster.yaml").is_relative() && told.contains("cluster.yaml:3"), "{told}");
+    let reported = muster_doc::report(&rejected.diagnostics, &rejected.sources, false, 100);
+    assert!(
+        reported.contains("one: *******") && !reported.contains("hunter2") && !reported.contains("swordfish"),
+        "{reported}"
+    );
+    assert!(Path::new("cluster.yaml").is_relative() && reported.contains("cluster.yaml:3"), "{reported}");
 }
 
 /// An uploaded file can refer to files uploaded with it, and to nothing else of this machine: neither by a path from `/`, nor by

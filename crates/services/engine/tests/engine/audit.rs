@@ -25,25 +25,25 @@ async fn each_order_to_the_provider_is_on_record_with_its_end_and_its_plan() {
     let plan = process.engine.plan(&web(2)).await.unwrap();
     world.cloud.inject(Operation::Create, Fault::Refuse(muster_provider::Status::Temporary), 1);
     process.up(&web(2)).await.unwrap();
-    let told = recorded(&world).await;
+    let reported = recorded(&world).await;
     let by_plan = |body: &EventBody| matches!(body, EventBody::Ordered { plan: of, .. } if of == plan.hash());
-    assert!(told.iter().any(by_plan), "{told:?}");
-    let decided = told.iter().filter(|body| matches!(body, EventBody::Decided { verb, .. } if verb == "create"));
+    assert!(reported.iter().any(by_plan), "{reported:?}");
+    let decided = reported.iter().filter(|body| matches!(body, EventBody::Decided { verb, .. } if verb == "create"));
     assert_eq!(decided.count(), 2);
-    let creates: Vec<bool> = told
+    let creates: Vec<bool> = reported
         .iter()
         .filter_map(|body| match body {
             EventBody::Called { order, error, .. } if order.starts_with("create web-") => Some(error.is_some()),
             _ => None,
         })
         .collect();
-    assert_eq!((creates.len(), creates.iter().filter(|failed| **failed).count()), (3, 1), "{told:?}");
+    assert_eq!((creates.len(), creates.iter().filter(|failed| **failed).count()), (3, 1), "{reported:?}");
     world.down(&web(2)).await;
     let destroys = recorded(&world).await.into_iter().filter(|body| {
         matches!(body, EventBody::Called { order, node: Some(_), machine: Some(_), error: None, .. } if order == "destroy")
     });
     assert_eq!(destroys.count(), 2, "the record outlives the cluster");
-    assert!(recorded(&world).await.len() > told.len());
+    assert!(recorded(&world).await.len() > reported.len());
 }
 
 async fn explain(world: &World, node: &str) -> Explanation {

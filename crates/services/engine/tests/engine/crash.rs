@@ -112,7 +112,8 @@ async fn crash_once(work: Work, on: On, call: usize, edge: Edge) -> bool {
     let what = life.calls().last().copied().unwrap_or_default();
     let events = world.store.events(&before(on).cluster, EVENTS_MAX).await.unwrap();
     let is_told = |token: &ClientToken| {
-        let tells = |body: &EventBody| matches!(body, EventBody::Intent { token: told, .. } if told == token.as_str());
+        let tells =
+            |body: &EventBody| matches!(body, EventBody::Intent { token: reported, .. } if reported == token.as_str());
         events.iter().any(|event| tells(&event.body))
     };
     for made in world.made() {

@@ -55,9 +55,9 @@ async fn a_node_is_drained_then_left_out_then_removed() {
     let desired_state = cluster(2);
     let (outcome, ()) = tokio::join!(process.up(&desired_state), watch);
     assert_eq!(outcome.unwrap().exit, Exit::Done);
-    let told = process.told();
+    let reported = process.reported();
     let says = |body: &EventBody| matches!(body, EventBody::Output { node, step, text, .. } if *node == name("work-3") && step == "drain" && text == "done");
-    assert!(told.iter().any(says));
+    assert!(reported.iter().any(says));
     world.assert_true_to(&desired_state).await;
 }
 

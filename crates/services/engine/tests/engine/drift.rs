@@ -17,7 +17,7 @@ async fn drift(world: &World, desired_state: &TestBlueprint) -> DriftReport {
     world.process().engine.drift(desired_state).await.unwrap()
 }
 
-fn told(report: &DriftReport) -> BTreeMap<String, (Level, String)> {
+fn reported(report: &DriftReport) -> BTreeMap<String, (Level, String)> {
     let line = |finding: &muster_engine::Finding| (finding.node.to_string(), (finding.level, finding.what.clone()));
     report.findings.iter().map(line).collect()
 }
@@ -33,7 +33,7 @@ async fn nothing_is_reported_a_cluster_that_is_as_it_was_left() {
     world
         .process()
         .engine
-        .tend(&cluster(), NodeOrder { operation: NodeOperation::Stop, nodes: &one }, CancellationToken::new())
+        .operate(&cluster(), NodeOrder { operation: NodeOperation::Stop, nodes: &one }, CancellationToken::new())
         .await
         .unwrap();
     assert_eq!(drift(&world, &cluster()).await.findings, []);
@@ -51,13 +51,13 @@ async fn all_levels_are_reported_and_only_what_drifted_is_repaired() {
     world.agents.trouble("web-5", Trouble::FailCheck, 1);
     let before = world.agents.asked_to_apply();
     let report = drift(&world, &cluster()).await;
-    let told = told(&report);
-    assert!(told["web-1"].0 == Level::Machines && told["web-1"].1.ends_with("is gone"), "{told:?}");
-    assert!(told["web-2"].0 == Level::Machines && told["web-2"].1.contains("power failure"), "{told:?}");
+    let reported = reported(&report);
+    assert!(reported["web-1"].0 == Level::Machines && reported["web-1"].1.ends_with("is gone"), "{reported:?}");
+    assert!(reported["web-2"].0 == Level::Machines && reported["web-2"].1.contains("power failure"), "{reported:?}");
     let changed = "changed on the node since it was configured: write_files[/etc/motd]";
-    assert_eq!(told["web-3"], (Level::Configuration, changed.to_owned()));
-    assert!(told["web-4"].0 == Level::Membership && told["web-4"].1.contains("64 processors"), "{told:?}");
-    assert_eq!(told["web-5"], (Level::Health, "port 80: connection refused".to_owned()));
+    assert_eq!(reported["web-3"], (Level::Configuration, changed.to_owned()));
+    assert!(reported["web-4"].0 == Level::Membership && reported["web-4"].1.contains("64 processors"), "{reported:?}");
+    assert_eq!(reported["web-5"], (Level::Health, "port 80: connection refused".to_owned()));
     assert_eq!(world.agents.asked_to_apply(), before, "it only looks");
     let plan = world.plan(&cluster()).await.to_string();
     assert!(
@@ -82,10 +82,10 @@ async fn what_the_last_run_did_not_bring_to_its_end_is_reported() {
     world.agents.trouble("web-1", Trouble::FailCheck, 1);
     world.up(&cluster()).await;
     let wanted = cluster().with(|groups| groups[1].count = 6);
-    let told = told(&drift(&world, &wanted).await);
-    assert_eq!(told.len(), 2, "{told:?}");
-    assert!(told["web-1"].0 == Level::Health && told["web-1"].1.contains("connection refused"), "{told:?}");
-    assert_eq!(told["web-6"], (Level::Machines, "new in the file".to_owned()));
+    let reported = reported(&drift(&world, &wanted).await);
+    assert_eq!(reported.len(), 2, "{reported:?}");
+    assert!(reported["web-1"].0 == Level::Health && reported["web-1"].1.contains("connection refused"), "{reported:?}");
+    assert_eq!(reported["web-6"], (Level::Machines, "new in the file".to_owned()));
 }
 
 #[tokio::test]

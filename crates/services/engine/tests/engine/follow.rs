@@ -15,7 +15,7 @@ fn cluster(work: u32) -> TestBlueprint {
     TestBlueprint::new(vec![head, work, TestGroup::new("other", 2)])
 }
 
-fn told(world: &World, node: &str) -> Vec<String> {
+fn reported(world: &World, node: &str) -> Vec<String> {
     let document = world.agents.memory_of(node).document;
     document.split_whitespace().filter_map(|word| Some(word.split_once('~')?.0.to_owned())).collect()
 }
@@ -25,7 +25,7 @@ async fn a_head_is_ready_before_there_are_nodes_and_knows_all_in_the_end() {
     let (world, desired_state) = (World::new(), cluster(8));
     let outcome = world.up(&desired_state).await;
     assert_eq!(outcome.exit, Exit::Done, "{outcome:?}");
-    assert_eq!(told(&world, "head-1").len(), 8);
+    assert_eq!(reported(&world, "head-1").len(), 8);
     let applied = world.agents.memory_of("head-1").asked_to_apply;
     assert!((2..=4).contains(&applied), "many that join together are taken in together: {applied}");
     world.assert_true_to(&desired_state).await;
@@ -42,7 +42,7 @@ async fn scaling_a_hundred_by_one_touches_the_new_node_and_nodes_that_refer_to_i
     let outcome = world.up(&cluster(101)).await;
     assert_eq!(outcome.exit, Exit::Done);
     assert_eq!(world.agents.asked_to_apply() - before, 2);
-    assert_eq!(told(&world, "head-1").len(), 101);
+    assert_eq!(reported(&world, "head-1").len(), 101);
     let touched: Vec<_> = outcome.nodes.iter().filter(|node| node.verb != Verb::Keep).collect();
     assert_eq!((touched[0].name.as_str(), touched[0].verb), ("head-1", Verb::Configure));
     assert_eq!((touched[1].name.as_str(), touched[1].verb), ("work-101", Verb::Create));
@@ -63,7 +63,7 @@ async fn those_that_leave_are_left_out_before_their_machines_go() {
     world.cloud.inject(Operation::Destroy, Fault::Hold(gate.clone()), 2);
     let watch = async {
         gate.arrived(2).await;
-        assert_eq!(told(&world, "head-1"), ["work-1", "work-2"]);
+        assert_eq!(reported(&world, "head-1"), ["work-1", "work-2"]);
         gate.open();
     };
     let smaller = cluster(2);
@@ -79,14 +79,14 @@ async fn a_node_is_configured_after_those_that_it_needs_know_of_it() {
     world.up(&cluster(1)).await;
     let mut process = world.process();
     process.up(&cluster(2)).await.unwrap();
-    let told = process.told();
+    let reported = process.reported();
     let at = |node: &str, wanted: Phase| {
         let is = |body: &EventBody| matches!(body, EventBody::Phase { node: of, phase, waiting_for, .. } if *of == name(node) && *phase == wanted && waiting_for.is_empty());
-        told.iter().position(is).unwrap()
+        reported.iter().position(is).unwrap()
     };
     assert!(at("head-1", Phase::Ready) < at("work-2", Phase::Configuring));
     let waits = |body: &EventBody| matches!(body, EventBody::Phase { node, waiting_for, .. } if *node == name("work-2") && waiting_for == "the new configuration of head-1");
-    assert!(told.iter().any(waits));
+    assert!(reported.iter().any(waits));
 }
 
 #[tokio::test]

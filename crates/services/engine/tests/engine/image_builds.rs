@@ -31,27 +31,27 @@ async fn an_image_is_built_once_and_reported() {
     let gate = Gate::new();
     world.cloud.inject(Operation::Bake, Fault::Hold(gate.clone()), 2);
     let Process { engine, events } = &mut process;
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     let watch = async {
         // Both builds report their step before they continue, and so do the nodes that wait for them.
         let waits = |body: &EventBody| matches!(body, EventBody::Phase { waiting_for, .. } if waiting_for.contains("unpacking"));
-        while told.iter().filter(|body| waits(body)).count() < 9 {
-            told.push(events.recv().await.unwrap().body);
+        while reported.iter().filter(|body| waits(body)).count() < 9 {
+            reported.push(events.recv().await.unwrap().body);
         }
         gate.open();
     };
     let (outcome, ()) = tokio::join!(engine.up(&desired_state, plan, CancellationToken::new()), watch);
     assert_eq!(outcome.unwrap().exit, Exit::Done);
     assert_eq!(world.cloud.calls_of(Operation::Bake).len(), 2);
-    told.extend(process.told());
+    reported.extend(process.reported());
     let at = |wanted: &str| {
         let image = |body: &EventBody| matches!(body, EventBody::Image { image, step, .. } if image == "debian-12 with munge, slurmd" && step == wanted);
-        told.iter().position(image).unwrap()
+        reported.iter().position(image).unwrap()
     };
     assert!(at("unpacking 1 of 2") < at(""), "its end is told");
     let words = "image debian-12 with munge, slurmd: unpacking 1 of 2";
     let waits = |body: &EventBody| matches!(body, EventBody::Phase { node, phase: Phase::Planned, waiting_for, .. } if *node == name("blue-3") && waiting_for == words);
-    assert!(told.iter().any(waits), "nodes say what they wait for");
+    assert!(reported.iter().any(waits), "nodes say what they wait for");
     world.assert_true_to(&desired_state).await;
 }
 

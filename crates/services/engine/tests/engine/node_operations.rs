@@ -18,11 +18,11 @@ fn cluster() -> TestBlueprint {
     TestBlueprint::new(vec![head, work, TestGroup::new("web", 2)])
 }
 
-async fn tend(process: &Process, tend: NodeOperation, nodes: &[&str]) -> Outcome {
+async fn operate(process: &Process, operation: NodeOperation, nodes: &[&str]) -> Outcome {
     let nodes: BTreeSet<NodeName> = nodes.iter().map(|node| name(node)).collect();
     process
         .engine
-        .tend(&cluster(), NodeOrder { operation: tend, nodes: &nodes }, CancellationToken::new())
+        .operate(&cluster(), NodeOrder { operation: operation, nodes: &nodes }, CancellationToken::new())
         .await
         .unwrap()
 }
@@ -49,7 +49,7 @@ async fn a_drained_node_stays_drained_until_it_is_resumed() {
     let world = World::new();
     world.up(&cluster()).await;
     let before = world.agents.asked_to_apply();
-    let outcome = tend(&world.process(), NodeOperation::Drain, &["work-2"]).await;
+    let outcome = operate(&world.process(), NodeOperation::Drain, &["work-2"]).await;
     assert_eq!((outcome.exit, outcome.total(), outcome.nodes[0].phase), (Exit::Done, 1, Phase::Draining));
     assert_eq!(world.agents.ran(), ["head-1: drain work-2"]);
     assert_eq!(phase(&world, "work-2").await, Phase::Draining);
@@ -61,11 +61,11 @@ async fn a_drained_node_stays_drained_until_it_is_resumed() {
     assert_eq!(world.up(&edited).await.exit, Exit::Done);
     assert_eq!((phase(&world, "work-2").await, world.agents.ran().len()), (Phase::Draining, 1));
     world.up(&cluster()).await;
-    assert_eq!(tend(&world.process(), NodeOperation::Resume, &["work-2"]).await.exit, Exit::Done);
+    assert_eq!(operate(&world.process(), NodeOperation::Resume, &["work-2"]).await.exit, Exit::Done);
     assert_eq!(world.agents.ran()[1..], ["head-1: resume work-2"]);
     world.assert_true_to(&cluster()).await;
     assert_eq!(world.agents.asked_to_apply(), before + 6, "only the edit and its end were applied");
-    let nothing = tend(&world.process(), NodeOperation::Drain, &["web-1"]).await;
+    let nothing = operate(&world.process(), NodeOperation::Drain, &["web-1"]).await;
     assert_eq!(nothing.exit, Exit::Failed);
     assert!(nothing.nodes[0].reason.contains("no `drain` hook"), "{nothing:?}");
 }
@@ -74,12 +74,12 @@ async fn a_drained_node_stays_drained_until_it_is_resumed() {
 async fn a_stopped_node_is_drained_before_and_resumed_when_it_is_started() {
     let world = World::new();
     world.up(&cluster()).await;
-    let outcome = tend(&world.process(), NodeOperation::Stop, &["work-1", "web-1"]).await;
+    let outcome = operate(&world.process(), NodeOperation::Stop, &["work-1", "web-1"]).await;
     assert_eq!(outcome.exit, Exit::Done, "{outcome:?}");
     assert_eq!(machine(&world, "work-1").state, MachineState::Stopped);
     assert_eq!((phase(&world, "work-1").await, phase(&world, "web-1").await), (Phase::Stopped, Phase::Stopped));
     assert_eq!(
-        tend(&world.process(), NodeOperation::Stop, &["work-1"]).await.exit,
+        operate(&world.process(), NodeOperation::Stop, &["work-1"]).await.exit,
         Exit::Done,
         "once more is no error"
     );
@@ -98,7 +98,7 @@ async fn what_cannot_be_drained_is_not_stopped_unless_drains_are_left_out() {
     let world = World::new();
     world.up(&cluster()).await;
     world.agents.trouble("head-1", Trouble::FailHook, 1);
-    let outcome = tend(&world.process(), NodeOperation::Stop, &["work-1", "work-2"]).await;
+    let outcome = operate(&world.process(), NodeOperation::Stop, &["work-1", "work-2"]).await;
     assert_eq!(outcome.exit, Exit::Partly, "{outcome:?}");
     let states = ["work-1", "work-2"].map(|node| machine(&world, node).state);
     assert!(states.contains(&MachineState::Running) && states.contains(&MachineState::Stopped), "{states:?}");
@@ -107,7 +107,7 @@ async fn what_cannot_be_drained_is_not_stopped_unless_drains_are_left_out() {
     world.assert_true_to(&cluster()).await;
     world.agents.trouble("head-1", Trouble::FailHook, 1);
     let process = world.process_with(&Mortality::default(), |config| config.drain = Drain::Skip);
-    assert_eq!(tend(&process, NodeOperation::Stop, &["work-1"]).await.exit, Exit::Done);
+    assert_eq!(operate(&process, NodeOperation::Stop, &["work-1"]).await.exit, Exit::Done);
 }
 
 #[tokio::test]
@@ -115,7 +115,7 @@ async fn a_whole_cluster_is_stopped_with_those_last_that_others_need() {
     let world = World::new();
     world.up(&cluster()).await;
     let all = ["head-1", "work-1", "work-2", "work-3", "web-1", "web-2"];
-    assert_eq!(tend(&world.process(), NodeOperation::Stop, &all).await.exit, Exit::Done);
+    assert_eq!(operate(&world.process(), NodeOperation::Stop, &all).await.exit, Exit::Done);
     // The hooks ran on the head, so it was there until then.
     assert_eq!(world.agents.ran().len(), 3);
     assert!(world.cloud.machines().iter().all(|machine| machine.state == MachineState::Stopped));
@@ -177,7 +177,7 @@ async fn nodes_stopped_or_removed_on_request_do_not_count_as_missing() {
     world.up(&cluster()).await;
     // Helped before, and not seen well since.
     let helped = ["web-1", "web-2"].map(name).into();
-    tend(&world.process(), NodeOperation::Stop, &["web-1"]).await;
+    operate(&world.process(), NodeOperation::Stop, &["web-1"]).await;
     world.cloud.vanish(&machine(&world, "web-2").id);
     let cluster_health = world.process().engine.cluster_health(&cluster().cluster, &helped).await.unwrap();
     assert!(cluster_health.misses(&name("web-2")));
@@ -236,7 +236,7 @@ async fn a_stop_that_dies_anywhere_ends_the_same_when_it_is_repeated() {
         let process = world.process_with(&life, |_| {});
         let died = tokio::select! {
             () = life.died() => true,
-            outcome = tend(&process, NodeOperation::Stop, &["work-1", "head-1"]) => {
+            outcome = operate(&process, NodeOperation::Stop, &["work-1", "head-1"]) => {
                 assert_eq!(outcome.exit, Exit::Done);
                 false
             }
@@ -244,7 +244,7 @@ async fn a_stop_that_dies_anywhere_ends_the_same_when_it_is_repeated() {
         drop(process);
         // The head may be down already, and with it what runs the hook of the other.
         let again = world.process_with(&Mortality::default(), |config| config.drain = Drain::Skip);
-        assert_eq!(tend(&again, NodeOperation::Stop, &["work-1", "head-1"]).await.exit, Exit::Done);
+        assert_eq!(operate(&again, NodeOperation::Stop, &["work-1", "head-1"]).await.exit, Exit::Done);
         assert_eq!(world.store.open_intents(&cluster().cluster).await.unwrap(), []);
         world.up(&cluster()).await;
         world.assert_true_to(&cluster()).await;

@@ -161,8 +161,8 @@ async fn workers_are_reconfigured_for_a_replaced_master() {
     let (world, compiled) = (World::new(), cluster(2, "{}"));
     up(&world, &compiled).await;
     let before = address(&world, &name("master-1"));
-    let told = |node: &str| world.agents.memory_of(node).document;
-    assert!(told("worker-2").contains(&before), "{}", told("worker-2"));
+    let reported = |node: &str| world.agents.memory_of(node).document;
+    assert!(reported("worker-2").contains(&before), "{}", reported("worker-2"));
     let master = world.cloud.machines().into_iter().find(|machine| machine.name == name("master-1")).unwrap();
     world.cloud.vanish(&master.id);
     let outcome = up(&world, &compiled).await;
@@ -170,7 +170,7 @@ async fn workers_are_reconfigured_for_a_replaced_master() {
     let now = address(&world, &name("master-1"));
     assert_ne!(now, before, "the cloud gives no address twice");
     for worker in ["worker-1", "worker-2"] {
-        let document = told(worker);
+        let document = reported(worker);
         assert!(document.contains(&now) && !document.contains(&before), "{document}");
     }
     assert_eq!(world.agents.memory_of("other-1").applied.len(), 1, "nothing else is touched");

@@ -125,21 +125,21 @@ fn one_of_twenty(trouble: Trouble, limit: Option<Duration>) -> (Outcome, Vec<(Du
         let plan = process.engine.plan(&desired_state).await.unwrap();
         let run = process.engine.up(&desired_state, plan, CancellationToken::new());
         let listen = async {
-            let mut told = Vec::new();
-            while !matches!(told.last(), Some((_, EventBody::RunFinished { .. }))) {
-                told.push((start.elapsed(), process.events.recv().await.unwrap().body));
+            let mut reported = Vec::new();
+            while !matches!(reported.last(), Some((_, EventBody::RunFinished { .. }))) {
+                reported.push((start.elapsed(), process.events.recv().await.unwrap().body));
             }
-            told
+            reported
         };
-        let (outcome, told) = tokio::join!(run, listen);
-        (outcome.unwrap(), told)
+        let (outcome, reported) = tokio::join!(run, listen);
+        (outcome.unwrap(), reported)
     })
 }
 
 /// When the last of the healthy nodes was ready, and when the ill one came to its end.
-fn ends(told: &[(Duration, EventBody)], end: Phase) -> (Duration, Duration) {
+fn ends(reported: &[(Duration, EventBody)], end: Phase) -> (Duration, Duration) {
     let of = |phase: Phase, is_ill: bool| {
-        let ends = told.iter().filter(move |(_, body)| matches!(body, EventBody::Phase { node, phase: at, .. } if *at == phase && (node.as_str() == "web-7") == is_ill));
+        let ends = reported.iter().filter(move |(_, body)| matches!(body, EventBody::Phase { node, phase: at, .. } if *at == phase && (node.as_str() == "web-7") == is_ill));
         ends.map(|(at, _)| *at).max().unwrap()
     };
     (of(Phase::Ready, false), of(end, true))
@@ -147,14 +147,14 @@ fn ends(told: &[(Duration, EventBody)], end: Phase) -> (Duration, Duration) {
 
 #[test]
 fn one_of_twenty_that_fails_costs_the_others_nothing() {
-    let (outcome, told) = one_of_twenty(Trouble::FailStep, None);
+    let (outcome, reported) = one_of_twenty(Trouble::FailStep, None);
     assert_eq!((outcome.exit, outcome.ready()), (Exit::Partly, 19), "{outcome:?}");
     let ill = outcome.nodes.iter().find(|node| node.phase != Phase::Ready).unwrap();
     assert_eq!((ill.name.as_str(), ill.step.as_deref()), ("web-7", Some("runcmd[0]")));
     assert_eq!(ill.log, ["oh no"]);
     assert!(ill.hint.contains("`muster logs web-7 -c demo`") && ill.hint.contains("`muster up`"), "{}", ill.hint);
-    let (healthy, ended) = ends(&told, Phase::Failed);
-    let all = told.last().unwrap().0;
+    let (healthy, ended) = ends(&reported, Phase::Failed);
+    let all = reported.last().unwrap().0;
     assert!(
         all < healthy.max(ended) + Duration::from_millis(50),
         "the run ends with its last node: {all:?}, {healthy:?}"
@@ -163,34 +163,34 @@ fn one_of_twenty_that_fails_costs_the_others_nothing() {
 
 #[test]
 fn one_of_twenty_that_hangs_is_reported_soon_after_the_others_are_ready() {
-    let (outcome, told) = one_of_twenty(Trouble::HangStep, None);
+    let (outcome, reported) = one_of_twenty(Trouble::HangStep, None);
     assert_eq!((outcome.exit, outcome.ready()), (Exit::Partly, 19), "{outcome:?}");
     let ill = outcome.nodes.iter().find(|node| node.phase != Phase::Ready).unwrap();
     assert_eq!((ill.name.as_str(), ill.step.as_deref(), ill.timed_out), ("web-7", Some("runcmd[0]"), true));
     let words =
         "its configuration has made no progress for 30 s, in runcmd[0]; 19 others of its group finished within 1 s";
     assert_eq!((ill.reason.as_str(), &ill.log[..]), (words, &["some words".to_owned()][..]));
-    let (healthy, ended) = ends(&told, Phase::Failed);
+    let (healthy, ended) = ends(&reported, Phase::Failed);
     assert!(ended < healthy + Duration::from_secs(31), "{healthy:?}, {ended:?}");
 }
 
 #[test]
 fn one_of_twenty_that_hangs_is_waited_for_as_long_as_the_file_says() {
-    let (outcome, told) = one_of_twenty(Trouble::HangStep, Some(Duration::from_mins(10)));
+    let (outcome, reported) = one_of_twenty(Trouble::HangStep, Some(Duration::from_mins(10)));
     assert_eq!((outcome.exit, outcome.ready()), (Exit::Partly, 19), "{outcome:?}");
     let ill = outcome.nodes.iter().find(|node| node.phase != Phase::Ready).unwrap();
     assert_eq!((ill.name.as_str(), ill.step.as_deref(), ill.timed_out), ("web-7", Some("runcmd[0]"), true));
     assert_eq!(ill.reason, "its configuration took longer than 600 s, in runcmd[0]");
     assert_eq!(ill.log, ["some words"]);
-    let (healthy, ended) = ends(&told, Phase::Failed);
+    let (healthy, ended) = ends(&reported, Phase::Failed);
     assert!(healthy < Duration::from_secs(30) && ended > Duration::from_mins(10), "{healthy:?}, {ended:?}");
 }
 
 #[test]
 fn one_of_twenty_that_reboots_in_the_middle_continues() {
-    let (outcome, told) = one_of_twenty(Trouble::Reboot, None);
+    let (outcome, reported) = one_of_twenty(Trouble::Reboot, None);
     assert_eq!((outcome.exit, outcome.ready()), (Exit::Done, 20), "{outcome:?}");
-    let (healthy, ill) = ends(&told, Phase::Ready);
+    let (healthy, ill) = ends(&reported, Phase::Ready);
     assert!(healthy < ill, "nobody waited for it: {healthy:?}, {ill:?}");
     assert!(outcome.nodes.iter().all(|node| node.verb == Verb::Create));
 }

@@ -47,7 +47,7 @@ async fn each_group_has_the_machines_of_its_provider() {
     let ids: BTreeSet<String> =
         outcome.nodes.iter().filter_map(|node| Some(node.machine.as_ref()?.to_string())).collect();
     assert_eq!(ids, BTreeSet::from(["fake-1", "other://fake-1", "other://fake-2"].map(str::to_owned)));
-    let calls = process.told().into_iter().filter_map(|body| match body {
+    let calls = process.reported().into_iter().filter_map(|body| match body {
         EventBody::Called { order, .. } => Some(order),
         _ => None,
     });
@@ -94,7 +94,7 @@ async fn a_cluster_is_scaled_healed_and_removed_on_both() {
 
     let nodes = BTreeSet::from([name("db-1"), name("web-2")]);
     let order = NodeOrder { operation: NodeOperation::Stop, nodes: &nodes };
-    let outcome = world.process().engine.tend(&more, order, CancellationToken::new()).await.unwrap();
+    let outcome = world.process().engine.operate(&more, order, CancellationToken::new()).await.unwrap();
     assert_eq!(outcome.exit, Exit::Done, "{outcome:?}");
     let stopped =
         |cloud: &FakeCloud| cloud.machines().iter().filter(|found| found.state == MachineState::Stopped).count();

@@ -95,10 +95,10 @@ async fn secrets_leave_neither_by_events_nor_by_records_nor_by_the_account() {
     let plan = process.engine.plan(&web()).await.unwrap();
     let outcome = process.engine.up(&web(), plan, CancellationToken::new()).await.unwrap();
     assert_eq!(outcome.nodes[0].reason, "runcmd[0] failed: <secret> (exit code 1)");
-    let told = process.told();
+    let reported = process.reported();
     let stored = world.store.events(&web().cluster, 1000).await.unwrap();
     let records = world.records(&web()).await;
-    let all = format!("{told:?} {stored:?} {outcome:?} {records:?}");
+    let all = format!("{reported:?} {stored:?} {outcome:?} {records:?}");
     assert!(!all.contains("some words") && !all.contains("the command failed"), "{all}");
-    assert!(told.iter().any(|body| matches!(body, EventBody::Output { text, .. } if text == "<secret>\n")));
+    assert!(reported.iter().any(|body| matches!(body, EventBody::Output { text, .. } if text == "<secret>\n")));
 }

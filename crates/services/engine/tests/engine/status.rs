@@ -34,11 +34,11 @@ async fn what_a_run_has_not_begun_and_what_it_waits_for_are_reported() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    let told = tokio::select! {
+    let reported = tokio::select! {
         outcome = process.up(&desired_state) => panic!("{outcome:?}"),
-        told = looking => told,
+        reported = looking => reported,
     };
-    assert_eq!(told, ("db-1".to_owned(), Phase::Planned, "group web".to_owned()));
+    assert_eq!(reported, ("db-1".to_owned(), Phase::Planned, "group web".to_owned()));
     // The run was cut off there.
     drop(process);
     let found = world.process().engine.explain(&desired_state.cluster, None, &name("db-1")).await.unwrap().unwrap();

@@ -23,7 +23,7 @@ async fn a_file_becomes_verified_nodes() {
     let outcome = process.up(&desired_state).await.unwrap();
     assert_eq!(outcome.exit, Exit::Done, "{outcome:?}");
     assert_eq!((outcome.ready(), outcome.total()), (4, 4));
-    let told = process.told();
+    let reported = process.reported();
     let journey = [
         Phase::Planned,
         Phase::Creating,
@@ -33,11 +33,11 @@ async fn a_file_becomes_verified_nodes() {
         Phase::Checking,
         Phase::Ready,
     ];
-    assert_eq!(Process::phases(&told, &name("web-2")), journey);
-    assert!(matches!(told.first(), Some(EventBody::RunStarted { .. })), "{:?}", told.first());
-    assert!(matches!(told.last(), Some(EventBody::RunFinished { exit: 0, ready: 4, total: 4, .. })));
+    assert_eq!(Process::phases(&reported, &name("web-2")), journey);
+    assert!(matches!(reported.first(), Some(EventBody::RunStarted { .. })), "{:?}", reported.first());
+    assert!(matches!(reported.last(), Some(EventBody::RunFinished { exit: 0, ready: 4, total: 4, .. })));
     let waits = |body: &EventBody| matches!(body, EventBody::Phase { node, waiting_for, .. } if *node == name("web-1") && waiting_for == "group db");
-    assert!(told.iter().any(waits), "web says what it waits for");
+    assert!(reported.iter().any(waits), "web says what it waits for");
     world.assert_true_to(&desired_state).await;
     let motd = world.agents.memory_of("web-1").document;
     for machine in world.cloud.machines() {

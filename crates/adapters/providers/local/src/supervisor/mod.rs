@@ -118,8 +118,8 @@ impl NodeSupervisor {
         // A client that asks right after a failure needs the reason.
         self.look_at_memory();
         // If the cluster's folder was deleted, `sweep` finds this process through the provider `local` only.
-        let is_forsaken = kind == Kind::Sandbox && !self.layout.data.exists();
-        let is_wanted = |machine: &&Arc<Machine>| is_forsaken || machine.record.kind() == kind;
+        let is_orphaned = kind == Kind::Sandbox && !self.layout.data.exists();
+        let is_wanted = |machine: &&Arc<Machine>| is_orphaned || machine.record.kind() == kind;
         Reply::Machines(self.machines().values().filter(is_wanted).map(|machine| machine.listed()).collect())
     }
 

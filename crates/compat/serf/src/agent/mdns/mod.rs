@@ -53,10 +53,10 @@ pub(crate) fn start(supervisor: &Supervisor, handle: &Handle, settings: &Setting
     };
     let ways = ways(settings);
     for way in ways.clone() {
-        let (answering, told) = (instance.clone(), handle.clone());
+        let (answering, reported) = (instance.clone(), handle.clone());
         supervisor.spawn("mdns answers", OnError::Log, async move {
             answer(&answering, way).await.inspect_err(|error| {
-                told.log().line(way.level(&answering), format!("agent.mdns: cannot respond to queries: {error}"));
+                reported.log().line(way.level(&answering), format!("agent.mdns: cannot respond to queries: {error}"));
             })
         });
     }

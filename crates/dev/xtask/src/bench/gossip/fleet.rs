@@ -183,11 +183,11 @@ impl<'kind> Fleet<'kind> {
             self.agents[from].control.event(event).await?;
         }
         let others = self.size() - 1;
-        let told = self.gather(begun, count * others, |heard| match &heard.what {
+        let reported = self.gather(begun, count * others, |heard| match &heard.what {
             What::Event(event) => event.starts_with(&run) && heard.by != from + 1,
             _ => false,
         });
-        Ok(told.await?.last)
+        Ok(reported.await?.last)
     }
 
     /// Sends a query to all agents.

@@ -43,7 +43,7 @@ pub(crate) enum ShellEvent {
 pub(crate) enum SessionEvent {
     /// This many bytes are available; see `bytes`.
     Output(LogStream, usize),
-    Told(ShellEvent),
+    Message(ShellEvent),
 }
 
 pub(crate) fn write_private(path: &Path, text: &str) -> io::Result<()> {
@@ -90,7 +90,7 @@ impl Session {
                     return Ok(SessionEvent::Output(stream, length));
                 }
                 self.next = None;
-                return Ok(SessionEvent::Told(message));
+                return Ok(SessionEvent::Message(message));
             }
             let message = tokio::select! {
                 // Messages are read before the end of the shell. Cancelling a read loses nothing: partial messages are

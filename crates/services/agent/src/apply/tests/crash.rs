@@ -59,7 +59,7 @@ async fn a_client_that_comes_after_the_crash_sees_all_of_it() {
     let first: Vec<String> = first.iter().flatten().map(word).collect();
     assert_eq!(first, ["write_files[/one] 0/4", "write_files[/one] done", "runcmd[0] 1/4"]);
     gate.open();
-    assert_eq!(last(&super::told(events).await), "Done 4/4");
+    assert_eq!(last(&super::reported(events).await), "Done 4/4");
 }
 
 #[tokio::test]
@@ -201,9 +201,9 @@ async fn generations_only_grow_and_outlive_the_agent() {
     let node = Node::new();
     let agent = node.agent();
     let order = |generation| agent.applier.apply(request(generation, "runcmd: [echo x]"));
-    drop(super::told(order(5).await.unwrap()).await);
-    drop(super::told(order(5).await.unwrap()).await);
-    drop(super::told(order(7).await.unwrap()).await);
+    drop(super::reported(order(5).await.unwrap()).await);
+    drop(super::reported(order(5).await.unwrap()).await);
+    drop(super::reported(order(7).await.unwrap()).await);
     let refused = order(6).await.unwrap_err();
     assert!(matches!(refused, ApplyRefusal::Stale { newest, .. } if newest.0 == 7), "{refused}");
     let wrong = agent.applier.apply(request(9, "runcmd: {}")).await.unwrap_err();

@@ -63,8 +63,8 @@ async fn what_keeps_going_does_so_after_a_timeout_with_the_same_variables() {
     let document = "muster: {keep_going: true}\n\
                     runcmd: [A=kept, {command: echo here; sleep 1000, timeout: 200ms}, 'echo $A > log', 'false', echo end >> log]\n";
     let words = node.agent().apply(document).await;
-    let told = "warning runcmd[1] timed out after 200 ms; the configuration continued: here";
-    assert!(words.contains(&told.to_owned()), "{words:?}");
+    let reported = "warning runcmd[1] timed out after 200 ms; the configuration continued: here";
+    assert!(words.contains(&reported.to_owned()), "{words:?}");
     assert_eq!((last(&words), node.read("log").as_str()), ("Done 5/5", "kept\nend\n"));
 }
 
@@ -106,7 +106,7 @@ async fn another_document_ends_what_runs() {
     assert!(words[0].starts_with("warning runcmd[1] of the previous document was stopped after "), "{words:?}");
     assert_eq!((last(&words), node.read("log").as_str()), ("Done 1/2", "one\ntwo\n"));
     gone(&node, "pids").await;
-    let words = super::told(old).await;
+    let words = super::reported(old).await;
     assert!(failure(&words).contains("another document is to be applied"), "{words:?}");
     assert_eq!(last(&words), "Failed 1/3");
 }

@@ -117,7 +117,7 @@ impl Agent {
 
     /// Applies a document to its end and returns the events as text.
     async fn apply(&self, document: &str) -> Vec<String> {
-        told(self.start(document).await).await
+        reported(self.start(document).await).await
     }
 
     /// Simulates a crash: all work is aborted.
@@ -146,7 +146,7 @@ async fn within<T>(future: impl Future<Output = T>) -> T {
 }
 
 /// Reads a stream to its end and returns the events as text.
-async fn told(mut events: mpsc::Receiver<ApplyEvent>) -> Vec<String> {
+async fn reported(mut events: mpsc::Receiver<ApplyEvent>) -> Vec<String> {
     let mut words = Vec::new();
     while let Some(event) = within(events.recv()).await {
         words.push(word(&event));

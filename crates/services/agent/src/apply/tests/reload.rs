@@ -221,7 +221,7 @@ async fn all_run_again_when_they_are_asked_for_also_after_a_crash() {
     let agent = node.agent();
     agent.apply(&document("1", "1")).await;
     let again = muster_api::ApplyRequest { reload: true, ..request(1, &document("1", "1")) };
-    let words = super::told(agent.applier.apply(again.clone()).await.unwrap()).await;
+    let words = super::reported(agent.applier.apply(again.clone()).await.unwrap()).await;
     assert_eq!(last(&words), "Done 2/6", "{words:?}");
     assert_eq!(node.read("log"), "ran\na 1 web-1\nb 1\na 1 web-1\nb 1\n");
     // Nothing is left to do.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use muster_api::ApplyEvent;
 use muster_stdx::OnError;
 
-use super::{Node, last, request, told, within, word};
+use super::{Node, last, reported, request, within, word};
 use crate::apply::ApplyRefusal;
 use crate::apply::progress::Run;
 use crate::apply::step_runner::Unwinding;
@@ -34,7 +34,7 @@ async fn the_same_document_joins_from_the_start_and_one_that_does_not_fit_change
     assert!(matches!(refused, ApplyRefusal::Replace { .. }), "{refused}");
     drop(first);
     gate.open();
-    let rest = told(second).await;
+    let rest = reported(second).await;
     let expected =
         ["runcmd[1] > go", "runcmd[1] done", "runcmd[2] 2/3", "runcmd[2] > after", "runcmd[2] done", "Done 3/3"];
     assert_eq!(rest, expected);
@@ -82,7 +82,7 @@ async fn endless_output_keeps_its_beginning_and_its_end() {
                     echo last']";
     let events = agent.start(document).await;
     super::until(async || agent.outcomes().starts_with("Done")).await;
-    let words = told(events).await;
+    let words = reported(events).await;
     let lines = agent.logged(None).await;
     assert_eq!((lines.first().unwrap().as_str(), lines.last().unwrap().as_str()), ("first", "last"));
     assert_eq!(lines.iter().filter(|line| *line == crate::apply::log::LEFT_OUT).count(), 1);
@@ -119,7 +119,7 @@ async fn a_worker_that_panics_leaves_the_node_to_the_next_document() {
         tokio::task::yield_now().await;
         bug()
     });
-    let words = told(joined).await;
+    let words = reported(joined).await;
     assert!(words[1].contains("internal error in the agent") && last(&words) == "Failed 0/1", "{words:?}");
     assert_eq!(last(&agent.apply(document).await), "Done 1/1");
     assert_eq!(node.read("log"), "a\n");

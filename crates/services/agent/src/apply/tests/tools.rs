@@ -45,7 +45,7 @@ async fn packages_of_an_agent_that_was_killed_are_waited_for_and_finished() {
     assert!(first.contains("waiting for an installation"), "{first}");
     assert_eq!(node.read("calls"), "begin\n");
     gate.open();
-    assert_eq!(last(&super::told(events).await), "Done 1/1");
+    assert_eq!(last(&super::reported(events).await), "Done 1/1");
     let finish = "--force-confold --force-confdef --configure -a";
     assert_eq!(node.read("calls"), format!("begin\nend\n{finish}\nbegin\nend\n"));
     next.end().await;

@@ -45,7 +45,7 @@ pub(crate) enum Step {
     /// One node gets another machine.
     Replace(u32),
     /// One node is taken out of work, or back, stopped, or rebooted, and then comes another `up`.
-    Tend(NodeOperation, u32),
+    Operate(NodeOperation, u32),
     Down,
 }
 
@@ -152,7 +152,7 @@ impl Story {
             6..=8 => Step::Scale(1 + u32::try_from(dice.roll(4)).unwrap()),
             9 => Step::Toggle,
             10 => Step::Replace(node),
-            11 | 12 => Step::Tend(
+            11 | 12 => Step::Operate(
                 dice.pick(&[NodeOperation::Drain, NodeOperation::Resume, NodeOperation::Stop, NodeOperation::Reboot]),
                 node,
             ),
@@ -173,7 +173,7 @@ impl Story {
             Step::Toggle if self.file.groups.len() > 2 => self.file.groups.truncate(2),
             Step::Toggle => self.file.groups.push(old(self.world.dice.pick(&POLICIES))),
             Step::Down => self.scaled = None,
-            Step::Again | Step::Replace(_) | Step::Tend(..) => {}
+            Step::Again | Step::Replace(_) | Step::Operate(..) => {}
         }
         self.is_up = step != Step::Down;
     }
@@ -234,10 +234,12 @@ impl Story {
         if let Some(count) = self.scaled {
             engine.scale(BTreeMap::from([(GroupName::new("web").unwrap(), count)])).await;
         }
-        if let Step::Tend(tend, index) = step {
+        if let Step::Operate(operation, index) = step {
             let nodes = BTreeSet::from([name(&format!("web-{index}"))]);
             // A missing node is reported, and created afterwards.
-            engine.tend(&self.file, NodeOrder { operation: tend, nodes: &nodes }, process.life.token.clone()).await?;
+            engine
+                .operate(&self.file, NodeOrder { operation: operation, nodes: &nodes }, process.life.token.clone())
+                .await?;
         }
         let plan = engine.plan(&self.file).await?;
         engine.up(&self.file, plan, process.life.token.clone()).await
@@ -498,7 +500,7 @@ impl Story {
             Step::Replace(index) => node.name == name(&format!("web-{index}")),
             // What left may have come back.
             Step::Count(_) | Step::Scale(_) | Step::Toggle | Step::Down => self.since.len() > 1,
-            Step::Again | Step::File(_) | Step::Tend(..) => false,
+            Step::Again | Step::File(_) | Step::Operate(..) => false,
         });
         // The group `old` may replace what fails.
         if !has_reason && node.group.as_str() != "old" && !self.damaged.contains(&node.name) {

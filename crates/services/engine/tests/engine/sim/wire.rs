@@ -146,13 +146,13 @@ impl Wire {
         F: Future<Output = Answer<T>> + Send + 'static,
     {
         self.exchange.check_writer(what, &self.life);
-        let (exchange, told) = (self.exchange.clone(), format!("{}: {what} {about}", self.life.pid));
-        exchange.note(&told);
+        let (exchange, reported) = (self.exchange.clone(), format!("{}: {what} {about}", self.life.pid));
+        exchange.note(&reported);
         let work = work(self.provider.clone());
         let work = async move {
             let result = work.await;
             let end = result.as_ref().map_or_else(ToString::to_string, |_| "done".to_owned());
-            exchange.note(&format!("{told}: {end}"));
+            exchange.note(&format!("{reported}: {end}"));
             result
         };
         self.send(what, |_| work)

@@ -172,13 +172,13 @@ impl Process {
     }
 
     /// The events so far.
-    pub(crate) fn told(&mut self) -> Vec<EventBody> {
+    pub(crate) fn reported(&mut self) -> Vec<EventBody> {
         std::iter::from_fn(|| self.events.try_recv().ok()).map(|event| event.body).collect()
     }
 
     /// The phases that a node went through, in order.
-    pub(crate) fn phases(told: &[EventBody], of: &NodeName) -> Vec<Phase> {
-        let mut phases: Vec<Phase> = told
+    pub(crate) fn phases(reported: &[EventBody], of: &NodeName) -> Vec<Phase> {
+        let mut phases: Vec<Phase> = reported
             .iter()
             .filter_map(|body| match body {
                 EventBody::Phase { node, phase, .. } if node == of => Some(*phase),
