@@ -308,7 +308,7 @@ impl World {
             }
             Event::User { name, .. } => self.observed.push((self.now, number, Observed::User(name))),
             Event::QueryDone { outcome, .. } => {
-                self.observed.push((self.now, number, Observed::Silent(outcome.silent)))
+                self.observed.push((self.now, number, Observed::Silent(outcome.silent)));
             }
             _ => {}
         }

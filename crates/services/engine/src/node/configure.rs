@@ -74,7 +74,7 @@ impl NodeRun<'_> {
         self.record.document_hash = Some(rendered.hash.clone());
         self.become_healthy(&link, &rendered).await?;
         if rendered.follows {
-            self.run.run_state.took_in(self.name(), version, rendered.left_out);
+            self.run.state.took_in(self.name(), version, rendered.left_out);
         }
         Ok(())
     }
@@ -94,17 +94,17 @@ impl NodeRun<'_> {
     /// Renders its configuration; also returns the version of the member list that was used.
     pub(crate) async fn render(&mut self) -> Result<(Version, Rendered), Stop> {
         loop {
-            let version = self.run.run_state.version();
+            let version = self.run.state.version();
             let render = |members: &Members| {
                 let rendered = self.run.desired_state.render(self.name(), members);
                 let rendering = Rendering { desired_state: self.run.desired_state, node: self.name(), members };
                 rendered.map(|rendered| as_run(rendering, rendered, Some(&self.record)))
             };
-            let mut rendered = self.run.run_state.with_members(render);
+            let mut rendered = self.run.state.with_members(render);
             // Peers that wait for their turn to be replaced still have their addresses; a second pass corrects them.
             let takes_turns = self.run.turns.applies_to(&self.action.group);
             if rendered.as_ref().map_or(takes_turns, |rendered| rendered.follows) {
-                rendered = self.run.run_state.with_leaving(render).unwrap_or(rendered);
+                rendered = self.run.state.with_leaving(render).unwrap_or(rendered);
             }
             let wanted = match rendered {
                 Ok(rendered) => return Ok((version, self.possible(rendered))),
@@ -120,9 +120,9 @@ impl NodeRun<'_> {
                 let hint = "remove that address from the template, or change the `needs` of the groups";
                 Stop::from(Fault::new(blocked.reason, hint))
             };
-            self.run.run_state.check_wanted(&wanted).map_err(blocked)?;
+            self.run.state.check_wanted(&wanted).map_err(blocked)?;
             self.enter(Phase::Configuring, &format!("the address of {}", some(&wanted))).await;
-            self.run.run_state.addresses(self.name(), &wanted).await.map_err(blocked)?;
+            self.run.state.addresses(self.name(), &wanted).await.map_err(blocked)?;
         }
     }
 

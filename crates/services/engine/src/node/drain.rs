@@ -48,7 +48,7 @@ impl NodeRun<'_> {
     /// Runs the hooks `drain` and `leave` of a node that other nodes know. The state is recorded before and after, so that a later run can
     /// continue, or resume the node.
     pub(crate) async fn drain(&mut self, reason: Reason) -> Result<(), Stop> {
-        if self.run.config.drain == Drain::Skip || !self.run.run_state.is_leaving(self.name()) {
+        if self.run.config.drain == Drain::Skip || !self.run.state.is_leaving(self.name()) {
             return Ok(());
         }
         if self.hooks(HookKind::Drain)?.is_empty() && self.hooks(HookKind::Leave)?.is_empty() {
@@ -141,7 +141,7 @@ impl NodeRun<'_> {
 
     fn hooks(&self, kind: HookKind) -> Result<Vec<Hook>, Stop> {
         let hooks = |members: &Members| self.run.desired_state.hooks(self.name(), kind, members);
-        let found = self.run.run_state.with_leaving(hooks).unwrap_or_else(|| self.run.run_state.with_members(hooks));
+        let found = self.run.state.with_leaving(hooks).unwrap_or_else(|| self.run.state.with_members(hooks));
         found.map_err(|fault| match fault {
             RenderFault::Waiting(nodes) => {
                 let words = format!("its hooks need facts of {}, which are not known yet", some(&nodes));
@@ -173,7 +173,7 @@ impl NodeRun<'_> {
         loop {
             for node in &running.hook.on {
                 self.run.hold.check()?;
-                let Some(address) = self.run.run_state.address_of(node) else { continue };
+                let Some(address) = self.run.state.address_of(node) else { continue };
                 let link = self.run.config.links.node(node, address);
                 let deadline = running.deadline;
                 let work = self.run_hook_on(&*link, running);

@@ -138,7 +138,7 @@ impl NodeRun<'_> {
 
     /// Returns `None` for a node that is not in the file.
     fn invitation(&self) -> Option<Invitation> {
-        let provider_of = |node: &NodeName| self.run.run_state.provider_of(node);
+        let provider_of = |node: &NodeName| self.run.state.provider_of(node);
         let contacts = self.run.seeds.enter(self.name(), self.address().ok()?, provider_of);
         let place = self.desired?.place.clone();
         Some(Invitation { generation: self.run.generation(), place, contacts })
@@ -159,9 +159,8 @@ impl NodeRun<'_> {
 
     /// Says why it reached none of these seed nodes. If they are on another provider, that is probably the cause.
     fn unconnected(&self, seeds: &[IpAddr], reason: &str) -> String {
-        let other = seeds.first().and_then(|address| self.run.run_state.twin_elsewhere(self.name(), *address));
-        let providers =
-            other.as_ref().map(|other| [self.name(), other].map(|node| self.run.run_state.provider_of(node)));
+        let other = seeds.first().and_then(|address| self.run.state.twin_elsewhere(self.name(), *address));
+        let providers = other.as_ref().map(|other| [self.name(), other].map(|node| self.run.state.provider_of(node)));
         match (other, providers) {
             (Some(other), Some([Some(own), Some(theirs)])) => {
                 format!("{} on {own} cannot reach {other} on {theirs}: {reason}", self.name())
@@ -187,8 +186,8 @@ impl NodeRun<'_> {
             self.run.emitter.warn(Some(self.name()), words).await;
         }
         self.name_machine();
-        self.run.run_state.set_facts(self.name(), &status.facts);
-        self.run.run_state.arrived(self.name());
+        self.run.state.set_facts(self.name(), &status.facts);
+        self.run.state.arrived(self.name());
         self.is_starting = is_starting(&status);
         self.record.facts = Some(status.facts);
         Ok(())

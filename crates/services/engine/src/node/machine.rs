@@ -23,7 +23,7 @@ impl NodeRun<'_> {
     pub(crate) async fn create(&mut self) -> Result<(), Stop> {
         let provider = self.provider()?;
         let slot = self.run.machine_slots.take(&provider).await;
-        self.run.run_state.coming(self.name());
+        self.run.state.coming(self.name());
         let intent = self.begin_create(&provider).await?;
         let request = self.request()?;
         let created = Box::pin(self.run.ask("create a machine", || provider.create(&request)));
@@ -166,7 +166,7 @@ impl NodeRun<'_> {
         let machine = self.machine_id()?;
         let provider = self.run.config.providers.of(&machine);
         let slot = self.run.machine_slots.take(&provider).await;
-        self.run.run_state.coming(self.name());
+        self.run.state.coming(self.name());
         let intent = self.begin(IntentAction::Start, Some(machine.clone())).await?;
         self.intent = Some(intent.clone());
         self.resize().await?;
@@ -254,7 +254,7 @@ impl NodeRun<'_> {
     /// Fails if a node on another provider has the same address: neither could reach the other.
     fn check_address(&self) -> Result<(), Stop> {
         let Some(address) = self.record.addresses.first() else { return Ok(()) };
-        let Some(other) = self.run.run_state.twin_elsewhere(self.name(), *address) else { return Ok(()) };
+        let Some(other) = self.run.state.twin_elsewhere(self.name(), *address) else { return Ok(()) };
         let words = format!("it has the same address as {other} on another provider: {address}");
         Err(Fault::new(words, "give the machines of one of the providers another network, then run `muster up` again")
             .into())
@@ -264,7 +264,7 @@ impl NodeRun<'_> {
     async fn run_on(&mut self, machine: Machine) -> Result<(), Stop> {
         let failed = machine.state != MachineState::Running;
         self.record.addresses.clone_from(&machine.addresses);
-        self.run.run_state.stand(self.name(), |standing| {
+        self.run.state.stand(self.name(), |standing| {
             standing.machine = Some(machine.id.clone());
             standing.addresses.clone_from(&machine.addresses);
         });
@@ -286,7 +286,7 @@ impl NodeRun<'_> {
             return Err(Fault::new(format!("its machine {id} runs but has no address"), hint).into());
         }
         self.check_address()?;
-        self.run.run_state.set_address(self.name(), &self.record.addresses);
+        self.run.state.set_address(self.name(), &self.record.addresses);
         Ok(())
     }
 }

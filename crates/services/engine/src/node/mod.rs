@@ -158,7 +158,7 @@ impl<'a> NodeRun<'a> {
             Verb::Remove => self.leave().await?,
             Verb::Create | Verb::Start | Verb::Configure | Verb::Replace => Some(self.become_ready().await?),
         };
-        self.run.run_state.settle(self.name());
+        self.run.state.settle(self.name());
         // A node that never had a machine does not count as removed.
         let gone = (outcome.is_none() && has_machine).then(|| self.name().clone());
         Ok(NodeResult { outcome, gone, leftovers: self.leftovers })
@@ -166,7 +166,7 @@ impl<'a> NodeRun<'a> {
 
     /// Whether there is nothing to do for it now, nor later in this run.
     pub(crate) fn is_kept(&self) -> bool {
-        let run_state = &self.run.run_state;
+        let run_state = &self.run.state;
         let follows = run_state.is_moving() && run_state.follows_at(self.name()).is_some();
         self.action.verb == Verb::Keep && self.extras.is_empty() && !follows
     }
@@ -174,15 +174,15 @@ impl<'a> NodeRun<'a> {
     pub(crate) fn keep(&self) -> NodeOutcome {
         if !self.run.config.policy.asks_for(self.name()) {
             // It will get no address in this run, so no other node should wait for one.
-            self.run.run_state.drop_member(self.name());
+            self.run.state.drop_member(self.name());
         }
-        self.run.run_state.end(self.name(), Ok(()));
+        self.run.state.end(self.name(), Ok(()));
         self.outcome_as_asked()
     }
 
     /// Updates the record of a kept node if its facts, or the differences of its machine from the file, have changed.
     pub(crate) async fn note_facts(&mut self) -> Result<(), EngineError> {
-        let said = self.run.run_state.facts(self.name()).filter(|said| self.record.facts.as_ref() != Some(said));
+        let said = self.run.state.facts(self.name()).filter(|said| self.record.facts.as_ref() != Some(said));
         let outdated = self.action.spared.clone().unwrap_or_default();
         let asked = self.run.config.policy.asks_for(self.name());
         let keep = self.desired.map_or(self.record.keep, |desired| desired.keep);
@@ -215,12 +215,12 @@ impl<'a> NodeRun<'a> {
         // All images are built at the start of the run. If one cannot be, the attempt below reports it at once.
         let is_new = matches!(self.action.verb, Verb::Create | Verb::Replace);
         let needs = if is_new && Box::pin(self.bake()).await.is_err() { &[][..] } else { &self.action.needs[..] };
-        let waiting = self.run.run_state.unready(needs);
+        let waiting = self.run.state.unready(needs);
         if !waiting.is_empty() {
             let words: Vec<String> = waiting.iter().map(|group| format!("group {group}")).collect();
             self.enter(Phase::Planned, &words.join(", ")).await;
         }
-        if let Err(blocked) = self.run.run_state.ready(needs).await {
+        if let Err(blocked) = self.run.state.ready(needs).await {
             return self.stay_planned(blocked.reason).await;
         }
         let turn = match self.run.rolling.turn(self.action).await {
@@ -230,7 +230,7 @@ impl<'a> NodeRun<'a> {
         let group_turn = self.change_turn(before).await;
         if let Some(failed) = self.run.turns.failed(&self.action.group).filter(|_| group_turn.is_some()) {
             // If it was to be replaced, no other node may wait for its new address.
-            self.run.run_state.drop_member(self.name());
+            self.run.state.drop_member(self.name());
             return Ok(self.stay_unchanged(before, &failed).await);
         }
         let mut verb = self.action.verb;
@@ -363,9 +363,9 @@ impl<'a> NodeRun<'a> {
             self.save().await?;
         }
         self.run.emitter.phase(self.name(), Phase::Planned, "", &reason).await;
-        self.run.run_state.end(self.name(), Err("it was not started".to_owned()));
+        self.run.state.end(self.name(), Err("it was not started".to_owned()));
         // It is expected to have no address, so there is no warning.
-        self.run.run_state.drop_member(self.name());
+        self.run.state.drop_member(self.name());
         let hint = "repair the failed nodes; the next `muster up` continues from here";
         Ok(self.outcome(Phase::Planned, Fault::new(reason, hint)))
     }
@@ -374,7 +374,7 @@ impl<'a> NodeRun<'a> {
     pub(crate) async fn stay_unchanged(&mut self, before: Phase, failed: &NodeName) -> NodeOutcome {
         let reason = format!("not changed: the same change has failed on {failed}");
         self.run.emitter.phase(self.name(), before, "", &reason).await;
-        self.run.run_state.end(self.name(), Ok(()));
+        self.run.state.end(self.name(), Ok(()));
         let cluster = self.run.desired_state.cluster();
         let hint = format!(
             "repair {failed} (see `muster explain {failed} -c {cluster}`); the next `muster up` continues from here"
@@ -395,7 +395,7 @@ impl<'a> NodeRun<'a> {
         let phase = if self.leaving { Phase::Draining } else { Phase::Failed };
         self.write_end(phase, &fault.reason).await?;
         self.tell_failure(&fault).await;
-        self.run.run_state.end(self.name(), Err(fault.reason.clone()));
+        self.run.state.end(self.name(), Err(fault.reason.clone()));
         self.run.seeds.leave(self.name());
         self.drop_member().await;
         Ok(self.outcome(Phase::Failed, fault))
@@ -415,7 +415,7 @@ impl<'a> NodeRun<'a> {
 
     /// A node that could not be created is left out of the configuration of others.
     async fn drop_member(&self) {
-        if self.run.run_state.drop_member(self.name()) {
+        if self.run.state.drop_member(self.name()) {
             let words = format!("{} has no address; the other nodes are configured without it", self.name());
             self.run.emitter.warn(Some(self.name()), words).await;
         }
@@ -426,7 +426,7 @@ impl<'a> NodeRun<'a> {
         if !self.leaving {
             self.record.phase = phase;
         }
-        self.run.run_state.stand(self.name(), |standing| {
+        self.run.state.stand(self.name(), |standing| {
             standing.phase = Some(phase);
             if phase != Phase::Planned {
                 standing.begun.get_or_insert_with(Instant::now);

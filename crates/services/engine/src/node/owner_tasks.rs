@@ -65,7 +65,7 @@ impl NodeRun<'_> {
             }
             let _only_one = run.once.lock().await;
             // Every node keeps the record, so that the command runs again only if all their machines are lost.
-            if !run.run_state.any_has(&task.key) {
+            if !run.state.any_has(&task.key) {
                 let hook = Hook { on: vec![self.name().clone()], command: task.path.clone(), timeout: task.timeout };
                 self.run_hook(&task.key, &hook, task.timeout).await?;
             }
@@ -81,7 +81,7 @@ impl NodeRun<'_> {
 
     fn set_value(&mut self, key: &str, value: String) {
         self.record.values.insert(key.to_owned(), Redacted::new(value));
-        self.run.run_state.set_values(self.name(), NodeValues::of(self.record.values.clone()));
+        self.run.state.set_values(self.name(), NodeValues::of(self.record.values.clone()));
     }
 
     async fn published(&mut self, task: &OwnerTask) -> Result<String, Stop> {

@@ -14,9 +14,9 @@ use crate::run::outcome::NodeOutcome;
 impl NodeRun<'_> {
     /// The node is ready; it is reconfigured if members change during the run.
     pub(crate) async fn stay(&mut self) -> Result<NodeOutcome, EngineError> {
-        self.run.run_state.end(self.name(), Ok(()));
-        self.run.run_state.follow(self.name());
-        self.run.run_state.settle(self.name());
+        self.run.state.end(self.name(), Ok(()));
+        self.run.state.follow(self.name());
+        self.run.state.settle(self.name());
         let mut followed = self.follow().await;
         loop {
             let fault = match followed {
@@ -27,7 +27,7 @@ impl NodeRun<'_> {
             let Some(verb) = self.try_again(&fault).await else {
                 self.write_end(Phase::Failed, &fault.reason).await?;
                 self.tell_failure(&fault).await;
-                self.run.run_state.end_late(self.name(), &fault.reason);
+                self.run.state.end_late(self.name(), &fault.reason);
                 return Ok(self.outcome(Phase::Failed, fault));
             };
             followed = match self.attempt(verb).await {
@@ -43,7 +43,7 @@ impl NodeRun<'_> {
     /// Returns when the members will not change any more and the node's configuration is up to date. Each update includes all
     /// changes so far.
     async fn follow(&mut self) -> Result<(), Stop> {
-        let run_state = &self.run.run_state;
+        let run_state = &self.run.state;
         let Some(mut version) = run_state.follows_at(self.name()) else { return Ok(()) };
         while run_state.news(version).await {
             run_state.gather(self.run.config.limits.gather).await;
@@ -89,11 +89,11 @@ impl NodeRun<'_> {
 
     /// Returns when the nodes that it depends on have it in their configuration, if they list it.
     pub(crate) async fn be_taken_in(&mut self) -> Result<(), Stop> {
-        let waits_for = self.run.run_state.not_aware_of(self.name());
+        let waits_for = self.run.state.not_aware_of(self.name());
         if !waits_for.is_empty() {
             self.enter(Phase::Configuring, &format!("the new configuration of {}", some(&waits_for))).await;
         }
-        self.run.run_state.taken_in(self.name()).await.map_err(|FollowerFailed { follower, reason }| {
+        self.run.state.taken_in(self.name()).await.map_err(|FollowerFailed { follower, reason }| {
             let hint = put_right(&follower);
             Fault::new(format!("{follower} could not be reconfigured for it: {reason}"), hint).into()
         })
@@ -102,8 +102,8 @@ impl NodeRun<'_> {
     /// Removes the node from the configuration of the others, and returns when that is done.
     pub(crate) async fn be_left_out(&mut self) -> Result<(), Stop> {
         let returns = self.desired.is_some();
-        self.run.run_state.leave(self.name());
-        let Err(FollowerFailed { follower, reason }) = self.run.run_state.left(self.name(), returns).await else {
+        self.run.state.leave(self.name());
+        let Err(FollowerFailed { follower, reason }) = self.run.state.left(self.name(), returns).await else {
             return Ok(());
         };
         let words = format!("{follower} could not be reconfigured for its removal: {reason}");

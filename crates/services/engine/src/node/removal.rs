@@ -75,14 +75,14 @@ impl NodeRun<'_> {
         drop(turn);
         self.run.seeds.leave(self.name());
         self.enter(Phase::Removing, "").await;
-        if self.run.run_state.is_leaving(self.name()) {
-            self.run.run_state.leave(self.name());
+        if self.run.state.is_leaving(self.name()) {
+            self.run.state.leave(self.name());
         } else if self.record.facts.is_some() {
             // An earlier run may have reconfigured only some of the others.
-            self.run.run_state.change(self.name());
+            self.run.state.change(self.name());
         }
         // It causes no further changes for others, so they can finish as soon as they are reconfigured without it.
-        self.run.run_state.settle(self.name());
+        self.run.state.settle(self.name());
         self.be_left_out().await?;
         self.remove_self().await?;
         self.run.announce_leave(self.name()).await;
@@ -118,14 +118,14 @@ impl NodeRun<'_> {
         self.run.seeds.leave(self.name());
         self.enter(Phase::Removing, "").await;
         // A node that failed in this run is removed at once; the others are reconfigured after that.
-        if self.run.run_state.is_leaving(self.name()) {
+        if self.run.state.is_leaving(self.name()) {
             self.be_left_out().await?;
         }
         let intent = self.remove_machine(&machine).await?;
         self.run.announce_leave(self.name()).await;
         Box::pin(self.tell_left(Reason::Replace)).await?;
         self.machine = None;
-        self.run.run_state.forget_address(self.name());
+        self.run.state.forget_address(self.name());
         self.begin_new_life();
         self.record.phase = Phase::Planned;
         // Earlier versions recorded an intent for each attempt.

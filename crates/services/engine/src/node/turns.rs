@@ -14,7 +14,7 @@ impl<'a> NodeRun<'a> {
     /// For the node's whole action. `before`: its phase at the start of the run.
     pub(crate) async fn change_turn(&self, before: Phase) -> GroupTurn<'a> {
         let works = match self.action.verb {
-            Verb::Replace => self.run.run_state.is_leaving(self.name()),
+            Verb::Replace => self.run.state.is_leaving(self.name()),
             Verb::Configure => before == Phase::Ready && self.action.failing.is_empty(),
             Verb::Create | Verb::Start | Verb::Keep | Verb::Remove => false,
         };
@@ -27,10 +27,10 @@ impl<'a> NodeRun<'a> {
         if !is_new || !self.run.turns.applies_to(&self.action.group) {
             return;
         }
-        let ahead = self.run.run_state.ahead_of(self.name());
+        let ahead = self.run.state.ahead_of(self.name());
         if !ahead.is_empty() {
             self.enter(Phase::Configuring, &format!("its turn, after {}", some(&ahead))).await;
-            self.run.run_state.settled(&ahead).await;
+            self.run.state.settled(&ahead).await;
         }
     }
 

@@ -63,7 +63,7 @@ pub(crate) struct Run<'a> {
     pub(crate) emitter: &'a Emitter,
     pub(crate) owner_tag: &'a str,
     pub(crate) desired_state: &'a dyn DesiredState,
-    pub(crate) run_state: RunState,
+    pub(crate) state: RunState,
     pub(crate) seeds: SeedNodes,
     pub(crate) image_builds: ImageBuilds,
     /// Limits concurrent provider calls.
@@ -95,7 +95,7 @@ impl<'a> Run<'a> {
             emitter,
             owner_tag: &observation.owner_tag,
             desired_state,
-            run_state: RunState::new(desired, known, plan.map(moving).unwrap_or_default()),
+            state: RunState::new(desired, known, plan.map(moving).unwrap_or_default()),
             seeds: SeedNodes::of(replies, observation),
             image_builds: ImageBuilds::new(config, desired_state),
             machine_slots: MachineSlots::new(config),

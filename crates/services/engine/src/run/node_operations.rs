@@ -111,13 +111,13 @@ impl Engine {
 async fn operate_all(
     run: &Run<'_>,
     prepared: &Prepared,
-    NodeOrder { operation: operation, nodes }: NodeOrder<'_>,
+    NodeOrder { operation, nodes }: NodeOrder<'_>,
     token: &CancellationToken,
 ) -> Result<Parts, EngineError> {
     let Prepared { desired, observation, .. } = prepared;
     // No machines are created here, so waiting for a missing address would never end.
     for node in desired {
-        run.run_state.drop_member(&node.name);
+        run.state.drop_member(&node.name);
     }
     let by_name: BTreeMap<&NodeName, &DesiredNode> = desired.iter().map(|node| (&node.name, node)).collect();
     let is_all = desired.iter().all(|node| nodes.contains(&node.name));

@@ -194,7 +194,7 @@ async fn execute(
     })
     .await?;
     result.removed.sort_by(|a, b| (a.index(), a).cmp(&(b.index(), b)));
-    result.has_moved = run.run_state.has_moved();
+    result.has_moved = run.state.has_moved();
     result.nodes = in_order(&run, &plan, outcomes, result.interrupted);
     Ok(result)
 }
@@ -336,7 +336,7 @@ async fn renew(run: &Run<'_>, node: &NodeName, address: std::net::IpAddr) {
 }
 
 fn interrupted(run: &Run<'_>, action: &Action) -> NodeOutcome {
-    let standing = run.run_state.standing(&action.node);
+    let standing = run.state.standing(&action.node);
     let is_there = action.verb == Verb::Keep || action.follows;
     NodeOutcome {
         name: action.node.clone(),

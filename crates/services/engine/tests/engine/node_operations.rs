@@ -20,11 +20,7 @@ fn cluster() -> TestBlueprint {
 
 async fn operate(process: &Process, operation: NodeOperation, nodes: &[&str]) -> Outcome {
     let nodes: BTreeSet<NodeName> = nodes.iter().map(|node| name(node)).collect();
-    process
-        .engine
-        .operate(&cluster(), NodeOrder { operation: operation, nodes: &nodes }, CancellationToken::new())
-        .await
-        .unwrap()
+    process.engine.operate(&cluster(), NodeOrder { operation, nodes: &nodes }, CancellationToken::new()).await.unwrap()
 }
 
 /// A process whose runs are about these nodes only.

@@ -237,9 +237,7 @@ impl Story {
         if let Step::Operate(operation, index) = step {
             let nodes = BTreeSet::from([name(&format!("web-{index}"))]);
             // A missing node is reported, and created afterwards.
-            engine
-                .operate(&self.file, NodeOrder { operation: operation, nodes: &nodes }, process.life.token.clone())
-                .await?;
+            engine.operate(&self.file, NodeOrder { operation, nodes: &nodes }, process.life.token.clone()).await?;
         }
         let plan = engine.plan(&self.file).await?;
         engine.up(&self.file, plan, process.life.token.clone()).await
