@@ -56,10 +56,10 @@ case $1 in
 esac
 "#;
 
-const START_PACEMAKER: &str =
-    "mkdir -p /usr/lib/ocf/resource.d/bench /var/log/pacemaker && rm -f /run/writer.pid /run/corosync.pid
-    install /shared/agent /usr/lib/ocf/resource.d/bench/writer && cp /shared/corosync.conf /etc/corosync/
-    corosync && setsid -f pacemakerd </dev/null >/dev/null 2>&1";
+/// The packages have started a cluster of one node.
+const START_PACEMAKER: &str = "systemctl kill --signal=KILL pacemaker corosync; systemctl stop pacemaker corosync
+    rm -f /var/lib/pacemaker/cib/* && install -D /shared/agent /usr/lib/ocf/resource.d/bench/writer &&
+    cp /shared/corosync.conf /etc/corosync/ && sync && systemctl start corosync pacemaker";
 
 struct Cluster {
     contender: Contender,
@@ -117,7 +117,7 @@ impl Cluster {
         let is_tuned = self.contender == Contender::PacemakerTuned;
         let token = if is_tuned { "token: 500\ntoken_coefficient: 0\n" } else { "" };
         let nodes = NODES.map(|node| {
-            let address = self.shell(node, "hostname -I");
+            let address = self.shell(node, "hostname -I | cut -d ' ' -f 1");
             format!("node {{\nname: {node}\nnodeid: {}\nring0_addr: {}\n}}\n", &node[2..], address.trim())
         });
         let settings = format!(
@@ -187,7 +187,6 @@ impl Cluster {
         let took = self.storage.successor(&old).at.saturating_sub(begun);
         self.sandbox.muster(&["node", "start", &old.node]).success();
         if self.contender != Contender::Muster {
-            self.shell(&old.node, START_PACEMAKER);
             self.wait_for_pacemaker();
         }
         took

@@ -34,6 +34,9 @@ const HANDSHAKES_MAX: usize = 256;
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Frame {
+    /// The first frame: the sender's address in its own catalog. A replaced machine that starts again has the name of its
+    /// successor, but another address.
+    Hello(Option<SocketAddr>),
     Message(Message),
     Catalog(Arc<str>),
 }
@@ -66,7 +69,7 @@ impl Peers {
         let (Some(address), Ok(node)) = (address_of(catalog, to), NodeName::new(to)) else { return };
         let (_, queue) = self.queues.entry(to.to_owned()).or_insert_with(|| {
             let (queue, frames) = mpsc::channel(QUEUE_MAX);
-            let sending = Box::pin(send_all(self.tls.clone(), node, address, frames));
+            let sending = Box::pin(send_all(self.context.clone(), self.tls.clone(), node, address, frames));
             self.context.tasks.spawn("send to a node", OnError::Log, sending);
             (address, queue)
         });
@@ -75,6 +78,7 @@ impl Peers {
 }
 
 async fn send_all(
+    context: Context,
     tls: PeerTls,
     node: NodeName,
     address: SocketAddr,
@@ -85,7 +89,8 @@ async fn send_all(
             while frames.try_recv().is_ok() {}
             continue;
         };
-        let mut next = Some(first);
+        let own = address_of(&context.known.borrow().catalog, context.services.node.name.as_str());
+        let (mut next, mut first) = (Some(Frame::Hello(own)), Some(first));
         while let Some(frame) = next {
             let write = async {
                 let body = serde_json::to_vec(&frame)?;
@@ -95,6 +100,10 @@ async fn send_all(
             };
             if !matches!(timeout(WAIT_MAX, write).await, Ok(Ok(()))) {
                 break;
+            }
+            if let Some(first) = first.take() {
+                next = Some(first);
+                continue;
             }
             next = tokio::select! {
                 // Both can be cancelled without loss. The other side never writes, so a read ends with the connection.
@@ -160,10 +169,18 @@ async fn receive(
         Some(Peer::Node { cluster, name }) if cluster == context.services.node.cluster => name,
         _ => return Err(io::Error::other("the client is not a node of this cluster")),
     };
+    let Frame::Hello(stated) = timeout(WAIT_MAX, read(&mut stream)).await?? else {
+        return Err(io::Error::other("the connection does not begin with the sender's address"));
+    };
+    let known = address_of(&context.known.borrow().catalog, node.as_str());
+    if known.is_some_and(|known| Some(known.ip()) != stated.map(|stated| stated.ip())) {
+        return Err(io::Error::other("the node has another machine by now"));
+    }
     let replaced = CancellationToken::new();
     connections.lock().insert(node.clone(), replaced.clone().drop_guard());
     while let Some(frame) = replaced.run_until_cancelled(read(&mut stream)).await {
         match frame? {
+            Frame::Hello(_) => {}
             Frame::Message(message) => context.tell(Event::Message { from: node.to_string(), message }).await,
             Frame::Catalog(signed) => {
                 if let Err(error) =

@@ -30,6 +30,7 @@ const FAILED: u8 = 70;
 
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct Lease {
+    /// Zero orders the watchdog to kill the service.
     pub(super) until: u64,
     pub(super) is_stopping: bool,
 }
@@ -100,15 +101,20 @@ fn keep_time(job: &Arc<Job>, mut lease: Lease, guarded: Guarded) -> i32 {
         Input::Unguarded
     }));
     let reason = loop {
-        let Some(left) = lease.until.checked_sub(now() + early) else { break "its lease has expired".to_owned() };
-        deadline.set(Duration::from_millis(lease.until - early + BACKSTOP_MS));
-        // Closing the pipe tells the other thread to stop the service.
-        drop(stopper.take_if(|_| lease.is_stopping));
-        if let Some(stop) = stop.take() {
-            let job = Arc::clone(job);
-            in_thread(Box::new(move |_| Input::End(supervise::run(&job, &stop))));
+        let left = lease.until.checked_sub(now() + early);
+        if left.is_some() {
+            deadline.set(Duration::from_millis(lease.until - early + BACKSTOP_MS));
+            // Closing the pipe tells the other thread to stop the service.
+            drop(stopper.take_if(|_| lease.is_stopping));
+            if let Some(stop) = stop.take() {
+                let job = Arc::clone(job);
+                in_thread(Box::new(move |_| Input::End(supervise::run(&job, &stop))));
+            }
         }
-        match inputs.recv_timeout(Duration::from_millis(left.clamp(1, LOOK_MS))) {
+        // On a slow node the first lease may be over when this process has started; nothing runs yet, so it waits for the next.
+        let must_end = left.is_none() && (stop.is_none() || lease.until == 0);
+        let pause_ms = if must_end { 0 } else { left.unwrap_or(LOOK_MS).clamp(1, LOOK_MS) };
+        match inputs.recv_timeout(Duration::from_millis(pause_ms)) {
             Ok(Input::Lease(next)) => lease = next,
             Ok(Input::End(reason)) => break reason,
             Ok(Input::Unguarded) => {
@@ -117,6 +123,7 @@ fn keep_time(job: &Arc<Job>, mut lease: Lease, guarded: Guarded) -> i32 {
                 clean(job);
                 return 1;
             }
+            Err(_) if must_end => break "its lease has expired".to_owned(),
             Err(_) => {}
         }
         for orphan in adopted() {
