@@ -46,7 +46,7 @@ const COMMANDS: [(&str, &str); 48] = [
     ("query", "query load"),
     ("reachability", "reachability"),
     ("recipe-ls", "recipe ls"),
-    ("recipe-written", "recipe new mine"),
+    ("recipe-new", "recipe new mine"),
     ("recipe-show", "recipe show slurm/head"),
     ("render", "render"),
     ("setup-links", "setup-links ."),
@@ -68,8 +68,16 @@ const COMMANDS: [(&str, &str); 48] = [
 ];
 
 /// These need more than a cluster, and are covered by other tests.
-const ELSEWHERE: [&str; 7] =
-    ["chaos", "chaos-line", "image-build-line", "image-import", "image-rm", "import-occopus", "recipe-test"];
+const ELSEWHERE: [&str; 8] = [
+    "chaos",
+    "chaos-line",
+    "image-build-line",
+    "image-import",
+    "image-rm",
+    "import-occopus",
+    "recipe-add",
+    "recipe-test",
+];
 
 #[test]
 fn whatever_is_printed_is_as_published() {

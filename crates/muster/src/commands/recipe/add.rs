@@ -79,14 +79,14 @@ pub(super) async fn run(args: &Args, context: &Context) -> Result<ExitStatus, Fa
     };
     let copy = work.path().join(&folder);
     unpack(&files(&archive)?, &args.name, &copy)?;
-    fs_err::write(copy.join(SOURCE_FILE), source)?;
+    fs_err::write(copy.join(SOURCE_FILE), &source)?;
     usable(work.path(), &args.name)?;
     fs_err::create_dir_all(RECIPES)?;
     if folder.exists() {
         fs_err::rename(&folder, work.path().join("replaced"))?;
     }
     fs_err::rename(copy, &folder)?;
-    report_written(&args.name, &folder, context)
+    report_written(&args.name, &folder, Some(source.trim_end()), context)
 }
 
 /// Writes a commit as a tar archive. Nothing is checked out, so no hook or filter of the repository runs.

@@ -69,6 +69,16 @@ pub(crate) struct Written<'a> {
     folder: &'a Path,
 }
 
+/// A recipe that was copied into the folder `recipes`.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct Copied<'a> {
+    version: Version,
+    name: &'a str,
+    folder: &'a Path,
+    /// `commit HASH` or `sha256 HASH`.
+    source: &'a str,
+}
+
 /// The available recipes.
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct Document<'a> {
@@ -97,7 +107,8 @@ documents! {
     const DOCUMENTS:
     "recipe-ls" => Document<'_>,
     "recipe-show" => document::Document<'_>,
-    "recipe-written" => Written<'_>,
+    "recipe-new" => Written<'_>,
+    "recipe-add" => Copied<'_>,
     "recipe-test" => test::Document<'_>,
 }
 
@@ -140,9 +151,12 @@ fn target(name: &str) -> Result<PathBuf, Failure> {
     Ok(Path::new(RECIPES).join(name))
 }
 
-fn report_written(name: &str, folder: &Path, context: &Context) -> Result<ExitStatus, Failure> {
+/// `source`: where a copy is from.
+fn report_written(name: &str, folder: &Path, source: Option<&str>, context: &Context) -> Result<ExitStatus, Failure> {
     if context.printer.is_text() {
         context.printer.line(&format!("Wrote {}. Next: muster recipe test {name}", folder.display()));
+    } else if let Some(source) = source {
+        context.printer.json(&Copied { version: VERSION, name, folder, source })?;
     } else {
         context.printer.json(&Written { version: VERSION, name, folder })?;
     }

@@ -31,5 +31,5 @@ pub(super) fn run(Args { name }: &Args, context: &Context) -> Result<ExitStatus,
     for (file, text) in FILES {
         fs_err::write(folder.join(file), text.replace("NAME", name))?;
     }
-    report_written(name, &folder, context)
+    report_written(name, &folder, None, context)
 }
