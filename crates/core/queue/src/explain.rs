@@ -192,12 +192,12 @@ impl fmt::Display for Wait {
                 write!(f, "it needs a container, but Docker or Podman responds on none of {workers} workers")
             }
             Self::NoSuchWorker { needs, labels, container, queue, workers, .. } => {
-                write!(f, "none of {workers} workers can run it: it needs {} CPUs", needs.cpus())?;
+                write!(f, "none of {workers} workers can run it: it needs {}", processors(needs.cpus(), "CPU"))?;
                 if needs.memory_bytes > 0 {
                     write!(f, ", {} of memory", muster_types::ByteSize(needs.memory_bytes))?;
                 }
                 if needs.gpus > 0 {
-                    write!(f, ", {} GPUs", needs.gpus)?;
+                    write!(f, ", {}", processors(needs.gpus, "GPU"))?;
                 }
                 for (name, amount) in &needs.custom {
                     write!(f, ", {amount} of {name}")?;
@@ -225,4 +225,10 @@ impl fmt::Display for Wait {
             ),
         }
     }
+}
+
+/// Such as `1 GPU` and `0.5 CPUs`.
+fn processors(number: impl fmt::Display, kind: &str) -> String {
+    let number = number.to_string();
+    format!("{number} {kind}{}", if number == "1" { "" } else { "s" })
 }

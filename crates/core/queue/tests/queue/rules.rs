@@ -289,7 +289,7 @@ fn a_task_that_no_worker_can_run_says_why() {
         spec.labels.insert("disk".into(), "fast".into());
     });
     bench.worker(2);
-    let expected = "none of 1 workers can run it: it needs 4 CPUs, 1 GPUs, the label disk=fast in queue default";
+    let expected = "none of 1 workers can run it: it needs 4 CPUs, 1 GPU, the label disk=fast in queue default";
     assert_eq!(bench.explain(id), expected);
 }
 
