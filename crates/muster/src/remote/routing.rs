@@ -86,6 +86,7 @@ mod tests {
 
     #[test]
     fn each_command_needs_the_permission_in_the_documentation() {
+        const COMMIT: &str = "0123456789abcdef0123456789abcdef01234567";
         let documented = documented();
         let lines = lines(&Cli::command(), &["muster".to_owned()]);
         assert!(lines.len() > 60, "{lines:?}");
@@ -95,6 +96,7 @@ mod tests {
             let command = Cli::try_parse_from(words())
                 .or_else(|_| Cli::try_parse_from(words().chain(["--", "web-1"])))
                 .or_else(|_| Cli::try_parse_from(words().take(2).chain(["web-1"]).chain(words().skip(2))))
+                .or_else(|_| Cli::try_parse_from(words().chain(["--git", "source", "--commit", COMMIT])))
                 .unwrap_or_else(|error| panic!("{line:?}: {error}"))
                 .command;
             let wanted = line.get(1..3).and_then(|verb| documented.get(&verb.join(" "))).or(documented.get(&line[1]));

@@ -68,7 +68,7 @@ const COMMANDS: [(&str, &str); 48] = [
 ];
 
 /// These need more than a cluster, and are covered by other tests.
-const ELSEWHERE: [&str; 8] = [
+const ELSEWHERE: [&str; 10] = [
     "chaos",
     "chaos-line",
     "image-build-line",
@@ -77,6 +77,8 @@ const ELSEWHERE: [&str; 8] = [
     "import-occopus",
     "recipe-add",
     "recipe-test",
+    "service-add",
+    "service-logs",
 ];
 
 #[test]

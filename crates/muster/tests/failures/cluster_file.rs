@@ -16,12 +16,33 @@ const fn place(heading: &'static str, text: &'static str, required: &'static [&'
     Place { heading, text, required }
 }
 
+/// The beginning of a file with all that the examples of services refer to.
+macro_rules! services {
+    () => {
+        "cluster: demo\nsecrets: { token: env:TOKEN }\ngroups: { head: { count: 3 }, compute: {}, front: {}, witness: {} }\n\
+         services:\n  db: { command: make }\n  backup: { command: make }\n"
+    };
+}
+
+/// Keys that exclude a required key.
+const INSTEAD_OF: [(&str, &str); 4] =
+    [("source", "content"), ("template", "content"), ("unit", "command"), ("ocf", "command")];
+
 /// Those in groups are entries of a group.
-const PLACES: [Place; 21] = [
+const PLACES: [Place; 26] = [
     place("Top level", "@", &["cluster: demo", "groups: { web: {} }"]),
     place("`healing`", "cluster: demo\ngroups: { web: {} }\nhealing: { @ }", &[]),
     place("`secrets.*`", "cluster: demo\ngroups: { web: {} }\nsecrets: { token: { @ } }", &[]),
     place("`gossip`", "cluster: demo\ngroups: { web: {} }\ngossip: { @ }", &[]),
+    place("`services.*`", concat!(services!(), "  app: { @ }"), &["command: make"]),
+    place("`services.*.limits`", concat!(services!(), "  app: { command: make, limits: { @ } }"), &[]),
+    place("`services.*.check`", concat!(services!(), "  app: { command: make, check: { @ } }"), &[]),
+    place(
+        "`services.*.balancer`",
+        concat!(services!(), "  app: { command: make, balancer: { @ } }"),
+        &["nodes: front-1", "listen: 80", "port: 8080"],
+    ),
+    place("`failover`", concat!(services!(), "failover: { @ }"), &[]),
     place("`groups.*`", "@", &[]),
     place("`groups.*.size`", "size: { @ }", &[]),
     place("`groups.*.cloud_init`", "cloud_init: { @ }", &[]),
@@ -60,12 +81,13 @@ fn examples() -> Vec<(&'static Place, &'static str)> {
 
 /// The example in its place, with the required keys that it does not have itself.
 fn complete(place: &Place, example: &str, separator: &str) -> String {
-    let key = |entry: &str| entry.split(':').next().map(str::to_owned);
-    // A file has exactly one of these.
-    let is_source = ["source", "template"].map(|key| Some(key.to_owned())).contains(&key(example));
-    let is_missing = |other: &&&str| key(other) != key(example) && !(is_source && other.starts_with("content"));
+    fn key(entry: &str) -> &str {
+        entry.split_once(':').map_or(entry, |(key, _)| key)
+    }
+    let example = &example.replace("params:", "ocf: heartbeat:Dummy, params:");
+    let is_missing = |other: &&&str| key(other) != key(example) && !INSTEAD_OF.contains(&(key(example), key(other)));
     let others = place.required.iter().filter(is_missing).copied();
-    place.text.replace('@', &others.chain([example]).collect::<Vec<_>>().join(separator))
+    place.text.replace('@', &others.chain([example.as_str()]).collect::<Vec<_>>().join(separator))
 }
 
 #[test]
@@ -82,8 +104,9 @@ fn each_example_of_the_keys_is_accepted() {
     let (of_groups, of_files): (Vec<_>, Vec<_>) =
         examples().into_iter().partition(|(place, _)| place.heading.starts_with("`groups"));
     assert!(of_groups.len() > 60 && of_files.len() > 15, "{} and {}", of_groups.len(), of_files.len());
+    let separator = |place: &Place| if place.text == "@" { "\n" } else { ", " };
     let mut files: Vec<String> =
-        of_files.iter().map(|(place, example)| complete(place, example, "\n") + "\n").collect();
+        of_files.iter().map(|(place, example)| complete(place, example, separator(place)) + "\n").collect();
     // Groups are checked together. They have what some examples refer to.
     let mut groups = "cluster: demo\nsecrets: { db_password: env:DB_PASSWORD }\ngroups:\n  db: {}\n".to_owned();
     for (index, (place, example)) in of_groups.iter().enumerate() {

@@ -58,6 +58,8 @@ fn a_service_is_found_wherever_it_moves_and_a_bad_update_is_rolled_back() {
     let logs = lab.muster("service logs web").success().stdout;
     let served: Vec<&str> = logs.lines().filter_map(|line| line.strip_prefix("serving on ")).collect();
     assert_eq!(served, ["n-1", "n-2", "n-1"], "{logs}");
+    let lines = lab.muster("service logs web --json").success().json()["lines"].to_string();
+    assert!(lines.contains("serving on n-2"), "{lines}");
 
     lab.describe("count: 3", &web("perl /shared/server.pl", 2));
     lab.muster("up").success();

@@ -7,8 +7,9 @@ use muster_testkit::{Inside, Output, Running, Sandbox, SshHosts, wait_for};
 
 pub(crate) const PATIENCE: Duration = Duration::from_mins(4);
 /// Prints everything of Muster's on a host.
+/// `/run/muster-disk` belongs to the sandbox nodes that some tests use as hosts.
 pub(crate) const TRACES: &str = "ls -d /var/lib/muster* /usr/local/lib/muster /run/muster-* /etc/systemd/system/muster* \
-                                 2>/dev/null; pgrep -r R,S,D -a muster; true";
+                                 2>/dev/null | grep -vx /run/muster-disk; pgrep -r R,S,D -a muster; true";
 /// Ends all processes of a host, and hides its sshd on another port.
 pub(crate) const GO_OFFLINE: &str = "echo Port 23 >>/etc/ssh/sshd_config; reboot";
 

@@ -126,6 +126,8 @@ pub(super) async fn another_handle_finds_the_machines(bench: &Bench) -> Verdict 
     };
     let machine = bench.running(1).await?;
     let other = reopen().await?;
+    // A cloud may report a machine as running before its lists contain it.
+    bench.until("another handle to list it", async || Ok(!other.list(&bench.tags()).await?.is_empty())).await?;
     let found = other.list(&bench.tags()).await?;
     ensure!(found.len() == 1 && found[0].id == machine.id, "another handle lists {found:?}");
     ensure!(found[0].addresses == machine.addresses, "another handle returned other addresses");
