@@ -18,7 +18,7 @@ use muster_types::ByteSize;
 use nix::mount::{MntFlags, MsFlags, umount2};
 use serde::{Deserialize, Serialize};
 
-use crate::image_command::ImageCommand;
+use crate::images::command::ImageCommand;
 use crate::ping::ping;
 use crate::program::PROGRAM;
 use crate::settings::Init;

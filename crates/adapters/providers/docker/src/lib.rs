@@ -12,7 +12,6 @@ mod dialer;
 mod errors;
 mod events;
 mod factory;
-mod image_command;
 mod images;
 mod inside;
 mod machine;

@@ -11,9 +11,9 @@ use muster_store::{ProviderChoice, Reading};
 use muster_types::{ClusterName, GroupName};
 
 use super::context::LastView;
+use super::from_recipe::list::role_needs;
 use super::group::{Group, GroupBuilder};
 use super::load::{Loader, files_of, with_inventories};
-use super::recipe_list::role_needs;
 use super::{Compiled, Options, Rejected, Source, functions, layers, secrets};
 use crate::compile::placement::{Placement, choose};
 use crate::compile::render::early::EarlyRender;

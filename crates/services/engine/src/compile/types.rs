@@ -15,7 +15,7 @@ use muster_spec::OnFailure;
 use muster_types::{GroupName, NodeName};
 
 use crate::compile::NodeValues;
-use crate::compile::machine_hash::MachineParts;
+use crate::compile::desired::machine_hash::MachineParts;
 
 /// A cluster file as it was read.
 #[derive(Debug, Clone)]

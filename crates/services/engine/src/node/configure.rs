@@ -19,13 +19,12 @@ use crate::members::versions::Version;
 use crate::node::NodeRun;
 use crate::node::config_diff::possible;
 use crate::node::earlier_rules::{Rendering, as_run};
+use crate::node::name_list::some;
 use crate::run::fault::{Fault, LOG_LINES_MAX, Stop};
 use crate::run::stragglers::Straggler;
 
 /// The step of a configuration that installs packages.
 pub(crate) const PACKAGES: &str = "packages";
-
-const NAMES_SHOWN_MAX: usize = 5;
 
 /// When the reload steps of a configuration run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -360,14 +359,6 @@ fn command_timeouts(document: &str) -> Duration {
     };
     let steps = parse_document(document).map(|document| document.steps).unwrap_or_default();
     steps.iter().filter_map(timeout).fold(Duration::ZERO, Duration::saturating_add)
-}
-
-/// Lists the first names; the rest are only counted.
-pub(crate) fn some(names: &BTreeSet<impl std::fmt::Display>) -> String {
-    let shown: Vec<String> = names.iter().take(NAMES_SHOWN_MAX).map(ToString::to_string).collect();
-    let more = names.len() - shown.len();
-    let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-    format!("{}{more}", shown.join(", "))
 }
 
 fn milliseconds(span: Duration) -> Option<u64> {

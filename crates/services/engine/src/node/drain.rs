@@ -15,7 +15,7 @@ use crate::agents::link::{LinkError, RunEvent};
 use crate::compile::{Hook, HookKind, Members, NodeValues, RenderFault};
 use crate::config::Drain;
 use crate::node::NodeRun;
-use crate::node::configure::some;
+use crate::node::name_list::some;
 use crate::run::fault::{Fault, LOG_LINES_MAX, Stop};
 
 /// Why a hook runs; it gets the name in lower case as `MUSTER_REASON`.

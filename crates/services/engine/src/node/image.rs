@@ -16,7 +16,7 @@ use crate::compile::DesiredNode;
 use crate::config::EngineConfig;
 use crate::desired_state::DesiredState;
 use crate::node::NodeRun;
-use crate::node::configure::some;
+use crate::node::name_list::some;
 use crate::providers::Providers;
 use crate::run::fault::{Fault, Stop};
 use crate::run::{ProviderCall, Run, ask};

@@ -7,7 +7,8 @@ use crate::compile::Rendered;
 use crate::config::Drain;
 use crate::members::versions::FollowerFailed;
 use crate::node::NodeRun;
-use crate::node::configure::{Reloads, some};
+use crate::node::configure::Reloads;
+use crate::node::name_list::some;
 use crate::run::fault::{Fault, Stop};
 use crate::run::outcome::NodeOutcome;
 

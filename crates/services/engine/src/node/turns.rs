@@ -7,7 +7,7 @@ use muster_plan::Verb;
 use muster_types::Phase;
 
 use crate::node::NodeRun;
-use crate::node::configure::some;
+use crate::node::name_list::some;
 use crate::run::group_turns::GroupTurn;
 
 impl<'a> NodeRun<'a> {

@@ -19,7 +19,6 @@ mod refs;
 mod removal;
 mod report;
 mod runner;
-mod setup;
 mod sources;
 mod spawn;
 mod store;

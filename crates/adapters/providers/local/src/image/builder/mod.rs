@@ -19,10 +19,11 @@ use self::downloads::Downloads;
 use crate::host::rootless;
 use crate::image::apt::Apt;
 use crate::image::error::BakeError;
+use crate::image::layer::setup;
 use crate::image::lock::{Held, Mode, try_lock};
 use crate::image::order::{ImageJob, Order, WorkerLine};
 use crate::image::store::{LayerRecord, NewLayer, Store, StoreError, base_key, imported_key, layer_key, packages_key};
-use crate::image::{HOST, IMAGES, disk, removal, setup, spawn};
+use crate::image::{HOST, IMAGES, disk, removal, spawn};
 use crate::settings;
 use crate::vm::programs::{self, QEMU_IMG};
 

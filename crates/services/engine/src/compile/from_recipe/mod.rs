@@ -1,5 +1,7 @@
 //! Determines the settings that a group gets from its recipes.
 
+pub(super) mod list;
+
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
@@ -8,10 +10,10 @@ use muster_recipe::{ClusterNames, Function, HookKind, HookSpec, Recipe, Role, Ro
 use muster_spec::{GroupSpec, RecipeRef};
 
 use super::context::Origin;
+use super::from_recipe::list::{RoleNeed, Selected, conflicts, declared, undeclared, vars_of};
 use super::group::write_file;
 use super::handlers::handlers;
 use super::load::Verbatim;
-use super::recipe_list::{RoleNeed, Selected, conflicts, declared, undeclared, vars_of};
 use super::{NodeValues, OwnerTask, RecipeSettings};
 
 /// A part of the cloud-config, which a variable may switch off.

@@ -3,9 +3,9 @@
 use muster_doc::template::{Environment, TemplateError};
 use muster_pki::{PkiError, RecipeAuthority};
 
-use super::functions::error;
+use crate::compile::functions::error;
 
-pub(super) fn add(environment: &mut Environment<'static>) {
+pub(in crate::compile) fn add(environment: &mut Environment<'static>) {
     environment.add_filter("ssh_public_key", |secret: &str| {
         let key = hidden(secret, "public key").or_else(|| muster_pki::ssh_public_key(secret));
         key.ok_or_else(|| error("`ssh_public_key` takes a secret with `as: ssh-key`".to_owned()))

@@ -1,5 +1,7 @@
 //! Provides the image of a container, once for all machines that need it, and chooses its first process.
 
+pub(crate) mod command;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Instant;
@@ -13,7 +15,7 @@ use tokio::sync::Mutex;
 
 use crate::debian;
 use crate::errors::failed;
-use crate::image_command::ImageCommand;
+use crate::images::command::ImageCommand;
 use crate::inside::SYSTEMD;
 use crate::program::{Helper, helper};
 use crate::scope::{Scope, short_hash};

@@ -1,5 +1,7 @@
 //! Computes the desired nodes of a cluster file.
 
+pub(super) mod machine_hash;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,7 +13,7 @@ use muster_spec::{Count, GroupSpec, PublishSpec, is_memory};
 use muster_types::{GroupName, NodeName};
 
 use super::{Compiled, DesiredNode};
-use crate::compile::machine_hash::{MachineParts, part};
+use crate::compile::desired::machine_hash::{MachineParts, part};
 use crate::compile::placement::Placement;
 use crate::inspect::observe::GROUP_TAG;
 use crate::members::settings::GossipSettings;

@@ -7,12 +7,12 @@ use muster_recipe::{Function, Role};
 use muster_spec::{ClusterSpec, GroupSpec, RecipeRef};
 use muster_types::GroupName;
 
-use super::group::Group;
+use crate::compile::group::Group;
 
 /// A recipe of a group, with its role.
-pub(super) struct Selected<'a> {
-    pub(super) reference: &'a Spanned<RecipeRef>,
-    pub(super) function: Function<'a>,
+pub(in crate::compile) struct Selected<'a> {
+    pub(in crate::compile) reference: &'a Spanned<RecipeRef>,
+    pub(in crate::compile) function: Function<'a>,
 }
 
 impl Selected<'_> {
@@ -23,7 +23,7 @@ impl Selected<'_> {
 }
 
 /// The variables of one recipe: `registry/port` is its `port`, and overrides a `port` for all recipes.
-pub(super) fn vars_of(recipe: &str, vars: &Tree) -> Tree {
+pub(in crate::compile) fn vars_of(recipe: &str, vars: &Tree) -> Tree {
     let own = vars.as_map().unwrap_or_default().iter().filter_map(|(key, value)| {
         let name = key.text.strip_prefix(recipe)?.strip_prefix('/')?;
         Some((name, value.clone()))
@@ -33,19 +33,19 @@ pub(super) fn vars_of(recipe: &str, vars: &Tree) -> Tree {
 }
 
 /// The names under which a file can set the variables of these recipes.
-pub(super) fn declared(selected: &[Selected<'_>]) -> BTreeSet<String> {
+pub(in crate::compile) fn declared(selected: &[Selected<'_>]) -> BTreeSet<String> {
     let vars = selected.iter().flat_map(|one| one.function.vars().into_keys().map(move |name| (one, name)));
     vars.flat_map(|(one, name)| [name.to_owned(), format!("{}/{name}", one.function.recipe.name)]).collect()
 }
 
 /// The variables that are not among these.
-pub(super) fn undeclared(vars: &Tree, declared: &BTreeSet<String>) -> Tree {
+pub(in crate::compile) fn undeclared(vars: &Tree, declared: &BTreeSet<String>) -> Tree {
     let entries = vars.as_map().unwrap_or_default().iter().filter(|(key, _)| !declared.contains(&key.text));
     Tree { node: Node::Map(entries.cloned().collect()), span: vars.span }
 }
 
 /// Reports what two recipes of a group both use. `vars`: those that the file sets for the group.
-pub(super) fn conflicts(selected: &[Selected<'_>], vars: &Tree) -> Vec<Diagnostic> {
+pub(in crate::compile) fn conflicts(selected: &[Selected<'_>], vars: &Tree) -> Vec<Diagnostic> {
     let mut found = Vec::new();
     for (at, second) in selected.iter().enumerate() {
         for first in &selected[..at] {
@@ -91,14 +91,14 @@ fn claims(part: &Role) -> Vec<String> {
 
 /// A role whose groups must be ready first.
 #[derive(Debug)]
-pub(super) struct RoleNeed {
-    pub(super) role: RecipeRef,
+pub(in crate::compile) struct RoleNeed {
+    pub(in crate::compile) role: RecipeRef,
     /// Where the file names the recipe that needs it.
-    pub(super) span: Span,
+    pub(in crate::compile) span: Span,
 }
 
 /// Adds the groups of the roles that recipes need to the groups' own needs, and checks for circular dependencies again.
-pub(super) fn role_needs(spec: &mut ClusterSpec, groups: &BTreeMap<GroupName, Group>) -> Vec<Diagnostic> {
+pub(in crate::compile) fn role_needs(spec: &mut ClusterSpec, groups: &BTreeMap<GroupName, Group>) -> Vec<Diagnostic> {
     let mut found = Vec::new();
     let known = spec.groups.clone();
     for group in &mut spec.groups {

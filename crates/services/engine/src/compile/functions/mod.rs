@@ -1,5 +1,7 @@
 //! Provides functions and filters for templates: node lookups, and helpers for cloud-config.
 
+mod key_filters;
+
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -9,7 +11,7 @@ use muster_doc::template::{Environment, Names, Rest, TemplateError, TemplateErro
 use sha2::{Digest as _, Sha256, Sha512};
 
 use super::context::{ClusterView, GroupValue, NodeValue, Origin, Scope, joined, list};
-use super::{key_filters, values};
+use super::values;
 
 /// Names by which a template is recognised as ours, and not as one of another program.
 pub(super) const NAMES: Names = Names {

@@ -1,5 +1,7 @@
 //! Builds a layer of software: installs packages into an overlay over the base; the changes are the layer.
 
+pub(super) mod setup;
+
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::io;
@@ -18,7 +20,6 @@ use crate::image::output::Cause;
 use crate::image::prepare::empty;
 use crate::image::report::{WorkError, system, tell};
 use crate::image::runner::Runner;
-use crate::image::setup;
 use crate::node::root::make_manual_folders;
 
 /// Tells maintainer scripts not to start services.

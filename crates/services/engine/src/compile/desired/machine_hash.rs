@@ -7,15 +7,15 @@ use sha2::{Digest, Sha256};
 /// The definition of a machine without its size, in the form in which it is hashed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MachineParts {
-    pub(super) before_size: String,
-    pub(super) after_size: String,
+    pub(in crate::compile) before_size: String,
+    pub(in crate::compile) after_size: String,
     /// The text in the file if the size is only an amount of memory, as in `size: 64M`.
-    pub(super) size_text: Option<String>,
+    pub(in crate::compile) size_text: Option<String>,
 }
 
 impl MachineParts {
     /// The definition of an existing machine, which does not depend on how to log in to it.
-    pub(super) fn of_host(provider: &str, host: &Tree) -> Self {
+    pub(in crate::compile) fn of_host(provider: &str, host: &Tree) -> Self {
         let mut parts = Self::default();
         part(&mut parts.before_size, "provider", Some(provider.to_owned()));
         for key in ["address", "port"] {
@@ -41,7 +41,7 @@ impl MachineParts {
 }
 
 /// Appends a part with its name and length, so that different definitions never give the same text.
-pub(super) fn part(text: &mut String, name: &str, value: Option<String>) {
+pub(in crate::compile) fn part(text: &mut String, name: &str, value: Option<String>) {
     if let Some(value) = value {
         text.extend([name, ":", &value.len().to_string(), ":", &value, "\n"]);
     }
