@@ -23,12 +23,13 @@ pub(super) fn build(commit: &str) -> Result<Released> {
     let commit = id.trim().to_owned();
     let folder = workspace::root().join("target/released").join(&commit);
     let program = folder.join("muster");
-    if program.exists() {
+    // A debug build reads its built-in recipes from the source, which is therefore kept.
+    let source = folder.join("source");
+    if program.exists() && source.exists() {
         return Ok(Released { commit, program });
     }
     say(&format!("building the program of commit {commit}, which is then kept in {}", folder.display()));
     fs_err::create_dir_all(&folder)?;
-    let source = folder.join("source");
     let source_path = source.to_str().context("the path of the workspace is not UTF-8")?;
     if !source.exists() {
         // `--force`: `cargo clean` removes a worktree without telling git.
@@ -45,7 +46,6 @@ pub(super) fn build(commit: &str) -> Result<Released> {
     fs_err::copy(executable, &copy)?;
     fs_err::rename(copy, &program)?;
     // Several gigabytes that nothing needs any more.
-    run(command("git", &["worktree", "remove", "--force", source_path]))?;
     fs_err::remove_dir_all(built)?;
     Ok(Released { commit, program })
 }
