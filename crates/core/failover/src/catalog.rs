@@ -115,8 +115,14 @@ impl Voters {
         Self { epoch: 1, lease_ms, members, stage: Stage::Open }
     }
 
+    /// Two voters result from `prefer: availability`: each continues without the other.
+    pub fn is_pair(&self) -> bool {
+        self.members.len() == 2
+    }
+
+    /// How many voters must agree.
     pub fn majority(&self) -> usize {
-        self.members.len() / 2 + 1
+        if self.is_pair() { 1 } else { self.members.len() / 2 + 1 }
     }
 
     pub fn contains(&self, name: &str) -> bool {

@@ -9,6 +9,7 @@ mod delay;
 mod holder;
 mod member;
 mod message;
+mod pair;
 mod placement;
 mod random;
 mod replica;

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use crate::holder::Holder;
 use crate::message::Body;
+use crate::pair::Pair;
+use crate::placement::Placement;
 use crate::replica::Replica;
 use crate::voter::Voter;
 use crate::{Catalog, Message, NodeStatus, Stored, Table};
@@ -97,11 +99,27 @@ impl Output {
     }
 }
 
+/// The part of a node that grants leases and places services.
+pub(crate) trait Voting: Send + Sync {
+    fn is_leader(&self, catalog: &Catalog, now: u64) -> bool;
+    fn placement<'a>(&'a self, catalog: &'a Catalog) -> Placement<'a>;
+    fn catalog_changed(&mut self, catalog: &Catalog);
+    fn receive(&mut self, catalog: &Catalog, from: &str, body: Body, now: u64, out: &mut Output);
+    fn tick(&mut self, catalog: &Catalog, now: u64, out: &mut Output);
+    /// This node has stood still for a long time, so the silence of others means nothing.
+    fn paused(&mut self, now: u64);
+    /// The state of the last `Action::Save` is on disk.
+    fn saved(&mut self, catalog: &Catalog, now: u64, out: &mut Output);
+    /// Called after each event: places services if that is due, and starts writes.
+    fn settle(&mut self, catalog: &Catalog, now: u64, out: &mut Output);
+}
+
 pub struct Member {
     identity: Identity,
     catalog: Arc<Catalog>,
     holder: Holder,
-    voter: Option<Voter>,
+    voter: Option<Box<dyn Voting>>,
+    handled_at: u64,
     /// Writes that are not finished: all, and those of voters of earlier epochs.
     saves: (usize, usize),
     catalog_sent_at: BTreeMap<String, u64>,
@@ -115,6 +133,7 @@ impl Member {
         Self {
             holder: Holder::new(&identity.name, identity.incarnation, now),
             voter: voter(&identity, &catalog, stored, forgetful_until, now),
+            handled_at: now,
             saves: (0, 0),
             catalog_sent_at: BTreeMap::new(),
             out: Output { name: identity.name.clone(), ..Output::default() },
@@ -148,6 +167,9 @@ impl Member {
     }
 
     pub fn handle(&mut self, event: Event, now: u64) -> Vec<Action> {
+        if now > std::mem::replace(&mut self.handled_at, now) + self.catalog.voters.lease_ms / 2 {
+            self.voter.iter_mut().for_each(|voter| voter.paused(now));
+        }
         match event {
             Event::Tick => {
                 self.holder.tick(now);
@@ -213,11 +235,10 @@ impl Member {
     fn deliver(&mut self, from: &str, body: Body, now: u64) {
         let (catalog, out) = (&*self.catalog, &mut self.out);
         match (body, &mut self.voter) {
-            (Body::Report(report), Some(voter)) => voter.report(catalog, from, report, now, out),
-            (Body::Raft(message), Some(voter)) => voter.raft(catalog, from, message, now),
             (Body::Reply(reply), _) if catalog.voters.contains(from) => {
                 self.holder.reply(catalog, from, reply, now, out);
             }
+            (body, Some(voter)) => voter.receive(catalog, from, body, now, out),
             _ => {}
         }
     }
@@ -229,9 +250,12 @@ fn voter(
     stored: Option<Stored>,
     forgetful_until: u64,
     now: u64,
-) -> Option<Voter> {
+) -> Option<Box<dyn Voting>> {
     let members = &catalog.voters.members;
     let id = members.iter().position(|voter| voter.name == identity.name && voter.disk == identity.disk)?;
+    if catalog.voters.is_pair() {
+        return Some(Box::new(Pair::new(id, catalog, stored, now)));
+    }
     let replica = Replica::new(id as u64, &catalog.voters, stored, identity.incarnation, now);
-    Some(Voter::new(&identity.name, replica, forgetful_until, now))
+    Some(Box::new(Voter::new(&identity.name, replica, forgetful_until, now)))
 }

@@ -21,6 +21,8 @@ pub(crate) enum Body {
     Report(Report),
     Reply(Reply),
     Raft(RaftMessage),
+    /// Between the two nodes of a pair, while their tables differ.
+    Table(Table),
     /// Only tells the serial, so that the receiver sends its newer catalog.
     Outdated,
 }

@@ -19,6 +19,12 @@ impl Seen {
     pub(crate) fn alive_until(&self) -> u64 {
         self.heard_at + promise_ms(self.report.stamp.lease_ms)
     }
+
+    /// Whether a report was repeated, or overtaken by this one.
+    pub(crate) fn is_later_than(&self, report: &Report) -> bool {
+        let (known, new) = (self.report.stamp, report.stamp);
+        known.incarnation == new.incarnation && known.number >= new.number
+    }
 }
 
 pub(crate) struct Placement<'a> {

@@ -14,7 +14,7 @@ type Position = (u64, u64);
 /// What a voter keeps on its disk.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stored {
-    epoch: u64,
+    pub(crate) epoch: u64,
     term: u64,
     voted_for: Option<u64>,
     pub(crate) table: Table,
@@ -65,6 +65,13 @@ pub(crate) struct Replica {
     is_unsaved: bool,
     /// Must not be sent before the changes are on disk.
     pub(crate) outbox: Vec<(u64, RaftMessage)>,
+}
+
+impl Stored {
+    /// For a pair, which has no log.
+    pub(crate) fn of_table(epoch: u64, table: Table) -> Self {
+        Self { epoch, table, ..Self::default() }
+    }
 }
 
 impl Replica {

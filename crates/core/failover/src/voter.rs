@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::catalog::promise_ms;
 use crate::delay::RecentDelay;
-use crate::member::Output;
+use crate::member::{Output, Voting};
 use crate::message::{Body, Claim, ClaimKind, Reply, Report, Stamp};
 use crate::placement::{Placement, Seen};
 use crate::replica::{RaftMessage, Replica};
@@ -58,25 +58,10 @@ impl Voter {
         }
     }
 
-    pub(crate) fn is_leader(&self, catalog: &Catalog, now: u64) -> bool {
-        self.replica.is_leader() && self.hears_majority(catalog, now)
-    }
-
-    pub(crate) fn placement<'a>(&'a self, catalog: &'a Catalog) -> Placement<'a> {
-        Placement { catalog, before: self.replica.committed(), nodes: &self.nodes }
-    }
-
-    pub(crate) fn catalog_changed(&mut self, catalog: &Catalog) {
-        self.nodes.retain(|name, _| catalog.nodes.contains_key(name));
-        self.must_place = true;
-    }
-
-    pub(crate) fn report(&mut self, catalog: &Catalog, from: &str, report: Report, now: u64, out: &mut Output) {
+    fn report(&mut self, catalog: &Catalog, from: &str, report: Report, now: u64, out: &mut Output) {
         let (stamp, known) = (report.stamp, self.nodes.get(from));
         let same = known.filter(|seen| seen.report.stamp.incarnation == stamp.incarnation);
-        if stamp.lease_ms > catalog.voters.lease_max_ms()
-            || same.is_some_and(|seen| seen.report.stamp.number >= stamp.number)
-        {
+        if stamp.lease_ms > catalog.voters.lease_max_ms() || known.is_some_and(|seen| seen.is_later_than(&report)) {
             return;
         }
         self.must_place |= !same.is_some_and(|seen| seen.is_alive && seen.report.facts == report.facts);
@@ -90,77 +75,6 @@ impl Voter {
         self.answer(catalog, from, now, out);
         if self.promises.len() < promised {
             self.answer_waiting(catalog, now, out);
-        }
-    }
-
-    pub(crate) fn raft(&mut self, catalog: &Catalog, from: &str, message: RaftMessage, now: u64) {
-        if let Some(id) = catalog.voters.members.iter().position(|voter| voter.name == from) {
-            self.replica.receive(id as u64, message, self.hears_majority(catalog, now), now);
-        }
-    }
-
-    pub(crate) fn tick(&mut self, catalog: &Catalog, now: u64, out: &mut Output) {
-        for seen in self.nodes.values_mut().filter(|seen| seen.is_alive && now >= seen.alive_until()) {
-            seen.is_alive = false;
-            self.must_place = true;
-        }
-        let promised = self.promises.len();
-        self.promises.retain(|_, promise| now < promise.until);
-        if self.promises.len() < promised {
-            self.answer_waiting(catalog, now, out);
-        }
-        let voters = catalog.voters.members.iter().filter_map(|voter| self.nodes.get(&voter.name));
-        let leases = voters.filter(|seen| seen.is_alive).map(|seen| seen.report.stamp.lease_ms);
-        let overload = leases.max().unwrap_or(0).saturating_sub(catalog.voters.lease_ms) / 2;
-        // An election needs two writes, one after the other.
-        self.replica.patience_ms = overload + 2 * self.slowest_write.get(now);
-        if self.saving.is_none() {
-            self.replica.tick(self.hears_majority(catalog, now), now);
-        }
-    }
-
-    /// The state of the last `Action::Save` is on disk.
-    pub(crate) fn saved(&mut self, catalog: &Catalog, now: u64, out: &mut Output) {
-        let Some((table, messages)) = self.saving.take() else { return };
-        self.slowest_write.note(now - self.saving_since, now);
-        send(catalog, messages, out);
-        if table.version == self.table.version {
-            return;
-        }
-        self.table = table;
-        self.must_place = true;
-        if self.replica.is_leader() {
-            for node in catalog.nodes.keys() {
-                self.answer(catalog, node, now, out);
-            }
-        } else {
-            self.answer_waiting(catalog, now, out);
-        }
-    }
-
-    /// Places services if that is due, and passes on what Raft has produced.
-    pub(crate) fn settle(&mut self, catalog: &Catalog, now: u64, out: &mut Output) {
-        if self.must_place
-            && let Some(version) = self.replica.next_version()
-            && self.may_place(catalog, now)
-        {
-            self.must_place = false;
-            if let Some(table) = self.placement(catalog).next(version) {
-                self.replica.propose(table, now);
-            }
-        }
-        if self.saving.is_some() {
-            let excess = self.replica.outbox.len().saturating_sub(HELD_MAX);
-            self.replica.outbox.drain(..excess);
-            return;
-        }
-        let messages = std::mem::take(&mut self.replica.outbox);
-        match self.replica.take_unsaved() {
-            Some(stored) => {
-                (self.saving, self.saving_since) = (Some((stored.table.clone(), messages)), now);
-                out.actions.push(Action::Save(stored));
-            }
-            None => send(catalog, messages, out),
         }
     }
 
@@ -233,6 +147,97 @@ impl Voter {
                 is_opening || is_assigned || knows_promises
             }
             ClaimKind::Lost => false,
+        }
+    }
+}
+
+impl Voting for Voter {
+    fn is_leader(&self, catalog: &Catalog, now: u64) -> bool {
+        self.replica.is_leader() && self.hears_majority(catalog, now)
+    }
+
+    fn placement<'a>(&'a self, catalog: &'a Catalog) -> Placement<'a> {
+        Placement { catalog, before: self.replica.committed(), nodes: &self.nodes }
+    }
+
+    fn catalog_changed(&mut self, catalog: &Catalog) {
+        self.nodes.retain(|name, _| catalog.nodes.contains_key(name));
+        self.must_place = true;
+    }
+
+    fn receive(&mut self, catalog: &Catalog, from: &str, body: Body, now: u64, out: &mut Output) {
+        match (body, catalog.voters.members.iter().position(|voter| voter.name == from)) {
+            (Body::Report(report), _) => self.report(catalog, from, report, now, out),
+            (Body::Raft(message), Some(id)) => {
+                self.replica.receive(id as u64, message, self.hears_majority(catalog, now), now);
+            }
+            _ => {}
+        }
+    }
+
+    /// Without a majority that it has heard recently, it decides nothing anyway.
+    fn paused(&mut self, _: u64) {}
+
+    fn tick(&mut self, catalog: &Catalog, now: u64, out: &mut Output) {
+        for seen in self.nodes.values_mut().filter(|seen| seen.is_alive && now >= seen.alive_until()) {
+            seen.is_alive = false;
+            self.must_place = true;
+        }
+        let promised = self.promises.len();
+        self.promises.retain(|_, promise| now < promise.until);
+        if self.promises.len() < promised {
+            self.answer_waiting(catalog, now, out);
+        }
+        let voters = catalog.voters.members.iter().filter_map(|voter| self.nodes.get(&voter.name));
+        let leases = voters.filter(|seen| seen.is_alive).map(|seen| seen.report.stamp.lease_ms);
+        let overload = leases.max().unwrap_or(0).saturating_sub(catalog.voters.lease_ms) / 2;
+        // An election needs two writes, one after the other.
+        self.replica.patience_ms = overload + 2 * self.slowest_write.get(now);
+        if self.saving.is_none() {
+            self.replica.tick(self.hears_majority(catalog, now), now);
+        }
+    }
+
+    fn saved(&mut self, catalog: &Catalog, now: u64, out: &mut Output) {
+        let Some((table, messages)) = self.saving.take() else { return };
+        self.slowest_write.note(now - self.saving_since, now);
+        send(catalog, messages, out);
+        if table.version == self.table.version {
+            return;
+        }
+        self.table = table;
+        self.must_place = true;
+        if self.replica.is_leader() {
+            for node in catalog.nodes.keys() {
+                self.answer(catalog, node, now, out);
+            }
+        } else {
+            self.answer_waiting(catalog, now, out);
+        }
+    }
+
+    fn settle(&mut self, catalog: &Catalog, now: u64, out: &mut Output) {
+        if self.must_place
+            && let Some(version) = self.replica.next_version()
+            && self.may_place(catalog, now)
+        {
+            self.must_place = false;
+            if let Some(table) = self.placement(catalog).next(version) {
+                self.replica.propose(table, now);
+            }
+        }
+        if self.saving.is_some() {
+            let excess = self.replica.outbox.len().saturating_sub(HELD_MAX);
+            self.replica.outbox.drain(..excess);
+            return;
+        }
+        let messages = std::mem::take(&mut self.replica.outbox);
+        match self.replica.take_unsaved() {
+            Some(stored) => {
+                (self.saving, self.saving_since) = (Some((stored.table.clone(), messages)), now);
+                out.actions.push(Action::Save(stored));
+            }
+            None => send(catalog, messages, out),
         }
     }
 }

@@ -128,8 +128,9 @@ const SOAKS: [Soak; 20] = [
                Then causes real failures on the node of a service: power loss, freezing, disconnection, and kills of its \
                agent, its watchdog and itself. No two instances may run on running nodes, and exactly one afterwards. \
                The overlap is the time from the resumption of a frozen node to the last write of its old instance, which \
-               writes every 5 ms; storage that checks `MUSTER_FENCE` must reject all of these writes. Also runs a systemd unit.",
-        work: Work::Tests(&["--workspace", "--test", "services", "--", "faults", "unit"]),
+               writes every 5 ms; storage that checks `MUSTER_FENCE` must reject all of these writes. Also runs a systemd unit, \
+               and a container of Docker behind HAProxy.",
+        work: Work::Tests(&["--workspace", "--test", "services", "--", "faults", "unit", "haproxy"]),
     },
     Soak {
         name: "agents",

@@ -1,5 +1,8 @@
 //! Moves, drains, updates and removes services, and replaces their voters.
 
+use muster_testkit::services::NodeProcesses;
+use nix::sys::signal::Signal;
+
 use crate::{Lab, assert_says};
 
 /// Succeeds if something listens on port 7378.
@@ -102,6 +105,33 @@ fn new_voters_are_appointed_only_when_the_old_ones_cannot_return() {
 }
 
 #[test]
+fn voters_that_the_user_declares_lost_are_replaced() {
+    let Some(mut lab) = Lab::new() else { return };
+    lab.describe("count: 5", "failover: { lease: 1s }\nservices: { writer: { command: [/shared/writer] } }");
+    lab.muster("up").success();
+    let first = lab.storage.current();
+    lab.muster("node stop n-[2-3]").success();
+    lab.muster("service recover n-[2-3]").success();
+    assert!(lab.storage.current().fence > first.fence + 1_000_000_000);
+    assert_says(&lab.muster("service status").success(), "n-5 (");
+}
+
+#[test]
+fn two_nodes_that_prefer_availability_take_over_from_each_other() {
+    let Some(mut lab) = Lab::new() else { return };
+    lab.describe("count: 2", "failover: { prefer: availability }\nservices: { writer: { command: [/shared/writer] } }");
+    lab.muster("up").success();
+    for _ in 0..2 {
+        let old = lab.storage.current();
+        NodeProcesses::of(&lab.sandbox, &old.node).signal(Signal::SIGKILL, |_, _| true);
+        let new = lab.storage.successor(&old);
+        assert!(new.node != old.node && new.fence > old.fence, "{new:?} after {old:?}");
+        lab.muster(&format!("node start {}", old.node)).success();
+    }
+    lab.muster("service status").success();
+}
+
+#[test]
 fn mistakes_in_definitions_are_reported_with_their_place() {
     let lab = Lab::of(muster_testkit::Sandbox::new(env!("CARGO_BIN_EXE_muster")));
     for (sections, message) in [
@@ -112,7 +142,7 @@ fn mistakes_in_definitions_are_reported_with_their_place() {
         ("services: { a: { command: x, address: '::1' } }", "IPv6 is not supported"),
         ("services: { a/b: { command: x } }", "not a valid name"),
         ("failover: { lease: 10ms }", "out of range"),
-        ("failover: { prefer: availability }", "is not supported"),
+        ("failover: { prefer: speed }", "availability"),
     ] {
         lab.describe("count: 3", sections);
         let output = lab.muster("validate").exits(65);

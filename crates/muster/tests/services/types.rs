@@ -1,5 +1,8 @@
 //! Runs the types of services, with their settings.
 
+use std::time::Duration;
+
+use muster_testkit::services::NodeProcesses;
 use muster_testkit::{Sandbox, can_make_nodes, count};
 
 use crate::{Lab, assert_says};
@@ -73,7 +76,7 @@ fn a_unit_runs_on_one_node_with_its_token() {
     lab.shell(&first.node, &format!("kill -9 {}", first.pid)).success();
     let second = lab.storage.successor(&first);
     assert_eq!((second.fence, &second.node), (first.fence + 1, &first.node));
-    let node = muster_testkit::services::NodeProcesses::of(&lab.sandbox, &second.node);
+    let node = NodeProcesses::of(&lab.sandbox, &second.node);
     node.set_link("down");
     let third = lab.storage.successor(&second);
     node.set_link("up");
@@ -83,7 +86,37 @@ fn a_unit_runs_on_one_node_with_its_token() {
     assert_says(&lab.muster("service logs writer").success(), &format!("writing on {}", third.node));
 }
 
-/// Stands for Docker, which cannot run inside sandbox nodes.  A file is its container.
+/// Only in the soak: it needs an image with Docker and HAProxy.
+#[test]
+fn a_container_of_docker_is_reached_through_haproxy_after_its_node_has_failed() {
+    if !count(false, true) || !can_make_nodes() {
+        return;
+    }
+    let lab = Lab::of(Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images());
+    let options = r#"{ /etc/default/haproxy: "EXTRAOPTS='-f /etc/haproxy/conf.d'" }"#;
+    let group = format!(
+        "count: 3, image: debian-12, disks: [/var/lib/docker], files: {options}, \
+         cloud_init: {{ packages: [docker.io, haproxy, busybox-static] }}"
+    );
+    lab.describe(&group, "local: { init: systemd }");
+    lab.sandbox.start(&["up"]).wait_within(Duration::from_mins(15)).success();
+    let prepare = "mkdir -p /etc/haproxy/conf.d && systemctl restart haproxy docker && tar -C /bin -c busybox | docker import - web:1";
+    lab.shell("*", prepare).success();
+    let service = "container: 'web:1', nodes: 'n-[1-2]', check: { port: 8000 }, \
+        command: [/busybox, sh, -c, 'echo $MUSTER_NODE >/index.html; exec /busybox httpd -f -p 8000 -h /'], \
+        balancer: { nodes: n-3, listen: 80, port: 8000, reload: systemctl reload haproxy }";
+    lab.describe(&group, &format!("local: {{ init: systemd }}\nservices: {{ web: {{ {service} }} }}"));
+    lab.muster("up").success();
+    let is_served_by = |node: &str| lab.until("n-3", &format!("busybox wget -qO- http://127.0.0.1/ | grep -x {node}"));
+    is_served_by("n-1");
+    let node = NodeProcesses::of(&lab.sandbox, "n-1");
+    node.set_link("down");
+    is_served_by("n-2");
+    node.set_link("up");
+    lab.until("n-1", "containers=$(docker ps -q) && test -z \"$containers\"");
+}
+
+/// Stands for Docker, whose image takes too long to build for each test run. A file is its container.
 const ENGINE: &str = "#!/bin/sh
 case $1 in
   run) echo $* $MUSTER_FENCE >/tmp/container; exec sleep 1000;;

@@ -61,7 +61,12 @@ fn pick(world: &mut World, count: usize) -> usize {
 /// Returns the number of starts.
 pub(crate) fn run(seed: u64) -> usize {
     let (count, voters) = [(3, 3), (4, 3), (5, 3), (5, 5), (6, 3), (2, 1)][usize::try_from(seed % 6).expect("small")];
+    run_with(seed, count, voters)
+}
+
+pub(crate) fn run_with(seed: u64, count: usize, voters: usize) -> usize {
     let mut world = World::new(seed, count, voters);
+    world.may_run_twice = world.catalog.voters.is_pair();
     let mut operator = Operator::new((0..voters).collect());
     for service in SERVICES {
         world.define(service);

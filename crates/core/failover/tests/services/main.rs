@@ -198,3 +198,58 @@ fn voters_cannot_start_a_service_where_the_catalog_of_the_node_forbids_it() {
     assert_eq!(world.nodes[3].member.as_ref().unwrap().table().assigned["a"].node, "n3");
     assert!(world.starts.is_empty());
 }
+
+fn pair(seed: u64) -> World {
+    let mut world = World::new(seed, 2, 2);
+    world.define("a");
+    settle(&mut world);
+    assert_eq!(world.running("a"), [0]);
+    world
+}
+
+#[test]
+fn each_node_of_a_pair_takes_over_from_the_other_and_never_runs_beside_it() {
+    for seed in 0..20 {
+        let mut world = pair(seed);
+        for node in [0, 1, 0] {
+            world.run(seed * 13);
+            world.power_off(node);
+            world.run(world.catalog.voters.failover_ms().0);
+            assert_eq!(world.running("a"), [1 - node], "seed {seed}");
+            world.boot(node);
+            world.run(3000);
+        }
+        world.define("a").moved = Some(Move { to: name(0), serial: world.catalog.serial + 1 });
+        settle(&mut world);
+        // The node that was frozen must not conclude that the other one has failed.
+        world.node(1).frozen_until = world.now + 5000;
+        world.run(9000);
+        assert_eq!((world.running("a"), world.starts.len()), (vec![0], 5), "seed {seed}");
+    }
+}
+
+#[test]
+fn after_a_partition_a_pair_keeps_the_instance_with_the_higher_token() {
+    let mut world = pair(1);
+    (world.cut, world.may_run_twice) = ([(0, 1), (1, 0)].into(), true);
+    world.run(3000);
+    assert_eq!(world.running("a"), [0, 1]);
+    // The first node makes more tables meanwhile.
+    for service in ["b", "c", "d"] {
+        world.define(service);
+        world.catalog.serial += 1;
+        world.give_catalog(0);
+        world.run(500);
+    }
+    world.cut.clear();
+    world.run(1000);
+    assert_eq!((world.running("a"), world.running("b")), (vec![1], vec![0]));
+}
+
+#[test]
+fn faults_leave_exactly_one_instance_in_a_pair() {
+    for seed in 0..muster_testkit::count(30, 1000) {
+        let result = std::panic::catch_unwind(|| faults::run_with(seed, 2, 2));
+        result.unwrap_or_else(|_| panic!("repeat it with faults::run_with({seed}, 2, 2)"));
+    }
+}

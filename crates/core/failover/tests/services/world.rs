@@ -24,6 +24,8 @@ pub(crate) struct World {
     pub(crate) disk_ms: std::ops::Range<u64>,
     /// Services that fail right after their start on a node.
     pub(crate) broken: BTreeSet<(usize, String)>,
+    /// Whether a second instance is allowed, as in a pair whose nodes lose messages.
+    pub(crate) may_run_twice: bool,
     /// The time, service and node of each start.
     pub(crate) starts: Vec<(u64, String, usize)>,
     fences: BTreeMap<String, u64>,
@@ -133,6 +135,7 @@ impl World {
             loss_percent: 0,
             disk_ms: 1..6,
             broken: BTreeSet::new(),
+            may_run_twice: false,
             starts: Vec::new(),
             fences: BTreeMap::new(),
             queue: BTreeMap::new(),
@@ -340,7 +343,7 @@ impl World {
 
     /// Checks the two guarantees: no other instance on a running node, and a higher token than all before.
     fn start(&mut self, node: usize, service: String, fence: u64, until: u64) {
-        let (now, starter_is_unaware) = (self.now, self.now < self.nodes[node].unaware_until);
+        let (now, starter_is_unaware) = (self.now, self.may_run_twice || self.now < self.nodes[node].unaware_until);
         for (other, found) in self.nodes.iter_mut().enumerate() {
             let clock = found.read_clock(now);
             // A frozen instance counts if its watchdog will not kill it when the node resumes.

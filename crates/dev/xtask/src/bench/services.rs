@@ -18,7 +18,7 @@ pub(super) struct Args {
     /// How often each time is measured
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=99))]
     runs: u32,
-    /// Also count needless failovers during this many minutes with eight busy loops, for each contender
+    /// Also count needless failovers during this many minutes with eight busy loops, for all contenders at once
     #[arg(long, default_value_t = 0, value_name = "MINUTES")]
     busy: u64,
     /// Measure only these; default: all
@@ -75,6 +75,7 @@ pub(super) fn run(args: &Args, program: &Path) -> Result<String> {
         (Contender::Pacemaker, "Pacemaker"),
         (Contender::PacemakerTuned, "Pacemaker, tuned"),
     ];
+    let (mut rows, mut clusters) = (Vec::new(), Vec::new());
     for (contender, name) in all.into_iter().filter(|(it, _)| args.only.is_empty() || args.only.contains(it)) {
         say(&format!("{name}: creating the cluster"));
         let mut cluster = Cluster::new(contender, program);
@@ -85,11 +86,13 @@ pub(super) fn run(args: &Args, program: &Path) -> Result<String> {
                 [times.iter().max().copied(), median(times)].map(|time| milliseconds(time.unwrap_or_default()));
             format!("{middle} ({most})")
         });
-        let needless = match args.busy {
-            0 => "not measured".to_owned(),
-            minutes => format!("{} in {minutes} min", cluster.restarts_while_busy(Duration::from_mins(minutes))),
-        };
-        writeln!(table, "| {name} | {failure} | {crash} | {drain} | {needless} |")?;
+        rows.push(format!("| {name} | {failure} | {crash} | {drain} |"));
+        clusters.extend((args.busy > 0).then_some(cluster));
+    }
+    let restarts = restarts_while_busy(&mut clusters, Duration::from_mins(args.busy));
+    for (at, row) in rows.iter().enumerate() {
+        let needless = restarts.get(at).map(|count| format!("{count} in {} min", args.busy));
+        writeln!(table, "{row} {} |", needless.as_deref().unwrap_or("not measured"))?;
     }
     Ok(format!("{table}\n{METHOD}"))
 }
@@ -191,23 +194,30 @@ impl Cluster {
         }
         took
     }
+}
 
-    fn restarts_while_busy(&mut self, time: Duration) -> usize {
-        self.instance();
-        let (first, is_over) = (self.storage.writes.len() - 1, AtomicBool::new(false));
-        std::thread::scope(|scope| {
-            for _ in 0..8 {
-                scope.spawn(|| {
-                    while !is_over.load(Ordering::Relaxed) {
-                        std::hint::spin_loop();
-                    }
-                });
-            }
-            std::thread::sleep(time);
-            is_over.store(true, Ordering::Relaxed);
-        });
-        self.storage.current();
-        let instances = self.storage.writes[first..].iter().map(|write| (write.fence, &write.node, write.pid));
+/// For each cluster, how often its service was started again while eight threads occupied the processors.
+fn restarts_while_busy(clusters: &mut [Cluster], time: Duration) -> Vec<usize> {
+    let first_write = |cluster: &mut Cluster| {
+        cluster.instance();
+        cluster.storage.writes.len() - 1
+    };
+    let (firsts, is_over): (Vec<usize>, _) = (clusters.iter_mut().map(first_write).collect(), AtomicBool::new(false));
+    std::thread::scope(|scope| {
+        for _ in 0..8 {
+            scope.spawn(|| {
+                while !is_over.load(Ordering::Relaxed) {
+                    std::hint::spin_loop();
+                }
+            });
+        }
+        std::thread::sleep(time);
+        is_over.store(true, Ordering::Relaxed);
+    });
+    let count = |(cluster, first): (&mut Cluster, usize)| {
+        cluster.storage.current();
+        let instances = cluster.storage.writes[first..].iter().map(|write| (write.fence, &write.node, write.pid));
         instances.collect::<std::collections::BTreeSet<_>>().len() - 1
-    }
+    };
+    clusters.iter_mut().zip(firsts).map(count).collect()
 }

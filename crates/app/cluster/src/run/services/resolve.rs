@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use muster_console::error::Failure;
 use muster_engine::compile::{Compiled, DesiredNode};
-use muster_engine::services::FailoverSettings;
+use muster_engine::services::{FailoverSettings, Preference};
 use muster_failover::{Definition, Service};
 use muster_types::{Candidate, GroupName, NodeName, NodeSet, fold_names};
 
@@ -73,16 +73,22 @@ impl<'a> Nodes<'a> {
             }
             return Ok(VoterRule { count: candidates.len(), candidates });
         }
-        if self.all.len() == 2 && !self.settings.prefers_safety {
-            let message = "two nodes cannot tell whether the other one has failed or the network between them";
-            let hint = "add a small third node with `failover: { witness: NODE }`; or write `failover: { prefer: safety }`, \
-                        and services stop while the first node is down";
-            return Err(Failure::usage(message, hint));
-        }
+        let count = match (self.all.len(), self.settings.prefer) {
+            (2, None) => {
+                let message = "two nodes cannot tell whether the other one has failed or the network between them";
+                let hint = "add a small third node with `failover: { witness: NODE }`; or write `failover: { prefer: safety }`, \
+                            and services stop while the first node is down; or `prefer: availability`, and they run on both \
+                            while the network is down";
+                return Err(Failure::usage(message, hint));
+            }
+            (2, Some(Preference::Availability)) => 2,
+            (..=2, _) => 1,
+            _ => 3,
+        };
         let witnesses = self.witnesses()?;
         let mut candidates: Vec<String> = self.all.iter().map(|node| node.name.to_string()).collect();
         candidates.sort_by_key(|name| !witnesses.contains(name));
-        Ok(VoterRule { count: if candidates.len() < 3 { 1 } else { 3 }, candidates })
+        Ok(VoterRule { count, candidates })
     }
 
     fn witnesses(&self) -> Result<Vec<String>, Failure> {

@@ -5,7 +5,7 @@ mod schema;
 mod settings;
 
 pub use definitions::Definitions;
-pub use settings::FailoverSettings;
+pub use settings::{FailoverSettings, Preference};
 
 use muster_doc::read::{Field, Findings, Read as _};
 use muster_doc::{Diagnostic, Span, codes};

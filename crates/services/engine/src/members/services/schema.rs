@@ -84,11 +84,14 @@ pub(super) fn services() -> Value {
 }
 
 pub(super) fn failover() -> Value {
-    let prefer = text("Lets two nodes do without a witness: only the first one votes", "safety");
+    let prefer = text(
+        "For two nodes without a witness: only the first one votes, or each takes over when the other is silent",
+        "safety",
+    );
     let settings = json!({
         "voters": text("One, three or five nodes that grant leases; default: three that `up` chooses", "head-[1-3]"),
         "witness": text("A node that votes but runs no services", "witness-1"),
-        "prefer": with(prefer, "enum", vec!["safety"]),
+        "prefer": with(prefer, "enum", vec!["safety", "availability"]),
         "lease": time("How long a node may run its services without reaching the voters", "2s"),
         "port": with(port_schema("TCP port for messages between nodes", PORT), "default", PORT),
     });
