@@ -7,6 +7,7 @@ mod commands;
 mod declaration;
 mod providers;
 mod remote;
+mod storage;
 
 use std::process::ExitCode;
 
@@ -25,6 +26,10 @@ fn main() -> ExitCode {
     if let Err(error) = muster_sys::environment::restore() {
         Printer::new(Format::Text).failure(&Failure::from(error));
         return ExitStatus::FAILED.into();
+    }
+    if let Ok(password) = std::env::var(muster_storage::PASSWORD_VARIABLE) {
+        Printer::new(Format::Text).raw(format!("{password}\n").as_bytes());
+        return ExitStatus::DONE.into();
     }
     muster_sys::nss::without_modules();
     let mut words = std::env::args_os();
@@ -56,6 +61,10 @@ fn main() -> ExitCode {
         }
         Command::Container { words } => ExitCode::from(commands::node_init::run_in_container(&words)),
         Command::ServiceWatchdog => ExitCode::from(muster_agent::run_watchdog()),
+        Command::CopyReceiver => {
+            muster_sys::limits::raise_open_files().ok();
+            muster_distribution::receive().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+        }
         Command::ImageWorker { .. } => ExitCode::from(commands::image_worker::run()),
         Command::ProviderHelper { provider, helper, arguments } => {
             providers::run_helper(&provider, &helper, &arguments)

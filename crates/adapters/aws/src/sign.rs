@@ -21,9 +21,10 @@ pub struct Signer<'a> {
 }
 
 impl Signer<'_> {
-    /// Signs the body and all headers.
+    /// Signs all headers, and the body unless the header `x-amz-content-sha256` is set.
     pub fn sign(&self, mut request: Request) -> Request {
-        let body = sha256_hex(&request.body);
+        let given = request.headers.get("x-amz-content-sha256").and_then(|value| value.to_str().ok());
+        let body = given.map_or_else(|| sha256_hex(&request.body), str::to_owned);
         set(&mut request, "x-amz-date", &self.time());
         if let Some(token) = &self.keys.token {
             set(&mut request, "x-amz-security-token", token.expose());

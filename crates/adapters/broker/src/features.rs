@@ -16,6 +16,8 @@ pub(crate) fn check(spec: &TaskSpec) -> Result<(), QueueError> {
         env_only: _,
         directory: _,
         submitted_from: _,
+        inputs: _,
+        outputs: _,
         output_bytes_max: _,
         timeout_ms: _,
         keep_ms: _,

@@ -13,10 +13,11 @@ use muster_sys::launch::Launcher;
 use muster_sys::process::Usage;
 use muster_sys::watchdog::adopt_orphans;
 use muster_task::template::fill;
-use muster_task::{Ended, Outcome, Output, Run, Stream, TaskSpec};
+use muster_task::{DataFile, Ended, Outcome, Output, Run, Stream, TaskSpec};
 use muster_types::Timestamp;
 
 use crate::container;
+use crate::data::{self, DATA_COMMAND, RunFolder};
 use crate::output::{Collector, Sink};
 use crate::process::{self, Environment, Order};
 use crate::process_group::{SlotGroup, WorkerGroup};
@@ -26,6 +27,8 @@ use crate::task_range;
 
 /// An environment variable of every run; identifies the processes that it leaves behind.
 pub(crate) const RUN: &str = "MUSTER_RUN";
+/// `EX_IOERR`.
+const OUTPUTS_NOT_STORED: i32 = 74;
 const OUTPUT_BYTES_MAX: u32 = 64 * 1024;
 const BUFFER_BYTES: usize = 64 * 1024;
 
@@ -106,7 +109,11 @@ impl Slot {
             scope.end_remains();
         }
         let until = spec.timeout_ms.map(|timeout| begun + Duration::from_millis(timeout));
-        let (outcome, finished) = self.carry_out(assignment, until, [&mut stdout, &mut stderr]);
+        let (outcome, finished) = if spec.inputs.is_empty() && spec.outputs.is_empty() {
+            self.carry_out(assignment, until, None, [&mut stdout, &mut stderr])
+        } else {
+            self.carry_out_with_data(assignment, until, [&mut stdout, &mut stderr])
+        };
         Ended {
             run,
             outcome,
@@ -122,10 +129,80 @@ impl Slot {
         }
     }
 
+    fn carry_out_with_data(
+        &mut self,
+        assignment: &Assignment,
+        until: Option<Instant>,
+        [stdout, stderr]: [&mut Collector<'_>; 2],
+    ) -> (Outcome, Finished) {
+        let spec = &*assignment.spec;
+        let own = match (spec.directory.is_none() || spec.container.is_some()).then(RunFolder::new).transpose() {
+            Ok(own) => own,
+            Err(error) => {
+                return (not_begun(format!("cannot create its folder: {error}"), &error), Finished::default());
+            }
+        };
+        let folder = own.as_ref().map_or(Path::new(spec.directory.as_deref().unwrap_or_default()), |own| &own.path);
+        match self.move_data(("fetch", &spec.inputs), assignment, folder, until, [stdout, stderr]) {
+            Outcome::Exited { code: 0 } => {}
+            Outcome::Exited { .. } => {
+                let message = String::from_utf8_lossy(&stderr.kept).trim().replace('\n', "; ");
+                return (Outcome::NotStarted { message }, Finished::default());
+            }
+            other => return (other, Finished::default()),
+        }
+        let here = Assignment {
+            spec: Arc::new(TaskSpec { directory: folder.to_str().map(str::to_owned), ..spec.clone() }),
+            ..assignment.clone()
+        };
+        let running = if spec.container.is_some() { assignment } else { &here };
+        let (outcome, finished) = self.carry_out(running, until, Some(folder), [stdout, stderr]);
+        if !outcome.is_success() {
+            return (outcome, finished);
+        }
+        match self.move_data(("store", &spec.outputs), assignment, folder, until, [stdout, stderr]) {
+            Outcome::Exited { code: 1.. } => (Outcome::Exited { code: OUTPUTS_NOT_STORED }, finished),
+            other => (other, finished),
+        }
+    }
+
+    /// Uses the worker's variables and the task's, which may both contain credentials.
+    fn move_data(
+        &mut self,
+        (verb, files): (&str, &[DataFile]),
+        assignment: &Assignment,
+        folder: &Path,
+        until: Option<Instant>,
+        [stdout, stderr]: [&mut Collector<'_>; 2],
+    ) -> Outcome {
+        if files.is_empty() {
+            return Outcome::Exited { code: 0 };
+        }
+        let variable = match data::variable(files, assignment.run.value.as_deref()) {
+            Ok(variable) => variable,
+            Err(error) => return Outcome::NotStarted { message: error.to_string() },
+        };
+        // The limit of the task's memory is not meant for the buffers of a transfer.
+        if let Some(Err(error)) = self.place.as_mut().map(|place| place.limit_memory(0)) {
+            return not_begun(format!("cannot change the limit of memory on this node: {error}"), &error);
+        }
+        let all = self.shared.environment.clone().into_iter().chain(self.environment(assignment)).chain([variable]);
+        let environment: Vec<_> = all.collect::<BTreeMap<_, _>>().into_iter().collect();
+        let (run, command) = (assignment.run.id, ["/proc/self/exe", DATA_COMMAND, verb].map(str::to_owned));
+        let (directory, input) = (Some(folder), self.shared.null.as_fd());
+        let order = Order { run, command: &command, environment: &environment, directory, until, input };
+        let around = Environment { stop_signal: &self.stop_signal, place: self.place.as_ref(), shared: false };
+        let running =
+            || process::run(&mut self.launcher, &order, &around, &mut self.buffer, [&mut *stdout, &mut *stderr]);
+        patiently(&self.stop_signal, run, running).0
+    }
+
+    /// A container gets `mount` as its working folder.
     fn carry_out(
         &mut self,
         assignment: &Assignment,
         until: Option<Instant>,
+        mount: Option<&Path>,
         [stdout, stderr]: [&mut Collector<'_>; 2],
     ) -> (Outcome, Finished) {
         let refused = |message: String| (Outcome::NotStarted { message }, Finished::default());
@@ -153,8 +230,16 @@ impl Slot {
                 return refused("this worker cannot reach Docker or Podman".to_owned());
             };
             let gpus = assignment.gpus.as_slice();
-            let order =
-                container::Order { run, spec, wanted, command: &command, environment: &environment, gpus, until };
+            let order = container::Order {
+                run,
+                spec,
+                wanted,
+                command: &command,
+                environment: &environment,
+                gpus,
+                mount,
+                until,
+            };
             return patiently(&self.stop_signal, run, || {
                 let running = container::run(engine, &order, &self.stop_signal, [&mut *stdout, &mut *stderr]);
                 (self.shared.runtime.block_on(running), Finished::default())

@@ -1,17 +1,18 @@
-//! Sends a request and reads the complete response, on a connection that is reused.
+//! Sends a request and reads its response, completely or piece by piece, on a connection that is reused.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
-use hyper::body::Incoming;
+use futures_util::{Stream, TryStreamExt as _};
+use http_body_util::{BodyExt as _, Full, StreamBody};
+use hyper::body::{Frame, Incoming};
 use hyper::header::{self, HeaderMap, HeaderValue};
 use hyper::{Method, StatusCode, Uri};
 use muster_stdx::Supervisor;
 
 use crate::connect::{Connector, Origin};
-use crate::pool::Pool;
+use crate::pool::{Body, Pool, Sender};
 use crate::proxy::Proxy;
 use crate::{ClientCertificate, HttpError, Proxies, Trust};
 
@@ -90,6 +91,51 @@ impl std::fmt::Debug for Response {
     }
 }
 
+/// A response whose body has not been read yet. Its connection is used again if the body is read to its end.
+pub struct Streamed {
+    pub status: StatusCode,
+    pub headers: HeaderMap,
+    body: Incoming,
+    origin: Origin,
+    sender: Option<Sender>,
+    shared: Arc<Shared>,
+}
+
+impl Streamed {
+    /// The next piece of the body; `None` at its end. The client's timeout applies to each piece.
+    pub async fn next(&mut self) -> Result<Option<Bytes>, HttpError> {
+        let limit = self.shared.timeout;
+        loop {
+            let frame = tokio::time::timeout(limit, self.body.frame()).await;
+            match frame.map_err(|_| HttpError::Timeout { place: self.origin.to_string(), limit })? {
+                Some(Ok(frame)) if frame.is_data() => return Ok(frame.into_data().ok()),
+                Some(Ok(_)) => {}
+                Some(Err(error)) => {
+                    return Err(HttpError::Broken { place: self.origin.to_string(), source: error.into() });
+                }
+                None => {
+                    if let Some(sender) = self.sender.take() {
+                        self.shared.pool.put(&self.origin, sender);
+                    }
+                    return Ok(None);
+                }
+            }
+        }
+    }
+
+    pub async fn collect(mut self, bytes_max: usize) -> Result<Response, HttpError> {
+        let announced = hyper::body::Body::size_hint(&self.body).lower();
+        let mut body = Vec::with_capacity(usize::try_from(announced).map_or(0, |bytes| bytes.min(bytes_max)));
+        while let Some(piece) = self.next().await? {
+            if body.len() + piece.len() > bytes_max {
+                return Err(HttpError::TooLong { place: self.origin.to_string(), bytes_max });
+            }
+            body.extend_from_slice(&piece);
+        }
+        Ok(Response { status: self.status, headers: self.headers, body: body.into() })
+    }
+}
+
 /// Clones share connections.
 #[derive(Clone)]
 pub struct HttpClient {
@@ -113,21 +159,39 @@ impl HttpClient {
 
     /// Sends the request once. An answer is `Ok`, whatever its status.
     pub async fn send(&self, request: Request) -> Result<Response, HttpError> {
-        let Some(origin) = Origin::of(&request.url) else {
-            return Err(HttpError::Url { url: "the request's".to_owned() });
-        };
-        let (start, method) = (Instant::now(), request.method.clone());
+        let (limit, place) = (request.timeout.unwrap_or(self.shared.timeout), origin(&request)?.to_string());
+        let call = Box::pin(async { self.open(request).await?.collect(self.shared.answer_bytes_max).await });
+        tokio::time::timeout(limit, call).await.unwrap_or(Err(HttpError::Timeout { place, limit }))
+    }
+
+    /// The same, but returns when the head of the response has arrived.
+    pub async fn open(&self, request: Request) -> Result<Streamed, HttpError> {
+        let body = Full::new(request.body.clone()).map_err(|never| match never {}).boxed_unsync();
+        self.call(request, body).await
+    }
+
+    /// The same with a body that is too large for the memory. The request must have the header `Content-Length`.
+    pub async fn upload(
+        &self,
+        request: Request,
+        body: impl Stream<Item = std::io::Result<Bytes>> + Send + 'static,
+    ) -> Result<Streamed, HttpError> {
+        self.call(request, StreamBody::new(body.map_ok(Frame::data)).boxed_unsync()).await
+    }
+
+    async fn call(&self, request: Request, body: Body) -> Result<Streamed, HttpError> {
+        let (origin, start, method) = (origin(&request)?, Instant::now(), request.method.clone());
         let limit = request.timeout.unwrap_or(self.shared.timeout);
-        let exchanged = tokio::time::timeout(limit, Box::pin(self.exchange(&origin, request))).await;
+        let exchanged = tokio::time::timeout(limit, Box::pin(self.exchange(&origin, request, body))).await;
         let result = exchanged.unwrap_or_else(|_| Err(HttpError::Timeout { place: origin.to_string(), limit }));
         let status = result.as_ref().ok().map(|response| response.status.as_u16());
         tracing::debug!(%method, place = %origin, status, elapsed = ?start.elapsed(), "HTTP call");
         result
     }
 
-    async fn exchange(&self, origin: &Origin, request: Request) -> Result<Response, HttpError> {
-        let Shared { connector, pool, answer_bytes_max, .. } = &*self.shared;
-        let mut message = connector.message(origin, request);
+    async fn exchange(&self, origin: &Origin, request: Request, body: Body) -> Result<Streamed, HttpError> {
+        let Shared { connector, pool, .. } = &*self.shared;
+        let mut message = connector.message(origin, request, body);
         loop {
             let (mut sender, is_kept) = match pool.take(origin).await {
                 Some(sender) => (sender, true),
@@ -136,9 +200,8 @@ impl HttpClient {
             match sender.try_send_request(message).await {
                 Ok(response) => {
                     let (head, body) = response.into_parts();
-                    let body = read(body, origin, *answer_bytes_max).await?;
-                    pool.put(origin, sender);
-                    return Ok(Response { status: head.status, headers: head.headers, body });
+                    let (origin, sender, shared) = (origin.clone(), Some(sender), Arc::clone(&self.shared));
+                    return Ok(Streamed { status: head.status, headers: head.headers, body, origin, sender, shared });
                 }
                 Err(mut error) => match error.take_message() {
                     // The server had closed the idle connection, and has not received the request.
@@ -153,24 +216,17 @@ impl HttpClient {
     }
 }
 
-async fn read(body: Incoming, origin: &Origin, bytes_max: usize) -> Result<Bytes, HttpError> {
-    let collected = Limited::new(body, bytes_max).collect().await;
-    collected.map(http_body_util::Collected::to_bytes).map_err(|source| {
-        let place = origin.to_string();
-        if source.is::<LengthLimitError>() {
-            return HttpError::TooLong { place, bytes_max };
-        }
-        HttpError::Broken { place, source }
-    })
+fn origin(request: &Request) -> Result<Origin, HttpError> {
+    Origin::of(&request.url).ok_or_else(|| HttpError::Url { url: "the request's".to_owned() })
 }
 
 impl Connector {
     /// As it goes over the wire: with the whole URL for a proxy that forwards it, else with the path alone.
-    fn message(&self, origin: &Origin, request: Request) -> hyper::Request<Full<Bytes>> {
+    fn message(&self, origin: &Origin, request: Request, body: Body) -> hyper::Request<Body> {
         let forwarded = self.forwarding_proxy(origin);
         let path = || request.url.path_and_query().map_or("/", |path| path.as_str()).parse();
         let target = if forwarded.is_some() { request.url.clone() } else { path().unwrap_or_default() };
-        let mut message = hyper::Request::new(Full::new(request.body));
+        let mut message = hyper::Request::new(body);
         *message.method_mut() = request.method;
         *message.uri_mut() = target;
         *message.headers_mut() = request.headers;

@@ -4,18 +4,19 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use http_body_util::Full;
+use http_body_util::combinators::UnsyncBoxBody;
 use hyper::client::conn::http1::SendRequest;
 use parking_lot::Mutex;
 
 use crate::connect::Origin;
 
-pub(crate) type Sender = SendRequest<Full<Bytes>>;
+pub(crate) type Body = UnsyncBoxBody<Bytes, std::io::Error>;
+pub(crate) type Sender = SendRequest<Body>;
 
 /// Servers of clouds close what is idle for longer.
 const IDLE_MAX: Duration = Duration::from_secs(15);
 /// For each server.
-const KEPT_MAX: usize = 16;
+const KEPT_MAX: usize = 64;
 
 #[derive(Default)]
 pub(crate) struct Pool(Mutex<HashMap<Origin, Vec<Idle>>>);

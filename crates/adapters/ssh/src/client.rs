@@ -71,6 +71,14 @@ impl Settings {
         command
     }
 
+    /// The command that speaks SFTP with a host on its standard input and output. `options` override all others.
+    pub fn sftp(&self, target: &Target, options: &[String]) -> Command {
+        let mut command = self.command();
+        command.args(options.iter().flat_map(|option| ["-o", option])).args(self.options(target));
+        command.args(["-o", "ClearAllForwardings=yes", "-s", "--", &target.host, "sftp"]);
+        command
+    }
+
     /// The arguments before the host. They have precedence over configuration files.
     pub(crate) fn options(&self, target: &Target) -> Vec<OsString> {
         let connect_timeout = format!("ConnectTimeout={}", self.connect_timeout.as_secs().max(1));

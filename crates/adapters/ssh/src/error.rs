@@ -182,6 +182,12 @@ fn last_line(words: &str) -> String {
 }
 
 impl SshError {
+    /// Why `ssh` has ended with these messages before it ran anything.
+    pub fn of_login(host: impl std::fmt::Display, messages: &str) -> Self {
+        let (problem, detail) = Problem::of_connection(messages);
+        Self::new(host, problem, detail)
+    }
+
     pub fn new(host: impl std::fmt::Display, problem: Problem, detail: impl Into<String>) -> Self {
         Self { host: host.to_string(), problem, detail: detail.into() }
     }

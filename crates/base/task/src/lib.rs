@@ -2,6 +2,7 @@
 //! its API and its workers; versioned, since they are stored on disk and sent over the network.
 
 mod api;
+mod data;
 mod ids;
 mod outcome;
 mod output;
@@ -14,6 +15,7 @@ mod view;
 mod worker;
 
 pub use api::{CancelRequest, ForecastView, LogEvent, Progress, ScheduleRequest, ScheduleView, TaskPage, Tasks};
+pub use data::{DataError, DataFile};
 pub use ids::{RunId, TaskId, TaskIdError, WorkerId};
 pub use outcome::{Ended, Outcome};
 pub use output::Output;

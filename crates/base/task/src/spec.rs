@@ -9,7 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::template::{self, TemplateError};
-use crate::{RetryRule, TaskId, TaskIdError};
+use crate::{DataError, DataFile, RetryRule, TaskId, TaskIdError};
 
 /// The placeholder for the item in a command: `["convert", "{{.}}"]`.
 pub(crate) const ITEM_MARK: &str = "{{.}}";
@@ -46,6 +46,12 @@ pub struct TaskSpec {
     /// The submitter's current directory. Used as working directory if `directory` is not set and the worker has that folder.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub submitted_from: Option<String>,
+    /// Fetched before each run. With inputs or outputs, a task without `directory` runs in a new, empty folder.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub inputs: Vec<DataFile>,
+    /// Stored after a successful run. If that fails, the run ends with the exit code 74.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub outputs: Vec<DataFile>,
     /// How many bytes of stdout and of stderr are stored with the result; the default is 64 KiB each. The rest is written
     /// to a file.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -378,6 +384,8 @@ pub enum SpecError {
     NoMark,
     #[error(transparent)]
     Template(#[from] TemplateError),
+    #[error(transparent)]
+    Data(#[from] DataError),
     #[error("`batch` and `items` cannot be combined: one loops within a run, the other creates a run for each item")]
     BatchOfItems,
     #[error("`{field}` is empty or longer than {NAME_CHARS_MAX} characters")]
@@ -415,6 +423,12 @@ impl TaskSpec {
         }
         if self.items.is_some() || self.batch.is_some() {
             template::check(&self.command)?;
+        }
+        for file in self.inputs.iter().chain(&self.outputs) {
+            file.check()?;
+            if self.items.is_some() {
+                template::check(&[file.url.clone(), file.path.clone()])?;
+            }
         }
         let limit = self.limit.as_ref();
         let names = [

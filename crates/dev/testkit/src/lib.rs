@@ -17,6 +17,7 @@ mod schema;
 mod servers;
 pub mod services;
 mod ssh_hosts;
+pub mod storage;
 mod stripped;
 mod traces;
 mod user;

@@ -56,6 +56,7 @@ PermitRootLogin prohibit-password
 PasswordAuthentication no
 UsePAM no
 UseDNS no
+Subsystem sftp internal-sftp
 # The default key exchange takes ten times the processor time.
 KexAlgorithms curve25519-sha256
 SETTINGS

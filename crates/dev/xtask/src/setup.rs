@@ -101,7 +101,21 @@ pub(crate) fn ensure() -> Result<()> {
     raise_settings()?;
     install_missing()?;
     web::install()?;
+    install_from_conda()?;
     PEERS.iter().try_for_each(unpack)
+}
+
+/// Debian has no server of S3. Without micromamba, the tests that need these programs report that they are skipped.
+fn install_from_conda() -> Result<()> {
+    let folder = workspace::root().join("target/tools/conda");
+    if !is_there("micromamba") || ["minio", "rclone"].iter().all(|program| folder.join("bin").join(program).exists()) {
+        return Ok(());
+    }
+    say("missing: minio and rclone (from conda-forge, in target/tools/conda): storage servers for tests of `copy`");
+    let mut create =
+        command("micromamba", &["create", "-q", "-y", "-c", "conda-forge", "minio-server", "rclone", "-p"]);
+    create.arg(folder);
+    shell::run(create)
 }
 
 fn install_missing() -> Result<()> {

@@ -42,7 +42,7 @@ enum Work {
     Upgrade,
 }
 
-const SOAKS: [Soak; 20] = [
+const SOAKS: [Soak; 21] = [
     Soak {
         name: "kills",
         what: "Kills `up`, `scale`, `up --replace` and `down` of the real program on sandbox nodes (SIGKILL) at a \
@@ -131,6 +131,14 @@ const SOAKS: [Soak; 20] = [
                writes every 5 ms; storage that checks `MUSTER_FENCE` must reject all of these writes. Also runs a systemd unit, \
                and a container of Docker behind HAProxy.",
         work: Work::Tests(&["--workspace", "--test", "services", "--", "faults", "unit", "haproxy"]),
+    },
+    Soak {
+        name: "data",
+        what: "Copies files between two servers of MinIO and to nodes, and kills (SIGKILL) the client, the controller, the process \
+               of background transfers, a node or a server meanwhile. Each transfer must complete, or name what is missing and \
+               complete when it is repeated. No file may ever be incomplete under its name, and no multipart upload may be left. \
+               Also copies 100,000 files, and runs the guide to Data Avenue on its recipe, with Swift as the storage.",
+        work: Work::Tests(&["--workspace", "--test", "data", "--", "kills::", "many_files", "recipe::"]),
     },
     Soak {
         name: "agents",

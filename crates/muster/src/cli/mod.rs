@@ -112,6 +112,9 @@ pub(crate) enum Command {
     /// Runs one service of a node under its lease; started by the agent
     #[command(hide = true)]
     ServiceWatchdog,
+    /// Receives a copy on a node, and passes it on; started by `copy`
+    #[command(hide = true)]
+    CopyReceiver,
     /// Builds one image
     #[command(hide = true)]
     ImageWorker {

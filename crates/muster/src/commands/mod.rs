@@ -6,6 +6,8 @@ pub(crate) mod backup;
 pub(crate) mod chaos;
 pub(crate) mod context;
 pub(crate) mod copy;
+pub(crate) mod copy_relay;
+pub(crate) mod data;
 pub(crate) mod doctor;
 pub(crate) mod down;
 pub(crate) mod drift;
@@ -56,7 +58,10 @@ pub(crate) mod supervisor;
 pub(crate) mod sweep;
 pub(crate) mod tags;
 pub(crate) mod task;
+pub(crate) mod task_data;
 pub(crate) mod top;
+pub(crate) mod transfer;
+pub(crate) mod transfer_runner;
 pub(crate) mod up;
 pub(crate) mod upgrade;
 pub(crate) mod validate;
@@ -145,6 +150,8 @@ commands! {
     Exec(exec),
     Shell(shell),
     Copy(copy),
+    Data(data),
+    Transfer(transfer),
     Members(members),
     Event(event),
     Query(query),
@@ -178,6 +185,9 @@ commands! {
     SetupLinks(setup_links),
     Occopus(occopus),
     Reaper(reaper),
+    CopyRelay(copy_relay),
+    TaskData(task_data),
+    TransferRunner(transfer_runner),
     GenerateReference(reference),
     GenerateManual(manual),
 }

@@ -11,10 +11,12 @@ use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
 use muster_controller::Program;
 use muster_controller::interfaces::Interface;
+use muster_dataavenue::DataAvenue;
 
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
 use crate::remote::command_line;
 use crate::remote::queue_backend::BrokerArgs;
+use crate::storage::KeepTransfers;
 
 /// Run the controller: it manages the clusters of this user, and serves commands and programs
 ///
@@ -47,6 +49,17 @@ pub(crate) struct Args {
     /// Create nodes submitted to the Occopus interface with this provider, instead of the one in their resource sections
     #[arg(long, value_name = "NAME", requires = "occopus")]
     provider: Option<String>,
+    /// Also serve the REST interface of Data Avenue, at this address. Clients need an access key; the first one is in
+    /// `dataavenue/admin.key` in the state folder
+    #[arg(
+        long,
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "127.0.0.1:8080",
+        value_name = "ADDRESS",
+        conflicts_with = "occopus"
+    )]
+    dataavenue: Option<SocketAddr>,
     #[command(flatten)]
     compat: CompatArgs,
     #[command(flatten)]
@@ -73,6 +86,10 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
         return rest_service::serve(served, context).await;
     }
     match (args.compat.compat, args.broker.queue()?) {
+        (_, Some(_)) if args.dataavenue.is_some() => Err(Failure::usage(
+            "`--dataavenue` does not work with a queue in RabbitMQ",
+            "run a second `muster serve` for it",
+        )),
         // Serves only the interface. Several of these may run.
         (Some(address), Some(queue)) => {
             muster_compat_cqueue::serve(&args.compat, address, names.as_slice(), Arc::new(queue), context).await
@@ -84,7 +101,11 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
         }
         (compat, None) => {
             let part = compat.map(|address| ControllerPart { args: &args.compat, address, names: &names });
-            let interfaces: Vec<&dyn Interface> = part.iter().map(|part| part as &dyn Interface).collect();
+            let transfers = KeepTransfers(crate::storage::transfers(context));
+            let data = args.dataavenue.map(|address| DataAvenue { address, transfers: transfers.0.clone() });
+            let mut interfaces: Vec<&dyn Interface> = vec![&transfers];
+            interfaces.extend(part.iter().map(|part| part as &dyn Interface));
+            interfaces.extend(data.iter().map(|data| data as &dyn Interface));
             let program = Program { parse: command_line, interfaces: &interfaces };
             muster_controller::serve(args.controller, program, context).await
         }

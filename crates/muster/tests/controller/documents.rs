@@ -68,9 +68,11 @@ const COMMANDS: [(&str, &str); 48] = [
 ];
 
 /// These need more than a cluster, and are covered by other tests.
-const ELSEWHERE: [&str; 10] = [
+const ELSEWHERE: [&str; 13] = [
     "chaos",
     "chaos-line",
+    "data-check",
+    "data-ls",
     "image-build-line",
     "image-import",
     "image-rm",
@@ -79,6 +81,7 @@ const ELSEWHERE: [&str; 10] = [
     "recipe-test",
     "service-add",
     "service-logs",
+    "transfer-cancel",
 ];
 
 #[test]

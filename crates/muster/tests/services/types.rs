@@ -94,10 +94,9 @@ fn a_container_of_docker_is_reached_through_haproxy_after_its_node_has_failed() 
     }
     let lab = Lab::of(Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images());
     let options = r#"{ /etc/default/haproxy: "EXTRAOPTS='-f /etc/haproxy/conf.d'" }"#;
-    let group = format!(
-        "count: 3, image: debian-12, disks: [/var/lib/docker], files: {options}, \
-         cloud_init: {{ packages: [docker.io, haproxy, busybox-static] }}"
-    );
+    let group = format!("count: 3, image: debian-12, recipe: engine, files: {options}");
+    let recipe = "name: engine\npackages: [docker.io, haproxy, busybox-static]\ndisks: [/var/lib/docker]";
+    lab.sandbox.write("recipes/engine/recipe.yaml", recipe);
     lab.describe(&group, "local: { init: systemd }");
     lab.sandbox.start(&["up"]).wait_within(Duration::from_mins(15)).success();
     let prepare = "mkdir -p /etc/haproxy/conf.d && systemctl restart haproxy docker && tar -C /bin -c busybox | docker import - web:1";

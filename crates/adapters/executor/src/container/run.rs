@@ -35,6 +35,8 @@ pub(crate) struct Order<'a> {
     pub(crate) command: &'a [String],
     pub(crate) environment: &'a [(String, String)],
     pub(crate) gpus: &'a [u32],
+    /// A folder of this machine that becomes its working folder.
+    pub(crate) mount: Option<&'a std::path::Path>,
     pub(crate) until: Option<Instant>,
 }
 
@@ -287,6 +289,11 @@ fn document(order: &Order<'_>) -> Value {
     }
     if let Some(directory) = &order.spec.directory {
         document["WorkingDir"] = json!(directory);
+    }
+    if let Some(folder) = order.mount {
+        let inside = order.spec.directory.as_deref().unwrap_or("/work");
+        document["WorkingDir"] = json!(inside);
+        document["HostConfig"]["Binds"] = json!([format!("{}:{inside}:Z", folder.display())]);
     }
     document
 }

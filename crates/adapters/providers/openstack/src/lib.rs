@@ -25,7 +25,7 @@ use muster_doc::{Diagnostic, Tree};
 use muster_http_api::HttpClient;
 use muster_provider::{Factory, OpenContext, Provider, ProviderError};
 
-pub use api::{Connect, Environment, LoginCache, Transport};
+pub use api::{Connect, Environment, LoginCache, Transport, log_in_to_swift};
 pub use provider::Config;
 
 pub struct OpenStackFactory {

@@ -2,6 +2,7 @@
 
 mod banners;
 mod cli;
+mod data;
 mod docker;
 mod ec2;
 mod gossip;
@@ -58,6 +59,8 @@ enum Name {
     Tasks(tasks::Args),
     /// Failover, restart and drain of a service on three nodes; compared with Corosync and Pacemaker
     Services(services::Args),
+    /// Copies between two S3 servers, and to 20 nodes over slow links; compared with rclone and rsync
+    Data(data::Args),
     /// The web interface with 500 nodes and a million tasks: time to the first view, size, and processor use
     Web(web::Args),
     /// Read SSH banners; the other benchmarks start it inside a network
@@ -88,6 +91,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         Name::Gossip(gossip) => ("gossip", gossip::run(gossip, &program)?),
         Name::Tasks(tasks) => ("tasks", tasks::run(tasks, &program)?),
         Name::Services(services) => ("services", services::run(services, &program)?),
+        Name::Data(data) => ("data", data::run(data, &program)?),
         Name::Web(web) => ("web", web::run(web, &program)?),
         Name::Banners(_) => return Ok(()),
     };

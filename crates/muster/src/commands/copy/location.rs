@@ -1,13 +1,16 @@
 //! Parses the paths of `muster copy`.
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
+
+use muster_console::error::Failure;
 
 /// A path on this machine, or on others.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Place {
     Here(PathBuf),
     Remote(Remote),
+    Url(String),
 }
 
 /// A path on nodes or hosts.
@@ -22,6 +25,9 @@ pub(super) struct Remote {
 impl Place {
     /// A remote path begins with `/` or `~` after the last colon. `./a:/b` is a path on this machine.
     pub(super) fn parse(word: &OsStr) -> Self {
+        if let Some(url) = word.to_str().filter(|text| muster_storage::is_url(text)) {
+            return Self::Url(url.to_owned());
+        }
         let remote = word.to_str().and_then(|text| text.rsplit_once(':'));
         match remote {
             Some((machines, path))
@@ -31,6 +37,30 @@ impl Place {
             }
             _ => Self::Here(word.into()),
         }
+    }
+
+    pub(super) fn remote(&self) -> Option<&Remote> {
+        if let Self::Remote(remote) = self { Some(remote) } else { None }
+    }
+
+    pub(super) fn path(&self) -> PathBuf {
+        match self {
+            Self::Here(path) => path.clone(),
+            Self::Remote(Remote { path, .. }) | Self::Url(path) => path.into(),
+        }
+    }
+
+    /// Storage systems have names in UTF-8 only.
+    pub(super) fn word(&self) -> Result<String, Failure> {
+        let invalid = |path: OsString| Failure::usage(format!("{} is not valid UTF-8", path.display()), "rename it");
+        self.path().into_os_string().into_string().map_err(invalid)
+    }
+}
+
+impl Remote {
+    /// Other nodes of the same cluster.
+    pub(super) fn with_cluster(&self, nodes: &str) -> String {
+        format!("{}{nodes}", self.machines.rfind(':').map_or("", |at| &self.machines[..=at]))
     }
 }
 

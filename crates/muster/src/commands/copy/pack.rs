@@ -6,6 +6,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use muster_storage::Excludes;
 use sha2::{Digest as _, Sha256};
 use tar::{Builder, EntryType, Header, HeaderMode};
 
@@ -28,7 +29,8 @@ pub(super) struct Packed {
     pub(super) skipped: Vec<PathBuf>,
 }
 
-struct Packer {
+struct Packer<'a> {
+    excludes: &'a Excludes,
     archive: Builder<std::fs::File>,
     sums: Vec<u8>,
     size: Size,
@@ -42,9 +44,15 @@ pub(super) fn own_name(path: &Path) -> io::Result<OsString> {
 }
 
 /// Packs files and folders. `name` replaces the name of a single one. Links below a folder stay links.
-pub(super) fn pack(sources: &[PathBuf], name: Option<&OsStr>, folder: &Path) -> io::Result<Packed> {
+pub(super) fn pack(
+    sources: &[PathBuf],
+    name: Option<&OsStr>,
+    excludes: &Excludes,
+    folder: &Path,
+) -> io::Result<Packed> {
     muster_stdx::create_private_dir(folder)?;
     let mut packer = Packer {
+        excludes,
         archive: Builder::new(tempfile::tempfile_in(folder)?),
         sums: Vec::new(),
         size: Size::default(),
@@ -54,7 +62,7 @@ pub(super) fn pack(sources: &[PathBuf], name: Option<&OsStr>, folder: &Path) -> 
         let own = own_name(source)?;
         packer.add(&fs_err::canonicalize(source)?, &Path::new(DATA).join(name.unwrap_or(&own)))?;
     }
-    let Packer { mut archive, sums, size, skipped } = packer;
+    let Packer { mut archive, sums, size, skipped, .. } = packer;
     let mut header = Header::new_gnu();
     header.set_size(sums.len() as u64);
     header.set_mode(0o600);
@@ -64,9 +72,13 @@ pub(super) fn pack(sources: &[PathBuf], name: Option<&OsStr>, folder: &Path) -> 
     Ok(Packed { file, size, skipped })
 }
 
-impl Packer {
+impl Packer<'_> {
     fn add(&mut self, path: &Path, to: &Path) -> io::Result<()> {
         let metadata = fs_err::symlink_metadata(path)?;
+        if self.excludes.matches(to.components().skip(2).collect::<PathBuf>().as_os_str().as_bytes(), metadata.is_dir())
+        {
+            return Ok(());
+        }
         let mut header = Header::new_gnu();
         header.set_metadata_in_mode(&metadata, HeaderMode::Complete);
         // The copy belongs to the user who unpacks it.

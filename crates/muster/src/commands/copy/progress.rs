@@ -1,11 +1,13 @@
 //! Counts what a copy has transferred, and reports it while the copy runs.
 
 use std::collections::HashMap;
-use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use muster_console::output::Printer;
 use muster_console::output::table::{bytes, duration};
+use muster_distribution::Status;
+use muster_storage::Counts;
 use parking_lot::Mutex;
 
 /// Machines report once a second.
@@ -23,6 +25,8 @@ struct State {
     /// The size of each transfer, if it is known in advance.
     size: Option<u64>,
     arrived: HashMap<String, u64>,
+    /// While files are copied between storage systems.
+    storage: Option<Arc<muster_storage::Progress>>,
 }
 
 impl Progress {
@@ -44,29 +48,47 @@ impl Progress {
         self.0.lock().done += 1;
     }
 
-    pub(super) async fn show(&self, printer: &Printer, started: Instant) -> Infallible {
-        let note = |text: &str| {
-            if printer.is_text() {
-                printer.note(&format!("{:>7}  {text}", duration(started.elapsed().as_millis())));
-            }
-        };
-        let is_preparing = || self.0.lock().transfers == 0;
-        tokio::time::sleep(FIRST_AFTER).await;
-        if is_preparing() {
-            note("reading the files");
-        }
-        while is_preparing() {
-            tokio::time::sleep(FIRST_AFTER).await;
-        }
-        loop {
-            note(&self.line());
-            tokio::time::sleep(THEN_EVERY).await;
-        }
+    pub(super) fn follow(&self, status: &Status) {
+        let arrived = status.nodes.iter().enumerate().map(|(node, (bytes, _))| (node.to_string(), *bytes)).collect();
+        let done = status.nodes.iter().filter(|(_, is_done)| *is_done).count();
+        *self.0.lock() = State { transfers: status.nodes.len(), done, size: status.bytes, arrived, storage: None };
     }
 
-    fn line(&self) -> String {
-        let State { transfers, done, size, arrived } = &*self.0.lock();
+    pub(super) fn follow_storage(&self, storage: Option<Arc<muster_storage::Progress>>) {
+        self.0.lock().storage = storage;
+    }
+
+    pub(super) fn line(&self) -> String {
+        let State { transfers, done, size, arrived, storage } = &*self.0.lock();
         let total = size.map(|size| format!(" of {}", bytes(size * *transfers as u64))).unwrap_or_default();
-        format!("copying: {}{total}; {done} of {transfers} machines done", bytes(arrived.values().sum()))
+        match storage {
+            Some(storage) => describe(&storage.counts()),
+            None if *transfers == 0 => "reading the files".to_owned(),
+            None => format!("copying: {}{total}; {done} of {transfers} machines done", bytes(arrived.values().sum())),
+        }
+    }
+}
+
+/// The progress of a copy between storage systems.
+pub(crate) fn describe(counts: &Counts) -> String {
+    let Counts { files, files_total, bytes: done, bytes_total, waiting_for } = counts;
+    let waiting = waiting_for.as_ref().map(|error| format!("; trying again after: {error}")).unwrap_or_default();
+    match files_total {
+        0 => format!("listing the files{waiting}"),
+        _ => format!("{} of {}, {files} of {files_total} files{waiting}", bytes(*done), bytes(*bytes_total)),
+    }
+}
+
+/// Prints the current line from time to time, until the work has ended.
+pub(crate) async fn show_while<T>(work: impl Future<Output = T>, line: impl Fn() -> String, printer: &Printer) -> T {
+    let (started, mut work, mut pause) = (Instant::now(), std::pin::pin!(work), FIRST_AFTER);
+    loop {
+        if let Ok(result) = tokio::time::timeout(pause, &mut work).await {
+            return result;
+        }
+        if printer.is_text() {
+            printer.note(&format!("{:>7}  {}", duration(started.elapsed().as_millis()), line()));
+        }
+        pause = THEN_EVERY.min(started.elapsed());
     }
 }

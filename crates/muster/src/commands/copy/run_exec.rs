@@ -16,6 +16,10 @@ use serde::de::DeserializeOwned;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Command;
 
+/// The default number of machines that send or receive archives at once.
+pub(super) const FANOUT: u16 = 64;
+
+#[derive(Clone)]
 pub(super) struct Exec {
     program: PathBuf,
     /// The global options of this process.
@@ -89,7 +93,7 @@ fn is_cause(line: &str) -> bool {
 }
 
 /// The last cause that a program wrote to stderr.
-fn reason(stderr: &str, code: i32) -> String {
+pub(super) fn reason(stderr: &str, code: i32) -> String {
     let line = stderr.lines().map(str::trim).rfind(|line| is_cause(line));
     let line = line.map(|line| line.strip_prefix("error: ").unwrap_or(line).to_owned());
     line.unwrap_or_else(|| format!("failed with exit code {code}"))
@@ -111,6 +115,15 @@ impl Exec {
         let mut command = Command::new(&self.program);
         command.args(&self.global).args(words).stdin(Stdio::null()).kill_on_drop(true);
         command
+    }
+
+    pub(super) fn has_hosts(&self) -> bool {
+        self.hosts
+    }
+
+    /// The command that connects this process with receivers on these nodes.
+    pub(super) fn relay(&self, nodes: &str, path: &str) -> std::process::Command {
+        self.command(&["copy-relay", nodes, path].map(OsStr::new)).into_std()
     }
 
     /// The command that runs a script on these machines.

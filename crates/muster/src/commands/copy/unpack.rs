@@ -5,6 +5,7 @@ use std::io::{self, BufRead as _, BufReader, Seek as _};
 use std::path::{Component, Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
+use muster_storage::Excludes;
 use sha2::{Digest as _, Sha256};
 use tar::Archive;
 
@@ -25,6 +26,7 @@ pub(super) struct Received {
     pub(super) sha256: Option<String>,
     /// The last part of the path that was asked for. A machine must not choose which file is overwritten here.
     pub(super) name: Option<PathBuf>,
+    pub(super) excludes: Excludes,
 }
 
 /// Unpacks next to the target first, so that an incomplete archive changes nothing.
@@ -36,7 +38,7 @@ pub(super) fn unpack(received: Received, target: &LocalTarget) -> io::Result<Siz
     archive.rewind()?;
     fs_err::create_dir_all(&target.folder)?;
     let new = tempfile::Builder::new().prefix(".muster-copy-").tempdir_in(&target.folder)?;
-    let size = extract(archive, new.path())?;
+    let size = extract(archive, new.path(), &received.excludes)?;
     let entries = fs_err::read_dir(new.path())?.collect::<io::Result<Vec<_>>>()?;
     let [entry] = entries.as_slice() else {
         return Err(io::Error::other(format!("the machine sent {} files instead of one", entries.len())));
@@ -66,13 +68,18 @@ fn verify(archive: &mut BufReader<File>, expected: &str) -> io::Result<()> {
 }
 
 /// The files belong to this user, so they lose the bits setuid and setgid.
-fn extract(archive: impl io::Read, to: &Path) -> io::Result<Size> {
+fn extract(archive: impl io::Read, to: &Path, excludes: &Excludes) -> io::Result<Size> {
     let mut archive = Archive::new(archive);
     let mut size = Size::default();
     // Modes of folders may forbid writing, and new files change their times, so they come last.
     let mut folders = Vec::new();
     for entry in archive.entries()? {
         let mut entry = entry?;
+        let below: PathBuf =
+            entry.path()?.components().filter(|part| matches!(part, Component::Normal(_))).skip(1).collect();
+        if excludes.matches(below.as_os_str().as_encoded_bytes(), entry.header().entry_type().is_dir()) {
+            continue;
+        }
         if entry.header().entry_type().is_dir() {
             folders.push(entry);
             continue;
@@ -125,7 +132,12 @@ mod tests {
             header.set_mode(0o4751);
             builder.append_data(&mut header, name, vec![7; 100_000].as_slice()).unwrap();
         }
-        Received { archive: builder.into_inner().unwrap(), sha256: None, name: Some("asked".into()) }
+        Received {
+            archive: builder.into_inner().unwrap(),
+            sha256: None,
+            name: Some("asked".into()),
+            excludes: Excludes::default(),
+        }
     }
 
     #[test]

@@ -10,7 +10,7 @@ use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
 use muster_console::values::parse_duration;
 use muster_task::{
-    Container, Dependency, Items, Limit, QueueName, Resources, RetryRule, TaskId, TaskSet, TaskSpec, Tasks,
+    Container, DataFile, Dependency, Items, Limit, QueueName, Resources, RetryRule, TaskId, TaskSet, TaskSpec, Tasks,
 };
 use muster_types::{ByteSize, Redacted, SignedDuration, Timestamp};
 
@@ -31,6 +31,7 @@ const REQUEST_TASKS: usize = 10_000;
   muster task submit --wait hostname
   muster task submit --array 1-1000 -- render --frame '{{.}}'
   muster task submit --each-line files.txt --cpus 2 --retry 3 -- convert '{{.}}' '{{.}}.png'
+  muster task submit --input s3://lab/raw.csv --output sorted.csv:s3://lab/ -- sort -o sorted.csv raw.csv
   muster task submit --after last:ended -- notify-send done
   muster task submit --file tasks.ndjson")]
 pub(super) struct Args {
@@ -68,6 +69,12 @@ struct What {
     /// Run in this folder on the worker; default: the current folder, if the worker has it
     #[arg(long, value_name = "PATH")]
     dir: Option<String>,
+    /// Fetch a file or folder into the task's folder first. That is then a new one, unless `--dir` is given
+    #[arg(long, value_name = "URL[:PATH]", value_parser = DataFile::input)]
+    input: Vec<DataFile>,
+    /// Store a file or folder afterwards; the task succeeds only if that does
+    #[arg(long, value_name = "PATH:URL", value_parser = DataFile::output)]
+    output: Vec<DataFile>,
     /// Maximum duration of one run: 90s, 2h
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     timeout: Option<Duration>,
@@ -205,6 +212,8 @@ impl Args {
             env: what.env.into_iter().map(|(name, value)| (name, Redacted::new(value))).collect(),
             submitted_from: if what.dir.is_none() { here() } else { None },
             directory: what.dir,
+            inputs: what.input,
+            outputs: what.output,
             timeout_ms: what.timeout.map(ms),
             retry: what.retry,
             items: self.array.items()?,

@@ -43,6 +43,8 @@ impl Visible {
             spec.command.truncate(1);
             spec.command.push(HIDDEN.to_owned());
         }
+        // Signed URLs are credentials.
+        spec.inputs.iter_mut().chain(&mut spec.outputs).for_each(|file| HIDDEN.clone_into(&mut file.url));
         spec.env.values_mut().for_each(|value| *value = Redacted::new(HIDDEN.to_owned()));
         spec
     }

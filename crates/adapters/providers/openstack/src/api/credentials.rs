@@ -45,9 +45,15 @@ impl Environment {
     pub fn of_process() -> Self {
         let variables =
             std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-        let mut environment = Self { variables: variables.collect(), folders: Vec::new() };
+        let mut environment = Self::of_variables(variables.collect());
+        environment.folders.splice(..0, std::env::current_dir().ok());
+        environment
+    }
+
+    /// Without the current folder.
+    pub fn of_variables(variables: BTreeMap<String, String>) -> Self {
+        let mut environment = Self { variables, folders: Vec::new() };
         let folders = [
-            std::env::current_dir().ok(),
             environment.get("XDG_CONFIG_HOME").map(|folder| Path::new(folder).join("openstack")),
             environment.get("HOME").map(|home| Path::new(home).join(".config/openstack")),
             Some("/etc/xdg/openstack".into()),

@@ -14,6 +14,7 @@ pub(crate) enum Service {
     Neutron,
     Glance,
     Cinder,
+    Swift,
 }
 
 #[derive(Deserialize)]
@@ -44,7 +45,7 @@ struct Endpoint {
 }
 
 impl Service {
-    pub(crate) const ALL: [Self; 4] = [Self::Nova, Self::Neutron, Self::Glance, Self::Cinder];
+    pub(crate) const ALL: [Self; 5] = [Self::Nova, Self::Neutron, Self::Glance, Self::Cinder, Self::Swift];
 
     /// Its types in a catalog, the official one first.
     fn types(self) -> &'static [&'static str] {
@@ -53,6 +54,7 @@ impl Service {
             Self::Neutron => &["network"],
             Self::Glance => &["image"],
             Self::Cinder => &["block-storage", "volumev3", "volumev2"],
+            Self::Swift => &["object-store"],
         }
     }
 
@@ -62,14 +64,16 @@ impl Service {
             Self::Neutron => "v2.0",
             Self::Glance => "v2",
             Self::Cinder => "v3",
+            Self::Swift => "v1",
         }
     }
 }
 
 impl Token {
-    /// The regions that have servers.
+    /// The regions that have servers; in a cloud without any, those that store objects.
     pub(crate) fn regions(&self) -> BTreeSet<&str> {
-        self.endpoints("compute").filter_map(|endpoint| endpoint.region.as_deref()).collect()
+        let service = if self.endpoints("compute").next().is_some() { "compute" } else { "object-store" };
+        self.endpoints(service).filter_map(|endpoint| endpoint.region.as_deref()).collect()
     }
 
     /// The URL of a service, including its version.

@@ -4,6 +4,7 @@ mod credentials;
 mod error;
 mod keystone;
 mod login_cache;
+mod object_store;
 mod session;
 
 use std::sync::Arc;
@@ -22,6 +23,7 @@ pub use credentials::Environment;
 pub(crate) use error::{ApiError, unless};
 pub(crate) use keystone::{Named, Service};
 pub use login_cache::LoginCache;
+pub use object_store::log_in_to_swift;
 pub use session::{Connect, Transport};
 pub(crate) use session::{Location, Login, Session};
 

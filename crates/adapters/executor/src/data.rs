@@ -1,0 +1,60 @@
+//! Prepares the fetching of a run's inputs and the storing of its outputs. Both are done by this program in a process of their own,
+//! which is limited and stopped like the task.
+
+use std::io;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+
+use muster_task::DataFile;
+use muster_task::template::fill;
+use tempfile::TempDir;
+
+/// The program must fetch or store the files in `DATA_VARIABLE` for this command.
+pub const DATA_COMMAND: &str = "task-data";
+/// Arguments would show signed URLs to all users.
+pub const DATA_VARIABLE: &str = "MUSTER_TASK_DATA";
+const PREFIX: &str = "muster-task-";
+
+/// The folder of one run. It is removed when this is dropped.
+pub(crate) struct RunFolder {
+    pub(crate) path: PathBuf,
+    _private: TempDir,
+}
+
+impl RunFolder {
+    /// Also removes the folders of workers that were killed.
+    pub(crate) fn new() -> io::Result<Self> {
+        let on_disk =
+            Some(PathBuf::from("/var/tmp")).filter(|folder| folder.is_dir() && std::env::var_os("TMPDIR").is_none());
+        let parent = on_disk.unwrap_or_else(std::env::temp_dir);
+        for entry in fs_err::read_dir(&parent)?.flatten() {
+            let name = entry.file_name();
+            let worker =
+                name.to_str().and_then(|name| name.strip_prefix(PREFIX)?.split_once('-')?.0.parse::<u32>().ok());
+            if worker.is_some_and(|worker| !Path::new(&format!("/proc/{worker}")).exists()) {
+                // It may belong to another user.
+                fs_err::remove_dir_all(entry.path()).ok();
+            }
+        }
+        let (prefix, mode) = (format!("{PREFIX}{}-", std::process::id()), std::fs::Permissions::from_mode);
+        let private = tempfile::Builder::new().prefix(&prefix).permissions(mode(0o700)).tempdir_in(parent)?;
+        let path = private.path().join("work");
+        fs_err::create_dir(&path)?;
+        // A container may run as any user.
+        fs_err::set_permissions(&path, mode(0o777))?;
+        Ok(Self { path, _private: private })
+    }
+}
+
+/// The variable that lists these files, with the item filled in.
+pub(crate) fn variable(files: &[DataFile], item: Option<&str>) -> Result<(String, String), Box<dyn std::error::Error>> {
+    let mut filled = files.to_vec();
+    for file in &mut filled {
+        if let Some(item) = item {
+            let mut words = fill(&[file.url.clone(), file.path.clone()], item)?;
+            *file = DataFile { path: words.remove(1), url: words.remove(0) };
+        }
+        file.check()?;
+    }
+    Ok((DATA_VARIABLE.to_owned(), serde_json::to_string(&filled)?))
+}

@@ -1,0 +1,82 @@
+//! Matches paths with the patterns of `--exclude`, by the rules of rsync.
+
+use regex::bytes::Regex;
+
+use crate::{ErrorKind, Result, StorageError};
+
+#[derive(Debug, Clone, Default)]
+pub struct Excludes(Vec<Regex>);
+
+impl Excludes {
+    /// A pattern matches the end of a path, or with a leading slash the whole path. With a slash at its end it matches only
+    /// folders. `*` and `?` do not match a slash, `**` does.
+    pub fn new(patterns: &[String]) -> Result<Self> {
+        let compile = |pattern: &String| {
+            Regex::new(&expression(pattern)).map_err(|_| {
+                StorageError::new(ErrorKind::Invalid, format!("`{pattern}` is not a valid pattern"))
+                    .hint("close each `[`, or write `\\[` for the character itself")
+            })
+        };
+        patterns.iter().map(compile).collect::<Result<_>>().map(Self)
+    }
+
+    /// Whether a path below the copied folder is excluded, itself or by one of its folders.
+    pub fn matches(&self, path: &[u8], is_folder: bool) -> bool {
+        if self.0.is_empty() || path.is_empty() {
+            return false;
+        }
+        let path = [b"/", path, if is_folder { "/" } else { "" }.as_bytes()].concat();
+        self.0.iter().any(|pattern| pattern.is_match(&path))
+    }
+}
+
+fn expression(pattern: &str) -> String {
+    let mut text = if pattern.starts_with('/') { "(?s-u)^/" } else { "(?s-u)/" }.to_owned();
+    let mut letters = pattern.trim_matches('/').chars().peekable();
+    while let Some(letter) = letters.next() {
+        match letter {
+            '*' if letters.next_if_eq(&'*').is_some() => text.push_str(".*"),
+            // After a slash it must not match the empty name at the end of a folder's path.
+            '*' if text.ends_with('/') && letters.peek().is_none() => text.push_str("[^/]+"),
+            '*' => text.push_str("[^/]*"),
+            '?' => text.push_str("(?u:[^/])"),
+            '[' => {
+                text.push_str(if letters.next_if(|next| "!^".contains(*next)).is_some() { "(?u:[^/" } else { "(?u:[" });
+                for inner in letters.by_ref() {
+                    text.push(inner);
+                    if inner == ']' {
+                        text.push(')');
+                        break;
+                    }
+                }
+            }
+            _ => {
+                let letter = if letter == '\\' { letters.next().unwrap_or(letter) } else { letter };
+                text.push_str(&regex::escape(letter.encode_utf8(&mut [0; 4])));
+            }
+        }
+    }
+    text + if pattern.ends_with('/') { "/" } else { "(/|$)" }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn patterns_follow_rsync() {
+        for (pattern, excluded, kept) in [
+            ("*.o", &["a.o", "x/b.o", "c.o/d"][..], &["a.od", "o"][..]),
+            ("/build", &["build", "build/x"], &["x/build", "builder"]),
+            ("cache/", &["cache/", "a/cache/x"], &["cache"]),
+            ("a/*", &["a/b", "x/a/b/"], &["a/", "a"]),
+            ("a/**/z", &["a/b/c/z"], &["b/z"]),
+            ("f[!0-9]?{ä}", &["fxé{ä}"], &["f1x{ä}"]),
+        ] {
+            let excludes = Excludes::new(&[pattern.to_owned()]).unwrap();
+            let matches = |path: &&str| excludes.matches(path.trim_end_matches('/').as_bytes(), path.ends_with('/'));
+            assert!(excluded.iter().all(matches) && !kept.iter().any(matches), "{pattern}");
+        }
+        assert!(Excludes::new(&["[a".to_owned()]).is_err());
+    }
+}

@@ -1,0 +1,27 @@
+//! Limits the average rate of a transfer.
+
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+pub struct Pace {
+    /// `None`: no limit.
+    bytes_per_second: Option<u64>,
+    /// When the bytes so far are paid for.
+    free_at: Mutex<Instant>,
+}
+
+impl Pace {
+    /// Zero means no limit, as in rsync.
+    pub fn new(bytes_per_second: Option<u64>) -> Self {
+        Self { bytes_per_second: bytes_per_second.filter(|rate| *rate > 0), free_at: Mutex::new(Instant::now()) }
+    }
+
+    /// How long the caller must wait before it transfers this many bytes.
+    pub fn delay(&self, bytes: u64) -> Duration {
+        let Some(rate) = self.bytes_per_second else { return Duration::ZERO };
+        let (now, mut free_at) = (Instant::now(), self.free_at.lock());
+        *free_at = now.max(*free_at) + Duration::from_micros(bytes.saturating_mul(1_000_000) / rate);
+        *free_at - now
+    }
+}

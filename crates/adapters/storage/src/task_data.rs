@@ -1,0 +1,121 @@
+//! Fetches the inputs of tasks through a cache on their node, and stores their outputs.
+
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use muster_aws::sha256_hex;
+use muster_stdx::{append_private, create_private_dir};
+
+use crate::copy::abort_all;
+use crate::{Connector, CopyOptions, Entry, ErrorKind, Excludes, Kind, Place, Report, Result, StorageError, copy};
+
+/// A folder with an entry for each version of an input: `HASH/data`, and the time of its last use.
+pub struct InputCache {
+    pub folder: PathBuf,
+    /// Above this, the entries that were not used for the longest time are removed.
+    pub bytes_max: u64,
+}
+
+fn complete(report: Report) -> Result<()> {
+    let failure = report.failures.into_iter().next();
+    failure.map_or(Ok(()), |failure| Err(StorageError::new(ErrorKind::Failed, failure.message).hint(failure.hint)))
+}
+
+fn here(path: &Path, connector: &Connector) -> Result<Place> {
+    connector.open(&path.to_string_lossy(), &crate::Access::default())
+}
+
+/// Copies an output. `journals` is a folder that later attempts of the task use again; nothing incomplete stays at the target.
+pub async fn store_output(from: &Path, target: &Place, journals: &Path) -> Result<()> {
+    create_private_dir(journals)?;
+    let (sources, salt) = ([here(from, &target.connector)?], hex::encode(rand::random::<[u8; 16]>()));
+    let report = Box::pin(copy(&sources, target, &CopyOptions::default(), journals, &salt)).await;
+    let aborted = abort_all(journals, target).await;
+    fs_err::remove_dir(journals).ok();
+    complete(report?).and(aborted)
+}
+
+/// Equal content has the same hash wherever it is stored, if its system has checksums. `None` if a change could go unnoticed.
+fn hash(source: &Place, entries: &[Entry]) -> Option<String> {
+    let line = |entry: &Entry| match &entry.md5 {
+        Some(md5) => Some(format!("{:?} {} {md5}", entry.name, entry.size)),
+        None if entry.kind == Kind::File && entry.modified.is_none() && entry.version.is_none() => None,
+        None => Some(format!("{:?} {:?} {}", entry.name, source.location, entry.identity())),
+    };
+    Some(sha256_hex(entries.iter().map(line).collect::<Option<Vec<_>>>()?.join("\n").as_bytes()))
+}
+
+/// A task may change its copy, so it gets no link. File systems that can share the blocks do so.
+fn duplicate(from: &Path, to: &Path) -> io::Result<()> {
+    if !from.is_dir() {
+        to.parent().map_or(Ok(()), fs_err::create_dir_all)?;
+        return fs_err::copy(from, to).map(drop);
+    }
+    fs_err::create_dir_all(to)?;
+    fs_err::read_dir(from)?
+        .try_for_each(|entry| entry.and_then(|entry| duplicate(&entry.path(), &to.join(entry.file_name()))))
+}
+
+impl InputCache {
+    /// Asks the source for its version each time, which also checks that the task may read it.
+    pub async fn fetch(&self, source: &Place, to: &Path) -> Result<()> {
+        let entry = source.stat().await?;
+        let mut entries = if entry.is_folder() { source.walk(&Excludes::default()).await? } else { Vec::new() };
+        entries.push(Entry { name: String::new(), ..entry });
+        let hash = hash(source, &entries).unwrap_or_else(|| hex::encode(rand::random::<[u8; 32]>()));
+        let (folder, size) = (self.folder.join(&hash), entries.iter().map(|entry| entry.size).sum::<u64>());
+        let lock = self.lock(&folder).await?;
+        if !folder.join("data").exists() {
+            self.make_room(size)?;
+            let (new, journals) = (folder.join("new"), folder.join("uploads"));
+            create_private_dir(&journals)?;
+            lock.set_len(0)?;
+            io::Write::write_all(&mut &lock, size.to_string().as_bytes())?;
+            let (sources, target) = ([source.clone()], here(&new, &source.connector)?);
+            complete(Box::pin(copy(&sources, &target, &CopyOptions::default(), &journals, "")).await?)?;
+            fs_err::rename(new, folder.join("data"))?;
+        }
+        lock.set_modified(SystemTime::now())?;
+        Ok(duplicate(&folder.join("data"), to)?)
+    }
+
+    /// Waits for other tasks that use this entry. The file contains the entry's size.
+    async fn lock(&self, folder: &Path) -> Result<File> {
+        loop {
+            create_private_dir(folder)?;
+            let file = append_private(&folder.join("lock"))?.into_parts().0;
+            let file =
+                tokio::task::spawn_blocking(move || file.lock().map(|()| file)).await.map_err(io::Error::other)??;
+            // Otherwise the entry was removed meanwhile.
+            if std::os::unix::fs::MetadataExt::nlink(&file.metadata()?) > 0 {
+                return Ok(file);
+            }
+        }
+    }
+
+    fn make_room(&self, needed: u64) -> io::Result<()> {
+        let mut entries = Vec::new();
+        for folder in fs_err::read_dir(&self.folder)? {
+            let folder = folder?.path();
+            let (size, used) = (fs_err::read_to_string(folder.join("lock")), fs_err::metadata(folder.join("lock")));
+            if let (Ok(Ok(size)), Ok(used)) = (size.map(|size| size.parse::<u64>()), used.and_then(|it| it.modified()))
+            {
+                entries.push((used, size, folder));
+            }
+        }
+        entries.sort_unstable();
+        let mut total = needed + entries.iter().map(|(_, size, _)| size).sum::<u64>();
+        for (_, size, folder) in entries {
+            let Ok(lock) = File::open(folder.join("lock")) else { continue };
+            if total > self.bytes_max && lock.try_lock().is_ok() {
+                // An entry that is half removed must not look complete.
+                fs_err::rename(folder.join("data"), folder.join("old")).ok();
+                fs_err::remove_dir_all(folder)?;
+                total -= size;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,40 @@
+//! What all requests share.
+
+use std::collections::HashMap;
+use std::io;
+use std::path::PathBuf;
+use std::time::Instant;
+
+use muster_storage::{Place, Transfers};
+use parking_lot::Mutex;
+
+use crate::keys::Keys;
+
+pub(crate) struct Service {
+    pub(crate) keys: Keys,
+    pub(crate) transfers: Transfers,
+    /// For aliases, and for uploads on their way.
+    pub(crate) folder: PathBuf,
+    pub(crate) sessions: Mutex<HashMap<String, Session>>,
+}
+
+/// A file that a browser may download once.
+pub(crate) struct Session {
+    pub(crate) place: Place,
+    pub(crate) cookie: String,
+    pub(crate) accepts_redirects: bool,
+    pub(crate) ends_at: Instant,
+}
+
+impl Service {
+    pub(crate) fn new(keys: Keys, transfers: Transfers, folder: PathBuf) -> io::Result<Self> {
+        // A controller that was killed may have left uploads.
+        fs_err::remove_dir_all(folder.join("incoming")).ok();
+        ["incoming", "aliases"].iter().try_for_each(|name| muster_stdx::create_private_dir(&folder.join(name)))?;
+        Ok(Self { keys, transfers, folder, sessions: Mutex::default() })
+    }
+
+    pub(crate) fn temporary_folder(&self) -> io::Result<tempfile::TempDir> {
+        tempfile::tempdir_in(self.folder.join("incoming"))
+    }
+}

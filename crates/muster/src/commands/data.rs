@@ -1,0 +1,225 @@
+//! `muster data`: lists, reads, compares and removes files in storage systems.
+
+use futures_util::TryStreamExt as _;
+use muster_cluster::context::Context;
+use muster_console::confirm::confirm;
+use muster_console::documents;
+use muster_console::error::Failure;
+use muster_console::exit::ExitStatus;
+use muster_console::output::table::{bytes, table};
+use muster_console::output::{VERSION, Version};
+use muster_storage::{Comparison, Difference, Entry, Excludes, Kind, Place, compare};
+use muster_types::{OneLine, Timestamp};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::commands::copy::{describe, show_while};
+use crate::declaration::{Declaration, Execution, Route, Run, Section};
+use crate::storage::{failure, open};
+
+/// List, read, compare and remove files in storage systems
+///
+/// A URL begins with s3://, s3+https://, swift://, sftp://, https:// or davs://. `muster copy` copies them.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  muster data ls s3://\n  muster data mkdir s3+https://minio.example.org/lab\n  \
+                        muster data cat sftp://ops@old.example.org/~/notes.txt\n  muster data check results s3://lab/results")]
+pub(crate) struct Args {
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Verb {
+    /// List a folder, a bucket, or all buckets
+    #[command(after_help = "Examples:\n  muster data ls s3://\n  muster data ls -r s3://lab/results")]
+    Ls {
+        /// What to list
+        url: String,
+        /// Also list all folders below it
+        #[arg(short, long)]
+        recursive: bool,
+    },
+    /// Print a file
+    #[command(after_help = "Examples:\n  muster data cat s3://lab/log.gz | zcat")]
+    Cat {
+        /// The file
+        url: String,
+    },
+    /// Create a folder with its parents, or a bucket
+    #[command(after_help = "Examples:\n  muster data mkdir s3://lab")]
+    Mkdir {
+        /// The folder
+        url: String,
+    },
+    /// Remove a file, or a folder or bucket
+    #[command(after_help = "Examples:\n  muster data rm s3://lab/old.csv\n  muster data rm -r s3://lab/results --yes")]
+    Rm {
+        /// What to remove
+        url: String,
+        /// Remove a folder with its content, after a question
+        #[arg(short, long)]
+        recursive: bool,
+    },
+    /// Compare the content of a file or folder with its copy; the exit code is 1 if they differ
+    #[command(after_help = "Examples:\n  muster data check results s3://lab/results")]
+    Check {
+        /// A URL, or a path of this machine
+        source: String,
+        /// The copy
+        target: String,
+        /// Ignore what matches, as for `muster copy`
+        #[arg(long, value_name = "PATTERN")]
+        exclude: Vec<String>,
+    },
+}
+
+/// Files and folders that were listed, created or removed.
+#[derive(Serialize, JsonSchema)]
+struct Listing {
+    version: Version,
+    entries: Vec<Row>,
+}
+
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "DataEntry")]
+struct Row {
+    /// Below the URL.
+    name: String,
+    is_folder: bool,
+    bytes: u64,
+    modified: Option<Timestamp>,
+}
+
+/// The differences between two files or folders.
+#[derive(Serialize, JsonSchema)]
+struct Check {
+    version: Version,
+    #[serde(flatten)]
+    comparison: Comparison,
+}
+
+documents! {
+    const DOCUMENTS:
+    "data-ls" | "data-mkdir" | "data-rm" => Listing,
+    "data-check" => Check,
+}
+
+pub(crate) const COMMAND: Declaration<Args> = Declaration {
+    section: Some(Section::UseNodes(9)),
+    documents: &[DOCUMENTS],
+    execution: |_| Execution { ends_with_reader: true, ..Execution::new(Route::Here) },
+    run: Run::Command(|args, context| Box::pin(run(args.verb, context))),
+};
+
+async fn run(verb: Verb, context: &Context) -> Result<ExitStatus, Failure> {
+    let printer = &context.printer;
+    let entries = match verb {
+        Verb::Ls { url, recursive } => list(&open(&url, context)?, recursive, context).await?,
+        Verb::Rm { url, recursive } => match remove(&open(&url, context)?, recursive, context).await? {
+            Some(removed) => removed,
+            None => return Ok(ExitStatus::FAILED),
+        },
+        Verb::Mkdir { url } => {
+            let place = open(&url, context)?;
+            place.make_folder().await.map_err(failure)?;
+            vec![place.stat().await.map_err(failure)?]
+        }
+        Verb::Cat { url } => return print(&open(&url, context)?, context).await,
+        Verb::Check { source, target, exclude } => return check(&source, &target, &exclude, context).await,
+    };
+    if !printer.is_text() {
+        let row = |entry: Entry| Row {
+            is_folder: entry.is_folder(),
+            bytes: entry.size,
+            modified: entry.modified,
+            name: entry.name,
+        };
+        printer.json(&Listing { version: VERSION, entries: entries.into_iter().map(row).collect() })?;
+    }
+    Ok(ExitStatus::DONE)
+}
+
+/// The entry of a place, and those below it.
+async fn look(place: &Place, is_recursive: bool, context: &Context) -> Result<(Entry, Vec<Entry>), Failure> {
+    let work = async {
+        let entry = place.stat().await?;
+        let below = match entry.kind {
+            Kind::Folder if is_recursive => place.walk(&Excludes::default()).await?,
+            Kind::Folder => place.list().await?,
+            _ => Vec::new(),
+        };
+        Ok((entry, below))
+    };
+    show_while(work, || describe(&place.counts()), &context.printer).await.map_err(failure)
+}
+
+async fn list(place: &Place, is_recursive: bool, context: &Context) -> Result<Vec<Entry>, Failure> {
+    let (entry, below) = look(place, is_recursive, context).await?;
+    let entries = if entry.is_folder() { below } else { vec![entry] };
+    let row = |entry: &Entry| {
+        let (size, slash) = if entry.is_folder() { (String::new(), "/") } else { (bytes(entry.size), "") };
+        let time = entry.modified.map(|time| time.strftime("%Y-%m-%d %H:%M").to_string()).unwrap_or_default();
+        [format!("{}{slash}", OneLine(&entry.name)), size, time]
+    };
+    if context.printer.is_text() && !entries.is_empty() {
+        context.printer.line(&table(&context.printer, &["NAME", "SIZE", "MODIFIED (UTC)"], entries.iter().map(row)));
+    }
+    Ok(entries)
+}
+
+/// `None` if the user has declined.
+async fn remove(place: &Place, is_recursive: bool, context: &Context) -> Result<Option<Vec<Entry>>, Failure> {
+    let (entry, mut below) = look(place, is_recursive, context).await?;
+    let (files, size) =
+        (below.iter().filter(|entry| !entry.is_folder()).count(), below.iter().map(|entry| entry.size).sum());
+    if !below.is_empty() && !is_recursive {
+        return Err(Failure::usage(
+            format!("{} is not empty", place.location),
+            "remove it with its content: `--recursive`",
+        ));
+    }
+    if !below.is_empty()
+        && !confirm(&format!("Remove {} with {files} files, {}?", place.location, bytes(size)), context.yes)?
+    {
+        context.printer.note("Nothing was removed.");
+        return Ok(None);
+    }
+    let work = async {
+        place.remove_below(&below).await?;
+        place.remove(entry.kind).await
+    };
+    show_while(work, || format!("removing {files} files"), &context.printer).await.map_err(failure)?;
+    below.push(entry);
+    Ok(Some(below))
+}
+
+async fn print(place: &Place, context: &Context) -> Result<ExitStatus, Failure> {
+    let (_, mut parts) = place.stream(&place.stat().await.map_err(failure)?).await.map_err(failure)?;
+    while context.printer.is_read()
+        && let Some(part) = parts.try_next().await.map_err(failure)?
+    {
+        context.printer.raw(&part);
+    }
+    Ok(ExitStatus::DONE)
+}
+
+async fn check(source: &str, target: &str, excludes: &[String], context: &Context) -> Result<ExitStatus, Failure> {
+    let (source, target, printer) = (open(source, context)?, open(target, context)?, &context.printer);
+    let excludes = Excludes::new(excludes).map_err(failure)?;
+    let work = Box::pin(compare(&source, &target, &excludes));
+    let comparison = show_while(work, || describe(&source.counts()), printer).await.map_err(failure)?;
+    let status = if comparison.differences.is_empty() { ExitStatus::DONE } else { ExitStatus::FAILED };
+    if !printer.is_text() {
+        return printer.json(&Check { version: VERSION, comparison }).map(|()| status);
+    }
+    for (name, difference) in &comparison.differences {
+        let word = match difference {
+            Difference::Missing => "missing  ",
+            Difference::Extra => "extra    ",
+            Difference::Different => "different",
+        };
+        printer.line(&format!("{word} {}", OneLine(name)));
+    }
+    printer.note(&format!("{} files are equal, {} are not", comparison.equal, comparison.differences.len()));
+    Ok(status)
+}

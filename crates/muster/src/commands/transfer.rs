@@ -1,0 +1,148 @@
+//! `muster transfer`: lists, awaits and cancels copies between storage systems.
+
+use muster_api::Permission;
+use muster_cluster::audit::Order;
+use muster_cluster::context::Context;
+use muster_console::documents;
+use muster_console::error::Failure;
+use muster_console::exit::ExitStatus;
+use muster_console::output::table::{age, table};
+use muster_console::output::{VERSION, Version};
+use muster_storage::{Access, State, Transfer, Transfers};
+use parking_lot::Mutex;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::commands::copy::{describe, print_failures, show_while};
+use crate::declaration::{Declaration, Execution, Route, Run, Section};
+use crate::storage::{self, failure};
+
+/// List, await and cancel copies between storage systems
+///
+/// `muster copy --background` starts a transfer. It continues after a crash or a reboot, as soon as a controller runs, or one of
+/// these commands. Other copies are listed while they run, and while they have unfinished uploads.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  muster transfer ls\n  muster transfer wait 3f2a\n  muster transfer cancel 3f2a")]
+pub(crate) struct Args {
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Verb {
+    /// List the transfers of the last 30 days
+    #[command(after_help = "Examples:\n  muster transfer ls --json")]
+    Ls,
+    /// Wait until transfers have ended; the exit code is 1 unless all are done
+    #[command(after_help = "Examples:\n  muster transfer wait 3f2a")]
+    Wait {
+        /// Ids, or their beginnings; default: all that have not ended
+        ids: Vec<String>,
+    },
+    /// Stop transfers, and remove their unfinished uploads; complete files stay
+    #[command(after_help = "Examples:\n  muster transfer cancel 3f2a")]
+    Cancel {
+        /// Ids, or their beginnings
+        #[arg(required = true)]
+        ids: Vec<String>,
+    },
+}
+
+/// Copies between storage systems.
+#[derive(Serialize, JsonSchema)]
+struct Document<'a> {
+    version: Version,
+    transfers: &'a [Transfer],
+}
+
+documents! {
+    const DOCUMENTS:
+    "transfer-cancel" | "transfer-ls" | "transfer-wait" => Document<'_>,
+}
+
+pub(crate) const COMMAND: Declaration<Args> = Declaration {
+    section: Some(Section::UseNodes(10)),
+    documents: &[DOCUMENTS],
+    execution: |args| match &args.verb {
+        Verb::Cancel { ids } => Execution {
+            order: Some(Order::from(format!("transfer cancel {}", ids.join(" ")))),
+            ..Execution::new(Route::Look(Permission::Admin))
+        },
+        _ => Execution::new(Route::Look(Permission::Admin)),
+    },
+    run: Run::Command(|args, context| Box::pin(run(args.verb, context))),
+};
+
+fn choose(all: &[Transfer], ids: &[String]) -> Result<Vec<Transfer>, Failure> {
+    let find = |id: &String| match all.iter().filter(|one| one.id.starts_with(&id.to_lowercase())).collect::<Vec<_>>()[..]
+    {
+        [one] => Ok(one.clone()),
+        [] => Err(Failure::usage(format!("there is no transfer `{id}`"), "`muster transfer ls` lists them")),
+        _ => Err(Failure::usage(format!("several transfers begin with `{id}`"), "write more of the id")),
+    };
+    ids.iter().map(find).collect()
+}
+
+async fn run(verb: Verb, context: &Context) -> Result<ExitStatus, Failure> {
+    let (transfers, printer) = (storage::transfers(context), &context.printer);
+    transfers.ensure_runner().map_err(failure)?;
+    let (all, mut status) = (transfers.list(), ExitStatus::DONE);
+    let shown = match verb {
+        Verb::Ls => all,
+        Verb::Wait { ids } => {
+            let is_open = |transfer: &&Transfer| [State::Scheduled, State::Running].contains(&transfer.state);
+            let chosen =
+                if ids.is_empty() { all.iter().filter(is_open).cloned().collect() } else { choose(&all, &ids)? };
+            let ended = wait(&transfers, chosen, context).await?;
+            if ended.iter().any(|transfer| transfer.state != State::Done) {
+                status = ExitStatus::FAILED;
+            }
+            ended
+        }
+        Verb::Cancel { ids } => {
+            let mut ended = Vec::new();
+            for transfer in choose(&all, &ids)? {
+                let (access, line) =
+                    (Access::of_process(), || "waiting for its requests, and removing its uploads".to_owned());
+                show_while(Box::pin(transfers.cancel(&transfer, &access)), line, printer).await.map_err(failure)?;
+                ended.push(transfers.get(&transfer.id).unwrap_or(Transfer { state: State::Cancelled, ..transfer }));
+            }
+            ended
+        }
+    };
+    if !printer.is_text() {
+        return printer.json(&Document { version: VERSION, transfers: &shown }).map(|()| status);
+    }
+    let row = |transfer: &Transfer| {
+        let Transfer { id, state, sources, target, created_at, counts, .. } = transfer;
+        let progress =
+            if counts.files_total == 0 && *state != State::Running { String::new() } else { describe(counts) };
+        [format!("{id:.8}"), state.name().to_owned(), age(*created_at), sources.join(" "), target.clone(), progress]
+    };
+    printer.line(&table(printer, &["ID", "STATE", "AGE", "SOURCE", "TARGET", "PROGRESS"], shown.iter().map(row)));
+    if status != ExitStatus::DONE {
+        shown.iter().flat_map(|transfer| &transfer.report).for_each(|report| print_failures(report, printer));
+    }
+    Ok(status)
+}
+
+/// A copy that is not in the background leaves no record; its own command has its result.
+async fn wait(transfers: &Transfers, chosen: Vec<Transfer>, context: &Context) -> Result<Vec<Transfer>, Failure> {
+    let (line, mut ended) = (Mutex::new(String::new()), Vec::new());
+    let watch = |transfer: &Transfer| {
+        let what = if transfer.state == State::Scheduled {
+            "waiting for other transfers".to_owned()
+        } else {
+            describe(&transfer.counts)
+        };
+        *line.lock() = format!("{:.8}: {what}", transfer.id);
+    };
+    let work = async {
+        for transfer in chosen {
+            ended.extend(transfers.wait(&transfer.id, &watch).await?);
+        }
+        Ok(())
+    };
+    show_while(work, || line.lock().clone(), &context.printer).await.map_err(failure)?;
+    Ok(ended)
+}

@@ -1,0 +1,120 @@
+//! Copies that nodes pass on to each other.
+
+use muster_testkit::storage::StorageServer;
+use muster_testkit::{can_make_nodes, count, figure, wait_for};
+use serde_json::Value;
+
+use crate::{LARGE, Lab, PATIENCE, assert_says};
+
+/// Prints everything about a folder that a copy must keep.
+const DESCRIBE: &str = r"find . -mindepth 1 -printf '%p %y %m %l\n' -type f -printf '%T@ ' -exec cksum {} \; | sort";
+
+pub(crate) fn cluster(nodes: u32) -> Option<Lab> {
+    let lab = can_make_nodes().then(Lab::new)?;
+    lab.0.write("cluster.yaml", &format!("cluster: data\ngroups: {{ n: {{ count: {nodes} }} }}\n"));
+    lab.muster("up").success();
+    Some(lab)
+}
+
+#[track_caller]
+fn assert_same(lab: &Lab, folder: &str, nodes: &[&str]) {
+    lab.0.write("describe", DESCRIBE);
+    for node in nodes {
+        lab.shell(&format!(
+            "diff <(cd {folder}; sh ../describe) <(muster exec {node} --cwd /srv/{folder} -- sh <describe) >&2"
+        ));
+    }
+}
+
+fn each(result: &Value, key: &str) -> Vec<u64> {
+    result["nodes"].as_array().unwrap().iter().map(|node| node[key].as_u64().unwrap()).collect()
+}
+
+#[test]
+fn only_differences_are_sent_and_the_options_of_rsync_work() {
+    let Some(lab) = cluster(3) else { return };
+    lab.write_tree();
+    lab.shell("cd tree; touch $'caf\\xe9'; ln -s sub/large link; mkdir -m 750 hollow; chmod 751 empty");
+    assert_eq!(each(&lab.json("copy tree *:/srv/"), "files"), [8; 3]);
+    assert_same(&lab, "tree", &["n-1", "n-2", "n-3"]);
+    assert_eq!(each(&lab.json("copy tree *:/srv/"), "unchanged"), [8; 3]);
+
+    lab.shell("cd tree; { echo inserted; cat sub/large; } >new; mv new sub/large; rm link; rmdir hollow; touch a.o");
+    lab.shell("muster exec '*' -- sh -c 'cd /srv/tree; touch own.o; rm empty; mkdir -p empty/in'");
+    let mirror = "copy --delete --exclude *.o tree *:/srv/tree";
+    let planned = lab.muster(&format!("{mirror} --dry-run")).success();
+    assert_says(&planned, "copy   n-2:/srv/tree/sub/large\n");
+    assert_says(&planned, "delete n-2:/srv/tree/link\n");
+    let result = lab.json(mirror);
+    assert!(each(&result, "received_bytes").iter().all(|bytes| (1..600_000).contains(bytes)), "{result}");
+    assert_eq!(each(&result, "deleted"), [4; 3]);
+    lab.shell("rm tree/a.o; muster exec '*' -- rm /srv/tree/own.o");
+    assert_same(&lab, "tree", &["n-1", "n-3"]);
+
+    lab.shell("muster exec n-2 -- sh -c 'mkdir /small && mount -t tmpfs -o size=1m tmpfs /small'");
+    let full = lab.muster("copy tree/sub/large *:/small/").exits(3);
+    assert!(full.stderr.contains("error: n-2: ") && full.stderr.contains("No space left"), "{full}");
+    assert_eq!(lab.shell("muster exec n-2 -- ls -A /small; muster exec n-3 -- ls -A /small"), "large\n");
+}
+
+#[test]
+fn nodes_get_chunks_from_each_other_and_continue_after_a_kill() {
+    let Some(lab) = cluster(3) else { return };
+    lab.write("tree/large", 1, LARGE);
+    let copy = lab.start("copy --bwlimit 1M tree *:/srv/");
+    let has_begun = || {
+        lab.0.muster(&["exec", "*", "--", "sh", "-c", "test $(cat /srv/tree/.muster-part-* | wc -c) -gt 1000000"]).code
+            == 0
+    };
+    wait_for("a part on each node", PATIENCE, || has_begun().then_some(()));
+    copy.kill();
+    let sent =
+        lab.shell("muster exec '*' -- cat /sys/class/net/eth0/statistics/tx_bytes | awk '$NF > 1000000' | wc -l");
+    assert_eq!(sent, "2\n");
+    lab.shell(
+        "muster exec '*' -- sh -c 'while pgrep -f copy-[r]eceiver; do sleep 0.1; done; ! test -e /srv/tree/large'",
+    );
+    let result = lab.json("copy tree *:/srv/");
+    assert!(each(&result, "received_bytes").iter().all(|bytes| *bytes < LARGE as u64 - 700_000), "{result}");
+    assert_same(&lab, "tree", &["n-1", "n-2", "n-3"]);
+}
+
+#[test]
+fn a_file_that_changes_during_the_copy_arrives_in_its_new_version() {
+    let Some(lab) = cluster(2) else { return };
+    lab.write("tree/large", 1, LARGE);
+    let copy = lab.start("copy --bwlimit 4M tree *:/srv/");
+    wait_for("the first chunk", PATIENCE, || (lab.muster("exec * -- test -d /srv/tree").code == 0).then_some(()));
+    lab.shell("echo changed | dd of=tree/large bs=1M seek=16 conv=notrunc status=none");
+    copy.wait_within(PATIENCE).success();
+    assert_same(&lab, "tree", &["n-1", "n-2"]);
+}
+
+#[test]
+fn files_go_from_a_url_to_nodes_and_back() {
+    let (Some(lab), Some(server)) = (cluster(2), StorageServer::s3()) else { return };
+    let url = server.s3_url("lab");
+    lab.shell(&format!(
+        "echo text >note; muster data mkdir {url}; muster copy note {url}/; muster copy {url}/note '*:/srv/'"
+    ));
+    lab.json(&format!("copy *:/srv/note {url}/all"));
+    assert_eq!(lab.shell(&format!("muster data cat {url}/all/n-2/note; ls $XDG_CACHE_HOME/muster/copies")), "text\n");
+}
+
+#[test]
+fn many_files_are_copied() {
+    let (Some(lab), Some(server), files) = (cluster(2), StorageServer::s3(), count(1200, 100_000)) else { return };
+    for number in 0..files {
+        lab.0.write(&format!("many/{}/{number}", number % 100), &number.to_string());
+    }
+    let run = |line: &str| lab.start(&format!("--json copy {line}")).wait_within(10 * PATIENCE).success();
+    figure("files", files);
+    figure("to-two-nodes-s", run("many *:/srv/").elapsed.as_secs());
+    assert_eq!(each(&run("many *:/srv/").json(), "unchanged"), [files; 2]);
+    lab.json(&format!("data mkdir {}", server.s3_url("lab")));
+    figure("to-s3-s", run(&format!("many {}", server.s3_url("lab"))).elapsed.as_secs());
+    assert_eq!(
+        lab.json(&format!("data ls -r {}", server.s3_url("lab")))["entries"].as_array().unwrap().len() as u64,
+        files
+    );
+}

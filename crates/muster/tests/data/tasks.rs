@@ -1,0 +1,39 @@
+//! Inputs and outputs of tasks.
+
+use muster_testkit::storage::StorageServer;
+
+use crate::{Lab, assert_says};
+
+#[test]
+fn inputs_are_fetched_once_and_a_task_succeeds_only_with_its_outputs_stored() {
+    let (lab, Some(server)) = (Lab::new(), StorageServer::s3()) else { return };
+    let url = server.s3_url("lab");
+    lab.shell(&format!("echo first >in; muster data mkdir {url}; muster copy in {url}/; muster copy in {url}/twin"));
+    let (controller, worker) = (lab.serve(""), lab.start("worker"));
+    let submit = |options: &str, script: &str| {
+        let words: Vec<&str> = ["task", "submit", "--wait"].into_iter().chain(options.split(' ')).collect();
+        lab.0.muster(&[&words[..], &["--", "sh", "-c", script]].concat())
+    };
+    let options = format!("--array 1-3 --input {url}/in --input {url}/twin:sub/other --output out:{url}/out-{{{{.}}}}");
+    submit(&options, "echo {{.}} >>in; cat in sub/other >out").success();
+    assert_eq!(
+        lab.shell(&format!("muster data cat {url}/out-3; ls $XDG_CACHE_HOME/muster/inputs | wc -l")),
+        "first\n3\nfirst\n1\n"
+    );
+
+    lab.shell(&format!("echo other >in; muster copy in {url}/"));
+    let folder = submit(&format!("--input {url}/in"), "grep -q other in && pwd").success().stdout;
+    lab.shell(&format!("test -n '{0}' && ! test -e '{0}'", folder.trim()));
+    for (options, message) in [
+        (format!("--input {url}/none"), "cannot fetch none: "),
+        (format!("--output missing:{url}/"), "cannot store missing: "),
+        (format!("--output out:{}", server.s3_url("none/")), "there is no bucket"),
+    ] {
+        let failed = submit(&options, "touch out");
+        assert_ne!(failed.code, 0);
+        assert_says(&failed, message);
+    }
+    submit(&format!("--input {url}/in:../x"), "true").exits(64);
+    worker.kill();
+    controller.kill();
+}

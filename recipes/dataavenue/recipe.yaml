@@ -1,0 +1,35 @@
+name: dataavenue
+description: The REST interface of Data Avenue, and S3 servers for it.
+
+secrets:
+  access_key: { help: what clients of the interface send as X-Key }
+  secret_key: { help: the secret key of the user `data:user` on all storage nodes }
+
+roles:
+  server:
+    description: serves the interface on port 8080, and runs its transfers
+    packages: [ca-certificates, curl, openssh-client]
+    ports: [8080]
+    files:
+      /var/lib/dataavenue/muster/dataavenue/admin.key: { template: access_key.j2, mode: "0600" }
+      /etc/dataavenue/headers: { template: headers.j2, mode: "0600" }
+      /etc/systemd/system/dataavenue.service: { source: dataavenue.service }
+    units:
+      dataavenue: {}
+    health: { urls: ["http://127.0.0.1:8080/dataavenue/rest/version"] }
+
+  storage:
+    description: an independent server of S3 and Swift on port 80, with one copy of its data in /srv/objects
+    keep: true
+    packages: [python3-swift, memcached]
+    ports: [80]
+    disks: [/srv/objects]
+    files:
+      /etc/swift/swift.conf: { source: swift.conf }
+      /etc/object-storage/secret_key: { template: secret_key.j2, mode: "0600" }
+      /etc/object-storage/proxy.conf: { template: proxy.conf.j2, mode: "0600" }
+      /etc/object-storage/run: { source: storage.py, mode: "0755" }
+      /etc/systemd/system/object-storage.service: { source: storage.service }
+    units:
+      object-storage: { files: [/etc/object-storage/proxy.conf, /etc/object-storage/run] }
+    health: { ports: [80, 6200, 6201, 6202], timeout: 2m }
