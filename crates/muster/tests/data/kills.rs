@@ -65,7 +65,7 @@ fn transfers_complete_or_report_what_is_missing_and_leave_nothing_incomplete() {
         let node = format!("n-{}", round % 3 + 1);
         match fault {
             "client" => {
-                clients.iter().filter(|client| client.is_running()).for_each(|client| client.signal(Signal::SIGKILL))
+                clients.iter().filter(|client| client.is_running()).for_each(|client| client.signal(Signal::SIGKILL));
             }
             "controller" => {
                 controller.kill();

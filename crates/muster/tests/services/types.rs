@@ -86,7 +86,7 @@ fn a_unit_runs_on_one_node_with_its_token() {
     assert_says(&lab.muster("service logs writer").success(), &format!("writing on {}", third.node));
 }
 
-/// Only in the soak: it needs an image with Docker and HAProxy.
+/// Only in the soak: it needs an image with Docker and `HAProxy`.
 #[test]
 fn a_container_of_docker_is_reached_through_haproxy_after_its_node_has_failed() {
     if !count(false, true) || !can_make_nodes() {

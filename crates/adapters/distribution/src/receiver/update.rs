@@ -116,7 +116,9 @@ impl Update<'_> {
     /// Incomplete files are kept for the next copy, unless they have filled the disk.
     fn free_space(&self, error: &io::Error, batch: &[(&Item, fs_err::File)]) {
         if [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded].contains(&error.kind()) {
-            batch.iter().for_each(|(item, _)| drop(fs_err::remove_file(self.target.partial_path(item))));
+            for (item, _) in batch {
+                fs_err::remove_file(self.target.partial_path(item)).ok();
+            }
         }
     }
 }

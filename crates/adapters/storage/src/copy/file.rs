@@ -42,7 +42,7 @@ impl FileCopy<'_> {
             });
             match result {
                 Err(error) if error.kind == ErrorKind::Changed && attempt < ATTEMPTS_MAX => {
-                    entry = self.from.stat().await?
+                    entry = self.from.stat().await?;
                 }
                 result => return result,
             }

@@ -91,10 +91,10 @@ impl Plan {
             match entry.kind {
                 Kind::Special => self.skipped.push(from.location.to_string()),
                 Kind::Misnamed => {
-                    self.refused.push(from.error(ErrorKind::Invalid, "its name is not valid UTF-8").hint("rename it"))
+                    self.refused.push(from.error(ErrorKind::Invalid, "its name is not valid UTF-8").hint("rename it"));
                 }
                 _ if !is_plain(&entry.name) => {
-                    self.refused.push(from.error(ErrorKind::Invalid, "its name is not a valid path"))
+                    self.refused.push(from.error(ErrorKind::Invalid, "its name is not a valid path"));
                 }
                 _ => self.add_file(entry.clone(), existing.get(entry.name.as_str()).copied().cloned(), options),
             }
