@@ -1,5 +1,6 @@
 //! The storage systems, one file each.
 
+mod buffers;
 mod files;
 mod rest;
 mod s3;

@@ -10,6 +10,7 @@ use muster_http_api::{HeaderMap, HeaderValue, Method, Request, Response, StatusC
 use muster_stdx::percent_encode;
 use muster_types::{OneLine, Timestamp};
 
+use super::buffers::Buffer;
 use crate::{Entry, ErrorKind, Result, StorageError};
 
 /// The hint for a server that answers, but cannot serve the request now.
@@ -97,7 +98,7 @@ pub(super) fn range_header(range: &Range<u64>) -> (&'static str, String) {
 }
 
 /// The body of a successful response to a request with `range_header`.
-pub(super) async fn range_body(response: Streamed, expected: &Entry, range: &Range<u64>) -> Result<Bytes> {
+pub(super) async fn range_body(mut response: Streamed, expected: &Entry, range: &Range<u64>) -> Result<Bytes> {
     let (actual, length) = (entry(&response.headers), range.end - range.start);
     let is_other = match (&actual.version, &expected.version) {
         (Some(actual), Some(expected)) => actual != expected,
@@ -109,8 +110,13 @@ pub(super) async fn range_body(response: Streamed, expected: &Entry, range: &Ran
     if response.status != StatusCode::PARTIAL_CONTENT && length != expected.size {
         return Err(StorageError::new(ErrorKind::Failed, "the server does not send parts of files"));
     }
-    let body = response.collect(usize::try_from(length).unwrap_or(usize::MAX)).await?.body;
-    if body.len() as u64 == length { Ok(body) } else { Err(StorageError::damaged()) }
+    let mut body = Buffer::new(usize::try_from(length).map_err(std::io::Error::other)?);
+    while body.0.len() as u64 <= length
+        && let Some(piece) = response.next().await?
+    {
+        body.0.extend_from_slice(&piece);
+    }
+    if body.0.len() as u64 == length { Ok(Bytes::from_owner(body)) } else { Err(StorageError::damaged()) }
 }
 
 /// `detail` is the server's own explanation, and `credentials` says where they come from.

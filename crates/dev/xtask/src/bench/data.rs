@@ -82,7 +82,7 @@ fn between_servers(args: &Args, program: &Path) -> Result<String> {
         fs_err::write(sandbox.write(&format!("small/{number}"), ""), content(number, 64 << 10))?;
     }
     let version = guide::shell(&sandbox, &format!("{rclone} version")).wait().success().stdout;
-    let (peer, mut rows) = (version.lines().next().unwrap_or_default().to_owned() + ":", String::new());
+    let (peer, mut rows) = (version.lines().next().unwrap_or_default().replace("-DEV", "") + ":", String::new());
     for (name, what) in [("large", "1 GiB from S3 to S3"), ("small", "2,000 files of 64 KiB")] {
         measure(&sandbox, &format!("{rclone} copy {name} from:{name} && {rclone} mkdir to:{name} && rm -r {name}"))?;
         let ours = format!("muster copy {} {}", from.s3_url(name), to.s3_url(name));
