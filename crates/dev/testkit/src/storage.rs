@@ -69,7 +69,7 @@ impl StorageServer {
     pub fn web(protocol: &str) -> Option<Self> {
         let (mut command, address) = (Command::new(program("rclone")?), format!("127.0.0.1:{}", free_port()));
         command.env_clear().envs([("RCLONE_USER", ACCESS_KEY), ("RCLONE_PASS", SECRET_KEY)]);
-        command.args(["serve", protocol, "--dir-cache-time=0s", "--addr", &address, "data"]);
+        command.args(["serve", protocol, "--addr", &address, "data"]);
         Some(Self::new(command, &address, &std::env::temp_dir()))
     }
 
