@@ -42,7 +42,7 @@ enum Work {
     Upgrade,
 }
 
-const SOAKS: [Soak; 20] = [
+const SOAKS: [Soak; 21] = [
     Soak {
         name: "kills",
         what: "Kills `up`, `scale`, `up --replace` and `down` of the real program on sandbox nodes (SIGKILL) at a \
@@ -82,7 +82,23 @@ const SOAKS: [Soak; 20] = [
         what: "Runs virtual machines of QEMU. With a small guest: the provider contract, and kills of `up`, the supervisor \
                and QEMU at each step of a creation. With Debian: the commands of the guide (LVM, kernel NFS, snapshots), \
                jobs of the Slurm example, and an imported image with cloud-init and UEFI.",
-        work: Work::Tests(&["--workspace", "--test", "local", "--", "qemu::", "--test-threads=1"]),
+        work: Work::Tests(&[
+            "--workspace",
+            "--test",
+            "local",
+            "--",
+            "qemu::",
+            "--skip",
+            "volumes::",
+            "--test-threads=1",
+        ]),
+    },
+    Soak {
+        name: "volumes",
+        what: "Runs the guide to volumes in virtual machines. Grows a volume group that was made by hand to three disks, and \
+               removes one of them while an NFS client writes; the server loses its power in each step of the shrink. All \
+               files must keep their checksums, the client must see no error and lose no write, and `e2fsck` must pass.",
+        work: Work::Tests(&["--workspace", "--test", "local", "--", "qemu::volumes::", "--test-threads=2"]),
     },
     Soak {
         name: "containers",

@@ -60,6 +60,7 @@ pub(crate) mod top;
 pub(crate) mod up;
 pub(crate) mod upgrade;
 pub(crate) mod validate;
+pub(crate) mod volume;
 pub(crate) mod worker;
 
 use std::future::ready;
@@ -137,6 +138,7 @@ commands! {
     Schema(schema),
     Task(task),
     Service(service),
+    Volume(volume),
     Status(status),
     Top(top),
     Ls(ls),

@@ -16,7 +16,7 @@ groups:
 const PUBLISHED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/output.schema.json");
 
 /// Commands that return immediately, in an order in which all of them succeed.
-const COMMANDS: [(&str, &str); 48] = [
+const COMMANDS: [(&str, &str); 49] = [
     ("audit", "audit"),
     ("backup", "backup kept.muster-backup"),
     ("context-ls", "context ls"),
@@ -64,11 +64,12 @@ const COMMANDS: [(&str, &str); 48] = [
     ("task-workers", "task workers"),
     ("top", "top"),
     ("validate", "validate"),
+    ("volume-ls", "volume ls"),
     ("adopt", "adopt shown"),
 ];
 
 /// These need more than a cluster, and are covered by other tests.
-const ELSEWHERE: [&str; 10] = [
+const ELSEWHERE: [&str; 16] = [
     "chaos",
     "chaos-line",
     "image-build-line",
@@ -79,6 +80,12 @@ const ELSEWHERE: [&str; 10] = [
     "recipe-test",
     "service-add",
     "service-logs",
+    "volume-attach",
+    "volume-create",
+    "volume-grow",
+    "volume-mount",
+    "volume-rm",
+    "volume-shrink",
 ];
 
 #[test]

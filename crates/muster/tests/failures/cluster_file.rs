@@ -29,7 +29,7 @@ const INSTEAD_OF: [(&str, &str); 4] =
     [("source", "content"), ("template", "content"), ("unit", "command"), ("ocf", "command")];
 
 /// Those in groups are entries of a group.
-const PLACES: [Place; 26] = [
+const PLACES: [Place; 27] = [
     place("Top level", "@", &["cluster: demo", "groups: { web: {} }"]),
     place("`healing`", "cluster: demo\ngroups: { web: {} }\nhealing: { @ }", &[]),
     place("`secrets.*`", "cluster: demo\ngroups: { web: {} }\nsecrets: { token: { @ } }", &[]),
@@ -43,6 +43,11 @@ const PLACES: [Place; 26] = [
         &["nodes: front-1", "listen: 80", "port: 8080"],
     ),
     place("`failover`", concat!(services!(), "failover: { @ }"), &[]),
+    place(
+        "`volumes.*`",
+        "cluster: demo\nprovider: qemu\ngroups: { store: {}, compute: {} }\nvolumes: { scratch: { @ } }",
+        &["mount: /srv/work"],
+    ),
     place("`groups.*`", "@", &[]),
     place("`groups.*.size`", "size: { @ }", &[]),
     place("`groups.*.cloud_init`", "cloud_init: { @ }", &[]),

@@ -8,6 +8,7 @@ mod account;
 #[cfg(feature = "contract")]
 pub mod contract;
 mod diagnosis;
+mod disks;
 mod error;
 #[cfg(feature = "fake")]
 pub mod fake;
@@ -19,6 +20,7 @@ mod types;
 
 pub use account::{Account, Resource};
 pub use diagnosis::{Finding, Verdict};
+pub use disks::{Disk, Disks};
 pub use error::{ProviderError, Status};
 pub use helper::{Helper, HelperError, find_helper, helper_command};
 pub use hosts::{ExistingHosts, Remains};
@@ -74,6 +76,11 @@ pub trait Factory: Send + Sync {
 
     /// Whether its machines run on this host: then its ports can be forwarded to them.
     fn is_here(&self) -> bool {
+        false
+    }
+
+    /// Whether its machines share the kernel of their host, and so can use neither LVM nor NFS.
+    fn shares_kernel(&self) -> bool {
         false
     }
 
@@ -263,6 +270,11 @@ pub trait Provider: Send + Sync {
     async fn console(&self, id: &MachineId, lines: usize) -> Result<Vec<String>, ProviderError>;
 
     fn snapshots(&self) -> Option<&dyn Snapshots> {
+        None
+    }
+
+    /// `None` if it cannot add disks to machines.
+    fn disks(&self) -> Option<&dyn Disks> {
         None
     }
 

@@ -36,6 +36,7 @@ pub use inspect::preconditions::{Preconditions, sources_hash};
 pub use lease::{Clock, SystemClock};
 pub use limits::Limits;
 pub use members::services;
+pub use node::volumes::driver::{VolumeError, VolumeNode, VolumeProgress};
 pub use providers::Providers;
 pub use redact::Redactor;
 pub use report::drift::{DRIFT_VERSION, DriftReport, Finding, Level};

@@ -53,6 +53,10 @@ impl Factory for DockerFactory {
         "docker"
     }
 
+    fn shares_kernel(&self) -> bool {
+        true
+    }
+
     fn check(&self, block: Option<&Tree>) -> Vec<Diagnostic> {
         settings::read(block).1
     }

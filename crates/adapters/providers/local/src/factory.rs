@@ -34,6 +34,10 @@ impl Factory for LocalFactory {
         Some(IMAGES.into_iter().map(str::to_owned).chain(imported(&self.images)).collect())
     }
 
+    fn shares_kernel(&self) -> bool {
+        true
+    }
+
     fn is_here(&self) -> bool {
         true
     }

@@ -33,7 +33,7 @@ In the headings below, `*` stands for any name and `[]` for each item of a list.
 ";
 
 /// Pages that describe a key of the file or of a group further.
-const PAGES: [(&str, &str); 21] = [
+const PAGES: [(&str, &str); 22] = [
     ("cloud_init", "cloud-config.md"),
     ("expires", "guides/trouble.md#a-cluster-that-nobody-uses"),
     ("failover", "guides/services.md#voters"),
@@ -54,6 +54,7 @@ const PAGES: [(&str, &str); 21] = [
     ("secrets", "guides/cluster-files.md#secrets"),
     ("services", "guides/services.md"),
     ("vars", "templates.md"),
+    ("volumes", "guides/volumes.md"),
     ("worker", "guides/tasks.md#start"),
 ];
 

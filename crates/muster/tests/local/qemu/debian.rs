@@ -7,7 +7,7 @@ use super::{PROGRAM, Place};
 const GUIDE: &str = include_str!("../../../../../docs/guides/qemu.md");
 
 /// Returns a place with this cluster file, in a soak.
-fn soak(file: &str) -> Option<Place> {
+pub(super) fn soak(file: &str) -> Option<Place> {
     let place = Place::new(Sandbox::new(PROGRAM).with_images())?;
     place.sandbox.write("cluster.yaml", file);
     place.muster("validate --provider qemu").success();

@@ -4,6 +4,7 @@ mod clusters;
 mod contract;
 mod debian;
 mod refusals;
+mod volumes;
 
 use std::time::Duration;
 

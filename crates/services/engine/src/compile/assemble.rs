@@ -9,8 +9,10 @@ use muster_provider::Factory;
 use muster_spec::{ClusterSpec, Context, GroupSpec, KnownSection, is_memory};
 use muster_store::{ProviderChoice, Reading};
 use muster_types::{ClusterName, GroupName};
+use muster_volume::Volumes;
 
 use super::context::LastView;
+use super::desired::volumes;
 use super::from_recipe::list::role_needs;
 use super::group::{Group, GroupBuilder};
 use super::load::{Loader, files_of, with_inventories};
@@ -21,8 +23,12 @@ use crate::members::services::{Definitions, FailoverSettings};
 use crate::members::settings::GossipSettings;
 
 /// The sections of cluster files that are read by the code that implements them.
-pub const SECTIONS: &[KnownSection] =
-    &[KnownSection::of::<GossipSettings>(), KnownSection::of::<Definitions>(), KnownSection::of::<FailoverSettings>()];
+pub const SECTIONS: &[KnownSection] = &[
+    KnownSection::of::<GossipSettings>(),
+    KnownSection::of::<Definitions>(),
+    KnownSection::of::<FailoverSettings>(),
+    KnownSection::of::<Volumes>(),
+];
 
 /// Reads a cluster file with the recipes and files that it refers to.
 pub fn compile(source: Source, options: &Options<'_>) -> Result<Compiled, Rejected> {
@@ -56,6 +62,7 @@ fn assemble(source: Source, options: &Options<'_>) -> Result<Compiled, Rejected>
     }
     let reading = reading(options);
     check_blocks(&spec.blocks, options, &mut diagnostics);
+    let volumes = volumes::read(&mut spec, &mut diagnostics);
     let mut loader = Loader::new(&folders);
     let mut groups = BTreeMap::new();
     for group in &spec.groups {
@@ -65,8 +72,11 @@ fn assemble(source: Source, options: &Options<'_>) -> Result<Compiled, Rejected>
         diagnostics.extend(without_type(group, &choice, options));
         diagnostics.extend(without_limits(group, &choice));
         diagnostics.extend(without_agent(group, &choice, options));
+        let factory = factory(options, &choice.provider);
+        diagnostics.extend(factory.and_then(|factory| volumes::unsupported(&volumes, &group.name, factory)));
         let mut bench = GroupBuilder {
             spec: &spec,
+            volumes: &volumes,
             loader: &mut loader,
             templates: &mut templates,
             sources: &mut sources,

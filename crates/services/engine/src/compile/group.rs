@@ -189,6 +189,7 @@ fn of_node(values: &[Value], position: usize) -> Value {
 /// Prepares groups; holds everything that this reads and writes.
 pub(super) struct GroupBuilder<'a, 'f> {
     pub(super) spec: &'a ClusterSpec,
+    pub(super) volumes: &'a [muster_volume::Definition],
     pub(super) loader: &'a mut Loader<'f>,
     pub(super) templates: &'a mut Templates,
     pub(super) sources: &'a mut SourceMap,
@@ -205,6 +206,10 @@ impl GroupBuilder<'_, '_> {
         }
         let mut given = self.given(spec, &choice, &vars);
         let mut pieces = given.pieces;
+        let of_volumes = self.volumes.iter().filter_map(|volume| muster_volume::cloud_config(volume, &spec.name));
+        pieces.extend(of_volumes.map(Piece::from));
+        given.for_owner.volumes =
+            self.volumes.iter().filter(|volume| volume.node.group() == spec.name).cloned().collect();
         pieces.extend(self.files(&spec.files).map(Piece::from));
         let on = [(&self.spec.on, "cluster"), (&spec.on, "group")];
         let on = on.into_iter().filter_map(|(on, place)| handlers(on.as_ref()?, place, self.diagnostics));
@@ -241,8 +246,8 @@ impl GroupBuilder<'_, '_> {
                 .filter_map(|mount| self.loader.host_folder(mount, self.diagnostics))
                 .collect(),
             hooks: given.hooks.into_iter().filter_map(|(recipe, kind, hook)| self.hook(recipe, kind, hook)).collect(),
+            keep: spec.keep.unwrap_or(given.keep || !given.for_owner.volumes.is_empty()),
             for_owner: Arc::new(given.for_owner),
-            keep: spec.keep.unwrap_or(given.keep),
             needs: given.needs,
             known_vars: given.known_vars,
             numbers: (1..)

@@ -67,7 +67,7 @@ impl DesiredNode {
     }
 }
 
-/// What the recipes of a group ask of the owner.
+/// What the recipes and volumes of a group ask of the owner.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RecipeSettings {
     /// Entries of `SetupScript` for its image; known after the trial rendering.
@@ -78,6 +78,8 @@ pub struct RecipeSettings {
     pub tasks: Vec<OwnerTask>,
     pub has_join_hook: bool,
     pub has_cluster_health: bool,
+    /// The volumes that nodes of the group store.
+    pub volumes: Vec<muster_volume::Definition>,
 }
 
 /// A script on a node that the owner runs, and whose result it records.

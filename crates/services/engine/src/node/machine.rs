@@ -194,7 +194,16 @@ impl NodeRun<'_> {
             running
         } else {
             self.enter(Phase::Booting, "").await;
-            self.wait_running(&machine).await?
+            let booted = self.wait_running(&machine).await?;
+            // The boot that an earlier run began may have been ending when the plan was made.
+            if matches!(booted.state, MachineState::Stopped | MachineState::Failed) {
+                self.machine = Some(booted);
+                if let Some(intent) = self.intent.take() {
+                    self.finish(&intent).await?;
+                }
+                return Box::pin(self.start()).await;
+            }
+            booted
         };
         self.run_on(machine).await
     }

@@ -18,6 +18,7 @@ pub(crate) mod removal;
 pub(crate) mod resize;
 pub(crate) mod turns;
 pub(crate) mod unlisted;
+pub(crate) mod volumes;
 
 use std::time::{Duration, Instant};
 
@@ -300,6 +301,7 @@ impl<'a> NodeRun<'a> {
             Verb::Configure | Verb::Keep | Verb::Remove => self.take_up().await?,
         }
         self.join().await?;
+        Box::pin(self.provide_volumes()).await?;
         self.be_taken_in().await?;
         self.configure().await?;
         Box::pin(self.run_owner_tasks()).await?;

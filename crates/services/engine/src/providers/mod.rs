@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use muster_provider::{Machine, Provider, ProviderError, Snapshots};
+use muster_provider::{Disks, Machine, Provider, ProviderError, Snapshots};
 use muster_types::MachineId;
 use parking_lot::Mutex;
 
@@ -130,6 +130,12 @@ impl Providers {
     pub fn snapshots_of(&self, machine: &MachineId) -> Option<(&dyn Snapshots, MachineId)> {
         let at = self.locate(machine);
         Some((at.provider.snapshots()?, at.id))
+    }
+
+    /// The same for its disks.
+    pub(crate) fn disks_of(&self, machine: &MachineId) -> Option<(&dyn Disks, MachineId)> {
+        let at = self.locate(machine);
+        Some((at.provider.disks()?, at.id))
     }
 
     fn select(&self, index: usize) -> Self {

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use muster_provider::{
-    Capabilities, Dialer, Faults, Finding, ImageBuilder, Machine, MachineBatch, MachineRequest, MachineState,
+    Capabilities, Dialer, Disks, Faults, Finding, ImageBuilder, Machine, MachineBatch, MachineRequest, MachineState,
     OpenContext, PrivateNetwork, Provider, ProviderError, Publication, Repair, Size, Snapshots, Tags,
 };
 use muster_stdx::create_private_dir;
@@ -460,6 +460,10 @@ impl Provider for Local {
 
     fn snapshots(&self) -> Option<&dyn Snapshots> {
         self.vms.as_ref().map(|_| self as &dyn Snapshots)
+    }
+
+    fn disks(&self) -> Option<&dyn Disks> {
+        self.vms.as_ref().map(|_| self as &dyn Disks)
     }
 
     fn faults(&self) -> Option<&dyn Faults> {

@@ -1,10 +1,10 @@
 //! The provider's operations that are particular to virtual machines.
 
 use async_trait::async_trait;
-use muster_provider::{MachineRequest, ProviderError, Snapshot, SnapshotAction, Snapshots};
+use muster_provider::{Disk, Disks, MachineRequest, ProviderError, Snapshot, SnapshotAction, Snapshots};
 use muster_stdx::create_private_dir;
 use muster_sys::process;
-use muster_types::MachineId;
+use muster_types::{ByteSize, MachineId};
 
 use super::{Local, image_error, io_error};
 use crate::image::{DEBIAN_12, Layers};
@@ -33,8 +33,12 @@ impl Local {
     pub(super) fn check_for_vms(&self) -> Result<(), ProviderError> {
         program::check(&self.program, Some(DEBIAN_12))?;
         let Some(pid) = self.older_supervisor() else { return Ok(()) };
-        Err(ProviderError::permanent("add virtual machines", "an older muster has started the cluster's supervisor")
-            .hint(format!("restart it, which keeps all data: `muster stop {}`, `kill {pid}`, `muster up`", self.scope)))
+        Err(self.outdated("add virtual machines", pid))
+    }
+
+    fn outdated(&self, operation: &'static str, pid: u32) -> ProviderError {
+        ProviderError::permanent(operation, "an older muster has started the cluster's supervisor")
+            .hint(format!("restart it, which keeps all data: `muster stop {}`, `kill {pid}`, `muster up`", self.scope))
     }
 
     /// Builds the supervisor's request, and records that the machine uses its image.
@@ -71,5 +75,30 @@ impl Snapshots for Local {
     async fn snapshot(&self, id: &MachineId, action: SnapshotAction, name: &str) -> Result<(), ProviderError> {
         let request = Request::Snapshot { id: id.clone(), action, name: name.to_owned() };
         self.request("snapshot", request, id).await.map(drop)
+    }
+}
+
+#[async_trait]
+impl Disks for Local {
+    async fn list_disks(&self, id: &MachineId) -> Result<Vec<Disk>, ProviderError> {
+        let index = Index::read(&self.layout.machine(id)).map_err(io_error("list disks", "cannot read the list"));
+        Ok(index.map_err(|error| error.machine(id))?.disks)
+    }
+
+    async fn attach_disk(&self, id: &MachineId, name: &str, size: ByteSize) -> Result<Disk, ProviderError> {
+        const OPERATION: &str = "add a disk";
+        if let Some(older) =
+            self.identity().filter(|found| !found.disks && process::is_alive(found.pid, found.start_ticks))
+        {
+            return Err(self.outdated(OPERATION, older.pid));
+        }
+        self.request(OPERATION, Request::Disk { id: id.clone(), name: name.to_owned(), size: Some(size) }, id).await?;
+        let disk = self.list_disks(id).await?.into_iter().find(|disk| disk.name == name);
+        disk.ok_or_else(|| ProviderError::temporary(OPERATION, "the disk was removed meanwhile").machine(id))
+    }
+
+    async fn remove_disk(&self, id: &MachineId, name: &str) -> Result<(), ProviderError> {
+        let request = Request::Disk { id: id.clone(), name: name.to_owned(), size: None };
+        self.request("remove a disk", request, id).await.map(drop)
     }
 }

@@ -162,8 +162,14 @@ fn listen(path: &Path) -> io::Result<UnixListener> {
 
 fn write_identity(layout: &Layout, routes: bool) -> io::Result<()> {
     let pid = std::process::id();
-    let identity =
-        Identity { pid, start_ticks: process::start_ticks(pid)?, boot_id: process::boot_id()?, routes, vms: true };
+    let identity = Identity {
+        pid,
+        start_ticks: process::start_ticks(pid)?,
+        boot_id: process::boot_id()?,
+        routes,
+        vms: true,
+        disks: true,
+    };
     record::write_json(&layout.identity(), &identity)
 }
 
@@ -190,6 +196,7 @@ async fn answer(stream: UnixStream, shepherd: Arc<NodeSupervisor>, supervisor: S
         Request::Machine { verb, id } => shepherd.order(verb, &id).await,
         Request::Resize { id, size, tags } => shepherd.resize(&id, size, tags).await,
         Request::Snapshot { id, action, name } => shepherd.snapshot(&id, action, &name).await,
+        Request::Disk { id, name, size } => shepherd.disk(&id, &name, size).await,
         Request::Vms(_) => Err(io::ErrorKind::InvalidData.into()),
         Request::Changed { seen } => Ok(Reply::Changed(shepherd.changed(seen).await)),
         Request::Shutdown => Ok(if shepherd.is_empty() { Reply::Done } else { Reply::Busy }),

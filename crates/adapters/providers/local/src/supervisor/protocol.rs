@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use muster_provider::{HostFolder, Machine, Publication, Size, SnapshotAction, Tags};
-use muster_types::{ClientToken, MachineId, NodeName, Redacted};
+use muster_types::{ByteSize, ClientToken, MachineId, NodeName, Redacted};
 use serde::{Deserialize, Serialize};
 
 use crate::settings::Init;
@@ -86,6 +86,12 @@ pub(crate) enum Request {
         action: SnapshotAction,
         name: String,
     },
+    /// Adds a disk to a virtual machine, or without a size removes it.
+    Disk {
+        id: MachineId,
+        name: String,
+        size: Option<ByteSize>,
+    },
 }
 
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
@@ -126,4 +132,7 @@ pub(crate) struct Identity {
     /// Whether it can run virtual machines; false for older versions.
     #[serde(default)]
     pub(crate) vms: bool,
+    /// Whether it can add disks to them; false for older versions.
+    #[serde(default)]
+    pub(crate) disks: bool,
 }

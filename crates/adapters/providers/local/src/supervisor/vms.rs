@@ -7,7 +7,7 @@ use std::time::Duration;
 use muster_provider::{MachineState, SnapshotAction};
 use muster_stdx::{OnError, chain};
 use muster_sys::cgroup::Limits;
-use muster_types::MachineId;
+use muster_types::{ByteSize, MachineId};
 use serde_json::json;
 
 use crate::network::port_name;
@@ -15,6 +15,7 @@ use crate::supervisor::NodeSupervisor;
 use crate::supervisor::machine::{ExitAction, Machine};
 use crate::supervisor::protocol::Reply;
 use crate::supervisor::record::Record;
+use crate::vm::added_disks;
 use crate::vm::channel::{GuestStart, ToGuest};
 use crate::vm::control::Vm;
 use crate::vm::process::Launch;
@@ -97,6 +98,20 @@ impl NodeSupervisor {
             }
         }
         Ok(())
+    }
+
+    /// Adds a disk, or without a size removes it.
+    pub(crate) async fn disk(&self, id: &MachineId, name: &str, size: Option<ByteSize>) -> io::Result<Reply> {
+        let Some(machine) = self.machines().get(id).cloned() else { return Ok(Reply::NotFound) };
+        let Some(spec) = &machine.record.vm else { return Ok(Reply::NotFound) };
+        let _gate = machine.gate.lock().await;
+        let (folder, vm) = (&self.layout.machine(id), machine.vm());
+        let disks = Snapshots { folder, spec, running: vm.as_deref() };
+        match size {
+            Some(size) => added_disks::attach(&disks, name, size).await?,
+            None => added_disks::remove(&disks, name).await?,
+        }
+        Ok(Reply::Done)
     }
 
     pub(crate) async fn snapshot(&self, id: &MachineId, action: SnapshotAction, name: &str) -> io::Result<Reply> {

@@ -2,11 +2,13 @@
 
 use std::path::Path;
 
+use muster_provider::Disk;
+
 use crate::layout::MachineFolder;
 use crate::network::{hardware_address_text, port_name};
 use crate::supervisor::record::Record;
-use crate::vm::disks;
 use crate::vm::spec::{self, VmSpec};
+use crate::vm::{added_disks, disks};
 
 /// QEMU inherits connected sockets for these, from descriptor 3 on, so that there are no socket files.
 const SOCKETS: [&str; 3] = ["monitor", "console", "channel"];
@@ -49,6 +51,17 @@ pub(crate) fn of(record: &Record, spec: &VmSpec, folder: &MachineFolder, has_kvm
     all.add("-device", "virtio-rng-pci");
     add_disks(&mut all, spec, folder);
     add_boot(&mut all, spec, folder, has_kvm);
+    all.0
+}
+
+/// For the disks that were added later. They come last, so that other devices keep their addresses.
+pub(crate) fn of_added(folder: &MachineFolder, disks: &[Disk]) -> Vec<String> {
+    let mut all = Arguments::default();
+    all.add("-device", added_disks::CONTROLLER);
+    for disk in disks {
+        all.add("-blockdev", added_disks::backend(folder, disk).to_string());
+        all.add("-device", added_disks::device(disk));
+    }
     all.0
 }
 

@@ -11,6 +11,8 @@ use crate::vm::spec::VmSpec;
 
 /// The drive with the variables of a UEFI firmware.
 pub(crate) const NVRAM: &str = "nvram";
+/// Starts the serial numbers of disks that were added later, which are also the names of their drives.
+pub(crate) const ADDED: &str = "added";
 
 /// The name of a disk for QEMU, and its serial number in the machine.
 pub(crate) fn name(index: usize) -> String {
@@ -21,7 +23,7 @@ pub(crate) fn file(folder: &MachineFolder, drive: &str) -> PathBuf {
     folder.0.join(format!("{drive}.qcow2"))
 }
 
-/// All drives that the machine can write to.
+/// The writable drives that the machine is created with.
 pub(crate) fn drives(spec: &VmSpec) -> Vec<String> {
     (0..spec.disks.len()).map(name).chain(spec.uefi.as_ref().map(|_| NVRAM.to_owned())).collect()
 }

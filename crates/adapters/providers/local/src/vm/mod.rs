@@ -3,6 +3,7 @@
 //! `factory`, `settings`, `requests` and `preflight` run in commands; `process` and the modules that it uses in the supervisor;
 //! `guest` inside the machine.
 
+pub(crate) mod added_disks;
 mod arguments;
 pub(crate) mod channel;
 pub(crate) mod control;

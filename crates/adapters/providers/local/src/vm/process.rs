@@ -33,11 +33,12 @@ impl Launch<'_> {
         let Self { program, record, spec, folder, start } = self;
         let qemu = programs::find(QEMU)?;
         disks::create(folder, spec).await?;
-        snapshots::Snapshots { folder, spec, running: None }.finish_restoring().await?;
+        let index = snapshots::Snapshots { folder, spec, running: None }.finish_restoring().await?;
         let (path, program, id) = (folder.seed(), program.to_owned(), record.id.clone());
         tokio::task::spawn_blocking(move || seed::write(&path, &program, &id, &start)).await??;
 
-        let arguments = arguments::of(record, spec, folder, has_kvm(&qemu, spec.accelerator).await?);
+        let mut arguments = arguments::of(record, spec, folder, has_kvm(&qemu, spec.accelerator).await?);
+        arguments.extend(arguments::of_added(folder, &index.disks));
         let arguments: Vec<&OsStr> = arguments.iter().map(OsStr::new).collect();
         let (nothing, log) = (fs_err::File::open("/dev/null")?, console::open(&folder.console())?);
         let (monitor, their_monitor) = socket_pair()?;

@@ -2,9 +2,10 @@
 //!
 //! A snapshot exists if the machine's index lists it. Parts that a crash has left in the disks are removed with the next change.
 
+use std::collections::BTreeMap;
 use std::io;
 
-use muster_provider::Snapshot;
+use muster_provider::{Disk, Snapshot};
 use muster_types::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -23,6 +24,14 @@ pub(crate) struct Index {
     pub(crate) snapshots: Vec<Snapshot>,
     /// Some disks may not have been reset to this snapshot yet.
     restoring: Option<String>,
+    /// The disks that were added to the machine.
+    #[serde(default)]
+    pub(crate) disks: Vec<Disk>,
+    #[serde(default)]
+    pub(crate) disks_created: u32,
+    /// `disks` at the time of each snapshot.
+    #[serde(default)]
+    disks_of_snapshots: BTreeMap<String, Vec<Disk>>,
 }
 
 impl Index {
@@ -33,8 +42,21 @@ impl Index {
         }
     }
 
-    fn write(&self, folder: &MachineFolder) -> io::Result<()> {
+    pub(crate) fn write(&self, folder: &MachineFolder) -> io::Result<()> {
         muster_stdx::write_atomic(&folder.snapshots(), &serde_json::to_vec(self)?, 0o600)
+    }
+
+    /// Removes the files of added disks that belong neither to the machine nor to a snapshot.
+    pub(crate) fn remove_unused_files(&self, folder: &MachineFolder) -> io::Result<()> {
+        let used = self.disks_of_snapshots.values().flatten().chain(&self.disks);
+        let used: Vec<_> = used.map(|disk| disks::file(folder, &disk.serial)).collect();
+        for entry in fs_err::read_dir(&folder.0)? {
+            let entry = entry?;
+            if entry.file_name().to_string_lossy().starts_with(disks::ADDED) && !used.contains(&entry.path()) {
+                fs_err::remove_file(entry.path())?;
+            }
+        }
+        Ok(())
     }
 
     pub(crate) fn has(&self, name: &str) -> bool {
@@ -63,11 +85,12 @@ impl Snapshots<'_> {
                 let data = json!({ "device": drive, "name": format!("{PREFIX}{name}") });
                 json!({ "type": "blockdev-snapshot-internal-sync", "data": data })
             };
-            let actions: Vec<Value> = disks::drives(self.spec).into_iter().map(action).collect();
+            let actions: Vec<Value> = self.drives(&index).into_iter().map(action).collect();
             vm.execute("transaction", json!({ "actions": actions })).await?;
         } else {
-            self.on_each_file("-c", name).await?;
+            self.on_each_file(&index, "-c", name).await?;
         }
+        index.disks_of_snapshots.insert(name.to_owned(), index.disks.clone());
         index.snapshots.push(Snapshot { name: name.to_owned(), created_at: Timestamp::now() });
         index.write(self.folder)
     }
@@ -75,7 +98,9 @@ impl Snapshots<'_> {
     pub(crate) async fn remove(&self, name: &str) -> io::Result<()> {
         let mut index = self.finish_restoring().await?;
         index.snapshots.retain(|snapshot| snapshot.name != name);
+        index.disks_of_snapshots.remove(name);
         index.write(self.folder)?;
+        index.remove_unused_files(self.folder)?;
         self.remove_unlisted(&index).await
     }
 
@@ -89,21 +114,27 @@ impl Snapshots<'_> {
     pub(crate) async fn finish_restoring(&self) -> io::Result<Index> {
         let mut index = Index::read(self.folder)?;
         if let Some(name) = index.restoring.take() {
-            self.on_each_file("-a", &name).await?;
+            index.disks = index.disks_of_snapshots.get(&name).cloned().unwrap_or_default();
+            self.on_each_file(&index, "-a", &name).await?;
             index.write(self.folder)?;
+            index.remove_unused_files(self.folder)?;
         }
         Ok(index)
     }
 
-    async fn on_each_file(&self, action: &str, name: &str) -> io::Result<()> {
-        for drive in disks::drives(self.spec) {
+    fn drives(&self, index: &Index) -> Vec<String> {
+        disks::drives(self.spec).into_iter().chain(index.disks.iter().map(|disk| disk.serial.clone())).collect()
+    }
+
+    async fn on_each_file(&self, index: &Index, action: &str, name: &str) -> io::Result<()> {
+        for drive in self.drives(index) {
             qemu_img(&["snapshot", action, &format!("{PREFIX}{name}")], &disks::file(self.folder, &drive)).await?;
         }
         Ok(())
     }
 
     async fn remove_unlisted(&self, index: &Index) -> io::Result<()> {
-        for drive in disks::drives(self.spec) {
+        for drive in self.drives(index) {
             let file = disks::file(self.folder, &drive);
             let info = qemu_img(&["info", "--force-share", "--output=json"], &file).await?;
             let info: Value = serde_json::from_slice(&info)?;

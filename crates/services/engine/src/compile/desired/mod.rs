@@ -1,6 +1,7 @@
 //! Computes the desired nodes of a cluster file.
 
 pub(super) mod machine_hash;
+pub(super) mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -106,6 +107,11 @@ impl Compiled {
             part(after, "host folder", Some(format!("{}\n{}\n{writable}", source.display(), target.display())));
         }
         parts
+    }
+
+    /// The volumes of the file.
+    pub fn volumes(&self) -> impl Iterator<Item = &muster_volume::Definition> {
+        self.groups.values().flat_map(|group| &group.for_owner.volumes)
     }
 
     /// Ports of this machine that are forwarded to nodes.

@@ -19,6 +19,7 @@ use muster_types::NodeName;
 use sha2::{Digest, Sha256};
 
 use super::context::{Asked, ClusterView, GroupFrame, NodeValue, Scope, noting};
+use super::desired::volumes;
 use super::group::{Group, PreparedRecipe};
 use super::ids::cluster_id;
 use super::{Compiled, ExternalChecks, Members, RenderFault, Rendered, merge};
@@ -105,6 +106,7 @@ impl Compiled {
             checks.append(&mut own);
             outside = outside.into_iter().chain(own_outside).reduce(ExternalChecks::and);
         }
+        checks.extend(volumes::checks(&group.for_owner.volumes, name));
         if out.iter().any(Diagnostic::is_error) {
             return Err(out);
         }

@@ -1,0 +1,51 @@
+//! Builds the cloud-config that exports a volume and mounts it on clients. Its templates follow the members of the cluster.
+
+use muster_doc::Tree;
+use muster_types::GroupName;
+
+use crate::Definition;
+
+/// `mountpoint`: the empty folder is not exported while the volume is not mounted.
+const EXPORT_OPTIONS: &str = "rw,sync,no_subtree_check,no_root_squash,mountpoint";
+/// Programs wait while the server is away, and a client boots without it.
+const MOUNT_OPTIONS: &str = "hard,nofail,_netdev,x-systemd.automount";
+
+pub(crate) fn exports_file(volume: &str) -> String {
+    format!("/etc/exports.d/muster-{volume}.exports")
+}
+
+/// What the volume adds to the configuration of a group.
+pub fn cloud_config(volume: &Definition, group: &GroupName) -> Option<Tree> {
+    let Definition { name, mount, node, export, span, .. } = volume;
+    let text = |text: &str| Tree::text(text, *span);
+    let list = |items: &[&str]| Tree::seq(items.iter().map(|item| text(item)).collect(), *span);
+    let one = |item: Tree| Tree::seq(vec![item], *span);
+    if export.contains(group) {
+        let source = format!("{{{{ groups[\"{}\"].nodes[{}].address }}}}:{mount}", node.group(), node.index()? - 1);
+        let line = list(&[&source, mount, "nfs4", MOUNT_OPTIONS, "0", "0"]);
+        return Some(Tree::map([("packages", list(&["nfs-common"])), ("mounts", one(line))], *span));
+    }
+    if node.group() != *group {
+        return None;
+    }
+    // Each client has its own line, since a line without clients would export the volume to everybody.
+    let lines = export.iter().map(|group| {
+        format!("{{% for client in members(\"{group}\") %}}\n{mount} {{{{ client.address }}}}({EXPORT_OPTIONS})\n{{% endfor %}}\n")
+    });
+    // With the size and the disks in this file, a plan shows their changes, and selects the node.
+    let size = volume.size.map(|size| format!(", {} MiB", size.0 >> 20)).unwrap_or_default();
+    let head = format!("# The volume {name} of {node} at {mount}{size} {}", volume.disks.join(" "));
+    let lines: String = lines.collect();
+    let content = format!("{}\n{{% if node.name == \"{node}\" %}}\n{lines}{{% endif %}}\n", head.trim_end());
+    let path = exports_file(name);
+    let file = Tree::map([("path", text(&path)), ("content", text(&content))], *span);
+    let (packages, command): (&[&str], _) = if export.is_empty() {
+        (&["lvm2"], "if systemctl --quiet is-active nfs-server; then exportfs -ra; fi")
+    } else {
+        let start = "systemctl --quiet is-active nfs-server || systemctl enable --now nfs-server; exportfs -ra";
+        (&["lvm2", "nfs-kernel-server"], start)
+    };
+    let reload = [("name", text(&format!("volume-{name}"))), ("files", list(&[&path])), ("command", text(command))];
+    let reload = Tree::map([("reload", one(Tree::map(reload, *span)))], *span);
+    Some(Tree::map([("packages", list(packages)), ("write_files", one(file)), ("muster", reload)], *span))
+}

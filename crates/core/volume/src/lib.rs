@@ -1,0 +1,21 @@
+//! Volumes: their section of the cluster file, their state as LVM reports it, and the steps that change them.
+//!
+//! A volume is a volume group with one logical volume. All of its state is on its node, so each plan starts from a new report.
+
+mod config;
+mod grow;
+mod report;
+mod script;
+mod section;
+mod shrink;
+mod step;
+#[cfg(test)]
+mod tests;
+
+pub use config::cloud_config;
+pub use grow::{Wanted, plan_growth};
+pub use report::{AddedDisk, Lack, Logical, Physical, Report, Volume, report_script};
+pub use script::{INSTALL, minimum_script, unmount_client_script};
+pub use section::{Definition, Volumes, check_name, check_path, check_size, place};
+pub use shrink::{Shrink, plan_removal, plan_resumption, plan_shrink};
+pub use step::{Refusal, Source, Step};

@@ -1,0 +1,84 @@
+//! Turns the steps of a plan into shell scripts for the volume's node.
+
+use muster_types::ByteSize;
+
+use crate::config::exports_file;
+use crate::{Source, Step};
+
+/// The logical volume that protects a shrink.
+pub(crate) const SNAPSHOT: &str = "muster-shrink";
+/// Followed by `VOLUME.conf`: keeps the NFS server from starting while the volume is not mounted.
+pub(crate) const OFFLINE_PREFIX: &str = "/etc/systemd/system/nfs-server.service.d/muster-shrink-";
+/// For nodes whose provider does not build images.
+pub const INSTALL: &str = "export DEBIAN_FRONTEND=noninteractive; apt-get --quiet update; \
+    apt-get --option=DPkg::Lock::Timeout=600 --assume-yes --quiet --no-install-recommends install lvm2 e2fsprogs";
+
+/// The name of the logical volume of new volumes.
+const LOGICAL: &str = "data";
+const FUNCTIONS: &str = include_str!("steps.sh");
+
+pub(crate) fn quoted(text: &str) -> String {
+    format!("'{}'", text.replace('\'', r"'\''"))
+}
+
+fn call(volume: &str, logical: Option<&str>, words: &[&str]) -> String {
+    let (drop_in, exports) = (format!("{OFFLINE_PREFIX}{volume}.conf"), exports_file(volume));
+    let variables = [
+        ("group", volume),
+        ("logical", logical.unwrap_or(LOGICAL)),
+        ("snapshot", SNAPSHOT),
+        ("drop_in", &drop_in),
+        ("exports", &exports),
+    ];
+    let variables = variables.map(|(name, value)| format!("{name}={}", quoted(value)));
+    let words: Vec<String> = words.iter().map(|word| quoted(word)).collect();
+    format!("{}\n{FUNCTIONS}\n{}", variables.join(" "), words.join(" "))
+}
+
+/// Prints the smallest possible size of the file system, in bytes.
+pub fn minimum_script(volume: &str, logical: &str) -> String {
+    call(volume, Some(logical), &["print_minimum"])
+}
+
+/// Removes a client's mount of the folder that this address exports.
+pub fn unmount_client_script(volume: &str, server: &str, mount: &str) -> String {
+    call(volume, None, &["unmount_client", &format!("{server}:{mount}"), mount])
+}
+
+impl Step {
+    /// `logical`: the name of the logical volume, if it exists. `serial`: that of the provider's disk that the step names.
+    pub fn script(&self, volume: &str, logical: Option<&str>, serial: &str) -> String {
+        let run = |words: &[&str]| call(volume, logical, &[&["locked"], words].concat());
+        let with_list = |function: &str, list: &[String]| {
+            run(&std::iter::once(function).chain(list.iter().map(String::as_str)).collect::<Vec<_>>())
+        };
+        let sized = |function: &str, size: &ByteSize| run(&[function, &size.0.to_string()]);
+        let allocating = |function: &str, size: Option<ByteSize>, all: &str| match size {
+            Some(size) => run(&[function, "--size", &format!("{}b", size.0)]),
+            None => run(&[function, "--extents", all]),
+        };
+        match self {
+            Self::AddDisk(Source::Device(path)) => run(&["add_device", path]),
+            Self::AddDisk(Source::Provider { .. }) => run(&["add_serial", serial]),
+            Self::Create(size) => allocating("create", *size, "100%FREE"),
+            Self::Activate => run(&["activate"]),
+            Self::Format => run(&["format"]),
+            Self::Mount(path) => run(&["mount_volume", path]),
+            Self::Extend(size) => allocating("extend", *size, "+100%FREE"),
+            Self::GrowFileSystem => run(&["grow_file_system"]),
+            Self::BeginShrink(tags) => with_list("begin_shrink", tags),
+            Self::Unmount(path) => run(&["unmount_volume", path]),
+            Self::Snapshot(size) => sized("take_snapshot", size),
+            Self::ShrinkFileSystem(size) => sized("shrink_file_system", size),
+            Self::RollBack => run(&["roll_back"]),
+            Self::RemoveSnapshot => run(&["remove_snapshot"]),
+            Self::Reduce(size) => sized("reduce", size),
+            Self::MoveData { device, .. } => run(&["move_data", device]),
+            Self::ReleaseDevice(path) => run(&["release_device", path]),
+            Self::DeleteDisk(_) => run(&["release_serial", serial]),
+            Self::CancelShrink => run(&["cancel_shrink"]),
+            Self::EndShrink => run(&["end_shrink"]),
+            Self::Destroy(mounts) => with_list("destroy", mounts),
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! `muster volume`: lists, creates, grows, shrinks and removes volumes.
+
+mod change;
+mod show;
+
+use muster_api::Permission;
+use muster_cluster::context::Context;
+use muster_console::error::Failure;
+use muster_console::exit::ExitStatus;
+use muster_types::ByteSize;
+use muster_volume::{check_name, check_path, check_size};
+
+use crate::declaration::{Declaration, Execution, Route, Run, Section};
+
+/// List, create, grow, shrink and remove volumes
+///
+/// A volume is an LVM volume group with one file system. Each change first shows its steps. After an interruption, the same
+/// command continues it.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  muster volume ls\n  \
+                        muster volume create scratch --node store-1 --size 200G --mount /srv/work\n  \
+                        muster volume grow scratch 300G\n  muster volume shrink scratch 150G --dry-run\n  \
+                        muster volume shrink nfsstore --remove-disk /dev/vdd")]
+pub(crate) struct Args {
+    #[command(subcommand)]
+    command: Subcommand,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Subcommand {
+    /// List the volumes of all nodes, with their disks
+    Ls,
+    #[command(flatten)]
+    Change(Change),
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Change {
+    /// Create a volume on one node; `up` creates those of the cluster file
+    #[command(mut_arg("node", |node| node.required(true).help("The node that stores it")))]
+    Create {
+        #[command(flatten)]
+        target: Target,
+        /// Its size; default: all of its disks
+        #[arg(long, value_parser = check_size, required_unless_present = "disk")]
+        size: Option<ByteSize>,
+        /// An empty device of the node; can be repeated. Default: a new disk of the provider
+        #[arg(long, value_name = "DEVICE", value_parser = check_path)]
+        disk: Vec<String>,
+        /// Where to mount it
+        #[arg(long, value_name = "PATH", value_parser = check_path)]
+        mount: Option<String>,
+    },
+    /// Add a disk, without growing the file system
+    Attach {
+        #[command(flatten)]
+        target: Target,
+        /// The size of a new disk of the provider, or an empty device of the node
+        #[arg(value_name = "SIZE|DEVICE", value_parser = parse_disk)]
+        disk: NewDisk,
+    },
+    /// Mount a volume on its node, now and at each boot
+    Mount {
+        #[command(flatten)]
+        target: Target,
+        /// An empty or missing folder
+        #[arg(value_parser = check_path)]
+        path: String,
+    },
+    /// Grow a volume while it is in use; adds a disk of the provider if necessary
+    Grow {
+        #[command(flatten)]
+        target: Target,
+        /// Its new size; default: all of its disks
+        #[arg(value_parser = check_size)]
+        size: Option<ByteSize>,
+    },
+    /// Shrink a volume, or remove one of its disks; NFS clients wait meanwhile
+    Shrink {
+        #[command(flatten)]
+        target: Target,
+        /// Its new size; default: what the other disks hold, or without --remove-disk the size in the cluster file
+        #[arg(value_parser = check_size)]
+        size: Option<ByteSize>,
+        /// Move the data off this device or disk of the provider, and remove it
+        #[arg(long, value_name = "DISK")]
+        remove_disk: Option<String>,
+        /// Take no snapshot, so that an interruption may damage the file system
+        #[arg(long)]
+        no_snapshot: bool,
+    },
+    /// Unmount a volume on all nodes, and delete its data and the disks that the provider has added
+    Rm {
+        #[command(flatten)]
+        target: Target,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+struct Target {
+    /// The name of the volume, which is that of its volume group
+    #[arg(value_parser = check_name)]
+    name: String,
+    /// Its node, if several have a volume of this name
+    #[arg(long)]
+    node: Option<String>,
+    /// Only check that the change is possible, and show its steps
+    #[arg(long)]
+    dry_run: bool,
+}
+
+#[derive(Debug, Clone)]
+enum NewDisk {
+    Size(ByteSize),
+    Device(String),
+}
+
+fn parse_disk(text: &str) -> Result<NewDisk, String> {
+    if text.starts_with('/') { check_path(text).map(NewDisk::Device) } else { check_size(text).map(NewDisk::Size) }
+}
+
+impl Change {
+    fn parts(&self) -> (&'static str, &Target) {
+        match self {
+            Self::Create { target, .. } => ("create", target),
+            Self::Attach { target, .. } => ("attach", target),
+            Self::Mount { target, .. } => ("mount", target),
+            Self::Grow { target, .. } => ("grow", target),
+            Self::Shrink { target, .. } => ("shrink", target),
+            Self::Rm { target } => ("rm", target),
+        }
+    }
+}
+
+pub(crate) const COMMAND: Declaration<Args> = Declaration {
+    section: Some(Section::UseNodes(9)),
+    documents: &[show::DOCUMENTS],
+    execution: |args| match &args.command {
+        // It runs programs on the nodes.
+        Subcommand::Ls => Execution::new(Route::Look(Permission::Operate)),
+        Subcommand::Change(change) => {
+            let (verb, target) = change.parts();
+            let order = (!target.dry_run).then(|| format!("volume {verb} {}", target.name).into());
+            Execution { order, ..Execution::new(Route::Change(Permission::Operate)) }
+        }
+    },
+    run: Run::Command(|args, context| Box::pin(run(args, context))),
+};
+
+async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
+    match args.command {
+        Subcommand::Ls => show::list(context).await,
+        Subcommand::Change(change) => Box::pin(change::run(&change, context)).await,
+    }
+}

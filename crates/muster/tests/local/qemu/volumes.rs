@@ -1,0 +1,157 @@
+//! Volumes: their section of the file in every run, and LVM and NFS in Debian guests in `cargo xtask soak volumes`.
+
+use std::time::{Duration, Instant};
+
+use muster_testkit::{Running, Sandbox, figure, guide, wait_for};
+
+use super::debian::soak;
+use super::{LONG, PROGRAM, Place};
+
+const GUIDE: &str = include_str!("../../../../../docs/guides/volumes.md");
+
+/// The storage of the `OpenMinTeD` site, with MiB for GiB.
+const SITE: &str = "
+cluster: vms
+provider: qemu
+groups:
+  store: { size: 512M, qemu: { disks: [8G, 380M, 320M, 200M] }, cloud_init: { packages: [lvm2, nfs-kernel-server] } }
+";
+const EXPORTED: &str = "  compute: { size: 384M }\nvolumes: { nfsstore: { mount: /srv/executor, export: compute } }\n";
+const BY_HAND: &str = "
+vgcreate nfsstore /dev/vdb /dev/vdc
+lvcreate --name nfs_logical --extents 100%FREE nfsstore
+mkfs.ext4 -q /dev/nfsstore/nfs_logical
+mkdir /srv/executor
+echo \"UUID=$(blkid -s UUID -o value /dev/nfsstore/nfs_logical) /srv/executor ext4 x-systemd.device-timeout=10min 0 2\" >>/etc/fstab
+mount /srv/executor
+# Clients that reclaim their files end the grace period earlier; this shortens it if they are slow.
+mkdir -p /etc/nfs.conf.d
+printf '[nfsd]\ngrace-time=20\nlease-time=20\n' >/etc/nfs.conf.d/short.conf
+systemctl restart nfs-server";
+/// Leaves files at the end of the file system, which a shrink has to move.
+const FILL: &str = "
+cd /srv/executor
+fallocate --length 640M filler
+for folder in $(seq 8); do mkdir data$folder; head -c 6M /dev/urandom >data$folder/file; done
+md5sum data*/file >/root/sums
+sync
+rm filler";
+/// Ends at the first error.
+const WRITER: &str = "number=0; until test -e /run/stop; do number=$((number + 1)); \
+                      echo $number | dd of=/srv/executor/log oflag=append conv=notrunc,fsync status=none; sleep 2; done; \
+                      echo $number >/run/written";
+/// The start of each step's message, and the program on the node during which the power is cut.
+const STEPS: [(&str, &str); 12] = [
+    ("add the new disk", "vgextend"),
+    ("stop the NFS server", "umount"),
+    ("take a snapshot", "lvcreate"),
+    ("check the file system", "resize2fs"),
+    ("restore the file system", "lvconvert"),
+    ("remove the snapshot", ""),
+    ("reduce the logical volume", "lvreduce"),
+    ("mount /srv", ""),
+    ("delete the disk", "vgreduce"),
+    ("move up to", "pvmove"),
+    ("release the disk", "pvremove"),
+    ("record the end", ""),
+];
+
+#[test]
+fn mistakes_in_volumes_are_reported_with_their_cause() {
+    let sandbox = Sandbox::new(PROGRAM);
+    for (provider, volumes, words) in [
+        ("local", "a: { size: 1G, mount: /a }", "their own kernel"),
+        ("qemu", "a: { size: 200, mount: /a }", "write a unit"),
+        ("qemu", "a: { mount: '/a b' }", "not an absolute path"),
+        ("qemu", "a: { mount: /a, export: computer }", "there is no group `computer`"),
+        ("qemu", "a: { mount: /a, export: [store, compute] }", "no node can store"),
+        ("qemu", "a: { mount: /a, node: store-2 }", "`store-2` cannot store"),
+        ("qemu", "a: { mount: /a }, b: { mount: /a }", "both mounted at /a"),
+    ] {
+        let groups = "groups: { store: {}, compute: {} }";
+        sandbox
+            .write("cluster.yaml", &format!("cluster: demo\nprovider: {provider}\n{groups}\nvolumes: {{ {volumes} }}"));
+        let output = sandbox.muster(&["validate"]);
+        assert!(output.code != 0 && output.stderr.contains(words), "{volumes}: {output}");
+    }
+}
+
+#[test]
+fn the_guide_s_volume_is_shared_grown_and_shrunk() {
+    let Some(place) = soak(&guide::blocks(GUIDE)[0].text) else { return };
+    let begun = Instant::now();
+    guide::run(&place.sandbox, GUIDE);
+    figure("guide_s", begun.elapsed().as_secs());
+}
+
+#[test]
+fn a_volume_made_by_hand_grows_and_shrinks_with_a_power_loss_in_each_step() {
+    let Some(place) = soak(SITE) else { return };
+    place.muster("up").success();
+    place.sh("store-1", BY_HAND);
+    place.sandbox.write("cluster.yaml", &format!("{SITE}{EXPORTED}"));
+    place.muster("up").success();
+    place.sh("compute-1", &format!("echo '{WRITER}' >/run/writer; systemd-run --unit writer sh -e /run/writer"));
+
+    place.muster("volume attach nfsstore /dev/vdd").success();
+    let grown = place.muster("volume grow nfsstore --json").success().json();
+    assert_eq!(grown["volumes"][0]["size_bytes"], 888 << 20, "{grown}");
+    place.sh("store-1", FILL);
+    place.refuses("volume shrink nfsstore 20M --yes", "it would lack");
+
+    // Without the second disk, both the file system and the extents of the third disk have to move.
+    let mut running = place.sandbox.start(&["volume", "shrink", "nfsstore", "--remove-disk", "/dev/vdc", "--yes"]);
+    let mut cuts = Vec::new();
+    for (step, program) in STEPS {
+        if cut_power(&place, &running, step, program) {
+            cuts.push(step);
+            running.kill();
+            running = place.sandbox.start(&["up", "--yes"]);
+        }
+    }
+    running.wait_within(LONG).success();
+    figure("power_losses", cuts.len());
+    assert!(cuts.len() >= STEPS.len() - 3 && cuts.contains(&"restore the file system"), "interrupted: {cuts:?}");
+
+    let listed = place.muster("volume ls --json").success().json();
+    let volume = &listed["volumes"][0];
+    assert!(volume["state"] == "mounted" && volume["size_bytes"] == 572 << 20, "{listed}");
+    assert_eq!(volume["disks"].as_array().unwrap().len(), 2, "{listed}");
+    let stop = "touch /run/stop; while systemctl --quiet is-active writer; do sleep 1; done; cat /run/written";
+    let written: usize = place.sh("compute-1", stop).trim().parse().unwrap();
+    place.sh("compute-1", &format!("seq {written} | cmp - /srv/executor/log"));
+    figure("writes_of_the_client", written);
+    let check = "cd /srv/executor; md5sum --check /root/sums; cd /; test ! -e /dev/sda; systemctl stop nfs-server; \
+                 umount /srv/executor; e2fsck -f -n /dev/nfsstore/nfs_logical";
+    place.sh("store-1", check);
+    place.muster("down --yes").success();
+}
+
+/// Returns false if an earlier power loss came so late that this step was not needed.
+fn cut_power(place: &Place, running: &Running, step: &str, program: &str) -> bool {
+    let has_begun = |step: &str| running.stderr().contains(&format!("volume nfsstore: {step}"));
+    let later = || STEPS.iter().map(|(later, _)| *later).skip_while(|later| *later != step).skip(1);
+    // The snapshot is also removed before it is taken again.
+    let is_over = || !running.is_running() || later().any(|later| later != "remove the snapshot" && has_begun(later));
+    wait_for(step, LONG, || (has_begun(step) || is_over()).then_some(()));
+    if is_over() {
+        return false;
+    }
+    if !program.is_empty() {
+        let watch = format!("until grep -qsx {program} /proc/[0-9]*/comm; do :; done");
+        let watcher = place.sandbox.start(&["exec", "store-1", "--", "sh", "-c", &watch]);
+        let is_current = || running.stderr().rsplit("volume nfsstore: ").next().unwrap().starts_with(step);
+        wait_for(program, LONG, || (!watcher.is_running() || !is_current()).then_some(()));
+        // Lets the two long programs write something first.
+        std::thread::sleep(Duration::from_millis(match program {
+            "resize2fs" => 1000,
+            "pvmove" => 2500,
+            _ => 0,
+        }));
+        watcher.kill();
+    }
+    let store = place.processes("-name\0store-1");
+    nix::sys::signal::kill(nix::unistd::Pid::from_raw(store[0]), nix::sys::signal::Signal::SIGKILL).unwrap();
+    wait_for("the end of QEMU", LONG, || place.processes("-name\0store-1").is_empty().then_some(()));
+    true
+}

@@ -1,0 +1,64 @@
+//! Creates, grows and mounts the volumes of a node before it is configured, so that its recipes can use them.
+
+pub(crate) mod driver;
+
+use async_trait::async_trait;
+use muster_stdx::chain;
+use muster_types::{NodeName, Phase};
+use muster_volume::{Definition, Wanted, plan_growth, plan_resumption};
+
+use crate::EngineError;
+use crate::node::NodeRun;
+use crate::run::Run;
+use crate::run::fault::{Fault, Stop};
+use driver::{VolumeError, VolumeNode, VolumeProgress};
+
+struct Events<'a> {
+    run: &'a Run<'a>,
+    node: &'a NodeName,
+}
+
+#[async_trait]
+impl VolumeProgress for Events<'_> {
+    async fn step(&self, volume: &str, step: &str) -> Result<(), EngineError> {
+        self.detail(&format!("volume {volume}: {step}")).await;
+        self.run.hold.check().map(drop)
+    }
+
+    async fn detail(&self, line: &str) {
+        self.run.emitter.phase(self.node, Phase::Configuring, line, "").await;
+    }
+}
+
+impl NodeRun<'_> {
+    pub(crate) async fn provide_volumes(&mut self) -> Result<(), Stop> {
+        let (Some(desired), Some(machine)) = (self.desired, self.record.machine.clone()) else { return Ok(()) };
+        for volume in desired.recipes.volumes.iter().filter(|volume| volume.node == desired.name) {
+            self.enter(Phase::Configuring, &format!("volume {}", volume.name)).await;
+            let events = Events { run: self.run, node: self.name() };
+            let node = VolumeNode::new(self.link()?, &self.run.config.providers, &machine, &events);
+            match provide(&node, volume).await {
+                Ok(steps) => self.changed += steps,
+                Err(VolumeError::Lease(error)) => return Err(Stop::Run(error)),
+                Err(error) => {
+                    return Err(Fault::new(format!("volume {}: {}", volume.name, chain(&error)), error.hint()).into());
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the number of steps. An interrupted shrink is completed, since it keeps the volume from being mounted.
+async fn provide(node: &VolumeNode<'_>, volume: &Definition) -> Result<usize, VolumeError> {
+    let name = &volume.name;
+    let mut report = node.prepare(name, &volume.disks).await?;
+    let resumed = plan_resumption(&report, name)?;
+    if !resumed.is_empty() {
+        node.carry_out(&report, name, &resumed).await?;
+        report = node.observe(&volume.disks).await?;
+    }
+    let steps = plan_growth(&report, name, &Wanted::from(volume))?;
+    node.carry_out(&report, name, &steps).await?;
+    Ok(resumed.len() + steps.len())
+}
