@@ -241,3 +241,28 @@ async fn allow_from_applies_to_existing_machines_and_its_removal_opens_only_thos
         assert_eq!((open_to("192.0.2.7/32"), open_to("0.0.0.0/0")), (named, anywhere), "{settings}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn added_disks_exist_once_despite_faults_and_kills_and_end_with_their_machine() {
+    for seed in 0..20 {
+        let cloud = Simulated::new(seed);
+        let provider = cloud.provider();
+        let id = provider.create(&request(1)).await.unwrap().id;
+        provider.wait_running(&id).await.unwrap();
+        sleep(Duration::from_mins(1)).await;
+        let volumes = || cloud.0.model.lock().leftovers().iter().filter(|id| id.starts_with("vol-")).count();
+        cloud.0.faults_left.store(4, Ordering::Relaxed);
+        cloud.0.has_faults.store(true, Ordering::Relaxed);
+        let (disks, size) = (provider.disks().unwrap(), muster_types::ByteSize(1500 << 20));
+        for name in ["data.1", "data.2"] {
+            tokio::time::timeout(Duration::from_millis(60 * seed), disks.attach_disk(&id, name, size)).await.ok();
+            assert_eq!(disks.attach_disk(&id, name, size).await.unwrap().size.0, 2 << 30);
+        }
+        assert_eq!(volumes(), 3, "seed {seed}");
+        disks.remove_disk(&id, "data.1").await.unwrap();
+        disks.remove_disk(&id, "data.1").await.unwrap();
+        assert_eq!((disks.list_disks(&id).await.unwrap()[0].name.as_str(), volumes()), ("data.2", 2), "seed {seed}");
+        provider.destroy(&id).await.unwrap();
+        assert_eq!(volumes(), 0, "seed {seed}");
+    }
+}

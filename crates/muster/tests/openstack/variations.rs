@@ -216,3 +216,29 @@ async fn allow_from_replaces_the_rules_of_a_running_cluster() {
         rules.iter().map(|rule| (text(&rule["remote_ip_prefix"]), rule["port_range_min"].as_u64())).collect();
     assert_eq!(sources, [("", None), ("", None), ("192.0.2.7/32", Some(22)), ("192.0.2.7/32", Some(7374))]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn added_disks_exist_once_despite_late_requests_and_kills_and_end_with_their_machine() {
+    for step in 0..12 {
+        let cloud = Simulated::new();
+        let provider = cloud.provider("");
+        let id = running(&*provider, 1).await.id;
+        let late = Fault::GatewayTimeout(Duration::from_secs(3));
+        cloud.server.set_faults(move |call| (call.method == "POST" && call.path[1] == "volumes").then_some(late));
+        let (disks, size) = (provider.disks().unwrap(), muster_types::ByteSize(1500 << 20));
+        for name in ["data.1", "data.2"] {
+            timeout(Duration::from_millis(step * step * 50), disks.attach_disk(&id, name, size)).await.ok();
+            assert_eq!(disks.attach_disk(&id, name, size).await.unwrap().size.0, 2 << 30);
+        }
+        // A later command removes abandoned resources.
+        sleep(Duration::from_mins(10)).await;
+        let later = cloud.provider("");
+        later.publish(&[]).await.unwrap();
+        assert_eq!((cloud.count("volumes"), later.take_warnings()), (2, Vec::new()), "step {step}");
+        disks.remove_disk(&id, "data.1").await.unwrap();
+        disks.remove_disk(&id, "data.1").await.unwrap();
+        assert_eq!((disks.list_disks(&id).await.unwrap()[0].name.as_str(), cloud.count("volumes")), ("data.2", 1));
+        provider.destroy(&id).await.unwrap();
+        assert_eq!(counts(&cloud), [0; 4], "step {step}");
+    }
+}

@@ -3,6 +3,7 @@
 mod api;
 mod bucket;
 mod catalog;
+mod disks;
 mod errors;
 mod expiry;
 mod factory;

@@ -9,7 +9,7 @@ use base64::Engine as _;
 use muster_cloud::{Access, CloudMachine, Listing};
 use muster_doc::Tree;
 use muster_provider::{
-    Account, Capabilities, Dialer, Finding, Machine, MachineBatch, MachineRequest, MachineState, Provider,
+    Account, Capabilities, Dialer, Disks, Finding, Machine, MachineBatch, MachineRequest, MachineState, Provider,
     ProviderError, Publication, Repair, Tags,
 };
 use muster_types::{MachineId, Timestamp};
@@ -117,6 +117,10 @@ impl Provider for Ec2Provider {
     }
 
     fn account(&self) -> Option<&dyn Account> {
+        Some(&*self.region)
+    }
+
+    fn disks(&self) -> Option<&dyn Disks> {
         Some(&*self.region)
     }
 

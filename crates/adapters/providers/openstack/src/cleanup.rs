@@ -23,6 +23,9 @@ struct Selection<'a> {
 impl Project {
     pub(crate) async fn remove_server(&self, server: &Server) -> Result<(), ProviderError> {
         actions::reach(&self.api, &MachineId::new(&server.id), Goal::Deleted).await?;
+        if server.volumes.iter().any(|volume| volume["id"].as_str() != server.get(VOLUME_KEY)) {
+            Box::pin(self.remove_added_volumes(&server.id)).await?;
+        }
         let Some(label) = Label::of_server(server) else { return Ok(()) };
         let kinds = Kind::of_server(server.get(VOLUME_KEY).is_some());
         let items = resources::list(&self.api, kinds, Some(&label)).await?;
@@ -66,6 +69,12 @@ impl Project {
         for item in &unused {
             let related = unused.iter().filter(|other| other.description == item.description);
             let related: Vec<Item> = related.map(|other| (*other).clone()).collect();
+            // Lists of servers may be incomplete.
+            if let Some(server) = item.added_to()
+                && servers::get(&self.api, server).await?.is_some()
+            {
+                continue;
+            }
             let is_recent = related.iter().any(|other| self.api.age(&other.created_at) < ABANDONED_AFTER);
             if !is_recent && self.attached_server(&related).await?.is_none() {
                 self.remove_item(item.kind, &item.id).await?;

@@ -4,6 +4,7 @@ mod actions;
 mod api;
 mod cleanup;
 mod create;
+mod disks;
 mod floating_ips;
 mod poll;
 mod project;

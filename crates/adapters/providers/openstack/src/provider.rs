@@ -9,7 +9,7 @@ use futures_util::{StreamExt as _, stream};
 use muster_cloud::{Access, CloudMachine, Extras, Listing, SCOPE_TAG, Scope, Source};
 use muster_doc::Tree;
 use muster_provider::{
-    Account, Capabilities, Dialer, Finding, Machine, MachineBatch, MachineRequest, Provider, ProviderError,
+    Account, Capabilities, Dialer, Disks, Finding, Machine, MachineBatch, MachineRequest, Provider, ProviderError,
     Publication, Repair, Resource, Size, Tags,
 };
 use muster_types::{ClientToken, MachineId};
@@ -196,6 +196,10 @@ impl Provider for OpenStack {
 
     fn take_warnings(&self) -> Vec<String> {
         std::mem::take(&mut self.project.warnings.lock())
+    }
+
+    fn disks(&self) -> Option<&dyn Disks> {
+        Some(&*self.project)
     }
 
     fn account(&self) -> Option<&dyn Account> {

@@ -16,6 +16,9 @@ use crate::servers::Server;
 
 /// The key in the metadata of a volume that outlives its server.
 pub(crate) const PERSIST_KEY: &str = "muster.persist";
+/// The keys in the metadata of a volume that was added to a running server: the id of that, and the name of the disk.
+pub(crate) const SERVER_KEY: &str = "muster.server";
+pub(crate) const DISK_KEY: &str = "muster.disk";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) enum Kind {
@@ -81,7 +84,7 @@ impl Kind {
         let (noun, path, key, create) = match self {
             Self::FloatingIp => ("floating IP", "floatingips", "floatingip", "allocate a floating IP"),
             Self::Port => ("port", "ports", "port", "create the port"),
-            Self::Volume => ("volume", "volumes", "volume", "create the boot volume"),
+            Self::Volume => ("volume", "volumes", "volume", "create the volume"),
             Self::SecurityGroup => ("security group", "security-groups", "security_group", "create the security group"),
         };
         let service = if self == Self::Volume { Service::Cinder } else { Service::Neutron };
@@ -123,6 +126,11 @@ impl fmt::Display for Label {
 impl Item {
     pub(crate) fn label(&self) -> Option<Label> {
         Label::parse(self.description.as_deref()?)
+    }
+
+    /// The id of the server that has this volume as an additional disk.
+    pub(crate) fn added_to(&self) -> Option<&str> {
+        self.metadata.get(SERVER_KEY).map(String::as_str)
     }
 
     pub(crate) fn persists(&self) -> bool {

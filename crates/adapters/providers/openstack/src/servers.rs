@@ -28,6 +28,10 @@ pub(crate) struct Server {
     pub(crate) task: Option<String>,
     #[serde(rename = "OS-SRV-USG:launched_at")]
     pub(crate) launched_at: Option<String>,
+    #[serde(rename = "OS-EXT-AZ:availability_zone")]
+    pub(crate) zone: serde_json::Value,
+    #[serde(rename = "os-extended-volumes:volumes_attached")]
+    pub(crate) volumes: Vec<serde_json::Value>,
     pub(crate) metadata: Tags,
     pub(crate) flavor: Usage,
     pub(crate) locked: bool,

@@ -4,6 +4,7 @@ mod instances;
 mod orders;
 mod resource;
 mod server;
+mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

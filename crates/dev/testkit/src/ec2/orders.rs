@@ -9,6 +9,12 @@ impl Ec2 {
         match request.get("Action") {
             action if action.ends_with("Instances") => return self.change(action, request.get("InstanceId.1")),
             "GetConsoleOutput" => return Ok(element("output", self.find(instance)?.get("console"))),
+            "CreateVolume" => return self.create_volume(request),
+            "AttachVolume" => return self.attach_volume(request),
+            "DetachVolume" => return self.detach_volume(request),
+            "ModifyInstanceAttribute" if !request.get("BlockDeviceMapping.1.DeviceName").is_empty() => {
+                return self.modify_mapping(request);
+            }
             "ModifyInstanceAttribute" => {
                 self.find(instance)?.set("shutdown", request.get("InstanceInitiatedShutdownBehavior.Value"));
             }
@@ -60,6 +66,7 @@ impl Ec2 {
 
     fn delete(&mut self, id: &str) -> Result<(), String> {
         require(self.find(id)?.get("instanceId").is_empty(), "VolumeInUse")?;
+        require(self.find(id)?.get("status") != "in-use", "VolumeInUse")?;
         let mut users = self.resources.iter().filter(|found| found.request.security_groups().contains(&id));
         require(users.all(|user| user.state() == "terminated"), "DependencyViolation")?;
         self.resources.retain(|found| found.id != id);

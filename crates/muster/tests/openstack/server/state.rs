@@ -165,6 +165,10 @@ impl State {
             ("POST", [_, "servers"]) => self.create_server(&call.body[key]),
             ("POST", [_, _]) => self.create(key, &call.body[key]),
             _ if self.find(&kind, "id", &id).is_none() => recorded("not found"),
+            ("POST", [_, _, _, "os-volume_attachments"]) => {
+                self.attach(&id, call.body["volumeAttachment"]["volumeId"].clone())
+            }
+            ("DELETE", [_, _, _, "os-volume_attachments", volume]) => self.detach(&id, json!(volume)),
             ("GET", [_, "images", _]) => ok(json!(self.find(&kind, "id", &id))),
             ("GET", _) => ok(json!({ key: self.find(&kind, "id", &id) })),
             ("PUT", _) => {
@@ -243,6 +247,31 @@ impl State {
         ok(json!({ key: new }))
     }
 
+    fn attached(&mut self, server: &Value) -> &mut Vec<Value> {
+        let volumes = &mut self.find("servers", "id", server).unwrap()["os-extended-volumes:volumes_attached"];
+        if volumes.is_null() {
+            *volumes = json!([]);
+        }
+        volumes.as_array_mut().unwrap()
+    }
+
+    fn attach(&mut self, server: &Value, volume: Value) -> Reply {
+        if self.find("volumes", "id", &volume).is_none_or(|volume| volume["status"] != "available") {
+            return recorded("volume in use");
+        }
+        self.attached(server).push(json!({ "id": volume }));
+        self.update("volumes", &volume, &json!({ "status": "attaching" }));
+        self.schedule(self.delay, move |state| state.update("volumes", &volume, &json!({ "status": "in-use" })));
+        ok(json!({ "volumeAttachment": {} }))
+    }
+
+    fn detach(&mut self, server: &Value, volume: Value) -> Reply {
+        self.attached(server).retain(|attached| attached["id"] != volume);
+        self.update("volumes", &volume, &json!({ "status": "detaching" }));
+        self.schedule(self.delay, move |state| state.update("volumes", &volume, &json!({ "status": "available" })));
+        ok(Value::Null)
+    }
+
     fn delete(&mut self, kind: &str, id: &Value) -> Reply {
         let has_group = |port: &Value| port["security_groups"].as_array().is_some_and(|groups| groups.contains(id));
         match kind {
@@ -319,6 +348,11 @@ impl State {
         self.schedule(self.delay, move |state| {
             state.update("servers", &id, &json!({ "status": status, TASK: null }));
             state.report(event, &id);
+            if status == "DELETED" && state.find("servers", "id", &id).is_some() {
+                for volume in state.attached(&id).clone() {
+                    state.detach(&id, volume["id"].clone());
+                }
+            }
             if status == "DELETED" {
                 state.all("servers").retain(|server| server["id"] != id);
                 let disk = disk.unwrap_or_default();
