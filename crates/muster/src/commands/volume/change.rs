@@ -49,7 +49,9 @@ pub(super) async fn run(change: &Change, context: &Context) -> Result<ExitStatus
         printer.note("Nothing to do.");
     } else {
         printer.note(&format!("Steps for the volume {name} on {}:", record.name));
-        (1..).zip(&shown).for_each(|(number, step)| printer.note(&format!("{number:3}. {step}")));
+        for (number, step) in (1..).zip(&shown) {
+            printer.note(&format!("{number:3}. {step}"));
+        }
     }
     if !steps.is_empty() && !target.dry_run {
         if let Some(question) = question(name, &steps)

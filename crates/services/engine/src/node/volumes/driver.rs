@@ -7,15 +7,18 @@ use async_trait::async_trait;
 use futures_util::StreamExt as _;
 use muster_api::LogStream;
 use muster_provider::{Disks, ProviderError};
+use muster_stdx::Backoff;
 use muster_types::MachineId;
 use muster_volume::{AddedDisk, INSTALL, Lack, Refusal, Report, Source, Step, plan_resumption, report_script};
 
-use crate::agents::link::{AgentLink, LinkError, RunEvent};
+use crate::agents::link::{AgentLink, LinkError, LinkStream, RunEvent};
 use crate::{EngineError, Providers};
 
 /// Far more than the reports of 200 disks.
 const OUTPUT_BYTES_MAX: usize = 4 << 20;
 const ERROR_LINES_MAX: usize = 3;
+/// A node that is busy with its disks may be slow to accept a connection.
+const CONNECT_TRIES: u32 = 6;
 const QUERY_TIMEOUT: Duration = Duration::from_mins(5);
 /// Moving or checking many terabytes takes hours.
 const STEP_TIMEOUT: Duration = Duration::from_hours(48);
@@ -175,10 +178,21 @@ impl<'a> VolumeNode<'a> {
         Ok(Some(listed.map(|disk| AddedDisk { name: disk.name, size: disk.size, serial: disk.serial }).collect()))
     }
 
+    async fn start(&self, script: &str) -> Result<LinkStream<RunEvent>, LinkError> {
+        let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
+        for _ in 1..CONNECT_TRIES {
+            match self.link.run(script).await {
+                Err(error) if error.is_temporary() => tokio::time::sleep(backoff.pause()).await,
+                result => return result,
+            }
+        }
+        self.link.run(script).await
+    }
+
     async fn run(&self, action: &str, script: &str, limit: Duration) -> Result<String, VolumeError> {
         let failed = |output: String| VolumeError::Failed { action: action.to_owned(), output };
         let running = async {
-            let mut events = self.link.run(script).await?;
+            let mut events = self.start(script).await?;
             let (mut stdout, mut errors) = (String::new(), Vec::new());
             while let Some(event) = events.next().await {
                 match event? {
