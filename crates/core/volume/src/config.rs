@@ -30,7 +30,8 @@ pub fn cloud_config(volume: &Definition, group: &GroupName) -> Option<Tree> {
     }
     // Each client has its own line, since a line without clients would export the volume to everybody.
     let lines = export.iter().map(|group| {
-        format!("{{% for client in members(\"{group}\") %}}\n{mount} {{{{ client.address }}}}({EXPORT_OPTIONS})\n{{% endfor %}}\n")
+        let line = format!("{mount} {{{{ client.address }}}}({EXPORT_OPTIONS})");
+        format!("{{% for client in members(\"{group}\") %}}\n{line}\n{{% endfor %}}\n")
     });
     // With the size and the disks in this file, a plan shows their changes, and selects the node.
     let size = volume.size.map(|size| format!(", {} MiB", size.0 >> 20)).unwrap_or_default();

@@ -110,13 +110,16 @@ impl Section for Volumes {
     }
 
     fn schema() -> Value {
-        let text = |description: &str, example: &str| json!({"type": "string", "description": description, "examples": [example]});
-        let list = |description: &str, example: &str| json!({"type": ["array", "string"], "items": {"type": "string"}, "description": description, "examples": [[example]]});
+        let text = |about: &str, example: &str| json!({"type": "string", "description": about, "examples": [example]});
+        let list = |about: &str, example: &str| {
+            let kinds = ["array", "string"];
+            json!({"type": kinds, "items": {"type": "string"}, "description": about, "examples": [[example]]})
+        };
         let properties = json!({
             "size": text("`up` grows the volume to this size; default: all of `disks`, or the size that it has", "200G"),
             "mount": text("Where its node and the groups of `export` see it", "/srv/work"),
             "export": list("Groups whose nodes mount it with NFS", "compute"),
-            "node": text("The node that stores it; default: the first node of the first group that is not in `export`", "store-1"),
+            "node": text("Its node; default: the first one of the first group that is not in `export`", "store-1"),
             "disks": list("Empty devices of that node, if its provider cannot add disks", "/dev/sdb"),
         });
         let example = json!({"size": "200G", "mount": "/srv/work"});
