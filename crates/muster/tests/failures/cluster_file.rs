@@ -89,7 +89,8 @@ fn complete(place: &Place, example: &str, separator: &str) -> String {
     fn key(entry: &str) -> &str {
         entry.split_once(':').map_or(entry, |(key, _)| key)
     }
-    let example = &example.replace("params:", "ocf: heartbeat:Dummy, params:");
+    let example = example.replace("params:", "ocf: heartbeat:Dummy, params:");
+    let example = &example.replace("volumes:", "provider: qemu\nvolumes:");
     let is_missing = |other: &&&str| key(other) != key(example) && !INSTEAD_OF.contains(&(key(example), key(other)));
     let others = place.required.iter().filter(is_missing).copied();
     place.text.replace('@', &others.chain([example.as_str()]).collect::<Vec<_>>().join(separator))
