@@ -65,6 +65,7 @@ pub(crate) mod transfer_runner;
 pub(crate) mod up;
 pub(crate) mod upgrade;
 pub(crate) mod validate;
+pub(crate) mod volume;
 pub(crate) mod worker;
 
 use std::future::ready;
@@ -142,6 +143,7 @@ commands! {
     Schema(schema),
     Task(task),
     Service(service),
+    Volume(volume),
     Status(status),
     Top(top),
     Ls(ls),
