@@ -133,7 +133,7 @@ impl Change {
 }
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
-    section: Some(Section::UseNodes(9)),
+    section: Some(Section::UseNodes(11)),
     documents: &[show::DOCUMENTS],
     execution: |args| match &args.command {
         // It runs programs on the nodes.
