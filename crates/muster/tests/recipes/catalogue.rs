@@ -1,8 +1,9 @@
 //! The built-in recipes do their real jobs: by their guides, and in the soak `recipes` with `muster recipe test`.
 
+use std::process::Command;
 use std::time::Duration;
 
-use muster_testkit::{Sandbox, can_make_nodes, count, figure, guide};
+use muster_testkit::{Sandbox, can_make_nodes, count, figure, guide, skipped};
 
 const LIMIT: Duration = Duration::from_hours(1);
 
@@ -15,17 +16,52 @@ fn is_soak() -> bool {
 }
 
 fn follow(name: &str) {
+    follow_in(&sandbox(), name);
+}
+
+fn follow_in(place: &Sandbox, name: &str) {
     let page = fs_err::read_to_string(format!("{}/../../docs/guides/{name}.md", env!("CARGO_MANIFEST_DIR"))).unwrap();
-    let place = sandbox();
     place.write("examples/site.yaml", include_str!("../../../../examples/site.yaml"));
-    guide::run(&place, &page);
+    guide::run(place, &page);
 }
 
 fn survives_failures(recipe: &str) {
-    let report = sandbox().start(&["recipe", "test", recipe, "--json"]).wait_within(LIMIT).success().json();
+    survives_failures_in(&sandbox(), recipe);
+}
+
+fn survives_failures_in(place: &Sandbox, recipe: &str) {
+    let report = place.start(&["recipe", "test", recipe, "--keep", "--json"]).wait_within(LIMIT).success().json();
     let scenarios = report["scenarios"].as_array().unwrap();
     assert_eq!(scenarios.len(), 6, "{report}");
     figure(&format!("scenarios-of-{recipe}"), scenarios.len());
+    measure(place, recipe, report["cluster"].as_str().unwrap());
+}
+
+/// Reports the memory of the cluster that the last scenario has created, and the time to create it again, now that its images
+/// exist.
+fn measure(place: &Sandbox, recipe: &str, cluster: &str) {
+    let usage = place.muster(&["top", "--cluster", cluster, "--json"]).success().json();
+    for node in usage["nodes"].as_array().unwrap() {
+        if let Some(group) = node["name"].as_str().unwrap().strip_suffix("-1") {
+            let megabytes = node["memory_bytes"].as_u64().unwrap() / 1_000_000;
+            figure(&format!("memory-of-{recipe}"), format!("{group} {megabytes} MB"));
+        }
+    }
+    place.start(&["down", cluster, "--yes"]).wait_within(LIMIT).success();
+    let report =
+        place.start(&["recipe", "test", recipe, "--only=create", "--json"]).wait_within(LIMIT).success().json();
+    figure(&format!("start-of-{recipe}-s"), report["scenarios"][0]["duration_ms"].as_u64().unwrap().div_ceil(1000));
+}
+
+/// Follows the guide, and runs the scenarios with the programs that it has installed.
+fn kubernetes_runs_pods() {
+    if Command::new("micromamba").arg("--version").output().is_err() {
+        return skipped("micromamba is not installed");
+    }
+    let place = sandbox();
+    follow_in(&place, "kubernetes");
+    guide::shell(&place, "mkdir recipes; mv programs/bin recipes/kubernetes-programs").wait_within(LIMIT).success();
+    survives_failures_in(&place, "kubernetes");
 }
 
 /// `public` stands for Docker Hub.
@@ -82,5 +118,7 @@ soak! {
     rabbitmq: survives_failures("rabbitmq"), follow("rabbitmq");
     swarm: survives_failures("swarm"), follow("swarm");
     spark: survives_failures("spark"), follow("spark");
+    kubernetes: kubernetes_runs_pods();
+    galaxy: survives_failures("galaxy");
     site: follow("site");
 }

@@ -1,0 +1,142 @@
+name: kubernetes
+description: Kubernetes, set up by kubeadm, with one control node and any number of workers.
+
+vars:
+  repository:
+    type: text
+    default: ""
+    pattern: "(https?://[A-Za-z0-9._:/-]+)?"
+    help: address of the apt repository of one minor version, from the instructions for installing kubeadm
+  folder:
+    type: text
+    default: ""
+    pattern: "(/[A-Za-z0-9._-]+)*"
+    help: a folder on the nodes with the programs of Kubernetes, etcd and CoreDNS, used in place of packages and public images
+
+secrets:
+  token: { bytes: 16, as: hex, help: lets workers join }
+  etcd_ca: { as: ca, help: "with `folder`, authenticates etcd and the API server to each other" }
+
+packages: [containerd, containernetworking-plugins, iptables, conntrack, kmod, busybox, catatonit]
+ports: [8472, 10250]
+disks: [/var/lib/containerd, /var/lib/kubelet]
+files:
+  /etc/kubernetes/settings: { template: settings.j2 }
+  /etc/kubernetes/peers: { template: peers.j2 }
+  /usr/local/lib/kubernetes/install: { source: install.sh, mode: "0755" }
+  /usr/local/lib/kubernetes/images: { source: images.sh, mode: "0755" }
+  /usr/local/lib/kubernetes/network: { source: network.sh, mode: "0755" }
+  /usr/local/lib/kubernetes/kubelet: { source: kubelet.sh, mode: "0755" }
+  /etc/systemd/system/kubernetes-network.service: { source: network.service }
+  /etc/systemd/system/kubelet.service: { source: kubelet.service }
+  /etc/systemd/system/kubelet.service.d/10-kubeadm.conf: { source: kubeadm.conf }
+units:
+  containerd:
+  kubernetes-network: { files: [/etc/kubernetes/peers, /usr/local/lib/kubernetes/network] }
+reload:
+  - { name: kubernetes-install, files: [/etc/kubernetes/settings], command: /usr/local/lib/kubernetes/install }
+
+roles:
+  control:
+    description: runs etcd, the API server, the scheduler and the controllers
+    keep: true
+    packages: [openssl]
+    ports: [2379, 2380, 6443]
+    files:
+      # The pod that kubeadm defines for etcd needs one version of it. A service runs the version of the folder.
+      /etc/systemd/system/kubernetes-etcd.service: { template: etcd.service.j2, when: folder }
+      /etc/kubernetes/etcd/ca.crt: { template: etcd-ca.crt.j2, when: folder }
+      /etc/kubernetes/etcd/node.crt: { template: etcd.crt.j2, when: folder }
+      /etc/kubernetes/etcd/node.key: { template: etcd.key.j2, mode: "0600", when: folder }
+      /etc/kubernetes/init.yaml: { template: init.yaml.j2, mode: "0600" }
+      /etc/kubernetes/Corefile: { source: Corefile, when: folder }
+      /usr/local/lib/kubernetes/init: { source: init.sh, mode: "0755" }
+    reload:
+      - { name: kubernetes-init, files: [/etc/kubernetes/init.yaml], command: /usr/local/lib/kubernetes/init }
+    publish:
+      ca_hash:
+        command: openssl x509 -pubkey -noout -in /etc/kubernetes/pki/ca.crt | openssl pkey -pubin -outform der | sha256sum | cut -c-64
+    health:
+      command: kubectl --kubeconfig /etc/kubernetes/admin.conf wait --for=condition=Ready --timeout=5s node/{{ node.name }}
+      timeout: 5m
+    cluster_health:
+      command: |
+        export KUBECONFIG=/etc/kubernetes/admin.conf
+        kubectl --namespace kube-system rollout status --timeout=5s deployment/coredns || exit
+        ready=$(kubectl get nodes | grep -cw Ready) all={{ role_nodes("worker") | length + 1 }}
+        echo "$ready of $all Kubernetes nodes"
+        test "$ready" = $all
+      timeout: 5m
+
+  worker:
+    description: runs pods
+    needs: [control]
+    files:
+      /etc/kubernetes/join.yaml: { template: join.yaml.j2, mode: "0600" }
+      /usr/local/lib/kubernetes/join: { source: join.sh, mode: "0755" }
+    reload:
+      - { name: kubernetes-join, files: [/etc/kubernetes/join.yaml], command: /usr/local/lib/kubernetes/join }
+    hooks:
+      drain:
+        on: control
+        # Pods of a node that does not answer never report their end.
+        command: |
+          [ "$MUSTER_REASON" != shutdown ] || exit 0
+          export KUBECONFIG=/etc/kubernetes/admin.conf
+          found=$(kubectl get node --ignore-not-found {{ node.name }}) || exit
+          [ -z "$found" ] ||
+            kubectl drain --ignore-daemonsets --delete-emptydir-data --force --skip-wait-for-delete-timeout=60 {{ node.name }}
+      resume:
+        on: control
+        # After a start of the whole cluster, the API server may not answer yet.
+        command: until kubectl --kubeconfig /etc/kubernetes/admin.conf uncordon {{ node.name }}; do sleep 2; done
+        timeout: 3m
+      left: { on: control, command: "kubectl --kubeconfig /etc/kubernetes/admin.conf delete node --ignore-not-found {{ node.name }}" }
+    health:
+      command: |
+        curl -fsS localhost:10248/healthz &&
+          kubectl --kubeconfig /etc/kubernetes/kubelet.conf wait --for=condition=Ready --timeout=5s node/{{ node.name }}
+      timeout: 5m
+
+test:
+  # Needs the folder of programs from docs/guides/kubernetes.md as recipes/kubernetes-programs.
+  cluster:
+    vars: { folder: /opt/kubernetes }
+    groups:
+      control: { recipe: kubernetes/control, image: debian-12, mounts: { /opt/kubernetes: ./recipes/kubernetes-programs } }
+      worker: { recipe: kubernetes/worker, image: debian-12, count: 2..3, mounts: { /opt/kubernetes: ./recipes/kubernetes-programs } }
+  write:
+    on: control-1
+    command: |
+      kubectl apply -f - <<'END'
+      apiVersion: apps/v1
+      kind: DaemonSet
+      metadata: { name: web }
+      spec:
+        selector: { matchLabels: { app: web } }
+        template:
+          metadata: { labels: { app: web } }
+          spec:
+            terminationGracePeriodSeconds: 1
+            containers: [{ name: web, image: "local.invalid/busybox:1", command: [httpd, -f, -h, /etc] }]
+      ---
+      apiVersion: v1
+      kind: Service
+      metadata: { name: web }
+      spec: { selector: { app: web }, ports: [{ port: 80 }] }
+      END
+  verify:
+    - { on: control-1, command: "test $(kubectl get nodes -o name | wc -l) = $(echo $MUSTER_NODES | wc -w)" }
+    # The pod of each worker answers the control node, and reaches the service by its name.
+    - on: control-1
+      timeout: 4m
+      command: |
+        for node in $(printf '%s\n' $MUSTER_NODES | grep worker); do
+          set -- $(kubectl get pods -l app=web --field-selector spec.nodeName=$node -o jsonpath='{.items[0].metadata.name} {.items[0].status.podIP}')
+          curl -fsS -m 5 $2/hostname | grep -x $1
+          kubectl exec $1 -- timeout 5 wget -qO- web.default.svc.cluster.local/hostname | grep web-
+        done
+  load:
+    on: control-1
+    command: curl -fsS -m 5 $(kubectl get pods -l app=web --field-selector spec.nodeName=worker-1 -o jsonpath='{.items[0].status.podIP}')/hostname
+  loses_data: [control]
