@@ -34,7 +34,7 @@ roles:
         on: node
         # The others need up to a minute to notice that a lost machine is gone.
         command: |
-          while rabbitmqctl --quiet eval 'rabbit_nodes:all().' | grep -qE "rabbit@{{ node.name }}['],]"; do
+          while rabbitmqctl --quiet eval 'rabbit_nodes:all().' | grep -qE "rabbit@{{ node.name }}[]',]"; do
             rabbitmqctl --quiet forget_cluster_node rabbit@{{ node.name }} || sleep 3
           done
         timeout: 3m
@@ -60,6 +60,8 @@ test:
       command: |
         curl -K /etc/rabbitmq/curl.conf localhost:15672/api/queues/%2F/kept/get -d '{"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"}' | grep stored
     - { on: mq-2, command: "test $(rabbitmq-queues --quiet quorum_status kept | grep -cE 'leader|follower') = $(echo $MUSTER_NODES | wc -w)" }
+    # A member that was not forgotten would count against the majority.
+    - { on: mq-2, command: "test $(rabbitmqctl --quiet eval 'length(rabbit_nodes:all()).') = $(echo $MUSTER_NODES | wc -w)" }
   load:
     on: mq-1
     command: |

@@ -119,6 +119,6 @@ soak! {
     swarm: survives_failures("swarm"), follow("swarm");
     spark: survives_failures("spark"), follow("spark");
     kubernetes: kubernetes_runs_pods();
-    galaxy: survives_failures("galaxy");
+    galaxy: survives_failures("galaxy"), follow("galaxy");
     site: follow("site");
 }
