@@ -78,7 +78,7 @@ fn kind(request: &Request) -> Option<&'static str> {
             Verb::Feed => "feed",
         },
         // Only for machines with a size in the list; see `machines_of_a_released_supervisor_are_not_resized`.
-        Request::Resize { .. } | Request::Vms(_) | Request::Snapshot { .. } => return None,
+        Request::Resize { .. } | Request::Vms(_) | Request::Snapshot { .. } | Request::Disk { .. } => return None,
         Request::Changed { .. } => "changed",
         Request::Published => "published",
         Request::Publish(_) => "publish",

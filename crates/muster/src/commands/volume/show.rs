@@ -117,7 +117,7 @@ pub(super) async fn list(context: &Context) -> Result<ExitStatus, Failure> {
     for ((record, _), report) in nodes.iter().zip(reports(&nodes).await) {
         match report {
             Ok(report) => {
-                document.volumes.extend(report.volumes().iter().map(|volume| Listed::new(&record.name, volume)))
+                document.volumes.extend(report.volumes().iter().map(|volume| Listed::new(&record.name, volume)));
             }
             Err(error) => {
                 printer.note(&format!("the volumes of {} are unknown: {}", record.name, chain(&error)));
