@@ -10,7 +10,7 @@ PORTS = {"object": 6200, "container": 6201, "account": 6202}
 SETTINGS = """[DEFAULT]
 bind_ip = 127.0.0.1
 bind_port = {port}
-workers = 0
+workers = 1
 user = daemon
 devices = /srv/objects
 mount_check = false
@@ -32,6 +32,6 @@ for kind, port in PORTS.items():
 
 for kind in [*PORTS, "proxy"]:
     if os.fork() == 0:
-        os._exit(run_wsgi(f"/etc/object-storage/{kind}.conf", "proxy" if kind == "proxy" else f"{kind}-server") or 0)
+        os._exit(run_wsgi(f"/etc/object-storage/{kind}.conf", f"{kind}-server") or 0)
 os.wait()
 raise SystemExit(1)

@@ -62,6 +62,8 @@ mod tests {
             "CRON" => "0 3 * * *",
             "TASK" | "TASKS" => "1",
             "ROLE" => "read",
+            "SIZE|DEVICE" => "1G",
+            "PATH" => "/srv",
             _ => "web-1",
         }
     }
@@ -96,6 +98,8 @@ mod tests {
             let command = Cli::try_parse_from(words())
                 .or_else(|_| Cli::try_parse_from(words().chain(["--", "web-1"])))
                 .or_else(|_| Cli::try_parse_from(words().take(2).chain(["web-1"]).chain(words().skip(2))))
+                .or_else(|_| Cli::try_parse_from(words().chain(["--size", "1G"])))
+                .or_else(|_| Cli::try_parse_from(words().chain(["1G"])))
                 .or_else(|_| Cli::try_parse_from(words().chain(["--git", "source", "--commit", COMMIT])))
                 .unwrap_or_else(|error| panic!("{line:?}: {error}"))
                 .command;

@@ -69,7 +69,7 @@ const COMMANDS: [(&str, &str); 49] = [
 ];
 
 /// These need more than a cluster, and are covered by other tests.
-const ELSEWHERE: [&str; 19] = [
+const ELSEWHERE: [&str; 13] = [
     "chaos",
     "chaos-line",
     "data-check",
@@ -83,12 +83,6 @@ const ELSEWHERE: [&str; 19] = [
     "service-add",
     "service-logs",
     "transfer-cancel",
-    "volume-attach",
-    "volume-create",
-    "volume-grow",
-    "volume-mount",
-    "volume-rm",
-    "volume-shrink",
 ];
 
 #[test]

@@ -58,7 +58,8 @@ fn cluster_files_of_the_guides_are_right() {
     for guide in fs_err::read_dir(Path::new(DOCUMENTS).join("guides")).unwrap() {
         let path = guide.unwrap().path();
         let files = blocks(path.to_str().unwrap()).into_iter().map(|(_, text)| text);
-        for text in files.filter(|text| text.contains("\ngroups:\n")) {
+        // Folders that the commands of a guide create do not exist here.
+        for text in files.filter(|text| text.contains("\ngroups:\n") && !text.contains("mounts:")) {
             // Some are pieces.
             let name = if text.lines().any(|line| line.starts_with("cluster:")) { "" } else { "cluster: demo\n" };
             let text = format!("{name}{text}");
