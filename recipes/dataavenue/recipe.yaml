@@ -32,4 +32,7 @@ roles:
       /etc/systemd/system/object-storage.service: { source: storage.service }
     units:
       object-storage: { files: [/etc/object-storage/proxy.conf, /etc/object-storage/run] }
-    health: { ports: [80, 6200, 6201, 6202], timeout: 2m }
+    health:
+      ports: [80]
+      command: bash -c 'true </dev/tcp/127.0.0.1/6200 </dev/tcp/127.0.0.1/6201 </dev/tcp/127.0.0.1/6202'
+      timeout: 2m
