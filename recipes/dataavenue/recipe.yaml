@@ -27,12 +27,12 @@ roles:
     files:
       /etc/swift/swift.conf: { source: swift.conf }
       /etc/object-storage/secret_key: { template: secret_key.j2, mode: "0600" }
-      /etc/object-storage/proxy.conf: { template: proxy.conf.j2, mode: "0600" }
+      /etc/object-storage/proxy.conf: { template: proxy.conf.j2, mode: "0600", owner: "daemon:daemon" }
       /etc/object-storage/run: { source: storage.py, mode: "0755" }
       /etc/systemd/system/object-storage.service: { source: storage.service }
     units:
       object-storage: { files: [/etc/object-storage/proxy.conf, /etc/object-storage/run] }
     health:
-      ports: [80]
+      urls: ["http://127.0.0.1/info"]
       command: bash -c 'true </dev/tcp/127.0.0.1/6200 </dev/tcp/127.0.0.1/6201 </dev/tcp/127.0.0.1/6202'
       timeout: 2m
