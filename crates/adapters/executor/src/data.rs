@@ -10,7 +10,7 @@ use muster_task::template::fill;
 use tempfile::TempDir;
 
 /// The program must fetch or store the files in `DATA_VARIABLE` for this command.
-pub const DATA_COMMAND: &str = "task-data";
+pub(crate) const DATA_COMMAND: &str = "task-data";
 /// Arguments would show signed URLs to all users.
 pub const DATA_VARIABLE: &str = "MUSTER_TASK_DATA";
 const PREFIX: &str = "muster-task-";

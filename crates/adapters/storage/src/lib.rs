@@ -29,4 +29,4 @@ pub use progress::{Counts, Progress};
 pub use system::{Entry, Kind};
 pub use systems::PASSWORD_VARIABLE;
 pub use task_data::{InputCache, store_output};
-pub use transfers::{Order, RUNNER_COMMAND, State, Transfer, Transfers};
+pub use transfers::{Order, State, Transfer, Transfers, uuid};

@@ -35,11 +35,6 @@ pub(crate) enum Server {
         query: Option<String>,
         is_dav: bool,
     },
-    /// A service of `OpenDAL`, if the program was built with it.
-    Other {
-        scheme: String,
-        name: String,
-    },
 }
 
 /// Whether a word begins with a scheme, such as `s3://`.
@@ -89,7 +84,10 @@ impl Location {
                 let path = path.map_err(|_| invalid(format!("the path of `{scheme}://{rest}` is not valid UTF-8")))?;
                 (Server::Web { origin, query: query.map(str::to_owned), is_dav: scheme.contains("dav") }, path.into())
             }
-            _ => (Server::Other { scheme: scheme.clone(), name: host.to_owned() }, path.to_owned()),
+            _ => {
+                return Err(invalid(format!("storage systems with URLs `{scheme}://` are not supported"))
+                    .hint("URLs begin with s3://, s3+https://, swift://, sftp://, https:// or davs://"));
+            }
         };
         let is_rooted = matches!(server, Server::Sftp { .. });
         let path = if is_rooted { without_last_slash(&path) } else { path.trim_end_matches('/') }.to_owned();

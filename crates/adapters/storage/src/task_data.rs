@@ -9,18 +9,13 @@ use muster_aws::sha256_hex;
 use muster_stdx::{append_private, create_private_dir};
 
 use crate::copy::abort_all;
-use crate::{Connector, CopyOptions, Entry, ErrorKind, Excludes, Kind, Place, Report, Result, StorageError, copy};
+use crate::{Connector, CopyOptions, Entry, Excludes, Kind, Place, Result, copy};
 
 /// A folder with an entry for each version of an input: `HASH/data`, and the time of its last use.
 pub struct InputCache {
     pub folder: PathBuf,
     /// Above this, the entries that were not used for the longest time are removed.
     pub bytes_max: u64,
-}
-
-fn complete(report: Report) -> Result<()> {
-    let failure = report.failures.into_iter().next();
-    failure.map_or(Ok(()), |failure| Err(StorageError::new(ErrorKind::Failed, failure.message).hint(failure.hint)))
 }
 
 fn here(path: &Path, connector: &Connector) -> Result<Place> {
@@ -34,7 +29,7 @@ pub async fn store_output(from: &Path, target: &Place, journals: &Path) -> Resul
     let report = Box::pin(copy(&sources, target, &CopyOptions::default(), journals, &salt)).await;
     let aborted = abort_all(journals, target).await;
     fs_err::remove_dir(journals).ok();
-    complete(report?).and(aborted)
+    report?.complete().and(aborted)
 }
 
 /// Equal content has the same hash wherever it is stored, if its system has checksums. `None` if a change could go unnoticed.
@@ -74,7 +69,7 @@ impl InputCache {
             lock.set_len(0)?;
             io::Write::write_all(&mut &lock, size.to_string().as_bytes())?;
             let (sources, target) = ([source.clone()], here(&new, &source.connector)?);
-            complete(Box::pin(copy(&sources, &target, &CopyOptions::default(), &journals, "")).await?)?;
+            Box::pin(copy(&sources, &target, &CopyOptions::default(), &journals, "")).await?.complete()?;
             fs_err::rename(new, folder.join("data"))?;
         }
         lock.set_modified(SystemTime::now())?;

@@ -137,7 +137,9 @@ pub(crate) async fn replace(call: Call, body: Body) -> Answer<()> {
         return Ok(());
     }
     let (options, journals) = (CopyOptions { moves: true, ..CopyOptions::default() }, call.service.temporary_folder()?);
-    complete(Box::pin(muster_storage::copy(&[place], &to, &options, journals.path(), &crate::keys::new_id())).await?)
+    Ok(Box::pin(muster_storage::copy(&[place], &to, &options, journals.path(), &crate::keys::new_id()))
+        .await?
+        .complete()?)
 }
 
 pub(crate) async fn remove(call: Call) -> Answer<()> {
@@ -173,8 +175,4 @@ pub(crate) async fn store(service: &Service, folder: tempfile::TempDir, name: &s
         done.send(stored).map_err(|_| "the client has disconnected")
     });
     Ok(result.await.map_err(std::io::Error::other)??)
-}
-
-pub(crate) fn complete(report: muster_storage::Report) -> Answer<()> {
-    report.failures.into_iter().next().map_or(Ok(()), |failure| Err(bad_request(failure.message)))
 }

@@ -17,10 +17,8 @@ pub(crate) struct Owner {
     pub(crate) is_admin: bool,
 }
 
-/// A random id in the form of a UUID.
 pub(crate) fn new_id() -> String {
-    let id: [u8; 16] = rand::random();
-    [&id[..4], &id[4..6], &id[6..8], &id[8..10], &id[10..]].map(hex::encode).join("-")
+    muster_storage::uuid(rand::random())
 }
 
 pub(crate) fn hash(secret: &str) -> String {

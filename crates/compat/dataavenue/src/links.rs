@@ -135,9 +135,7 @@ pub(crate) async fn read_alias(State(service): State<Arc<Service>>, Path(id): Pa
     let (folder, journals, name) =
         (service.temporary_folder()?, service.temporary_folder()?, place.location.name().to_owned());
     let here = service.transfers.connector().open(&format!("{}/", folder.path().display()), &Access::default())?;
-    files::complete(
-        Box::pin(muster_storage::copy(&[place], &here, &CopyOptions::default(), journals.path(), "")).await?,
-    )?;
+    Box::pin(muster_storage::copy(&[place], &here, &CopyOptions::default(), journals.path(), "")).await?.complete()?;
     let pack = move || {
         let mut archive =
             tar::Builder::new(GzEncoder::new(tempfile::tempfile_in(journals.path())?, Compression::fast()));

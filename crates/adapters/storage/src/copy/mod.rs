@@ -131,6 +131,14 @@ pub async fn copy(
     Ok(report)
 }
 
+impl Report {
+    /// Fails with the first failure, for callers that need all files or none.
+    pub fn complete(self) -> Result<()> {
+        let failure = self.failures.into_iter().next();
+        failure.map_or(Ok(()), |failure| Err(StorageError::new(ErrorKind::Failed, failure.message).hint(failure.hint)))
+    }
+}
+
 impl Change {
     pub fn path(&self) -> &str {
         let (Self::Copy(path) | Self::Delete(path)) = self;

@@ -21,17 +21,13 @@ use crate::{Access, Connector, ErrorKind, Location, Result, StorageError};
 
 pub(crate) fn open(location: &Location, access: &Access, connector: &Connector) -> Result<Arc<dyn System>> {
     Ok(match &location.server {
-        Server::Here | Server::Other { .. } if access.login.is_some() => return Err(unsupported()),
+        Server::Here if access.login.is_some() => {
+            return Err(StorageError::new(ErrorKind::Denied, "guests cannot use the files of this machine"));
+        }
         Server::Here => Arc::new(files::Files),
         Server::S3 { endpoint, profile } => Arc::new(s3::S3::new(endpoint.as_deref(), profile.as_deref(), access)?),
         Server::Swift { cloud } => Arc::new(swift::Swift::new(cloud.clone(), access, connector.keystone)),
         Server::Sftp { host } => Arc::new(sftp::Sftp::new(host, access, &connector.folder)?),
         Server::Web { .. } => Arc::new(web::Web::new(location, access, &connector.folder)?),
-        Server::Other { .. } => return Err(unsupported()),
     })
-}
-
-fn unsupported() -> StorageError {
-    StorageError::new(ErrorKind::Invalid, "this kind of storage system is not supported")
-        .hint("URLs begin with s3://, s3+https://, swift://, sftp://, https:// or davs://")
 }

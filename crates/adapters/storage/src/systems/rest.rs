@@ -20,6 +20,11 @@ pub(super) const DOCUMENT_BYTES_MAX: usize = 256 << 20;
 /// An upload that is slower counts as stuck.
 const BYTES_PER_SECOND_MIN: u64 = 10_000;
 
+/// The bucket or container, and the key.
+pub(super) fn split(path: &str) -> (&str, &str) {
+    path.split_once('/').unwrap_or((path, ""))
+}
+
 pub(super) fn encode_path(path: &str) -> String {
     path.split('/').map(percent_encode).collect::<Vec<_>>().join("/")
 }

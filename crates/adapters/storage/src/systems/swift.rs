@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::Mutex;
 
-use super::rest::{self, DOCUMENT_BYTES_MAX, header};
+use super::rest::{self, DOCUMENT_BYTES_MAX, header, split};
 use crate::error::found;
 use crate::system::{Features, Part, Source, System, Upload};
 use crate::{Access, Entry, ErrorKind, Keystone, Kind, Result, StorageError, SwiftSession};
@@ -39,10 +39,6 @@ struct Listed {
 }
 
 type Headers<'a> = &'a [(&'static str, String)];
-
-fn split(path: &str) -> (&str, &str) {
-    path.split_once('/').unwrap_or((path, ""))
-}
 
 fn segments_of(upload: &Upload) -> String {
     format!("{}_segments/{}", split(&upload.path).0, upload.token)

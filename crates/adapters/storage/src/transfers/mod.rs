@@ -18,8 +18,7 @@ use serde::de::DeserializeOwned;
 
 use crate::copy::abort_all;
 use crate::{Access, Connector, ErrorKind, FileFailure, Keystone, Place, Report, Result, StorageError, copy};
-pub use record::{Order, State, Transfer};
-pub use runner::RUNNER_COMMAND;
+pub use record::{Order, State, Transfer, uuid};
 
 /// How often the status is written, and read by those who wait.
 const TICK: Duration = Duration::from_millis(200);

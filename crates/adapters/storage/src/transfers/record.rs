@@ -70,10 +70,14 @@ impl State {
     }
 }
 
+/// An id in the form that clients of Data Avenue expect.
+pub fn uuid(id: [u8; 16]) -> String {
+    [&id[..4], &id[4..6], &id[6..8], &id[8..10], &id[10..]].map(hex::encode).join("-")
+}
+
 impl Transfer {
-    /// The id has the form of a UUID.
     pub(super) fn new(id: [u8; 16], order: &Order, is_background: bool) -> Self {
-        let id = [&id[..4], &id[4..6], &id[6..8], &id[8..10], &id[10..]].map(hex::encode).join("-");
+        let id = uuid(id);
         let shown = |word: &String| Location::parse(word).map(|location| location.to_string()).unwrap_or_default();
         let (sources, target, owner) = match order.guest.clone() {
             Some((owner, [source, target])) => (vec![source], target, Some(owner)),

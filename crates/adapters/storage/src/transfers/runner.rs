@@ -12,7 +12,7 @@ use super::{Order, State, TICK, Transfer, Transfers, lock, read, remove, try_loc
 use crate::{Connector, FileFailure, Report, Result};
 
 /// The program must call `Transfers::run_all` for this command, whose argument is the folder.
-pub const RUNNER_COMMAND: &str = "transfer-runner";
+const RUNNER_COMMAND: &str = "transfer-runner";
 const TRANSFERS_AT_ONCE: usize = 8;
 /// How long a server may be down.
 const PATIENCE: Duration = Duration::from_hours(1);

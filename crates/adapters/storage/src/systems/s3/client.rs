@@ -11,7 +11,7 @@ use muster_types::{Redacted, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
-use crate::systems::rest::{self, DOCUMENT_BYTES_MAX};
+use crate::systems::rest::{self, DOCUMENT_BYTES_MAX, split};
 use crate::{Access, ErrorKind, Result, StorageError};
 
 const REGION_DEFAULT: &str = "us-east-1";
@@ -44,11 +44,6 @@ impl From<AwsError> for StorageError {
         let kind = if error.is_temporary() { ErrorKind::Temporary } else { ErrorKind::Denied };
         Self::new(kind, chain(&error)).hint(error.hint())
     }
-}
-
-/// The bucket and the key.
-pub(super) fn split(path: &str) -> (&str, &str) {
-    path.split_once('/').unwrap_or((path, ""))
 }
 
 impl Client {

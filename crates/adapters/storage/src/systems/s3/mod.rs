@@ -13,11 +13,11 @@ use muster_aws::Xml;
 use muster_types::Redacted;
 use percent_encoding::percent_decode_str;
 
-use super::rest::{self, header};
+use super::rest::{self, header, split};
 use crate::error::found;
 use crate::system::{Features, Part, System, Upload};
 use crate::{Access, Entry, ErrorKind, Kind, Result, StorageError};
-use client::{Call, Client, split};
+use client::{Call, Client};
 
 const CRC32: &str = "x-amz-checksum-crc32";
 const MTIME: &str = "x-amz-meta-mtime";
@@ -67,6 +67,10 @@ fn listed(page: &Xml, prefix: &str) -> Vec<Entry> {
     objects.chain(folders.map(|folder| Entry::folder(folder.trim_end_matches('/')))).collect()
 }
 
+fn tag_element(tag: &str) -> String {
+    format!("<ETag>\"{}\"</ETag>", rest::tag(tag))
+}
+
 fn prefix_of(key: &str) -> String {
     if key.is_empty() { String::new() } else { format!("{key}/") }
 }
@@ -91,7 +95,8 @@ impl S3 {
         self.client.call(method, &upload.path).query("uploadId", upload.id.as_deref().unwrap_or_default())
     }
 
-    /// Returns the tag. The server must confirm a checksum: it repeats the one that it has verified, or its tag is the MD5 sum.
+    /// Returns the elements that name the data when an upload is completed. The server must confirm a checksum: it repeats the
+    /// one that it has verified, or its tag is the MD5 sum.
     async fn send_data(&self, call: Call<'_>, crc32: u32, data: Bytes) -> Result<String> {
         let checksum = [(CRC32, crc32_text(crc32)), ("x-amz-content-sha256", "UNSIGNED-PAYLOAD".to_owned())];
         let response = call.headers(checksum.into_iter().filter(|_| self.uses_crc32)).body(data.clone()).send().await?;
@@ -105,7 +110,10 @@ impl S3 {
                     .hint("set AWS_REQUEST_CHECKSUM_CALCULATION=when_required"));
             }
         };
-        if is_intact { Ok(tag) } else { Err(StorageError::damaged()) }
+        // Servers that ignore the checksum refuse it there.
+        let checksum = header(&response.headers, CRC32).filter(|_| self.uses_crc32);
+        let checksum = checksum.map(|text| format!("<ChecksumCRC32>{text}</ChecksumCRC32>")).unwrap_or_default();
+        if is_intact { Ok(tag_element(&tag) + &checksum) } else { Err(StorageError::damaged()) }
     }
 
     async fn make_bucket(&self, bucket: &str) -> Result<()> {
@@ -218,11 +226,7 @@ impl System for S3 {
     }
 
     async fn finish(&self, upload: &Upload, _: &Entry, parts: &[Part]) -> Result<()> {
-        let element = |Part { number, tag, crc32, .. }: &Part| {
-            let checksum = (self.uses_crc32 && !upload.is_copy).then(|| crc32_text(*crc32));
-            let checksum = checksum.map(|text| format!("<ChecksumCRC32>{text}</ChecksumCRC32>")).unwrap_or_default();
-            format!("<Part><PartNumber>{number}</PartNumber><ETag>\"{tag}\"</ETag>{checksum}</Part>")
-        };
+        let element = |Part { number, tag, .. }: &Part| format!("<Part><PartNumber>{number}</PartNumber>{tag}</Part>");
         let list = parts.iter().map(element).collect::<Vec<_>>().concat();
         let call =
             self.of_upload("POST", upload).body(format!("<CompleteMultipartUpload>{list}</CompleteMultipartUpload>"));
@@ -263,7 +267,7 @@ impl System for S3 {
     async fn copy_part(&self, from: &str, source: &Entry, to: &Upload, part: &Part) -> Result<String> {
         let call = self.of_upload("PUT", to).query("partNumber", &part.number.to_string());
         let range = ("x-amz-copy-source-range", rest::range_header(&part.range).1);
-        Ok(rest::tag(call.headers(copy_headers(from, source)).headers([range]).xml().await?.text("ETag")))
+        Ok(tag_element(call.headers(copy_headers(from, source)).headers([range]).xml().await?.text("ETag")))
     }
 
     async fn make_folder(&self, path: &str) -> Result<()> {
