@@ -1,5 +1,6 @@
 //! Volumes: their section of the file in every run, and LVM and NFS in Debian guests in `cargo xtask soak volumes`.
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use muster_testkit::{Running, Sandbox, figure, guide, wait_for};
@@ -152,6 +153,7 @@ fn cut_power(place: &Place, running: &Running, step: &str, program: &str) -> boo
     }
     let store = place.processes("-name\0store-1");
     nix::sys::signal::kill(nix::unistd::Pid::from_raw(store[0]), nix::sys::signal::Signal::SIGKILL).unwrap();
-    wait_for("the end of QEMU", LONG, || place.processes("-name\0store-1").is_empty().then_some(()));
+    // Its arguments disappear before it has exited.
+    wait_for("the end of QEMU", LONG, || (!Path::new(&format!("/proc/{}", store[0])).exists()).then_some(()));
     true
 }

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join;
 use muster_provider::{Machine as Listed, MachineState, Size, Tags};
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::Signal;
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus};
 use parking_lot::Mutex;
@@ -26,6 +27,9 @@ const STOP_TIMEOUT_VM: Duration = Duration::from_mins(2);
 /// The signals for systemd's `poweroff.target` and `reboot.target`: SIGRTMIN+4 and SIGRTMIN+5 (systemd(1)).
 const POWER_OFF_SYSTEMD: i32 = 38;
 const REBOOT_SYSTEMD: i32 = 39;
+
+/// How long a request waits for the cleanup after an unexpected exit.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a machine's detail mentions that processes were killed for lack of memory.
 const KILLS_TOLD_FOR: Duration = Duration::from_mins(10);
@@ -249,6 +253,18 @@ impl Machine {
         let mut view = self.view.subscribe();
         // The sender lives as long as this machine, so waiting cannot fail.
         view.wait_for(|view| !view.alive).await.ok();
+    }
+
+    /// Its state shows an unexpected exit only after the cleanup. Waits for that if the process has exited.
+    pub(crate) async fn wait_exit_recorded(&self) {
+        let mut view = self.view.subscribe();
+        let has_exited = self.process.lock().as_ref().is_some_and(|pidfd| {
+            poll(&mut [PollFd::new(pidfd.as_fd(), PollFlags::POLLIN)], PollTimeout::ZERO) == Ok(1)
+        });
+        if has_exited && self.wish() == ExitAction::Run {
+            let recorded = view.wait_for(|view| view.state != MachineState::Running);
+            tokio::time::timeout(CLEANUP_TIMEOUT, recorded).await.ok();
+        }
     }
 
     /// Asks the node to stop, and kills it if it does not.

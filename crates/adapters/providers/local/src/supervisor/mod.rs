@@ -114,8 +114,10 @@ impl NodeSupervisor {
         self.machines.lock()
     }
 
-    pub(crate) fn list(&self, kind: Kind) -> Reply {
-        // A client that asks right after a failure needs the reason.
+    pub(crate) async fn list(&self, kind: Kind) -> Reply {
+        // A client that asks right after a failure needs the new state and the reason.
+        let machines: Vec<Arc<Machine>> = self.machines().values().cloned().collect();
+        futures_util::future::join_all(machines.iter().map(|machine| machine.wait_exit_recorded())).await;
         self.look_at_memory();
         // If the cluster's folder was deleted, `sweep` finds this process through the provider `local` only.
         let is_orphaned = kind == Kind::Sandbox && !self.layout.data.exists();
@@ -292,6 +294,7 @@ impl NodeSupervisor {
             Verb::WaitRunning => return Ok(Reply::Machine(machine.wait_settled().await)),
             Verb::Destroy => return self.destroy(&machine).await,
             Verb::Start => {
+                machine.wait_exit_recorded().await;
                 let _gate = machine.gate.lock().await;
                 if machine.state() == MachineState::Paused {
                     self.freeze(&machine, false).await?;

@@ -189,7 +189,7 @@ async fn answer(stream: UnixStream, shepherd: Arc<NodeSupervisor>, supervisor: S
             Ok(socket) => return say(&stream, &Reply::Done, &[socket.as_fd()]).await,
             Err(error) => Err(error),
         },
-        Request::List => Ok(shepherd.list(kind)),
+        Request::List => Ok(shepherd.list(kind).await),
         Request::Create(request) => shepherd.create(&request),
         Request::Published => Ok(shepherd.published(kind)),
         Request::Publish(wanted) => shepherd.publish(kind, wanted, files),
