@@ -51,6 +51,9 @@ fn s3_stores_files_and_explains_refusals() {
     exercise(&lab, &server.s3_url("lab"));
     assert_eq!(server.open_uploads(), 0);
     assert_says(&lab.muster(&format!("copy tree {}", server.s3_url("none/x"))).exits(1), "there is no bucket `none`");
+    lab.shell("touch empty");
+    assert_says(&lab.muster(&format!("copy empty {}", server.s3_url(""))).exits(1), "a file must be in a bucket");
+    assert_says(&lab.muster(&format!("copy --exclude [a empty {}", server.s3_url("lab/"))).exits(64), "[a");
     let with = |variables: &str, line: &str| lab.shell(&format!("{variables} muster {line} 2>&1 || echo exit $?"));
     let refused = with("AWS_SECRET_ACCESS_KEY=wrong", &format!("data ls {}", server.s3_url("")));
     assert!(refused.contains("SignatureDoesNotMatch") && refused.ends_with("exit 77\n"), "{refused}");

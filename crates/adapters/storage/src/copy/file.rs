@@ -32,9 +32,9 @@ pub(super) struct FileCopy<'a> {
 impl FileCopy<'_> {
     /// Returns the size of the file.
     pub(super) async fn run(&self, mut entry: Entry) -> Result<u64> {
-        let planned = entry.size;
+        let (planned, mut is_direct) = (entry.size, self.from.is_on_server_of(self.to));
         for attempt in 1.. {
-            let result = Box::pin(self.attempt(&entry)).await;
+            let result = Box::pin(self.attempt(&entry, is_direct)).await;
             let counted = self.counted.swap(0, Ordering::Relaxed);
             self.to.connector.progress.update(|counts| {
                 counts.bytes = counts.bytes + result.as_ref().unwrap_or(&0) - counted;
@@ -42,7 +42,10 @@ impl FileCopy<'_> {
             });
             match result {
                 Err(error) if error.kind == ErrorKind::Changed && attempt < ATTEMPTS_MAX => {
-                    entry = self.from.stat().await?;
+                    let current = self.from.stat().await?;
+                    // Swift's S3 interface reports a change whenever it is to copy an object that was uploaded in parts.
+                    is_direct &= current.version != entry.version;
+                    entry = current;
                 }
                 result => return result,
             }
@@ -50,20 +53,21 @@ impl FileCopy<'_> {
         unreachable!("the last attempt returns")
     }
 
-    async fn attempt(&self, entry: &Entry) -> Result<u64> {
+    /// `is_direct`: whether the server is asked to make the copy.
+    async fn attempt(&self, entry: &Entry, is_direct: bool) -> Result<u64> {
         let name = format!("{} {} {}", self.copier.salt, self.to.path(), entry.identity());
         let (path, token) = (self.to.path().to_owned(), hex::encode(&Md5::digest(name)[..12]));
         let upload = Upload { path, token, id: None, is_copy: false };
         let features = self.to.system.features();
         // Such a request leaves nothing behind if it is interrupted.
         if features.is_flat && entry.size <= PART_BYTES {
-            return self.write(upload, entry, None).await;
+            return self.write(upload, entry, is_direct, None).await;
         }
         let journal = Journal::open(self.copier.journals, &upload)?;
         if journal.earlier().is_none() {
             journal.note_upload(&upload)?;
         }
-        let result = self.write(upload, entry, Some(&journal)).await;
+        let result = self.write(upload, entry, is_direct, Some(&journal)).await;
         match &result {
             Ok(_) => journal.remove()?,
             Err(error) if [ErrorKind::Temporary, ErrorKind::Cancelled].contains(&error.kind) => {}
@@ -73,9 +77,8 @@ impl FileCopy<'_> {
         result
     }
 
-    async fn write(&self, upload: Upload, entry: &Entry, journal: Option<&Journal>) -> Result<u64> {
+    async fn write(&self, upload: Upload, entry: &Entry, is_direct: bool, journal: Option<&Journal>) -> Result<u64> {
         let (from, to) = (self.from, self.to);
-        let is_direct = from.is_on_server_of(to);
         if is_direct && to.retry(|| to.system.copy(from.path(), entry, &upload)).await? {
             return Ok(entry.size);
         }
@@ -90,7 +93,7 @@ impl FileCopy<'_> {
             return Ok(size);
         }
         // A listing has understated the size.
-        let Some(journal) = journal else { return Box::pin(self.attempt(&source.entry)).await };
+        let Some(journal) = journal else { return Box::pin(self.attempt(&source.entry, is_direct)).await };
         let upload = Upload { is_copy: is_direct && to.system.features().copies_parts, ..upload };
         self.write_parts(upload, &source, journal).await.map(|()| size)
     }

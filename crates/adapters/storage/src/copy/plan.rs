@@ -118,11 +118,14 @@ impl Plan {
     }
 
     fn add_file(&mut self, source: Entry, existing: Option<Entry>, options: &CopyOptions) {
-        let refusal = match &existing {
-            Some(there) if there.is_folder() => "a folder has this name",
-            Some(_) if options.keeps_existing => "it exists already",
+        let to = self.to.join(&source.name);
+        self.refused.push(match &existing {
+            Some(there) if there.is_folder() => to.error(ErrorKind::Exists, "a folder has this name"),
+            Some(_) if options.keeps_existing => to.error(ErrorKind::Exists, "it exists already"),
+            _ if to.system.features().is_flat && !to.path().contains('/') => {
+                to.error(ErrorKind::Invalid, "a file must be in a bucket").hint("add its name to the URL")
+            }
             _ => return self.files.push((source, existing)),
-        };
-        self.refused.push(self.to.join(&source.name).error(ErrorKind::Exists, refusal));
+        });
     }
 }

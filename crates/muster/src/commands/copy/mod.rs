@@ -104,6 +104,7 @@ struct Copy<'a> {
 
 async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     let Args { delete, dry_run, bwlimit, .. } = args;
+    Excludes::new(&args.exclude).map_err(failure)?;
     let options = CopyOptions {
         excludes: args.exclude.clone(),
         delete,

@@ -92,6 +92,10 @@ fn print_changes(prefix: &str, changes: &[Change], printer: &Printer) {
     }
 }
 
+fn files(count: u64) -> String {
+    format!("{count} file{}", if count == 1 { "" } else { "s" })
+}
+
 fn counted(count: u64, word: &str) -> String {
     if count == 0 { String::new() } else { format!(", {count} {word}") }
 }
@@ -144,7 +148,7 @@ impl Summary {
             print_failures(report, printer);
             let others = [(report.unchanged, "unchanged"), (report.deleted, "deleted"), (report.missing, "missing")];
             let others = others.map(|(count, word)| counted(count, word)).concat();
-            printer.note(&format!("{verb} {} files, {}, in {time}{others}", report.files, bytes(report.bytes)));
+            printer.note(&format!("{verb} {}, {}, in {time}{others}", files(report.files), bytes(report.bytes)));
         }
         for report in nodes {
             print_changes(&format!("{}:", report.node), &report.changes, printer);
@@ -158,11 +162,12 @@ impl Summary {
         }
         if !nodes.is_empty() {
             let sum = |count: fn(&CopyReport) -> u64| nodes.iter().map(count).sum::<u64>();
-            let (files, good) = (sum(|node| node.files - node.unchanged), sum(|node| node.error.is_none().into()));
+            let (files, good) =
+                (files(sum(|node| node.files - node.unchanged)), sum(|node| node.error.is_none().into()));
             let size = if is_dry_run { String::new() } else { format!(", {}", bytes(sum(|node| node.received_bytes))) };
             let others =
                 counted(sum(|node| node.unchanged), "unchanged") + &counted(sum(|node| node.deleted), "deleted");
-            printer.note(&format!("{verb} {files} files{size}, in {time}{others}; {good} of {} machines", nodes.len()));
+            printer.note(&format!("{verb} {files}{size}, in {time}{others}; {good} of {} machines", nodes.len()));
         }
         Ok(status)
     }

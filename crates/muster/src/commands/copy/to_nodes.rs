@@ -44,7 +44,6 @@ pub(super) fn suit_archives(options: &CopyOptions) -> bool {
 
 impl Upload<'_> {
     pub(super) async fn run(self) -> Result<Summary, Failure> {
-        Excludes::new(&self.options.excludes).map_err(failure)?;
         if self.exec.has_hosts() {
             return Ok(Summary { nodes: self.send_archive(&self.target.machines).await?, ..Summary::default() });
         }
