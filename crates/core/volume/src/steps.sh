@@ -7,11 +7,15 @@ disabled="#muster-shrink-$group"
 
 fail() { echo "$*" >&2; exit 1; }
 
+# LVM leaves its metadata in the write caches of the disks, where a power loss may keep later writes and lose earlier ones.
+flush() { pvs --noheadings -o pv_name --select "vg_name=$group" 2>/dev/null | grep / | xargs --no-run-if-empty sync; }
+
 # A step whose connection was lost may still be running.
 locked() {
     exec 9>/run/muster-volumes.lock
     flock --nonblock 9 || { echo "waiting for an earlier step"; flock 9; }
     "$@"
+    flush
 }
 
 # Runs awk on fstab, and replaces the file atomically.
@@ -32,6 +36,8 @@ device_with_serial() { lsblk -dnpo NAME,SERIAL | awk -v serial="$1" 'index($2, s
 
 # Without --yes, LVM refuses a device that has data.
 add_device() {
+    pvcreate "$1"
+    sync "$1"
     if vgs "$group" >/dev/null 2>&1; then vgextend "$group" "$1"; else vgcreate "$group" "$1"; fi
 }
 
@@ -134,6 +140,7 @@ shrink_file_system() {
     # Exit code 1: errors were corrected.
     e2fsck -f -p "$device" || test $? -eq 1 || fail "the file system has errors: run \`e2fsck -f $device\` on the node"
     vgchange --addtag muster.resizing "$group"
+    flush
     resize2fs "$device" $(($1 / 1024))K
     sync "$device"
     vgchange --addtag muster.resized "$group"
@@ -169,6 +176,7 @@ move_data() {
 
 release_device() {
     vgreduce "$group" "$1"
+    flush
     pvremove "$1"
 }
 
