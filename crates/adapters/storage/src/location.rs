@@ -8,7 +8,7 @@ use crate::{ErrorKind, Result, StorageError};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Location {
     pub(crate) server: Server,
-    /// Without a slash at its end. In S3 and Swift it begins with the bucket.
+    /// Without a slash at its end. In object stores it begins with the bucket.
     pub(crate) path: String,
     /// Whether it was written with a slash at its end.
     pub ends_with_slash: bool,
@@ -35,7 +35,15 @@ pub(crate) enum Server {
         query: Option<String>,
         is_dav: bool,
     },
+    /// A bucket in one of `OPTIONAL`.
+    Optional {
+        service: String,
+        bucket: String,
+    },
 }
+
+/// The services of `OpenDAL`, and whether they are built in. Their schemes are also the names of their features.
+const OPTIONAL: [(&str, bool); 2] = [("azblob", cfg!(feature = "azblob")), ("gcs", cfg!(feature = "gcs"))];
 
 /// Whether a word begins with a scheme, such as `s3://`.
 pub fn is_url(word: &str) -> bool {
@@ -83,6 +91,13 @@ impl Location {
                 let path = percent_decode_str(path).decode_utf8();
                 let path = path.map_err(|_| invalid(format!("the path of `{scheme}://{rest}` is not valid UTF-8")))?;
                 (Server::Web { origin, query: query.map(str::to_owned), is_dav: scheme.contains("dav") }, path.into())
+            }
+            service if OPTIONAL.contains(&(service, true)) => {
+                (Server::Optional { service: scheme.clone(), bucket: host.to_owned() }, in_bucket)
+            }
+            service if OPTIONAL.contains(&(service, false)) => {
+                return Err(invalid(format!("this program was built without support for `{scheme}://`"))
+                    .hint(format!("build it with `cargo build --release --features {scheme}`")));
             }
             _ => {
                 return Err(invalid(format!("storage systems with URLs `{scheme}://` are not supported"))

@@ -1,6 +1,7 @@
 //! The interface of storage systems. Each call is one attempt, and may be repeated.
 
 use std::ops::Range;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -79,6 +80,11 @@ pub(crate) struct Upload {
 }
 
 impl Upload {
+    /// For a system that cannot resume uploads: where the parts are collected on this machine.
+    pub(crate) fn collected_in(&self, folder: &Path) -> Self {
+        Self { path: folder.join("upload").to_string_lossy().into_owned(), ..self.clone() }
+    }
+
     /// The name of the incomplete file, in the same folder.
     pub(crate) fn partial_path(&self) -> String {
         join(parent(&self.path), &format!("{PARTIAL}{}", self.token))

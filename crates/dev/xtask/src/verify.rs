@@ -35,7 +35,16 @@ pub(crate) fn run() -> Result<()> {
 }
 
 fn clippy() -> Result<()> {
-    run_command(cargo(&["clippy", "--workspace", "--all-targets", "--quiet", "--", "-D", "warnings"]))
+    run_command(cargo(&[
+        "clippy",
+        "--workspace",
+        "--all-targets",
+        "--features=muster/azblob,muster/gcs",
+        "--quiet",
+        "--",
+        "-D",
+        "warnings",
+    ]))
 }
 
 /// In CI no test may be skipped: otherwise some tests might run nowhere.

@@ -2,6 +2,8 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+#[cfg(feature = "azblob")]
+mod azure;
 mod dataavenue;
 mod kills;
 mod nodes;

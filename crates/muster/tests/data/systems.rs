@@ -14,6 +14,9 @@ pub(crate) fn exercise(lab: &Lab, url: &str) {
         // This server lists a line break as another character.
         lab.shell("mv tree/line* tree/line");
     }
+    if url.starts_with("azblob:") {
+        lab.shell("mv 'tree/ edges ' tree/edges");
+    }
     let copy = |line: &str| {
         let report = lab.json(&format!("copy {line}"))["storage"].take();
         ["files", "unchanged", "deleted"].map(|key| report[key].as_u64().unwrap())

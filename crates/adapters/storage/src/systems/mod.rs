@@ -2,6 +2,8 @@
 
 mod buffers;
 mod files;
+#[cfg(feature = "opendal")]
+mod opendal;
 mod rest;
 mod s3;
 mod sftp;
@@ -29,5 +31,10 @@ pub(crate) fn open(location: &Location, access: &Access, connector: &Connector) 
         Server::Swift { cloud } => Arc::new(swift::Swift::new(cloud.clone(), access, connector.keystone)),
         Server::Sftp { host } => Arc::new(sftp::Sftp::new(host, access, &connector.folder)?),
         Server::Web { .. } => Arc::new(web::Web::new(location, access, &connector.folder)?),
+        #[cfg(feature = "opendal")]
+        Server::Optional { service, .. } if access.login.is_none() => {
+            Arc::new(opendal::OpenDal::new(service, &location.path, access, &connector.folder)?)
+        }
+        Server::Optional { .. } => return Err(StorageError::new(ErrorKind::Denied, "guests cannot use this system")),
     })
 }

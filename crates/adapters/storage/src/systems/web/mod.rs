@@ -128,11 +128,6 @@ impl Web {
         Ok((entry, Some(response)))
     }
 
-    /// Where the parts of an upload are collected.
-    fn local(&self, upload: &Upload) -> Upload {
-        Upload { path: self.folder.join("upload").to_string_lossy().into_owned(), ..upload.clone() }
-    }
-
     fn put_headers(source: &Entry) -> Vec<(&'static str, String)> {
         source.modified.map(|time| ("x-oc-mtime", time.as_second().to_string())).into_iter().collect()
     }
@@ -215,30 +210,30 @@ impl System for Web {
 
     async fn begin(&self, upload: &Upload, source: &Entry) -> Result<String> {
         muster_stdx::create_private_dir(&self.folder)?;
-        Files.begin(&self.local(upload), source).await
+        Files.begin(&upload.collected_in(&self.folder), source).await
     }
 
     async fn write_part(&self, upload: &Upload, part: &Part, data: Bytes) -> Result<String> {
-        Files.write_part(&self.local(upload), part, data).await
+        Files.write_part(&upload.collected_in(&self.folder), part, data).await
     }
 
     async fn confirm(&self, upload: &Upload, parts: &[Part]) -> Result<Vec<Part>> {
-        Files.confirm(&self.local(upload), parts).await
+        Files.confirm(&upload.collected_in(&self.folder), parts).await
     }
 
     async fn finish(&self, upload: &Upload, source: &Entry, parts: &[Part]) -> Result<()> {
-        let file = tokio::fs::File::open(self.local(upload).partial_path()).await?;
+        let file = tokio::fs::File::open(upload.collected_in(&self.folder).partial_path()).await?;
         let mut request =
             self.request("PUT", &self.url(&upload.partial_path()), &Self::put_headers(source), Bytes::new())?;
         request.headers.insert("content-length", source.size.into());
         request.timeout = Some(rest::time_for(source.size));
         successful(self.client.upload(request, ReaderStream::with_capacity(file, 1 << 20)).await?).await?;
         self.publish(upload, parts).await?;
-        Files.abort(&self.local(upload)).await
+        Files.abort(&upload.collected_in(&self.folder)).await
     }
 
     async fn abort(&self, upload: &Upload) -> Result<()> {
-        Files.abort(&self.local(upload)).await?;
+        Files.abort(&upload.collected_in(&self.folder)).await?;
         found(self.remove(&upload.partial_path(), Kind::File).await).map(drop)
     }
 
