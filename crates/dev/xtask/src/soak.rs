@@ -42,7 +42,7 @@ enum Work {
     Upgrade,
 }
 
-const SOAKS: [Soak; 22] = [
+const SOAKS: [Soak; 23] = [
     Soak {
         name: "kills",
         what: "Kills `up`, `scale`, `up --replace` and `down` of the real program on sandbox nodes (SIGKILL) at a \
@@ -119,8 +119,9 @@ const SOAKS: [Soak; 22] = [
         name: "hosts",
         what: "Kills `up` and `down` of an existing host (SIGKILL) at each call of `ssh` and after each event, and repeats \
                them: the host must have one agent, and afterwards its old files. A controller moves the node of an \
-               offline host to a spare. A QEMU machine with Debian becomes a node, is rebooted, and is restored.",
-        work: Work::Tests(&["--workspace", "--test", "ssh_hosts", "--", "kills::", "spares::", "vm::"]),
+               offline host to a spare. A QEMU machine with Debian becomes a node, is rebooted on request and by healing, \
+               and is restored. Another one runs jobs of Slurm, and is removed meanwhile.",
+        work: Work::Tests(&["--workspace", "--test", "ssh_hosts", "--", "kills::", "spares::", "virtual_machine"]),
     },
     Soak {
         name: "store",
@@ -155,6 +156,12 @@ const SOAKS: [Soak; 22] = [
                complete when it is repeated. No file may ever be incomplete under its name, and no multipart upload may be left. \
                Also copies 100,000 files, and runs the guide to Data Avenue on its recipe, with Swift as the storage.",
         work: Work::Tests(&["--workspace", "--test", "data", "--", "kills::", "many_files", "recipe::"]),
+    },
+    Soak {
+        name: "opendal",
+        what: "Builds the program with the optional storage systems, and copies files to and from Azurite, Microsoft's emulator \
+               of Azure Blob Storage, which it installs with npm.",
+        work: Work::Tests(&["--workspace", "--features=muster/azblob,muster/gcs", "--test", "data", "azure::"]),
     },
     Soak {
         name: "agents",

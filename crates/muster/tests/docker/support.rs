@@ -146,9 +146,9 @@ pub(crate) fn request(name: &NodeName, ca: &str) -> MachineRequest {
     }
 }
 
-pub(crate) async fn fixture_of(kind: Kind) -> Fixture {
+pub(crate) async fn fixture_of(kind: Kind) -> Option<Fixture> {
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
-    let bench = bench(kind).expect("the contract needs root and the engine, which `cargo xtask setup` unpacks");
+    let bench = bench(kind)?;
     let folder = Arc::new(tempfile::tempdir().unwrap());
     let ca = authority(folder.path()).ca_pem().to_owned();
     let provider = bench.open(folder.path()).await.unwrap();
@@ -168,6 +168,7 @@ pub(crate) async fn fixture_of(kind: Kind) -> Fixture {
         }))
         .leftovers(move || leftovers(&asked, left.path()))
         .keep((folder, bench))
+        .into()
 }
 
 /// The scope's folder, and what the engine has of it.

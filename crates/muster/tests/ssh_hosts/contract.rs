@@ -21,10 +21,9 @@ const HOSTS: u8 = 8;
 
 muster_provider::contract_suite!(fixture);
 
-async fn fixture() -> Fixture {
+async fn fixture() -> Option<Fixture> {
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
-    let hosts =
-        Arc::new(SshHosts::with_program(HOSTS, &crate::program()).expect("the contract needs root and sshd, as in CI"));
+    let hosts = Arc::new(SshHosts::with_program(HOSTS, &crate::program())?);
     // This thread belongs to the one test, which connects to nothing else.
     std::mem::forget(hosts.enter());
     let folder = tempfile::tempdir().unwrap();
@@ -40,6 +39,7 @@ async fn fixture() -> Fixture {
         .reopen(Arc::new(move || Box::pin(open(path.clone(), config.clone()))))
         .leftovers(move || leftovers(&left.0, &left.1))
         .keep((hosts, folder))
+        .into()
 }
 
 async fn open(folder: PathBuf, config: PathBuf) -> Result<Arc<dyn Provider>, ProviderError> {

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use muster_testkit::{Inside, Network, Sandbox, wait_for};
+use muster_testkit::{Inside, Network, Qemu, Sandbox, wait_for};
 use serde_json::Value;
 
 use crate::lab::PATIENCE;
@@ -23,9 +23,12 @@ pub(crate) struct Machines {
 }
 
 impl Machines {
-    /// Sandbox nodes with these groups. This thread enters their network.
-    pub(crate) fn local(groups: &str) -> Self {
-        let sandbox = Sandbox::new(crate::program()).with_images();
+    /// Nodes with these groups. This thread enters their network.
+    pub(crate) fn new(groups: &str, qemu: Option<&Qemu>) -> Self {
+        let mut sandbox = Sandbox::new(crate::program()).with_images();
+        if let Some(qemu) = qemu {
+            sandbox = sandbox.with_variable("PATH", qemu.path());
+        }
         sandbox.write("cluster.yaml", &format!("cluster: metal\ngroups:\n{groups}"));
         sandbox.start(&["up"]).wait_within(COLD_TIMEOUT).success();
         let key = sandbox.work().join("key");

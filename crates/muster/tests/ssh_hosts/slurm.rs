@@ -1,6 +1,8 @@
 //! The Slurm example on hosts with systemd, which are added and removed while jobs run.
 
-use muster_testkit::{Sandbox, can_make_nodes, wait_for};
+use std::time::Instant;
+
+use muster_testkit::{Qemu, Sandbox, can_make_nodes, count, figure, wait_for};
 
 use crate::lab::{PATIENCE, TRACES, assert_says};
 use crate::machines::Machines;
@@ -11,18 +13,37 @@ const GROUPS: &str = "
   front:
     image: debian-12
     cloud_init: { packages: [munge, slurm-client, iproute2, slurmctld, slurmdbd, mariadb-server] }
+  box:
+    provider: PROVIDER
+    image: debian-12
+    cloud_init: { packages: [munge, slurm-client, iproute2, slurmd] }
   rack:
     image: debian-12
-    count: 3
+    count: 2
     cloud_init: { packages: [munge, slurm-client, iproute2, slurmd] }
 ";
 
 #[test]
 fn hosts_are_added_and_removed_while_jobs_run() {
-    if !can_make_nodes() {
-        return;
+    if can_make_nodes() {
+        run_jobs(&Machines::new(&GROUPS.replace("PROVIDER", "local"), None));
     }
-    let machines = Machines::local(GROUPS);
+}
+
+/// It takes minutes, so only the soak runs it.
+#[test]
+fn one_of_the_hosts_is_a_virtual_machine() {
+    if count(false, true)
+        && can_make_nodes()
+        && let Some(qemu) = Qemu::unpacked()
+    {
+        let begun = Instant::now();
+        run_jobs(&Machines::new(&GROUPS.replace("PROVIDER", "qemu"), Some(&qemu)));
+        figure("slurm_with_virtual_machine_s", begun.elapsed().as_secs());
+    }
+}
+
+fn run_jobs(machines: &Machines) {
     let sandbox = Sandbox::new(crate::program());
     let up = |compute: &str| {
         let file = EXAMPLE.replace("slurm/head\n", "slurm/head\n    hosts: [front-1]\n");
@@ -35,29 +56,29 @@ fn hosts_are_added_and_removed_while_jobs_run() {
     };
     let until =
         |script: &str, expected: &str| wait_for(script, PATIENCE, || (student(script) == expected).then_some(()));
-    let key = machines.run("rack-1", "md5sum /etc/munge/munge.key; stat -c '%U %a' /etc/munge/munge.key");
+    let key = machines.run("box-1", "md5sum /etc/munge/munge.key; stat -c '%U %a' /etc/munge/munge.key");
 
-    up("rack-1, rack-2").wait_within(PATIENCE).success();
-    assert_eq!(student("srun -N 2 hostname | sort"), "rack-1\nrack-2\n");
+    up("box-1, rack-1").wait_within(PATIENCE).success();
+    assert_eq!(student("srun -N 2 hostname | sort"), "box-1\nrack-1\n");
     for node in ["compute-1", "compute-2"] {
         student(&format!("sbatch --no-requeue -J long -w {node} --wrap 'until [ -e /tmp/go ]; do sleep 0.2; done'"));
     }
     until("squeue -h -o %T", "RUNNING\nRUNNING\n");
 
-    up("rack-3, rack-1, rack-2").wait_within(PATIENCE).success();
-    assert_eq!(student("srun -w compute-3 hostname"), "rack-3\n");
+    up("rack-2, box-1, rack-1").wait_within(PATIENCE).success();
+    assert_eq!(student("srun -w compute-3 hostname"), "rack-2\n");
 
-    let removal = up("rack-3, rack-2");
+    let removal = up("rack-2, rack-1");
     until("sinfo -h -n compute-1 -o %T", "draining\n");
-    machines.run("rack-1", "touch /tmp/go");
-    assert_says(&removal.wait_within(PATIENCE).success(), &["remaining on rack-1: users student tutor"]);
+    machines.run("box-1", "touch /tmp/go");
+    assert_says(&removal.wait_within(PATIENCE).success(), &["remaining on box-1: users student tutor"]);
     assert_eq!(student("squeue -h -n long -o '%N %T'"), "compute-2 RUNNING\n");
-    machines.run("rack-2", "touch /tmp/go");
+    machines.run("rack-1", "touch /tmp/go");
     until("sacct -nXP --name long -o state", "COMPLETED\nCOMPLETED\n");
 
     sandbox.muster(&["down", "--yes"]).success();
-    assert_eq!(machines.run("rack-1", "md5sum /etc/munge/munge.key; stat -c '%U %a' /etc/munge/munge.key"), key);
-    for host in ["front-1", "rack-1", "rack-2"] {
+    assert_eq!(machines.run("box-1", "md5sum /etc/munge/munge.key; stat -c '%U %a' /etc/munge/munge.key"), key);
+    for host in ["front-1", "box-1", "rack-1"] {
         assert_eq!(machines.run(host, TRACES), "", "{host}");
     }
 }

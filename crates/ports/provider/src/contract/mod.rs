@@ -145,8 +145,8 @@ fn words_of(panic: &(dyn Any + Send)) -> &str {
     text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("without words")
 }
 
-/// Generates one test for each case of the contract. Takes the path of an async function that creates a `Fixture`; the crate
-/// that uses it must depend on tokio.
+/// Generates one test for each case of the contract. Takes the path of an async function that creates a `Fixture`, or an
+/// `Option` of it, with `None` after it has reported the test as skipped. The crate that uses it must depend on tokio.
 #[macro_export]
 macro_rules! contract_suite {
     ($make:path) => {
@@ -188,7 +188,7 @@ macro_rules! contract_suite {
         $(
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn $name() {
-                let fixture = $make().await;
+                let Some(fixture): Option<$crate::contract::Fixture> = $make().await.into() else { return };
                 $crate::contract::require(&$crate::contract::run_case(stringify!($name), fixture).await);
             }
         )*
