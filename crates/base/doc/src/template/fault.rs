@@ -82,6 +82,11 @@ fn words(error: &Error, context: Option<&Value>) -> (&'static str, String, Strin
              those of Jinja2"
                 .to_owned(),
         ),
+        ErrorKind::TemplateNotFound => (
+            codes::TEMPLATE_FAILED,
+            "a template cannot include, import or extend another one".to_owned(),
+            "write its text here; text for several files can be a value in `vars`".to_owned(),
+        ),
         ErrorKind::OutOfFuel => {
             (codes::TEMPLATE_ENDLESS, "the template takes too long".to_owned(), "make its loops shorter".to_owned())
         }

@@ -1,0 +1,5 @@
+cluster: demo
+groups:
+  web:
+    files:
+      /etc/a: "{% include 'header.j2' %}"
