@@ -119,8 +119,8 @@ const SOAKS: [Soak; 23] = [
         name: "hosts",
         what: "Kills `up` and `down` of an existing host (SIGKILL) at each call of `ssh` and after each event, and repeats \
                them: the host must have one agent, and afterwards its old files. A controller moves the node of an \
-               offline host to a spare. A QEMU machine with Debian becomes a node, is rebooted on request and by healing, \
-               and is restored. Another one runs jobs of Slurm, and is removed meanwhile.",
+               offline host to a spare, and reboots a host whose agent hangs. A QEMU machine with Debian becomes a node, \
+               is rebooted, and is restored. Another one runs jobs of Slurm, and is removed meanwhile.",
         work: Work::Tests(&["--workspace", "--test", "ssh_hosts", "--", "kills::", "spares::", "virtual_machine"]),
     },
     Soak {

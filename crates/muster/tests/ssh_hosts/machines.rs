@@ -13,7 +13,7 @@ use crate::lab::PATIENCE;
 /// Without a cache, images are built and packages are downloaded.
 const COLD_TIMEOUT: Duration = Duration::from_mins(15);
 const REMOVE_AGENT: &str = "systemctl stop muster-agent; find /run/systemd /etc/systemd -name 'muster-*' -delete; \
-                            systemctl daemon-reload; rm -rf /var/lib/muster";
+                            systemctl daemon-reload; rm -rf /var/lib/muster*";
 
 pub(crate) struct Machines {
     /// Settings of `ssh` in which the hosts have the names of the nodes.

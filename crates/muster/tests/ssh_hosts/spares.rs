@@ -8,7 +8,7 @@ use crate::lab::{Lab, PATIENCE, TRACES, assert_says};
 fn a_spare_takes_the_place_of_a_host_that_is_offline() {
     let Some(lab) = Lab::new(4) else { return };
     let group = "hosts: ['a[1-4]'], spares: 1, files: { /etc/node: '{{ node.name }}' }";
-    lab.describe_with("healing: { quarantine: 1s }", "", group);
+    lab.describe_with("healing: { quarantine: 1s }", "reboot: true", group);
     assert_says(&lab.muster("up").success(), &["spare of group web: a4"]);
     let is_spare =
         "grep spare /var/lib/muster-host/claim.json && test -x /usr/local/lib/muster/muster -a ! -e /etc/node";
@@ -22,7 +22,10 @@ fn a_spare_takes_the_place_of_a_host_that_is_offline() {
 
     lab.bring_online("a1");
     // As a service manager would.
-    lab.hosts.run("a1", "setsid /usr/local/lib/muster/supervise </dev/null >/dev/null 2>&1 &");
+    lab.hosts.run("a1", "setsid /usr/local/lib/muster/supervise </dev/null >/tmp/agent.log 2>&1 &");
+    wait_for("the old agent to give up the name", PATIENCE, || {
+        lab.try_on("a1", "sleep 0.3; grep 'leaving the gossip' /tmp/agent.log").then_some(())
+    });
     assert_says(&lab.muster("up").success(), &["spare of group web: a1"]);
     lab.hosts.run("a1", is_spare);
     wait_for("web-1 on its new host", PATIENCE, || {
@@ -49,5 +52,7 @@ fn heal(lab: &Lab) {
     until("a2", "test ! -e /etc/node");
     lab.hosts.run("a3", "touch /run/not-rebooted; kill $(cat /run/muster-agent.pid)");
     until("a3", "pgrep -x muster && test -e /run/not-rebooted");
+    lab.hosts.run("a3", "pkill -STOP -x muster");
+    until("a3", "pgrep -x muster && test ! -e /run/not-rebooted");
     controller.kill();
 }

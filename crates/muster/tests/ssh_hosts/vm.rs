@@ -44,27 +44,13 @@ fn a_virtual_machine_behind_a_forwarded_port_is_a_node_across_a_reboot() {
     let state = format!("hostname; cat /etc/motd; {TRACES}");
     let before = run(&state);
 
-    sandbox.write(
-        "cluster.yaml",
-        &format!("cluster: lab\nssh: {{ config: {}, reboot: true }}\n{GROUPS}", config.display()),
-    );
+    sandbox.write("cluster.yaml", &format!("cluster: lab\nssh: {{ config: {} }}\n{GROUPS}", config.display()));
     figure("virtual_machine_up_s", muster(&["up"]).elapsed.as_secs());
     let boot_id = run("cat /proc/sys/kernel/random/boot_id");
     figure("virtual_machine_reboot_s", muster(&["node", "reboot", "web-1"]).elapsed.as_secs());
     assert_ne!(run("cat /proc/sys/kernel/random/boot_id"), boot_id);
     let seen = muster(&["exec", "web-1", "--", "sh", "-c", "systemctl is-enabled muster-agent; cat /etc/motd"]);
     assert_eq!(seen.stdout, "enabled\nweb-1");
-
-    let boot_id = run("cat /proc/sys/kernel/random/boot_id; sudo pkill -STOP -x muster");
-    let controller = sandbox.start(&["serve", "--listen", "127.0.0.1:0"]);
-    wait_for("a reboot by healing", LIMIT, || {
-        (run("sleep 5; cat /proc/sys/kernel/random/boot_id") != boot_id).then_some(())
-    });
-    wait_for("the healed node", LIMIT, || {
-        (sandbox.start(&["status", "--json"]).wait_within(LIMIT).json()["nodes"][0]["phase"] == "ready").then_some(())
-    });
-    figure("virtual_machine_healed_s", controller.elapsed().as_secs());
-    controller.kill();
 
     assert_says(&muster(&["down", "--yes"]), &["remaining on vm: users student"]);
     assert_eq!(run(&state), before);

@@ -27,7 +27,6 @@ use muster_gossip::wire::keyring::KeyError;
 use muster_gossip::{Coalescing, Config, ConfigError, JoinOptions, SerfSettings, Status};
 use muster_gossip_net::{BindError, Handle, Joined, SnapshotFile, Sockets};
 use muster_stdx::{Backoff, OnError, chain};
-use muster_types::Timestamp;
 use parking_lot::{Mutex, RwLock};
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, mpsc};
@@ -229,7 +228,7 @@ impl Membership {
         config.keyring = Some(keyring);
         config.coalesce = Some(Coalescing::default());
         // Certificates decide who may use a name, so a replacement machine can take over its name at once.
-        config.born = Some(u32::try_from(Timestamp::now().as_second()).unwrap_or(1));
+        config.born = Some(setup.born);
         // Nodes are close to each other and often small, so compression would cost more than it saves.
         config.compress = false;
         config.tuning.quiet_join = true;
@@ -274,7 +273,7 @@ impl Membership {
         if member.setup.place == setup.place && member.setup.contacts == setup.contacts {
             return Ok(member);
         }
-        let setup = Setup { own_tags: member.setup.own_tags.clone(), ..setup };
+        let setup = Setup { own_tags: member.setup.own_tags.clone(), born: member.setup.born, ..setup };
         if member.setup.tags() != setup.tags() {
             let set = member.handle.set_tags(setup.tags()).await.map_err(|_| MembershipError::Ended)?;
             set.map_err(MembershipError::Config)?;

@@ -9,7 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use muster_api::{JoinRequest, Place};
 use muster_gossip::wire::keyring::{Key, Keyring};
-use muster_types::{ClusterName, NodeName, Redacted};
+use muster_types::{ClusterName, NodeName, Redacted, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::MembershipError;
@@ -29,13 +29,21 @@ pub(crate) struct Setup {
     #[serde(default)]
     pub(super) own_tags: BTreeMap<String, String>,
     pub(super) contacts: Vec<SocketAddr>,
+    /// When the owner invited this machine, in seconds since 1970. Of two machines with one name, the later one keeps it, also if
+    /// the earlier one starts again.
+    #[serde(default = "now")]
+    pub(super) born: u32,
+}
+
+fn now() -> u32 {
+    u32::try_from(Timestamp::now().as_second()).unwrap_or(1)
 }
 
 impl Setup {
     pub(super) fn new(cluster: &ClusterName, node: &NodeName, address: IpAddr, request: JoinRequest) -> Self {
         let JoinRequest { keys, place, contacts, .. } = request;
         let (cluster, node, own_tags) = (cluster.clone(), node.clone(), BTreeMap::new());
-        Self { version: VERSION, cluster, node, address, keys, place, own_tags, contacts }
+        Self { version: VERSION, cluster, node, address, keys, place, own_tags, contacts, born: now() }
     }
 
     pub(super) fn tags(&self) -> BTreeMap<String, String> {
