@@ -37,6 +37,14 @@ fn hosts_of_another_cluster_are_left_to_it() {
 }
 
 #[test]
+fn two_hosts_with_one_address_are_refused() {
+    let Some(lab) = SshHosts::new(1, 0).map(Lab::on) else { return };
+    lab.describe("hosts: [a1, 10.91.0.11]");
+    assert_says(&lab.muster("up").exits(1), &["10.91.0.11: has the address 10.91.0.11, like a1"]);
+    assert_eq!(lab.hosts.run("a1", TRACES), "");
+}
+
+#[test]
 fn a_file_that_does_not_fit_its_hosts_changes_none_of_them() {
     let Some(lab) = SshHosts::new(3, 0).map(Lab::on) else { return };
     lab.replace_program("a1", "uname", "echo riscv64");

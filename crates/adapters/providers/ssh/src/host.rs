@@ -1,5 +1,7 @@
 //! Claims a host, observes its agent, and restores the host.
 
+use std::net::IpAddr;
+
 use muster_provider::{ProviderError, Remains};
 use muster_ssh::install;
 use muster_ssh::{Problem, Session, SshError, Target, quote};
@@ -38,6 +40,8 @@ pub(crate) enum Refusal {
     /// It has an agent without a claim, as machines of clouds do.
     OtherAgent,
     Unreadable(String),
+    /// Another host has this address as well.
+    SharedAddress(IpAddr, String),
 }
 
 impl From<SshError> for Refusal {
@@ -66,6 +70,11 @@ impl Refusal {
                     .to_owned(),
             ),
             Self::Unreadable(reason) => (format!("{host}: {reason}"), FREE_IT.to_owned()),
+            Self::SharedAddress(address, other) => (
+                format!("{host}: has the address {address}, like {other}"),
+                "list each machine once; behind NAT, give them addresses in a common network, and log in by these"
+                    .to_owned(),
+            ),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Checks all hosts before the first is changed, and reports all problems at once.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
+use std::net::IpAddr;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -36,7 +37,7 @@ impl Refused {
     pub(crate) fn stops_all(&self) -> bool {
         match &self.refusal {
             Refusal::Ssh(error) => matches!(error.problem, Problem::Architecture | Problem::Packages),
-            Refusal::Taken(_) | Refusal::OtherAgent => true,
+            Refusal::Taken(_) | Refusal::OtherAgent | Refusal::SharedAddress(..) => true,
             Refusal::Unreadable(_) => false,
         }
     }
@@ -47,26 +48,54 @@ impl SshProvider {
     pub(crate) async fn refused(&self, hosts: &[MachineBatch]) -> Vec<Refused> {
         // Callers report records that cannot be read.
         let ours = self.records.all().unwrap_or_default();
-        join_all(hosts.iter().map(|host| self.refusal(host, &ours))).await.into_iter().flatten().collect()
+        let targets: Vec<Target> = hosts.iter().filter_map(|host| self.target(host.settings.as_ref()).ok()).collect();
+        let checks = hosts.iter().map(async |host| {
+            let target = self.target(host.settings.as_ref()).ok()?;
+            // A slow host is checked when its node is created.
+            let checked =
+                tokio::time::timeout(CHECK_TIMEOUT, self.usable(&target, host, &ours, &targets)).await.ok()?;
+            Some((target, checked))
+        });
+        let (mut refused, mut users) = (Vec::new(), HashMap::new());
+        for (target, checked) in join_all(checks).await.into_iter().flatten() {
+            let unique = checked.and_then(|address| {
+                let other = address.and_then(|address| users.insert(address, target.to_string()));
+                address.zip(other).map_or(Ok(()), |(address, other)| Err(Refusal::SharedAddress(address, other)))
+            });
+            refused.extend(unique.err().map(|refusal| Refused { target, refusal }));
+        }
+        refused
     }
 
-    async fn refusal(&self, host: &MachineBatch, ours: &[Record]) -> Option<Refused> {
-        let target = self.target(host.settings.as_ref()).ok()?;
-        let checked = async {
-            self.check(&target, &host.packages).await?;
-            let found = look(&self.logins.root(&target).await?).await?;
-            match found.claim {
-                None if found.is_installed => Err(Refusal::OtherAgent),
-                // The claim may be that of a spare, or from a removal by this cluster that is not finished.
-                Some(claim) if !ours.iter().any(|record| record.token == claim.token) => {
-                    Err(Refusal::Taken(Box::new(claim)))
-                }
-                _ => Ok(()),
+    /// Returns the host's own address. `new` are all hosts that are being checked.
+    async fn usable(
+        &self,
+        target: &Target,
+        host: &MachineBatch,
+        ours: &[Record],
+        new: &[Target],
+    ) -> Result<Option<IpAddr>, Refusal> {
+        self.check(target, &host.packages).await?;
+        let session = self.logins.root(target).await?;
+        let found = look(&session).await?;
+        match found.claim {
+            None if found.is_installed => return Err(Refusal::OtherAgent),
+            // The claim may be that of a spare, or from a removal by this cluster that is not finished.
+            Some(claim) if !ours.iter().any(|record| record.token == claim.token) => {
+                return Err(Refusal::Taken(Box::new(claim)));
             }
-        };
-        // A slow host is checked when its node is created.
-        let refusal = tokio::time::timeout(CHECK_TIMEOUT, checked).await.ok()?.err()?;
-        Some(Refused { target, refusal })
+            Some(_) => return Ok(session.address()),
+            None => {}
+        }
+        let Some(address) = session.address() else { return Ok(None) };
+        let is_other = |record: &&Record| record.address == Some(address) && !new.iter().any(|new| record.is_at(new));
+        for record in ours.iter().filter(is_other) {
+            // Its address may have changed, or been given to this host after it was switched off.
+            if self.logins.root(&record.target).await.is_ok_and(|other| other.address() == Some(address)) {
+                return Err(Refusal::SharedAddress(address, record.target.to_string()));
+            }
+        }
+        Ok(Some(address))
     }
 
     /// Whether the host's system can run a node with these packages.
