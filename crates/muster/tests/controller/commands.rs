@@ -77,6 +77,9 @@ fn another_machine_has_the_same_commands_by_a_context() {
     let up = other.muster(&["up", "sub/cluster.yaml", "--json"]).success();
     assert_eq!(up.json()["nodes"].as_array().unwrap().len(), 1, "{up}");
     assert_eq!(other.muster(&["exec", "web-1", "--", "cat", "/etc/app"]).success().stdout, "from elsewhere\n");
+    other.muster(&["copy", "app.txt", "web-1:/srv/"]).success();
+    other.muster(&["copy", "web-1:/srv/app.txt", "back.txt"]).success();
+    assert_eq!(fs_err::read_to_string(other.work().join("back.txt")).unwrap(), "from elsewhere\n");
     assert_eq!(other.muster(&["exec", "web-1", "--", "sh", "-c", "exit 7"]).code, 7);
     // No file was given, so the saved copy is used.
     other.muster(&["scale", "web=2"]).success();

@@ -1,5 +1,6 @@
 //! Inputs and outputs of tasks.
 
+use muster_testkit::Server;
 use muster_testkit::storage::StorageServer;
 
 use crate::{Lab, assert_says};
@@ -34,6 +35,21 @@ fn inputs_are_fetched_once_and_a_task_succeeds_only_with_its_outputs_stored() {
         assert_says(&failed, message);
     }
     submit(&format!("--input {url}/in:../x"), "true").exits(64);
+    worker.kill();
+    controller.kill();
+}
+
+#[test]
+fn a_container_has_its_inputs_and_outputs_in_its_working_folder() {
+    let (Some(docker), Some(server)) = (Server::docker(), StorageServer::s3()) else { return };
+    let (lab, url) = (Lab(Lab::new().0.with_variable("DOCKER_HOST", docker.address())), server.s3_url("lab"));
+    lab.shell(&format!("echo first >in; muster data mkdir {url}; muster copy in {url}/"));
+    let (controller, worker) = (lab.serve(""), lab.start("worker"));
+    let submit = format!("muster task submit --wait --image ubuntu --input {url}/in --output out:{url}/");
+    assert_eq!(
+        lab.shell(&format!("{submit} -- sh -c 'pwd; cat in in >out'; muster data cat {url}/out")),
+        "/work\nfirst\nfirst\n"
+    );
     worker.kill();
     controller.kill();
 }

@@ -86,6 +86,28 @@ fn the_guide_s_volume_is_shared_grown_and_shrunk() {
 }
 
 #[test]
+fn commands_create_mount_shrink_and_remove_a_volume_and_snapshots_include_its_disk() {
+    let file = "cluster: vms\nprovider: qemu\n\
+                groups: { store: { size: 512M, cloud_init: { packages: [lvm2, nfs-kernel-server] } } }";
+    let Some(place) = soak(file) else { return };
+    place.muster("up").success();
+    place.muster("volume create logs --node store-1 --size 400M --mount /srv/first").success();
+    place.sh("store-1", "echo old >/srv/first/note");
+    place.muster("node snapshot create store-1 early").success();
+    place.sh("store-1", "echo new >/srv/first/note");
+    place.muster("node snapshot restore store-1 early --yes").success();
+    assert_eq!(place.sh("store-1", "cat /srv/first/note; umount /srv/first; sed -i /first/d /etc/fstab"), "old\n");
+
+    place.muster("volume mount logs /srv/second").success();
+    let shrunk = place.muster("volume shrink logs 200M --no-snapshot --yes --json").success().json();
+    assert_eq!(shrunk["volumes"][0]["size_bytes"], 200 << 20, "{shrunk}");
+    assert_eq!(place.sh("store-1", "cat /srv/second/note; grep -c /srv/second /etc/fstab"), "old\n1\n");
+    place.muster("volume rm logs --yes").success();
+    assert_eq!(place.sh("store-1", "vgs; ! grep /srv/second /etc/fstab /proc/mounts && test ! -e /dev/sda"), "");
+    place.muster("down --yes").success();
+}
+
+#[test]
 fn a_volume_made_by_hand_grows_and_shrinks_with_a_power_loss_in_each_step() {
     let Some(place) = soak(SITE) else { return };
     place.muster("up").success();
