@@ -19,7 +19,7 @@ pub enum ErrorKind {
     Temporary,
     /// The target has no space left.
     Full,
-    /// The source has changed while it was read.
+    /// The source has changed while it was read, or the server has lost an upload: the file is copied again from its start.
     Changed,
     Cancelled,
     Failed,

@@ -36,7 +36,7 @@ enum Verb {
     /// Wait until transfers have ended; the exit code is 1 unless all are done
     #[command(after_help = "Examples:\n  muster transfer wait 3f2a")]
     Wait {
-        /// Ids, or their beginnings; default: all that have not ended
+        /// Ids, or their beginnings; default: all that have not ended, and those that have failed since the last `wait`
         ids: Vec<String>,
     },
     /// Stop transfers, and remove their unfinished uploads; complete files stay
@@ -90,10 +90,19 @@ async fn run(verb: Verb, context: &Context) -> Result<ExitStatus, Failure> {
     let shown = match verb {
         Verb::Ls => all,
         Verb::Wait { ids } => {
-            let is_open = |transfer: &&Transfer| [State::Scheduled, State::Running].contains(&transfer.state);
+            // Guests acknowledge their own transfers.
+            let is_new_failure = |transfer: &&Transfer| {
+                transfer.state == State::Failed && !transfer.is_acknowledged && transfer.owner.is_none()
+            };
+            let is_open = |transfer: &&Transfer| {
+                [State::Scheduled, State::Running].contains(&transfer.state) || is_new_failure(transfer)
+            };
             let chosen =
                 if ids.is_empty() { all.iter().filter(is_open).cloned().collect() } else { choose(&all, &ids)? };
             let ended = wait(&transfers, chosen, context).await?;
+            for transfer in ended.iter().filter(is_new_failure) {
+                transfers.acknowledge(transfer).map_err(failure)?;
+            }
             if ended.iter().any(|transfer| transfer.state != State::Done) {
                 status = ExitStatus::FAILED;
             }

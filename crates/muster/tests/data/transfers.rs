@@ -62,6 +62,23 @@ fn a_transfer_in_the_background_survives_its_process_and_its_server() {
 }
 
 #[test]
+fn an_upload_that_the_server_has_lost_is_repeated_and_a_failure_is_reported_once() {
+    let Some((lab, server)) = prepare() else { return };
+    lab.json(&format!("copy --background --bwlimit 8M large {}", server.s3_url("lab/")));
+    lab.wait_for_a_part();
+    lab.shell(&format!("rm -rf {}/.minio.sys/multipart/*", server.data().display()));
+    lab.muster("transfer wait").success();
+    lab.json(&format!("data check large {}", server.s3_url("lab/large")));
+
+    lab.json(&format!("copy --background large {}", server.s3_url("none/")));
+    muster_testkit::wait_for("the failure", crate::PATIENCE, || {
+        lab.muster("transfer ls").stdout.contains("failed").then_some(())
+    });
+    assert_says(&lab.muster("transfer wait").exits(1), "there is no bucket");
+    lab.muster("transfer wait").success();
+}
+
+#[test]
 fn a_file_that_keeps_changing_is_reported_and_not_stored() {
     let Some((lab, server)) = prepare() else { return };
     let script =

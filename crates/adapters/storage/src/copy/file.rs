@@ -18,7 +18,7 @@ use crate::{Entry, ErrorKind, Place, Result, StorageError};
 const PART_BYTES: u64 = 8 << 20;
 const COPIED_PART_BYTES: u64 = 128 << 20;
 const PARTS_AT_ONCE: usize = 8;
-/// For a file that changes while it is read.
+/// For a file that changes while it is read, or whose upload is lost.
 const ATTEMPTS_MAX: u32 = 3;
 
 pub(super) struct FileCopy<'a> {
@@ -27,6 +27,14 @@ pub(super) struct FileCopy<'a> {
     pub(super) to: &'a Place,
     /// What this attempt has added to the progress.
     pub(super) counted: AtomicU64,
+}
+
+/// Servers forget uploads when they crash, or after some days.
+fn upload_lost(error: StorageError) -> StorageError {
+    match error.kind {
+        ErrorKind::NotFound => StorageError { kind: ErrorKind::Changed, ..error },
+        _ => error,
+    }
 }
 
 impl FileCopy<'_> {
@@ -135,9 +143,9 @@ impl FileCopy<'_> {
         }
         match to.retry(|| to.system.finish(upload, &source.entry, &parts)).await {
             // An earlier request may have succeeded without an answer.
-            Err(error) if error.kind == ErrorKind::NotFound => {
+            Err(error) if [ErrorKind::NotFound, ErrorKind::Changed].contains(&error.kind) => {
                 let is_there = to.find().await?.is_some_and(|there| super::plan::has_time_of(&there, &source.entry));
-                if is_there { Ok(()) } else { Err(error) }
+                if is_there { Ok(()) } else { Err(upload_lost(error)) }
             }
             result => result,
         }
@@ -178,7 +186,7 @@ impl FileCopy<'_> {
         let buffer = self.reserve(part.size()).await;
         let data = from.read(source, part.range.clone()).await?;
         let part = Part { crc32: crc32fast::hash(&data), ..part };
-        let tag = to.retry(|| to.system.write_part(upload, &part, data.clone())).await?;
+        let tag = to.retry(|| to.system.write_part(upload, &part, data.clone())).await.map_err(upload_lost)?;
         Ok((Part { tag, ..part }, Some((data, buffer))))
     }
 

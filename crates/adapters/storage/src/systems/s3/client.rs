@@ -113,6 +113,7 @@ impl Client {
             "NoSuchBucket" => StorageError::new(ErrorKind::NotFound, format!("there is no bucket `{}`", split(path).0))
                 .hint("`muster data mkdir` creates it"),
             "BucketAlreadyOwnedByYou" => with(ErrorKind::Exists),
+            "InvalidPart" => with(ErrorKind::Changed),
             "BadDigest" | "XAmzContentChecksumMismatch" | "XAmzContentSHA256Mismatch" => StorageError::damaged(),
             "RequestTimeout" | "IncompleteBody" | "ExpiredToken" | "SlowDown" | "InternalError"
             | "OperationAborted" => with(ErrorKind::Temporary).hint(rest::BUSY),
