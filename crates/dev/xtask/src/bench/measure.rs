@@ -53,7 +53,9 @@ pub(super) struct Memory {
 fn cgroup(id: &str) -> Result<PathBuf> {
     let top = memory_hierarchy();
     let mut scopes = fs_err::read_dir(&top)?.flatten().map(|scope| scope.path().join(id));
-    scopes.find(|folder| folder.is_dir()).with_context(|| format!("no cgroup of {id} below {}", top.display()))
+    // Test runs that were killed leave empty ones.
+    let is_used = |folder: &PathBuf| fs_err::read(folder.join("cgroup.procs")).is_ok_and(|listed| !listed.is_empty());
+    scopes.find(is_used).with_context(|| format!("no cgroup of {id} below {}", top.display()))
 }
 
 /// The processes of the machine with this id, or the supervisor.

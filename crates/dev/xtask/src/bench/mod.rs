@@ -80,6 +80,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         Some(program) => program.clone(),
         None => build()?,
     };
+    anyhow::ensure!(program.ends_with("muster"), "the program must be named `muster`: scripts call it by that name");
     let (section, figures) = match &args.name {
         Name::Nodes(nodes) => ("nodes", nodes::run(nodes, &program)?),
         Name::Cli(cli) => ("cli", cli::run(cli, &program)?),
