@@ -84,8 +84,9 @@ fn words(error: &Error, context: Option<&Value>) -> (&'static str, String, Strin
         ),
         ErrorKind::TemplateNotFound => (
             codes::TEMPLATE_FAILED,
-            "a template cannot include, import or extend another one".to_owned(),
-            "write its text here; text for several files can be a value in `vars`".to_owned(),
+            format!("the template cannot be rendered: {detail}"),
+            "only templates of Occopus can include files: correct the path there; elsewhere, write the text in its place"
+                .to_owned(),
         ),
         ErrorKind::OutOfFuel => {
             (codes::TEMPLATE_ENDLESS, "the template takes too long".to_owned(), "make its loops shorter".to_owned())
