@@ -167,9 +167,15 @@ async fn machines_of_a_killed_supervisor_are_stopped_and_start_again() {
     let identity = fs_err::read(node.probe.folder.path().join("data/shepherd.json")).unwrap();
     let identity: serde_json::Value = serde_json::from_slice(&identity).unwrap();
     let pid = nix::unistd::Pid::from_raw(i32::try_from(identity["pid"].as_i64().unwrap()).unwrap());
-    nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGKILL).unwrap();
-    nix::sys::wait::waitpid(pid, None).ok();
-    let listed = node.provider.list(&Tags::new()).await.unwrap();
+    // It is killed while a request waits for its answer.
+    nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGSTOP).unwrap();
+    let (all, kill) = (Tags::new(), async {
+        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+        nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGKILL).unwrap();
+        nix::sys::wait::waitpid(pid, None).ok();
+    });
+    tokio::join!(node.provider.list(&all), kill).0.unwrap();
+    let listed = node.provider.list(&all).await.unwrap();
     assert_eq!(listed[0].state, muster_provider::MachineState::Stopped);
     node.provider.start(&node.machine.id).await.unwrap();
     let started = node.provider.wait_running(&node.machine.id).await.unwrap();

@@ -132,12 +132,21 @@ impl Local {
         self.store.refer(layers, &machine).map_err(image_error)
     }
 
-    /// Sends one request to the supervisor; `None` if none runs.
+    /// Sends a request that may be repeated to the supervisor; `None` if none runs.
     async fn ask(&self, request: &Request) -> io::Result<Option<Reply>> {
+        // A supervisor that was just killed has its socket for a moment longer.
+        for pause in [1, 10, 100].map(std::time::Duration::from_millis) {
+            match self.ask_with(request, &[]).await {
+                Err(error) if matches!(error.kind(), io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe) => {
+                    tokio::time::sleep(pause).await;
+                }
+                result => return result,
+            }
+        }
         self.ask_with(request, &[]).await
     }
 
-    /// Like `ask`, and passes open files along.
+    /// Sends a request once, and passes open files along.
     async fn ask_with(&self, request: &Request, files: &[BorrowedFd<'_>]) -> io::Result<Option<Reply>> {
         // A supervisor of an older version has no virtual machines.
         if self.older_supervisor().is_some() {
@@ -404,7 +413,7 @@ impl Provider for Local {
 
     async fn changed(&self, seen: u64) -> Result<Option<u64>, ProviderError> {
         let asking = |error| ProviderError::temporary("watch", "the cluster's supervisor has exited").source(error);
-        match self.ask(&Request::Changed { seen }).await.map_err(asking)? {
+        match self.ask_with(&Request::Changed { seen }, &[]).await.map_err(asking)? {
             Some(Reply::Changed(now)) => Ok(Some(now)),
             Some(reply) => {
                 Err(ProviderError::permanent("watch", format!("unexpected reply of the supervisor: {reply:?}")))
