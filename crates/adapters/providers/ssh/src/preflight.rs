@@ -56,13 +56,15 @@ impl SshProvider {
                 tokio::time::timeout(CHECK_TIMEOUT, self.usable(&target, host, &ours, &targets)).await.ok()?;
             Some((target, checked))
         });
-        let (mut refused, mut users) = (Vec::new(), HashMap::new());
+        let (mut refused, mut by_address) = (Vec::new(), HashMap::new());
         for (target, checked) in join_all(checks).await.into_iter().flatten() {
-            let unique = checked.and_then(|address| {
-                let other = address.and_then(|address| users.insert(address, target.to_string()));
-                address.zip(other).map_or(Ok(()), |(address, other)| Err(Refusal::SharedAddress(address, other)))
-            });
-            refused.extend(unique.err().map(|refusal| Refused { target, refusal }));
+            match checked {
+                Ok(Some(address)) if let Some(other) = by_address.insert(address, target.to_string()) => {
+                    refused.push(Refused { target, refusal: Refusal::SharedAddress(address, other) });
+                }
+                Ok(_) => {}
+                Err(refusal) => refused.push(Refused { target, refusal }),
+            }
         }
         refused
     }
