@@ -1,7 +1,6 @@
 //! The interface of storage systems. Each call is one attempt, and may be repeated.
 
 use std::ops::Range;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Result;
 use crate::location::{join, parent};
+use crate::systems::Spool;
 
 /// Begins the names of incomplete files.
 const PARTIAL: &str = ".muster-part-";
@@ -80,11 +80,6 @@ pub(crate) struct Upload {
 }
 
 impl Upload {
-    /// For a system that cannot resume uploads: where the parts are collected on this machine.
-    pub(crate) fn collected_in(&self, folder: &Path) -> Self {
-        Self { path: folder.join("upload").to_string_lossy().into_owned(), ..self.clone() }
-    }
-
     /// The name of the incomplete file, in the same folder.
     pub(crate) fn partial_path(&self) -> String {
         join(parent(&self.path), &format!("{PARTIAL}{}", self.token))
@@ -159,14 +154,25 @@ pub(crate) trait System: Send + Sync {
         self.finish(upload, source, &[part]).await
     }
 
+    /// A system that cannot write parts has this instead of the next three, and sends the whole file in `finish`.
+    fn spool(&self) -> &Spool {
+        unreachable!("the system writes parts itself")
+    }
+
     /// Returns the id of the upload, if the system has ids.
-    async fn begin(&self, upload: &Upload, source: &Entry) -> Result<String>;
+    async fn begin(&self, upload: &Upload, source: &Entry) -> Result<String> {
+        self.spool().begin(upload, source).await
+    }
 
     /// Returns the tag of the part.
-    async fn write_part(&self, upload: &Upload, part: &Part, data: Bytes) -> Result<String>;
+    async fn write_part(&self, upload: &Upload, part: &Part, data: Bytes) -> Result<String> {
+        self.spool().write_part(upload, part, data).await
+    }
 
     /// Those of the parts of an interrupted upload that are intact. Fails with `NotFound` if the upload is gone.
-    async fn confirm(&self, upload: &Upload, parts: &[Part]) -> Result<Vec<Part>>;
+    async fn confirm(&self, upload: &Upload, parts: &[Part]) -> Result<Vec<Part>> {
+        self.spool().confirm(upload, parts).await
+    }
 
     /// Gives the file its name.
     async fn finish(&self, upload: &Upload, source: &Entry, parts: &[Part]) -> Result<()>;

@@ -66,7 +66,8 @@ fn an_upload_that_the_server_has_lost_is_repeated_and_a_failure_is_reported_once
     let Some((lab, server)) = prepare() else { return };
     lab.json(&format!("copy --background --bwlimit 8M large {}", server.s3_url("lab/")));
     lab.wait_for_a_part();
-    lab.shell(&format!("rm -rf {}/.minio.sys/multipart/*", server.data().display()));
+    // Renamed, since the server writes into it meanwhile.
+    lab.shell(&format!("cd {}/.minio.sys; mv multipart lost; mkdir -p multipart", server.data().display()));
     lab.muster("transfer wait").success();
     lab.json(&format!("data check large {}", server.s3_url("lab/large")));
 

@@ -7,6 +7,7 @@ mod opendal;
 mod rest;
 mod s3;
 mod sftp;
+mod spool;
 mod swift;
 mod web;
 
@@ -15,6 +16,7 @@ use std::sync::Arc;
 pub(crate) use files::read_range;
 pub(crate) use rest::BUSY;
 pub use sftp::PASSWORD_VARIABLE;
+pub(crate) use spool::Spool;
 pub(crate) use web::read_only;
 
 use crate::location::Server;

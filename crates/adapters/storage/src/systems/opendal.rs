@@ -4,7 +4,7 @@
 //! object only when it is complete.
 
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -13,7 +13,7 @@ use muster_types::OneLine;
 use opendal::{Buffer, HttpBody, HttpTransport, HttpTransporter, Metadata, Operator};
 use tokio::io::AsyncReadExt as _;
 
-use super::files::Files;
+use super::Spool;
 use super::rest::{self, BUSY};
 use crate::error::found;
 use crate::system::{Features, Part, System, Upload};
@@ -29,7 +29,7 @@ pub(super) struct OpenDal {
     operator: Operator,
     /// Of the variables with its settings.
     prefix: String,
-    folder: PathBuf,
+    spool: Spool,
 }
 
 /// Gives `OpenDAL` the certificates and proxies of the other systems.
@@ -90,7 +90,7 @@ impl OpenDal {
             .map_err(|error| translate(&error, &prefix))?;
         let context =
             operator.base_context().with_http_transport(HttpTransporter::new(Transport(access.http_client()?)));
-        Ok(Self { operator: operator.with_context(context), prefix, folder: folder.to_owned() })
+        Ok(Self { operator: operator.with_context(context), prefix, spool: Spool(folder.to_owned()) })
     }
 
     fn checked<T>(&self, result: opendal::Result<T>) -> Result<T> {
@@ -114,7 +114,7 @@ impl OpenDal {
     }
 
     async fn send(&self, writer: &mut opendal::Writer, upload: &Upload) -> Result<()> {
-        let mut file = tokio::fs::File::open(upload.collected_in(&self.folder).partial_path()).await?;
+        let mut file = self.spool.open(upload).await?;
         loop {
             let mut data = Vec::new();
             if (&mut file).take(CHUNK_BYTES_MIN).read_to_end(&mut data).await? == 0 {
@@ -184,17 +184,8 @@ impl System for OpenDal {
         self.checked(writer.close().await).map(drop)
     }
 
-    async fn begin(&self, upload: &Upload, source: &Entry) -> Result<String> {
-        muster_stdx::create_private_dir(&self.folder)?;
-        Files.begin(&upload.collected_in(&self.folder), source).await
-    }
-
-    async fn write_part(&self, upload: &Upload, part: &Part, data: Bytes) -> Result<String> {
-        Files.write_part(&upload.collected_in(&self.folder), part, data).await
-    }
-
-    async fn confirm(&self, upload: &Upload, parts: &[Part]) -> Result<Vec<Part>> {
-        Files.confirm(&upload.collected_in(&self.folder), parts).await
+    fn spool(&self) -> &Spool {
+        &self.spool
     }
 
     async fn finish(&self, upload: &Upload, source: &Entry, _: &[Part]) -> Result<()> {
@@ -207,7 +198,7 @@ impl System for OpenDal {
     }
 
     async fn abort(&self, upload: &Upload) -> Result<()> {
-        Files.abort(&upload.collected_in(&self.folder)).await
+        self.spool.remove(upload).await
     }
 
     async fn make_folder(&self, path: &str) -> Result<()> {

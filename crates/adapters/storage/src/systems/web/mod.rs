@@ -5,7 +5,7 @@
 mod listing;
 
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -16,7 +16,7 @@ use muster_http_api::{HttpClient, Request, StatusCode, Streamed};
 use tokio::io::AsyncWriteExt as _;
 use tokio_util::io::ReaderStream;
 
-use super::files::Files;
+use super::Spool;
 use super::rest::{self, DOCUMENT_BYTES_MAX, header};
 use crate::error::found;
 use crate::location::{Server, parent};
@@ -35,7 +35,7 @@ pub(super) struct Web {
     signed: Option<(String, String)>,
     is_dav: bool,
     authorization: Option<String>,
-    folder: PathBuf,
+    spool: Spool,
 }
 
 type Headers<'a> = &'a [(&'static str, String)];
@@ -56,7 +56,14 @@ impl Web {
         });
         let written = location.text.splitn(4, '/').nth(3).unwrap_or_default().replace(' ', "%20");
         let signed = query.map(|query| (location.path.clone(), format!("{written}?{query}")));
-        Ok(Self { client: access.http_client()?, origin, signed, is_dav, authorization, folder: folder.to_owned() })
+        Ok(Self {
+            client: access.http_client()?,
+            origin,
+            signed,
+            is_dav,
+            authorization,
+            spool: Spool(folder.to_owned()),
+        })
     }
 
     fn url(&self, path: &str) -> String {
@@ -187,8 +194,8 @@ impl System for Web {
         }
         let (entry, response) = self.probe(path).await?;
         let Some(mut response) = response else { return Ok(Source { entry, download: None }) };
-        muster_stdx::create_private_dir(&self.folder)?;
-        let (mut file, mut size) = (tokio::fs::File::from_std(tempfile::tempfile_in(&self.folder)?), 0);
+        muster_stdx::create_private_dir(&self.spool.0)?;
+        let (mut file, mut size) = (tokio::fs::File::from_std(tempfile::tempfile_in(&self.spool.0)?), 0);
         while let Some(piece) = response.next().await? {
             file.write_all(&piece).await?;
             size += piece.len() as u64;
@@ -208,32 +215,23 @@ impl System for Web {
         self.publish(upload, &[part]).await
     }
 
-    async fn begin(&self, upload: &Upload, source: &Entry) -> Result<String> {
-        muster_stdx::create_private_dir(&self.folder)?;
-        Files.begin(&upload.collected_in(&self.folder), source).await
-    }
-
-    async fn write_part(&self, upload: &Upload, part: &Part, data: Bytes) -> Result<String> {
-        Files.write_part(&upload.collected_in(&self.folder), part, data).await
-    }
-
-    async fn confirm(&self, upload: &Upload, parts: &[Part]) -> Result<Vec<Part>> {
-        Files.confirm(&upload.collected_in(&self.folder), parts).await
+    fn spool(&self) -> &Spool {
+        &self.spool
     }
 
     async fn finish(&self, upload: &Upload, source: &Entry, parts: &[Part]) -> Result<()> {
-        let file = tokio::fs::File::open(upload.collected_in(&self.folder).partial_path()).await?;
+        let file = self.spool.open(upload).await?;
         let mut request =
             self.request("PUT", &self.url(&upload.partial_path()), &Self::put_headers(source), Bytes::new())?;
         request.headers.insert("content-length", source.size.into());
         request.timeout = Some(rest::time_for(source.size));
         successful(self.client.upload(request, ReaderStream::with_capacity(file, 1 << 20)).await?).await?;
         self.publish(upload, parts).await?;
-        Files.abort(&upload.collected_in(&self.folder)).await
+        self.spool.remove(upload).await
     }
 
     async fn abort(&self, upload: &Upload) -> Result<()> {
-        Files.abort(&upload.collected_in(&self.folder)).await?;
+        self.spool.remove(upload).await?;
         found(self.remove(&upload.partial_path(), Kind::File).await).map(drop)
     }
 
