@@ -18,6 +18,7 @@ use crate::load::Start;
 use crate::long_poll::WaitingWorker;
 use crate::outputs::Outputs;
 use crate::request::{Answer, Request, Update};
+use crate::reserve::Reserve;
 use crate::schedules::Schedules;
 use crate::spec_cache::Specs;
 use crate::{load, rows, upkeep};
@@ -62,6 +63,7 @@ pub(crate) struct Driver {
     over: Vec<TaskId>,
     start: Start,
     trouble: Option<DiskOutage>,
+    reserve: Reserve,
 }
 
 /// The disk has failed, and nothing was written since.
@@ -82,6 +84,7 @@ impl Driver {
         let mut schedules = Schedules::load(&connection)?;
         schedules.hear_of_boot(&connection, now, &config.boot_id)?;
         let mut driver = Self {
+            reserve: Reserve::beside(&config.path),
             config,
             connection,
             queue,
@@ -157,6 +160,9 @@ impl Driver {
                 return;
             }
             updates = urgent;
+        }
+        if updates.iter().any(Update::may_make_room) {
+            self.reserve.release_if_needed();
         }
         let has_written = updates.iter().any(Update::is_lasting);
         let mut updates = updates.into_iter();
@@ -285,6 +291,7 @@ impl Driver {
     /// Removes expired data, piece by piece.
     fn upkeep(&mut self, now: Now) -> Result<(), Fault> {
         self.start.remember_boot(&self.connection, &self.queue, now, &self.config.boot_id)?;
+        self.reserve.restore();
         let (forgotten, mut is_more) = rows::forget(&self.connection, now.wall_ms)?;
         for id in forgotten {
             self.outputs.remove(id)?;

@@ -14,6 +14,7 @@ mod queue;
 mod read;
 mod request;
 mod request_handlers;
+mod reserve;
 mod rows;
 mod schedules;
 mod spec_cache;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use muster_testkit::{Running, Sandbox, count, figure, wait_for};
+use muster_testkit::{Running, Sandbox, can_make_networks, count, figure, wait_for};
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -236,6 +236,46 @@ fn on_a_full_disk_tasks_can_be_looked_at_and_continue() {
     worker.wait().success();
     serving.signal(Signal::SIGTERM);
     serving.wait().success();
+}
+
+#[test]
+fn on_a_full_disk_tasks_can_be_cancelled() {
+    if !can_make_networks() {
+        return;
+    }
+    // Only this thread and its children see the small disk.
+    nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNS).unwrap();
+    muster_sys::mount::make_private().unwrap();
+    let place = sandbox();
+    fs_err::create_dir(place.state()).unwrap();
+    muster_sys::mount::pseudo("tmpfs", &place.state(), nix::mount::MsFlags::empty(), "size=24M,mode=700").unwrap();
+    let serving = Serving::start(&place, &[]);
+    let worker = worker(&place, &["--cpus", "1"]);
+    place.muster(&["task", "submit", "--", "sleep", "1000"]).success();
+    let explained = || place.muster(&["task", "explain", "1"]).success().stdout;
+    wait_for("the task to begin", LINE_TIMEOUT, || explained().contains("is running").then_some(()));
+    fs_err::write(place.state().join("filler"), vec![0; 24 << 20]).unwrap_err();
+    place.muster(&["task", "cancel", "1"]).success();
+    wait_for("the task to end", LINE_TIMEOUT, || explained().contains("was cancelled").then_some(()));
+    worker.signal(Signal::SIGTERM);
+    worker.wait().success();
+    serving.end().success();
+    nix::mount::umount2(&place.state(), nix::mount::MntFlags::MNT_DETACH).unwrap();
+}
+
+#[test]
+fn a_worker_that_lacks_files_runs_fewer_tasks_at_once_and_fails_none() {
+    let place = sandbox();
+    let serving = Serving::start(&place, &[]);
+    let plain = place.command(&["worker", "--cpus", "60"]);
+    let mut limited = Command::new("prlimit");
+    limited.arg("--nofile=96:96").arg(plain.get_program()).args(plain.get_args()).env_clear();
+    limited.envs(plain.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    let worker = Running::start(limited);
+    place.muster(&["task", "submit", "--wait", "--array", "1-60", "--", "sleep", "0.3"]).success();
+    worker.signal(Signal::SIGTERM);
+    worker.wait().success();
+    serving.end().success();
 }
 
 #[test]
