@@ -2,11 +2,14 @@
 //!
 //! Each member forwards each broadcast a dozen times, so 500 joins cause three million messages. In a burst, members
 //! forward only the first few joins of a period, which tells the others about the burst. They learn of the rest by one
-//! push/pull per period. All choose the same partner, so that two periods are enough.
+//! push/pull per period. All choose the same partner, so that two periods are enough. From the second period on,
+//! they push only what is new, and send fewer packets.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::{Gossip, Phase, Timer};
+use crate::Time;
 use crate::peers::PeerState;
 
 /// Up to this many members, all joins are forwarded.
@@ -18,6 +21,9 @@ const FORWARDED_MAX: usize = 2 * BURST;
 /// The length of a period for each member. A push/pull takes longer with more members.
 const PERIOD_PER_MEMBER: Duration = Duration::from_millis(14);
 
+/// In a long burst, pings carry enough announcements to keep the others informed of it.
+const SLOWDOWN: u32 = 4;
+
 #[derive(Debug, Default)]
 pub(super) struct JoinBurst {
     /// New members in this period.
@@ -25,9 +31,16 @@ pub(super) struct JoinBurst {
     armed: bool,
     /// The last push/pull has no answer yet.
     unanswered: bool,
+    /// The partner of the last push/pull in this burst, and when it began.
+    last_sync: Option<(SocketAddr, Time)>,
 }
 
 impl JoinBurst {
+    /// How many times longer the interval between rounds of announcements is.
+    pub(super) fn slowdown(&self) -> u32 {
+        if self.last_sync.is_some() { SLOWDOWN } else { 1 }
+    }
+
     /// The answer to a push/pull starts a new period.
     pub(super) fn answered(&mut self) {
         if std::mem::take(&mut self.unanswered) {
@@ -57,19 +70,22 @@ impl Gossip {
             self.join_burst = JoinBurst::default();
             return;
         }
-        if std::mem::replace(&mut self.join_burst.unanswered, true) {
+        let is_unanswered = std::mem::replace(&mut self.join_burst.unanswered, true);
+        let last_sync = self.join_burst.last_sync.take();
+        if is_unanswered {
             self.sync_with_somebody();
-        } else {
-            self.sync_with_first_member();
+        } else if let Some(address) = self.first_member() {
+            let since = last_sync.filter(|(partner, _)| *partner == address).map_or(Time::ZERO, |(_, at)| at);
+            self.sync_with(address, since);
+            self.join_burst.last_sync = Some((address, self.now));
         }
         self.arm_join_period();
     }
 
-    pub(super) fn sync_with_first_member(&mut self) {
+    /// The partner that all members choose.
+    pub(super) fn first_member(&self) -> Option<SocketAddr> {
         let first = self.peers.iter().find(|peer| peer.state == PeerState::Alive && peer.name != self.own);
-        if let Some(address) = first.map(|peer| peer.address) {
-            self.sync_with(address);
-        }
+        first.map(|peer| peer.address)
     }
 
     fn arm_join_period(&mut self) {

@@ -4,29 +4,34 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use super::Gossip;
+use crate::Time;
 use crate::members::Status;
 use crate::output::Warning;
-use crate::peers::PeerState;
-use crate::wire::message::{Alive, Dead, NodeState, Suspect};
+use crate::peers::{Peer, PeerState};
+use crate::wire::message::{Alive, Dead, NodeState, Suspect, socket_address};
 use crate::wire::packet::PacketError;
 use crate::wire::serf::{JoinIntent, LeaveIntent, PushPullState, SerfMessage, UserEvent};
 use crate::wire::stream::PushPull;
 
 impl Gossip {
-    pub(super) fn local_state(&self, join: bool) -> PushPull {
+    /// `since`: leaves out other members whose state has not changed from then on.
+    pub(super) fn local_state(&self, join: bool, since: Time) -> PushPull {
         let named = |member: &crate::members::Member| (member.name.to_string(), member.status_time);
         let left = self.members.iter().filter(|member| member.status == Status::Left);
+        // A missing time counts as 0, which is that of most members after quiet joins.
+        let timed = self.members.iter().filter(|member| member.status_time > 0 || !self.config.tuning.quiet_join);
         let state = PushPullState {
             event_time: self.event_clock.now(),
             events: self.event_ring.slots(),
             time: self.clock.now(),
             left: left.map(|member| member.name.to_string()).collect(),
             query_time: self.query_clock.now(),
-            status_times: self.members.iter().map(named).collect(),
+            status_times: timed.map(named).collect(),
         };
+        let nodes = self.peers.iter().filter(|peer| peer.changed >= since || peer.name == self.own);
         PushPull {
             join,
-            nodes: self.peers.iter().map(crate::peers::Peer::node_state).collect(),
+            nodes: nodes.map(Peer::node_state).collect(),
             user_state: SerfMessage::PushPull(state).encode(),
         }
     }
@@ -49,6 +54,15 @@ impl Gossip {
 
     /// A member that a peer reports as dead is only suspected.
     fn merge_node(&mut self, node: &NodeState) {
+        // Most entries are not new, and need not be copied.
+        let is_known = |peer: &Peer| {
+            peer.name != self.own
+                && peer.incarnation >= node.incarnation
+                && socket_address(&node.address, node.port) == Some(peer.address)
+        };
+        if node.state == PeerState::Alive.number() && self.peers.get(&node.name).is_some_and(is_known) {
+            return;
+        }
         let (incarnation, name) = (node.incarnation, node.name.clone());
         match PeerState::from_number(node.state) {
             Some(PeerState::Alive) => self.alive(&Alive {

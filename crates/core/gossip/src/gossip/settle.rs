@@ -30,7 +30,10 @@ impl Gossip {
     /// waits for the last one, and continues until a push/pull reveals no new members.
     pub(super) fn settle(&mut self) {
         if self.limits_joins() {
-            return self.sync_with_first_member();
+            if let Some(address) = self.first_member() {
+                self.sync_with(address, Time::ZERO);
+            }
+            return;
         }
         let Some(pause) = self.config.tuning.second_sync.map(|pause| PAUSES * pause * self.hundreds()) else { return };
         if self.now.saturating_sub(self.settling.news) >= pause / 2 {

@@ -75,7 +75,7 @@ impl Gossip {
             && let Some(address) = run.waiting.pop()
         {
             run.under_way += 1;
-            self.push_pull_with(address, Purpose::Join(operation));
+            self.push_pull_with(address, Purpose::Join(operation), Time::ZERO);
         }
         if self.joins.get(&operation).is_some_and(|run| run.under_way == 0)
             && let Some(run) = self.joins.remove(&operation)
@@ -116,18 +116,20 @@ impl Gossip {
         let own = self.own.clone();
         let picked = self.peers.pick(1, &mut *self.rng, |peer| peer.state == PeerState::Alive && peer.name != own);
         if let Some(address) = picked.first().and_then(|name| self.peers.get(name)).map(|peer| peer.address) {
-            self.sync_with(address);
+            self.sync_with(address, Time::ZERO);
         }
     }
 
-    pub(super) fn sync_with(&mut self, address: SocketAddr) {
+    /// Pushes the members that have changed from `since` on, and pulls all.
+    pub(super) fn sync_with(&mut self, address: SocketAddr, since: Time) {
         if self.phase == Phase::Running {
-            self.push_pull_with(address, Purpose::Sync);
+            self.push_pull_with(address, Purpose::Sync, since);
         }
     }
 
-    fn push_pull_with(&mut self, address: SocketAddr, purpose: Purpose) {
-        let state = StreamMessage::PushPull(self.local_state(matches!(purpose, Purpose::Join(_) | Purpose::Reconnect)));
+    fn push_pull_with(&mut self, address: SocketAddr, purpose: Purpose, since: Time) {
+        let join = matches!(purpose, Purpose::Join(_) | Purpose::Reconnect);
+        let state = StreamMessage::PushPull(self.local_state(join, since));
         let bytes = self.sealed(&state);
         let deadline = self.now + self.config.timing.stream_timeout;
         self.open_stream(address, purpose, bytes, deadline);
@@ -245,7 +247,7 @@ impl Gossip {
         let (peer, purpose) = (*peer, *purpose);
         match (purpose, message) {
             (Purpose::Accepted, StreamMessage::PushPull(remote)) => {
-                let answer = self.local_state(remote.join);
+                let answer = self.local_state(remote.join, Time::ZERO);
                 let bytes = self.sealed(&StreamMessage::PushPull(answer));
                 self.outputs.push_back(Output::Write { stream: id, bytes });
                 self.merge_from(peer, &remote, false);
@@ -310,7 +312,7 @@ impl Gossip {
 
     pub(super) fn reconnect_to(&mut self, name: &Arc<str>) {
         if let Some(address) = self.members.get(name).map(|member| member.address) {
-            self.push_pull_with(address, Purpose::Reconnect);
+            self.push_pull_with(address, Purpose::Reconnect, Time::ZERO);
         }
     }
 }
