@@ -339,17 +339,24 @@ groups:
         }
     }
 
-    /// A user who was removed from the list can submit no more jobs; running jobs continue, and accounting records are kept.
+    /// A user who was removed from the list can submit no more jobs; running and pending jobs continue, and accounting records are kept.
     fn loses_a_user(place: &Sandbox) {
         let fewer = file("", "").replacen("    - { name: student, uid: 2001 }\n", "", 1);
         place.write("cluster.yaml", &fewer);
-        let line = "rm gate; sbatch --parsable -J last --wrap 'until test -e gate; do sleep 0.1; done'";
+        let line = "rm gate; sbatch --parsable -J last --wrap 'touch begun; until test -e gate; do sleep 0.1; done'";
         let job = as_user(place, "head-1", "student", line).success().stdout;
+        let line = format!("sbatch --parsable -d afterok:{} --wrap true", job.trim());
+        let pending = as_user(place, "head-1", "student", &line).success().stdout;
+        wait_for("the job to begin", Duration::from_secs(30), || {
+            (as_user(place, "head-1", "student", "test -e begun").code == 0).then_some(())
+        });
         place.muster(&["up", "--yes"]).success();
         let refused = as_user(place, "head-1", "student", "srun true");
         assert!(refused.code != 0 && refused.stderr.contains("accounting/QOS policy"), "{refused}");
         as_user(place, "head-1", "student", "touch gate").success();
-        assert_eq!(accounted(place, job.trim(), 1), ["student|users|COMPLETED"]);
+        for job in [job, pending] {
+            assert_eq!(accounted(place, job.trim(), 1), ["student|users|COMPLETED"]);
+        }
         let words = ["sacct", "-aXn", "-P", "-S", "now-1hour", "-u", "student", "-o", "state"];
         let record = exec(place, "head-1", &words).success().stdout;
         assert!(record.lines().count() >= 21, "{record}");

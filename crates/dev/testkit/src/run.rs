@@ -197,14 +197,14 @@ impl Running {
     /// Kills it immediately, like a power failure.
     pub fn kill(self) -> Output {
         self.signal(Signal::SIGKILL);
-        // However long it has been running.
-        let limit = self.elapsed() + TIMEOUT;
-        self.wait_within(limit)
+        self.wait()
     }
 
     /// Waits until it has ended and all of its output has been read.
     pub fn wait(self) -> Output {
-        self.wait_within(TIMEOUT)
+        // A server may have been running for long before it is asked to end.
+        let limit = self.elapsed() + TIMEOUT;
+        self.wait_within(limit)
     }
 
     /// As `wait`, with a longer time limit, counted from its start.

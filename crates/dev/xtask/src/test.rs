@@ -26,6 +26,13 @@ const SPINE: [&str; 4] = ["test", "--workspace", "--test", "cluster"];
 /// The user `nobody`, on every distribution.
 const NOBODY: &str = "65534";
 
+const THREADS: &str = "RUST_TEST_THREADS";
+
+/// More than there are processors, since many tests wait for timers of real servers.
+fn default_threads() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from) + 4
+}
+
 pub(crate) fn run(args: &Args) -> Result<()> {
     setup::ensure()?;
     let skips = workspace::root().join("target").join(format!("skipped-tests-{}", std::process::id()));
@@ -38,13 +45,14 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         arguments.push("--workspace".into());
     }
     arguments.extend(args.arguments.iter().cloned());
+    let threads = std::env::var(THREADS).unwrap_or_else(|_| default_threads().to_string());
     let mut tests = cargo(&arguments);
-    tests.env(SKIPS, &skips);
+    tests.env(SKIPS, &skips).env(THREADS, &threads);
     let mut result = watch::run(tests);
     if result.is_ok() && args.arguments.is_empty() && setup::is_root()? {
         say("the same clusters, as a plain user");
         let mut tests = cargo(&SPINE.map(OsString::from));
-        tests.env(SKIPS, &skips).env("MUSTER_TEST_USER", NOBODY);
+        tests.env(SKIPS, &skips).env(THREADS, &threads).env("MUSTER_TEST_USER", NOBODY);
         result = watch::run(tests);
     }
     let skipped = fs_err::read_to_string(&skips)?;

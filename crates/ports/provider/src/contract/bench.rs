@@ -151,12 +151,17 @@ impl Bench {
         let dialer = self.provider().dialer();
         let mut reason = "it was not asked".to_owned();
         let what = format!("{} to answer", machine.id);
+        // Grows, since a connection through a container engine takes seconds on a busy machine.
+        let mut limit = Duration::from_secs(2);
         let answered = self.until(&what, async || {
-            let answer = tokio::time::timeout(Duration::from_secs(2), probe.answers(dialer.as_ref(), machine)).await;
+            let answer = tokio::time::timeout(limit, probe.answers(dialer.as_ref(), machine)).await;
             match answer {
                 Ok(Ok(())) => return Ok(true),
                 Ok(Err(error)) => reason = error.to_string(),
-                Err(_) => "no answer within 2 s".clone_into(&mut reason),
+                Err(_) => {
+                    reason = format!("no answer within {} s", limit.as_secs());
+                    limit *= 2;
+                }
             }
             Ok(false)
         });
