@@ -66,6 +66,10 @@ mod size {
             return;
         }
         let place = sandbox();
+        let file = |memory: &str, command: &str| {
+            let facts = "write_files: [{ path: /etc/memory, content: '{{ node.facts.memory_mb }}' }], runcmd";
+            file(memory, command).replace("runcmd", facts)
+        };
         place.write("cluster.yaml", &file("128M", "echo once >> /root/log"));
         place.muster(&["up"]).success();
         place.write("cluster.yaml", &file("256M", "echo once >> /root/log"));
@@ -74,12 +78,18 @@ mod size {
         place.muster(&["up", "--yes"]).success();
         assert_eq!(limit(&place), (256 << 20).to_string());
         assert_eq!(place.muster(&["exec", "a-1", "--", "cat", "/root/log"]).success().stdout, "once\n");
+        let inside = "cat /etc/memory; df -BM --output=size /dev/shm /run | tail -n +2";
+        let inside = place.muster(&["exec", "a-1", "--", "sh", "-c", inside]).success().stdout;
+        assert_eq!(inside.split_whitespace().collect::<Vec<_>>(), ["256", "128M", "52M"]);
         assert!(place.muster(&["plan"]).success().stdout.contains("Nothing to do"));
         // Less memory than is in use is refused, and changes nothing.
         place.muster(&["exec", "a-1", "--", "dd", "if=/dev/zero", "of=/dev/shm/held", "bs=1M", "count=50"]).success();
         place.write("cluster.yaml", &file("48M", "echo once >> /root/log"));
         let refused = place.muster(&["up", "--yes"]);
         assert!(refused.code != 0 && refused.stderr.contains("its programs use"), "{refused}");
+        place.write("cluster.yaml", &file("90M", "echo once >> /root/log"));
+        let refused = place.muster(&["up", "--yes"]);
+        assert!(refused.code != 0 && refused.stderr.contains("cannot limit /dev/shm to 50 %"), "{refused}");
         assert_eq!(limit(&place), (256 << 20).to_string());
     }
 
@@ -97,6 +107,11 @@ mod size {
         );
         let explained = place.muster(&["explain", "a-1"]);
         assert!(explained.stdout.contains("was reached"), "{explained}");
+        // No check notices this one.
+        place.write("cluster.yaml", &file("96M", "true"));
+        place.muster(&["up"]).success();
+        let explained = place.muster(&["explain", "a-1"]);
+        assert!(explained.stdout.contains("it is ready, but the kernel killed `tail`"), "{explained}");
     }
 }
 

@@ -145,6 +145,28 @@ fn services_are_managed_and_sshd_takes_in_its_settings() {
     up("two", true);
     assert_eq!(shell(&place, "systemctl is-active app; systemctl is-enabled app"), "active\nenabled\n");
     assert!(place.muster(&["drift", "deb"]).success().stdout.contains("no drift"));
+    // Services that are still starting are not reported.
+    place.muster(&["stop", "deb", "--yes"]).success();
+    let started = place.muster(&["start", "deb"]).success();
+    assert!(!started.stderr.contains("warning"), "{started}");
+    place.muster(&["down", "deb", "--yes"]).success();
+}
+
+#[test]
+fn sshd_offers_the_given_host_key_with_its_certificate() {
+    if !can_make_nodes() {
+        return;
+    }
+    let place = sandbox();
+    let script = "for key in ca host; do ssh-keygen -q -t ed25519 -N '' -C '' -f $key; done; ssh-keygen -q -s ca -I n -h host.pub";
+    assert!(Command::new("sh").args(["-ec", script]).current_dir(place.work()).status().unwrap().success());
+    let read = |name: &str| fs_err::read_to_string(place.work().join(name)).unwrap();
+    let keys = serde_json::json!({ "ed25519_private": read("host"), "ed25519_certificate": read("host-cert.pub") });
+    place.write("deb.yaml", &file("systemd", &format!("      ssh_keys: {keys}\n")));
+    place.muster(&["up", "deb.yaml", "--yes"]).success();
+    assert_eq!(shell(&place, "cat /etc/ssh/ssh_host_ed25519_key.pub").trim(), read("host.pub").trim());
+    let offered = shell(&place, "ssh-keyscan -c -t ed25519 127.0.0.1 2> /dev/null");
+    assert!(offered.contains(read("host-cert.pub").split(' ').nth(1).unwrap()), "{offered}");
     place.muster(&["down", "deb", "--yes"]).success();
 }
 
@@ -172,9 +194,13 @@ fn packages_are_brought_to_nodes_that_run_and_cannot_fetch_them() {
     let place = sandbox();
     place.write("deb.yaml", &file("agent", "      runcmd: ['echo once >> /root/log']\n"));
     place.muster(&["up", "deb.yaml", "--yes"]).success();
-    place.write("deb.yaml", &file("agent", "      packages: [hello]\n      runcmd: ['echo once >> /root/log']\n"));
-    place.muster(&["up", "deb.yaml", "--yes"]).success();
-    assert_eq!(shell(&place, "hello -g brought; cat /root/log"), "brought\nonce\n");
+    // Mounts come before packages, and this one needs a package.
+    let config = "      packages: [hello, bindfs]\n      mounts: [[/root, /mnt, fuse.bindfs, defaults]]\n      \
+                  runcmd: ['echo once >> /root/log']\n";
+    place.write("deb.yaml", &file("agent", config));
+    let up = place.muster(&["up", "deb.yaml", "--yes"]).success();
+    assert!(up.stderr.contains("retried after the packages"), "{up}");
+    assert_eq!(shell(&place, "hello -g brought; cat /mnt/log"), "brought\nonce\n");
     place.write(
         "deb.yaml",
         &file("agent", "      packages: [hello, no-such]\n      runcmd: ['echo once >> /root/log']\n"),

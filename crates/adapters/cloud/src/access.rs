@@ -130,6 +130,7 @@ impl Access for SshAccess {
     }
 
     async fn update_agent(&self, id: &MachineId) -> Result<()> {
+        self.0.programs.check()?;
         let session = self.root(id).await?;
         install::install(&session, &self.0.programs, None).await.map_err(|error| self.0.failed(id, error))
     }
@@ -143,6 +144,9 @@ impl Access for SshAccess {
         const COSTS: &str = "machines cannot be reached";
         if let Err(error) = tokio::process::Command::new("ssh").arg("-V").output().await {
             return Finding::bad(TOPIC, format!("cannot run `ssh`: {error}"), COSTS).remedy(Problem::NoProgram.hint());
+        }
+        if let Err(error) = self.0.programs.check() {
+            return Finding::bad(TOPIC, error.message, "agents may not start").remedy(error.hint);
         }
         let Some(jump) = self.0.routes.jump() else {
             return Finding::good(TOPIC, "by ssh, with the cluster's own key");

@@ -245,6 +245,13 @@ mod tests {
     }
 
     #[test]
+    fn the_sockets_of_rootless_engines_are_candidates() {
+        let found = Host::usual(&settings(Path::new("/home/ana"), &[("XDG_RUNTIME_DIR", "/run/user/7")]));
+        let own = ["/run/user/7/docker.sock", "/run/user/7/podman/podman.sock"].map(|path| Host::Unix(path.into()));
+        assert!(found.ends_with(&own), "{found:?}");
+    }
+
+    #[test]
     fn variables_have_precedence_over_contexts() {
         let home = tempfile::tempdir().unwrap();
         let docker = home.path().join(".docker");

@@ -6,8 +6,9 @@ use std::path::Path;
 
 use muster_agent::{Agent, AgentConfig, NodeLimits};
 use muster_console::output::{Format, Printer};
+use muster_provider::Size;
 use muster_provider_docker::ContainerStart;
-use muster_provider_local::{NodeContext, node_agent_context, run_node_init, vm_agent_context};
+use muster_provider_local::{NodeContext, changed_size, node_agent_context, run_node_init, vm_agent_context};
 use muster_stdx::chain;
 
 const FAILED: u8 = 70;
@@ -51,7 +52,7 @@ fn container_config(start: ContainerStart) -> anyhow::Result<AgentConfig> {
     Ok(AgentConfig {
         boot_id: Some(boot_id),
         rebooted_from_inside,
-        node_limits: NodeLimits { memory_bytes: limits.memory.map(|size| size.0), cpus: limits.cpus },
+        node_limits: Box::new(move || node_limits(&limits)),
         ..AgentConfig::new(serde_json::from_str(&user_data)?)
     })
 }
@@ -82,9 +83,14 @@ fn config(context: NodeContext) -> anyhow::Result<AgentConfig> {
                 tracing::error!(%error, "cannot report that the agent is ready");
             }
         })),
-        node_limits: NodeLimits { memory_bytes: limits.memory.map(|size| size.0), cpus: limits.cpus },
+        node_limits: Box::new(move || node_limits(changed_size().as_ref().unwrap_or(&limits))),
+        reports_memory_kills: context.has_own_kernel,
         ..AgentConfig::new(serde_json::from_str(context.user_data.expose())?)
     })
+}
+
+fn node_limits(size: &Size) -> NodeLimits {
+    NodeLimits { memory_bytes: size.memory.map(|memory| memory.0), cpus: size.cpus }
 }
 
 fn run_agent(config: AgentConfig) -> anyhow::Result<()> {

@@ -84,3 +84,18 @@ fn machines_that_hold_data_go_by_name_only() {
     assert_eq!(after[1], before[1]);
     place.muster(&["down", "--yes"]).success();
 }
+
+#[test]
+fn nodes_whose_turn_never_came_cause_no_warning_and_do_not_count_as_removed() {
+    if !can_make_nodes() {
+        return;
+    }
+    let place = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let hub = "{ write_files: [{ path: /etc/all, content: '{{ nodes | length }}' }], runcmd: ['false'] }";
+    let groups = format!("{{ hub: {{ cloud_init: {hub} }}, web: {{ count: 2, needs: [hub] }} }}");
+    place.write("cluster.yaml", &format!("cluster: early\ngroups: {groups}\n"));
+    let failed = place.muster(&["up"]);
+    assert!(failed.code != 0 && !failed.stderr.contains("has no address"), "{failed}");
+    let down = place.muster(&["down", "--yes"]).success();
+    assert!(down.stderr.contains("1 removed"), "{down}");
+}

@@ -48,6 +48,23 @@ fn a_cluster_of_containers_is_made_changed_and_removed_without_a_trace() {
 }
 
 #[test]
+fn steps_and_checks_that_fail_after_a_kill_for_lack_of_memory_say_so() {
+    let Some(bench) = bench(Kind::Docker) else { return };
+    let place = bench.sandbox();
+    let file = "cluster: small\nprovider: docker\ngroups:\n  \
+        step: { image: ubuntu, size: { memory: 96M }, cloud_init: { runcmd: [GREEDY] } }\n  \
+        check: { image: ubuntu, size: { memory: 96M }, cloud_init: { runcmd: [GREEDY || true] }, \
+                 health: { command: 'false', timeout: 1s } }\n";
+    place.write("cluster.yaml", &file.replace("GREEDY", "tail -c 500000000 /dev/zero"));
+    let failed = place.muster(&["up", "--json"]);
+    let reasons: Vec<String> =
+        failed.json()["nodes"].as_array().unwrap().iter().map(|node| node["reason"].to_string()).collect();
+    let explained = reasons.iter().filter(|reason| reason.contains("killed a process for lack of memory"));
+    assert_eq!(explained.count(), 2, "{failed}");
+    place.muster(&["down", "--yes"]).success();
+}
+
+#[test]
 fn sweep_removes_containers_whose_state_was_deleted() {
     let Some(bench) = bench(Kind::Docker) else { return };
     let place = bench.sandbox();

@@ -15,6 +15,7 @@ pub mod fake;
 mod helper;
 mod hosts;
 mod image_builder;
+mod program;
 mod snapshots;
 mod types;
 
@@ -25,6 +26,7 @@ pub use error::{ProviderError, Status};
 pub use helper::{Helper, HelperError, find_helper, helper_command};
 pub use hosts::{ExistingHosts, Remains};
 pub use image_builder::{BakeProgress, BakeRequest, BakedImage, ImageBuilder, ImageContext, ImageId, SetupScript};
+pub use program::require_static;
 pub use snapshots::{Snapshot, SnapshotAction, Snapshots};
 pub use types::{
     Capabilities, HostFolder, Machine, MachineBatch, MachineRequest, MachineState, PUBLIC_ADDRESS_TAG, PrivateNetwork,
@@ -149,6 +151,10 @@ pub trait Provider: Send + Sync {
     fn removals_max(&self) -> Option<usize> {
         None
     }
+
+    /// Called before all these machines are destroyed. A provider whose machines share processors powers them off at once, since
+    /// those that remain would be busy with the failures of the others. Only saves time, so it reports no errors.
+    async fn prepare_destroy(&self, _ids: &[MachineId]) {}
 
     /// Machines that existed before keep the files that their nodes' configuration has written, when they are removed from now on.
     fn keep_files(&self) {}

@@ -13,12 +13,12 @@ use crate::identity::Identity;
 use crate::idle::Usage;
 use crate::node::Node;
 use crate::parts::Parts;
+use crate::resources::facts::Facts;
+use crate::resources::load;
+use crate::resources::memory_kills::MemoryKills;
 use crate::serve::Service;
 use crate::status::Status;
-use crate::{
-    AgentConfig, AgentError, apply, boot, checks, exec, facts, load, membership, routes, serve, services, status,
-    worker,
-};
+use crate::{AgentConfig, AgentError, apply, boot, checks, exec, membership, routes, serve, services, status, worker};
 
 /// An agent that is set up and listening, but does not answer requests yet.
 pub struct Agent {
@@ -46,7 +46,9 @@ impl Agent {
     /// Binds the port, loads or creates the key, and resumes an unfinished configuration. Must be called within a tokio
     /// runtime; a single-threaded one is enough.
     pub fn build(config: AgentConfig) -> Result<Self, AgentError> {
-        let facts = facts::of(&config.root, &config.node_limits);
+        let facts = Facts::read(&config.root, config.node_limits);
+        let memory_kills =
+            if config.reports_memory_kills { MemoryKills::find(&config.root) } else { MemoryKills::default() };
         let AgentConfig { bootstrap, state_dir, root, listen, boot_id, rebooted_from_inside, ready, limits, .. } =
             config;
         if bootstrap.version != BOOTSTRAP_VERSION {
@@ -63,6 +65,7 @@ impl Agent {
             boot,
             rebooted_from_inside,
             facts,
+            memory_kills,
             identity: Identity::open(&state_dir, bootstrap)?,
             state_dir,
             root,

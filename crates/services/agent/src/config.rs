@@ -10,6 +10,9 @@ use muster_api::Bootstrap;
 /// Called once, when the agent starts listening.
 pub type Ready = Box<dyn FnOnce() + Send>;
 
+/// Returns the limits that the provider has set, which may change while the node runs.
+pub type CurrentLimits = Box<dyn Fn() -> NodeLimits + Send + Sync>;
+
 pub struct AgentConfig {
     pub bootstrap: Bootstrap,
     /// Created if missing, with mode 0700.
@@ -23,8 +26,9 @@ pub struct AgentConfig {
     pub rebooted_from_inside: bool,
     pub ready: Option<Ready>,
     pub limits: AgentLimits,
-    /// Limits set by the provider that started the node.
-    pub node_limits: NodeLimits,
+    pub node_limits: CurrentLimits,
+    /// Whether to report processes that the kernel has killed for lack of memory; false if the provider does.
+    pub reports_memory_kills: bool,
 }
 
 /// Limits that the node may not be able to see itself; `None` means no limit.
@@ -47,7 +51,8 @@ impl AgentConfig {
             rebooted_from_inside: false,
             ready: None,
             limits: AgentLimits::default(),
-            node_limits: NodeLimits::default(),
+            node_limits: Box::new(NodeLimits::default),
+            reports_memory_kills: true,
         }
     }
 }

@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 
-use muster_api::NodeFacts;
 use muster_stdx::Supervisor;
 use muster_types::{ClusterName, NodeName};
 
@@ -10,6 +9,8 @@ use crate::AgentLimits;
 use crate::boot::Boot;
 use crate::identity::Identity;
 use crate::idle::Usage;
+use crate::resources::facts::Facts;
+use crate::resources::memory_kills::MemoryKills;
 
 pub(crate) struct Node {
     pub(crate) cluster: ClusterName,
@@ -19,7 +20,8 @@ pub(crate) struct Node {
     pub(crate) boot: Boot,
     /// Whether this boot was requested from within the machine.
     pub(crate) rebooted_from_inside: bool,
-    pub(crate) facts: NodeFacts,
+    pub(crate) facts: Facts,
+    pub(crate) memory_kills: MemoryKills,
     /// Each part keeps its files in this folder, under names of its own.
     pub(crate) state_dir: PathBuf,
     /// The root of the node's files: `/`, except in tests.

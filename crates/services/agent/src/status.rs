@@ -50,7 +50,7 @@ impl Status {
             generation: Generation::default(),
             config: None,
             token_reuses: summary.token_reuses,
-            facts: node.facts.clone(),
+            facts: node.facts.current(),
             drifted: Vec::new(),
             membership: None,
             used_at: None,

@@ -15,6 +15,7 @@ use axum::extract::{Query, Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use hyper_util::rt::TokioIo;
+use muster_api::NodeFacts;
 use muster_stdx::{OnError, chain};
 use muster_sys::session::{Session, SessionError};
 use muster_types::GroupName;
@@ -149,17 +150,22 @@ impl Worker {
         if *is_running {
             return Ok(());
         }
-        let process = Process::start(Session::default(), self.command(&wanted)).map_err(WorkerError::Start)?;
+        let facts = self.node.facts.current();
+        let process = Process::start(Session::default(), self.command(&wanted, &facts)).map_err(WorkerError::Start)?;
         fs_err::write(self.folder.join(PID), process.id().to_string())?;
         *is_running = true;
         let worker = Arc::clone(self);
-        self.node.supervisor.spawn("task worker", OnError::Log, async move { worker.watch(process, wanted).await });
+        self.node.supervisor.spawn(
+            "task worker",
+            OnError::Log,
+            async move { worker.watch(process, wanted, facts).await },
+        );
         Ok(())
     }
 
     /// The worker may use the resources of the node. Labels let tasks select the group or node on which they run.
-    fn command(&self, wanted: &Wanted) -> Command {
-        let Node { name, facts, .. } = &*self.node;
+    fn command(&self, wanted: &Wanted, facts: &NodeFacts) -> Command {
+        let name = &self.node.name;
         let mut command = Command::new(PROGRAM);
         command.env_clear().envs(Account::own().environment()).stdin(Stdio::null());
         command.arg("worker").arg("--socket").arg(self.folder.join(SOCKET)).arg("--name").arg(name.as_str());
@@ -172,7 +178,7 @@ impl Worker {
     }
 
     /// Waits until the worker has ended. Stops it if it is no longer needed, or if a different one is needed.
-    async fn watch(&self, process: Process, running: Wanted) -> io::Result<()> {
+    async fn watch(&self, process: Process, running: Wanted, facts: NodeFacts) -> io::Result<()> {
         let mut wanted = self.wanted.subscribe();
         let mut is_ending = false;
         let end = loop {
@@ -180,7 +186,8 @@ impl Worker {
                 end = process.ended() => break end,
                 // Cancelling this branch loses nothing: the value is read below, and each request renews it.
                 change = timeout(PATIENCE, wanted.changed()), if !is_ending => {
-                    if change.is_err() || wanted.borrow().as_ref() != Some(&running) {
+                    let is_resized = self.node.facts.current() != facts;
+                    if change.is_err() || is_resized || wanted.borrow().as_ref() != Some(&running) {
                         is_ending = true;
                         process.signal(libc::SIGUSR1);
                     }

@@ -5,6 +5,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use muster_containers::{Call, ContainerError, Engine};
+use muster_provider::{ProviderError, require_static};
 use muster_stdx::percent_encode;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -35,6 +36,10 @@ pub(crate) struct Program {
 impl Program {
     pub(crate) fn new(path: &Path) -> Self {
         Self { path: path.to_owned(), is_copied: Mutex::new(false) }
+    }
+
+    pub(crate) fn check(&self) -> Result<(), ProviderError> {
+        require_static(&self.path, "images of containers")
     }
 
     /// Copies the program unless the volume has this version. `image`: any image that the engine has.

@@ -131,6 +131,7 @@ impl Provider for Docker {
     }
 
     async fn preflight_report(&self, wanted: &[MachineBatch]) -> Result<Vec<Finding>, ProviderError> {
+        self.program.check()?;
         preflight::check(self.connection.engine("look at the engine").await?, wanted).await
     }
 

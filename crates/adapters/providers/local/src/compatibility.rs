@@ -77,8 +77,12 @@ fn kind(request: &Request) -> Option<&'static str> {
             Verb::Starve => "starve",
             Verb::Feed => "feed",
         },
-        // Only for machines with a size in the list; see `machines_of_a_released_supervisor_are_not_resized`.
-        Request::Resize { .. } | Request::Vms(_) | Request::Snapshot { .. } | Request::Disk { .. } => return None,
+        // `Resize`: see `machines_of_a_released_supervisor_are_not_resized`. `PowerOff` is sent to all, as it may fail.
+        Request::PowerOff(_)
+        | Request::Resize { .. }
+        | Request::Vms(_)
+        | Request::Snapshot { .. }
+        | Request::Disk { .. } => return None,
         Request::Changed { .. } => "changed",
         Request::Published => "published",
         Request::Publish(_) => "publish",

@@ -22,6 +22,7 @@ pub use factory::LocalFactory;
 pub use image::run_image_worker;
 pub use layout::scope_name;
 pub use node::init::{NodeContext, run as run_node_init};
+pub use node::resize::changed_size;
 pub use node::systemd::context as node_agent_context;
 pub use supervisor::{SupervisorOptions, run as run_supervisor};
 pub use vm::factory::QemuFactory;

@@ -221,6 +221,7 @@ impl Provider for SshProvider {
 
     /// Faults of single hosts are left to `create`, so that the other hosts continue.
     async fn preflight(&self, wanted: &[MachineBatch]) -> Result<(), ProviderError> {
+        self.owner.programs.check()?;
         let is_new = self.records.all().map_err(on_disk("look at the hosts"))?.is_empty();
         let refused = self.refused(wanted).await;
         let is_none_usable = is_new && refused.len() == wanted.len();
@@ -273,6 +274,7 @@ impl Provider for SshProvider {
     }
 
     async fn update_agent(&self, id: &MachineId) -> Result<(), ProviderError> {
+        self.owner.programs.check()?;
         self.start(id).await
     }
 

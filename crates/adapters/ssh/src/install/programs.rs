@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use muster_provider::{ProviderError, require_static};
 use tokio::sync::Mutex;
 
 use super::distribution::Distribution;
@@ -20,6 +21,11 @@ pub struct Programs {
 impl Programs {
     pub fn new(own: impl Into<PathBuf>) -> Self {
         Self { own: own.into(), ready: Mutex::default() }
+    }
+
+    /// Refuses a program that may not start on other systems.
+    pub fn check(&self) -> Result<(), ProviderError> {
+        require_static(&self.own, "other hosts")
     }
 
     /// An error contains the path of the missing program.

@@ -50,6 +50,8 @@ use journal::{Done, Facts, Journal};
 use log::Logs;
 use progress::{EVENTS_MAX, Failure, Run};
 use step_runner::{Mode, Worker};
+
+use crate::resources::memory_kills::MemoryKills;
 use steps::Machine;
 use steps::PowerDue;
 
@@ -70,6 +72,7 @@ pub struct ApplierConfig {
     pub boot_id: String,
     /// Whether the last boot ended with a reboot that a process on the machine requested.
     pub rebooted_from_inside: bool,
+    pub memory_kills: MemoryKills,
 }
 
 /// A handle; all clones refer to the same applier.
@@ -89,6 +92,7 @@ struct Shared {
     /// File with the services that were running when the document was done.
     services: PathBuf,
     boot_id: String,
+    memory_kills: MemoryKills,
     supervisor: Supervisor,
     /// Held while a new document is being accepted, so that this happens one at a time.
     orders: tokio::sync::Mutex<()>,
@@ -145,6 +149,7 @@ impl Applier {
             power: folder.join("power.json"),
             services: folder.join("services.json"),
             boot_id: config.boot_id,
+            memory_kills: config.memory_kills,
             supervisor,
             orders: tokio::sync::Mutex::new(()),
             state: Mutex::new(State { journal, run: None, busy: false }),
@@ -271,6 +276,7 @@ impl Shared {
             mode,
             commands_ran: false,
             late_mounts: Vec::new(),
+            memory_kills: self.memory_kills.count(),
         };
         self.supervisor.spawn("apply", OnError::Log, worker.work());
         run

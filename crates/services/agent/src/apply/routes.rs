@@ -33,6 +33,7 @@ pub(crate) fn add(parts: &mut Parts) -> Result<Applier, AgentError> {
         node: node.name.clone(),
         boot_id: node.boot.id.clone(),
         rebooted_from_inside: node.rebooted_from_inside,
+        memory_kills: node.memory_kills.clone(),
     };
     let applier = Applier::open(config, node.supervisor.clone()).map_err(|source| AgentError::Applier { source })?;
     parts.status(ConfigStatus { applier: applier.clone(), node: Arc::clone(&parts.node) });

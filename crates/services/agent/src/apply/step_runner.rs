@@ -46,6 +46,8 @@ pub(super) struct Worker {
     pub(super) commands_ran: bool,
     /// Mounts that have failed and are retried after the packages are installed.
     pub(super) late_mounts: Vec<usize>,
+    /// The kernel's count of kills for lack of memory when this run began.
+    pub(super) memory_kills: u64,
 }
 
 impl Worker {
@@ -335,6 +337,7 @@ impl Worker {
 
     /// Records and reports that a step has failed.
     pub(super) fn fail(&self, index: usize, duration_ms: u64, exit_code: Option<i32>, message: String) -> Stop {
+        let message = self.shared.memory_kills.explain(self.memory_kills, message);
         let step = &self.document.steps[index];
         let failed = Failed {
             id: step.id.as_str().to_owned(),

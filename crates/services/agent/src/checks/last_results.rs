@@ -1,6 +1,7 @@
 //! Remembers the results of the last health checks, which are part of the node's status.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use muster_api::{CheckEvent, CheckState, HealthReport};
@@ -8,19 +9,38 @@ use muster_types::Timestamp;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::resources::memory_kills::MemoryKills;
+
 /// A check without any result after this time counts as failing when its owner gives up.
 const ANSWER_LONGEST: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
-pub(crate) struct LastHealth(Mutex<Option<HealthReport>>);
+pub(crate) struct LastHealth {
+    report: Mutex<Option<HealthReport>>,
+    memory_kills: MemoryKills,
+    /// Their count when the checks last passed, or when the agent started.
+    harmless_kills: AtomicU64,
+}
 
 impl LastHealth {
+    pub(crate) fn new(memory_kills: MemoryKills) -> Self {
+        Self { report: Mutex::default(), harmless_kills: memory_kills.count().into(), memory_kills }
+    }
+
     pub(crate) fn report(&self) -> Option<HealthReport> {
-        self.0.lock().clone()
+        self.report.lock().clone()
+    }
+
+    /// Adds what has happened to the node since its checks last passed.
+    pub(super) fn explain(&self, reason: String) -> String {
+        self.memory_kills.explain(self.harmless_kills.load(Ordering::Relaxed), reason)
     }
 
     fn keep(&self, failing: Vec<String>) {
-        let mut last = self.0.lock();
+        if failing.is_empty() {
+            self.harmless_kills.store(self.memory_kills.count(), Ordering::Relaxed);
+        }
+        let mut last = self.report.lock();
         *last = Some(HealthReport::after(last.take(), Timestamp::now(), failing));
     }
 }

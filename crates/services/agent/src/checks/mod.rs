@@ -59,19 +59,27 @@ fn run(
     let last = Arc::clone(last);
     supervisor.spawn("checks", OnError::Log, async move {
         let outcomes = Outcomes::new(checks.iter().map(|check| attempt::describe(&check.kind)).collect());
-        watch(&checks, address, &events, &outcomes).await;
+        watch(&checks, address, &events, &outcomes, &last).await;
         outcomes.keep(&last);
         Ok::<(), Infallible>(())
     });
     receiver
 }
 
-async fn watch(checks: &[Check], address: IpAddr, events: &mpsc::Sender<CheckEvent>, outcomes: &Outcomes) {
+async fn watch(
+    checks: &[Check],
+    address: IpAddr,
+    events: &mpsc::Sender<CheckEvent>,
+    outcomes: &Outcomes,
+    last: &LastHealth,
+) {
     let attempts = Semaphore::new(ATTEMPTS_MAX);
     let mut running: FuturesUnordered<_> = checks
         .iter()
         .enumerate()
-        .map(|(index, check)| Watched { index, check, address, events, outcomes, attempts: &attempts }.until_decided())
+        .map(|(index, check)| {
+            Watched { index, check, address, events, outcomes, last, attempts: &attempts }.until_decided()
+        })
         .collect();
     let decided = async {
         while let Some(passed) = running.next().await {
@@ -93,6 +101,7 @@ struct Watched<'a> {
     address: IpAddr,
     events: &'a mpsc::Sender<CheckEvent>,
     outcomes: &'a Outcomes,
+    last: &'a LastHealth,
     attempts: &'a Semaphore,
 }
 
@@ -154,13 +163,15 @@ impl Watched<'_> {
         let left = until.saturating_duration_since(Instant::now());
         let longest = attempt::longest(&self.check.kind);
         let limit = left.clamp(ATTEMPT_SHORTEST, longest);
-        match timeout(limit, Box::pin(attempt::attempt(&self.check.kind, self.address))).await {
-            Ok(result) => result,
-            Err(_) if limit < longest && reported.is_some() => {
-                Err(Miss::NotYet(reported.unwrap_or_default().to_owned()))
-            }
-            Err(_) => Err(Miss::NotYet(format!("no answer within {}", seconds(limit)))),
-        }
+        let reason = match timeout(limit, Box::pin(attempt::attempt(&self.check.kind, self.address))).await {
+            Ok(Err(Miss::NotYet(reason))) => reason,
+            Ok(result) => return result,
+            Err(_) => match reported.filter(|_| limit < longest) {
+                Some(reported) => return Err(Miss::NotYet(reported.to_owned())),
+                None => format!("no answer within {}", seconds(limit)),
+            },
+        };
+        Err(Miss::NotYet(self.last.explain(reason)))
     }
 
     /// Ignores a closed channel: `watch` notices it.

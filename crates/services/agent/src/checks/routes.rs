@@ -27,7 +27,8 @@ struct Checks {
 }
 
 pub(crate) fn add(parts: &mut Parts, applier: &Applier) {
-    let checks = Checks { applier: applier.clone(), last: Arc::default() };
+    let last = Arc::new(LastHealth::new(parts.node.memory_kills.clone()));
+    let checks = Checks { applier: applier.clone(), last };
     parts.status(checks.clone());
     parts.routes(When::Enrolled, checks).post("/v1/checks", run);
 }

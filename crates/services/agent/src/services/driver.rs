@@ -188,7 +188,7 @@ async fn measure_memory(mut context: Context) -> Result<(), watch::error::RecvEr
     loop {
         drop(context.known.wait_for(is_needed).await?);
         let node = Arc::clone(&context.services.node);
-        if let Ok(load) = tokio::task::spawn_blocking(move || crate::load::measure(&node)).await {
+        if let Ok(load) = tokio::task::spawn_blocking(move || crate::resources::load::measure(&node)).await {
             // Whole mebibytes, since each change is reported at once.
             let bytes = (load.memory_bytes.saturating_sub(load.memory_used_bytes) >> 20) << 20;
             context.tell(Event::FreeMemory { bytes }).await;

@@ -48,7 +48,7 @@ async fn a_node_is_recognised_as_not_enrolled_until_it_is_and_then_stays_enrolle
     let identity = world.state_dir().join("identity.json");
     assert_eq!(fs_err::metadata(&identity).unwrap().permissions().mode() & 0o777, 0o600);
     assert_eq!(fs_err::metadata(world.state_dir()).unwrap().permissions().mode() & 0o777, 0o700);
-    let node_limits = NodeLimits { memory_bytes: Some(1 << 20), cpus: Some(0.5) };
+    let node_limits = Box::new(|| NodeLimits { memory_bytes: Some(1 << 20), cpus: Some(0.5) });
     let running = World::start_with(AgentConfig { node_limits, ..world.config() }).unwrap();
     let again = world.client(running.address).status().await.unwrap();
     assert_eq!((again.facts.cpus, again.facts.memory_bytes), (1, 1 << 20));

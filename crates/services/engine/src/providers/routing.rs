@@ -101,6 +101,13 @@ impl Provider for Providers {
         self.one().provider.removals_max()
     }
 
+    /// All machines must be of the same provider.
+    async fn prepare_destroy(&self, ids: &[MachineId]) {
+        let Some(first) = ids.first() else { return };
+        let own: Vec<MachineId> = ids.iter().map(|id| self.locate(id).id).collect();
+        self.locate(first).provider.prepare_destroy(&own).await;
+    }
+
     fn keep_files(&self) {
         self.members.iter().for_each(|member| member.provider.keep_files());
     }

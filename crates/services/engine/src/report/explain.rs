@@ -10,6 +10,7 @@ use serde::Serialize;
 use crate::agents::link::LinkError;
 use crate::desired_state::DesiredState;
 use crate::inspect::facts::{agents, examine_agents};
+use crate::inspect::health_checks::remark;
 use crate::inspect::observe::observe_available;
 use crate::inspect::peer_reports::testimonies;
 use crate::redact::Redactor;
@@ -292,7 +293,12 @@ fn of_agent(node: &str, known: &Known<'_>) -> (String, String) {
                  (`muster shell {node}`) and {logs}"
             ),
         ),
-        (_, Phase::Ready) => tell("nothing is wrong with it", "none is needed".to_owned()),
+        (_, Phase::Ready) => match remark(known.machine) {
+            Some(remark) => {
+                (format!("it is ready, but {remark}"), format!("check its services (`muster shell {node}`)"))
+            }
+            None => tell("nothing is wrong with it", "none is needed".to_owned()),
+        },
         _ => (
             because("a run is processing it, or was interrupted"),
             "wait for the run, or start `muster up` to continue".to_owned(),

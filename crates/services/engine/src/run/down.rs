@@ -259,6 +259,8 @@ impl Removal<'_> {
         for provider in config.providers.each() {
             let is_own = |machine: &&MachineId| provider.of(machine).name() == provider.name();
             let own: Vec<MachineId> = machines.iter().filter(is_own).cloned().collect();
+            hold.check()?;
+            tokio::time::timeout(config.limits.list, provider.prepare_destroy(&own)).await.ok();
             let at_once = provider.removals_max().unwrap_or_else(|| concurrency(config, &provider));
             let destroy = move |machine: MachineId| {
                 let provider = provider.clone();

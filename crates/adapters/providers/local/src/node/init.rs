@@ -69,6 +69,8 @@ pub struct NodeContext {
     pub rebooted_from_inside: bool,
     /// The node's limits, if it has any.
     pub limits: Size,
+    /// True in a virtual machine. The supervisor watches the memory of other nodes.
+    pub has_own_kernel: bool,
     /// Changes with every start of the node, but not when only the agent is restarted.
     pub boot_id: String,
     /// The agent reports here, once, that it is listening.
@@ -117,6 +119,7 @@ pub fn run(mut agent: impl FnMut(NodeContext) -> i32) -> io::Result<i32> {
             address: start.address,
             rebooted_from_inside: start.rebooted_from_inside,
             limits: start.size.clone(),
+            has_own_kernel: false,
             ready: Ready(report_file.try_clone().map(Some)),
         })
     })

@@ -2,7 +2,7 @@
 
 pub(crate) mod host_rootfs;
 pub(crate) mod init;
-pub(crate) mod program;
+pub(crate) mod resize;
 pub(crate) mod root;
 pub(crate) mod shared_folders;
 pub(crate) mod systemd;

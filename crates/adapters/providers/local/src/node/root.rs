@@ -13,6 +13,10 @@ use crate::node::init::{NodeError, NodeStart, system};
 /// and dpkg then fails to configure such packages.
 const MANUALS: &str = "usr/share/man";
 const MANUAL_SECTIONS: std::ops::RangeInclusive<u8> = 1..=8;
+/// The shares of the node's memory that files in `/dev/shm` and `/run` may use.
+pub(crate) const SHM_PERCENT: u64 = 50;
+pub(crate) const RUN_PERCENT: u64 = 20;
+pub(crate) const MEMORY_FLAGS: MsFlags = MsFlags::MS_NOSUID.union(MsFlags::MS_NODEV);
 
 /// Stacks the layers and mounts what a node needs. The caller must have its own mount namespace.
 pub(crate) fn build(start: &NodeStart) -> Result<(), NodeError> {
@@ -45,9 +49,8 @@ pub(crate) fn build(start: &NodeStart) -> Result<(), NodeError> {
     let memory = start.size.memory.map(|memory| memory.0);
     devices(&start.root.join("dev"), memory)?;
     kernel_file_systems(&start.root)?;
-    let plain = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
-    let options = format!("mode=755,size={}", share_of(memory, 20));
-    mount::pseudo("tmpfs", &start.root.join("run"), plain, &options)?;
+    let options = format!("mode=755,size={}", share_of(memory, RUN_PERCENT));
+    mount::pseudo("tmpfs", &start.root.join("run"), MEMORY_FLAGS, &options)?;
     fs_err::create_dir(start.root.join("run/lock")).map_err(system("make /run/lock"))?;
     own_disk(start)
 }
@@ -63,7 +66,7 @@ fn own_disk(start: &NodeStart) -> Result<(), NodeError> {
 }
 
 /// The size of a tmpfs: a percentage of the node's memory limit, or of this machine's memory if there is none.
-fn share_of(memory: Option<u64>, percent: u64) -> String {
+pub(crate) fn share_of(memory: Option<u64>, percent: u64) -> String {
     memory.map_or_else(|| format!("{percent}%"), |bytes| (bytes / 100 * percent).to_string())
 }
 
@@ -115,8 +118,8 @@ fn devices(dev: &Path, memory: Option<u64>) -> Result<(), NodeError> {
     make("pts")?;
     make("shm")?;
     mount::terminals(&dev.join("pts"))?;
-    let options = format!("mode=1777,size={}", share_of(memory, 50));
-    mount::pseudo("tmpfs", &dev.join("shm"), MsFlags::MS_NOSUID | MsFlags::MS_NODEV, &options)?;
+    let options = format!("mode=1777,size={}", share_of(memory, SHM_PERCENT));
+    mount::pseudo("tmpfs", &dev.join("shm"), MEMORY_FLAGS, &options)?;
     let links = [
         ("pts/ptmx", "ptmx"),
         ("/proc/self/fd", "fd"),

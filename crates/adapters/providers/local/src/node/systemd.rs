@@ -145,6 +145,7 @@ pub fn context() -> io::Result<NodeContext> {
         address: context.address,
         rebooted_from_inside: context.rebooted_from_inside,
         limits: context.limits,
+        has_own_kernel: false,
         boot_id: context.boot_id,
         ready: Ready(ready),
     })

@@ -24,11 +24,10 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use crate::host::capacity::Capacity;
 use crate::host::rootless::remove_tree;
 use crate::host::{capacity, rootless};
-use crate::image::{IMAGES, Layers, LocalImageBuilder, MachineRef, Store, StoreError, sweep_refs_if_idle};
+use crate::image::{HOST, IMAGES, Layers, LocalImageBuilder, MachineRef, Store, StoreError, sweep_refs_if_idle};
 use crate::layout::Layout;
 use crate::network::dialer::SwitchDialer;
 use crate::network::{ports, uplink};
-use crate::node::program;
 use crate::settings::{Init, Subnet};
 use crate::supervisor::process::{READY_LINE, UNMAPPED_LINE};
 use crate::supervisor::protocol::{Identity, Kind, Reply, Request, Verb};
@@ -40,8 +39,7 @@ use crate::{request, settings};
 
 /// Nodes that are started at once: more would only compete for the processors.
 const CONCURRENCY_MAX: usize = 16;
-/// Stopping nodes takes little CPU time, while the remaining ones are busy detecting failed members, so it is best to
-/// stop them all quickly. Must be lower than the backlog of the supervisor's socket.
+/// Removing nodes mostly waits for the kernel. Must be lower than the backlog of the supervisor's socket.
 const REMOVALS_MAX: usize = 100;
 
 /// A request is carried out or lost with its connection; a busy shepherd may take this long to read it.
@@ -103,6 +101,12 @@ impl Local {
 
     fn kind(&self) -> Kind {
         if self.vms.is_some() { Kind::Vm } else { Kind::Sandbox }
+    }
+
+    /// Only the image `host` has the libraries of this machine.
+    fn check_program(&self, image: Option<&str>) -> Result<(), ProviderError> {
+        let Some(image) = image.filter(|image| *image != HOST) else { return Ok(()) };
+        muster_provider::require_static(&self.program, &format!("the image `{image}`"))
     }
 
     fn cgroups(&self) -> Result<Cgroups, ProviderError> {
@@ -337,7 +341,7 @@ impl Provider for Local {
             self.check_for_vms()?;
             return vms.preflight(&self.store, &cgroups, wanted).await;
         }
-        wanted.iter().try_for_each(|batch| program::check(&self.program, batch.image.as_deref()))?;
+        wanted.iter().try_for_each(|batch| self.check_program(batch.image.as_deref()))?;
         let machines = self.list(&Tags::new()).await?.len();
         let routes = self.identity().is_none_or(|shepherd| shepherd.routes);
         let room = Capacity { cgroups: &cgroups, data: &self.layout.data, subnet: &self.subnet, machines, routes };
@@ -349,7 +353,7 @@ impl Provider for Local {
     }
 
     async fn create(&self, request: &MachineRequest) -> Result<Machine, ProviderError> {
-        program::check(&self.program, request.image.as_deref())?;
+        self.check_program(request.image.as_deref())?;
         let is_baked = self.vms.is_some() || request.image.as_deref().is_some_and(|image| image != IMAGES[0]);
         // Held until the machine's folder exists: from then on its reference to the image is valid.
         let _held = if is_baked { Some(self.store.hold().await.map_err(image_error)?) } else { None };
@@ -372,6 +376,10 @@ impl Provider for Local {
                     .machine(id))
             }
         }
+    }
+
+    async fn prepare_destroy(&self, ids: &[MachineId]) {
+        self.ask_with(&Request::PowerOff(ids.to_vec()), &[]).await.ok();
     }
 
     async fn destroy(&self, id: &MachineId) -> Result<(), ProviderError> {

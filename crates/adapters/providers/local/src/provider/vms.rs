@@ -8,7 +8,6 @@ use muster_types::{ByteSize, MachineId};
 
 use super::{Local, image_error, io_error};
 use crate::image::{DEBIAN_12, Layers};
-use crate::node::program;
 use crate::request;
 use crate::supervisor::console;
 use crate::supervisor::protocol::{CreateRequest, Request};
@@ -31,7 +30,7 @@ impl Local {
     }
 
     pub(super) fn check_for_vms(&self) -> Result<(), ProviderError> {
-        program::check(&self.program, Some(DEBIAN_12))?;
+        self.check_program(Some(DEBIAN_12))?;
         let Some(pid) = self.older_supervisor() else { return Ok(()) };
         Err(self.outdated("add virtual machines", pid))
     }

@@ -190,6 +190,11 @@ impl Machine {
         pidfd
     }
 
+    /// The pidfd of its process, while it has one.
+    pub(crate) fn process(&self) -> Option<Arc<OwnedFd>> {
+        self.process.lock().clone()
+    }
+
     pub(crate) fn vm(&self) -> Option<Arc<Vm>> {
         self.vm.lock().clone()
     }
@@ -232,8 +237,7 @@ impl Machine {
     }
 
     fn signal(&self, signal: i32) -> io::Result<()> {
-        let process = self.process.lock().clone();
-        match process {
+        match self.process() {
             Some(pidfd) => muster_sys::process::signal_pidfd(pidfd.as_fd(), signal),
             None => Ok(()),
         }

@@ -14,6 +14,7 @@ pub(crate) mod wire;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::Ipv4Addr;
+use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -31,6 +32,7 @@ use crate::host::rootless::remove_tree;
 use crate::layout::{Layout, MachineFolder};
 use crate::network::ports::Ports;
 use crate::network::uplink;
+use crate::node::resize;
 use crate::settings::Subnet;
 use crate::supervisor::launch::{Launched, Launcher};
 use crate::supervisor::machine::{Ending, ExitAction, KillCounts, Machine, ending, ending_of_vm, reap};
@@ -379,12 +381,20 @@ impl NodeSupervisor {
                 hint: "`muster doctor` shows which cgroup controllers are missing".to_owned(),
             });
         }
-        if machine.is_alive() {
+        if let Some(process) = machine.process() {
             let held = cgroups.memory_held(group).unwrap_or_default();
             if let Some(memory) = size.memory.filter(|memory| memory.0 < held) {
                 return Ok(Reply::Failed {
                     message: format!("its programs use {} of memory, which is more than {memory}", ByteSize(held)),
                     hint: "stop some of them first, or choose a larger size".to_owned(),
+                });
+            }
+            let wanted = size.clone();
+            let applied = tokio::task::spawn_blocking(move || resize::apply(process.as_fd(), &wanted));
+            if let Err(error) = applied.await.map_err(io::Error::other)? {
+                return Ok(Reply::Failed {
+                    message: error.to_string(),
+                    hint: "remove files from the node's /dev/shm and /run, or choose a larger size".to_owned(),
                 });
             }
             cgroups.resize(group, &limits)?;
@@ -425,6 +435,15 @@ impl NodeSupervisor {
                 }
             }
         }
+    }
+
+    pub(crate) fn power_off(&self, ids: &[MachineId]) -> io::Result<Reply> {
+        let machines = self.machines();
+        for machine in ids.iter().filter_map(|id| machines.get(id)) {
+            machine.set_wish(ExitAction::Destroy);
+            machine.kill()?;
+        }
+        Ok(Reply::Done)
     }
 
     async fn destroy(self: &Arc<Self>, machine: &Arc<Machine>) -> io::Result<Reply> {

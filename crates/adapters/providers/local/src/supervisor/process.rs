@@ -194,6 +194,7 @@ async fn answer(stream: UnixStream, shepherd: Arc<NodeSupervisor>, supervisor: S
         Request::Published => Ok(shepherd.published(kind)),
         Request::Publish(wanted) => shepherd.publish(kind, wanted, files),
         Request::Machine { verb, id } => shepherd.order(verb, &id).await,
+        Request::PowerOff(ids) => shepherd.power_off(&ids),
         Request::Resize { id, size, tags } => shepherd.resize(&id, size, tags).await,
         Request::Snapshot { id, action, name } => shepherd.snapshot(&id, action, &name).await,
         Request::Disk { id, name, size } => shepherd.disk(&id, &name, size).await,

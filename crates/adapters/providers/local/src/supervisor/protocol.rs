@@ -61,6 +61,8 @@ pub(crate) enum Request {
         verb: Verb,
         id: MachineId,
     },
+    /// Kills the processes of machines that are about to be destroyed. Supervisors of older versions close the connection.
+    PowerOff(Vec<MachineId>),
     /// Changes a machine's limits. These tags are added to its own.
     Resize {
         id: MachineId,

@@ -29,6 +29,20 @@ async fn a_second_run_does_nothing() {
 }
 
 #[tokio::test]
+async fn the_final_message_is_printed_at_each_boot() {
+    let mut node = Node::new();
+    for (boot, printed) in [("boot-1", 1), ("boot-1", 0), ("boot-2", 1)] {
+        node.reboot(boot, false);
+        fs_err::remove_dir_all(node.state_dir().join("apply/logs")).ok();
+        let agent = node.agent();
+        agent.apply("final_message: booted").await;
+        let lines = agent.logged(Some("final_message")).await;
+        assert_eq!(lines.iter().filter(|line| line.ends_with("booted")).count(), printed, "{lines:?}");
+        agent.end().await;
+    }
+}
+
+#[tokio::test]
 async fn what_drifted_is_repaired() {
     let node = Node::new();
     let document = "write_files: [{path: /a, content: a}, {path: /m, content: m, permissions: '0600'}, \

@@ -19,6 +19,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
 
 use super::{Applier, ApplierConfig};
+use crate::resources::memory_kills::MemoryKills;
 
 /// Time limit for everything in these tests.
 const LIMIT: Duration = Duration::from_secs(30);
@@ -62,6 +63,7 @@ impl Node {
             node: NodeName::new("web-1").unwrap(),
             boot_id: self.boot.clone(),
             rebooted_from_inside: self.rebooted_from_inside,
+            memory_kills: MemoryKills::default(),
         };
         Agent { applier: Applier::open(config, supervisor.clone()).unwrap(), supervisor }
     }

@@ -44,6 +44,7 @@ pub fn context() -> io::Result<NodeContext> {
         rebooted_from_inside: start.rebooted_from_inside,
         // The machine sees its own memory and processors.
         limits: Size::default(),
+        has_own_kernel: true,
         boot_id: muster_sys::process::boot_id()?,
         ready,
     })

@@ -23,7 +23,8 @@ async fn load(Extension(node): Extension<Arc<Node>>) -> Json<LoadReply> {
 
 pub(crate) fn measure(node: &Node) -> LoadReply {
     let read = |path: &str| fs_err::read_to_string(path).unwrap_or_default();
-    let mut load = LoadReply { cpus: node.facts.cpus, memory_bytes: node.facts.memory_bytes, ..LoadReply::default() };
+    let facts = node.facts.current();
+    let mut load = LoadReply { cpus: facts.cpus, memory_bytes: facts.memory_bytes, ..LoadReply::default() };
     // Only whole machines see the kernel's threads. In containers, the kernel's totals are those of the host.
     if read("/proc/2/comm").trim() == "kthreadd" {
         let memory = read("/proc/meminfo");

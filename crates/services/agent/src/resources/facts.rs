@@ -6,23 +6,46 @@ use muster_api::NodeFacts;
 use nix::sched::{CpuSet, sched_getaffinity};
 use nix::unistd::Pid;
 
-use crate::config::NodeLimits;
+use crate::config::{CurrentLimits, NodeLimits};
 
-/// Called once, when the agent starts. Unknown values are 0 or empty.
-pub(crate) fn of(root: &Path, given: &NodeLimits) -> NodeFacts {
-    let read = |path: &str| fs_err::read_to_string(path).ok();
-    let visible = read("/proc/self/mounts").map(|mounts| visible(&mounts, &read)).unwrap_or_default();
-    let release = ["etc/os-release", "usr/lib/os-release"].iter().find_map(|path| {
-        let path = root.join(path);
-        fs_err::read_to_string(path).ok()
-    });
-    NodeFacts {
-        cpus: cpus(allowed(), &[given, &visible]),
-        memory_bytes: memory(read("/proc/meminfo").and_then(|text| total(&text)), &[given, &visible]),
-        architecture: std::env::consts::ARCH.to_owned(),
-        kernel: read("/proc/sys/kernel/osrelease").map(|text| text.trim().to_owned()).unwrap_or_default(),
-        os: release.map(|text| os(&text)).unwrap_or_default(),
+/// Read when the agent starts, apart from the limits. Unknown values are 0 or empty.
+pub(crate) struct Facts {
+    /// Without limits.
+    machine: NodeFacts,
+    /// The lines of /proc/self/mounts with cgroups.
+    mounts: String,
+    limits: CurrentLimits,
+}
+
+impl Facts {
+    pub(crate) fn read(root: &Path, limits: CurrentLimits) -> Self {
+        let read = |path: &str| fs_err::read_to_string(path).ok();
+        let release = ["etc/os-release", "usr/lib/os-release"].iter().find_map(|path| {
+            let path = root.join(path);
+            fs_err::read_to_string(path).ok()
+        });
+        let machine = NodeFacts {
+            cpus: allowed().unwrap_or(0),
+            memory_bytes: read("/proc/meminfo").and_then(|text| total(&text)).unwrap_or(0),
+            architecture: std::env::consts::ARCH.to_owned(),
+            kernel: read("/proc/sys/kernel/osrelease").map(|text| text.trim().to_owned()).unwrap_or_default(),
+            os: release.map(|text| os(&text)).unwrap_or_default(),
+        };
+        Self { machine, mounts: cgroup_mounts(&read("/proc/self/mounts").unwrap_or_default()), limits }
     }
+
+    pub(crate) fn current(&self) -> NodeFacts {
+        let limits = [&(self.limits)(), &visible(&self.mounts, &|path| fs_err::read_to_string(path).ok())];
+        NodeFacts {
+            cpus: cpus(Some(self.machine.cpus).filter(|cpus| *cpus > 0), &limits),
+            memory_bytes: memory(Some(self.machine.memory_bytes).filter(|bytes| *bytes > 0), &limits),
+            ..self.machine.clone()
+        }
+    }
+}
+
+fn cgroup_mounts(mounts: &str) -> String {
+    mounts.split_inclusive('\n').filter(|line| line.contains("cgroup")).collect()
 }
 
 /// The processors that this process may run on.
@@ -163,10 +186,10 @@ mod tests {
 
     #[test]
     fn this_machine_has_facts() {
-        let facts = of(Path::new("/"), &limits(Some(1 << 20), Some(0.1)));
+        let facts = Facts::read(Path::new("/"), Box::new(|| limits(Some(1 << 20), Some(0.1)))).current();
         assert_eq!((facts.cpus, facts.memory_bytes), (1, 1 << 20));
         assert!(!facts.kernel.is_empty() && !facts.architecture.is_empty() && !facts.os.is_empty(), "{facts:?}");
-        let whole = of(Path::new("/nowhere"), &NodeLimits::default());
+        let whole = Facts::read(Path::new("/nowhere"), Box::new(NodeLimits::default)).current();
         assert!(whole.cpus >= 1 && whole.memory_bytes > 1 << 20 && whole.os.is_empty(), "{whole:?}");
     }
 }

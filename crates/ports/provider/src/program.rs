@@ -1,11 +1,9 @@
-//! Checks that this program can run as the agent in a node's image, where it must not need shared libraries.
+//! Checks that this program can run as the agent on other systems, where it must not need shared libraries.
 
 use std::io::{self, Read as _};
 use std::path::Path;
 
-use muster_provider::ProviderError;
-
-use crate::image::HOST;
+use crate::ProviderError;
 
 /// As in `elf(5)`: the fields of a 64-bit file with the offset of the program header table, its entry size and its length.
 const TABLE_AT: std::ops::Range<usize> = 32..40;
@@ -16,15 +14,14 @@ const PT_INTERP: u32 = 3;
 /// Enough for the header and the table, which follows it.
 const HEAD_BYTES: u64 = 16 << 10;
 
-/// Refuses a program that needs this machine's shared libraries if the image may have other ones or none.
-pub(crate) fn check(program: &Path, image: Option<&str>) -> Result<(), ProviderError> {
-    let Some(image) = image.filter(|image| *image != HOST) else { return Ok(()) };
+/// Refuses a program that needs this machine's shared libraries. `place`: where it is to run, such as `the hosts`.
+pub fn require_static(program: &Path, place: &str) -> Result<(), ProviderError> {
     let unreadable =
         |source| ProviderError::permanent("provide this program to nodes", "cannot read it").source(source);
     if !needs_libraries(&head(program).map_err(unreadable)?) {
         return Ok(());
     }
-    let message = format!("this muster needs shared libraries of this machine, which the image `{image}` may lack");
+    let message = format!("this muster needs shared libraries of this machine, which {place} may lack");
     let target = format!("{}-unknown-linux-gnu", std::env::consts::ARCH);
     let command = format!(
         "build it statically: RUSTFLAGS=\"-C target-feature=+crt-static\" cargo install --force --target {target} \
@@ -34,6 +31,8 @@ pub(crate) fn check(program: &Path, image: Option<&str>) -> Result<(), ProviderE
 }
 
 fn head(program: &Path) -> io::Result<Vec<u8>> {
+    // An update may have replaced the file since this program was started.
+    let program = if program.is_file() { program } else { Path::new("/proc/self/exe") };
     let mut head = Vec::new();
     fs_err::File::open(program)?.take(HEAD_BYTES).read_to_end(&mut head)?;
     Ok(head)
@@ -55,14 +54,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_program_with_shared_libraries_runs_only_in_the_host_image() {
+    fn a_program_with_shared_libraries_is_refused() {
         // Every distribution links its shell dynamically; this test is linked like the program itself.
         let (shared, whole) = (Path::new("/bin/sh"), std::env::current_exe().unwrap());
-        check(shared, None).unwrap();
-        check(shared, Some("host")).unwrap();
-        check(&whole, Some("debian-12")).unwrap();
-        let refused = check(shared, Some("debian-12")).unwrap_err();
-        assert!(refused.to_string().contains("the image `debian-12`"), "{refused}");
+        require_static(&whole, "the hosts").unwrap();
+        let refused = require_static(shared, "the hosts").unwrap_err();
+        assert!(refused.to_string().contains("which the hosts may lack"), "{refused}");
         assert!(refused.hint.contains("+crt-static") && refused.hint.contains("cargo install"), "{}", refused.hint);
         assert!(!needs_libraries(b"#!/bin/sh\n") && !needs_libraries(&[0xff; 80]));
     }
