@@ -137,7 +137,7 @@ impl Gossip {
     fn next_round(&self) -> Time {
         let mut interval = self.config.timing.gossip_interval.max(Duration::from_millis(1));
         if self.config.tuning.quiet_join && !self.others_wait(u32::MAX) {
-            interval *= self.hundreds() * self.join_burst.slowdown();
+            interval *= self.hundreds();
         }
         let since = self.now.saturating_sub(self.rounds.phase).as_nanos() % interval.as_nanos();
         self.now + interval.saturating_sub(Duration::from_nanos(u64::try_from(since).unwrap_or_default()))

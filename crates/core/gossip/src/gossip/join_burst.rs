@@ -1,16 +1,22 @@
 //! Spreads new members by push/pulls instead of broadcasts while many join a large cluster.
 //!
 //! Each member forwards each broadcast a dozen times, so 500 joins cause three million messages. In a burst, members
-//! forward only the first few joins of a period, which tells the others about the burst. They learn of the rest by one
-//! push/pull per period. All choose the same partner, so that two periods are enough. From the second period on,
-//! they push only what is new, and send fewer packets.
+//! forward only the first few joins, which tells the others about the burst. They learn of the rest by one push/pull per
+//! period. All choose the same partner, with which new members also exchange their state, so that two periods are enough.
+//!
+//! After the first period, a member pushes only its own entry. The partner takes that as a request for what has changed
+//! since the last one; a partner of an older version sends everything.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Gossip, Phase, Timer};
 use crate::Time;
-use crate::peers::PeerState;
+use crate::peers::{Peer, PeerState};
+use crate::wire::stream::PushPull;
 
 /// Up to this many members, all joins are forwarded.
 const SMALL_CLUSTER: usize = 100;
@@ -18,11 +24,8 @@ const SMALL_CLUSTER: usize = 100;
 const BURST: usize = 6;
 /// More than `BURST`, so that all members notice a burst if one stops forwarding.
 const FORWARDED_MAX: usize = 2 * BURST;
-/// The length of a period for each member. A push/pull takes longer with more members.
+/// The length of a period for each member, so that the partner's load does not grow with their number.
 const PERIOD_PER_MEMBER: Duration = Duration::from_millis(14);
-
-/// In a long burst, pings carry enough announcements to keep the others informed of it.
-const SLOWDOWN: u32 = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct JoinBurst {
@@ -31,16 +34,13 @@ pub(super) struct JoinBurst {
     armed: bool,
     /// The last push/pull has no answer yet.
     unanswered: bool,
-    /// The partner of the last push/pull in this burst, and when it began.
-    last_sync: Option<(SocketAddr, Time)>,
+    /// The partner of the last push/pull, after the first period.
+    partner: Option<SocketAddr>,
+    /// When other members last asked this one for changes.
+    pulls: BTreeMap<Arc<str>, Time>,
 }
 
 impl JoinBurst {
-    /// How many times longer the interval between rounds of announcements is.
-    pub(super) fn slowdown(&self) -> u32 {
-        if self.last_sync.is_some() { SLOWDOWN } else { 1 }
-    }
-
     /// The answer to a push/pull starts a new period.
     pub(super) fn answered(&mut self) {
         if std::mem::take(&mut self.unanswered) {
@@ -61,23 +61,26 @@ impl Gossip {
         }
         self.join_burst.joins += 1;
         self.arm_join_period();
-        self.join_burst.joins <= FORWARDED_MAX
+        self.join_burst.joins <= FORWARDED_MAX && self.join_burst.partner.is_none()
     }
 
     pub(super) fn join_period_ended(&mut self) {
         self.join_burst.armed = false;
         if self.join_burst.joins < BURST || self.phase != Phase::Running {
-            self.join_burst = JoinBurst::default();
+            if let Some(partner) = std::mem::take(&mut self.join_burst).partner.filter(|_| self.phase == Phase::Running)
+            {
+                // The last answer may have come before the partner knew the last members.
+                self.sync_with(partner, Time::MAX);
+                self.announce_newest();
+            }
             return;
         }
-        let is_unanswered = std::mem::replace(&mut self.join_burst.unanswered, true);
-        let last_sync = self.join_burst.last_sync.take();
-        if is_unanswered {
+        let last = self.join_burst.partner.take();
+        if std::mem::replace(&mut self.join_burst.unanswered, true) {
             self.sync_with_somebody();
-        } else if let Some(address) = self.first_member() {
-            let since = last_sync.filter(|(partner, _)| *partner == address).map_or(Time::ZERO, |(_, at)| at);
-            self.sync_with(address, since);
-            self.join_burst.last_sync = Some((address, self.now));
+        } else if let Some(partner) = self.first_member() {
+            self.sync_with(partner, if last == Some(partner) { Time::MAX } else { Time::ZERO });
+            self.join_burst.partner = Some(partner);
         }
         self.arm_join_period();
     }
@@ -86,6 +89,25 @@ impl Gossip {
     pub(super) fn first_member(&self) -> Option<SocketAddr> {
         let first = self.peers.iter().find(|peer| peer.state == PeerState::Alive && peer.name != self.own);
         first.map(|peer| peer.address)
+    }
+
+    /// The time from which on the answer to this push must contain changes.
+    pub(super) fn pulled_since(&mut self, push: &PushPull) -> Time {
+        let [sender] = push.nodes.as_slice() else { return Time::ZERO };
+        match self.peers.get(&sender.name).filter(|_| self.limits_joins() && !push.join) {
+            Some(peer) => self.join_burst.pulls.insert(peer.name.clone(), self.now).unwrap_or_default(),
+            None => Time::ZERO,
+        }
+    }
+
+    /// A member that took a pause for the end of the burst has missed the later joins, and notices that by these.
+    fn announce_newest(&mut self) {
+        let mut alive: Vec<&Peer> = self.peers.iter().filter(|peer| peer.state == PeerState::Alive).collect();
+        alive.sort_by_key(|peer| Reverse(peer.changed));
+        let newest: Vec<Peer> = alive.into_iter().take(BURST).cloned().collect();
+        for peer in &newest {
+            self.tell_alive(peer, None);
+        }
     }
 
     fn arm_join_period(&mut self) {

@@ -247,7 +247,8 @@ impl Gossip {
         let (peer, purpose) = (*peer, *purpose);
         match (purpose, message) {
             (Purpose::Accepted, StreamMessage::PushPull(remote)) => {
-                let answer = self.local_state(remote.join, Time::ZERO);
+                let since = self.pulled_since(&remote);
+                let answer = self.local_state(remote.join, since);
                 let bytes = self.sealed(&StreamMessage::PushPull(answer));
                 self.outputs.push_back(Output::Write { stream: id, bytes });
                 self.merge_from(peer, &remote, false);

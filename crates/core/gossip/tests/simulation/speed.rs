@@ -86,6 +86,7 @@ fn many_members_that_join_in_turn_are_soon_known_to_all() {
                 }
                 world.run_for(Duration::from_millis(25));
             }
+            muster_testkit::figure(&format!("{count}-members:-packets-of-joins-in-a-row"), world.packets);
             let took = world.run_until(Duration::from_mins(5), |world| all_see(world, count));
             let took = took.expect("all know all within five minutes");
             muster_testkit::figure(&format!("{count}-members:-joins-in-a-row-ms"), took.as_millis());
@@ -103,6 +104,24 @@ fn many_members_that_join_in_turn_are_soon_known_to_all() {
             }
         });
     }
+}
+
+/// Some members take a pause for the end of the burst, while the others forward no joins.
+#[test]
+fn a_burst_of_joins_with_pauses_reaches_all() {
+    with_seeds("a_burst_of_joins_with_pauses_reaches_all", muster_testkit::count(2, 30), |seed| {
+        let (mut world, count) = (World::new(seed), 200);
+        for number in 0..count {
+            world.add(|config| config.tuning = Tuning { quiet_join: true, ..Tuning::ours() });
+            if number > 0 {
+                let contact = world.rng.random_range(0..number);
+                world.join(number, contact);
+            }
+            let pause = if number >= 150 && number % 10 == 0 { world.rng.random_range(1000..5000) } else { 40 };
+            world.run_for(Duration::from_millis(pause));
+        }
+        assert!(world.run_until(Duration::from_secs(15), |world| all_see(world, count)).is_some());
+    });
 }
 
 /// Sends an event.
