@@ -6,6 +6,7 @@ use std::os::fd::{AsRawFd as _, BorrowedFd};
 use std::time::Duration;
 
 use nix::errno::Errno;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::unistd::Pid;
 
 use crate::session::End;
@@ -32,6 +33,19 @@ pub fn start_ticks(pid: u32) -> io::Result<u64> {
 /// Whether the process with this id and start time is alive. Zombies are not.
 pub fn is_alive(pid: u32, ticks: u64) -> bool {
     start_ticks(pid).is_ok_and(|found| found == ticks)
+}
+
+/// Opens the mount namespace of the process that a pidfd refers to. `setns` accepts a pidfd itself only from Linux 5.8 on.
+pub fn mount_namespace(pidfd: BorrowedFd<'_>) -> io::Result<fs_err::File> {
+    let info = fs_err::read_to_string(format!("/proc/self/fdinfo/{}", pidfd.as_raw_fd()))?;
+    let pid = info.lines().find_map(|line| line.strip_prefix("Pid:")).unwrap_or_default().trim();
+    let namespace = fs_err::File::open(format!("/proc/{pid}/ns/mnt"))?;
+    // If the process has ended meanwhile, its id may belong to another one.
+    let mut ended = [PollFd::new(pidfd, PollFlags::POLLIN)];
+    if poll(&mut ended, PollTimeout::ZERO)? > 0 {
+        return Err(Errno::ESRCH.into());
+    }
+    Ok(namespace)
 }
 
 /// Kills the process that a pidfd refers to.

@@ -5,7 +5,7 @@ use std::os::fd::BorrowedFd;
 use std::path::Path;
 
 use muster_provider::Size;
-use muster_sys::mount;
+use muster_sys::{mount, process};
 use nix::sched::CloneFlags;
 
 use crate::node::root::{MEMORY_FLAGS, RUN_PERCENT, SHM_PERCENT, share_of};
@@ -15,9 +15,10 @@ const SIZE_FILE: &str = "/run/muster/size.json";
 
 /// Runs in the supervisor. `node`: the pidfd of the node's PID 1.
 pub(crate) fn apply(node: BorrowedFd<'_>, size: &Size) -> io::Result<()> {
+    let namespace = process::mount_namespace(node)?;
     let inside = || {
         nix::sched::unshare(CloneFlags::CLONE_FS)?;
-        nix::sched::setns(node, CloneFlags::CLONE_NEWNS)?;
+        nix::sched::setns(namespace.file(), CloneFlags::CLONE_NEWNS)?;
         let memory = size.memory.map(|memory| memory.0);
         for (path, percent) in [("/dev/shm", SHM_PERCENT), ("/run", RUN_PERCENT)] {
             let options = format!("size={}", share_of(memory, percent));
