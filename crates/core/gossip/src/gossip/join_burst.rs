@@ -13,6 +13,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::merge::Listed;
 use super::{Gossip, Phase, Timer};
 use crate::Time;
 use crate::peers::{Peer, PeerState};
@@ -70,7 +71,7 @@ impl Gossip {
             if let Some(partner) = std::mem::take(&mut self.join_burst).partner.filter(|_| self.phase == Phase::Running)
             {
                 // The last answer may have come before the partner knew the last members.
-                self.sync_with(partner, Time::MAX);
+                self.sync_with(partner, Listed::Nobody);
                 self.announce_newest();
             }
             return;
@@ -79,7 +80,7 @@ impl Gossip {
         if std::mem::replace(&mut self.join_burst.unanswered, true) {
             self.sync_with_somebody();
         } else if let Some(partner) = self.first_member() {
-            self.sync_with(partner, if last == Some(partner) { Time::MAX } else { Time::ZERO });
+            self.sync_with(partner, if last == Some(partner) { Listed::Nobody } else { Listed::All });
             self.join_burst.partner = Some(partner);
         }
         self.arm_join_period();
@@ -91,13 +92,12 @@ impl Gossip {
         first.map(|peer| peer.address)
     }
 
-    /// The time from which on the answer to this push must contain changes.
-    pub(super) fn pulled_since(&mut self, push: &PushPull) -> Time {
-        let [sender] = push.nodes.as_slice() else { return Time::ZERO };
-        match self.peers.get(&sender.name).filter(|_| self.limits_joins() && !push.join) {
-            Some(peer) => self.join_burst.pulls.insert(peer.name.clone(), self.now).unwrap_or_default(),
-            None => Time::ZERO,
-        }
+    /// Which members the answer to this push must list.
+    pub(super) fn listed_in_answer(&mut self, push: &PushPull) -> Listed {
+        let [sender] = push.nodes.as_slice() else { return Listed::All };
+        let sender = self.peers.get(&sender.name).filter(|_| self.limits_joins() && !push.join);
+        let last = sender.and_then(|peer| self.join_burst.pulls.insert(peer.name.clone(), self.now));
+        last.map_or(Listed::All, Listed::ChangedSince)
     }
 
     /// A member that took a pause for the end of the burst has missed the later joins, and notices that by these.

@@ -13,9 +13,27 @@ use crate::wire::packet::PacketError;
 use crate::wire::serf::{JoinIntent, LeaveIntent, PushPullState, SerfMessage, UserEvent};
 use crate::wire::stream::PushPull;
 
+/// Which members a state lists, besides its sender.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Listed {
+    All,
+    ChangedSince(Time),
+    /// Asks the receiver for changes only; see `join_burst`.
+    Nobody,
+}
+
+impl Listed {
+    fn includes(self, peer: &Peer) -> bool {
+        match self {
+            Self::All => true,
+            Self::ChangedSince(time) => peer.changed >= time,
+            Self::Nobody => false,
+        }
+    }
+}
+
 impl Gossip {
-    /// `since`: leaves out other members whose state has not changed from then on.
-    pub(super) fn local_state(&self, join: bool, since: Time) -> PushPull {
+    pub(super) fn local_state(&self, join: bool, listed: Listed) -> PushPull {
         let named = |member: &crate::members::Member| (member.name.to_string(), member.status_time);
         let left = self.members.iter().filter(|member| member.status == Status::Left);
         // A missing time counts as 0, which is that of most members after quiet joins.
@@ -28,7 +46,7 @@ impl Gossip {
             query_time: self.query_clock.now(),
             status_times: timed.map(named).collect(),
         };
-        let nodes = self.peers.iter().filter(|peer| peer.changed >= since || peer.name == self.own);
+        let nodes = self.peers.iter().filter(|peer| listed.includes(peer) || peer.name == self.own);
         PushPull {
             join,
             nodes: nodes.map(Peer::node_state).collect(),

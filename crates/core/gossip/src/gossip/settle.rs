@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::merge::Listed;
 use super::{Gossip, Timer};
 use crate::Time;
 
@@ -31,7 +32,7 @@ impl Gossip {
     pub(super) fn settle(&mut self) {
         if self.limits_joins() {
             if let Some(address) = self.first_member() {
-                self.sync_with(address, Time::ZERO);
+                self.sync_with(address, Listed::All);
             }
             return;
         }

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use super::merge::Listed;
 use super::timers::Armed;
 use super::{Gossip, Phase, Timer};
 use crate::Time;
@@ -75,7 +76,7 @@ impl Gossip {
             && let Some(address) = run.waiting.pop()
         {
             run.under_way += 1;
-            self.push_pull_with(address, Purpose::Join(operation), Time::ZERO);
+            self.push_pull_with(address, Purpose::Join(operation), Listed::All);
         }
         if self.joins.get(&operation).is_some_and(|run| run.under_way == 0)
             && let Some(run) = self.joins.remove(&operation)
@@ -116,20 +117,19 @@ impl Gossip {
         let own = self.own.clone();
         let picked = self.peers.pick(1, &mut *self.rng, |peer| peer.state == PeerState::Alive && peer.name != own);
         if let Some(address) = picked.first().and_then(|name| self.peers.get(name)).map(|peer| peer.address) {
-            self.sync_with(address, Time::ZERO);
+            self.sync_with(address, Listed::All);
         }
     }
 
-    /// Pushes the members that have changed from `since` on, and pulls all.
-    pub(super) fn sync_with(&mut self, address: SocketAddr, since: Time) {
+    pub(super) fn sync_with(&mut self, address: SocketAddr, listed: Listed) {
         if self.phase == Phase::Running {
-            self.push_pull_with(address, Purpose::Sync, since);
+            self.push_pull_with(address, Purpose::Sync, listed);
         }
     }
 
-    fn push_pull_with(&mut self, address: SocketAddr, purpose: Purpose, since: Time) {
+    fn push_pull_with(&mut self, address: SocketAddr, purpose: Purpose, listed: Listed) {
         let join = matches!(purpose, Purpose::Join(_) | Purpose::Reconnect);
-        let state = StreamMessage::PushPull(self.local_state(join, since));
+        let state = StreamMessage::PushPull(self.local_state(join, listed));
         let bytes = self.sealed(&state);
         let deadline = self.now + self.config.timing.stream_timeout;
         self.open_stream(address, purpose, bytes, deadline);
@@ -247,8 +247,8 @@ impl Gossip {
         let (peer, purpose) = (*peer, *purpose);
         match (purpose, message) {
             (Purpose::Accepted, StreamMessage::PushPull(remote)) => {
-                let since = self.pulled_since(&remote);
-                let answer = self.local_state(remote.join, since);
+                let listed = self.listed_in_answer(&remote);
+                let answer = self.local_state(remote.join, listed);
                 let bytes = self.sealed(&StreamMessage::PushPull(answer));
                 self.outputs.push_back(Output::Write { stream: id, bytes });
                 self.merge_from(peer, &remote, false);
@@ -313,7 +313,7 @@ impl Gossip {
 
     pub(super) fn reconnect_to(&mut self, name: &Arc<str>) {
         if let Some(address) = self.members.get(name).map(|member| member.address) {
-            self.push_pull_with(address, Purpose::Reconnect, Time::ZERO);
+            self.push_pull_with(address, Purpose::Reconnect, Listed::All);
         }
     }
 }

@@ -50,10 +50,9 @@ use journal::{Done, Facts, Journal};
 use log::Logs;
 use progress::{EVENTS_MAX, Failure, Run};
 use step_runner::{Mode, Worker};
+use steps::{Machine, PowerDue};
 
 use crate::resources::memory_kills::MemoryKills;
-use steps::Machine;
-use steps::PowerDue;
 
 /// Maximum number of steps that are reported as drifted.
 const DRIFTED_MAX: usize = 256;

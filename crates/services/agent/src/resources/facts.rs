@@ -12,7 +12,7 @@ use crate::config::{CurrentLimits, NodeLimits};
 pub(crate) struct Facts {
     /// Without limits.
     machine: NodeFacts,
-    /// The lines of /proc/self/mounts with cgroups.
+    /// The lines of /proc/self/mounts with cgroups, whose limits change when the node is resized.
     mounts: String,
     limits: CurrentLimits,
 }
