@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use muster_dist::Release;
-use muster_testkit::{Sandbox, can_make_nodes};
+use muster_testkit::{Sandbox, can_make_nodes, skipped};
 
 fn sandbox() -> Sandbox {
     Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images()
@@ -190,6 +190,9 @@ fn reboots_in_the_middle_and_at_the_end_lose_nothing() {
 fn packages_are_brought_to_nodes_that_run_and_cannot_fetch_them() {
     if !can_make_nodes() {
         return;
+    }
+    if !Path::new("/dev/fuse").exists() {
+        return skipped("this machine has no /dev/fuse");
     }
     let place = sandbox();
     place.write("deb.yaml", &file("agent", "      runcmd: ['echo once >> /root/log']\n"));

@@ -20,7 +20,7 @@ struct Need {
 }
 
 /// Packages that not every Debian system has. Remove an entry with the last test that needs it.
-const NEEDS: [Need; 22] = [
+const NEEDS: [Need; 23] = [
     Need { program: "curl", package: "curl", why: "runs the commands of tutorials unchanged" },
     Need { program: "git", package: "git", why: "lists the project's files for the tidy test" },
     Need { program: "npm", package: "npm", why: "builds the web interface, with Node.js" },
@@ -42,6 +42,7 @@ const NEEDS: [Need; 22] = [
     Need { program: "nft", package: "nftables", why: "gives nodes access to outside networks" },
     Need { program: "iptables", package: "iptables", why: "lets traffic of nodes pass a firewall such as Docker's" },
     Need { program: "pasta", package: "passt", why: "gives a plain user's nodes access to outside networks" },
+    Need { program: "ssh-keygen", package: "openssh-client", why: "creates keys; `ssh` logs in to hosts of tests" },
     Need { program: "useradd", package: "passwd", why: "creates users on nodes in tests of cloud-config" },
 ];
 

@@ -147,3 +147,12 @@ fn machines_are_dialled_over_the_bridge_where_it_is_on_this_machine() {
         inside.join().unwrap();
     }
 }
+
+#[tokio::test]
+async fn a_program_that_needs_shared_libraries_is_refused() {
+    let Some(mut bench) = crate::support::own_bench(Kind::Docker) else { return };
+    bench.program = "/bin/sh".into();
+    let folder = tempfile::tempdir().unwrap();
+    let refused = bench.open(folder.path()).await.unwrap().preflight_report(&[]).await.unwrap_err();
+    assert!(refused.hint.contains("+crt-static"), "{refused}");
+}

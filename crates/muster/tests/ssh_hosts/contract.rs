@@ -43,6 +43,18 @@ async fn fixture() -> Option<Fixture> {
 }
 
 async fn open(folder: PathBuf, config: PathBuf) -> Result<Arc<dyn Provider>, ProviderError> {
+    open_with(crate::program(), folder, config).await
+}
+
+#[tokio::test]
+async fn a_program_that_needs_shared_libraries_is_refused() {
+    let folder = tempfile::tempdir().unwrap();
+    let provider = open_with("/bin/sh".into(), folder.path().to_owned(), "/dev/null".into()).await.unwrap();
+    let refused = provider.preflight(&[]).await.unwrap_err();
+    assert!(refused.hint.contains("+crt-static"), "{refused}");
+}
+
+async fn open_with(program: PathBuf, folder: PathBuf, config: PathBuf) -> Result<Arc<dyn Provider>, ProviderError> {
     let context = OpenContext {
         scope: "contract".to_owned(),
         data_dir: folder.join("data"),
@@ -51,7 +63,7 @@ async fn open(folder: PathBuf, config: PathBuf) -> Result<Arc<dyn Provider>, Pro
         settings: Some(tree(&format!("{{ config: {} }}", config.display()))),
         images: ImageContext { images_dir: folder.join("images"), cache_dir: folder.join("cache") },
     };
-    SshFactory { program: crate::program(), config: None }.open(context).await
+    SshFactory { program, config: None }.open(context).await
 }
 
 fn tree(text: &str) -> muster_doc::Tree {
