@@ -62,6 +62,25 @@ pub struct Peer {
     pub(crate) suspicion: Option<Box<Suspicion>>,
 }
 
+/// Which members a state lists, besides its sender.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Listed {
+    All,
+    ChangedSince(Time),
+    /// Asks the receiver for changes only; see `join_burst`.
+    Nobody,
+}
+
+impl Listed {
+    pub(crate) fn includes(self, peer: &Peer) -> bool {
+        match self {
+            Self::All => true,
+            Self::ChangedSince(time) => peer.changed >= time,
+            Self::Nobody => false,
+        }
+    }
+}
+
 impl Peer {
     /// The members that currently suspect this peer and said so.
     pub fn accusers(&self) -> impl Iterator<Item = &str> {

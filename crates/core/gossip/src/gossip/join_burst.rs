@@ -13,10 +13,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::merge::Listed;
 use super::{Gossip, Phase, Timer};
 use crate::Time;
-use crate::peers::{Peer, PeerState};
+use crate::peers::{Listed, Peer, PeerState};
 use crate::wire::stream::PushPull;
 
 /// Up to this many members, all joins are forwarded.

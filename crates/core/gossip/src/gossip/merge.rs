@@ -4,33 +4,13 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use super::Gossip;
-use crate::Time;
 use crate::members::Status;
 use crate::output::Warning;
-use crate::peers::{Peer, PeerState};
+use crate::peers::{Listed, Peer, PeerState};
 use crate::wire::message::{Alive, Dead, NodeState, Suspect, socket_address};
 use crate::wire::packet::PacketError;
 use crate::wire::serf::{JoinIntent, LeaveIntent, PushPullState, SerfMessage, UserEvent};
 use crate::wire::stream::PushPull;
-
-/// Which members a state lists, besides its sender.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum Listed {
-    All,
-    ChangedSince(Time),
-    /// Asks the receiver for changes only; see `join_burst`.
-    Nobody,
-}
-
-impl Listed {
-    fn includes(self, peer: &Peer) -> bool {
-        match self {
-            Self::All => true,
-            Self::ChangedSince(time) => peer.changed >= time,
-            Self::Nobody => false,
-        }
-    }
-}
 
 impl Gossip {
     pub(super) fn local_state(&self, join: bool, listed: Listed) -> PushPull {

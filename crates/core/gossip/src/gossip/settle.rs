@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use super::merge::Listed;
 use super::{Gossip, Timer};
 use crate::Time;
+use crate::peers::Listed;
 
 /// The factor between the delays of the second and the first one.
 const PAUSES: u32 = 4;

@@ -3,12 +3,11 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use super::merge::Listed;
 use super::timers::Armed;
 use super::{Gossip, Phase, Timer};
 use crate::Time;
 use crate::output::{Event, JoinFailure, Operation, Output, StreamId, Warning};
-use crate::peers::PeerState;
+use crate::peers::{Listed, PeerState};
 use crate::wire::message::{Ack, Ping};
 use crate::wire::stream::{Decoder, PushPull, StreamError, StreamMessage};
 
