@@ -1,11 +1,16 @@
 //! `cargo xtask test`: runs all tests, at reduced counts.
 
 use std::ffi::OsString;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+use std::sync::Mutex;
+use std::{io, thread};
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail};
+use serde_json::Value;
 
 use crate::out::say;
-use crate::shell::cargo;
+use crate::shell::{cargo, read};
 use crate::{setup, watch, workspace};
 
 #[derive(Debug, clap::Args)]
@@ -21,40 +26,32 @@ pub(crate) struct Args {
 /// Where skipped tests are reported; see `muster_testkit::skipped`.
 const SKIPS: &str = "MUSTER_TEST_SKIPS";
 
-/// Tests that run again without root privileges. Includes the workspace, since otherwise it would be rebuilt with other features.
-const SPINE: [&str; 4] = ["test", "--workspace", "--test", "cluster"];
+/// The test program that runs again without root privileges.
+const CLUSTERS: &str = "crates/muster/tests/cluster.rs";
 /// The user `nobody`, on every distribution.
 const NOBODY: &str = "65534";
 
 const THREADS: &str = "RUST_TEST_THREADS";
-
-/// More than there are processors, since many tests wait for timers of real servers.
-fn default_threads() -> usize {
-    std::thread::available_parallelism().map_or(1, usize::from) + 4
-}
+/// Cargo runs one test program at a time, which leaves the processors idle while its last tests wait for timers.
+const PROGRAMS_AT_ONCE: usize = 2;
 
 pub(crate) fn run(args: &Args) -> Result<()> {
     setup::ensure()?;
     let skips = workspace::root().join("target").join(format!("skipped-tests-{}", std::process::id()));
     fs_err::create_dir_all(workspace::root().join("target"))?;
     fs_err::write(&skips, "")?;
-    // After half an hour, the user wants to see all failures.
-    let mut arguments: Vec<OsString> = vec!["test".into(), "--no-fail-fast".into()];
-    let chooses = ["-p", "--package", "--workspace", "--all"];
-    if !args.arguments.iter().any(|argument| chooses.iter().any(|word| argument == word)) {
-        arguments.push("--workspace".into());
-    }
-    arguments.extend(args.arguments.iter().cloned());
-    let threads = std::env::var(THREADS).unwrap_or_else(|_| default_threads().to_string());
-    let mut tests = cargo(&arguments);
-    tests.env(SKIPS, &skips).env(THREADS, &threads);
-    let mut result = watch::run(tests);
-    if result.is_ok() && args.arguments.is_empty() && setup::is_root()? {
-        say("the same clusters, as a plain user");
-        let mut tests = cargo(&SPINE.map(OsString::from));
-        tests.env(SKIPS, &skips).env(THREADS, &threads).env("MUSTER_TEST_USER", NOBODY);
-        result = watch::run(tests);
-    }
+    // More than there are processors, since many tests wait for timers of real servers.
+    let threads = std::env::var(THREADS)
+        .unwrap_or_else(|_| (thread::available_parallelism().map_or(1, usize::from) + 2).to_string());
+    let prepare = |mut tests: Command| {
+        tests.env(SKIPS, &skips).env(THREADS, &threads);
+        tests
+    };
+    let result = if args.arguments.is_empty() {
+        all().and_then(|all| run_all(all.into_iter().map(|(name, tests)| (name, prepare(tests))).collect()))
+    } else {
+        watch::run(prepare(chosen(&args.arguments)), io::stdout())
+    };
     let skipped = fs_err::read_to_string(&skips)?;
     fs_err::remove_file(&skips)?;
     result?;
@@ -64,6 +61,72 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         if args.no_skips {
             bail!("{number} tests were skipped, which is not allowed here");
         }
+    }
+    Ok(())
+}
+
+/// `cargo test` with the user's arguments.
+fn chosen(arguments: &[OsString]) -> Command {
+    let mut tests = cargo(&["test", "--no-fail-fast"]);
+    let chooses = ["-p", "--package", "--workspace", "--all"];
+    if !arguments.iter().any(|argument| chooses.iter().any(|word| argument == word)) {
+        tests.arg("--workspace");
+    }
+    tests.args(arguments);
+    tests
+}
+
+/// Builds all test programs, and returns them with their names. The slow ones, which test the whole program, come first.
+fn all() -> Result<Vec<(String, Command)>> {
+    let messages = read(cargo(&["test", "--workspace", "--no-run", "--message-format=json-render-diagnostics"]))?;
+    let mut programs = Vec::new();
+    for message in messages.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok()) {
+        let (Some(program), true) = (message["executable"].as_str(), message["profile"]["test"] == true) else {
+            continue;
+        };
+        let path = |value: &Value| value.as_str().map(PathBuf::from).context("cargo names the files of a test");
+        let folder = path(&message["manifest_path"])?.with_file_name("");
+        let source = path(&message["target"]["src_path"])?;
+        let name = source.strip_prefix(workspace::root())?.display().to_string();
+        let tests = || {
+            let mut tests = Command::new(program);
+            tests.current_dir(&folder).stdin(Stdio::null());
+            tests
+        };
+        if name == CLUSTERS && setup::is_root()? {
+            let mut again = tests();
+            again.env("MUSTER_TEST_USER", NOBODY);
+            programs.push((format!("{name}, as a plain user"), again));
+        }
+        programs.push((name, tests()));
+    }
+    programs.push(("examples in comments".to_owned(), cargo(&["test", "--workspace", "--doc", "--no-fail-fast"])));
+    programs
+        .sort_by_key(|(name, _)| (!name.starts_with("crates/muster/"), !name.starts_with("examples"), name.clone()));
+    Ok(programs)
+}
+
+/// Shows the output of each program when it ends. Continues after failures, so that one run shows them all.
+fn run_all(programs: Vec<(String, Command)>) -> Result<()> {
+    let waiting = Mutex::new(programs.into_iter());
+    let next = || waiting.lock().ok()?.next();
+    let run_some = || {
+        let mut failures = Vec::new();
+        while let Some((name, tests)) = next() {
+            say(&format!("Running {name}"));
+            let mut output = Vec::new();
+            let result = watch::run(tests, &mut output);
+            say(&format!("Results of {name}:{}", String::from_utf8_lossy(&output)));
+            failures.extend(result.err().map(|error| format!("{name}: {error:#}")));
+        }
+        failures
+    };
+    let failures: Vec<String> = thread::scope(|scope| {
+        let runners = [(); PROGRAMS_AT_ONCE].map(|()| scope.spawn(run_some));
+        runners.into_iter().flat_map(|runner| runner.join().expect("running a program does not panic")).collect()
+    });
+    if !failures.is_empty() {
+        bail!("tests failed:\n  {}", failures.join("\n  "));
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! Runs commands that must produce output regularly: if one hangs, its state is shown and it is ended.
 
 use std::collections::BTreeSet;
-use std::io::{self, Read, Write};
+use std::io::{Read, Write};
 use std::process::{Command, Stdio};
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::time::Duration;
@@ -14,9 +14,9 @@ use crate::shell::{command, describe, read};
 /// Much longer than the slowest test, and than building the slowest dependency.
 const SILENCE_MAX: Duration = Duration::from_mins(10);
 
-/// Runs a command with its output shown. If it prints nothing for too long, reports the state of its processes
-/// and ends them.
-pub(crate) fn run(mut command: Command) -> Result<()> {
+/// Runs a command and writes both of its streams to `output`. If it prints nothing for too long, reports the state
+/// of its processes and ends them.
+pub(crate) fn run(mut command: Command, mut output: impl Write) -> Result<()> {
     let name = describe(&command);
     let mut child = command
         .stdout(Stdio::piped())
@@ -25,14 +25,15 @@ pub(crate) fn run(mut command: Command) -> Result<()> {
         .with_context(|| format!("cannot start {name}"))?;
     let (sender, heard) = mpsc::channel();
     if let Some(stdout) = child.stdout.take() {
-        forward(stdout, io::stdout(), sender.clone());
+        forward(stdout, sender.clone());
     }
     if let Some(stderr) = child.stderr.take() {
-        forward(stderr, io::stderr(), sender);
+        forward(stderr, sender);
     }
     loop {
         match heard.recv_timeout(SILENCE_MAX) {
-            Ok(()) => {}
+            // If the output is closed, keep reading so that the command can finish.
+            Ok(bytes) => drop(output.write_all(&bytes).and_then(|()| output.flush())),
             // Both streams have ended, and so has the command.
             Err(RecvTimeoutError::Disconnected) => break,
             Err(RecvTimeoutError::Timeout) => {
@@ -51,13 +52,11 @@ pub(crate) fn run(mut command: Command) -> Result<()> {
     Ok(())
 }
 
-fn forward(mut from: impl Read + Send + 'static, mut to: impl Write + Send + 'static, heard: Sender<()>) {
+fn forward(mut from: impl Read + Send + 'static, heard: Sender<Vec<u8>>) {
     std::thread::spawn(move || {
         let mut buffer = [0; 8192];
         while let Ok(count @ 1..) = from.read(&mut buffer) {
-            // If the output is closed, keep reading so that the command can finish.
-            to.write_all(&buffer[..count]).and_then(|()| to.flush()).ok();
-            if heard.send(()).is_err() {
+            if heard.send(buffer[..count].to_vec()).is_err() {
                 return;
             }
         }
