@@ -76,7 +76,7 @@ fn chosen(arguments: &[OsString]) -> Command {
     tests
 }
 
-/// Builds all test programs, and returns them with their names. The slow ones, which test the whole program, come first.
+/// Builds all test programs, and returns them with their names. The slow ones come first, unit tests last.
 fn all() -> Result<Vec<(String, Command)>> {
     let messages = read(cargo(&["test", "--workspace", "--no-run", "--message-format=json-render-diagnostics"]))?;
     let mut programs = Vec::new();
@@ -101,8 +101,7 @@ fn all() -> Result<Vec<(String, Command)>> {
         programs.push((name, tests()));
     }
     programs.push(("examples in comments".to_owned(), cargo(&["test", "--workspace", "--doc", "--no-fail-fast"])));
-    programs
-        .sort_by_key(|(name, _)| (!name.starts_with("crates/muster/"), !name.starts_with("examples"), name.clone()));
+    programs.sort_by_key(|(name, _)| (!name.starts_with("crates/muster/"), name.contains("/src/"), name.clone()));
     Ok(programs)
 }
 
