@@ -52,7 +52,10 @@ impl Shared {
     pub(crate) async fn dial(&self, endpoint: &AgentEndpoint) -> Result<TcpStream, TransportError> {
         let (node, address) = (&endpoint.node, endpoint.address);
         let dialled = match timeout(LOOK_UP_TIMEOUT, self.dialer.look_up(address.ip())).await {
-            Ok(Ok(())) => timeout(self.limits.connect, self.dialer.connect(address)).await,
+            Ok(Ok(())) => {
+                let limit = self.limits.connect + self.dialer.connect_overhead(address.ip());
+                timeout(limit, self.dialer.connect(address)).await
+            }
             Ok(Err(error)) => Ok(Err(error)),
             Err(_) => Ok(Err(io::Error::new(io::ErrorKind::TimedOut, "its provider did not list it in time"))),
         };

@@ -6,8 +6,11 @@ use std::net::{Ipv4Addr, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::thread::JoinHandle;
 use std::time::Duration;
 
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use tempfile::TempDir;
 
 use crate::{Network, can_make_nodes, free_port, skipped, wait_for};
@@ -191,14 +194,24 @@ impl Server {
     /// Kills it, like a crash. Its files are kept.
     pub fn kill(&mut self) {
         if let Some(mut holder) = self.holder.take() {
-            let children = format!("/proc/{0}/task/{0}/children", holder.id());
-            let children = fs_err::read_to_string(children).unwrap_or_default();
+            let children = children(&holder);
             holder.kill().and_then(|()| holder.wait()).expect("a process of ours can be ended");
             // The first process of a namespace ends after all others. Until then their ports are in use.
             for child in children.split_whitespace().filter(|_| !std::thread::panicking()) {
                 wait_for(&format!("the end of {}", self.program), START_TIMEOUT, || has_ended(child).then_some(()));
             }
         }
+    }
+
+    /// Stops its main process, like a machine that is too busy to run it. It continues in the background after this time.
+    pub fn stall(&self, time: Duration) -> JoinHandle<()> {
+        let process = children(self.holder.as_ref().expect("it runs"));
+        let process = Pid::from_raw(process.trim().parse().expect("`unshare` has one child"));
+        kill(process, Signal::SIGSTOP).expect("a process of ours can be stopped");
+        std::thread::spawn(move || {
+            std::thread::sleep(time);
+            kill(process, Signal::SIGCONT).expect("a process of ours can be continued");
+        })
     }
 
     /// Settings of `RabbitMQ`, such as `{consumer_timeout, 1000}`, which apply from the next start. Empty for the defaults.
@@ -311,6 +324,10 @@ fn remove_cgroups(folder: &Path) {
     if !std::thread::panicking() {
         wait_for("the end of a container's cgroup", Duration::from_secs(10), gone);
     }
+}
+
+fn children(holder: &Child) -> String {
+    fs_err::read_to_string(format!("/proc/{0}/task/{0}/children", holder.id())).unwrap_or_default()
 }
 
 /// Whether a process is gone, or only waits for its parent to take note of its end.

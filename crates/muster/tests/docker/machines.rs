@@ -8,7 +8,7 @@ use muster_provider::{
 };
 use muster_types::{ByteSize, NodeName};
 
-use crate::support::{AgentProbe, Bench, Kind, authority, bench, request};
+use crate::support::{AgentProbe, Bench, Kind, authority, bench, own_bench, request};
 
 /// A machine with a shell on it; `change` says what is asked for beyond the usual.
 struct OneMachine {
@@ -72,6 +72,19 @@ async fn limits_hold_and_the_program_cannot_be_changed() {
         );
         node.end().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_connection_waits_for_a_busy_engine() {
+    let Some(bench) = own_bench(Kind::Docker) else { return };
+    let node = OneMachine::start(&bench, |_| ()).await;
+    node.sh("true").await;
+    let client = node.probe.client(&node.machine);
+    let stalled = bench.server.stall(muster_transport::Limits::default().connect * 6 / 5);
+    let status = client.status().await;
+    stalled.join().unwrap();
+    assert!(status.unwrap().enrolled);
+    node.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -139,6 +152,7 @@ fn machines_are_dialled_over_the_bridge_where_it_is_on_this_machine() {
                     let reached = stream.peer_addr().unwrap().ip();
                     node.provider.dialer().ping(address).await.unwrap();
                     assert_eq!(node.provider.dialer().connects_max().await, None);
+                    assert!(node.provider.dialer().connect_overhead(address).is_zero());
                     node.end().await;
                     assert_eq!(reached, address, "{kind:?}");
                 });

@@ -187,7 +187,7 @@ pub(crate) struct AgentProbe {
 }
 
 impl AgentProbe {
-    fn client(&self, machine: &Machine) -> AgentClient {
+    pub(crate) fn client(&self, machine: &Machine) -> AgentClient {
         contract_agent::client(&authority(self.folder.path()), Arc::clone(&self.dialer), machine)
     }
 

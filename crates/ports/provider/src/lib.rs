@@ -310,6 +310,11 @@ pub trait Dialer: Send + Sync {
 
     async fn connect(&self, address: SocketAddr) -> std::io::Result<TcpStream>;
 
+    /// How much longer than a direct connection `connect` may take, if it has to start a program that forwards the connection.
+    fn connect_overhead(&self, _address: IpAddr) -> std::time::Duration {
+        std::time::Duration::ZERO
+    }
+
     /// Sends one ICMP echo and returns when the response has arrived. The caller sets the time limit.
     async fn ping(&self, address: IpAddr) -> std::io::Result<()>;
 

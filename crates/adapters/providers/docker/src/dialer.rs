@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -29,6 +30,8 @@ use crate::relay::Relay;
 const PING_LIMIT: Duration = Duration::from_secs(1);
 /// Each connection through the engine starts a process in the container, and over ssh needs a login.
 const RELAY_STARTS_MAX: usize = 4;
+/// A busy engine needs many seconds to start that process. For a stopped or paused container it refuses at once.
+const RELAY_START_LIMIT: Duration = Duration::from_secs(30);
 
 pub(crate) struct NetworkDialer {
     connection: Arc<Connection>,
@@ -36,11 +39,19 @@ pub(crate) struct NetworkDialer {
     /// Set when a network was found; read again if its bridge is gone.
     network: Mutex<Option<Network>>,
     containers: Mutex<HashMap<IpAddr, String>>,
+    /// Whether the last connection used the bridge.
+    is_direct: AtomicBool,
 }
 
 impl NetworkDialer {
     pub(crate) fn new(connection: Arc<Connection>) -> Self {
-        Self { connection, supervisor: Supervisor::new(), network: Mutex::default(), containers: Mutex::default() }
+        Self {
+            connection,
+            supervisor: Supervisor::new(),
+            network: Mutex::default(),
+            containers: Mutex::default(),
+            is_direct: AtomicBool::new(false),
+        }
     }
 
     async fn engine(&self) -> io::Result<&Engine> {
@@ -115,13 +126,19 @@ impl NetworkDialer {
 #[async_trait]
 impl Dialer for NetworkDialer {
     async fn connect(&self, address: SocketAddr) -> io::Result<TcpStream> {
-        if self.is_here(address.ip()).await? {
+        let is_direct = self.is_here(address.ip()).await?;
+        self.is_direct.store(is_direct, Ordering::Relaxed);
+        if is_direct {
             let stream = TcpStream::connect(address).await?;
             stream.set_nodelay(true)?;
             return Ok(stream);
         }
         let relay = self.run(address.ip(), DIAL, &address.to_string()).await?;
         self.hand_over(relay).await
+    }
+
+    fn connect_overhead(&self, _address: IpAddr) -> Duration {
+        if self.is_direct.load(Ordering::Relaxed) { Duration::ZERO } else { RELAY_START_LIMIT }
     }
 
     async fn ping(&self, address: IpAddr) -> io::Result<()> {

@@ -233,5 +233,5 @@ impl Bench {
 }
 
 fn io_verdict<T>(what: &str, machine: &Machine, result: io::Result<T>) -> Verdict<T> {
-    result.map_err(|error| Stop::Fail(format!("{} did not {what}: {error}", machine.id)))
+    result.map_err(|error| Stop::Fail(format!("{} did not {what}: {}", machine.id, muster_stdx::chain(&error))))
 }

@@ -3,6 +3,7 @@
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
@@ -27,6 +28,10 @@ impl ClusterDialer {
             });
             join_all(lists).await;
         }
+        self.of_known(address)
+    }
+
+    fn of_known(&self, address: IpAddr) -> Arc<dyn Dialer> {
         self.0.select(self.known(address).unwrap_or(0)).dialer()
     }
 }
@@ -39,6 +44,10 @@ impl Dialer for ClusterDialer {
 
     async fn connect(&self, address: SocketAddr) -> io::Result<TcpStream> {
         self.of(address.ip()).await.connect(address).await
+    }
+
+    fn connect_overhead(&self, address: IpAddr) -> Duration {
+        self.of_known(address).connect_overhead(address)
     }
 
     async fn ping(&self, address: IpAddr) -> io::Result<()> {
