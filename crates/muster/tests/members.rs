@@ -55,6 +55,20 @@ fn all_see_all(place: &Sandbox) {
 }
 
 #[test]
+fn nodes_that_start_again_and_new_ones_form_one_ring() {
+    if !can_make_nodes() {
+        return;
+    }
+    let place = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    place.write("cluster.yaml", &FILE.replace("count: 3", "count: 1"));
+    place.muster(&["up"]).success();
+    place.muster(&["stop", "--yes"]).success();
+    place.write("cluster.yaml", FILE);
+    place.muster(&["up", "--yes"]).success();
+    all_see_all(&place);
+}
+
+#[test]
 fn programs_on_nodes_take_orders_of_operators_and_answer() {
     if !can_make_nodes() {
         return;

@@ -143,10 +143,13 @@ impl Membership {
                 member
             }
         };
-        if contacts.is_empty() || !member.is_alone().await {
-            return Ok(());
-        }
-        if tokio::time::timeout(CONTACT, member.find(contacts, 1)).await.is_err() {
+        if contacts.is_empty() || member.knows_any(contacts.clone()).await {
+            *member.alone.lock() = None;
+        } else if !member.is_alone().await {
+            // They are in another gossip ring, or have just joined this one.
+            tokio::time::timeout(CONTACT, member.handle.join(contacts, JoinOptions::default())).await.ok();
+        } else if tokio::time::timeout(CONTACT, member.find(contacts, 1)).await.is_err() {
+            member.alone.lock().get_or_insert_with(|| "its seed nodes do not answer".to_owned());
             self.seek(&member);
         }
         Ok(())
@@ -341,6 +344,14 @@ impl Member {
             gossip.members().filter(|member| member.status == Status::Alive && &*member.name != gossip.name()).count()
         });
         others.await.is_ok_and(|others| others == 0)
+    }
+
+    async fn knows_any(&self, addresses: Vec<SocketAddr>) -> bool {
+        let knows = self.handle.with(move |gossip, _| {
+            let alive = gossip.members().filter(|member| member.status == Status::Alive);
+            alive.filter_map(|member| gossip.peer(&member.name)).any(|peer| addresses.contains(&peer.address))
+        });
+        knows.await.unwrap_or(false)
     }
 
     /// Tries the addresses repeatedly until one responds, or until another member has found this one.

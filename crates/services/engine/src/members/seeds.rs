@@ -16,9 +16,24 @@ use crate::run::Run;
 /// Number of seed nodes; more than one, since each may fail at any time.
 const CONTACTS: usize = 3;
 
-/// The members in the order in which they joined. Each new node gets earlier members as seeds, so that all form one gossip
-/// ring however many join at once.
-pub(crate) struct SeedNodes(Mutex<Vec<(NodeName, IpAddr)>>);
+/// The nodes through which others join. A node becomes a seed only when it has joined, since nodes that find only each other
+/// would form a second gossip ring.
+#[derive(Default)]
+pub(crate) struct SeedNodes(Mutex<Seeds>);
+
+#[derive(Default)]
+struct Seeds {
+    members: Vec<(NodeName, IpAddr)>,
+    /// The node that got no seeds in this run. It is a seed at once.
+    first: Option<NodeName>,
+}
+
+impl Seeds {
+    fn add(&mut self, node: &NodeName, address: IpAddr) {
+        self.members.retain(|(name, _)| name != node);
+        self.members.push((node.clone(), address));
+    }
+}
 
 impl SeedNodes {
     /// The nodes that report that they are gossip members.
@@ -28,25 +43,23 @@ impl SeedNodes {
             reply.as_ref().ok()?.membership.as_ref().filter(|view| takes_part(view))?;
             Some((node.clone(), *observation.machine(node)?.addresses.first()?))
         });
-        Self(Mutex::new(members.collect()))
+        Self(Mutex::new(Seeds { members: members.collect(), first: None }))
     }
 
-    /// Returns seed nodes for a node, which counts as a member from now on. If there are members on another provider, it gets
-    /// only those of one such provider: so it joins only if the providers' networks are connected.
+    /// Returns seed nodes for a node. If there are members on another provider, it gets only those of one such provider:
+    /// so it joins only if the providers' networks are connected.
     pub(crate) fn enter<'p>(
         &self,
         node: &NodeName,
         address: IpAddr,
         provider_of: impl Fn(&NodeName) -> Option<&'p str>,
     ) -> Vec<IpAddr> {
-        let mut members = self.0.lock();
-        let before = members.iter().position(|(name, _)| name == node).unwrap_or(members.len());
-        if members.get(before).is_none_or(|(_, known)| *known != address) {
-            members.retain(|(name, _)| name != node);
-            members.push((node.clone(), address));
+        let mut seeds = self.0.lock();
+        if seeds.members.iter().all(|(name, _)| name == node) {
+            seeds.add(node, address);
+            seeds.first = Some(node.clone());
         }
-        // A node that joins again may no longer know any earlier member.
-        let others: Vec<&(NodeName, IpAddr)> = members.iter().filter(|(name, _)| name != node).collect();
+        let others: Vec<&(NodeName, IpAddr)> = seeds.members.iter().filter(|(name, _)| name != node).collect();
         let own = provider_of(node);
         let elsewhere = others.iter().map(|(name, _)| provider_of(name)).filter(|provider| *provider != own);
         let chosen = elsewhere.collect::<Vec<_>>().choose(&mut rand::rng()).copied().unwrap_or(own);
@@ -55,13 +68,37 @@ impl SeedNodes {
         seeds.sample(&mut rand::rng(), CONTACTS).copied().collect()
     }
 
+    /// The node has reached its seeds.
+    pub(crate) fn joined(&self, node: &NodeName, address: IpAddr) {
+        self.0.lock().add(node, address);
+    }
+
+    /// Adds a node that has rejoined by itself after a start. Returns false if this run has begun another gossip ring meanwhile,
+    /// which the node has to join first.
+    pub(crate) fn rejoined(&self, node: &NodeName, address: IpAddr) -> bool {
+        let mut seeds = self.0.lock();
+        let is_connected = seeds.first.is_none();
+        if is_connected {
+            seeds.add(node, address);
+        }
+        is_connected
+    }
+
+    /// The node did not answer its invitation. If it was to be the first member, the next node takes its place.
+    pub(crate) fn unanswered(&self, node: &NodeName) {
+        let mut seeds = self.0.lock();
+        if seeds.first.as_ref() == Some(node) {
+            seeds.members.retain(|(name, _)| name != node);
+        }
+    }
+
     fn some(&self) -> Vec<(NodeName, IpAddr)> {
-        self.0.lock().sample(&mut rand::rng(), CONTACTS).cloned().collect()
+        self.0.lock().members.sample(&mut rand::rng(), CONTACTS).cloned().collect()
     }
 
     /// The node is no longer used as a seed.
     pub(crate) fn leave(&self, node: &NodeName) {
-        self.0.lock().retain(|(name, _)| name != node);
+        self.0.lock().members.retain(|(name, _)| name != node);
     }
 }
 
@@ -94,10 +131,44 @@ pub(crate) fn is_missing(view: Option<&View>, wanted: &Place) -> Option<&'static
 mod tests {
     use super::*;
 
+    fn node(index: u8) -> (NodeName, IpAddr) {
+        (NodeName::new(format!("web-{index}")).unwrap(), IpAddr::from([10, 0, 0, index]))
+    }
+
+    fn enter(seeds: &SeedNodes, index: u8) -> Vec<IpAddr> {
+        let (name, address) = node(index);
+        seeds.enter(&name, address, |_| Some("local"))
+    }
+
+    #[test]
+    fn nodes_that_have_not_joined_are_not_sent_to_each_other() {
+        let seeds = SeedNodes::default();
+        assert!(enter(&seeds, 1).is_empty());
+        for index in [2, 3, 2] {
+            assert_eq!(enter(&seeds, index), [node(1).1]);
+        }
+        seeds.unanswered(&node(3).0);
+        assert_eq!(enter(&seeds, 2), [node(1).1]);
+        seeds.unanswered(&node(1).0);
+        assert!(enter(&seeds, 2).is_empty(), "it takes the place of the first");
+        assert_eq!(enter(&seeds, 1), [node(2).1]);
+    }
+
+    #[test]
+    fn a_started_node_and_a_new_one_find_each_other_in_any_order() {
+        let (started, address) = node(1);
+        let seeds = SeedNodes::default();
+        assert!(seeds.rejoined(&started, address));
+        assert_eq!(enter(&seeds, 2), [address]);
+        let seeds = SeedNodes::default();
+        assert!(enter(&seeds, 2).is_empty());
+        assert!(!seeds.rejoined(&started, address));
+        assert_eq!(enter(&seeds, 1), [node(2).1]);
+    }
+
     #[test]
     fn a_new_node_gets_earlier_members_as_seeds() {
-        let seeds = SeedNodes(Mutex::default());
-        let node = |index: u8| (NodeName::new(format!("web-{index}")).unwrap(), IpAddr::from([10, 0, 0, index]));
+        let seeds = SeedNodes::default();
         let alike = |_: &NodeName| Some("local");
         let (first, address) = node(1);
         assert!(seeds.enter(&first, address, alike).is_empty());
@@ -106,15 +177,17 @@ mod tests {
             let contacts = seeds.enter(&name, address, alike);
             assert_eq!(contacts.len(), CONTACTS.min(usize::from(index) - 1));
             assert!(contacts.iter().all(|contact| *contact < address), "{contacts:?}");
+            seeds.joined(&name, address);
         }
         assert!(!seeds.enter(&first, address, alike).contains(&address), "the first one, when it joins again");
         seeds.leave(&first);
-        assert_eq!(seeds.0.lock().len(), 18);
+        assert_eq!(seeds.0.lock().members.len(), 18);
         // The last node is on another provider.
         let provider = |name: &NodeName| Some(if name.index() == Some(19) { "docker" } else { "local" });
         let (last, last_address) = node(19);
         let (name, address) = node(20);
         assert_eq!(seeds.enter(&name, address, provider), [last_address]);
+        seeds.joined(&name, address);
         let contacts = seeds.enter(&last, last_address, provider);
         assert!(contacts.len() == CONTACTS && !contacts.contains(&last_address), "{contacts:?}");
     }

@@ -59,8 +59,11 @@ impl NodeRun<'_> {
             self.run.hold.check()?;
             let invitation = if ask == Ask::Join { self.invitation() } else { None };
             let asked = tokio::time::timeout_at(deadline, self.ask_agent(&*link, ask, invitation.as_ref())).await;
+            if invitation.is_some() && !matches!(asked, Ok(Ok(_))) {
+                self.run.seeds.unanswered(self.name());
+            }
             let error = match asked {
-                Ok(Ok(Some(status))) => match self.standing(invitation.as_ref(), &status) {
+                Ok(Ok(Some(status))) => match self.standing(invitation.as_ref(), &status, self.address()?) {
                     Part::Taken => return self.joined(status).await,
                     Part::Wanted => {
                         ask = Ask::Join;
@@ -144,15 +147,20 @@ impl NodeRun<'_> {
         Some(Invitation { generation: self.run.generation(), place, contacts })
     }
 
-    /// Determines the gossip state from the node's status; `invited`: the invitation that it has answered, if any.
-    fn standing(&self, invited: Option<&Invitation>, status: &StatusReply) -> Part {
+    /// Determines the gossip state from the node's status, and makes a member a seed; `invited`: the invitation that it has
+    /// answered, if any.
+    fn standing(&self, invited: Option<&Invitation>, status: &StatusReply, address: IpAddr) -> Part {
         let (Some(view), Some(desired)) = (&status.membership, self.desired) else { return Part::Taken };
         match (invited, &view.alone) {
             (Some(invitation), Some(reason)) if !invitation.contacts.is_empty() => {
                 Part::Unseen(self.unconnected(&invitation.contacts, reason))
             }
-            (Some(_), _) => Part::Taken,
-            (None, _) if is_missing(Some(view), &desired.place).is_none() => Part::Taken,
+            (Some(_), _) => {
+                self.run.seeds.joined(self.name(), address);
+                Part::Taken
+            }
+            (None, _) if is_missing(Some(view), &desired.place).is_some() => Part::Wanted,
+            (None, _) if self.run.seeds.rejoined(self.name(), address) => Part::Taken,
             (None, _) => Part::Wanted,
         }
     }
