@@ -290,6 +290,11 @@ async function outlastRestart({ page, controller }) {
 async function removeAndSignOut({ page, dialog, gateway }) {
   await go(page, "clusters/studio");
   await press(page, "Remove cluster");
+  // With slow timers, the second question arrives in the same pause between drawings as the first, which has the same text.
+  await page.evaluate(() => {
+    const usual = setTimeout;
+    window.setTimeout = (work, ms) => usual(work, ms && Math.max(ms, 2000));
+  });
   await press(dialog, "Continue");
   await see(dialog.getByRole("alert"), "Remove cluster studio with its 4 nodes and all their data?");
   await page.keyboard.press("Enter");

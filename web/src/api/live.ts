@@ -30,13 +30,15 @@ export function useEvent<E extends Event>(name: string, listener: (event: E) => 
 /** Like `useState`, but bursts of changes are drawn together: drawing each line of a long output would freeze the page. */
 export function useThrottled<T>(initial: T): [T, (change: (old: T) => T) => void] {
   const [, draw] = useState({});
-  const state = useRef({ value: initial, isPausing: false }).current;
+  const state = useRef({ value: initial, isPausing: false, isChanged: false }).current;
   async function update(change: (old: T) => T) {
     state.value = change(state.value);
+    state.isChanged = true;
     if (state.isPausing) return;
     state.isPausing = true;
-    for (let drawn; drawn !== state.value;) {
-      drawn = state.value;
+    // Comparing with the value drawn last is not enough: the component may have drawn another one since then.
+    while (state.isChanged) {
+      state.isChanged = false;
       draw({});
       // The pause begins after drawing, however long that takes.
       await sleep(0);
