@@ -152,7 +152,10 @@ fn machines_are_dialled_over_the_bridge_where_it_is_on_this_machine() {
                     let reached = stream.peer_addr().unwrap().ip();
                     node.provider.dialer().ping(address).await.unwrap();
                     assert_eq!(node.provider.dialer().connects_max().await, None);
-                    assert!(node.provider.dialer().connect_overhead(address).is_zero());
+                    // Also the first connection of a command gives up on a silent node in the usual time.
+                    let unused = bench.open(node.probe.folder.path()).await.unwrap().dialer();
+                    unused.look_up(address).await.unwrap();
+                    assert!(unused.connect_overhead(address).is_zero());
                     node.end().await;
                     assert_eq!(reached, address, "{kind:?}");
                 });

@@ -5,7 +5,6 @@ use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -39,19 +38,11 @@ pub(crate) struct NetworkDialer {
     /// Set when a network was found; read again if its bridge is gone.
     network: Mutex<Option<Network>>,
     containers: Mutex<HashMap<IpAddr, String>>,
-    /// Whether the last connection used the bridge.
-    is_direct: AtomicBool,
 }
 
 impl NetworkDialer {
     pub(crate) fn new(connection: Arc<Connection>) -> Self {
-        Self {
-            connection,
-            supervisor: Supervisor::new(),
-            network: Mutex::default(),
-            containers: Mutex::default(),
-            is_direct: AtomicBool::new(false),
-        }
+        Self { connection, supervisor: Supervisor::new(), network: Mutex::default(), containers: Mutex::default() }
     }
 
     async fn engine(&self) -> io::Result<&Engine> {
@@ -125,10 +116,15 @@ impl NetworkDialer {
 
 #[async_trait]
 impl Dialer for NetworkDialer {
+    async fn look_up(&self, _address: IpAddr) -> io::Result<()> {
+        if self.network.lock().is_some() {
+            return Ok(());
+        }
+        self.bridged(self.engine().await?).await.map(drop)
+    }
+
     async fn connect(&self, address: SocketAddr) -> io::Result<TcpStream> {
-        let is_direct = self.is_here(address.ip()).await?;
-        self.is_direct.store(is_direct, Ordering::Relaxed);
-        if is_direct {
+        if self.is_here(address.ip()).await? {
             let stream = TcpStream::connect(address).await?;
             stream.set_nodelay(true)?;
             return Ok(stream);
@@ -138,7 +134,9 @@ impl Dialer for NetworkDialer {
     }
 
     fn connect_overhead(&self, _address: IpAddr) -> Duration {
-        if self.is_direct.load(Ordering::Relaxed) { Duration::ZERO } else { RELAY_START_LIMIT }
+        let known = self.connection.connected().zip(self.network.lock().clone());
+        let is_direct = known.is_some_and(|(engine, network)| has_bridge(&network, engine.is_podman()));
+        if is_direct { Duration::ZERO } else { RELAY_START_LIMIT }
     }
 
     async fn ping(&self, address: IpAddr) -> io::Result<()> {
