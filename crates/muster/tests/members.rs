@@ -69,6 +69,26 @@ fn nodes_that_start_again_and_new_ones_form_one_ring() {
 }
 
 #[test]
+fn up_waits_for_a_node_whose_seed_nodes_do_not_answer() {
+    if !can_make_nodes() {
+        return;
+    }
+    let place = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let file = |count: u8| format!("cluster: pair\ngroups:\n  a: {{ count: {count} }}\n");
+    // The address that the second node will get.
+    let route = |verb| place.muster(&["exec", "a-1", "--", "ip", "route", verb, "blackhole", "10.77.0.3"]).success();
+    place.write("cluster.yaml", &file(1));
+    place.muster(&["up"]).success();
+    route("add");
+    place.write("cluster.yaml", &file(2));
+    let up = place.start(&["up", "--yes"]);
+    wait_for("the reason", PATIENCE, || up.stderr().contains("its seed nodes do not answer").then_some(()));
+    route("del");
+    up.wait().success();
+    assert_eq!(statuses(&place, "a-2").len(), 2);
+}
+
+#[test]
 fn programs_on_nodes_take_orders_of_operators_and_answer() {
     if !can_make_nodes() {
         return;

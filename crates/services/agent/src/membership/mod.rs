@@ -72,6 +72,8 @@ pub(crate) enum MembershipError {
     FileTag(String),
     #[error("the node has not joined the gossip yet")]
     NotThere,
+    #[error("its seed nodes do not answer")]
+    SeedsSilent,
     #[error("the gossip has stopped")]
     Ended,
 }
@@ -146,10 +148,13 @@ impl Membership {
         if contacts.is_empty() || member.knows_any(contacts.clone()).await {
             *member.alone.lock() = None;
         } else if !member.is_alone().await {
-            // They are in another gossip ring, or have just joined this one.
-            tokio::time::timeout(CONTACT, member.handle.join(contacts, JoinOptions::default())).await.ok();
+            // They are in another gossip ring, or have just joined this one. The owner repeats a refused request.
+            let joined = tokio::time::timeout(CONTACT, member.handle.join(contacts, JoinOptions::default())).await;
+            if !matches!(joined, Ok(Ok(Joined { contacted: 1.., .. }))) {
+                return Err(MembershipError::SeedsSilent);
+            }
         } else if tokio::time::timeout(CONTACT, member.find(contacts, 1)).await.is_err() {
-            member.alone.lock().get_or_insert_with(|| "its seed nodes do not answer".to_owned());
+            member.alone.lock().get_or_insert_with(|| MembershipError::SeedsSilent.to_string());
             self.seek(&member);
         }
         Ok(())

@@ -176,7 +176,9 @@ impl From<MembershipError> for Refusal {
                 "make sure that the disk of the node is writable and has free space, then try again",
             ),
             MembershipError::NotThere => (StatusCode::CONFLICT, "no_gossip", "run `muster up` to add it"),
-            MembershipError::Ended => (StatusCode::SERVICE_UNAVAILABLE, "busy", "try again"),
+            MembershipError::SeedsSilent | MembershipError::Ended => {
+                (StatusCode::SERVICE_UNAVAILABLE, "busy", "try again")
+            }
         };
         Self::new(status, code, chain(&error)).hint(hint)
     }
