@@ -114,15 +114,24 @@ impl Docker {
         }
         let copied = self.program.ensure(engine, self.scope(), &found.image).await;
         copied.map_err(failed("copy the program"))?;
-        start_new(engine, id).await.map_err(failed_for("create", id))?;
-        look(engine, id).await
+        match start_new(engine, id).await {
+            Ok(()) => look(engine, id).await,
+            Err(error) if error.is_missing() => Err(not_there_yet(id)),
+            Err(error) => Err(failed_for("create", id)(error)),
+        }
     }
 }
 
 async fn look(engine: &Engine, id: &MachineId) -> Result<Machine, ProviderError> {
     let found = find(engine, id).await.map_err(failed_for("create", id))?;
     let machine = found.as_ref().and_then(Listed::machine);
-    machine.ok_or_else(|| ProviderError::permanent("create", "there is no such machine").machine(id))
+    machine.ok_or_else(|| not_there_yet(id))
+}
+
+/// The engine lists a container before it can be started, and another process with the same token may have removed it to
+/// try another address.
+fn not_there_yet(id: &MachineId) -> ProviderError {
+    ProviderError::temporary("create", "its container is still being created, or was removed meanwhile").machine(id)
 }
 
 /// Starts a new container. Another process may be starting it for the same token, which Podman reports as a conflict.
