@@ -241,9 +241,10 @@ impl Engine {
         let stream = self.host.connect().await.map_err(|error| self.unreachable(error))?;
         let handshake = http1::handshake(TokioIo::new(stream)).await;
         let (mut sender, connection) = handshake.map_err(|error| self.unreachable(error))?;
+        // Queued before reading starts: hyper discards an error that no request waits for, such as a refused log-in.
+        let response = sender.send_request(request);
         self.supervisor.spawn("connection to the container engine", OnError::Log, connection.with_upgrades());
-        let response = sender.send_request(request).await.map_err(|error| self.unreachable(error))?;
-        Ok((response, sender))
+        Ok((response.await.map_err(|error| self.unreachable(error))?, sender))
     }
 
     /// Reads the body of a response, and keeps the connection for the next request.

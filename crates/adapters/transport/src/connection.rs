@@ -22,6 +22,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
@@ -126,6 +127,9 @@ impl Call {
 /// An open connection for consecutive requests.
 pub(crate) struct Connection {
     sender: SendRequest<Full<Bytes>>,
+    /// Dropped when the first request is queued. Reading starts only then: hyper discards an error that no request waits for,
+    /// such as the rejection of this side's certificate.
+    unused: Option<oneshot::Sender<()>>,
     /// The certificate that the node presented in the handshake; empty if there was none.
     pub(crate) certificate: CertificateDer<'static>,
 }
@@ -182,8 +186,21 @@ impl Connection {
     {
         let handshake = http1::handshake(TokioIo::new(stream)).await;
         let (sender, connection) = handshake.map_err(|error| call_error(node, "connecting", error))?;
-        supervisor.spawn("connection", OnError::Log, connection.with_upgrades());
-        Ok(Self { sender, certificate })
+        let (unused, used) = oneshot::channel();
+        supervisor.spawn("connection", OnError::Log, async {
+            used.await.ok();
+            connection.with_upgrades().await
+        });
+        Ok(Self { sender, unused: Some(unused), certificate })
+    }
+
+    async fn request(&mut self, request: Request<Full<Bytes>>) -> hyper::Result<Response<Incoming>> {
+        if self.unused.is_none() {
+            self.sender.ready().await?;
+        }
+        let response = self.sender.send_request(request);
+        self.unused = None;
+        response.await
     }
 
     /// Sends a request and waits for the head of its response. An error status becomes an error.
@@ -194,11 +211,7 @@ impl Connection {
         call: &Call,
     ) -> Result<Response<Incoming>, TransportError> {
         let operation = call.operation;
-        let answered = timeout(limits.answer, async {
-            self.sender.ready().await?;
-            self.sender.send_request(call.request(node)).await
-        });
-        let response = answered
+        let response = timeout(limits.answer, self.request(call.request(node)))
             .await
             .map_err(|_| TransportError::Timeout { node: node.clone(), operation, limit: limits.answer })?
             .map_err(|error| call_error(node, operation, error))?;
@@ -221,9 +234,7 @@ impl Connection {
         node: &NodeName,
         request: Request<Bytes>,
     ) -> Result<Response<Incoming>, TransportError> {
-        let failed = |error| call_error(node, "the request", error);
-        self.sender.ready().await.map_err(failed)?;
-        self.sender.send_request(request.map(Full::new)).await.map_err(failed)
+        self.request(request.map(Full::new)).await.map_err(|error| call_error(node, "the request", error))
     }
 
     /// Sends a request with a short response.
@@ -313,4 +324,33 @@ pub(crate) fn call_error(node: &NodeName, operation: &'static str, error: hyper:
         return TransportError::Protocol { node, operation, detail: error.to_string() };
     }
     TransportError::closed(&node, operation, error)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::Pin;
+    use std::task::{Context, Poll};
+
+    use rustls::AlertDescription;
+    use tokio::io::ReadBuf;
+
+    use super::*;
+
+    struct Rejecting;
+
+    impl AsyncRead for Rejecting {
+        fn poll_read(self: Pin<&mut Self>, _: &mut Context<'_>, _: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+            Poll::Ready(Err(io::Error::other(rustls::Error::AlertReceived(AlertDescription::UnknownCA))))
+        }
+    }
+
+    #[tokio::test]
+    async fn a_rejection_that_arrives_before_the_request_is_reported() {
+        let stream = tokio::io::join(Rejecting, tokio::io::sink());
+        let (node, supervisor) = ("web-1".parse().unwrap(), Supervisor::new());
+        let mut connection = Connection::over(stream, Vec::new().into(), &node, &supervisor).await.unwrap();
+        tokio::task::yield_now().await;
+        let error = connection.send(&Limits::default(), &node, &Call::get("the status", "/")).await.unwrap_err();
+        assert!(matches!(error, TransportError::Handshake { source: HandshakeFailure::Rejected(_), .. }), "{error:?}");
+    }
 }
