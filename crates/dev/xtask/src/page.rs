@@ -1,7 +1,7 @@
 //! Reads Markdown pages, and replaces their sections by heading.
 
 /// Replaces the section with this heading, or appends it.
-pub(crate) fn replace_section(page: &str, heading: &str, body: &str) -> String {
+pub fn replace_section(page: &str, heading: &str, body: &str) -> String {
     let section = format!("## {heading}\n\n{}\n", body.trim());
     match find(page, heading) {
         Some((start, end)) if end < page.len() => format!("{}{section}\n{}", &page[..start], &page[end..]),

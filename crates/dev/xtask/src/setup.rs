@@ -98,7 +98,7 @@ const FOLDERS: [&str; 6] = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/
 /// Kernel settings for many concurrent systemd nodes, with the required minimum.
 const SETTINGS: [(&str, u64); 2] = [("fs.inotify.max_user_instances", 8192), ("fs.inotify.max_user_watches", 524_288)];
 
-pub(crate) fn ensure() -> Result<()> {
+pub fn ensure() -> Result<()> {
     raise_settings()?;
     install_missing()?;
     web::install()?;
@@ -145,7 +145,7 @@ pub(crate) fn run() -> Result<()> {
     Ok(())
 }
 
-pub(crate) fn is_there(program: &str) -> bool {
+pub fn is_there(program: &str) -> bool {
     FOLDERS.iter().any(|folder| Path::new(folder).join(program).exists())
 }
 
@@ -168,7 +168,7 @@ pub(crate) fn is_root() -> Result<bool> {
 }
 
 /// Installs with apt, as root or through sudo. A new machine must download the package lists first.
-pub(crate) fn install(packages: &[&str]) -> Result<()> {
+pub fn install(packages: &[&str]) -> Result<()> {
     if !is_there("apt-get") {
         bail!("this machine has no apt-get\nhint: install with its own package manager: {}", packages.join(" "));
     }

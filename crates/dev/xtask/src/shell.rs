@@ -10,19 +10,19 @@ use serde_json::Value;
 use crate::workspace;
 
 /// The cargo that runs this program, in the workspace's folder.
-pub(crate) fn cargo<S: AsRef<std::ffi::OsStr>>(arguments: &[S]) -> Command {
+pub fn cargo<S: AsRef<std::ffi::OsStr>>(arguments: &[S]) -> Command {
     let program = std::env::var_os("CARGO").unwrap_or_else(|| OsString::from("cargo"));
     command(&program, arguments)
 }
 
-pub(crate) fn command<S: AsRef<std::ffi::OsStr>>(program: impl AsRef<std::ffi::OsStr>, arguments: &[S]) -> Command {
+pub fn command<S: AsRef<std::ffi::OsStr>>(program: impl AsRef<std::ffi::OsStr>, arguments: &[S]) -> Command {
     let mut command = Command::new(program);
     command.args(arguments).current_dir(workspace::root()).stdin(Stdio::null());
     command
 }
 
 /// Runs a command with its output shown.
-pub(crate) fn run(mut command: Command) -> Result<()> {
+pub fn run(mut command: Command) -> Result<()> {
     let status = command.status().with_context(|| format!("cannot start {}", describe(&command)))?;
     if !status.success() {
         bail!("{} ended with {status}", describe(&command));
@@ -31,7 +31,7 @@ pub(crate) fn run(mut command: Command) -> Result<()> {
 }
 
 /// Runs a command and returns its stdout; stderr is shown.
-pub(crate) fn read(mut command: Command) -> Result<String> {
+pub fn read(mut command: Command) -> Result<String> {
     let output =
         command.stderr(Stdio::inherit()).output().with_context(|| format!("cannot start {}", describe(&command)))?;
     if !output.status.success() {
@@ -41,7 +41,7 @@ pub(crate) fn read(mut command: Command) -> Result<String> {
 }
 
 /// Runs a `cargo build` with JSON messages, and returns the path of the program with this name.
-pub(crate) fn executable(build: Command, name: &str) -> Result<PathBuf> {
+pub fn executable(build: Command, name: &str) -> Result<PathBuf> {
     let messages = read(build)?;
     let messages = messages.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
     let mut built = messages.filter(|message| message["target"]["name"] == name);
@@ -49,7 +49,7 @@ pub(crate) fn executable(build: Command, name: &str) -> Result<PathBuf> {
     path.with_context(|| format!("cargo did not build `{name}`"))
 }
 
-pub(crate) fn describe(command: &Command) -> String {
+pub fn describe(command: &Command) -> String {
     let words = std::iter::once(command.get_program()).chain(command.get_args());
     format!("`{}`", words.map(|word| word.to_string_lossy().into_owned()).collect::<Vec<_>>().join(" "))
 }

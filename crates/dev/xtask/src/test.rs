@@ -33,7 +33,7 @@ const NOBODY: &str = "65534";
 
 const THREADS: &str = "RUST_TEST_THREADS";
 /// Cargo runs one test program at a time, which leaves the processors idle while its last tests wait for timers.
-const PROGRAMS_AT_ONCE: usize = 2;
+const PROGRAMS_AT_ONCE: usize = 3;
 
 pub(crate) fn run(args: &Args) -> Result<()> {
     setup::ensure()?;

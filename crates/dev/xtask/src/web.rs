@@ -8,14 +8,14 @@ use crate::shell::{command, run};
 use crate::workspace;
 
 /// A command that runs in the folder of the web interface.
-pub(crate) fn tool(program: &str, arguments: &[&str]) -> Command {
+pub fn tool(program: &str, arguments: &[&str]) -> Command {
     let mut tool = command(program, arguments);
     tool.current_dir(workspace::root().join("web"));
     tool
 }
 
 /// Does nothing if the libraries of this lock file are installed.
-pub(crate) fn install() -> Result<()> {
+pub fn install() -> Result<()> {
     let wanted = fs_err::read(workspace::root().join("web/package-lock.json"))?;
     let installed = workspace::root().join("web/node_modules/.installed-lock");
     if fs_err::read(&installed).is_ok_and(|installed| installed == wanted) {

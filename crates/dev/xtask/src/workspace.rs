@@ -8,7 +8,7 @@ use serde::Deserialize;
 use crate::shell::{cargo, command, read};
 
 /// The folder with the workspace's `Cargo.toml`.
-pub(crate) fn root() -> PathBuf {
+pub fn root() -> PathBuf {
     let own = Path::new(env!("CARGO_MANIFEST_DIR"));
     own.ancestors().nth(3).expect("xtask is three folders below the root").to_owned()
 }
@@ -50,7 +50,7 @@ pub(crate) fn packages() -> Result<Vec<Package>> {
 
 /// The project's files: tracked by git, or new and not ignored. Without git, as in a source archive, all
 /// files except build output.
-pub(crate) fn files() -> Result<Vec<PathBuf>> {
+pub fn files() -> Result<Vec<PathBuf>> {
     let root = root();
     let mut files = Vec::new();
     if root.join(".git").exists() {
@@ -77,18 +77,4 @@ fn walk(root: &Path, folder: &Path, files: &mut Vec<PathBuf>) -> Result<()> {
         }
     }
     Ok(())
-}
-
-/// The short id of the commit, with a `+` if there are uncommitted changes. Changes of the pages with results
-/// do not count.
-pub(crate) fn commit() -> Result<String> {
-    let id = read(command("git", &["rev-parse", "--short=10", "HEAD"]))?;
-    let figures = [":!docs/BENCH.md", ":!docs/FAULTS.md"];
-    let changed = read(command("git", &[&["status", "--porcelain", "--", "."][..], &figures].concat()))?;
-    Ok(format!("{}{}", id.trim(), if changed.trim().is_empty() { "" } else { "+" }))
-}
-
-/// The current date in UTC, as 2026-01-31.
-pub(crate) fn today() -> String {
-    jiff::Timestamp::now().strftime("%Y-%m-%d").to_string()
 }

@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use muster_testkit::{Output, Sandbox};
+use xtask::out::say;
+use xtask::workspace;
 
 use super::measure::{median, milliseconds};
-use crate::out::say;
-use crate::workspace;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {

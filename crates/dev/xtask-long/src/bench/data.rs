@@ -7,10 +7,10 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use muster_testkit::storage::{self, ACCESS_KEY, SECRET_KEY, StorageServer, content};
 use muster_testkit::{Sandbox, guide};
+use xtask::out::say;
+use xtask::setup;
 
 use super::measure::median;
-use crate::out::say;
-use crate::setup;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {

@@ -3,10 +3,9 @@
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
-
-use crate::out::say;
-use crate::shell::{cargo, command, executable, read, run};
-use crate::workspace;
+use xtask::out::say;
+use xtask::shell::{cargo, command, executable, read, run};
+use xtask::workspace;
 
 /// The program of an earlier commit.
 pub(super) struct Released {

@@ -20,10 +20,11 @@ mod web;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
+use xtask::out::say;
+use xtask::shell::{cargo, command, executable, read};
+use xtask::{page, workspace};
 
-use crate::out::say;
-use crate::shell::{cargo, command, executable, read};
-use crate::{page, workspace};
+use crate::stamp;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -123,8 +124,8 @@ fn occasion() -> Result<String> {
     let cgroups = if measure::is_cgroup_v2() { "v2" } else { "v1" };
     Ok(format!(
         "{}, commit {}; {processors} processors, {} MiB of memory, {}, cgroup {cgroups}.",
-        workspace::today(),
-        workspace::commit()?,
+        stamp::today(),
+        stamp::commit()?,
         kib >> 10,
         kernel.trim(),
     ))

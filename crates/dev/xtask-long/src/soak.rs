@@ -10,10 +10,11 @@ use std::process::Stdio;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use xtask::out::say;
+use xtask::shell::{cargo, executable};
+use xtask::{page, setup, workspace};
 
-use crate::out::say;
-use crate::shell::{cargo, executable};
-use crate::{page, setup, workspace};
+use crate::stamp;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -247,7 +248,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     let soak = SOAKS.iter().find(|soak| soak.name == args.name).context("clap knows the names")?;
     ensure!(args.released.is_none() || matches!(soak.work, Work::Upgrade), "only `upgrade` starts from a commit");
     setup::ensure()?;
-    let commit = workspace::commit()?;
+    let commit = stamp::commit()?;
     if commit.ends_with('+') && !args.allow_dirty {
         bail!(
             "there are changes that are not committed, so the figures would belong to no commit\nhint: commit, or --allow-dirty"
@@ -262,7 +263,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     let seconds = start.elapsed().as_secs();
     ensure!(seen.passed > 0, "no test of `{}` ran: nothing matches its arguments", soak.name);
     ensure!(!seen.figures.is_empty(), "{} tests passed, but none reported a result", seen.passed);
-    let last_run = format!("Last run: {}, commit {commit}, {seconds} s.", workspace::today());
+    let last_run = format!("Last run: {}, commit {commit}, {seconds} s.", stamp::today());
     let path = workspace::root().join(PAGE);
     let old = fs_err::read_to_string(&path).unwrap_or_else(|_| FIRST_LINES.to_owned());
     let section = format!("{}\n\n{last_run}\n\n{}", soak.what, table(&seen.figures));

@@ -6,8 +6,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, bail};
-
-use crate::shell::{command, run};
+use xtask::shell::{command, run};
 
 const PORT: u16 = 22;
 /// The pause between attempts while no server is listening yet.

@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result};
 use muster_testkit::{Output, Running, Sandbox};
 use serde::Deserialize;
+use xtask::out::say;
 
 use super::docker::{self, Docker, Network};
 use super::measure::{median, milliseconds, processes};
 use super::{banners, nodes};
-use crate::out::say;
 
 const CLUSTER: &str = "bench-ssh";
 const IMAGE: &str = "debian-12";

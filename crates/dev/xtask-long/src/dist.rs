@@ -4,10 +4,11 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
 use muster_dist::Release;
+use xtask::out::say;
+use xtask::shell::{command, read};
+use xtask::workspace;
 
-use crate::out::say;
-use crate::shell::{command, read};
-use crate::{bench, workspace};
+use crate::bench;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

@@ -10,10 +10,10 @@ use anyhow::{Context as _, Result, ensure};
 use muster_testkit::{Running, Sandbox, Server, python, wait_for};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
+use xtask::workspace;
 
 use super::http::Client;
 use super::measure::{mebibytes, median, milliseconds};
-use crate::workspace;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {

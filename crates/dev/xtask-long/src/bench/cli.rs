@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use muster_testkit::{Sandbox, python};
+use xtask::shell::describe;
+use xtask::workspace;
 
 use super::measure::{median, milliseconds};
-use crate::shell::describe;
-use crate::workspace;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {

@@ -4,8 +4,7 @@ use std::path::Path;
 
 use anyhow::Result;
 use muster_testkit::Sandbox;
-
-use crate::{shell, web};
+use xtask::{shell, web};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

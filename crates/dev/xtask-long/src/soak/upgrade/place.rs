@@ -11,8 +11,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use muster_testkit::{Output, Running, Sandbox, Traces, free_port};
 use serde_json::Value;
+use xtask::shell::{command, read};
 
-use crate::shell::{command, read};
 use crate::soak::released::Released;
 
 const CLUSTER: &str = "moved";

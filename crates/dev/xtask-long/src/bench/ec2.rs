@@ -7,8 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use muster_testkit::ec2::Ec2Server;
 use muster_testkit::{CloudMachines, Sandbox};
-
-use crate::out::say;
+use xtask::out::say;
 
 const BOOT: Duration = Duration::from_secs(15);
 const LIMIT: Duration = Duration::from_mins(5);

@@ -8,10 +8,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use xtask::out::say;
+use xtask::{setup, workspace};
 
 use super::measure::milliseconds;
-use crate::out::say;
-use crate::{setup, workspace};
 use fleet::{Asked, Fleet, Kind, Spread};
 use idle_usage::Rest;
 

@@ -8,8 +8,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
-
-use crate::shell::{command, describe, read, run};
+use xtask::shell::{command, describe, read, run};
 
 /// The packages in the layer.
 pub(super) const PACKAGES: &str = "docker.io,iptables";

@@ -4,11 +4,11 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
+use xtask::out::say;
+use xtask::shell::{cargo, command, executable};
+use xtask::workspace;
 
 use super::Seen;
-use crate::out::say;
-use crate::shell::{cargo, command, executable};
-use crate::workspace;
 
 struct Target {
     /// Its name in the fuzz program.

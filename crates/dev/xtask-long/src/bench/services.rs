@@ -9,9 +9,9 @@ use anyhow::{Result, ensure};
 use muster_testkit::services::{NodeProcesses, Storage, Write, clock};
 use muster_testkit::{Sandbox, wait_for};
 use nix::sys::signal::Signal;
+use xtask::out::say;
 
 use super::measure::{median, milliseconds};
-use crate::out::say;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use muster_testkit::{Qemu, Running, Sandbox, wait_for};
+use xtask::out::say;
 
 use super::measure::{median, milliseconds};
-use crate::out::say;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {

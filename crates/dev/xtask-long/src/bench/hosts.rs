@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use muster_testkit::{Inside, Running, Sandbox, SshHosts};
+use xtask::out::say;
+use xtask::setup;
 
 use super::measure::{median, milliseconds};
-use crate::out::say;
-use crate::setup;
 
 const LIMIT: Duration = Duration::from_mins(10);
 /// After `up`, the agents still spread the joins. On one machine they would take the processors from what is measured.

@@ -6,10 +6,10 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
+use xtask::out::say;
 
 use super::released::{self, Released};
 use super::{Seen, program};
-use crate::out::say;
 use crate::soak::upgrade::place::{Installation, Place};
 
 /// Counts as released: clusters that it created must remain usable.

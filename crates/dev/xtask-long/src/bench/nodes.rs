@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use muster_testkit::Sandbox;
+use xtask::out::say;
 
 use super::measure::{Memory, mebibytes, median, memory, milliseconds};
 use super::ssh;
-use crate::out::say;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
