@@ -100,7 +100,6 @@ fn all() -> Result<Vec<(String, Command)>> {
         }
         programs.push((name, tests()));
     }
-    programs.push(("examples in comments".to_owned(), cargo(&["test", "--workspace", "--doc", "--no-fail-fast"])));
     programs.sort_by_key(|(name, _)| (!name.starts_with("crates/muster/"), name.contains("/src/"), name.clone()));
     Ok(programs)
 }

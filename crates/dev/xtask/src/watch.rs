@@ -11,8 +11,8 @@ use anyhow::{Context as _, Result, bail};
 use crate::out::say;
 use crate::shell::{command, describe, read};
 
-/// Much longer than the slowest test, and than building the slowest dependency.
-const SILENCE_MAX: Duration = Duration::from_mins(10);
+/// Much longer than building the slowest dependency, and than the slowest test with its wait for `Sandbox::alone`.
+const SILENCE_MAX: Duration = Duration::from_mins(20);
 
 /// Runs a command and writes both of its streams to `output`. If it prints nothing for too long, reports the state
 /// of its processes and ends them.

@@ -46,6 +46,13 @@ fn complaints_of(file: &File) -> Vec<String> {
     if length > LINES_MAX {
         complaints.push(format!("{path}: {length} lines; split it, the limit is {LINES_MAX}"));
     }
+    // Searching all crates for examples would take a minute of each test run.
+    let comments =
+        file.text.lines().map(str::trim).filter_map(|line| line.strip_prefix("///").or(line.strip_prefix("//!")));
+    let mut openings = comments.map(str::trim).filter(|comment| comment.starts_with("```")).step_by(2);
+    if openings.any(|opening| opening != "```text") {
+        complaints.push(format!("{path}: examples in comments are not run; write a test, or mark the block as `text`"));
+    }
     let in_core = file.path.starts_with("crates/core") && file.path.components().any(|part| part.as_os_str() == "src");
     for (number, line) in file.text.lines().enumerate() {
         let code = line.trim_start();
@@ -92,5 +99,11 @@ mod tests {
             assert!(complaints_about("crates/core/x/tests/a.rs", &text).is_empty(), "{pattern}");
             assert!(complaints_about("crates/services/x/src/a.rs", &text).is_empty(), "{pattern}");
         }
+    }
+
+    #[test]
+    fn blocks_in_comments_are_text() {
+        assert!(complaints_about("a.rs", "//! A.\n//! ```text\n//! a\n//! ```\n").is_empty());
+        assert_eq!(complaints_about("a.rs", "//! A.\n/// ```\n/// a();\n/// ```\nfn a() {}\n").len(), 1);
     }
 }
