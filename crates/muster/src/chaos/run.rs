@@ -16,6 +16,7 @@ use muster_types::{MachineId, NodeName, Phase};
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use crate::chaos::controller::Controller;
 use crate::chaos::schedule::Target;
@@ -66,11 +67,18 @@ struct ActiveFault<'a> {
     wrong: Vec<String>,
 }
 
-/// Runs the whole test. A caller that drops this future must clean up: see `commands::chaos`.
-pub(crate) async fn run(trial: &Trial<'_>) -> Result<Verdict, Failure> {
+/// Runs the whole test; `None` if it was interrupted. The caller removes the copy.
+pub(crate) async fn run(trial: &Trial<'_>, interrupt: &CancellationToken) -> Result<Option<Verdict>, Failure> {
+    let mut controller = Controller::new(trial.repair.clone());
+    let verdict = interrupt.run_until_cancelled(Box::pin(inject_and_judge(trial, &mut controller))).await;
+    // A repair holds the cluster's lock until its process has ended.
+    controller.end().await;
+    verdict.transpose()
+}
+
+async fn inject_and_judge(trial: &Trial<'_>, controller: &mut Controller) -> Result<Verdict, Failure> {
     let cluster = &trial.opened.name;
     let mut watch = Watch::new(&trial.engine.status(cluster).await?);
-    let mut controller = Controller::new(trial.repair.clone());
     let mut trouble = ActiveFault { trial, begun: Instant::now(), open: Vec::new(), wrong: Vec::new() };
     let mut disruptions = trial.disruptions.iter().peekable();
     // Nodes with a fault answer late; faults continue meanwhile.
@@ -117,9 +125,9 @@ pub(crate) async fn run(trial: &Trial<'_>) -> Result<Verdict, Failure> {
                 if deadline.is_some_and(|deadline| now >= deadline) {
                     break None;
                 }
-                trouble.undo(now, &mut controller).await;
+                trouble.undo(now, controller).await;
                 if let Some(disruption) = disruptions.next_if(|disruption| trouble.begun + disruption.at <= now) {
-                    trouble.strike(disruption, &mut controller).await;
+                    trouble.strike(disruption, controller).await;
                 }
             }
         }

@@ -144,11 +144,7 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
         let repair = repair(&compiled.path, &reading, expires);
         let trial =
             Trial { compiled, opened, engine: &engine, disruptions: disruptions.clone(), patience, repair, printer };
-        tokio::select! {
-            verdict = Box::pin(chaos::run(&trial)) => verdict.map(Some),
-            // The copy is removed in its current state.
-            () = interrupt.token.cancelled() => Ok(None),
-        }
+        chaos::run(&trial, &interrupt.token).await
     };
     let tried = tried.await;
     let cleaned = clean(&name, context).await;
