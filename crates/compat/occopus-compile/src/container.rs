@@ -24,6 +24,8 @@ const FOLDER: &str = "/etc/muster/container";
 
 /// Succeeds while the command runs.
 pub(crate) const CHECK_COMMAND: [&str; 1] = ["/etc/muster/container/check"];
+/// The check starts several processes, which takes seconds on a busy node.
+pub(crate) const CHECK_TIMEOUT_MS: u64 = 10_000;
 
 /// Set in the environment of every container.
 const PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -100,7 +102,7 @@ pub(crate) fn config(given: &Given<'_>, out: &mut Vec<Diagnostic>) -> Tree {
 /// The command must still run once the node is configured; one that has ended does not come back.
 pub(crate) fn check(given: &Given<'_>) -> Option<Check> {
     let command = CHECK_COMMAND.map(str::to_owned).to_vec();
-    given.command.map(|_| Check { kind: CheckKind::Command { command }, timeout_ms: 1_000, stable_ms: 0 })
+    given.command.map(|_| Check { kind: CheckKind::Command { command }, timeout_ms: CHECK_TIMEOUT_MS, stable_ms: 0 })
 }
 
 /// The settings that Docker would get.

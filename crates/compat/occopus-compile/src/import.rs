@@ -68,9 +68,10 @@ fn carry(group: &ImportedGroup<'_>, node: &str, context: &Context) -> Carried {
         without_mark(&mut config);
     }
     let check = match context {
-        Context::Container { command: Some(_), .. } => {
-            Some((container::CHECK_COMMAND.map(str::to_owned).to_vec(), Duration::from_secs(1)))
-        }
+        Context::Container { command: Some(_), .. } => Some((
+            container::CHECK_COMMAND.map(str::to_owned).to_vec(),
+            Duration::from_millis(container::CHECK_TIMEOUT_MS),
+        )),
         _ => None,
     };
     Carried { config, check }
