@@ -29,7 +29,7 @@ pub use machine::{can_make_networks, can_make_nodes, can_make_nodes_as_plain_use
 pub use network::{Inside, Network};
 pub use python::python;
 pub use qemu::Qemu;
-pub use run::{Output, Running};
+pub use run::{Output, Running, copy_program};
 pub use sandbox::{Sandbox, images};
 pub use scale::{count, figure, skipped};
 pub use servers::{Certificate, Server};

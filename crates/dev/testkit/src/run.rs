@@ -262,6 +262,13 @@ fn watch(capture: &Arc<Capture>, file: impl Read + Send + 'static, stream: fn(&m
     });
 }
 
+/// Copies a program that is started next. Another process writes it: a child that another test forks meanwhile would inherit
+/// the open file, and starting the program would fail with "Text file busy".
+pub fn copy_program(from: &std::path::Path, to: &std::path::Path) {
+    let copied = Command::new("cp").arg("--preserve=mode").args([from, to]).status();
+    assert!(copied.expect("`cp` is installed").success(), "cannot copy {}", from.display());
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -70,7 +70,7 @@ impl Sandbox {
             program
         } else {
             let lent = root.path().join("muster");
-            fs_err::copy(&program, &lent).expect("there is room for the program");
+            crate::copy_program(&program, &lent);
             lent
         };
         Self { program, root, images: None, user, accounts: true, variables: Vec::new(), _turn: turn }

@@ -281,7 +281,7 @@ impl Server {
         let root = self.folder.path().join("image");
         let programs = root.join("bin");
         fs_err::create_dir_all(&programs).expect("a folder can be made");
-        fs_err::copy(Path::new(TOOLS).join("bin/busybox"), programs.join("busybox")).expect("busybox is unpacked");
+        crate::copy_program(&Path::new(TOOLS).join("bin/busybox"), &programs.join("busybox"));
         let busybox = Command::new(programs.join("busybox")).args(["--install", "-s"]).arg(&programs).status();
         assert!(busybox.expect("busybox runs").success());
         for entry in fs_err::read_dir(&programs).expect("it was just made").flatten() {

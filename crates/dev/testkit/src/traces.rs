@@ -214,7 +214,7 @@ mod tests {
         let _turn = take_turn(FlockArg::LockExclusive);
         let folder = tempfile::tempdir().unwrap();
         let program = folder.path().join("program");
-        fs_err::copy("/bin/sh", &program).unwrap();
+        crate::copy_program(Path::new("/bin/sh"), &program);
         let state = folder.path().join("state");
         fs_err::create_dir_all(state.join("clusters")).unwrap();
         let folders = [state.as_path(), program.as_path()];
@@ -245,7 +245,7 @@ mod tests {
         let _turn = take_turn(FlockArg::LockExclusive);
         let folder = tempfile::tempdir().unwrap();
         let program = folder.path().join("program");
-        fs_err::copy("/bin/sh", &program).unwrap();
+        crate::copy_program(Path::new("/bin/sh"), &program);
         let folders = [program.as_path()];
         let before = Traces::take(&folders);
         let mut command = std::process::Command::new("unshare");

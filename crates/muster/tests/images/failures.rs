@@ -142,7 +142,7 @@ fn what_a_base_needs_of_the_machine_is_reported_first() {
     assert_eq!((images.half_made(), images.layers()), (vec![], 0));
 
     let program = place.root().join("work/muster");
-    fs_err::copy(place.program(), &program).unwrap();
+    muster_testkit::copy_program(place.program(), &program);
     let mut user = Command::new(&program);
     user.args(["image", "build"]).envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
     // The account `nobody` may not have access to the folders of the sandbox.
