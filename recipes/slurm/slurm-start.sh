@@ -16,8 +16,27 @@ spare_jobs() {
   done
 }
 
+# A controller that stops drops the launches that it has not sent yet; such jobs stay RUNNING without ever running.
+# Partitions that are down accept jobs but start none. The new controller takes their state from its file.
+finish_launches() {
+  sinfo -h -a -o '%R %a' | while read -r partition state; do
+    case $state in up | drain) scontrol update partitionname="$partition" state=down ;; esac
+  done
+  deadline=$(($(date +%s) + 60))
+  while starting=$(squeue -h -a -t CF -o %i | xargs); [ -n "$starting" ] || sdiag | grep -q REQUEST_BATCH_JOB_LAUNCH; do
+    if [ "$(date +%s)" -ge "$deadline" ]; then
+      echo "warning: jobs are still starting after 60 s; requeue those that do not run${starting:+: $starting}"
+      break
+    fi
+    sleep 0.2
+  done
+}
+
 running=$(systemctl is-active "$1")
-if [ "$1" = slurmctld ] && [ "$running" = active ]; then spare_jobs; fi
+if [ "$1" = slurmctld ] && [ "$running" = active ]; then
+  finish_launches
+  spare_jobs
+fi
 begun=$(date +@%s)
 if ! systemctl restart "$1" 2>/dev/null; then
   journalctl --sync

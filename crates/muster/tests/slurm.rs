@@ -205,6 +205,7 @@ groups:
         works(&place);
         tells_of_a_drained_node(&place);
         remembers_what_was_resumed(&place);
+        restarts_while_a_job_starts(&place);
         grows(&place);
         shrinks(&place);
         loses_a_user(&place);
@@ -234,7 +235,11 @@ groups:
     /// Scripts around jobs and steps: each records its user. The output of a task's prolog sets the task's environment.
     fn scripts() -> String {
         let script = |(name, _): (&str, &str)| {
-            let says = if name == "task_prolog" { "echo export GREETING=hello" } else { "true" };
+            let says = match name {
+                "task_prolog" => "echo export GREETING=hello",
+                "prolog_slurmctld" => "test $SLURM_JOB_NAME != slow || sleep 2",
+                _ => "true",
+            };
             format!(
                 "  {name}: |\n    #!/bin/sh\n    {says}\n    mkdir -p -m 1777 /tmp/who\n    touch /tmp/who/{name}-$(id -un)\n"
             )
@@ -291,6 +296,14 @@ groups:
             let state = exec(place, "head-1", &["sinfo", "-hN", "-n", "compute-2", "-o", "%T"]).stdout;
             (state.trim() == "idle").then_some(())
         });
+    }
+
+    /// Every change of members restarts the controller; here a job is still in its prolog.
+    fn restarts_while_a_job_starts(place: &Sandbox) {
+        let job = as_user(place, "head-1", "student", "sbatch --parsable -J slow --wrap true").success().stdout;
+        let restart = "while squeue -h -t PD | grep -q .; do sleep 0.1; done; slurm-start slurmctld";
+        exec(place, "head-1", &["sh", "-c", restart]).success();
+        assert_eq!(accounted(place, job.trim(), 1), ["student|users|COMPLETED"]);
     }
 
     fn grows(place: &Sandbox) {
