@@ -193,11 +193,16 @@ impl HttpClient {
         let Shared { connector, pool, .. } = &*self.shared;
         let mut message = connector.message(origin, request, body);
         loop {
-            let (mut sender, is_kept) = match pool.take(origin).await {
-                Some(sender) => (sender, true),
-                None => (connector.open(origin).await?, false),
+            let (mut sender, new) = match pool.take(origin).await {
+                Some(sender) => (sender, None),
+                None => connector.open(origin).await.map(|(sender, new)| (sender, Some(new)))?,
             };
-            match sender.try_send_request(message).await {
+            // Queued before reading starts: hyper discards an error that no request waits for, such as a rejected certificate.
+            let (response, is_kept) = (sender.try_send_request(message), new.is_none());
+            if let Some(new) = new {
+                connector.start(new);
+            }
+            match response.await {
                 Ok(response) => {
                     let (head, body) = response.into_parts();
                     let (origin, sender, shared) = (origin.clone(), Some(sender), Arc::clone(&self.shared));

@@ -17,7 +17,7 @@ use tokio::sync::OnceCell;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-use crate::pool::Sender;
+use crate::pool::{Body, Sender};
 use crate::proxy::Proxy;
 use crate::{ClientSettings, HttpError, tls};
 
@@ -68,6 +68,8 @@ impl fmt::Display for Origin {
 trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 
+pub(crate) struct Unstarted(http1::Connection<TokioIo<Box<dyn Stream>>, Body>);
+
 pub(crate) struct Connector {
     settings: ClientSettings,
     tls: OnceCell<Arc<ClientConfig>>,
@@ -84,7 +86,8 @@ impl Connector {
         self.settings.proxies.to(origin).filter(|_| !origin.is_secure)
     }
 
-    pub(crate) async fn open(&self, origin: &Origin) -> Result<Sender, HttpError> {
+    /// Nothing is sent or read until the caller starts the connection.
+    pub(crate) async fn open(&self, origin: &Origin) -> Result<(Sender, Unstarted), HttpError> {
         let proxy = self.settings.proxies.to(origin);
         let mut stream = self.dial(proxy.map_or(origin, |proxy| &proxy.origin)).await?;
         if let Some(proxy) = proxy.filter(|_| origin.is_secure) {
@@ -94,8 +97,11 @@ impl Connector {
         let place = origin.to_string();
         let handshake = http1::handshake(TokioIo::new(stream)).await;
         let (sender, connection) = handshake.map_err(|source| HttpError::Broken { place, source: source.into() })?;
-        self.supervisor.spawn("http connection", OnError::Log, connection);
-        Ok(sender)
+        Ok((sender, Unstarted(connection)))
+    }
+
+    pub(crate) fn start(&self, connection: Unstarted) {
+        self.supervisor.spawn("http connection", OnError::Log, connection.0);
     }
 
     async fn dial(&self, to: &Origin) -> Result<Box<dyn Stream>, HttpError> {
