@@ -17,6 +17,12 @@ pub struct Interrupt {
 impl Interrupt {
     /// `continue_with` is the command that resumes the interrupted work.
     pub fn listen(printer: &Printer, continue_with: String) -> Result<Self, Failure> {
+        let reaction = format!("Stopping after the current steps; progress is saved. Resume with: {continue_with}.");
+        Self::with_message(printer, reaction)
+    }
+
+    /// For work that cannot be resumed. `reaction` says what happens after the first signal.
+    pub fn with_message(printer: &Printer, reaction: String) -> Result<Self, Failure> {
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut terminate = signal(SignalKind::terminate())?;
         let (token, printer) = (CancellationToken::new(), printer.clone());
@@ -36,10 +42,7 @@ impl Interrupt {
                     // Unfinished steps are recorded; the next run finds them.
                     muster_sys::process::end_by_interrupt();
                 }
-                printer.note(&format!(
-                    "Stopping after the current steps; progress is saved. Resume with: {continue_with}. \
-                     Press Ctrl-C again to exit immediately."
-                ));
+                printer.note(&format!("{reaction} Press Ctrl-C again to exit immediately."));
                 first.cancel();
             }
             #[expect(unreachable_code, reason = "gives the task its type")]

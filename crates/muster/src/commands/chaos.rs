@@ -125,7 +125,7 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     }
     let again = format!("muster chaos {} --seed {seed}", compiled.path);
     printer.note(&format!("{name}: {} nodes, {} faults; repeat with: {again}", nodes.len(), disruptions.len()));
-    let interrupt = Interrupt::listen(printer, again)?;
+    let interrupt = Interrupt::with_message(printer, format!("Stopping the test and removing the copy {name}."))?;
     let opened = context.create(&mut compiled).await?;
     let cluster = ClusterFile { compiled, opened };
     let ClusterFile { compiled, opened } = &cluster;

@@ -44,6 +44,7 @@ fn an_interrupted_trial_leaves_nothing() {
     let mut running = place.start(&["chaos", "--seed", "1", "--jsonl"]);
     running.wait_line(Duration::from_mins(1), |line| line.contains("\"chaos\"")).unwrap();
     running.signal(Signal::SIGINT);
-    running.wait().exits(130);
+    let ended = running.wait().exits(130);
+    assert!(ended.stderr.contains("Stopping the test and removing the copy"), "{ended}");
     Traces::assert_same(&before, &place.traces());
 }

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use muster_testkit::guide::shell;
-use muster_testkit::{HttpMock, Sandbox, can_make_nodes, count};
+use muster_testkit::{HttpMock, Sandbox, can_make_nodes, count, wait_for};
+use nix::sys::signal::Signal;
 
 /// Includes the build of an image.
 const LIMIT: Duration = Duration::from_mins(10);
@@ -62,6 +63,22 @@ fn a_new_recipe_passes_its_test_and_a_broken_one_says_why_not() {
     let broken = place.muster(&["recipe", "test", "mine"]).exits(1);
     assert!(broken.stdout.contains("/no/such/file: No such file or directory"), "{broken}");
     assert_eq!(place.muster(&["ls", "--json"]).success().json()["clusters"], serde_json::json!([]));
+}
+
+#[test]
+fn an_interrupted_test_removes_its_cluster() {
+    if !can_make_nodes() {
+        return;
+    }
+    let place = sandbox().with_images();
+    place.muster(&["recipe", "new", "mine"]).success();
+    let clusters = || place.muster(&["ls", "--json"]).success().json()["clusters"].as_array().unwrap().len();
+    let running = place.start(&["recipe", "test", "mine"]);
+    wait_for("the cluster of the test", LIMIT, || (clusters() == 1).then_some(()));
+    running.signal(Signal::SIGINT);
+    let ended = running.wait().exits(130);
+    assert!(ended.stderr.contains("Stopping the test.") && !ended.stderr.contains("warning"), "{ended}");
+    assert_eq!(clusters(), 0);
 }
 
 /// Prints the hash of an archive that it puts into `served`, next to a signed repository with one package.

@@ -2,7 +2,7 @@
 //!
 //! Every step is a command that a user would type, in a process of its own, so that it can be killed and repeated by hand.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -19,10 +19,11 @@ use muster_console::output::{VERSION, Version, milliseconds};
 use muster_doc::{Tree, emit};
 use muster_spec::{DEFAULT_PROVIDER, GroupSpec};
 use muster_store::NodeRecord;
+use muster_sys::process::{is_alive, start_ticks};
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
-use tokio::process::Command;
+use tokio::process::{Child, Command};
 
 use super::test_plan::{Probe, TestPlan};
 use super::{RECIPES, usable};
@@ -96,6 +97,8 @@ struct Trial<'a> {
     file: String,
     groups: Vec<GroupSpec>,
     program: PathBuf,
+    /// The process id and start time of each command.
+    started: RefCell<Vec<(u32, u64)>>,
 }
 
 pub(super) async fn run(args: &Args, context: &Context) -> Result<ExitStatus, Failure> {
@@ -115,8 +118,9 @@ pub(super) async fn run(args: &Args, context: &Context) -> Result<ExitStatus, Fa
         ));
     }
     let (file, program) = (file.display().to_string(), std::env::current_exe()?);
-    let trial = Trial { context, plan, cluster, file, groups: compiled.spec.groups, program };
-    let interrupt = Interrupt::listen(printer, format!("muster recipe test {}", args.name))?;
+    let trial =
+        Trial { context, plan, cluster, file, groups: compiled.spec.groups, program, started: RefCell::default() };
+    let interrupt = Interrupt::with_message(printer, "Stopping the test.".to_owned())?;
     let mut results = Vec::new();
     let is_selected =
         |scenario: &&Scenario| **scenario == Scenario::Create || args.only.is_empty() || args.only.contains(scenario);
@@ -132,6 +136,7 @@ pub(super) async fn run(args: &Args, context: &Context) -> Result<ExitStatus, Fa
             break;
         }
     }
+    trial.wait_for_commands().await;
     if args.keep {
         printer.note(&format!("The cluster is kept; remove it with: muster down {}", trial.cluster));
     } else if let Err(reason) = trial.muster(&["down"]).await {
@@ -254,8 +259,7 @@ impl Trial<'_> {
     /// Kills `muster up` when the first reload of a node has started, or when it ends.
     async fn interrupted_up(&self) -> std::io::Result<()> {
         self.context.printer.note(&format!("{}: muster up, which is killed", self.cluster));
-        let mut up =
-            self.command(&["--jsonl", "up", &self.file]).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
+        let mut up = self.spawn(self.command(&["--jsonl", "up", &self.file]).stderr(Stdio::null()))?;
         if let Some(stdout) = up.stdout.take() {
             let mut events = BufReader::new(stdout).lines();
             while events.next_line().await?.is_some_and(|event| !event.contains("\"reload[")) {}
@@ -312,9 +316,24 @@ impl Trial<'_> {
         command
     }
 
+    fn spawn(&self, command: &mut Command) -> std::io::Result<Child> {
+        let child = command.stdout(Stdio::piped()).spawn()?;
+        self.started.borrow_mut().extend(child.id().and_then(|pid| Some((pid, start_ticks(pid).ok()?))));
+        Ok(child)
+    }
+
+    /// An interrupted scenario kills its commands, which hold the cluster's lock until their processes have ended.
+    async fn wait_for_commands(&self) {
+        for (pid, ticks) in self.started.take() {
+            while is_alive(pid, ticks) {
+                tokio::time::sleep(PAUSE).await;
+            }
+        }
+    }
+
     async fn finish(&self, mut command: Command, failed: &str) -> Step {
-        let output =
-            command.output().await.map_err(|error| format!("cannot run {}: {error}", self.program.display()))?;
+        let output = async { self.spawn(command.stderr(Stdio::piped()))?.wait_with_output().await };
+        let output = output.await.map_err(|error| format!("cannot run {}: {error}", self.program.display()))?;
         if output.status.success() {
             return Ok(());
         }
