@@ -36,6 +36,11 @@ const THREADS: &str = "RUST_TEST_THREADS";
 const PROGRAMS_AT_ONCE: usize = 3;
 
 pub(crate) fn run(args: &Args) -> Result<()> {
+    run_beside(args, || Ok(()))
+}
+
+/// `other` runs beside a run of all tests. It starts when they are built, so it may take cargo's lock.
+pub(crate) fn run_beside(args: &Args, other: fn() -> Result<()>) -> Result<()> {
     setup::ensure()?;
     let skips = workspace::root().join("target").join(format!("skipped-tests-{}", std::process::id()));
     fs_err::create_dir_all(workspace::root().join("target"))?;
@@ -48,7 +53,11 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         tests
     };
     let result = if args.arguments.is_empty() {
-        all().and_then(|all| run_all(all.into_iter().map(|(name, tests)| (name, prepare(tests))).collect()))
+        all().and_then(|all| {
+            let other = thread::spawn(other);
+            let tested = run_all(all.into_iter().map(|(name, tests)| (name, prepare(tests))).collect());
+            tested.and(other.join().expect("running a program does not panic"))
+        })
     } else {
         watch::run(prepare(chosen(&args.arguments)), io::stdout())
     };
