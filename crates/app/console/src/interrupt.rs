@@ -1,5 +1,7 @@
 //! Handles Ctrl-C: the first one stops the run so that it can be resumed later, the second one exits immediately.
 
+use std::fmt::Display;
+
 use muster_stdx::{OnError, Supervisor};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
@@ -16,7 +18,7 @@ pub struct Interrupt {
 
 impl Interrupt {
     /// `continue_with` is the command that resumes the interrupted work.
-    pub fn listen(printer: &Printer, continue_with: String) -> Result<Self, Failure> {
+    pub fn listen(printer: &Printer, continue_with: impl Display) -> Result<Self, Failure> {
         let reaction = format!("Stopping after the current steps; progress is saved. Resume with: {continue_with}.");
         Self::with_message(printer, reaction)
     }
