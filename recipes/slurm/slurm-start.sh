@@ -18,17 +18,23 @@ spare_jobs() {
 
 # A controller that stops drops the launches that it has not sent yet; such jobs stay RUNNING without ever running.
 # Partitions that are down accept jobs but start none. The new controller takes their state from its file.
+# The time limit is that of the reload.
 finish_launches() {
-  sinfo -h -a -o '%R %a' | while read -r partition state; do
-    case $state in up | drain) scontrol update partitionname="$partition" state=down ;; esac
-  done
-  deadline=$(($(date +%s) + 60))
+  partitions=$(sinfo -h -a -o '%R %a' | grep -E ' (up|drain)$')
+  trap 'set_partitions; exit 1' TERM
+  set_partitions down
+  last=
   while starting=$(squeue -h -a -t CF -o %i | xargs); [ -n "$starting" ] || sdiag | grep -q REQUEST_BATCH_JOB_LAUNCH; do
-    if [ "$(date +%s)" -ge "$deadline" ]; then
-      echo "warning: jobs are still starting after 60 s; requeue those that do not run${starting:+: $starting}"
-      break
-    fi
+    if [ "$starting" != "$last" ]; then echo "waiting for starting jobs (\`scancel\` ends one that hangs): $starting"; fi
+    last=$starting
     sleep 0.2
+  done
+}
+
+# set_partitions [STATE]: without a state, each gets the one that it had.
+set_partitions() {
+  echo "$partitions" | while read -r name state; do
+    if [ -n "$name" ]; then scontrol update partitionname="$name" state="${1:-$state}"; fi
   done
 }
 
