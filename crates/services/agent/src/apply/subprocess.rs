@@ -234,6 +234,8 @@ impl Pipe {
     /// Waits for bytes. Returns 0 once at the end of the pipe; after that, it waits forever.
     async fn read(&mut self) -> io::Result<usize> {
         let Some(descriptor) = &self.descriptor else { return std::future::pending().await };
+        // Logging many short lines is slow, so the end of the program, time limits and other tasks are checked before each read.
+        tokio::task::yield_now().await;
         loop {
             let mut ready = descriptor.readable().await?;
             match descriptor.read_now(&mut self.buffer)? {
