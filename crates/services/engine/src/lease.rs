@@ -52,6 +52,8 @@ struct Shared {
     limits: Limits,
     clock: Arc<dyn Clock>,
     held: Mutex<Held>,
+    /// Locked while the stored lease is changed: the store refuses a renewal that names the generation before a raise.
+    changing: tokio::sync::Mutex<()>,
     /// Cancelled when the lease is lost.
     lost: CancellationToken,
 }
@@ -74,6 +76,7 @@ impl LeaseGuard {
             store: Arc::clone(&config.store),
             cluster: cluster.clone(),
             held: Mutex::new(Held { lease, until: asked + limits.lease_ttl }),
+            changing: tokio::sync::Mutex::new(()),
             limits,
             clock: Arc::clone(&config.clock),
             lost: CancellationToken::new(),
@@ -111,6 +114,7 @@ impl LeaseGuard {
 
     /// Raises the generation far above `newest`, because the previous owner may continue to count up.
     pub(crate) async fn raise(&self, config: &EngineConfig, newest: Generation) -> Result<(), EngineError> {
+        let _changing = self.shared.changing.lock().await;
         let lease = self.shared.held().lease;
         let newest = Generation(newest.0.saturating_add(TAKE_OVER));
         let raised = self.shared.store.raise(&lease, newest).await;
@@ -155,14 +159,10 @@ impl Shared {
     async fn renew_until_lost(&self) -> Result<(), EngineError> {
         loop {
             tokio::time::sleep(self.limits.lease_ttl / 3).await;
+            let _changing = self.changing.lock().await;
             let asked = self.clock.since_boot().unwrap_or_default();
             let held = self.held();
-            let renewed = self.store.renew(&held.lease, milliseconds(&self.limits)).await;
-            if self.held().lease.generation != held.lease.generation {
-                // The generation was raised meanwhile; the next renewal uses the new one.
-                continue;
-            }
-            match renewed {
+            match self.store.renew(&held.lease, milliseconds(&self.limits)).await {
                 Ok(lease) => {
                     let mut held = self.held.lock();
                     *held = Held { lease, until: asked + self.limits.lease_ttl };
