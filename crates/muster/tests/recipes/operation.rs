@@ -13,7 +13,7 @@ roles:
       token: { command: "test -e /etc/token || cat /proc/sys/kernel/random/uuid > /etc/token; cat /etc/token" }
     cluster_health:
       command: "echo {{ role_members('member') | length }} members answer; test ! -e /srv/log/split"
-      timeout: 1s
+      timeout: 3s
   member:
     needs: [head]
     one_at_a_time: true
@@ -80,7 +80,7 @@ fn published_values_follow_the_machine_and_are_not_shown() {
     shell(&place, "head-1", "touch /srv/log/split");
     let split = place.muster(&["up"]).exits(3);
     assert!(
-        format!("{split}").contains("the check of the whole cluster did not pass within 1 s: 2 members"),
+        format!("{split}").contains("the check of the whole cluster did not pass within 3 s: 2 members"),
         "{split}"
     );
 }

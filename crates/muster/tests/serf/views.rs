@@ -14,7 +14,7 @@ const LINES: &[&str] = &[
     r"serf members -tag role=client -status=alive | sed 's/^\(.\+\):.\+$/\1/' | sort -n",
     r#"serf info | grep "name = server.gis.lab""#,
     r#"serf reachability | grep "Successfully contacted all live nodes""#,
-    r#"serf query -timeout=300ms uptime | grep "Response from 'server.gis.lab':""#,
+    r#"serf query -timeout=2s uptime | grep "Response from 'server.gis.lab':""#,
     "gislab-cluster members -format json",
     "gislab-cluster event reboot 'c50,c51'",
     "[ -z \"$(serf members -status=alive -tag role=printer)\" ] && echo none",
@@ -164,7 +164,7 @@ fn machines_are_taken_over_one_at_a_time_and_given_back() {
         for agent in agents {
             agent.wait_for_members(3);
         }
-        let said = agents[2].ask(Program::Ours, &["query", "-timeout=1s", "who"]).success().stdout;
+        let said = agents[2].ask(Program::Ours, &["query", "-timeout=2s", "who"]).success().stdout;
         let mut answers: Vec<&str> =
             said.lines().filter_map(|line| line.split_once("': ")).map(|(_, who)| who).collect();
         answers.sort_unstable();

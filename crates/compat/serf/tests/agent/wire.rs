@@ -22,7 +22,8 @@ async fn a_day_on_record(bits: usize) {
     let key = vec![7; bits / 8];
     let keyring = (bits > 0).then(|| Keyring::new([Key::new(&key).expect("it has a good size")]).expect("it is one"));
     let config = |proxy: Option<&Proxy>| {
-        let mut config = json!({"profile": "local", "event_handlers": ["query:uptime=echo 5 days"]});
+        // Not the profile `local`, with which Serf waits only 1 s for the answer to a join.
+        let mut config = json!({"event_handlers": ["query:uptime=echo 5 days"]});
         if let Some(proxy) = proxy {
             config["advertise"] = json!(proxy.address.to_string());
         }

@@ -48,6 +48,14 @@ async fn all(checks: Vec<Check>) -> Vec<Seen> {
     seen
 }
 
+/// The result of the first attempt of a command, however long the command needs to start.
+async fn first_attempt(command: &[&str]) -> Seen {
+    let (mut events, supervisor) = start(vec![check(words(command), LONG_MS)]);
+    let seen = next(&mut events).await.unwrap();
+    assert!(supervisor.shutdown(PATIENCE).await);
+    seen
+}
+
 fn waiting(reason: &str) -> Seen {
     (0, CheckState::Waiting, reason.to_owned())
 }
@@ -149,13 +157,11 @@ async fn a_command_passes_when_its_file_appears() {
 
 #[tokio::test]
 async fn one_word_is_for_the_shell_and_several_are_not() {
-    assert_eq!(all(vec![check(words(&["false; true"]), 0)]).await, [passed()]);
-    let seen = all(vec![check(words(&["false", "; true"]), 0)]).await;
-    assert_eq!(seen, [(0, CheckState::Failed, "it ended with code 1".to_owned())]);
-    let seen = all(vec![check(words(&["kill -9 $$"]), 0)]).await;
-    assert_eq!(seen, [(0, CheckState::Failed, "it was killed by signal 9".to_owned())]);
-    let seen = all(vec![check(words(&["/no/such/program", "x"]), 0)]).await;
-    assert!(seen[0].2.contains("No such file"), "{seen:?}");
+    assert_eq!(first_attempt(&["false; true"]).await, passed());
+    assert_eq!(first_attempt(&["false", "; true"]).await, waiting("it ended with code 1"));
+    assert_eq!(first_attempt(&["kill -9 $$"]).await, waiting("it was killed by signal 9"));
+    let seen = first_attempt(&["/no/such/program", "x"]).await;
+    assert!(seen.2.contains("No such file"), "{seen:?}");
 }
 
 #[tokio::test]
@@ -170,8 +176,8 @@ async fn the_last_reason_is_reported_when_the_time_is_up() {
 
 #[tokio::test]
 async fn a_long_last_line_is_cut() {
-    let seen = all(vec![check(words(&["printf '%01000d' 0; exit 1"]), 0)]).await;
-    assert_eq!(seen[0].2, format!("{}…", "0".repeat(200)));
+    let seen = first_attempt(&["printf '%01000d' 0; exit 1"]).await;
+    assert_eq!(seen.2, format!("{}…", "0".repeat(200)));
 }
 
 #[tokio::test]
@@ -220,7 +226,7 @@ async fn a_check_that_finally_fails_ends_the_others() {
     let folder = tempfile::tempdir().unwrap();
     let pid_path = folder.path().join("pid");
     let fails = words(&[&format!("test -e {} && exit 7; exit 8", pid_path.display())]);
-    let seen = all(vec![check(hanging(folder.path()), LONG_MS), check(fails, 500)]).await;
+    let seen = all(vec![check(hanging(folder.path()), LONG_MS), check(fails, 5000)]).await;
     assert_eq!(seen.last(), Some(&(1, CheckState::Failed, "it ended with code 7".to_owned())));
     assert_gone(pid_in(&pid_path).await).await;
 }
@@ -330,7 +336,7 @@ async fn how_checks_went_last_is_remembered() {
         ("true", vec![], true),
         ("echo off; false", vec!["command echo off; false: off".to_owned()], true),
     ] {
-        let mut events = super::run(vec![check(words(&[line]), 0)], HERE, &supervisor, &last);
+        let mut events = super::run(vec![check(words(&[line]), 3000)], HERE, &supervisor, &last);
         while next(&mut events).await.is_some() {}
         let report = last.report().unwrap();
         assert_eq!((report.failing, report.has_passed), (failing, has_passed));

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-use muster_engine::{EngineError, Exit};
+use muster_engine::{EngineError, Exit, Limits};
 use muster_provider::fake::{Fault, Gate, Operation};
 use muster_store::{LeaseHolder, Store as _};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::sim::{SimWorld, simulate};
 use crate::support::{Mortality, TestBlueprint, TestGroup, World};
 
 fn web(count: u32) -> TestBlueprint {
@@ -69,16 +71,17 @@ async fn a_lease_that_cannot_be_renewed_ends_the_run() {
     gate.open();
 }
 
-#[tokio::test]
-async fn a_lease_is_renewed_as_long_as_the_run_lasts() {
-    let world = World::new();
-    let desired_state = web(1);
-    world.cloud.inject(Operation::Create, Fault::Delay(Duration::from_millis(600)), 1);
-    let process = world.process_with(&Mortality::default(), |config| {
-        config.limits.lease_ttl = Duration::from_millis(300);
-        config.limits.lease_margin = Duration::from_millis(20);
+#[test]
+fn a_lease_is_renewed_as_long_as_the_run_lasts() {
+    simulate(async {
+        let desired_state = web(1);
+        let world = SimWorld::new(1, desired_state.cluster.clone());
+        let slow = Limits::default().lease_ttl * 4;
+        world.exchange.cloud.inject(Operation::Create, Fault::Delay(slow), 1);
+        let start = Instant::now();
+        assert_eq!(world.up(&desired_state).await.exit, Exit::Done);
+        assert!(start.elapsed() >= slow);
     });
-    assert_eq!(process.up(&desired_state).await.unwrap().exit, Exit::Done);
 }
 
 #[tokio::test]

@@ -4,6 +4,7 @@ use muster_engine::Exit;
 use muster_provider::fake::{Fault, Gate, Operation};
 use muster_types::Phase;
 
+use crate::sim::{SimWorld, simulate};
 use crate::support::{TestBlueprint, TestGroup, Wants, World, name};
 
 #[tokio::test]
@@ -36,15 +37,18 @@ async fn a_node_starts_when_its_own_needs_are_ready_and_not_a_whole_level() {
     world.assert_true_to(&desired_state).await;
 }
 
-#[tokio::test]
-async fn no_more_machines_are_at_work_than_the_provider_takes() {
-    let world = World::new();
-    let claims = muster_provider::Provider::capabilities(&world.cloud.provider());
-    world.cloud.set_capabilities(muster_provider::Capabilities { concurrency_max: 3, ..claims });
-    world.cloud.inject(Operation::Create, Fault::Delay(std::time::Duration::from_millis(20)), 12);
-    let desired_state = TestBlueprint::new(vec![TestGroup::new("web", 12)]);
-    assert_eq!(world.up(&desired_state).await.exit, Exit::Done);
-    assert_eq!(world.cloud.most_at_once(Operation::Create), 3);
+#[test]
+fn no_more_machines_are_at_work_than_the_provider_takes() {
+    simulate(async {
+        let desired_state = TestBlueprint::new(vec![TestGroup::new("web", 12)]);
+        let world = SimWorld::new(1, desired_state.cluster.clone());
+        let cloud = &world.exchange.cloud;
+        let claims = muster_provider::Provider::capabilities(&cloud.provider());
+        cloud.set_capabilities(muster_provider::Capabilities { concurrency_max: 3, ..claims });
+        cloud.inject(Operation::Create, Fault::Delay(std::time::Duration::from_secs(5)), 12);
+        assert_eq!(world.up(&desired_state).await.exit, Exit::Done);
+        assert_eq!(cloud.most_at_once(Operation::Create), 3);
+    });
 }
 
 #[tokio::test]

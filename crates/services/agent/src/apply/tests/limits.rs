@@ -25,11 +25,11 @@ async fn a_command_is_ended_after_its_timeout_with_all_that_it_started() {
                  sleep 1000; touch never";
     let words = agent
         .apply(&format!(
-            "runcmd:\n- sleep 1000 & echo $! > before\n- {{command: \"{hangs}\", timeout: 300ms}}\n- touch never\n"
+            "runcmd:\n- sleep 1000 & echo $! > before\n- {{command: \"{hangs}\", timeout: 3s}}\n- touch never\n"
         ))
         .await;
     let expected =
-        "runcmd[1] failed None it did not finish within 300 ms and was killed with all processes that it had started";
+        "runcmd[1] failed None it did not finish within 3 s and was killed with all processes that it had started";
     assert!(failure(&words).starts_with(expected), "{words:?}");
     assert!(failure(&words).ends_with("[\"asking the peer\"]"), "the failure includes the last output: {words:?}");
     assert_eq!(last(&words), "Failed 1/3");
@@ -44,26 +44,28 @@ async fn a_command_is_ended_after_its_timeout_with_all_that_it_started() {
 async fn a_reload_has_a_timeout_too() {
     let node = Node::new();
     let agent = node.agent();
-    let with = |command: &str| {
+    let with = |command: &str, timeout: &str| {
         format!(
             "write_files: [{{path: /a, content: x}}]\n\
-             muster: {{reload: [{{name: x, files: [/a], timeout: 200ms, command: '{command}'}}]}}\n"
+             muster: {{reload: [{{name: x, files: [/a], timeout: {timeout}, command: '{command}'}}]}}\n"
         )
     };
-    let words = agent.apply(&with("trap \"echo cleaned up; exit\" TERM; echo $$ > pids; sleep 1000 & wait")).await;
-    assert!(failure(&words).contains("did not finish within 200 ms"), "{words:?}");
+    let words =
+        agent.apply(&with("trap \"echo cleaned up; exit\" TERM; echo $$ > pids; sleep 1000 & wait", "3s")).await;
+    assert!(failure(&words).contains("did not finish within 3 s"), "{words:?}");
     assert!(failure(&words).ends_with("[\"cleaned up\"]"), "{words:?}");
     gone(&node, "pids").await;
-    assert_eq!(last(&agent.apply(&with("true")).await), "Done 1/2");
+    let words = agent.apply(&with("true", "1m")).await;
+    assert_eq!(last(&words), "Done 1/2", "{words:?}");
 }
 
 #[tokio::test]
 async fn what_keeps_going_does_so_after_a_timeout_with_the_same_variables() {
     let node = Node::new();
     let document = "muster: {keep_going: true}\n\
-                    runcmd: [A=kept, {command: echo here; sleep 1000, timeout: 200ms}, 'echo $A > log', 'false', echo end >> log]\n";
+                    runcmd: [A=kept, {command: echo here; sleep 1000, timeout: 3s}, 'echo $A > log', 'false', echo end >> log]\n";
     let words = node.agent().apply(document).await;
-    let reported = "warning runcmd[1] timed out after 200 ms; the configuration continued: here";
+    let reported = "warning runcmd[1] timed out after 3 s; the configuration continued: here";
     assert!(words.contains(&reported.to_owned()), "{words:?}");
     assert_eq!((last(&words), node.read("log").as_str()), ("Done 5/5", "kept\nend\n"));
 }

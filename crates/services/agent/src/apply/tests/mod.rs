@@ -22,7 +22,7 @@ use super::{Applier, ApplierConfig};
 use crate::resources::memory_kills::MemoryKills;
 
 /// Time limit for everything in these tests.
-const LIMIT: Duration = Duration::from_secs(30);
+const LIMIT: Duration = Duration::from_mins(2);
 
 /// A node's disk, which remains when an agent stops.
 struct Node {

@@ -6,16 +6,17 @@ use std::time::Duration;
 
 use muster_api::Event;
 use muster_cloud_sim::clock::SimClock;
-use muster_engine::{Clock as _, Drain, Engine, EngineConfig, Limits, Providers};
+use muster_engine::{Clock as _, Drain, Engine, EngineConfig, Limits, Outcome, Providers};
 use muster_plan::Policy;
 use muster_provider::{Capabilities, Provider as _};
 use muster_store::LeaseHolder;
 use muster_types::ClusterName;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use super::wire::{Exchange, Links, TRANSIT_MAX, Wire};
-use crate::support::Agents;
+use crate::support::{Agents, TestBlueprint};
 use muster_cloud_sim::dice::Dice;
 use muster_cloud_sim::life::{Life, Mishap};
 use muster_cloud_sim::store::{SimStore, Wall};
@@ -47,6 +48,13 @@ impl SimWorld {
         exchange.cloud.set_capabilities(Capabilities { visible_within: LAG_MAX + TRANSIT_MAX, ..claims });
         let agents = Agents::new(&exchange.cloud);
         Self { dice, exchange, agents, clock: SimClock { start: Instant::now() }, born: AtomicU32::new(0) }
+    }
+
+    /// Runs `up` in a new process that is neither killed nor frozen.
+    pub(crate) async fn up(&self, desired_state: &TestBlueprint) -> Outcome {
+        let process = self.process(None, Policy::default());
+        let plan = process.engine.plan(desired_state).await.unwrap();
+        process.engine.up(desired_state, plan, CancellationToken::new()).await.unwrap()
     }
 
     pub(crate) fn process(&self, mishap: Option<(usize, Mishap)>, policy: Policy) -> SimProcess {
