@@ -11,7 +11,7 @@ mod health;
 mod journey;
 
 mod lifecycle {
-    use muster_testkit::{Sandbox, Traces, can_make_nodes};
+    use muster_testkit::{PATIENCE, Sandbox, Traces, can_make_nodes};
 
     fn quickstart() -> String {
         fs_err::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/quickstart.yaml")).unwrap()
@@ -182,7 +182,7 @@ mod lifecycle {
             for _ in 0..times {
                 running.signal(nix::sys::signal::Signal::SIGINT);
                 // The second signal is only distinct once the first one has been handled.
-                muster_testkit::wait_for("the answer to the signal", std::time::Duration::from_secs(20), || {
+                muster_testkit::wait_for("the answer to the signal", PATIENCE, || {
                     (!running.is_running() || running.stderr().contains("Resume with")).then_some(())
                 });
             }
@@ -207,7 +207,7 @@ mod lifecycle {
         place.muster(&["up"]).success();
         // PID 1 of a node treats this as a shutdown.
         drop(place.muster(&["exec", "web-1", "--", "kill", "-TERM", "1"]));
-        let stopped = muster_testkit::wait_for("web-1 to be down", std::time::Duration::from_secs(20), || {
+        let stopped = muster_testkit::wait_for("web-1 to be down", PATIENCE, || {
             let status = place.muster(&["status", "--json"]).json();
             (status["nodes"][0]["phase"] == "stopped").then_some(status)
         });

@@ -7,12 +7,11 @@ use std::net::TcpStream;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use muster_testkit::PATIENCE;
 use muster_testkit::guide::{blocks, missing};
 use muster_testkit::{Certificate, Running, Sandbox, Server, can_make_nodes, count, figure, free_port, wait_for};
 use nix::sys::signal::Signal;
 use rand::RngExt as _;
-
-const LIMIT: Duration = Duration::from_mins(1);
 
 /// The service and a worker with a common queue, started like by a user.
 struct Place {
@@ -38,13 +37,13 @@ impl Place {
 
     fn start_service(&self, address: &str) -> (Running, String) {
         let mut service = self.start(&["serve", &format!("--compat={address}"), "--listen=127.0.0.1:0"]);
-        let line = service.wait_line(LIMIT, |line| line.contains("http://")).unwrap();
+        let line = service.wait_line(PATIENCE, |line| line.contains("http://")).unwrap();
         (service, line.trim().rsplit_once("http://").unwrap().1.to_owned())
     }
 
     fn start_worker(&self) -> Running {
         let mut worker = self.start(&["worker", "--cpus", "4"]);
-        worker.wait_line(LIMIT, |line| line.contains("Ready for tasks")).unwrap();
+        worker.wait_line(PATIENCE, |line| line.contains("Ready for tasks")).unwrap();
         worker
     }
 
@@ -73,7 +72,7 @@ impl Place {
         let id = answer.strip_prefix(r#"{"id":""#).and_then(|rest| rest.strip_suffix(r#""}"#));
         let id = id.unwrap_or_else(|| panic!("{line}: {answer}")).to_owned();
         assert!(id.starts_with("task_") && id.len() == 41, "{id}");
-        let state = wait_for(&format!("the end of {line}"), LIMIT, || {
+        let state = wait_for(&format!("the end of {line}"), PATIENCE, || {
             let state = self.shell(&format!("curl -X GET http://<masterip>:8080/task/{id}"));
             (!state.contains("PENDING") && !state.contains("STARTED")).then_some(state)
         });
@@ -141,7 +140,7 @@ impl Place {
                 }
                 ["sh", "until"] => {
                     let what = format!("{promised}after\n{}", block.text);
-                    wait_for(&what, LIMIT, || missing(promised, &run(&block.text)).is_none().then_some(()));
+                    wait_for(&what, PATIENCE, || missing(promised, &run(&block.text)).is_none().then_some(()));
                     ran += 1;
                 }
                 ["text"] | ["sh", "terminal"] => {}
@@ -199,11 +198,11 @@ fn a_cluster_of_the_recipe_runs_containers_on_its_workers() {
     // The test must not depend on the machine's own network.
     place.write("cqueue.yaml", &text.replace("local: { uplink: true }", "local: {}"));
     // If there is no cache, images are built first.
-    place.start(&["up", "cqueue.yaml"]).wait_within(LIMIT * 10).success();
+    place.start(&["up", "cqueue.yaml"]).wait_within(PATIENCE * 10).success();
     place.muster(&["exec", "worker-1", "--", "sh", "-c", IMAGE]).success();
     let ended = |task: &str| {
         let id = ask(&address, "POST", "/task", task).unwrap()["id"].as_str().unwrap().to_owned();
-        wait_for(&format!("the end of {task}"), LIMIT, || {
+        wait_for(&format!("the end of {task}"), PATIENCE, || {
             let state = ask(&address, "GET", &format!("/task/{id}"), "")?["status"].as_str()?.to_owned();
             (state != "PENDING" && state != "STARTED").then_some(state)
         })
@@ -220,7 +219,7 @@ const SCRIPT: &str = "flock -n lock/$1 sh -c 'echo >> runs/$1; sleep 0.0$(($1 % 
 /// The answer of the service; `None` if it is not running, or has no answer.
 fn ask(address: &str, method: &str, path: &str, body: &str) -> Option<serde_json::Value> {
     let mut stream = TcpStream::connect(address).ok()?;
-    stream.set_read_timeout(Some(LIMIT)).unwrap();
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
     let head = format!("{method} {path} HTTP/1.0\r\nContent-Length: {}\r\n\r\n", body.len());
     stream.write_all((head + body).as_bytes()).ok()?;
     let mut answer = String::new();
@@ -264,7 +263,7 @@ fn killed_servers_lose_no_task_and_run_none_twice_at_once() {
         // RabbitMQ needs three seconds to store the existence of a queue.
         std::thread::sleep(Duration::from_secs(4));
         while next < tasks {
-            wait_for("more tasks to be accepted", LIMIT * 3, || {
+            wait_for("more tasks to be accepted", PATIENCE * 3, || {
                 (accepted.load(Ordering::Relaxed) >= next).then_some(())
             });
             let kind =
@@ -287,7 +286,7 @@ fn killed_servers_lose_no_task_and_run_none_twice_at_once() {
         all.join().unwrap()
     });
     for id in &ids {
-        let state = wait_for(&format!("the end of {id}"), LIMIT * 5, || {
+        let state = wait_for(&format!("the end of {id}"), PATIENCE * 5, || {
             let answer = ask(&address, "GET", &format!("/task/{id}"), "")?;
             // The first request after a restart of Redis returns an error.
             answer["status"].as_str().filter(|state| ["SUCCESS", "FAILURE"].contains(state)).map(str::to_owned)

@@ -3,14 +3,12 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
-use muster_testkit::{Sandbox, Traces, can_make_nodes, count, figure};
+use muster_testkit::{PATIENCE, Sandbox, Traces, can_make_nodes, count, figure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-const LINE_TIMEOUT: Duration = Duration::from_mins(1);
 const FILE: &str =
     "cluster: killed\ngroups:\n  db: { count: 1 }\n  web:\n    count: 2..4\n    recipe: hello\n    needs: [db]\n";
 /// Number of kills for each command in a soak test, 200 in total; every tenth also cuts the power of the whole cluster.
@@ -56,7 +54,7 @@ fn step(event: &Value) -> String {
 fn kill_after(place: &Sandbox, arguments: &[&str], after: usize) -> (String, bool) {
     let mut running = place.start(arguments);
     let mut seen = 0;
-    let line = running.wait_line(LINE_TIMEOUT, |_| {
+    let line = running.wait_line(PATIENCE, |_| {
         seen += 1;
         seen > after
     });

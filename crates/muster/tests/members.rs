@@ -3,13 +3,8 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
-use std::time::Duration;
-
-use muster_testkit::{Sandbox, can_make_nodes, wait_for};
+use muster_testkit::{PATIENCE, Sandbox, can_make_nodes, wait_for};
 use serde_json::Value;
-
-/// Nodes need some seconds to report another one as failed; more on a busy machine.
-const PATIENCE: Duration = Duration::from_mins(2);
 
 const FILE: &str = r#"cluster: circle
 gossip: { port: 7400, metrics_port: 9400 }

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use muster_testkit::{Output, Sandbox, can_make_nodes, skipped, wait_for};
+use muster_testkit::{Output, PATIENCE, Sandbox, can_make_nodes, skipped, wait_for};
 
 /// Without a cache, a base image is built and packages are downloaded.
 const COLD_TIMEOUT: Duration = Duration::from_mins(10);
@@ -76,7 +76,7 @@ mod guide {
                 }
                 // Slurm writes these results with a delay.
                 ["sh", "until"] => {
-                    wait_for(&format!("{promised}after\n{}", block.text), Duration::from_secs(30), || {
+                    wait_for(&format!("{promised}after\n{}", block.text), PATIENCE, || {
                         missing(promised, &shell(&place, &block.text).success()).is_none().then_some(())
                     });
                     ran += 1;
@@ -152,7 +152,7 @@ groups:
 
     /// Returns the accounting records of a job, once `count` of them exist.
     fn accounted(place: &Sandbox, job: &str, count: usize) -> Vec<String> {
-        wait_for(&format!("{count} records of job {job}"), Duration::from_secs(30), || {
+        wait_for(&format!("{count} records of job {job}"), PATIENCE, || {
             let words = ["sacct", "-aXn", "-P", "-j", job, "-o", "user,account,state"];
             let said = exec(place, "head-1", &words).success().stdout;
             let ended = said.lines().filter(|line| line.ends_with("|COMPLETED")).count() == count;
@@ -252,7 +252,7 @@ groups:
         for (name, user) in SCRIPTS {
             let node = if name.contains("slurmctld") || name.contains("srun") { "head-1" } else { "compute-1" };
             let file = format!("/tmp/who/{name}-{user}");
-            wait_for(&format!("{file} on {node}"), Duration::from_secs(30), || {
+            wait_for(&format!("{file} on {node}"), PATIENCE, || {
                 (exec(place, node, &["test", "-e", &file]).code == 0).then_some(())
             });
         }
@@ -292,7 +292,7 @@ groups:
         exec(place, "head-1", &["sh", "-c", "sleep 6"]).success();
         place.muster(&["node", "resume", "compute-2"]).success();
         exec(place, "head-1", &["sh", "-c", crash]).success();
-        wait_for("the node to take work again", Duration::from_secs(30), || {
+        wait_for("the node to take work again", PATIENCE, || {
             let state = exec(place, "head-1", &["sinfo", "-hN", "-n", "compute-2", "-o", "%T"]).stdout;
             (state.trim() == "idle").then_some(())
         });
@@ -323,7 +323,7 @@ groups:
         let line = format!("sbatch --parsable -w compute-4 -J held --wrap 'until test -e {GATE}; do sleep 0.1; done'");
         let job = as_user(place, "head-1", "student", &line).success().stdout;
         let job = job.trim();
-        wait_for("the job to run", Duration::from_secs(30), || {
+        wait_for("the job to run", PATIENCE, || {
             let state = exec(place, "head-1", &["squeue", "-h", "-j", job, "-o", "%T"]).success().stdout;
             (state.trim() == "RUNNING").then_some(())
         });
@@ -336,7 +336,7 @@ groups:
             as_user(place, "head-1", "student", "sbatch --parsable -w compute-4 --exclusive -J next --wrap true");
         let waiting = waiting.success().stdout.trim().to_owned();
         let scaling = place.start(&["scale", "compute=2", "--yes"]);
-        wait_for("the node to drain", Duration::from_secs(30), || {
+        wait_for("the node to drain", PATIENCE, || {
             let state = exec(place, "head-1", &["sinfo", "-hN", "-n", "compute-4", "-o", "%T"]).success().stdout;
             (state.trim() == "draining" && scaling.is_running()).then_some(())
         });
@@ -360,7 +360,7 @@ groups:
         let job = as_user(place, "head-1", "student", line).success().stdout;
         let line = format!("sbatch --parsable -d afterok:{} --wrap true", job.trim());
         let pending = as_user(place, "head-1", "student", &line).success().stdout;
-        wait_for("the job to begin", Duration::from_secs(30), || {
+        wait_for("the job to begin", PATIENCE, || {
             (as_user(place, "head-1", "student", "test -e begun").code == 0).then_some(())
         });
         place.muster(&["up", "--yes"]).success();

@@ -11,6 +11,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tempfile::TempDir;
 
+use crate::PATIENCE;
 use crate::ssh_hosts::TOOLS;
 use crate::{Inside, Network, Sandbox, can_make_networks, skipped, wait_for};
 
@@ -147,7 +148,7 @@ impl CloudMachines {
         let running = self.running.lock();
         let Some(Running { process, link }) = running.get(id) else { return };
         let wired = self.folder.path().join(id).join("wired");
-        wait_for("the machine's network", Duration::from_mins(1), || wired.exists().then_some(()));
+        wait_for("the machine's network", PATIENCE, || wired.exists().then_some(()));
         shell(&Network::of(process.id()), &format!("ip addr replace {address}/32 dev eth0"));
         shell(&self.router, &format!("ip route replace {address} dev {link}"));
     }

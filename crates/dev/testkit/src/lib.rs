@@ -36,4 +36,4 @@ pub use servers::{Certificate, Server};
 pub use ssh_hosts::SshHosts;
 pub use stripped::stripped;
 pub use traces::Traces;
-pub use wait::wait_for;
+pub use wait::{PATIENCE, wait_for};

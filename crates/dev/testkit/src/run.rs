@@ -13,10 +13,8 @@ use nix::unistd::Pid;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use serde_json::Value;
 
-use crate::schema;
+use crate::{PATIENCE, schema};
 
-/// Longer than any command of a test takes.
-const TIMEOUT: Duration = Duration::from_mins(2);
 /// How long a file may stay open after the process that wrote to it has ended.
 const END_OF_FILE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Most output that is kept of each stream.
@@ -203,7 +201,7 @@ impl Running {
     /// Waits until it has ended and all of its output has been read.
     pub fn wait(self) -> Output {
         // A server may have been running for long before it is asked to end.
-        let limit = self.elapsed() + TIMEOUT;
+        let limit = self.elapsed() + PATIENCE;
         self.wait_within(limit)
     }
 

@@ -7,16 +7,15 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tempfile::TempDir;
 
-use crate::{Network, can_make_nodes, free_port, skipped, wait_for};
+use crate::{Network, PATIENCE, can_make_nodes, free_port, skipped, wait_for};
 
 pub(crate) const TOOLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../target/tools");
-const START_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// `$1`: the folder with the unpacked packages, mounted over the machine's own files; then the command.
 const START: &str = r#"set -e
@@ -198,7 +197,7 @@ impl Server {
             holder.kill().and_then(|()| holder.wait()).expect("a process of ours can be ended");
             // The first process of a namespace ends after all others. Until then their ports are in use.
             for child in children.split_whitespace().filter(|_| !std::thread::panicking()) {
-                wait_for(&format!("the end of {}", self.program), START_TIMEOUT, || has_ended(child).then_some(()));
+                wait_for(&format!("the end of {}", self.program), PATIENCE, || has_ended(child).then_some(()));
             }
         }
     }
@@ -233,9 +232,11 @@ impl Server {
         let log = fs_err::File::create(self.folder.path().join("log.txt")).expect("a file can be made").into_parts().0;
         command.stdin(Stdio::null()).stderr(log.try_clone().expect("a file can be shared")).stdout(log);
         self.holder = Some(command.spawn().expect("`unshare` can be started"));
-        wait_for(&format!("{}, whose log is\n{}", self.program, self.log()), START_TIMEOUT, || {
+        let begun = Instant::now();
+        wait_for(self.program, Duration::MAX, || {
             let ended = self.holder.as_mut().and_then(|holder| holder.try_wait().ok().flatten());
             assert!(ended.is_none(), "{} ended: {}", self.program, self.log());
+            assert!(begun.elapsed() < PATIENCE, "{} does not answer: {}", self.program, self.log());
             self.answers().then_some(())
         });
     }

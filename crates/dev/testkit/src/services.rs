@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::{Sandbox, wait_for};
+use crate::{PATIENCE, Sandbox, wait_for};
 
 /// Writes its token, its node, its process id and the time every 5 ms. Nodes must mount `./shared` at `/shared`, writable.
 const WRITER: &str = r#"#!/bin/bash
@@ -74,7 +74,7 @@ impl Storage {
 
     /// Waits for the first write of an instance other than that of `old`, after that write.
     pub fn successor(&mut self, old: &Write) -> Write {
-        wait_for("another instance of the service", Duration::from_mins(2), || {
+        wait_for("another instance of the service", PATIENCE, || {
             self.last();
             let later = &self.writes[self.writes.iter().rposition(|write| write == old)?..];
             later.iter().find(|write| !write.is_from_instance_of(old)).cloned()
@@ -84,7 +84,7 @@ impl Storage {
     /// Waits for a write after this moment.
     pub fn current(&mut self) -> Write {
         let now = clock();
-        wait_for("the service to write", Duration::from_mins(2), || self.last().filter(|write| write.at > now))
+        wait_for("the service to write", PATIENCE, || self.last().filter(|write| write.at > now))
     }
 }
 

@@ -2,16 +2,15 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
 use tempfile::TempDir;
 
+use crate::PATIENCE;
 use crate::network::Network;
 use crate::{Inside, can_make_networks, skipped, wait_for};
 
 pub(crate) const TOOLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../target/tools");
 const SCRIPT: &str = include_str!("ssh_hosts.sh");
-const START_TIMEOUT: Duration = Duration::from_mins(1);
 /// What the account `asked` has to say to `sudo`.
 const PASSWORD: &str = "open sesame";
 const PASSWORD_HASH: &str =
@@ -64,7 +63,7 @@ impl SshHosts {
         let log = fs_err::File::create(folder.path().join("log")).expect("a file can be made").into_parts().0;
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
         let mut holder = command.spawn().expect("`unshare` can be started");
-        wait_for("hosts with sshd", START_TIMEOUT, || {
+        wait_for("hosts with sshd", PATIENCE, || {
             let ended = holder.try_wait().expect("a process of ours can be waited for");
             let log = || fs_err::read_to_string(folder.path().join("log")).unwrap_or_default();
             assert!(ended.is_none(), "the hosts ended: {}", log());

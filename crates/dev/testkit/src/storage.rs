@@ -4,10 +4,10 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
 use tempfile::TempDir;
 
+use crate::PATIENCE;
 use crate::servers::TOOLS;
 use crate::{Sandbox, free_port, skipped, wait_for};
 
@@ -90,7 +90,7 @@ impl StorageServer {
             stream.write_all(b"GET / HTTP/1.0\r\n\r\n").and_then(|()| stream.read_exact(&mut status)).ok()?;
             (status[9] != b'5').then_some(())
         };
-        wait_for("the storage server", Duration::from_mins(2), answers);
+        wait_for("the storage server", PATIENCE, answers);
     }
 
     pub fn kill(&mut self) {

@@ -5,11 +5,8 @@ use std::ffi::{OsStr, OsString};
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::os::unix::ffi::OsStringExt as _;
 use std::process::{Output, Stdio};
-use std::time::Duration;
 
-use muster_testkit::{Sandbox, can_make_nodes, wait_for};
-
-const PATIENCE: Duration = Duration::from_mins(2);
+use muster_testkit::{PATIENCE, Sandbox, can_make_nodes, wait_for};
 
 #[test]
 fn commands_get_what_they_are_given_and_nodes_are_accounted_for() {

@@ -3,6 +3,7 @@
 use std::os::unix::net::UnixDatagram;
 
 use crate::{Serving, curl, sandbox, utf8};
+use muster_testkit::PATIENCE;
 
 #[test]
 fn roles_are_given_and_taken_back() {
@@ -54,7 +55,7 @@ fn systemd_is_notified_of_the_state() {
     let place = sandbox();
     let path = place.root().join("notify");
     let socket = UnixDatagram::bind(&path).unwrap();
-    socket.set_read_timeout(Some(crate::LINE_TIMEOUT)).unwrap();
+    socket.set_read_timeout(Some(PATIENCE)).unwrap();
     let reported = || {
         let mut buffer = [0; 100];
         let length = socket.recv(&mut buffer).unwrap();

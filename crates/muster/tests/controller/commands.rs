@@ -1,8 +1,8 @@
 //! Commands that run through a controller, for its own user and for remote operators.
 
-use muster_testkit::{Sandbox, can_make_nodes, skipped, wait_for};
+use muster_testkit::{PATIENCE, Sandbox, can_make_nodes, skipped, wait_for};
 
-use crate::{LINE_TIMEOUT, Serving, sandbox, utf8};
+use crate::{Serving, sandbox, utf8};
 
 const FILE: &str = "cluster: served
 groups:
@@ -141,7 +141,7 @@ fn files_from_elsewhere_name_nothing_of_this_machine() {
     assert_eq!(seen, utf8(&other.work()));
     let files = place.state().join("controller/files/laptop");
     let is_empty = || fs_err::read_dir(&files).unwrap().next().is_none();
-    wait_for("what was sent to go with its command", LINE_TIMEOUT, || is_empty().then_some(()));
+    wait_for("what was sent to go with its command", PATIENCE, || is_empty().then_some(()));
     // Operators can use clusters of the owner without having the file.
     place.write(
         "own.yaml",

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use muster_testkit::{can_make_nodes, wait_for};
+use muster_testkit::{PATIENCE, can_make_nodes, wait_for};
 use serde_json::Value;
 
-use crate::{LINE_TIMEOUT, Serving, sandbox};
+use crate::{Serving, sandbox};
 
 const FILE: &str = r#"cluster: shown
 on: { "user:deploy": "true", "query:load": uptime }
@@ -98,7 +98,7 @@ fn whatever_is_printed_is_as_published() {
     place.muster(&["up", "--json"]).success().json();
     // Nodes need some time to measure their round-trip times.
     let rtt = || Some(place.muster(&["rtt", "web-1", "--json"])).filter(|output| output.code == 0);
-    wait_for("a ping to be answered", LINE_TIMEOUT, rtt).json();
+    wait_for("a ping to be answered", PATIENCE, rtt).json();
     place.muster(&["task", "schedule", "add", "yearly", "0 0 1 1 *", "--", "true"]).success();
     for (name, words) in COMMANDS {
         let words: Vec<&str> = ["--json"].into_iter().chain(words.split(' ')).collect();
@@ -110,15 +110,15 @@ fn whatever_is_printed_is_as_published() {
         assert!(!output.json_lines().is_empty(), "{output}");
     }
     let mut monitor = place.start(&["monitor", "--json"]);
-    wait_for("somebody to watch", LINE_TIMEOUT, || monitor.stderr().contains("Watching").then_some(()));
+    wait_for("somebody to watch", PATIENCE, || monitor.stderr().contains("Watching").then_some(()));
     place.muster(&["event", "deploy"]).success();
-    monitor.wait_line(LINE_TIMEOUT, |_| true).unwrap();
+    monitor.wait_line(PATIENCE, |_| true).unwrap();
     monitor.kill().json_lines();
     let mut forward = place.start(&["forward", "web-1", "0:80", "--json"]);
-    forward.wait_line(LINE_TIMEOUT, |_| true).unwrap();
+    forward.wait_line(PATIENCE, |_| true).unwrap();
     forward.kill().json();
     let mut open = place.start(&["open", "--no-browser", "--json"]);
-    open.wait_line(LINE_TIMEOUT, |_| true).unwrap();
+    open.wait_line(PATIENCE, |_| true).unwrap();
     open.kill().json();
     place.muster(&["status", "nowhere", "--json"]).exits(1).json();
     place.muster(&["down", "--yes", "--json"]).success().json();

@@ -5,18 +5,18 @@ use std::collections::BTreeMap;
 use std::process::Command;
 
 use muster_api::CommandRequest;
-use muster_testkit::{Running, Sandbox, can_make_nodes, wait_for};
+use muster_testkit::{PATIENCE, Running, Sandbox, can_make_nodes, wait_for};
 use muster_transport::{ControllerAddress, ControllerClient, Proof, TransportError};
 use muster_types::Redacted;
 
-use crate::{LINE_TIMEOUT, Serving, curl, sandbox, utf8};
+use crate::{Serving, curl, sandbox, utf8};
 
 const TASK: &str = r#"{"type":"local","cmd":["true"]}"#;
 
 /// Starts the controller with the `CQueue` interface, and returns its address.
 fn with_queue(place: &Sandbox, words: &[&str]) -> (Running, String) {
     let running = place.start(&[&["serve", "--listen", "127.0.0.1:0", "--compat=127.0.0.1:0"], words].concat());
-    let address = wait_for("the CQueue interface", LINE_TIMEOUT, || {
+    let address = wait_for("the CQueue interface", PATIENCE, || {
         let said = running.stderr();
         let line = said.lines().find(|line| line.starts_with("The CQueue interface is available at "))?;
         Some(line.rsplit_once(' ')?.1.to_owned())
@@ -118,7 +118,7 @@ async fn one_reader_leaves_room_for_others() {
     for stream in taken {
         let (_sender, mut receiver) = stream.split();
         let end = async { while matches!(receiver.recv().await, Ok(Some(_))) {} };
-        tokio::time::timeout(LINE_TIMEOUT, end).await.unwrap();
+        tokio::time::timeout(PATIENCE, end).await.unwrap();
     }
     serving.end().success();
 }
@@ -156,11 +156,11 @@ fn orders_to_nodes_are_written_down_and_end_with_their_operator() {
     place.muster(&["operator", "set", "laptop", "--role", "operate"]).success();
     let script = "echo $$ > /run/open; echo open; while sleep 0.1; do :; done";
     let mut open = other.start(&["exec", "web-1", "--", "sh", "-c", script]);
-    open.wait_line(LINE_TIMEOUT, |line| line.contains("open")).unwrap();
+    open.wait_line(PATIENCE, |line| line.contains("open")).unwrap();
     place.muster(&["operator", "rm", "laptop"]).success();
     assert_ne!(open.wait().code, 0);
     let is_there = ["exec", "web-1", "--", "sh", "-c", "kill -0 $(cat /run/open)"];
-    wait_for("the command to end on the node", LINE_TIMEOUT, || (place.muster(&is_there).code != 0).then_some(()));
+    wait_for("the command to end on the node", PATIENCE, || (place.muster(&is_there).code != 0).then_some(()));
     place.muster(&["down", "--yes"]).success();
 
     let audit = place.muster(&["audit", "guarded", "--tasks"]).success().stdout;

@@ -1,10 +1,11 @@
 //! Pages whose commands need nothing but sandbox nodes and a controller: every command does what the page says.
 
+use muster_testkit::PATIENCE;
 use muster_testkit::guide::{blocks, missing, shell};
 use muster_testkit::{Output, Running, Sandbox, can_make_nodes, wait_for};
 use nix::sys::signal::Signal;
 
-use crate::{LINE_TIMEOUT, sandbox};
+use crate::sandbox;
 
 /// The addresses of the controller and of the Occopus interface in the pages. Each test uses a free port.
 const ADDRESSES: [&str; 2] = ["127.0.0.1:7377", "127.0.0.1:5000"];
@@ -15,14 +16,14 @@ fn start(place: &Sandbox, command: &str, promised: &str) -> (Running, Option<Str
     if command.contains("--occopus") {
         let mut running = shell(place, &format!("exec {}", command.replace("--occopus", "--occopus=127.0.0.1:0")));
         // Occopus logs to standard output.
-        let line = running.wait_line(LINE_TIMEOUT, |line| line.contains("Running on")).unwrap();
+        let line = running.wait_line(PATIENCE, |line| line.contains("Running on")).unwrap();
         return (running, address(&line));
     }
     let command = command.replace("muster serve", "muster serve --listen 127.0.0.1:0");
     let running = shell(place, &format!("exec {command}"));
     // The port is not the one of the page.
     let promised = with_address(promised, "").replace("https://", "");
-    wait_for(&format!("{promised}from {command}"), LINE_TIMEOUT, || {
+    wait_for(&format!("{promised}from {command}"), PATIENCE, || {
         let (command, stdout, stderr) = (command.clone(), String::new(), running.stderr());
         let printed = Output { command, code: 0, stdout, stderr, elapsed: running.elapsed() };
         missing(&promised, &printed).is_none().then_some(())
@@ -59,7 +60,7 @@ fn follow(page: &str, place: &Sandbox) -> usize {
                 ran += 1;
             }
             ["sh", "until"] => {
-                wait_for(&format!("{promised}after\n{commands}"), LINE_TIMEOUT, || {
+                wait_for(&format!("{promised}after\n{commands}"), PATIENCE, || {
                     missing(promised, &shell(place, &commands).wait()).is_none().then_some(())
                 });
                 ran += 1;

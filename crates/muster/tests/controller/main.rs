@@ -16,12 +16,9 @@ mod workers;
 
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
-use muster_testkit::{Output, Running, Sandbox};
+use muster_testkit::{Output, PATIENCE, Running, Sandbox};
 use serde_json::Value;
-
-const LINE_TIMEOUT: Duration = Duration::from_mins(1);
 
 fn sandbox() -> Sandbox {
     Sandbox::new(env!("CARGO_BIN_EXE_muster"))
@@ -38,7 +35,7 @@ struct Serving {
 impl Serving {
     fn start(place: &Sandbox, words: &[&str]) -> Self {
         let mut running = place.start(&[&["serve", "--jsonl", "--listen", "127.0.0.1:0"], words].concat());
-        let line = running.wait_line(LINE_TIMEOUT, |_| true);
+        let line = running.wait_line(PATIENCE, |_| true);
         let line = line.unwrap_or_else(|| panic!("it did not start: {}", running.stderr()));
         let said: Value = serde_json::from_str(&line).unwrap();
         let text = |key: &str| said[key].as_str().unwrap().to_owned();

@@ -5,13 +5,13 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use muster_testkit::{Running, Sandbox, can_make_networks, count, figure, wait_for};
+use muster_testkit::{PATIENCE, Running, Sandbox, can_make_networks, count, figure, wait_for};
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use rand::RngExt as _;
 
-use crate::{LINE_TIMEOUT, Serving, sandbox, utf8};
+use crate::{Serving, sandbox, utf8};
 
 fn worker(place: &Sandbox, words: &[&str]) -> Running {
     place.start(&[&["worker"], words].concat())
@@ -82,7 +82,7 @@ fn a_task_is_followed_until_somebody_ends_it_and_a_worker_that_stops_says_what_i
     let begin = || {
         place.muster(&["task", "submit", "--", "sh", "-c", "echo begun; sleep 1000"]).success();
         let mut follower = place.start(&["task", "logs", "-f", "last"]);
-        let line = follower.wait_line(LINE_TIMEOUT, |_| true);
+        let line = follower.wait_line(PATIENCE, |_| true);
         assert_eq!(line.as_deref(), Some("begun\n"), "{}", follower.stderr());
         follower
     };
@@ -104,7 +104,7 @@ fn a_task_is_followed_until_somebody_ends_it_and_a_worker_that_stops_says_what_i
     follower.wait().success();
 
     worker.signal(Signal::SIGTERM);
-    let says = |text: &str| wait_for(text, LINE_TIMEOUT, || worker.stderr().contains(text).then_some(()));
+    let says = |text: &str| wait_for(text, PATIENCE, || worker.stderr().contains(text).then_some(()));
     says("Stopping when the running task has finished");
     worker.signal(Signal::SIGTERM);
     says("Killing the running tasks");
@@ -134,7 +134,7 @@ fn nothing_stays_of_what_a_killed_worker_ran() {
     for killed in [&[2][..], &[0], &[1], &[0, 2], &[1, 2], &[0, 1]] {
         let worker = worker(&place, &["--cpus", "1"]);
         place.muster(&["task", "submit", "--retry", "lost=0", "--", "sh", "-c", &script]).success();
-        wait_for("the task to begin", LINE_TIMEOUT, || (processes(&time) == 2).then_some(()));
+        wait_for("the task to begin", PATIENCE, || (processes(&time) == 2).then_some(()));
         let (guard, keeper) = (worker.pid(), child(worker.pid()));
         let all = [guard, keeper, child(keeper)];
         for pid in killed.iter().map(|index: &usize| all[*index]) {
@@ -142,7 +142,7 @@ fn nothing_stays_of_what_a_killed_worker_ran() {
             let killed = kill(Pid::from_raw(pid.cast_signed()), Signal::SIGKILL);
             assert!(matches!(killed, Ok(()) | Err(Errno::ESRCH)), "{killed:?}");
         }
-        wait_for("its processes to end", LINE_TIMEOUT, || (processes(&time) == 0).then_some(()));
+        wait_for("its processes to end", PATIENCE, || (processes(&time) == 0).then_some(()));
         place.muster(&["task", "wait", "last"]).exits(1);
         let why = place.muster(&["task", "explain", "last"]).success();
         assert!(why.stdout.contains("lost"), "{why}");
@@ -201,7 +201,7 @@ fn on_a_full_disk_tasks_can_be_looked_at_and_continue() {
     serve.args(["-c", "trap '' XFSZ; exec \"$0\" \"$@\""]).arg(plain.get_program()).args(plain.get_args());
     serve.env_clear().envs(plain.get_envs().filter_map(|(name, value)| Some((name, value?)))).current_dir(place.work());
     let mut serving = Running::start(serve);
-    serving.wait_line(LINE_TIMEOUT, |_| true).unwrap();
+    serving.wait_line(PATIENCE, |_| true).unwrap();
     let worker = worker(&place, &["--cpus", "2"]);
     let script = "until test -e {}; do sleep 0.05; done; echo $MUSTER_ATTEMPT";
     let submit = |until: &str| {
@@ -211,7 +211,7 @@ fn on_a_full_disk_tasks_can_be_looked_at_and_continue() {
     submit("first");
     submit("second");
     let runs = |id: &str| place.muster(&["task", "explain", id]).success().stdout.contains("is running");
-    wait_for("both to begin", LINE_TIMEOUT, || (runs("1") && runs("2")).then_some(()));
+    wait_for("both to begin", PATIENCE, || (runs("1") && runs("2")).then_some(()));
 
     limit_files(serving.pid(), "4096");
     let refused = place.muster(&["task", "submit", "true"]).exits(1);
@@ -219,7 +219,7 @@ fn on_a_full_disk_tasks_can_be_looked_at_and_continue() {
     let since = Instant::now();
     place.write("first", "");
     // The queue cannot store results now. The worker must keep them for longer than its lease.
-    wait_for("more than a lease", LINE_TIMEOUT, || {
+    wait_for("more than a lease", PATIENCE, || {
         assert!(runs("1") && runs("2"));
         place.muster(&["task", "ls"]).success();
         (since.elapsed() > Duration::from_secs(6)).then_some(())
@@ -253,10 +253,10 @@ fn on_a_full_disk_tasks_can_be_cancelled() {
     let worker = worker(&place, &["--cpus", "1"]);
     place.muster(&["task", "submit", "--", "sleep", "1000"]).success();
     let explained = || place.muster(&["task", "explain", "1"]).success().stdout;
-    wait_for("the task to begin", LINE_TIMEOUT, || explained().contains("is running").then_some(()));
+    wait_for("the task to begin", PATIENCE, || explained().contains("is running").then_some(()));
     fs_err::write(place.state().join("filler"), vec![0; 24 << 20]).unwrap_err();
     place.muster(&["task", "cancel", "1"]).success();
-    wait_for("the task to end", LINE_TIMEOUT, || explained().contains("was cancelled").then_some(()));
+    wait_for("the task to end", PATIENCE, || explained().contains("was cancelled").then_some(()));
     worker.signal(Signal::SIGTERM);
     worker.wait().success();
     serving.end().success();

@@ -1,12 +1,8 @@
 //! Nodes that run tasks because their file asks for it, and that are added and removed with the load.
 
-use std::time::Duration;
-
-use muster_testkit::{Sandbox, can_make_nodes, wait_for};
+use muster_testkit::{PATIENCE, Sandbox, can_make_nodes, wait_for};
 
 use crate::{Serving, sandbox};
-
-const LIMIT: Duration = Duration::from_mins(2);
 
 fn nodes(place: &Sandbox) -> Vec<String> {
     let status = place.muster(&["status", "--json"]).json();
@@ -34,11 +30,11 @@ fn nodes_of_a_group_that_works_run_tasks_and_end_them_before_they_leave() {
     place.muster(&["scale", "hand=2"]).success();
     let script = "until test -e /tmp/go; do sleep 0.1; done; hostname";
     place.muster(&["task", "submit", "--label", "node=hand-2", "--", "sh", "-c", script]).success();
-    wait_for("the task to begin", LIMIT, || {
+    wait_for("the task to begin", PATIENCE, || {
         place.muster(&["task", "explain", "last"]).success().stdout.contains("on hand-2").then_some(())
     });
     let scaling = place.start(&["scale", "hand=1", "--yes"]);
-    wait_for("the node to be drained", LIMIT, || {
+    wait_for("the node to be drained", PATIENCE, || {
         place.muster(&["exec", "hand-2", "--", "test", "-e", "/run/muster/worker.off"]).code.eq(&0).then_some(())
     });
     place.muster(&["exec", "hand-2", "--", "touch", "/tmp/go"]).success();
@@ -48,7 +44,7 @@ fn nodes_of_a_group_that_works_run_tasks_and_end_them_before_they_leave() {
 
     // `explain` reports drained nodes. A node whose file no longer asks for a worker runs no more tasks.
     let explains = |words: &str| {
-        wait_for(words, LIMIT, || {
+        wait_for(words, PATIENCE, || {
             place.muster(&["task", "explain", "last"]).success().stdout.contains(words).then_some(())
         });
     };
@@ -59,7 +55,7 @@ fn nodes_of_a_group_that_works_run_tasks_and_end_them_before_they_leave() {
     place.muster(&["task", "wait", "last"]).success();
     place.write("crew.yaml", "cluster: crew\ngroups:\n  desk:\n  hand: { count: 1..2 }\n");
     place.muster(&["up", "crew.yaml"]).success();
-    wait_for("the node's worker to leave", LIMIT, || {
+    wait_for("the node's worker to leave", PATIENCE, || {
         let workers = place.muster(&["task", "workers", "--json"]).success().json();
         workers["workers"].as_array().unwrap().is_empty().then_some(())
     });
@@ -81,6 +77,6 @@ fn nodes_come_for_work_and_leave_when_there_is_none() {
     assert_eq!(nodes(&place), ["desk-1"]);
     let ran = place.muster(&["task", "submit", "--wait", "--", "hostname"]).success();
     assert_eq!(ran.stdout, "hand-1\n", "{ran}");
-    wait_for("the node to leave", LIMIT, || (nodes(&place) == ["desk-1"]).then_some(()));
+    wait_for("the node to leave", PATIENCE, || (nodes(&place) == ["desk-1"]).then_some(()));
     serving.end().success();
 }

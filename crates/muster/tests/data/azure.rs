@@ -3,9 +3,9 @@
 use std::net::TcpStream;
 use std::process::Command;
 
-use muster_testkit::{Network, Running, can_make_networks, figure, wait_for};
+use muster_testkit::{Network, PATIENCE, Running, can_make_networks, figure, wait_for};
 
-use crate::{Lab, PATIENCE, assert_says};
+use crate::{Lab, assert_says};
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/tools/azurite");
 const KEY: &str = "c2VjcmV0IG9mIHRoZSB0ZXN0ZXI=";

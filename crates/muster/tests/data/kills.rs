@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use muster_testkit::PATIENCE;
 use muster_testkit::services::NodeProcesses;
 use muster_testkit::storage::StorageServer;
 use muster_testkit::{Running, count, figure, wait_for};
 use nix::sys::signal::Signal;
 
-use crate::{Lab, PATIENCE, nodes};
+use crate::{Lab, nodes};
 
 /// Two parts.
 const BYTES: usize = 9 << 20;

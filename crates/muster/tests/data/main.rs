@@ -12,13 +12,11 @@ mod systems;
 mod tasks;
 mod transfers;
 
-use std::time::Duration;
-
+use muster_testkit::PATIENCE;
 use muster_testkit::storage::{content, with_keys};
 use muster_testkit::{Output, Running, Sandbox, guide, wait_for};
 use serde_json::Value;
 
-const PATIENCE: Duration = Duration::from_mins(3);
 /// Three parts.
 const LARGE: usize = (16 << 20) + 12_345;
 const ODD_NAMES: [&str; 5] = ["a b/it's \"x\".txt", "line\nbreak", "ü+%20&?#.txt", " edges ", "-n"];

@@ -1,10 +1,11 @@
 //! Copies that nodes pass on to each other.
 
+use muster_testkit::PATIENCE;
 use muster_testkit::storage::StorageServer;
 use muster_testkit::{can_make_nodes, count, figure, wait_for};
 use serde_json::Value;
 
-use crate::{LARGE, Lab, PATIENCE, assert_says};
+use crate::{LARGE, Lab, assert_says};
 
 /// Prints everything about a folder that a copy must keep.
 const DESCRIBE: &str = r"find . -mindepth 1 -printf '%p %y %m %l\n' -type f -printf '%T@ ' -exec cksum {} \; | sort";

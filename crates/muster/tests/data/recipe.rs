@@ -1,9 +1,9 @@
 //! The recipe `dataavenue` by its guide. Its storage nodes are also a real Swift, and a second implementation of S3.
 
-use muster_testkit::{Sandbox, can_make_nodes, count, figure, free_port, guide};
+use muster_testkit::{PATIENCE, Sandbox, can_make_nodes, count, figure, free_port, guide};
 
+use crate::Lab;
 use crate::systems::exercise;
-use crate::{Lab, PATIENCE};
 
 const GUIDE: &str = include_str!("../../../../docs/guides/dataavenue.md");
 

@@ -1,5 +1,6 @@
 //! Copies that are interrupted, cancelled, or run in the background.
 
+use muster_testkit::PATIENCE;
 use muster_testkit::storage::StorageServer;
 
 use crate::{LARGE, Lab, assert_says};
@@ -46,11 +47,9 @@ fn a_transfer_in_the_background_survives_its_process_and_its_server() {
     lab.kill_runner();
     server.kill();
     let waiting = lab.start(&format!("transfer wait {id}"));
-    muster_testkit::wait_for("the reason", crate::PATIENCE, || {
-        waiting.stderr().contains("cannot connect").then_some(())
-    });
+    muster_testkit::wait_for("the reason", PATIENCE, || waiting.stderr().contains("cannot connect").then_some(()));
     server.start();
-    waiting.wait_within(crate::PATIENCE).success();
+    waiting.wait_within(PATIENCE).success();
     lab.json(&format!("data check large {}", server.s3_url("lab/kept")));
 
     let id = submit(&format!("{}/lab/cancelled", server.address));
@@ -72,7 +71,7 @@ fn an_upload_that_the_server_has_lost_is_repeated_and_a_failure_is_reported_once
     lab.json(&format!("data check large {}", server.s3_url("lab/large")));
 
     lab.json(&format!("copy --background large {}", server.s3_url("none/")));
-    muster_testkit::wait_for("the failure", crate::PATIENCE, || {
+    muster_testkit::wait_for("the failure", PATIENCE, || {
         lab.muster("transfer ls").stdout.contains("failed").then_some(())
     });
     assert_says(&lab.muster("transfer wait").exits(1), "there is no bucket");

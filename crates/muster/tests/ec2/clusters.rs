@@ -3,10 +3,11 @@
 use std::process::Command;
 use std::time::Duration;
 
+use muster_testkit::PATIENCE;
 use muster_testkit::ec2::{Ec2Server, Resource};
 use muster_testkit::wait_for;
 
-use crate::{LIMIT, User, assert_says, sandbox};
+use crate::{User, assert_says, sandbox};
 
 #[test]
 fn private_nodes_get_their_agent_through_a_public_one_and_no_secret_leaks() {
@@ -20,7 +21,7 @@ fn private_nodes_get_their_agent_through_a_public_one_and_no_secret_leaks() {
     );
     // The first command is killed when machines exist that have no agent yet.
     let first = user.sandbox.start(&["up"]);
-    wait_for("running machines", LIMIT, || {
+    wait_for("running machines", PATIENCE, || {
         user.cloud.model().node("inner-1").filter(|found| found.state() == "running")
     });
     first.kill();
@@ -142,7 +143,7 @@ fn expiry_and_firewall_follow_the_file_and_an_expired_machine_ends_by_itself() {
         user.cloud.model().find(&id).unwrap().tags.insert(TAG.to_owned(), "2020-01-01T00:00:00Z".to_owned()).unwrap();
         user.cloud.model().change("RebootInstances", &id).unwrap();
     }
-    wait_for("the machines to end", LIMIT, || (user.cloud.model().instances().count() == 0).then_some(()));
+    wait_for("the machines to end", PATIENCE, || (user.cloud.model().instances().count() == 0).then_some(()));
     user.muster("down --yes").success();
     user.assert_nothing_left();
 }
@@ -176,7 +177,7 @@ fn an_interruption_notice_drains_and_replaces_the_node() {
     let first = user.instance("hand-1").id;
     user.cloud.model().interrupt(&first);
     let controller = user.sandbox.start(&["serve", "--listen", "127.0.0.1:0"]);
-    wait_for("a new machine", LIMIT, || user.cloud.model().node("hand-1").filter(|found| found.id != first));
+    wait_for("a new machine", PATIENCE, || user.cloud.model().node("hand-1").filter(|found| found.id != first));
     assert_eq!(user.muster("task submit --wait -- hostname").success().stdout, "hand-1\n");
     assert_says(&user.muster("logs").success(), "hand-1: drain: done");
     controller.kill();
@@ -195,5 +196,5 @@ fn port_22_is_enough_and_a_slow_api_only_delays_commands() {
     let command = user.sandbox.start(&["exec", "web-1", "--", "ip", "rule"]);
     std::thread::sleep(Duration::from_secs(6));
     drop(model);
-    assert_says(&command.wait_within(LIMIT).success(), "7374 blackhole");
+    assert_says(&command.wait_within(PATIENCE).success(), "7374 blackhole");
 }

@@ -3,9 +3,9 @@
 use std::net::Ipv4Addr;
 use std::process::Command;
 
-use muster_testkit::{Boot, CloudMachines, count, guide, wait_for};
+use muster_testkit::{Boot, CloudMachines, PATIENCE, count, guide, wait_for};
 
-use crate::{LIMIT, User, assert_says, sandbox};
+use crate::{User, assert_says, sandbox};
 
 const EC2: &str = include_str!("../../../../docs/guides/ec2.md");
 const HYBRID: &str = include_str!("../../../../docs/guides/hybrid.md");
@@ -58,7 +58,7 @@ fn workers_join_a_head_on_another_provider_while_tasks_are_queued() {
     let (private, public) = (Ipv4Addr::new(10, 92, 0, 9), Some(Ipv4Addr::new(10, 91, 0, 9)));
     let machines = user.cloud.machines();
     machines.boot(&Boot { id: "head", private, public, user_data: script.as_bytes(), image: Some("ami-agent") });
-    wait_for("the head", LIMIT, || {
+    wait_for("the head", PATIENCE, || {
         ["prepared", "listening"].iter().all(|word| machines.console("head").contains(word)).then_some(())
     });
     let config = format!(
@@ -71,7 +71,7 @@ fn workers_join_a_head_on_another_provider_while_tasks_are_queued() {
         .replace("\ngroups:", &format!("\nssh: {{ config: {} }}\ngroups:", config.display()));
     let (work, removal) = page.split_once("## Remove it").unwrap();
     let _controller = guide::run(&user.sandbox, &work.replace("idle: 10m", "idle: 1s"));
-    wait_for("the idle worker to be removed", LIMIT, || user.cloud.model().node("burst-1").is_none().then_some(()));
+    wait_for("the idle worker to be removed", PATIENCE, || user.cloud.model().node("burst-1").is_none().then_some(()));
     guide::run(&user.sandbox, removal);
     user.assert_nothing_left();
 }

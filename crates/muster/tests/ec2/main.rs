@@ -8,12 +8,9 @@ mod guides;
 mod occopus;
 mod simulated;
 
-use std::time::Duration;
-
+use muster_testkit::PATIENCE;
 use muster_testkit::ec2::Ec2Server;
 use muster_testkit::{CloudMachines, Inside, Output, Sandbox};
-
-const LIMIT: Duration = Duration::from_mins(2);
 
 /// A user with an account. The sandbox is dropped first, because it removes its clusters.
 struct User {
@@ -47,7 +44,7 @@ impl User {
     }
 
     fn muster(&self, words: &str) -> Output {
-        self.sandbox.start(&words.split(' ').collect::<Vec<_>>()).wait_within(LIMIT)
+        self.sandbox.start(&words.split(' ').collect::<Vec<_>>()).wait_within(PATIENCE)
     }
 
     fn instance(&self, node: &str) -> muster_testkit::ec2::Resource {

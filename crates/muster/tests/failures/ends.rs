@@ -1,10 +1,6 @@
 //! Tests the expiry of clusters.
 
-use std::time::Duration;
-
-use muster_testkit::{Sandbox, Traces, can_make_nodes, wait_for};
-
-const PATIENCE: Duration = Duration::from_mins(1);
+use muster_testkit::{PATIENCE, Sandbox, Traces, can_make_nodes, wait_for};
 
 fn sandbox() -> Sandbox {
     Sandbox::alone(env!("CARGO_BIN_EXE_muster"))

@@ -1,16 +1,14 @@
 //! Interrupted image builds, and several at the same time.
 
 use std::process::Command;
-use std::time::Duration;
 
-use muster_testkit::{Running, Sandbox, wait_for};
+use muster_testkit::{PATIENCE, Running, Sandbox, wait_for};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use crate::repository::{Package, Repository};
 use crate::{Images, base, build, run, sandbox};
 
-const TIMEOUT: Duration = Duration::from_mins(1);
 /// Hangs if the builder's environment requests it, until something is written to its pipe.
 const HANGS: &str = "test \"$no_proxy\" != hang && exit 0\nmkfifo /tmp/gate\ncat /tmp/gate";
 
@@ -55,12 +53,12 @@ fn a_bake_that_is_cut_off_leaves_nothing_and_the_next_one_works() {
         [("muster-int", Signal::SIGINT, 130), ("muster-kill", Signal::SIGKILL, 137)].into_iter().enumerate()
     {
         let mut running = Running::start(bake(&place, &repository, &images, package, true));
-        running.wait_line(TIMEOUT, |line| is_step(line, "setting up 1 of 1")).expect("it sets the package up");
-        wait_for("the script to hang", TIMEOUT, || gate(&images));
+        running.wait_line(PATIENCE, |line| is_step(line, "setting up 1 of 1")).expect("it sets the package up");
+        wait_for("the script to hang", PATIENCE, || gate(&images));
         running.signal(signal);
         running.wait().exits(code);
         // The kernel kills its child processes a moment later.
-        wait_for("the end of the bake's processes", TIMEOUT, || images.workers().is_empty().then_some(()));
+        wait_for("the end of the bake's processes", PATIENCE, || images.workers().is_empty().then_some(()));
         assert_eq!(images.layers(), 1 + done);
         let mounts = fs_err::read_to_string("/proc/self/mountinfo").unwrap();
         assert!(!mounts.contains(&images.path().display().to_string()), "{mounts}");
@@ -77,9 +75,9 @@ fn two_commands_build_the_same_image_once() {
     let repository = Repository::new();
     repository.add("muster-twice", &Package { script: HANGS, ..Package::default() });
     let first = Running::start(bake(&place, &repository, &images, "muster-twice", true));
-    let gate = wait_for("the script to hang", TIMEOUT, || gate(&images));
+    let gate = wait_for("the script to hang", PATIENCE, || gate(&images));
     let mut second = Running::start(bake(&place, &repository, &images, "muster-twice", false));
-    let waits = second.wait_line(TIMEOUT, |line| is_step(line, "another process is building it: setting up 1 of 1"));
+    let waits = second.wait_line(PATIENCE, |line| is_step(line, "another process is building it: setting up 1 of 1"));
     assert!(waits.is_some(), "{}", second.stderr());
     // Images are not removed while others are built.
     let mut prune = place.command(&["image", "prune", "--yes"]);

@@ -4,13 +4,11 @@ use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
 use std::os::unix::fs::MetadataExt as _;
 use std::process::Command;
-use std::time::Duration;
 
 use muster_testkit::{
-    Running, Sandbox, can_make_networks, can_make_nodes, can_make_nodes_as_plain_user, free_port, wait_for,
+    PATIENCE, Running, Sandbox, can_make_networks, can_make_nodes, can_make_nodes_as_plain_user, free_port, wait_for,
 };
 
-const LIMIT: Duration = Duration::from_secs(30);
 /// A web server on each node, which returns the node's name.
 const SERVER: &str = "mkdir -p /srv/www; hostname > /srv/www/index.html; cd /srv/www; \
                       setsid python3 -m http.server 80 >/dev/null 2>&1 &";
@@ -49,7 +47,7 @@ fn ports_lead_to_the_nodes_of_a_group_in_turn_and_close_with_it() {
     drop(taken);
     place.muster(&["up"]).success();
     for name in ["web-1", "web-2"] {
-        wait_for("both nodes", LIMIT, || (get(port) == name).then_some(()));
+        wait_for("both nodes", PATIENCE, || (get(port) == name).then_some(()));
     }
     // Only the owner can use the port, unless the file says otherwise.
     if nix::unistd::geteuid().is_root() {
@@ -61,7 +59,7 @@ fn ports_lead_to_the_nodes_of_a_group_in_turn_and_close_with_it() {
     }
     // Forwarding connects to one node, and ends with the command.
     let mut forward = place.start(&["forward", "--json", "web-2", "0:80"]);
-    let line = forward.wait_line(LIMIT, |_| true).unwrap();
+    let line = forward.wait_line(PATIENCE, |_| true).unwrap();
     let reported: serde_json::Value = serde_json::from_str(&line).unwrap();
     let listens = reported["forwards"][0]["listens"].as_str().unwrap().to_owned();
     let forwarded = listens.rsplit(':').next().unwrap().parse().unwrap();
@@ -125,7 +123,7 @@ impl World {
             let mut command = Command::new("unshare");
             command.args(["--net", "--", "sh", "-c", "ip link set lo up; echo there; exec sleep 1000"]);
             let mut running = Running::start(command);
-            running.wait_line(LIMIT, |line| line == "there\n").unwrap();
+            running.wait_line(PATIENCE, |line| line == "there\n").unwrap();
             running
         };
         let (machine, beyond) = (holder(), holder());
@@ -145,7 +143,7 @@ impl World {
         server.args(["-u", "-m", "http.server", "8099", "--bind", "198.51.100.254", "--directory"]);
         server.arg(place.work().join("www"));
         let mut server = Running::start(within(&beyond, &server));
-        server.wait_line(LIMIT, |line| line.contains("Serving")).unwrap();
+        server.wait_line(PATIENCE, |line| line.contains("Serving")).unwrap();
         Self { machine, _beyond: beyond, _server: server }
     }
 

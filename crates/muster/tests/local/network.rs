@@ -1,11 +1,7 @@
 //! The network of a local cluster: nodes reach each other through the switch, and protocols that need a shared network
 //! segment work.
 
-use std::time::Duration;
-
-use muster_testkit::{Running, Sandbox, can_make_nodes};
-
-const LIMIT: Duration = Duration::from_secs(30);
+use muster_testkit::{PATIENCE, Running, Sandbox, can_make_nodes};
 
 /// Determines the node's own address.
 const OWN: &str = "own = socket.inet_aton(socket.gethostbyname(socket.gethostname()))";
@@ -45,9 +41,9 @@ fn multicasts_arrive(place: &Sandbox) {
          s.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, own); s.sendto(b'hello', ('239.1.2.3', 7000))"
     );
     let mut hearing = place.start(&["exec", "web-2", "--", "python3", "-c", &hear]);
-    hearing.wait_line(LIMIT, |line| line == "there\n").unwrap();
+    hearing.wait_line(PATIENCE, |line| line == "there\n").unwrap();
     place.muster(&["exec", "web-1", "--", "python3", "-c", &say]).success();
-    hearing.wait_line(LIMIT, |line| line == "hello\n").unwrap();
+    hearing.wait_line(PATIENCE, |line| line == "hello\n").unwrap();
     hearing.wait().success();
 }
 

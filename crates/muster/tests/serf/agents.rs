@@ -3,14 +3,12 @@
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
-use muster_testkit::{Output, Running, free_port, wait_for};
+use muster_testkit::{Output, PATIENCE, Running, free_port, wait_for};
 use nix::sys::signal::Signal;
 
 /// Extracted by `cargo xtask setup`.
 const REAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/tools/usr/bin/serf");
-const PATIENCE: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Program {

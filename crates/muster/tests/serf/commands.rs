@@ -1,8 +1,6 @@
 //! Every command in text and JSON, including mistakes: output must be equal after sorting rows and tags, and exit codes, too.
 
-use std::time::Duration;
-
-use muster_testkit::Output;
+use muster_testkit::{Output, PATIENCE};
 use nix::sys::signal::Signal;
 
 use crate::agents::{Agent, Program, real_is_there};
@@ -331,14 +329,14 @@ fn watched(mut agents: Vec<Agent>) {
         [Program::Real, Program::Ours].map(|program| agents[0].watch(program, &["monitor", "-log-level=debug"]));
     let shown = watches.map(|mut watch| {
         // First comes the earlier log, then new events.
-        watch.wait_line(Duration::from_secs(10), |line| line.contains("Serf agent starting")).unwrap();
+        watch.wait_line(PATIENCE, |line| line.contains("Serf agent starting")).unwrap();
         watch
     });
     agents[1].ask(Program::Ours, &["event", "-coalesce=false", "deploy", "a b"]).success();
     let shown = shown.map(|mut watch| {
         // The real program prints the fields of an event in any order, and may report joined members in between.
         let mut lines: Vec<String> = Vec::new();
-        watch.wait_line(Duration::from_secs(10), |line| {
+        watch.wait_line(PATIENCE, |line| {
             let ours = line.starts_with('\t') && !line.contains("Members") && !line.contains("member-join");
             lines.extend(ours.then(|| line.trim_end().to_owned()));
             lines.len() == 5
@@ -354,7 +352,7 @@ fn watched(mut agents: Vec<Agent>) {
     let agent = agents.remove(0);
     let watches = [Program::Real, Program::Ours].map(|program| {
         let mut watch = agent.watch(program, &["monitor"]);
-        watch.wait_line(Duration::from_secs(10), |line| line.contains("Serf agent starting")).unwrap();
+        watch.wait_line(PATIENCE, |line| line.contains("Serf agent starting")).unwrap();
         watch
     });
     agent.running.kill();

@@ -1,11 +1,9 @@
 //! The recipe `gislab`: a cluster whose members are Muster's own agents with the event handlers of GIS.lab.
 
-use std::time::Duration;
-
+use muster_testkit::PATIENCE;
 use muster_testkit::guide::blocks;
 use muster_testkit::{Output, Sandbox, Traces, can_make_nodes, wait_for};
 
-const PATIENCE: Duration = Duration::from_mins(1);
 const CLUSTER: &str = "cluster: lab
 vars:
   handlers: [{ on: 'query:where', run: hostname }]

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use muster_testkit::PATIENCE;
 use muster_testkit::services::{NodeProcesses, Write};
 use muster_testkit::{count, figure, wait_for};
 use nix::sys::signal::Signal;
 
-use crate::{Lab, PATIENCE};
+use crate::Lab;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Fault {

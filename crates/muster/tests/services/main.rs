@@ -7,13 +7,10 @@ mod operation;
 mod sirikata;
 mod types;
 
-use std::time::Duration;
-
+use muster_testkit::PATIENCE;
 use muster_testkit::services::Storage;
 use muster_testkit::{Output, Sandbox, can_make_nodes, wait_for};
 use serde_json::Value;
-
-const PATIENCE: Duration = Duration::from_mins(1);
 
 /// The cluster `ha`, whose nodes share a folder.
 struct Lab {

@@ -1,10 +1,9 @@
 //! An agent on a host without services, whose program is a script here: the real one is tried with the whole program.
 
 use std::os::unix::fs::PermissionsExt as _;
-use std::time::Duration;
 
 use muster_ssh::{Problem, Target, install};
-use muster_testkit::wait_for;
+use muster_testkit::{PATIENCE, wait_for};
 use muster_types::Redacted;
 
 use crate::{Place, rebooted, user};
@@ -30,7 +29,7 @@ async fn an_agent_is_installed_kept_and_removed() {
     let before = place.hosts.run("a1", "find /etc /usr/local /var/lib /run | sort");
 
     let starts = |count: usize| {
-        wait_for("the agent to start", Duration::from_secs(10), || {
+        wait_for("the agent to start", PATIENCE, || {
             let text = place.hosts.run("a1", "cat /srv/starts 2>/dev/null; true");
             (text == "{\"it's\": 1}\n".repeat(count)).then_some(())
         });
