@@ -198,7 +198,7 @@ fn a_cluster_of_the_recipe_runs_containers_on_its_workers() {
     // The test must not depend on the machine's own network.
     place.write("cqueue.yaml", &text.replace("local: { uplink: true }", "local: {}"));
     // If there is no cache, images are built first.
-    place.start(&["up", "cqueue.yaml"]).wait_within(PATIENCE * 10).success();
+    place.start(&["up", "cqueue.yaml"]).wait_within(PATIENCE * 2).success();
     place.muster(&["exec", "worker-1", "--", "sh", "-c", IMAGE]).success();
     let ended = |task: &str| {
         let id = ask(&address, "POST", "/task", task).unwrap()["id"].as_str().unwrap().to_owned();
@@ -263,7 +263,7 @@ fn killed_servers_lose_no_task_and_run_none_twice_at_once() {
         // RabbitMQ needs three seconds to store the existence of a queue.
         std::thread::sleep(Duration::from_secs(4));
         while next < tasks {
-            wait_for("more tasks to be accepted", PATIENCE * 3, || {
+            wait_for("more tasks to be accepted", PATIENCE, || {
                 (accepted.load(Ordering::Relaxed) >= next).then_some(())
             });
             let kind =
@@ -286,7 +286,7 @@ fn killed_servers_lose_no_task_and_run_none_twice_at_once() {
         all.join().unwrap()
     });
     for id in &ids {
-        let state = wait_for(&format!("the end of {id}"), PATIENCE * 5, || {
+        let state = wait_for(&format!("the end of {id}"), PATIENCE, || {
             let answer = ask(&address, "GET", &format!("/task/{id}"), "")?;
             // The first request after a restart of Redis returns an error.
             answer["status"].as_str().filter(|state| ["SUCCESS", "FAILURE"].contains(state)).map(str::to_owned)

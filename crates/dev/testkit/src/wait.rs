@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-/// The limit for waits that only fail if something hangs. On a busy machine, a server can take 20 times as long to start.
+/// The limit for waits that only fail if something hangs. On a busy machine, a server may need minutes to start.
 pub const PATIENCE: Duration = Duration::from_mins(5);
 
 /// Polls with growing pauses until there is a result. Panics with `what` after `timeout`.

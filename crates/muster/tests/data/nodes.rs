@@ -108,7 +108,7 @@ fn many_files_are_copied() {
     for number in 0..files {
         lab.0.write(&format!("many/{}/{number}", number % 100), &number.to_string());
     }
-    let run = |line: &str| lab.start(&format!("--json copy {line}")).wait_within(10 * PATIENCE).success();
+    let run = |line: &str| lab.start(&format!("--json copy {line}")).wait_within(6 * PATIENCE).success();
     figure("files", files);
     figure("to-two-nodes-s", run("many *:/srv/").elapsed.as_secs());
     assert_eq!(each(&run("many *:/srv/").json(), "unchanged"), [files; 2]);
