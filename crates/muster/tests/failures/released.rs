@@ -31,8 +31,15 @@ fn sandbox() -> Sandbox {
     let unpacked = Command::new("tar").arg("-xzf").arg(STATE).arg("-C").arg(place.state()).status().unwrap();
     assert!(unpacked.success());
     renew_certificates(&place.state().join("clusters/old"));
+    postpone_expiry_of_tasks(&place.state().join("tasks/tasks.db"));
     place.write("old.yaml", FILE);
     place
+}
+
+/// A task is forgotten 7 days after its end. Here that time begins now.
+fn postpone_expiry_of_tasks(database: &Path) {
+    let sql = "UPDATE task SET forget_ms = unixepoch() * 1000 + keep_ms WHERE forget_ms IS NOT NULL";
+    assert_eq!(rusqlite::Connection::open(database).unwrap().execute(sql, []).unwrap(), 2);
 }
 
 /// Certificates of nodes are valid for 30 days, and can be renewed for a year. The CA is valid until December 2036.
