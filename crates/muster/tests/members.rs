@@ -3,6 +3,8 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+use std::collections::HashSet;
+
 use muster_testkit::{PATIENCE, Sandbox, can_make_nodes, wait_for};
 use serde_json::Value;
 
@@ -38,11 +40,16 @@ fn statuses(place: &Sandbox, via: &str) -> Vec<(String, String)> {
     members["members"].as_array().unwrap().iter().map(|m| (text(m, "name"), text(m, "status"))).collect()
 }
 
+#[expect(clippy::print_stderr, reason = "shown if the test fails")]
 fn all_see_all(place: &Sandbox) {
     let nodes = ["head-1", "web-1", "web-2", "web-3"];
+    let mut shown = HashSet::new();
     wait_for("all to see all alive", PATIENCE, || {
-        let sees = |via: &&str| {
+        let sees = |via: &&'static str| {
             let seen = statuses(place, via);
+            if shown.insert((*via, seen.clone())) {
+                eprintln!("{via} sees {seen:?}");
+            }
             seen.len() == nodes.len() && seen.iter().all(|(_, status)| status == "alive")
         };
         nodes.iter().all(sees).then_some(())
@@ -61,6 +68,29 @@ fn nodes_that_start_again_and_new_ones_form_one_ring() {
     place.write("cluster.yaml", FILE);
     place.muster(&["up", "--yes"]).success();
     all_see_all(&place);
+}
+
+#[test]
+fn started_nodes_that_have_not_found_each_other_are_joined() {
+    if !can_make_nodes() {
+        return;
+    }
+    let place = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    place.write("cluster.yaml", "cluster: pair\ngroups:\n  a: { count: 2 }\n");
+    place.muster(&["up"]).success();
+    place.muster(&["stop", "--yes"]).success();
+    // Without addresses to try, they look like nodes whose first attempt is still under way.
+    for machine in fs_err::read_dir(place.state().join("clusters/pair/local/machines")).unwrap() {
+        let folder = machine.unwrap().path().join("upper/var/lib/muster");
+        let mut setup: Value = serde_json::from_slice(&fs_err::read(folder.join("gossip.json")).unwrap()).unwrap();
+        setup["contacts"].as_array_mut().unwrap().clear();
+        fs_err::write(folder.join("gossip.json"), setup.to_string()).unwrap();
+        fs_err::write(folder.join("members"), "").unwrap();
+    }
+    place.muster(&["up", "--yes"]).success();
+    for node in ["a-1", "a-2"] {
+        assert_eq!(statuses(&place, node).len(), 2, "{node}");
+    }
 }
 
 #[test]

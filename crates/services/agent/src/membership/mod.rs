@@ -129,7 +129,7 @@ impl Membership {
         }
     }
 
-    /// Joins with the owner's settings. Returns when another member is known, or after a time limit.
+    /// Joins with the owner's settings. Returns when one of its seeds is known, or after a time limit.
     pub(crate) async fn join(&self, request: JoinRequest, address: IpAddr) -> Result<(), MembershipError> {
         let _changing = self.0.changing.lock().await;
         let setup = Setup::new(&self.0.node.cluster, &self.0.node.name, address, request);
@@ -145,17 +145,16 @@ impl Membership {
                 member
             }
         };
-        if contacts.is_empty() || member.knows_any(contacts.clone()).await {
-            *member.alone.lock() = None;
-        } else if !member.is_alone().await {
-            // They are in another gossip ring, or have just joined this one. The owner repeats a refused request.
+        if tokio::time::timeout(CONTACT, member.find(contacts.clone(), 1)).await.is_err() {
+            member.alone.lock().get_or_insert_with(|| MembershipError::SeedsSilent.to_string());
+            self.seek(&member);
+        } else if !contacts.is_empty() && !member.knows_any(contacts.clone()).await {
+            // It is not alone, but the seeds are in another gossip ring or have just joined this one. The owner repeats a
+            // refused request.
             let joined = tokio::time::timeout(CONTACT, member.handle.join(contacts, JoinOptions::default())).await;
             if !matches!(joined, Ok(Ok(Joined { contacted: 1.., .. }))) {
                 return Err(MembershipError::SeedsSilent);
             }
-        } else if tokio::time::timeout(CONTACT, member.find(contacts, 1)).await.is_err() {
-            member.alone.lock().get_or_insert_with(|| MembershipError::SeedsSilent.to_string());
-            self.seek(&member);
         }
         Ok(())
     }

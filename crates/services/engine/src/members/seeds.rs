@@ -73,15 +73,14 @@ impl SeedNodes {
         self.0.lock().add(node, address);
     }
 
-    /// Adds a node that has rejoined by itself after a start. Returns false if this run has begun another gossip ring meanwhile,
-    /// which the node has to join first.
+    /// The node reports that it is a member. Returns false if it has to reach a seed first: after a start, it may not have
+    /// found its former members yet, and it stops looking for them once any node has joined it.
     pub(crate) fn rejoined(&self, node: &NodeName, address: IpAddr) -> bool {
         let mut seeds = self.0.lock();
-        let is_connected = seeds.first.is_none();
-        if is_connected {
+        if seeds.members.is_empty() {
             seeds.add(node, address);
         }
-        is_connected
+        seeds.members.iter().any(|(name, _)| name == node)
     }
 
     /// The node did not answer its invitation. If it was to be the first member, the next node takes its place.
@@ -164,6 +163,19 @@ mod tests {
         assert!(enter(&seeds, 2).is_empty());
         assert!(!seeds.rejoined(&started, address));
         assert_eq!(enter(&seeds, 1), [node(2).1]);
+    }
+
+    #[test]
+    fn a_second_started_node_is_no_seed_until_it_has_reached_the_first() {
+        let ((first, first_address), (second, second_address)) = (node(1), node(2));
+        let seeds = SeedNodes::default();
+        assert!(seeds.rejoined(&first, first_address));
+        assert!(!seeds.rejoined(&second, second_address));
+        for index in [2, 3] {
+            assert_eq!(enter(&seeds, index), [first_address]);
+        }
+        seeds.joined(&second, second_address);
+        assert!(seeds.rejoined(&second, second_address));
     }
 
     #[test]
