@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use muster_stdx::create_private_dir;
+use muster_stdx::create_in_private_dir;
 use tempfile::TempDir;
 use tokio::process::Command;
 use tokio::sync::{Mutex, Semaphore};
@@ -230,9 +230,8 @@ fn make_folder(runtime_dir: &Path) -> std::io::Result<TempDir> {
     if runtime_dir.as_os_str().len() > FOLDER_LENGTH_MAX {
         return builder.tempdir_in("/tmp");
     }
-    create_private_dir(runtime_dir)?;
     remove_stale_folders(runtime_dir);
-    builder.tempdir_in(runtime_dir)
+    create_in_private_dir(runtime_dir, || builder.tempdir_in(runtime_dir))
 }
 
 /// Removes the folders of processes that were killed.

@@ -15,6 +15,7 @@ mod tasks;
 mod web_socket;
 mod workers;
 
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -25,7 +26,7 @@ use muster_cluster::controller_dir::{ControllerDir, Served};
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
 use muster_console::interrupt::Interrupt;
-use muster_server::{Controller, Listening};
+use muster_server::{Controller, ListenError, Listening};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -139,13 +140,18 @@ pub async fn serve(options: Options, program: Program<'_>, context: &Context) ->
 
 fn socket(place: &ControllerDir, group: Option<&str>, context: &Context) -> Result<Listening, Failure> {
     let folder = &context.paths.runtime;
-    muster_stdx::create_private_dir(folder)?;
     let group = group.map(group_id).transpose()?;
-    if group.is_some() {
-        // Members of the group can reach the socket, but not list the folder.
-        fs_err::set_permissions(folder, std::os::unix::fs::PermissionsExt::from_mode(0o711))?;
-    }
-    Listening::bind_unix(&place.socket, group).map_err(|error| {
+    let bound = muster_stdx::create_in_private_dir(folder, || {
+        if group.is_some() {
+            // Members of the group can reach the socket, but not list the folder.
+            fs_err::set_permissions(folder, std::os::unix::fs::PermissionsExt::from_mode(0o711))?;
+        }
+        match Listening::bind_unix(&place.socket, group) {
+            Err(ListenError::Socket { source, .. }) if source.kind() == ErrorKind::NotFound => Err(source),
+            bound => Ok(bound),
+        }
+    })?;
+    bound.map_err(|error| {
         let hint = "the path may be too long, or the folder may belong to another user: set XDG_RUNTIME_DIR to your own folder";
         Failure::new(muster_stdx::chain(&error), hint, ExitStatus::FAILED)
     })

@@ -56,7 +56,45 @@ pub fn create_private_dir(path: &Path) -> io::Result<()> {
     builder.create(path).map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
 }
 
+/// Creates the folder, and with `create` an entry in it. Repeats both if the folder disappears in between: other processes
+/// remove a shared folder when it is empty.
+pub fn create_in_private_dir<T>(folder: &Path, mut create: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    const ATTEMPTS: u32 = 10;
+    let mut attempt = || create_private_dir(folder).and_then(|()| create());
+    for _ in 1..ATTEMPTS {
+        match attempt() {
+            // `AlreadyExists`: the folder was removed between `mkdir` and the check that it is a folder.
+            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::AlreadyExists) => {}
+            result => return result,
+        }
+    }
+    attempt()
+}
+
 /// Opens a file for appending, with mode 0600.
 pub fn append_private(path: &Path) -> io::Result<fs_err::File> {
     fs_err::OpenOptions::new().append(true).create(true).mode(0o600).open(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shared_folder_that_was_removed_meanwhile_is_created_again() {
+        let parent = tempfile::tempdir().unwrap();
+        let folder = parent.path().join("run");
+        let create = |mut removals: u32| {
+            create_in_private_dir(&folder, || {
+                if removals > 0 {
+                    removals -= 1;
+                    fs_err::remove_dir(&folder)?;
+                }
+                fs_err::write(folder.join("entry"), "")
+            })
+        };
+        assert_eq!(create(u32::MAX).unwrap_err().kind(), io::ErrorKind::NotFound);
+        create(2).unwrap();
+        assert!(folder.join("entry").exists());
+    }
 }

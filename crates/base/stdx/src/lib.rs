@@ -12,7 +12,7 @@ mod url;
 
 pub use backoff::Backoff;
 pub use chain::chain;
-pub use file::{append_private, create_private_dir, read_at_most, write_atomic, write_whole};
+pub use file::{append_private, create_in_private_dir, create_private_dir, read_at_most, write_atomic, write_whole};
 pub use notify::notify;
 pub use section::Section;
 pub use supervisor::{OnError, Supervisor};

@@ -199,7 +199,6 @@ impl Local {
 
     async fn run_supervisor(&self) -> io::Result<()> {
         create_private_dir(&self.layout.data)?;
-        create_private_dir(&self.layout.runtime)?;
         let log = muster_stdx::append_private(&self.layout.log())?;
         let map = rootless::id_map();
         let mut child = tokio::process::Command::new(&self.program)

@@ -123,7 +123,7 @@ async fn serve(
     };
     let routes = launcher.switch.router.is_some();
     let shepherd = NodeSupervisor::new(options.scope.clone(), layout.clone(), subnet, launcher, &supervisor)?;
-    let listener = listen(&layout.socket())?;
+    let listener = muster_stdx::create_in_private_dir(&layout.runtime, || listen(&layout.socket()))?;
     write_identity(&layout, routes)?;
     announce(READY_LINE)?;
     // The reader is gone; later output must not fail.
