@@ -5,7 +5,9 @@
 
 use std::collections::HashSet;
 
+use muster_testkit::services::NodeProcesses;
 use muster_testkit::{PATIENCE, Sandbox, can_make_nodes, wait_for};
+use nix::sys::signal::Signal;
 use serde_json::Value;
 
 const FILE: &str = r#"cluster: circle
@@ -70,16 +72,12 @@ fn nodes_that_start_again_and_new_ones_form_one_ring() {
     all_see_all(&place);
 }
 
-#[test]
-fn started_nodes_that_have_not_found_each_other_are_joined() {
-    if !can_make_nodes() {
-        return;
-    }
+/// Two stopped nodes that have no address of each other.
+fn stopped_strangers() -> Sandbox {
     let place = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
     place.write("cluster.yaml", "cluster: pair\ngroups:\n  a: { count: 2 }\n");
     place.muster(&["up"]).success();
     place.muster(&["stop", "--yes"]).success();
-    // Without addresses to try, they look like nodes whose first attempt is still under way.
     for machine in fs_err::read_dir(place.state().join("clusters/pair/local/machines")).unwrap() {
         let folder = machine.unwrap().path().join("upper/var/lib/muster");
         let mut setup: Value = serde_json::from_slice(&fs_err::read(folder.join("gossip.json")).unwrap()).unwrap();
@@ -87,6 +85,35 @@ fn started_nodes_that_have_not_found_each_other_are_joined() {
         fs_err::write(folder.join("gossip.json"), setup.to_string()).unwrap();
         fs_err::write(folder.join("members"), "").unwrap();
     }
+    place
+}
+
+#[test]
+fn running_nodes_in_separate_rings_are_joined() {
+    if !can_make_nodes() {
+        return;
+    }
+    let place = stopped_strangers();
+    place.muster(&["node", "start", "a-1"]).success();
+    let first = NodeProcesses::of(&place, "a-1");
+    first.signal(Signal::SIGSTOP, |_, _| true);
+    let started = place.muster(&["node", "start", "a-2"]);
+    first.signal(Signal::SIGCONT, |_, _| true);
+    started.success();
+    let shown = place.muster(&["up", "--yes"]).success();
+    assert!(format!("{}{}", shown.stdout, shown.stderr).contains("it is in a separate gossip ring"), "{shown:?}");
+    for node in ["a-1", "a-2"] {
+        assert_eq!(statuses(&place, node).len(), 2, "{node}");
+    }
+}
+
+#[test]
+fn started_nodes_that_have_not_found_each_other_are_joined() {
+    if !can_make_nodes() {
+        return;
+    }
+    // Without addresses to try, they look like nodes whose first attempt is still under way.
+    let place = stopped_strangers();
     place.muster(&["up", "--yes"]).success();
     for node in ["a-1", "a-2"] {
         assert_eq!(statuses(&place, node).len(), 2, "{node}");

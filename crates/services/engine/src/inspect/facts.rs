@@ -18,6 +18,7 @@ use crate::config::EngineConfig;
 use crate::desired_state::DesiredState;
 use crate::inspect::health_checks::Failing;
 use crate::inspect::observe::Observation;
+use crate::members::rings::{separated, views};
 use crate::members::seeds::is_missing;
 use crate::members::state::InitialState;
 use crate::node::config_diff::{CHANGED, between, is_due};
@@ -169,6 +170,7 @@ pub(crate) fn facts(
     known: &mut InitialState,
 ) -> Result<BTreeMap<NodeName, Facts>, EngineError> {
     let FactInputs { desired_state, desired, reports: Reports { observation, replies }, failing } = *inputs;
+    let separated = separated(&views(replies));
     let mut facts = BTreeMap::new();
     for node in desired {
         if !observation.assignment.machines.contains_key(&node.name) {
@@ -192,7 +194,7 @@ pub(crate) fn facts(
         };
         let rendering = Rendering { desired_state, node: &node.name, members: &known.members };
         let change = with_reason(change, rendering, record);
-        let change = with_place(with_drift(change, status), status, &node.place);
+        let change = with_place(with_drift(change, status), status, &node.place, separated.contains(&node.name));
         let change = with_values(change, known.members.0.get(&node.name), node);
         let health = match reply {
             None => Health::Unasked,
@@ -295,9 +297,10 @@ fn with_drift(change: Change, status: Option<&StatusReply>) -> Change {
     }
 }
 
-/// A node whose gossip settings do not match the file has to join again.
-fn with_place(change: Change, status: Option<&StatusReply>, wanted: &Place) -> Change {
-    match is_missing(status.and_then(|status| status.membership.as_ref()), wanted) {
+/// A node whose gossip settings do not match the file, or that is in another ring, has to join again.
+fn with_place(change: Change, status: Option<&StatusReply>, wanted: &Place, is_separated: bool) -> Change {
+    let missing = is_missing(status.and_then(|status| status.membership.as_ref()), wanted);
+    match missing.or(is_separated.then_some("it is in a separate gossip ring")) {
         Some(reason) if matches!(change, Change::None) => apply(reason),
         _ => change,
     }

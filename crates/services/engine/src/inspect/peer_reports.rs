@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use muster_api::{MemberStatus, PeerReport, SuspicionReport, View};
-use muster_types::{ClusterName, NodeName, NodeSet, fold_names};
+use muster_types::{ClusterName, NodeName, fold_names};
 
 use crate::agents::link::Replies;
 use crate::inspect::facts::{agents, ask_agents};
 use crate::inspect::observe::observe;
+use crate::members::rings::{names, views};
 use crate::{Engine, EngineError};
 
 impl Engine {
@@ -23,11 +24,7 @@ pub(crate) fn testimonies<'a>(
     replies: &Replies,
     nodes: impl Iterator<Item = &'a NodeName>,
 ) -> BTreeMap<NodeName, PeerReport> {
-    let views = replies.iter().filter_map(|(node, reply)| {
-        let view = reply.as_ref().ok()?.membership.as_ref().filter(|view| view.place.is_some())?;
-        Some((node, view))
-    });
-    let mut views: Vec<(&NodeName, &View)> = views.collect();
+    let mut views = views(replies);
     // A node that most others cannot reach is probably cut off, and would report all others as failed.
     let of_witnesses = given(&views, views.iter().map(|(node, _)| *node));
     views.retain(|(node, _)| of_witnesses.get(*node).is_none_or(|said| !is_doubted(said)));
@@ -96,11 +93,6 @@ fn words(doubt: &SuspicionReport) -> Option<String> {
     } else {
         None
     }
-}
-
-fn names(set: &str) -> HashSet<String> {
-    let set = NodeSet::parse(set).ok();
-    set.as_ref().and_then(NodeSet::names).unwrap_or_default().into_iter().map(str::to_owned).collect()
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use rand::seq::IndexedRandom as _;
 
 use crate::agents::link::Replies;
 use crate::inspect::observe::Observation;
+use crate::members::rings::{separated, views};
 use crate::run::Run;
 
 /// Number of seed nodes; more than one, since each may fail at any time.
@@ -36,13 +37,12 @@ impl Seeds {
 }
 
 impl SeedNodes {
-    /// The nodes that report that they are gossip members.
+    /// The members of the largest gossip ring.
     pub(crate) fn of(replies: &Replies, observation: &Observation) -> Self {
-        let takes_part = |view: &View| view.place.is_some();
-        let members = replies.iter().filter_map(|(node, reply)| {
-            reply.as_ref().ok()?.membership.as_ref().filter(|view| takes_part(view))?;
-            Some((node.clone(), *observation.machine(node)?.addresses.first()?))
-        });
+        let views = views(replies);
+        let separated = separated(&views);
+        let members = views.into_iter().map(|(node, _)| node).filter(|node| !separated.contains(node));
+        let members = members.filter_map(|node| Some((node.clone(), *observation.machine(node)?.addresses.first()?)));
         Self(Mutex::new(Seeds { members: members.collect(), first: None }))
     }
 
