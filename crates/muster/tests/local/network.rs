@@ -21,6 +21,9 @@ fn a_node_knows_the_hardware_address_of_the_switch_alone() {
         let known = sh(node, all);
         assert!(known.starts_with("10.77.0.1 ") && known.lines().count() == 1, "{node}: {known}");
     }
+    // No packet was flooded to all nodes. Linux counts those for other hosts since 5.19.
+    let counters = sh("*", "ip -s -s -j link show eth0");
+    assert!(counters.contains("stats64") && !counters.contains("otherhost"), "{counters}");
     // A node may be the gateway of another one, and may have a service address in addition to its own.
     let address = sh("web-2", "getent hosts web-2 | cut -d' ' -f1");
     sh("web-2", "ip addr add 192.0.2.1/24 dev lo; ip addr add 10.77.200.1/16 dev eth0");

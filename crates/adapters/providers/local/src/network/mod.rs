@@ -16,6 +16,7 @@ use muster_stdx::{OnError, Supervisor};
 use muster_sys::sysctl;
 use rtnetlink::packet_route::address::AddressAttribute;
 use rtnetlink::packet_route::link::{InfoData, InfoVeth, LinkMessage};
+use rtnetlink::packet_route::neighbour::{NeighbourFlags, NeighbourState};
 use rtnetlink::{Handle, LinkBridge, LinkMessageBuilder, LinkUnspec, LinkVeth, RouteMessageBuilder};
 
 use crate::node::init::NodeStart;
@@ -149,6 +150,11 @@ impl Switch {
             }
             result => result.map_err(link_error("make", port))?,
         }
+        // The node sends nothing before it is contacted, so the bridge would flood that packet to all ports.
+        let entry =
+            self.handle.neighbours().add_bridge(index_of(&self.handle, port).await?, &hardware_address(address));
+        let entry = entry.flags(NeighbourFlags::Controller).state(NeighbourState::Noarp).replace();
+        entry.execute().await.map_err(link_error("add a forwarding entry for", port))?;
         self.know(address).await
     }
 
