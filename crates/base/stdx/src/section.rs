@@ -1,6 +1,6 @@
 //! Maintains a section of a text file between two marker lines, and leaves everything else in the file alone.
 
-use std::io::{self, Seek as _, SeekFrom, Write as _};
+use std::io::{self, Write as _};
 use std::path::Path;
 
 #[derive(Debug, Clone, Copy)]
@@ -25,9 +25,9 @@ impl Section<'_> {
             return Ok(());
         }
         let mut file = fs_err::OpenOptions::new().write(true).create(true).truncate(false).open(path)?;
-        file.seek(SeekFrom::Start(0))?;
         file.write_all(new.as_bytes())?;
-        file.set_len(new.len() as u64)
+        // Truncation costs more than the write, even if it removes nothing.
+        if file.metadata()?.len() > new.len() as u64 { file.set_len(new.len() as u64) } else { Ok(()) }
     }
 
     /// Returns the text with these lines in the section. A new section is added at the end.
