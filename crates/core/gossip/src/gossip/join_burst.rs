@@ -2,7 +2,7 @@
 //!
 //! Each member forwards each broadcast a dozen times, so 500 joins cause three million messages. In a burst, members
 //! forward only the first few joins, which tells the others about the burst. They learn of the rest by one push/pull per
-//! period. All choose the same partner, with which new members also exchange their state, so that two periods are enough.
+//! period. All choose the same partner, to which new members also announce themselves, so that two periods are enough.
 //!
 //! After the first period, a member pushes only its own entry. The partner takes that as a request for what has changed
 //! since the last one; a partner of an older version sends everything.

@@ -32,7 +32,8 @@ impl Gossip {
     pub(super) fn settle(&mut self) {
         if self.limits_joins() {
             if let Some(address) = self.first_member() {
-                self.sync_with(address, Listed::All);
+                // It knows the other new members, which do the same.
+                self.sync_with(address, Listed::Nobody);
             }
             return;
         }
