@@ -6,6 +6,7 @@ mod data;
 mod docker;
 mod ec2;
 mod gossip;
+mod growth;
 mod hosts;
 mod http;
 mod measure;
@@ -42,6 +43,8 @@ pub(crate) struct Args {
 enum Name {
     /// Time until ready, memory per node, and changes, with 1, 20 and 100 local nodes; compared with Docker
     Nodes(nodes::Args),
+    /// `up` of 500 local nodes, compared with one and with five clusters of 100
+    Growth,
     /// Slurm from the example: without caches, with caches, adding a node, and down
     Slurm(slurm::Args),
     /// Time until a virtual machine is ready, compared with the login prompt of the same image without an agent
@@ -84,6 +87,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     anyhow::ensure!(program.ends_with("muster"), "the program must be named `muster`: scripts call it by that name");
     let (section, figures) = match &args.name {
         Name::Nodes(nodes) => ("nodes", nodes::run(nodes, &program)?),
+        Name::Growth => ("growth", growth::run(&program)?),
         Name::Cli(cli) => ("cli", cli::run(cli, &program)?),
         Name::Exec(exec) => ("exec", hosts::exec(exec, &program)?),
         Name::Hosts(up) => ("hosts", hosts::up(up, &program)?),
