@@ -56,6 +56,20 @@ async fn an_image_is_built_once_and_reported() {
 }
 
 #[tokio::test]
+async fn an_image_is_built_without_waiting_for_the_groups_that_its_nodes_need() {
+    let (world, desired_state) = (world(), desired_state().with(|groups| groups[2].needs = vec!["red"]));
+    let gate = Gate::new();
+    world.cloud.inject(Operation::Bake, Fault::Hold(gate.clone()), 2);
+    let watch = async {
+        gate.arrived(2).await;
+        assert!(world.cloud.machines().is_empty());
+        gate.open();
+    };
+    let (outcome, ()) = tokio::join!(world.up(&desired_state), watch);
+    assert_eq!(outcome.exit, Exit::Done);
+}
+
+#[tokio::test]
 async fn nothing_is_baked_for_machines_that_are_there() {
     let (world, desired_state) = (world(), desired_state());
     world.up(&desired_state).await;
