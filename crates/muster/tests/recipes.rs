@@ -80,6 +80,22 @@ fn a_wrong_variable_is_shown_where_it_stands_and_nothing_is_made() {
 }
 
 #[test]
+fn a_file_that_commands_are_meant_to_change_gets_no_warning() {
+    if !can_make_nodes() {
+        return;
+    }
+    let place = place();
+    let recipe = "name: vault\ndescription: Two files.\nfiles:\n  \
+        /etc/meant: { source: key.j2, changed_by_commands: true }\n  /etc/other: { source: key.j2 }\n\
+        cloud_init: { runcmd: [chmod 600 /etc/meant /etc/other] }\n";
+    place.write("recipes/vault/recipe.yaml", recipe);
+    place.write("cluster.yaml", "cluster: vault\ngroups:\n  head: { recipe: vault }\n");
+    let up = place.muster(&["up"]).success();
+    assert!(up.stderr.contains("other]: a command has changed") && !up.stderr.contains("meant]: a command"), "{up}");
+    place.muster(&["drift", "--detailed-exitcode"]).success();
+}
+
+#[test]
 fn a_secret_is_made_once_reaches_the_nodes_and_shows_nowhere() {
     if !can_make_nodes() {
         return;

@@ -90,6 +90,8 @@ pub struct RecipeFile {
     pub rendered: bool,
     pub mode: Option<String>,
     pub owner: Option<Tree>,
+    /// Whether commands are meant to change it, so that this needs no warning.
+    pub changed_by_commands: bool,
     /// The variable that switches it on.
     pub when: Option<Spanned<String>>,
 }

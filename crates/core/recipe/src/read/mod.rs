@@ -152,6 +152,7 @@ fn file(key: &Key, tree: &Tree, texts: &mut Texts<'_>, out: &mut Findings) -> Op
     let source: Option<Spanned<String>> = map.optional("source", out);
     let mode = map.optional::<String>("mode", out);
     let owner = map.get("owner").cloned();
+    let changed_by_commands = map.optional("changed_by_commands", out).unwrap_or(false);
     let when = map.optional("when", out);
     map.finish(out);
     let rendered = template.is_some();
@@ -162,7 +163,7 @@ fn file(key: &Key, tree: &Tree, texts: &mut Texts<'_>, out: &mut Findings) -> Op
         return None;
     };
     let content = texts.scalar(&name, out)?;
-    Some(RecipeFile { path, content, rendered, mode, owner, when })
+    Some(RecipeFile { path, content, rendered, mode, owner, changed_by_commands, when })
 }
 
 /// The other files of the folder; each used one is added to the sources.

@@ -78,6 +78,8 @@ pub struct RecipeSettings {
     pub tasks: Vec<OwnerTask>,
     pub has_join_hook: bool,
     pub has_cluster_health: bool,
+    /// Paths of the files that commands are meant to change.
+    pub changed_by_commands: BTreeSet<String>,
     /// The volumes that nodes of the group store.
     pub volumes: Vec<muster_volume::Definition>,
 }

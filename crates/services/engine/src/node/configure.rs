@@ -246,11 +246,17 @@ impl NodeRun<'_> {
         Err(LinkError::Unreachable { reason: "the connection was closed before the configuration finished".to_owned() })
     }
 
+    /// Whether a warning is about a file that commands are meant to change. Agents of all versions begin it in this way.
+    fn is_intended(&self, warning: &str) -> bool {
+        let file = warning.strip_prefix("write_files[").and_then(|rest| rest.split_once("]: a command has changed "));
+        file.zip(self.desired).is_some_and(|((path, _), desired)| desired.recipes.changed_by_commands.contains(path))
+    }
+
     async fn tell(&self, event: ApplyEvent, progress: &mut Progress) {
         let node = self.name().clone();
         match event {
             ApplyEvent::Warning { message } => {
-                if progress.warned.insert(message.clone()) {
+                if !self.is_intended(&message) && progress.warned.insert(message.clone()) {
                     self.run.emitter.warn(Some(&node), message).await;
                 }
             }

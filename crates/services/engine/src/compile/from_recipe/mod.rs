@@ -151,6 +151,8 @@ impl FromRecipes {
         self.ports.extend(function.ports());
         self.keep |= function.keep();
         self.for_owner.one_at_a_time |= function.one_at_a_time();
+        let changed = function.parts.iter().flat_map(|part| &part.files).filter(|file| file.changed_by_commands);
+        self.for_owner.changed_by_commands.extend(changed.map(|file| file.path.value.clone()));
         self.each.push(OfRecipe { health: function.health().cloned(), ..own });
     }
 }
