@@ -112,6 +112,10 @@ mod size {
         place.muster(&["up"]).success();
         let explained = place.muster(&["explain", "a-1"]);
         assert!(explained.stdout.contains("it is ready, but the kernel killed `tail`"), "{explained}");
+        for command in [&["status", "--json"][..], &["top", "--json"], &["logs", "a-1"]] {
+            let shown = place.muster(command).success();
+            assert!(shown.to_string().contains("the kernel killed `tail`"), "{shown}");
+        }
     }
 }
 

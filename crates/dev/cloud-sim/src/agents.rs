@@ -47,6 +47,7 @@ impl AgentLink for Link {
             drifted: Vec::new(),
             used_at: None,
             health: None,
+            remark: None,
             parts: BTreeMap::new(),
         })
     }

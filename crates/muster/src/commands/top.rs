@@ -10,7 +10,7 @@ use muster_api::Permission;
 use muster_api::{ExecRequest, Frame, FrameKind};
 use muster_cluster::agents::Agents;
 use muster_cluster::context::Context;
-use muster_cluster::open::Opened;
+use muster_cluster::open::{EngineOptions, Opened};
 use muster_cluster::select::select;
 use muster_console::documents;
 use muster_console::error::Failure;
@@ -37,6 +37,8 @@ const PAGE_BYTES: u64 = 4096;
 const FIRST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Limit for one sample; more would mean about a hundred thousand processes.
 const LOOK_BYTES_MAX: usize = 64 << 20;
+/// Interval between updates of phases and reasons, for which the provider is asked.
+const STATUS_INTERVAL: Duration = Duration::from_secs(5);
 const END: &[u8] = b"\n--\n";
 
 /// Show CPU, memory and processes of a cluster's nodes, live
@@ -82,6 +84,8 @@ pub(crate) struct Document<'a> {
 struct BusyNode<'a> {
     name: &'a NodeName,
     phase: Phase,
+    /// What is wrong with it, as in `muster status`; empty if nothing is.
+    reason: &'a str,
     #[serde(flatten)]
     load: Load<'a>,
 }
@@ -126,10 +130,25 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     let status = if live {
         Screen { opened: &opened, nodes: &nodes, samples: &samples }.draw(args.every, context).await
     } else {
-        once(&samples, &nodes, context).await
+        once(&opened, &samples, &nodes, context).await
     };
     supervisor.token().cancel();
     status
+}
+
+/// Those of the nodes that still exist, with the phases and reasons of `muster status`. If the provider does not answer, they
+/// have the recorded ones.
+async fn current(opened: &Opened, nodes: &[NodeRecord]) -> Result<Vec<NodeRecord>, Failure> {
+    let engine = opened.engine("top", EngineOptions::default())?.engine;
+    let status = engine.status(&opened.name).await.map(|status| status.nodes).unwrap_or_default();
+    let mut known: BTreeMap<_, _> = opened.nodes().await?.into_iter().map(|node| (node.name.clone(), node)).collect();
+    for status in status {
+        let is_same = |node: &&mut NodeRecord| node.machine.as_ref().is_some_and(|id| id.as_str() == status.id);
+        if let Some(node) = known.get_mut(&status.name).filter(is_same) {
+            (node.phase, node.reason) = (status.phase, status.reason);
+        }
+    }
+    Ok(nodes.iter().filter_map(|node| known.remove(&node.name)).collect())
 }
 
 fn note(samples: &LatestSamples, node: &NodeName, seen: Seen) {
@@ -249,16 +268,20 @@ impl Screen<'_> {
         let printer = &context.printer;
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut tick = tokio::time::interval(every.min(Duration::from_secs(1)));
+        let update_after = |pause| async move {
+            tokio::time::sleep(pause).await;
+            current(opened, nodes).await
+        };
+        let (mut now, mut update) = (nodes.to_vec(), Box::pin(update_after(Duration::ZERO)));
         loop {
             tokio::select! {
+                // It continues in the next round.
+                updated = &mut update => (now, update) = (updated?, Box::pin(update_after(every.max(STATUS_INTERVAL)))),
                 // Nothing needs to be completed.
                 _ = interrupt.recv() => return Ok(ExitStatus::DONE),
                 // The timer only triggers a redraw.
                 _ = tick.tick() => {}
             }
-            let known = opened.nodes().await?;
-            let now: Vec<NodeRecord> =
-                known.into_iter().filter(|node| nodes.iter().any(|one| one.name == node.name)).collect();
             let text = table(printer, &HEADER, rows(samples, &now, context));
             let height = terminal_size().1.saturating_sub(3).max(2);
             let shown: Vec<&str> = text.lines().take(height).collect();
@@ -272,12 +295,18 @@ impl Screen<'_> {
 }
 
 /// Takes two samples of each node and prints them.
-async fn once(samples: &LatestSamples, nodes: &[NodeRecord], context: &Context) -> Result<ExitStatus, Failure> {
+async fn once(
+    opened: &Opened,
+    samples: &LatestSamples,
+    nodes: &[NodeRecord],
+    context: &Context,
+) -> Result<ExitStatus, Failure> {
     let is_known = |seen: &Seen| !matches!(seen, Seen::Looks(_, None));
     let mut changes = samples.subscribe();
     let all = changes.wait_for(|samples| samples.values().filter(|seen| is_known(seen)).count() == nodes.len());
     // Nodes without samples are reported as such.
-    tokio::time::timeout(FIRST_TIMEOUT, all).await.ok();
+    let sampled = async { drop(tokio::time::timeout(FIRST_TIMEOUT, all).await) };
+    let nodes = &tokio::join!(current(opened, nodes), sampled).0?;
     if context.printer.is_text() {
         context.printer.line(&table(&context.printer, &HEADER, rows(samples, nodes, context)));
         return Ok(ExitStatus::DONE);
@@ -293,7 +322,7 @@ async fn once(samples: &LatestSamples, nodes: &[NodeRecord], context: &Context) 
             Some(Seen::Silent(reason)) => Load::Unseen { error: reason },
             None => Load::Unseen { error: "it does not answer" },
         };
-        BusyNode { name: &node.name, phase: node.phase, load }
+        BusyNode { name: &node.name, phase: node.phase, reason: &node.reason, load }
     });
     context.printer.json(&Document { version: VERSION, nodes: nodes.collect() })?;
     Ok(ExitStatus::DONE)

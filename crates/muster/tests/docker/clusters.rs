@@ -48,11 +48,12 @@ fn a_cluster_of_containers_is_made_changed_and_removed_without_a_trace() {
 }
 
 #[test]
-fn steps_and_checks_that_fail_after_a_kill_for_lack_of_memory_say_so() {
+fn a_kill_for_lack_of_memory_is_reported_whether_or_not_something_fails() {
     let Some(bench) = bench(Kind::Docker) else { return };
     let place = bench.sandbox();
     let file = "cluster: small\nprovider: docker\ngroups:\n  \
         step: { image: ubuntu, size: { memory: 96M }, cloud_init: { runcmd: [GREEDY] } }\n  \
+        ready: { image: ubuntu, size: { memory: 96M }, cloud_init: { runcmd: [GREEDY || true] } }\n  \
         check: { image: ubuntu, size: { memory: 96M }, cloud_init: { runcmd: [GREEDY || true] }, \
                  health: { command: 'false', timeout: 1s } }\n";
     place.write("cluster.yaml", &file.replace("GREEDY", "tail -c 500000000 /dev/zero"));
@@ -61,6 +62,10 @@ fn steps_and_checks_that_fail_after_a_kill_for_lack_of_memory_say_so() {
         failed.json()["nodes"].as_array().unwrap().iter().map(|node| node["reason"].to_string()).collect();
     let explained = reasons.iter().filter(|reason| reason.contains("killed a process for lack of memory"));
     assert_eq!(explained.count(), 2, "{failed}");
+    for command in ["explain", "top", "logs"] {
+        let shown = place.muster(&[command, "ready-1", "--json"]);
+        assert!(shown.to_string().contains("killed a process for lack of memory"), "{shown}");
+    }
     place.muster(&["down", "--yes"]).success();
 }
 

@@ -52,6 +52,9 @@ pub struct StatusReply {
     /// `None` if no health checks were requested since its agent started.
     #[serde(default)]
     pub health: Option<HealthReport>,
+    /// A recent problem of the machine and its remedy, such as a process that was killed for lack of memory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remark: Option<String>,
     /// The status of parts of the agent that have no fields of their own here, by the name of the part.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub parts: BTreeMap<String, serde_json::Value>,

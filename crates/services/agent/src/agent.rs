@@ -15,7 +15,7 @@ use crate::node::Node;
 use crate::parts::Parts;
 use crate::resources::facts::Facts;
 use crate::resources::load;
-use crate::resources::memory_kills::MemoryKills;
+use crate::resources::memory_kills::{self, MemoryKills};
 use crate::serve::Service;
 use crate::status::Status;
 use crate::{AgentConfig, AgentError, apply, boot, checks, exec, membership, routes, serve, services, status, worker};
@@ -32,6 +32,7 @@ pub struct Agent {
 fn add_parts(parts: &mut Parts, tickets: &Arc<TicketIssuer>) -> Result<(), AgentError> {
     status::add(parts);
     load::add(parts);
+    memory_kills::add(parts);
     routes::identity::add(parts, tickets);
     let applier = apply::routes::add(parts)?;
     checks::routes::add(parts, &applier);

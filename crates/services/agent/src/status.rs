@@ -55,6 +55,7 @@ impl Status {
             membership: None,
             used_at: None,
             health: None,
+            remark: None,
             parts: BTreeMap::new(),
         };
         for part in &self.parts {

@@ -2,6 +2,8 @@
 
 mod console;
 
+use std::time::Duration;
+
 use muster_api::Permission;
 use muster_api::{EventBody, LogStream};
 use muster_cluster::agents::{Agents, NodeUnavailable};
@@ -11,12 +13,15 @@ use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
 use muster_console::output::DocumentType;
 use muster_console::output::printer::{Tone, one_line, with_head};
+use muster_provider::Tags;
 use muster_types::NodeName;
 
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
 
 /// Maximum number of lines that can be requested.
 const LINES_MAX: u32 = 100_000;
+/// A slow provider must not hold back the log.
+const REMARK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Show the events of a cluster, or the output of a node's configuration steps
 #[derive(Debug, clap::Args)]
@@ -58,6 +63,16 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     let agents = Agents::new(&opened)?;
     let lines = usize::try_from(args.lines).unwrap_or(usize::MAX);
     let client = agents.of(&record).await.map_err(|absence| with_console(absence, node))?;
+    let remark = async {
+        if let Some(remark) = client.status().await.ok()?.remark {
+            return Some(remark);
+        }
+        let mut machines = opened.provider.list(&Tags::new()).await.ok()?.into_iter();
+        machines.find(|machine| Some(&machine.id) == record.machine.as_ref())?.detail.filter(|text| !text.is_empty())
+    };
+    if let Ok(Some(remark)) = tokio::time::timeout(REMARK_TIMEOUT, remark).await {
+        context.printer.note(&format!("warning: {node}: {}", one_line(&remark)));
+    }
     let mut stream = match client.logs(lines, args.step.as_deref(), args.follow).await {
         Ok(stream) => stream,
         Err(error) => return Err(with_console(agents.explain(&record, &error).await, node)),

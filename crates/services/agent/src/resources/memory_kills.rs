@@ -1,6 +1,23 @@
-//! Notices processes that the kernel has killed for lack of memory, to explain failures of steps and health checks.
+//! Notices processes that the kernel has killed for lack of memory, for the status and for failed steps and checks.
 
+use std::convert::Infallible;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use muster_api::StatusReply;
+use muster_stdx::OnError;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::parts::{Parts, StatusPart};
+
+const KILLED: &str = "the kernel killed a process for lack of memory: give the node more (`size` of its group)";
+/// How long the status mentions a kill.
+const REPORTED_FOR: Duration = Duration::from_mins(10);
+/// The counter of a machine has no notification. It is also read for each status, so this delays no report.
+const READ_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A container sees its own cgroup here. In version 2, the machine's root cgroup has no such file.
 const CGROUP_V2: &str = "sys/fs/cgroup/memory.events";
@@ -30,13 +47,69 @@ impl MemoryKills {
         if self.count() <= before {
             return failure;
         }
-        format!("{failure}; the kernel killed a process for lack of memory: give the node more (`size` of its group)")
+        format!("{failure}; {KILLED}")
+    }
+}
+
+pub(crate) fn add(parts: &mut Parts) {
+    if parts.node.memory_kills.0.is_none() {
+        return;
+    }
+    let last = Arc::new(LastKill::new(parts.node.memory_kills.clone()));
+    parts.status(Arc::clone(&last));
+    parts.node.supervisor.spawn("memory kills", OnError::Log, async move { last.watch().await });
+}
+
+struct LastKill {
+    kills: MemoryKills,
+    /// The last count, and when it rose.
+    seen: Mutex<(u64, Option<Instant>)>,
+}
+
+impl LastKill {
+    fn new(kills: MemoryKills) -> Self {
+        Self { seen: Mutex::new((kills.count(), None)), kills }
+    }
+
+    /// Keeps an old kill from counting as new when the status is first requested much later.
+    async fn watch(&self) -> Result<(), Infallible> {
+        loop {
+            tokio::time::sleep(READ_INTERVAL).await;
+            self.is_recent(Instant::now());
+        }
+    }
+
+    fn is_recent(&self, now: Instant) -> bool {
+        let (count, mut seen) = (self.kills.count(), self.seen.lock());
+        if count > seen.0 {
+            tracing::warn!("{KILLED}");
+            *seen = (count, Some(now));
+        }
+        seen.1.is_some_and(|at| now < at + REPORTED_FOR)
+    }
+}
+
+#[async_trait]
+impl StatusPart for Arc<LastKill> {
+    async fn fill(&self, status: &mut StatusReply, _drift: bool) {
+        status.remark = self.is_recent(Instant::now()).then(|| KILLED.to_owned());
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_kills_since_the_start_are_reported_and_not_for_ever() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs_err::write(file.path(), "oom_kill 2\n").unwrap();
+        let (last, now) = (LastKill::new(MemoryKills(Some(file.path().to_owned()))), Instant::now());
+        assert!(!last.is_recent(now));
+        fs_err::write(file.path(), "oom_kill 3\n").unwrap();
+        assert!(last.is_recent(now) && last.is_recent(now + REPORTED_FOR / 2));
+        assert!(!last.is_recent(now + REPORTED_FOR));
+    }
 
     #[test]
     fn a_container_counts_its_own_kills_and_a_machine_all() {

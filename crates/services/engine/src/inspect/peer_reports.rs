@@ -138,6 +138,7 @@ mod tests {
             membership: Some(view),
             used_at: None,
             health: None,
+            remark: None,
             parts: BTreeMap::new(),
         };
         (node(name), Ok(reply))

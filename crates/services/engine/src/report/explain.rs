@@ -293,7 +293,7 @@ fn of_agent(node: &str, known: &Known<'_>) -> (String, String) {
                  (`muster shell {node}`) and {logs}"
             ),
         ),
-        (_, Phase::Ready) => match remark(known.machine) {
+        (_, Phase::Ready) => match remark(known.machine).or(status.remark.as_deref()) {
             Some(remark) => {
                 (format!("it is ready, but {remark}"), format!("check its services (`muster shell {node}`)"))
             }

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use muster_api::{
-    ConfigPhase, ConfigState, HealthReport, NodeStatus, PeerReport, STATUS_VERSION, StatusDocument, StepOutcome,
+    ConfigPhase, ConfigState, HealthReport, NodeStatus, PeerReport, STATUS_VERSION, StatusDocument, StatusReply,
+    StepOutcome,
 };
 use muster_provider::{Machine, MachineState};
 use muster_store::{Drained, IntentAction, NodeRecord};
@@ -185,7 +186,7 @@ fn recorded(observation: &Observation, record: &NodeRecord, replies: &Replies) -
         }
         _ => (view, record.since),
     };
-    let view = with_remark(view, machine);
+    let view = with_remark(view, machine, reply);
     let id = machine.map(|machine| &machine.id).or(record.machine.as_ref());
     NodeStatus {
         name: record.name.clone(),
@@ -202,10 +203,11 @@ fn recorded(observation: &Observation, record: &NodeRecord, replies: &Replies) -
     }
 }
 
-/// Adds the provider's remark about a running machine. For other machines the remark is already the reason.
-fn with_remark(mut view: View, machine: Option<&Machine>) -> View {
+/// Adds the remark of provider or agent about a running machine. For other machines it is already the reason.
+fn with_remark(mut view: View, machine: Option<&Machine>, reply: Option<&StatusReply>) -> View {
     let running = machine.filter(|machine| machine.state == MachineState::Running);
-    if let Some(remark) = remark(running) {
+    let remark = remark(running).or_else(|| reply?.remark.as_deref());
+    if let Some(remark) = remark.filter(|remark| !view.reason.contains(remark)) {
         let before = if view.reason.is_empty() { String::new() } else { format!("{}; ", view.reason) };
         view.reason = format!("{before}its machine: {remark}");
     }

@@ -275,6 +275,7 @@ impl AgentLink for Link {
             drifted: memory.drifted,
             used_at: Some(machine.created_at),
             health: memory.health,
+            remark: None,
             parts: BTreeMap::new(),
         })
     }
