@@ -1,4 +1,5 @@
 //! The connection to the agents of nodes.
 
 pub(crate) mod link;
+pub(crate) mod ping;
 pub(crate) mod transport;

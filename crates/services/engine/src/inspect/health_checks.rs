@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::agents::link::Agents;
 use crate::agents::link::{AgentLink, LinkError, LinkStream};
+use crate::agents::ping::ping;
 use crate::compile::{ExternalChecks, Members};
 use crate::config::EngineConfig;
 use crate::desired_state::DesiredState;
@@ -132,7 +133,7 @@ impl Subject {
         let link = &self.agent;
         let mut failing = Vec::new();
         if self.checks.iter().any(|check| check.kind == CheckKind::Ping) {
-            match tokio::time::timeout(config.limits.ask, link.ping()).await {
+            match tokio::time::timeout(config.limits.ask, ping(|| link.ping())).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => failing.push(format!("ping: {error}")),
                 Err(_) => failing.push("ping: no answer".to_owned()),

@@ -12,6 +12,7 @@ use muster_types::Phase;
 use tokio::time::Instant;
 
 use crate::agents::link::{AgentLink, LinkError};
+use crate::agents::ping::{PING_TIMEOUT, ping};
 use crate::compile::Rendered;
 use crate::inspect::health_checks::remark;
 use crate::node::NodeRun;
@@ -21,8 +22,6 @@ use crate::run::fault::{Fault, Stop};
 const MACHINE_LOOK: Duration = Duration::from_secs(1);
 const PAUSE_FIRST: Duration = Duration::from_millis(20);
 const PAUSE_LONGEST: Duration = Duration::from_secs(1);
-/// Timeout of one ping.
-const PING_LIMIT: Duration = Duration::from_secs(1);
 
 impl NodeRun<'_> {
     /// Pings are sent from here, the agent runs all other checks. The check `agent` is skipped, since the agent has just
@@ -58,7 +57,7 @@ impl NodeRun<'_> {
         let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_LONGEST);
         let mut reported = String::new();
         loop {
-            let reason = match tokio::time::timeout_at(deadline.min(Instant::now() + PING_LIMIT), link.ping()).await {
+            let reason = match tokio::time::timeout(PING_TIMEOUT, ping(|| link.ping())).await {
                 Ok(Ok(())) => return Ok(()),
                 Ok(Err(error)) => error.to_string(),
                 Err(_) => "no answer".to_owned(),

@@ -15,6 +15,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
 use crate::agents::link::AgentLink;
+use crate::agents::ping::{PING_TIMEOUT, ping};
 use crate::compile::ExternalChecks;
 use crate::node::NodeRun;
 use crate::run::fault::{Fault, Stop};
@@ -22,7 +23,6 @@ use crate::run::fault::{Fault, Stop};
 /// A quick start is noticed early; a slow one is probed at most once a second.
 const PAUSE_FIRST: Duration = Duration::from_millis(20);
 const PAUSE_LONGEST: Duration = Duration::from_secs(1);
-const PING_LONGEST: Duration = Duration::from_secs(1);
 const PORT_LONGEST: Duration = Duration::from_secs(5);
 const URL_LONGEST: Duration = Duration::from_secs(10);
 const LOGIN_LONGEST: Duration = Duration::from_secs(10);
@@ -150,14 +150,14 @@ impl Target<'_> {
 
     async fn probe(&self, probe: &Probe<'_>) -> Result<(), String> {
         let limit = match probe {
-            Probe::Ping => PING_LONGEST,
+            Probe::Ping => PING_TIMEOUT,
             Probe::Port(_) => PORT_LONGEST,
             Probe::Url(_) => URL_LONGEST,
             Probe::Login(_) => LOGIN_LONGEST,
         };
         let tried = async {
             match probe {
-                Probe::Ping => self.dialer.ping(self.address).await.map_err(|error| in_words(&error)),
+                Probe::Ping => ping(|| self.dialer.ping(self.address)).await.map_err(|error| in_words(&error)),
                 Probe::Port(port) => {
                     let connected = self.dialer.connect((self.address, *port).into()).await;
                     connected.map(drop).map_err(|error| in_words(&error))
