@@ -60,22 +60,37 @@ mv /run/muster-container/ended.new /run/muster-container/ended
 "#;
 
 /// After a reboot of the machine `/run` is empty, so the command is started again. A command that cannot be started ends at
-/// once, so the check looks several times.
+/// once, so the check looks several times. On a busy machine it may not have got that far: the first check waits up to 4 s
+/// while processes of its session need a processor or a disk.
 const CHECK: &str = r#"#!/bin/sh
 # Succeeds while the command of this node runs. Starts it where it was not since the machine was.
 state=/run/muster-container
 [ -e "$state/pid" ] || /etc/muster/container/start
+read -r pid <"$state/pid"
+IFS=. read -r begun rest </proc/uptime
+is_starting() {
+    IFS=. read -r now rest </proc/uptime
+    [ ! -e "$state/started.$pid" ] && [ "$((now - begun))" -lt 4 ] || return 1
+    for process in /proc/[0-9]*; do
+        read -r line 2>/dev/null <"$process/stat" || continue
+        set -- ${line##*) }
+        case "$1 $4 ${process#/proc/} " in [RD]*" $pid "*) return 0 ;; esac
+    done
+    return 1
+}
 for moment in 1 2 3 4; do
+    while is_starting; do sleep 0.05; done
     if [ -e "$state/ended" ]; then
         echo "its command ended with code $(cat "$state/ended"); /var/log/container.log ends: $(tail -n 1 /var/log/container.log)"
         exit 1
     fi
-    if ! read -r pid <"$state/pid" || ! kill -0 "$pid" 2>/dev/null; then
+    if ! kill -0 "$pid" 2>/dev/null; then
         echo "its command does not run any more"
         exit 1
     fi
     sleep 0.05
 done
+: >"$state/started.$pid"
 "#;
 
 /// The cloud-config by which an agent replaces Docker.
