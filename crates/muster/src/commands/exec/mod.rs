@@ -27,7 +27,6 @@ use muster_console::values::parse_duration;
 use muster_types::natural_order;
 use schemars::JsonSchema;
 use serde::Serialize;
-use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use crate::declaration::{Declaration, Execution, Input, Route, Run, Section};
@@ -161,20 +160,14 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     let input = Arc::new(input::Input::open(!args.no_stdin, chosen.len(), context.paths.cache.clone())?);
     let width = chosen.iter().map(|node| node.name.as_str().len()).max().unwrap_or(0);
     let show = show(context.printer.format, chosen.len(), width);
-    let limit = Arc::new(Semaphore::new(usize::from(args.fanout)));
-    let mut jobs = JoinSet::new();
+    let mut jobs = Vec::new();
     for node in chosen {
         let (agents, order, input) = (Arc::clone(&agents), Arc::clone(&order), Arc::clone(&input));
         let teller = ExecPrinter { name: node.name.to_string(), show, printer: context.printer.clone() };
         let job = Job { agents, node, order, input, teller };
-        let limit = Arc::clone(&limit);
-        jobs.spawn(async move {
-            // The semaphore is never closed.
-            let _permit = limit.acquire().await.ok();
-            job.run().await
-        });
+        jobs.push(async move { job.run().await });
     }
-    let mut reports = all(jobs, &input).await?;
+    let mut reports = all(jobs, args.fanout, &input).await?;
     if let Err(error) = input.leave() {
         tracing::debug!(%error, "cannot leave standard input where the command stopped reading");
     }
@@ -192,14 +185,21 @@ fn show(format: Format, machines: usize, width: usize) -> Show {
     }
 }
 
-/// Waits for all jobs, and supplies their input meanwhile.
-async fn all(mut jobs: JoinSet<ExecReport>, input: &input::Input) -> Result<Vec<ExecReport>, Failure> {
+/// Starts the jobs in order, `fanout` at a time, and supplies their input until all have ended.
+async fn all(
+    jobs: Vec<impl Future<Output = ExecReport> + Send + 'static>,
+    fanout: u16,
+    input: &input::Input,
+) -> Result<Vec<ExecReport>, Failure> {
     let ended = async {
-        let mut reports = Vec::new();
-        while let Some(report) = jobs.join_next().await {
+        let (mut waiting, mut running, mut reports) = (jobs.into_iter(), JoinSet::new(), Vec::new());
+        loop {
+            for job in waiting.by_ref().take(usize::from(fanout) - running.len()) {
+                running.spawn(job);
+            }
+            let Some(report) = running.join_next().await else { return Ok(reports) };
             reports.push(report.map_err(anyhow::Error::from)?);
         }
-        Ok(reports)
     };
     tokio::select! {
         // Ends when all commands have ended.

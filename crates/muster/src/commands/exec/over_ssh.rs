@@ -10,8 +10,6 @@ use muster_console::exit::ExitStatus;
 use muster_ssh::{Client, Settings, SshError, Stream, Target};
 use muster_types::natural_order;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
 
 use super::input::Input;
 use super::job::{CODE_TIMED_OUT, CODE_UNREACHABLE};
@@ -46,18 +44,13 @@ pub(super) async fn run(args: Args, context: &Context) -> Result<ExitStatus, Fai
         Arc::new(Order { client: Client::new(settings)?, words, input: Arc::clone(&input), timeout: args.timeout });
     let width = targets.iter().map(|target| target.to_string().len()).max().unwrap_or(0);
     let show = show(context.printer.format, targets.len(), width);
-    let limit = Arc::new(Semaphore::new(usize::from(args.fanout)));
-    let mut jobs = JoinSet::new();
+    let mut jobs = Vec::new();
     for target in targets {
-        let (order, limit) = (Arc::clone(&order), Arc::clone(&limit));
+        let order = Arc::clone(&order);
         let teller = ExecPrinter { name: target.to_string(), show, printer: context.printer.clone() };
-        jobs.spawn(async move {
-            // The semaphore is never closed.
-            let _permit = limit.acquire().await.ok();
-            on_host(&order, &target, teller).await
-        });
+        jobs.push(async move { on_host(&order, &target, teller).await });
     }
-    let mut reports = all(jobs, &input).await?;
+    let mut reports = all(jobs, args.fanout, &input).await?;
     reports.sort_by(|one, other| natural_order(&one.node, &other.node));
     conclude(&reports, context)
 }
