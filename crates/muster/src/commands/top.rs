@@ -20,7 +20,7 @@ use muster_console::output::printer::{Tone, terminal_size};
 use muster_console::output::table::{bytes, table};
 use muster_console::output::{VERSION, Version};
 use muster_console::values::parse_duration;
-use muster_stdx::{OnError, Supervisor};
+use muster_stdx::{OnError, Supervisor, chain};
 use muster_store::NodeRecord;
 use muster_types::{NodeName, Phase};
 use schemars::JsonSchema;
@@ -136,12 +136,19 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     status
 }
 
-/// Those of the nodes that still exist, with the phases and reasons of `muster status`. If the provider does not answer, they
-/// have the recorded ones.
+/// Those of the nodes that still exist, with their current phases and the last results of their health checks.
 async fn current(opened: &Opened, nodes: &[NodeRecord]) -> Result<Vec<NodeRecord>, Failure> {
     let engine = opened.engine("top", EngineOptions::default())?.engine;
-    let status = engine.status(&opened.name).await.map(|status| status.nodes).unwrap_or_default();
     let mut known: BTreeMap<_, _> = opened.nodes().await?.into_iter().map(|node| (node.name.clone(), node)).collect();
+    let status = match engine.status(&opened.name).await {
+        Ok(status) => status.nodes,
+        Err(error) => {
+            for node in known.values_mut() {
+                node.reason = format!("its phase may be outdated: {}", chain(&error));
+            }
+            Vec::new()
+        }
+    };
     for status in status {
         let is_same = |node: &&mut NodeRecord| node.machine.as_ref().is_some_and(|id| id.as_str() == status.id);
         if let Some(node) = known.get_mut(&status.name).filter(is_same) {
