@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::agents::link::Agents;
 use crate::agents::link::{AgentLink, LinkError, LinkStream};
-use crate::agents::ping::ping;
+use crate::agents::ping::{PING_TIMEOUT, ping};
 use crate::compile::{ExternalChecks, Members};
 use crate::config::EngineConfig;
 use crate::desired_state::DesiredState;
@@ -124,16 +124,15 @@ impl CheckInputs<'_> {
 
 impl Subject {
     async fn failing(&self, config: &EngineConfig, patience: CheckTimeouts) -> Vec<String> {
-        let (seen_inside, seen_outside) =
-            tokio::join!(self.seen_inside(config, patience), self.seen_outside(config, patience));
+        let (seen_inside, seen_outside) = tokio::join!(self.seen_inside(patience), self.seen_outside(config, patience));
         seen_inside.into_iter().chain(seen_outside).collect()
     }
 
-    async fn seen_inside(&self, config: &EngineConfig, patience: CheckTimeouts) -> Vec<String> {
+    async fn seen_inside(&self, patience: CheckTimeouts) -> Vec<String> {
         let link = &self.agent;
         let mut failing = Vec::new();
         if self.checks.iter().any(|check| check.kind == CheckKind::Ping) {
-            match tokio::time::timeout(config.limits.ask, ping(|| link.ping())).await {
+            match tokio::time::timeout(PING_TIMEOUT, ping(|| link.ping())).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => failing.push(format!("ping: {error}")),
                 Err(_) => failing.push("ping: no answer".to_owned()),
