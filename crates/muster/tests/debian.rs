@@ -213,6 +213,37 @@ fn packages_are_brought_to_nodes_that_run_and_cannot_fetch_them() {
     place.muster(&["down", "deb", "--yes"]).success();
 }
 
+/// Replaces the sources of apt with a folder that has a task of two packages, and two versions of a third.
+const OWN_REPOSITORY: &str = r#"set -e
+mkdir -p /srv/packages/tree/DEBIAN; cd /srv/packages
+add() {
+    printf 'Package: %s\nVersion: %s\nTask: %s\n' "$@" > tree/DEBIAN/control
+    printf 'Architecture: all\nMaintainer: Tests <tests@example.org>\nDescription: empty\n' >> tree/DEBIAN/control
+    file=$1_$2.deb
+    dpkg-deb --build tree $file
+    cat tree/DEBIAN/control >> Packages
+    printf 'Filename: ./%s\nSize: %s\nSHA256: %.64s\n\n' $file $(wc -c < $file) "$(sha256sum $file)" >> Packages
+}
+add site-web 1 site; add site-db 1 site; add site-tool 1.28.3 tools; add site-tool 1.29.0 tools
+rm -f /etc/apt/sources.list.d/*
+echo 'deb [trusted=yes] file:/srv/packages ./' > /etc/apt/sources.list"#;
+
+#[test]
+fn tasks_of_apt_and_versions_with_stars_are_installed() {
+    if !can_make_nodes() {
+        return;
+    }
+    let place = sandbox();
+    place.write("deb.yaml", &file("agent", "      final_message: up\n"));
+    place.muster(&["up", "deb.yaml", "--yes"]).success();
+    shell(&place, OWN_REPOSITORY);
+    place.write("deb.yaml", &file("agent", "      packages: [site^, site-tool=1.28.*]\n"));
+    place.muster(&["up", "deb.yaml", "--yes"]).success();
+    assert_eq!(shell(&place, "dpkg-query --show 'site-*'"), "site-db\t1\nsite-tool\t1.28.3\nsite-web\t1\n");
+    assert!(place.muster(&["drift", "deb"]).success().stdout.contains("no drift"));
+    place.muster(&["down", "deb", "--yes"]).success();
+}
+
 /// The life of the package: installed, running, upgraded with a changed setting, removed, purged.
 #[test]
 fn the_package_runs_is_upgraded_and_leaves_nothing() {
@@ -257,6 +288,12 @@ fn the_package_runs_is_upgraded_and_leaves_nothing() {
     assert_eq!(seen("systemctl is-active muster"), "active\n");
     let words = "tr '\\0' ' ' < /proc/$(systemctl show --property MainPID --value muster)/cmdline";
     assert_eq!(seen(words), "/usr/bin/muster serve --dry-run ");
+
+    let process = "systemctl show --property MainPID --value muster";
+    let running = seen(process);
+    seen("printf '#!/bin/sh\\nexit 101\\n' > /usr/sbin/policy-rc.d; chmod +x /usr/sbin/policy-rc.d");
+    seen("dpkg --install /tmp/muster.deb 2>&1 && rm /usr/sbin/policy-rc.d");
+    assert_eq!(seen(process), running, "policy-rc.d forbids the restart");
 
     seen("dpkg --remove muster 2>&1");
     assert_eq!(seen("systemctl is-active muster || true; ls /etc/default/muster"), "inactive\n/etc/default/muster\n");

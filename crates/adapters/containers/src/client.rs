@@ -289,7 +289,36 @@ impl Engine {
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+    use tokio::net::UnixListener;
+
     use super::*;
+
+    /// Answers the requests of one connection with their first lines.
+    async fn echo_requests(listener: UnixListener, version: &str) {
+        let (reader, mut writer) = listener.accept().await.unwrap().0.into_split();
+        let mut lines = BufReader::new(reader).lines();
+        while let Some(first) = lines.next_line().await.unwrap() {
+            while lines.next_line().await.unwrap().is_some_and(|header| !header.is_empty()) {}
+            let head = format!("HTTP/1.1 200 OK\r\nApi-Version: {version}\r\nContent-Length: {}", first.len());
+            writer.write_all(format!("{head}\r\n\r\n{first}").as_bytes()).await.unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn paths_have_the_newest_version_that_both_sides_support() {
+        for (offered, used) in [("1.41", Version(1, 41)), ("1.100", VERSION)] {
+            let folder = tempfile::tempdir().unwrap();
+            let socket = folder.path().join("engine.sock");
+            let server = echo_requests(UnixListener::bind(&socket).unwrap(), offered);
+            let client = async {
+                let engine = Engine::at(Host::Unix(socket), Settings::default()).await.unwrap();
+                engine.bytes(Call::get("describe the engine", "/info")).await.unwrap()
+            };
+            let ((), request) = tokio::join!(server, client);
+            assert_eq!(request, format!("GET /v{used}/info HTTP/1.1"));
+        }
+    }
 
     #[test]
     fn gpus_are_requested_in_the_engine_s_format() {
