@@ -74,7 +74,7 @@ fn run_jobs(machines: &Machines) {
     assert_says(&removal.wait_within(PATIENCE).success(), &["remaining on box-1: users student tutor"]);
     assert_eq!(student("squeue -h -n long -o '%N %T'"), "compute-2 RUNNING\n");
     machines.run("rack-1", "touch /tmp/go");
-    until("sacct -nXP --name long -o state", "COMPLETED\nCOMPLETED\n");
+    until("sacct -nXP -S now-1hour --name long -o state", "COMPLETED\nCOMPLETED\n");
 
     sandbox.muster(&["down", "--yes"]).success();
     assert_eq!(machines.run("box-1", "md5sum /etc/munge/munge.key; stat -c '%U %a' /etc/munge/munge.key"), key);
