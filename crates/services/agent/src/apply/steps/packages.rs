@@ -272,7 +272,9 @@ mod tests {
         assert!(!is_locked(&path) && !is_locked(&path));
         fcntl(&file, FcntlArg::F_OFD_SETLK(&super::super::accounts::whole_file())).unwrap();
         assert!(is_locked(&path));
-        drop(file);
+        // Closing is not enough: a child process that another test is starting has a copy of the descriptor.
+        let unlock = libc::flock { l_type: libc::F_UNLCK.try_into().unwrap(), ..super::super::accounts::whole_file() };
+        fcntl(&file, FcntlArg::F_OFD_SETLK(&unlock)).unwrap();
         assert!(!is_locked(&path));
     }
 
