@@ -3,10 +3,10 @@
 //! `active/ID/` has the order, the status and the journals of a transfer, and a lock that is held while it runs. When it ends,
 //! its status moves to `ended/ID`, and the rest is removed with its credentials.
 
+mod lock;
 mod record;
 mod runner;
 
-use std::fs::{File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -18,6 +18,7 @@ use serde::de::DeserializeOwned;
 
 use crate::copy::abort_all;
 use crate::{Access, Connector, ErrorKind, FileFailure, Keystone, Place, Report, Result, StorageError, copy};
+use lock::{lock, try_lock};
 pub use record::{Order, State, Transfer, uuid};
 
 /// How often the status is written, and read by those who wait.
@@ -33,30 +34,6 @@ pub struct Transfers {
 
 fn read<T: DeserializeOwned>(path: &Path) -> Option<T> {
     serde_json::from_slice(&fs_err::read(path).ok()?).ok()
-}
-
-/// `None` if another process holds it, or if its folder is gone.
-fn try_lock(path: &Path) -> io::Result<Option<File>> {
-    let file = match append_private(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        file => file?.into_parts().0,
-    };
-    match file.try_lock() {
-        Ok(()) => Ok(Some(file)),
-        Err(TryLockError::WouldBlock) => Ok(None),
-        Err(TryLockError::Error(error)) => Err(error),
-    }
-}
-
-/// Tries several times, because others take a lock for a moment to see whether it is held.
-async fn lock(path: &Path) -> io::Result<Option<File>> {
-    for _ in 0..5 {
-        if let Some(lock) = try_lock(path)? {
-            return Ok(Some(lock));
-        }
-        tokio::time::sleep(TICK / 4).await;
-    }
-    Ok(None)
 }
 
 impl Transfers {

@@ -8,7 +8,8 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use muster_stdx::append_private;
 
-use super::{Order, State, TICK, Transfer, Transfers, lock, read, remove, try_lock};
+use super::lock::{Lock, lock, try_lock};
+use super::{Order, State, TICK, Transfer, Transfers, read, remove};
 use crate::{Connector, FileFailure, Report, Result};
 
 /// The program must call `Transfers::run_all` for this command, whose argument is the folder.
@@ -75,7 +76,7 @@ impl Transfers {
         Ok(())
     }
 
-    async fn run_one(&self, transfer: Transfer, _lock: std::fs::File) -> Result<()> {
+    async fn run_one(&self, transfer: Transfer, _lock: Lock) -> Result<()> {
         let folder = self.active(&transfer.id);
         let Some(order) = read::<Order>(&folder.join("order")).filter(|_| !self.ended(&transfer.id).exists()) else {
             // It was cancelled meanwhile, or a runner was killed just before this.
