@@ -7,6 +7,7 @@ mod nodeset;
 mod phase;
 mod printable;
 mod redacted;
+mod resource;
 mod size;
 
 pub use ids::{ClientToken, Generation, MachineId, RunId};
@@ -19,4 +20,5 @@ pub use nodeset::{
 pub use phase::Phase;
 pub use printable::{Lines, OneLine, is_obeyed_by_terminals};
 pub use redacted::Redacted;
+pub use resource::ResourceKind;
 pub use size::{ByteSize, ByteSizeError};

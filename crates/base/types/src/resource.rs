@@ -1,0 +1,53 @@
+//! The kinds of lasting things that Muster manages. Plans and the health of a cluster use this one list.
+
+use std::fmt;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The kind of a resource. The names are part of the JSON output; later versions may add some.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ResourceKind {
+    Node,
+    /// A network of the nodes, or an address in it.
+    Network,
+    /// A security group of a cloud, or one of its rules.
+    Firewall,
+    /// A port of the owner's machine that is forwarded to nodes.
+    Port,
+    Disk,
+    Volume,
+    /// The nodes that decide where services run.
+    Voters,
+    Service,
+    Certificate,
+    /// The automatic removal of the cluster.
+    Expiry,
+    /// The cluster file as it was last applied, by which the controller repairs and scales.
+    File,
+}
+
+impl ResourceKind {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Node => "node",
+            Self::Network => "network",
+            Self::Firewall => "firewall",
+            Self::Port => "port",
+            Self::Disk => "disk",
+            Self::Volume => "volume",
+            Self::Voters => "voters",
+            Self::Service => "service",
+            Self::Certificate => "certificate",
+            Self::Expiry => "expiry",
+            Self::File => "file",
+        }
+    }
+}
+
+impl fmt::Display for ResourceKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.as_str())
+    }
+}
