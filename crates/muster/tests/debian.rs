@@ -15,7 +15,7 @@ fn shell(place: &Sandbox, script: &str) -> String {
     place.muster(&["exec", "n-1", "--", "sh", "-c", script]).success().stdout
 }
 
-/// Every key of docs/cloud-config.md except those for power states.
+/// Every key of docs/reference/cloud-config.md except those for power states.
 const EVERY_KEY: &str = r#"
       bootcmd: ["echo boot >> /root/log"]
       write_files:

@@ -1,4 +1,4 @@
-//! Exit codes, as `docs/commands.md` lists them.
+//! Exit codes, as `docs/reference/commands.md` lists them.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! Builds the JSON Schema of cluster files for editors. It accepts everything that the reader accepts. `docs/cluster-file.md` is
+//! Builds the JSON Schema of cluster files for editors. It accepts everything that the reader accepts. `docs/reference/cluster-file.md` is
 //! generated from its descriptions, defaults and examples.
 
 use serde_json::{Map, Value, json};

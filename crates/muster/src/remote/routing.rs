@@ -33,9 +33,9 @@ mod tests {
 
     use super::*;
 
-    const PAGE: &str = include_str!("../../../../docs/access.md");
+    const PAGE: &str = include_str!("../../../../docs/concepts/access.md");
 
-    /// The permissions that `docs/access.md` lists for each command.
+    /// The permissions that `docs/concepts/access.md` lists for each command.
     fn documented() -> BTreeMap<String, Route> {
         let errands = [
             ("| `read` | `status`", Route::Look(Permission::Read)),
@@ -104,8 +104,9 @@ mod tests {
                 .unwrap_or_else(|error| panic!("{line:?}: {error}"))
                 .command;
             let wanted = line.get(1..3).and_then(|verb| documented.get(&verb.join(" "))).or(documented.get(&line[1]));
-            let wanted = wanted
-                .unwrap_or_else(|| panic!("`{}` is missing in docs/access.md: add it with its permission", line[1]));
+            let wanted = wanted.unwrap_or_else(|| {
+                panic!("`{}` is missing in docs/concepts/access.md: add it with its permission", line[1])
+            });
             let route = command.execution().route;
             assert_eq!(
                 (route.permission(), route == Route::HereOnly),

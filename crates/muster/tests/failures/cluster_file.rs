@@ -2,7 +2,7 @@
 
 use muster_testkit::Sandbox;
 
-const PAGE: &str = include_str!("../../../../docs/cluster-file.md");
+const PAGE: &str = include_str!("../../../../docs/reference/cluster-file.md");
 
 /// Where the keys of a table belong, and what else a mapping there requires.
 struct Place {

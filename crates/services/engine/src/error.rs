@@ -110,7 +110,7 @@ impl EngineError {
         }
     }
 
-    /// The exit code of the program, as in the table of `docs/commands.md`.
+    /// The exit code of the program, as in the table of `docs/reference/commands.md`.
     pub fn exit_code(&self) -> u8 {
         match self {
             Self::Locked { .. } | Self::LeaseLost { .. } | Self::Outlived { .. } => 5,

@@ -2,7 +2,7 @@
 //! cannot change the structure of the document, and errors can be shown at their place in the file.
 //!
 //! A quoted scalar that consists of one expression (`"{{ vars.ports }}"`) becomes the value itself, such as a number or a
-//! list; anything else becomes a string. `docs/templates.md` explains the rule to users; `tags` defines what a tag is.
+//! list; anything else becomes a string. `docs/concepts/templates.md` explains the rule to users; `tags` defines what a tag is.
 
 mod code;
 mod fault;

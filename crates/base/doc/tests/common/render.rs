@@ -1,4 +1,4 @@
-//! Renders templates in a small context, and checks any template against `docs/templates.md`. Used by tests and fuzz targets.
+//! Renders templates in a small context, and checks any template against `docs/concepts/templates.md`. Used by tests and fuzz targets.
 
 use muster_doc::template::{Templates, Value, is_template, to_value};
 use muster_doc::{Diagnostic, SourceId, SourceMap, Span, Tree, emit, parse};

@@ -1,4 +1,4 @@
-//! Generates docs/cluster-file.md, the list of all keys of a cluster file, from the JSON Schema of cluster files.
+//! Generates docs/reference/cluster-file.md, the list of all keys of a cluster file, from the JSON Schema of cluster files.
 
 use std::fmt::Write as _;
 
@@ -26,8 +26,8 @@ groups:
 
 - `muster validate FILE` reports all mistakes of a file with their lines. Unknown keys are mistakes.
 - Times have units, as in `90s`, `10m`, `8h` and `2d`; a number without a unit is seconds.
-- Any text may be a [template](templates.md).
-- `muster schema -o muster.schema.json` writes the schema for [editors](guides/cluster-files.md).
+- Any text may be a [template](../concepts/templates.md).
+- `muster schema -o muster.schema.json` writes the schema for [editors](../guides/cluster-files.md).
 
 In the headings below, `*` stands for any name and `[]` for each item of a list. A key without a default is not set.
 ";
@@ -35,37 +35,37 @@ In the headings below, `*` stands for any name and `[]` for each item of a list.
 /// Pages that describe a key of the file or of a group further.
 const PAGES: [(&str, &str); 22] = [
     ("cloud_init", "cloud-config.md"),
-    ("expires", "guides/trouble.md#a-cluster-that-nobody-uses"),
-    ("failover", "guides/services.md#voters"),
-    ("healing", "guides/controller.md#nodes-that-fail-are-restored"),
-    ("health", "recipes.md#ports-and-health"),
-    ("hosts", "guides/existing-machines.md"),
-    ("idle", "guides/trouble.md#a-cluster-that-nobody-uses"),
-    ("image", "images.md"),
-    ("include", "guides/cluster-files.md#what-several-clusters-share"),
-    ("keep", "recipes.md#keep"),
-    ("mounts", "local.md"),
-    ("on", "guides/members.md#programs-that-events-start"),
-    ("profiles", "guides/cluster-files.md#one-file-for-several-sizes"),
-    ("provider", "guides/cluster-files.md#several-providers"),
-    ("publish", "local.md#ways-in"),
-    ("recipe", "recipes.md"),
-    ("scale", "guides/tasks.md#start"),
-    ("secrets", "guides/cluster-files.md#secrets"),
-    ("services", "guides/services.md"),
-    ("vars", "templates.md"),
-    ("volumes", "guides/volumes.md"),
-    ("worker", "guides/tasks.md#start"),
+    ("expires", "../guides/trouble.md#a-cluster-that-nobody-uses"),
+    ("failover", "../guides/services.md#voters"),
+    ("healing", "../guides/controller.md#nodes-that-fail-are-restored"),
+    ("health", "../concepts/recipes.md#ports-and-health"),
+    ("hosts", "../guides/existing-machines.md"),
+    ("idle", "../guides/trouble.md#a-cluster-that-nobody-uses"),
+    ("image", "../concepts/images.md"),
+    ("include", "../guides/cluster-files.md#what-several-clusters-share"),
+    ("keep", "../concepts/recipes.md#keep"),
+    ("mounts", "../guides/local.md"),
+    ("on", "../guides/members.md#programs-that-events-start"),
+    ("profiles", "../guides/cluster-files.md#one-file-for-several-sizes"),
+    ("provider", "../guides/cluster-files.md#several-providers"),
+    ("publish", "../guides/local.md#ways-in"),
+    ("recipe", "../concepts/recipes.md"),
+    ("scale", "../guides/tasks.md#start"),
+    ("secrets", "../guides/cluster-files.md#secrets"),
+    ("services", "../guides/services.md"),
+    ("vars", "../concepts/templates.md"),
+    ("volumes", "../guides/volumes.md"),
+    ("worker", "../guides/tasks.md#start"),
 ];
 
 /// Settings that each provider reads itself, with the page that lists them.
 const PROVIDERS: [Provider; 6] = [
-    Provider { name: "local", page: "local.md", example: "local: { uplink: true }" },
-    Provider { name: "docker", page: "guides/docker.md#settings", example: "docker: { init: agent }" },
-    Provider { name: "qemu", page: "guides/qemu.md#settings", example: "qemu: { disks: [20G, 100G] }" },
+    Provider { name: "local", page: "../guides/local.md", example: "local: { uplink: true }" },
+    Provider { name: "docker", page: "../guides/docker.md#settings", example: "docker: { init: agent }" },
+    Provider { name: "qemu", page: "../guides/qemu.md#settings", example: "qemu: { disks: [20G, 100G] }" },
     Provider { name: "ec2", page: "ec2.md#settings", example: "ec2: { spot: true }" },
-    Provider { name: "ssh", page: "guides/existing-machines.md#settings", example: "ssh: { user: ops }" },
-    Provider { name: "openstack", page: "guides/openstack.md#settings", example: "openstack: { cloud: campus }" },
+    Provider { name: "ssh", page: "../guides/existing-machines.md#settings", example: "ssh: { user: ops }" },
+    Provider { name: "openstack", page: "../guides/openstack.md#settings", example: "openstack: { cloud: campus }" },
 ];
 
 struct Provider {

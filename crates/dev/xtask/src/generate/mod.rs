@@ -21,7 +21,7 @@ type Make = fn() -> Result<String>;
 /// Generated files with fixed paths, relative to the root.
 const GENERATORS: [(&str, Make); 6] = [
     ("crates/core/clippy.toml", clippy::of_the_core),
-    ("docs/cluster-file.md", cluster_file::page),
+    ("docs/reference/cluster-file.md", cluster_file::page),
     ("docs/reference/cli.md", reference::command_line),
     ("docs/reference/codes.md", reference::codes),
     ("docs/reference/cluster.schema.json", reference::schema),

@@ -31,7 +31,7 @@ fn blocks(page: &str) -> Vec<(String, String)> {
 
 #[test]
 fn the_whole_example_does_what_is_said() {
-    let blocks = blocks("recipes.md");
+    let blocks = blocks("concepts/recipes.md");
     let files: Vec<(&str, &str)> =
         blocks.iter().filter_map(|(path, text)| Some((path.strip_prefix("recipes/")?, text.as_str()))).collect();
     assert_eq!(files.len(), 4);
@@ -80,7 +80,7 @@ fn cluster_files_of_the_guides_are_right() {
 fn templates_yield_what_their_page_says() {
     let mut document = Tree::null(muster_doc::Span { source: muster_doc::SourceId(0), start: 0, end: 0 });
     let mut compared = 0;
-    for (path, text) in blocks("templates.md") {
+    for (path, text) in blocks("concepts/templates.md") {
         if path.is_empty() {
             let compiled = compiled(&text);
             assert_eq!(compiled.warnings, []);
@@ -106,7 +106,7 @@ fn referred(tree: &Tree) -> Vec<String> {
 #[test]
 fn every_key_has_an_example_that_is_right() {
     let mut keys: BTreeMap<String, usize> = BTreeMap::new();
-    for (_, text) in blocks("recipes.md").iter().filter(|(kind, _)| kind == "recipe") {
+    for (_, text) in blocks("concepts/recipes.md").iter().filter(|(kind, _)| kind == "recipe") {
         let (tree, found) = muster_doc::parse(&mut SourceMap::default(), "piece", text);
         let tree = tree.unwrap_or_else(|| panic!("{found:?}"));
         for (key, _) in tree.as_map().unwrap_or_default() {
