@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use serde_saphyr::granit_parser::{self, Event, Parser, ScalarStyle, StrInput, Tag};
+use granit_parser::{Event, Parser, ScalarStyle, StrInput, Tag};
 
 use super::binary::{self, Binary, Encoded};
 use super::{EXPANDED_BYTES_MAX, NODES_MAX, Tagged, syntax};

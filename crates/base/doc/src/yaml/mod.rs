@@ -1,6 +1,6 @@
 //! Parses YAML into trees. No other module depends on the parser behind it.
 //!
-//! The parser (the one of serde-saphyr) emits events. Composing the tree here keeps what deserialising through serde
+//! The parser emits events. Composing the tree here keeps what deserialising through serde
 //! would lose: the style and span of each scalar, and the ability to report more than the first error.
 
 mod binary;

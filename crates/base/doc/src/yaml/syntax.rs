@@ -1,6 +1,6 @@
 //! Turns the parser's errors into diagnostics with clear messages and hints.
 
-use serde_saphyr::granit_parser::{ErrorKind, ScanError};
+use granit_parser::{ErrorKind, ScanError};
 
 use crate::lookalike::{self, Lookalike};
 use crate::{Diagnostic, SourceId, Span, codes};
