@@ -6,6 +6,7 @@
 
 mod backup;
 mod change_watch;
+mod documents;
 mod error;
 mod lease;
 mod open;
@@ -15,6 +16,7 @@ mod worker;
 
 pub use backup::{KeptFile, back_up, kept_files};
 pub use change_watch::CommitWatcher;
+pub use documents::documents;
 pub use open::{FileKind, open};
 pub use store::{Clock, SqliteStore};
 

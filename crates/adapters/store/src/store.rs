@@ -7,7 +7,9 @@ use std::thread::JoinHandle;
 
 use async_trait::async_trait;
 use muster_api::Event;
-use muster_store::{ClusterRecord, Intent, IntentId, Lease, LeaseHolder, NodeRecord, Revision, Store, StoreError};
+use muster_store::{
+    ClusterRecord, Documents, Intent, IntentId, Lease, LeaseHolder, NodeRecord, Revision, Store, StoreError,
+};
 use muster_types::{ClusterName, Generation, NodeName, Timestamp};
 use rusqlite::Connection;
 use tokio::sync::mpsc;
@@ -27,6 +29,7 @@ pub struct SqliteStore {
 
 struct Shared {
     path: PathBuf,
+    documents: Documents,
     clock: Clock,
     /// `None` only while it is dropped.
     requests: Option<mpsc::Sender<Request>>,
@@ -54,8 +57,15 @@ impl SqliteStore {
             .name("muster-store".to_owned())
             .spawn(move || worker::work(connection, waiting, &counter))
             .map_err(|source| StoreError::Open { path: path.display().to_string(), source: Box::new(source) })?;
-        let shared =
-            Shared { path: path.to_owned(), clock, requests: Some(requests), thread: Some(thread), transactions };
+        let documents = crate::documents::documents(path.parent().unwrap_or(path));
+        let shared = Shared {
+            path: path.to_owned(),
+            documents,
+            clock,
+            requests: Some(requests),
+            thread: Some(thread),
+            transactions,
+        };
         Ok(Self { shared: Arc::new(shared) })
     }
 
@@ -115,6 +125,10 @@ impl Drop for Shared {
 
 #[async_trait]
 impl Store for SqliteStore {
+    fn documents(&self) -> Documents {
+        self.shared.documents.clone()
+    }
+
     async fn clusters(&self) -> Result<Vec<ClusterRecord>, StoreError> {
         self.read("list the clusters", rows::clusters).await
     }

@@ -7,8 +7,9 @@ use muster_console::error::Failure;
 use muster_console::output::{Format, Printer};
 use muster_console::paths::Paths;
 use muster_engine::compile::Reach;
-use muster_store::Store;
+use muster_store::{Documents, Store};
 use muster_store_sqlite::SqliteStore;
+use muster_types::ClusterName;
 
 use crate::registry::Registry;
 
@@ -31,6 +32,8 @@ pub struct Context {
     pub reach: Option<Reach>,
     /// The operator on whose behalf the controller runs this command, if that is not its own user.
     pub caller: Option<String>,
+    /// Clones of the context share its connection.
+    pub documents: Documents,
 }
 
 /// Whether a cluster file may run programs on this machine and read the files that it names.
@@ -58,7 +61,8 @@ impl Context {
         let (running, reach, caller) = (Running::from_environment(), reach(), std::env::var(CALLER).ok());
         let paths = Paths::from_environment()?;
         let (controller, is_direct, yes) = (None, false, false);
-        Ok(Self { registry, printer, paths, cluster, controller, is_direct, yes, running, reach, caller })
+        let documents = muster_store_sqlite::documents(&paths.state);
+        Ok(Self { registry, printer, paths, cluster, controller, is_direct, yes, running, reach, caller, documents })
     }
 
     /// A context that runs nothing for a file and reads no secret again: the values of the last `up` apply.
@@ -69,6 +73,16 @@ impl Context {
     /// A context that prints no warnings.
     pub fn quiet(&self) -> Self {
         Self { printer: Printer::new(Format::Json), ..self.clone() }
+    }
+
+    /// All documents of the state.
+    pub fn documents(&self) -> Documents {
+        self.documents.clone()
+    }
+
+    /// The documents of a cluster, which are deleted with it.
+    pub fn documents_of(&self, cluster: &ClusterName) -> Documents {
+        self.documents().cluster(cluster)
     }
 
     pub fn store(&self) -> Result<Arc<dyn Store>, Failure> {

@@ -210,6 +210,7 @@ impl Context {
         let named = factory.credentials(settings.as_ref()).into_iter();
         let context = OpenContext {
             scope: cluster.to_string(),
+            documents: self.documents_of(cluster).at(name),
             data_dir: self.paths.provider(cluster, name),
             runtime_dir: self.paths.runtime.clone(),
             settings,

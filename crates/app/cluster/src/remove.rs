@@ -39,6 +39,7 @@ pub fn forget(context: &Context, name: &ClusterName) -> Result<(), Failure> {
 /// Deletes the keys and the rest of the folder last: `down` can be run again as long as they exist.
 pub fn finish(context: &Context, name: &ClusterName) -> Result<(), Failure> {
     remove_folder(&context.paths.cluster(name))?;
+    context.documents_of(name).clear()?;
     if let Err(error) = hosts_file::forget(name) {
         context.printer.note(&format!("{} {error}", context.printer.tone("warning:", Tone::Busy)));
         context

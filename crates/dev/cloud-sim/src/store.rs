@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use muster_api::Event;
-use muster_store::{ClusterRecord, Intent, IntentId, Lease, LeaseHolder, NodeRecord, Revision, Store, StoreError};
+use muster_store::{
+    ClusterRecord, Documents, Intent, IntentId, Lease, LeaseHolder, NodeRecord, Revision, Store, StoreError,
+};
 use muster_types::{ClusterName, Generation, NodeName, SignedDuration, Timestamp};
 use parking_lot::{Mutex, MutexGuard};
 
@@ -23,6 +25,7 @@ pub struct Disk(Arc<Mutex<Rows>>);
 
 #[derive(Default)]
 struct Rows {
+    documents: Option<Documents>,
     clusters: BTreeMap<ClusterName, ClusterRecord>,
     nodes: BTreeMap<(ClusterName, NodeName), NodeRecord>,
     /// Oldest first.
@@ -176,6 +179,10 @@ impl SimStore {
 
 #[async_trait]
 impl Store for SimStore {
+    fn documents(&self) -> Documents {
+        self.disk.rows().documents.get_or_insert_with(Documents::in_memory).clone()
+    }
+
     async fn clusters(&self) -> Result<Vec<ClusterRecord>, StoreError> {
         self.read("clusters", |rows| Ok(rows.clusters.values().cloned().collect())).await
     }

@@ -78,6 +78,7 @@ fn a_killed_node_is_back_and_the_log_says_why() {
 async fn outside(place: &Sandbox, cluster: &str) -> Arc<dyn Provider> {
     let context = OpenContext {
         scope: cluster.to_owned(),
+        documents: muster_provider::Documents::in_memory(),
         data_dir: place.state().join("clusters").join(cluster).join("local"),
         runtime_dir: place.runtime(),
         credentials: muster_provider::Credentials::new(),

@@ -65,6 +65,7 @@ impl Simulated {
         let settings = format!("{{ {fixed}, {more} }}");
         let context = OpenContext {
             scope: "demo".to_owned(),
+            documents: muster_provider::Documents::in_memory(),
             settings: muster_doc::parse(&mut muster_doc::SourceMap::default(), "settings", &settings).0,
             credentials: Credentials::new(),
             data_dir: folder.join("ec2"),

@@ -39,6 +39,7 @@ pub(crate) enum Kind {
 pub(crate) fn context(folder: &Path) -> OpenContext {
     OpenContext {
         scope: "contract".to_owned(),
+        documents: muster_provider::Documents::in_memory(),
         data_dir: folder.join("data"),
         runtime_dir: folder.join("run"),
         credentials: muster_provider::Credentials::new(),

@@ -67,3 +67,9 @@ impl ProviderError {
         self.status != Status::Permanent
     }
 }
+
+impl From<muster_store::StoreError> for ProviderError {
+    fn from(error: muster_store::StoreError) -> Self {
+        Self::permanent("use the state", muster_stdx::chain(&error))
+    }
+}

@@ -26,6 +26,7 @@ pub use error::{ProviderError, Status};
 pub use helper::{Helper, HelperError, find_helper, helper_command};
 pub use hosts::{ExistingHosts, Remains};
 pub use image_builder::{BakeProgress, BakeRequest, BakedImage, ImageBuilder, ImageContext, ImageId, SetupScript};
+pub use muster_store::Documents;
 pub use program::require_static;
 pub use snapshots::{Snapshot, SnapshotAction, Snapshots};
 pub use types::{
@@ -131,7 +132,9 @@ pub type Credentials = BTreeMap<String, Redacted<String>>;
 pub struct OpenContext {
     /// Identifies what the machines of one owner share, such as a network; also the name of the folder below.
     pub scope: String,
-    /// The provider's folder for this scope; created on demand with mode 0700.
+    /// The provider's lasting state for this scope, which backups contain.
+    pub documents: Documents,
+    /// The provider's folder for disks, logs and caches of this scope; created on demand with mode 0700.
     pub data_dir: PathBuf,
     /// A folder for sockets and other files that do not survive a reboot.
     pub runtime_dir: PathBuf,

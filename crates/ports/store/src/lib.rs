@@ -1,7 +1,13 @@
-//! The interface of the state store: records of clusters and nodes, and leases that give each cluster a single writer.
+//! The interface of the state store: records of clusters and nodes, documents, and leases that give each cluster a single
+//! writer. Every implementation must pass the contract suite (`contract`).
 
+#[cfg(feature = "contract")]
+pub mod contract;
+mod documents;
+mod memory;
 mod types;
 
+pub use documents::{CLUSTERS, Document, DocumentStore, Documents, Durability, Write};
 pub use types::{
     ClusterRecord, Drained, Expiry, Intent, IntentAction, IntentId, Lease, LeaseHolder, NodeRecord, ProviderChoice,
     ProviderRecord, Reading, Revision, StoreError,
@@ -16,6 +22,9 @@ use muster_types::{ClusterName, Generation, NodeName};
 /// When a write returns, it is on disk.
 #[async_trait]
 pub trait Store: Send + Sync {
+    /// All documents. Their writers need no lease: revisions protect them from each other.
+    fn documents(&self) -> Documents;
+
     async fn clusters(&self) -> Result<Vec<ClusterRecord>, StoreError>;
 
     async fn cluster(&self, name: &ClusterName) -> Result<Option<ClusterRecord>, StoreError>;

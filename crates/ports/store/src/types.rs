@@ -259,6 +259,14 @@ pub enum StoreError {
     Fenced { cluster: ClusterName, held: Generation },
     #[error("cluster {} is being changed by process {} on {} ({}) since {}", lease.cluster, lease.holder.pid, lease.holder.host, lease.holder.command, lease.acquired_at.strftime("%Y-%m-%d %H:%M:%S UTC"))]
     Leased { lease: Box<Lease> },
+    #[error("the document {name} in the state is damaged: {detail}")]
+    Damaged { name: String, detail: String },
     #[error("the store was closed")]
     Closed,
+}
+
+impl From<StoreError> for std::io::Error {
+    fn from(error: StoreError) -> Self {
+        Self::other(error)
+    }
 }

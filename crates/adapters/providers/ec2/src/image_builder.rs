@@ -51,6 +51,7 @@ impl Ec2ImageBuilder {
     fn open(&self, scope: &str, settings: Option<&Tree>) -> Result<(Ec2Provider, Arc<SshAccess>)> {
         let context = OpenContext {
             scope: scope.to_owned(),
+            documents: muster_provider::Documents::in_memory(),
             data_dir: self.folder().join(scope),
             runtime_dir: self.folder(),
             settings: settings.cloned(),

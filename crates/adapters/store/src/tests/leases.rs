@@ -7,7 +7,7 @@ use muster_store::{ClusterRecord, LeaseHolder, Store as _, StoreError};
 use muster_types::{Generation, SignedDuration, Timestamp};
 use parking_lot::Mutex;
 
-use super::{LONG_MS, Place, assert_fenced, cluster, demo, here, intent, lease, node, node_name};
+use super::{LONG_MS, Place, assert_fenced, cluster, demo, here, lease, node};
 use crate::SqliteStore;
 
 /// A clock that tests can set.
@@ -35,66 +35,6 @@ fn dead() -> LeaseHolder {
     child.kill().unwrap();
     child.wait().unwrap();
     holder
-}
-
-#[tokio::test]
-async fn a_held_lease_is_refused_and_says_who_holds_it() {
-    let place = Place::new();
-    let (one, two) = (place.open(), place.open());
-    let held = lease(&one).await;
-    assert_eq!(held.generation, Generation(1));
-    let error = two.acquire(&demo(), &here(), LONG_MS).await.unwrap_err();
-    let reported = error.to_string();
-    assert!(matches!(error, StoreError::Leased { lease } if *lease == held));
-    assert!(reported.contains(&format!("process {} on here (test)", std::process::id())), "{reported}");
-    one.release(&held).await.unwrap();
-    assert_eq!(two.acquire(&demo(), &here(), LONG_MS).await.unwrap().generation, Generation(2));
-}
-
-#[tokio::test]
-async fn every_write_is_fenced() {
-    let place = Place::new();
-    let store = place.open();
-    let old = lease(&store).await;
-    store.begin(&intent("one", 1), old.generation).await.unwrap();
-    store.release(&old).await.unwrap();
-    let new = lease(&store).await;
-    for under in [old.generation, Generation(0), Generation(new.generation.0 + 1), Generation(u64::MAX)] {
-        assert_fenced(&store.put_cluster(&cluster(), under).await, under);
-        assert_fenced(&store.remove_cluster(&demo(), under).await, under);
-        assert_fenced(&store.put_node(&node(1), under).await, under);
-        assert_fenced(&store.remove_node(&demo(), &node_name(1), under).await, under);
-        assert_fenced(&store.begin(&intent("two", 1), under).await, under);
-        assert_fenced(&store.finish(&demo(), &intent("one", 1).id, None, under).await, under);
-    }
-    assert_fenced(&store.renew(&old, LONG_MS).await, old.generation);
-    assert_fenced(&store.release(&old).await, old.generation);
-    assert_eq!(store.open_intents(&demo()).await.unwrap().len(), 1);
-    store.put_cluster(&cluster(), new.generation).await.unwrap();
-}
-
-#[tokio::test]
-async fn a_released_lease_writes_no_more() {
-    let place = Place::new();
-    let store = place.open();
-    let held = lease(&store).await;
-    store.release(&held).await.unwrap();
-    store.release(&held).await.unwrap();
-    assert_fenced(&store.put_cluster(&cluster(), held.generation).await, held.generation);
-    assert_fenced(&store.renew(&held, LONG_MS).await, held.generation);
-}
-
-#[tokio::test]
-async fn the_generation_only_grows_even_when_the_cluster_goes() {
-    let place = Place::new();
-    for expected in 1..=3 {
-        let store = place.open();
-        let held = lease(&store).await;
-        assert_eq!(held.generation, Generation(expected));
-        store.put_cluster(&cluster(), held.generation).await.unwrap();
-        store.remove_cluster(&demo(), held.generation).await.unwrap();
-        store.release(&held).await.unwrap();
-    }
 }
 
 #[tokio::test]
@@ -164,22 +104,6 @@ async fn a_reboot_of_the_host_frees_its_leases() {
     let before = LeaseHolder { boot_id: "the boot before".to_owned(), ..here() };
     store.acquire(&demo(), &before, LONG_MS).await.unwrap();
     assert_eq!(lease(&store).await.generation, Generation(2));
-}
-
-#[tokio::test]
-async fn a_lease_can_be_raised_above_what_others_have_given_out() {
-    let place = Place::new();
-    let store = place.open();
-    assert_eq!(store.generation(&demo()).await.unwrap(), Generation(0));
-    let held = lease(&store).await;
-    let raised = store.raise(&held, Generation(41)).await.unwrap();
-    assert_eq!(raised.generation, Generation(42));
-    assert_eq!(store.generation(&demo()).await.unwrap(), Generation(42));
-    store.put_cluster(&cluster(), raised.generation).await.unwrap();
-    assert_fenced(&store.put_node(&node(1), held.generation).await, held.generation);
-    // A lower number changes nothing; a lease that is not held cannot be raised.
-    assert_eq!(store.raise(&raised, Generation(3)).await.unwrap().generation, Generation(42));
-    assert!(matches!(store.raise(&held, Generation(50)).await, Err(StoreError::Fenced { .. })));
 }
 
 #[tokio::test]

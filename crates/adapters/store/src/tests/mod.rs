@@ -10,16 +10,20 @@ mod records;
 
 use std::path::PathBuf;
 
-use muster_store::{
-    ClusterRecord, Intent, IntentAction, Lease, LeaseHolder, NodeRecord, Reading, Store as _, StoreError,
-};
-use muster_types::{ClientToken, ClusterName, Generation, GroupName, NodeName, Phase, Redacted, Timestamp};
+use muster_store::contract::fixture::{Backend, LONG_MS, assert_conflict, assert_fenced, cluster, demo, intent, node};
+use muster_store::{Lease, LeaseHolder, Store};
 use tempfile::TempDir;
 
 use crate::SqliteStore;
 
-/// Long enough that no lease expires while a test runs.
-const LONG_MS: u64 = 3_600_000;
+muster_store::store_contract!(Place::new());
+
+mod in_memory {
+    muster_store::documents_contract!({
+        let documents = muster_store::Documents::in_memory();
+        move || documents.clone()
+    });
+}
 
 /// A temporary folder with a store.
 struct Place {
@@ -40,12 +44,14 @@ impl Place {
     }
 }
 
-fn demo() -> ClusterName {
-    ClusterName::new("demo").expect("a name")
-}
+impl Backend for Place {
+    fn open(&self) -> Box<dyn Store> {
+        Box::new(Self::open(self))
+    }
 
-fn node_name(index: u32) -> NodeName {
-    NodeName::new(format!("web-{index}")).expect("a name")
+    fn holder(&self) -> LeaseHolder {
+        here()
+    }
 }
 
 /// The current process.
@@ -62,70 +68,4 @@ fn here() -> LeaseHolder {
 
 async fn lease(store: &SqliteStore) -> Lease {
     store.acquire(&demo(), &here(), LONG_MS).await.expect("the lease is free")
-}
-
-fn cluster() -> ClusterRecord {
-    ClusterRecord {
-        name: demo(),
-        revision: 0,
-        provider: "fake".to_owned(),
-        settings: Some("subnet: 10.77.0.0/16".to_owned()),
-        further_providers: std::collections::BTreeMap::new(),
-        owner_tag: "demo-1".to_owned(),
-        reading: Reading::default(),
-        file: "demo.yaml".to_owned(),
-        created_at: Timestamp::UNIX_EPOCH,
-        removing: false,
-        scaled: std::collections::BTreeMap::new(),
-        leaving: std::collections::BTreeSet::new(),
-        term: None,
-    }
-}
-
-fn node(index: u32) -> NodeRecord {
-    NodeRecord {
-        cluster: demo(),
-        name: node_name(index),
-        group: GroupName::new("web").expect("a name"),
-        revision: 0,
-        machine: None,
-        token: ClientToken::new(format!("token-{index}")),
-        machine_hash: "abc".to_owned(),
-        addresses: vec!["10.0.0.1".parse().expect("an address")],
-        phase: Phase::Creating,
-        since: Timestamp::UNIX_EPOCH,
-        reason: String::new(),
-        enrol_token: Some(Redacted::new("secret".to_owned())),
-        document: None,
-        document_hash: None,
-        facts: None,
-        drained: None,
-        keep: false,
-        values: std::collections::BTreeMap::new(),
-    }
-}
-
-fn intent(id: &str, index: u32) -> Intent {
-    Intent {
-        id: ClientToken::new(id),
-        cluster: demo(),
-        node: node_name(index),
-        action: IntentAction::Create,
-        machine: None,
-        provider: None,
-        begun_at: Timestamp::UNIX_EPOCH,
-    }
-}
-
-#[track_caller]
-fn assert_fenced<T: std::fmt::Debug>(result: &Result<T, StoreError>, under: Generation) {
-    let fenced = matches!(result, Err(StoreError::Fenced { held, .. }) if *held == under);
-    assert!(fenced, "not fenced under generation {under}: {result:?}");
-}
-
-#[track_caller]
-fn assert_conflict<T: std::fmt::Debug>(result: &Result<T, StoreError>, asked: u64, there: u64) {
-    let conflict = matches!(result, Err(StoreError::Conflict { expected, found, .. })
-        if *expected == asked && *found == there);
-    assert!(conflict, "no conflict of {asked} with {there}: {result:?}");
 }

@@ -237,8 +237,15 @@ async fn orphaned(context: &Context, known: &[ClusterRecord]) -> Result<Vec<Stra
 async fn open(context: &Context, provider: &str, scope: &Scope) -> Result<Arc<dyn Provider>, Failure> {
     let Scope { name, data_dir, runtime_dir } = scope.clone();
     let images = context.paths.images();
-    let opening =
-        OpenContext { scope: name, data_dir, runtime_dir, settings: None, credentials: Credentials::new(), images };
+    let opening = OpenContext {
+        scope: name,
+        documents: muster_provider::Documents::in_memory(),
+        data_dir,
+        runtime_dir,
+        settings: None,
+        credentials: Credentials::new(),
+        images,
+    };
     Ok(context.factory(provider)?.open(opening).await?)
 }
 

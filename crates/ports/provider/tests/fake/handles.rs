@@ -57,6 +57,7 @@ async fn the_factory_opens_handles_on_one_cloud() {
     let folder = std::path::PathBuf::from("/nonexistent");
     let context = OpenContext {
         scope: "test".to_owned(),
+        documents: muster_provider::Documents::in_memory(),
         data_dir: folder.clone(),
         runtime_dir: folder.clone(),
         credentials: muster_provider::Credentials::new(),

@@ -95,6 +95,10 @@ pub(crate) struct Mortal<T> {
 
 #[async_trait]
 impl Store for Mortal<SqliteStore> {
+    fn documents(&self) -> muster_store::Documents {
+        self.inner.documents()
+    }
+
     async fn clusters(&self) -> Result<Vec<ClusterRecord>, StoreError> {
         self.life.call("clusters", self.inner.clusters()).await
     }
