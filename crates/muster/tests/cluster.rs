@@ -11,7 +11,7 @@ mod health;
 mod journey;
 
 mod lifecycle {
-    use muster_testkit::{PATIENCE, Sandbox, Traces, can_make_nodes};
+    use muster_testkit::{PATIENCE, Sandbox, Traces, require_nodes};
 
     fn quickstart() -> String {
         fs_err::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/quickstart.yaml")).unwrap()
@@ -23,10 +23,8 @@ mod lifecycle {
 
     #[test]
     fn quickstart_comes_up_sees_its_peers_and_leaves_nothing() {
-        if !can_make_nodes() {
-            return;
-        }
-        let place = Sandbox::alone(env!("CARGO_BIN_EXE_muster"));
+        require_nodes();
+        let place = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
         let file = place.write("quickstart.yaml", &quickstart());
         let file = file.to_str().unwrap();
         let before = place.traces();
@@ -56,9 +54,7 @@ mod lifecycle {
 
     #[test]
     fn a_second_up_changes_nothing_and_says_so() {
-        if !can_make_nodes() {
-            return;
-        }
+        require_nodes();
         let place = sandbox();
         let file = place.write("quickstart.yaml", &quickstart());
         let file = file.to_str().unwrap();
@@ -89,9 +85,7 @@ mod lifecycle {
 
     #[test]
     fn an_edit_touches_only_what_it_changes() {
-        if !can_make_nodes() {
-            return;
-        }
+        require_nodes();
         let place = sandbox();
         let config = |text: &str| {
             format!("write_files:\n  - path: /etc/app\n    content: {text}\nruncmd:\n  - date +%s%N > /srv/ran")
@@ -140,9 +134,7 @@ mod lifecycle {
 
     #[test]
     fn a_failing_step_stops_its_node_and_says_which_line() {
-        if !can_make_nodes() {
-            return;
-        }
+        require_nodes();
         let place = sandbox();
         let text = "cluster: half\ngroups:\n  good: { count: 2 }\n  bad:\n    cloud_init:\n      runcmd:\n        - echo first\n        \
                     - echo the disk is missing >&2; exit 7\n        - touch /srv/never\n  after: { needs: [bad] }\n";
@@ -170,9 +162,7 @@ mod lifecycle {
 
     #[test]
     fn an_interrupted_up_says_how_to_resume_and_does() {
-        if !can_make_nodes() {
-            return;
-        }
+        require_nodes();
         let place = sandbox();
         place.write("cluster.yaml", &file(1, "runcmd:\n  - until test -e /srv/go; do sleep 0.05; done"));
         let interrupt = |times: usize| {
@@ -199,9 +189,7 @@ mod lifecycle {
 
     #[test]
     fn stopped_and_killed_nodes_are_started_again() {
-        if !can_make_nodes() {
-            return;
-        }
+        require_nodes();
         let place = sandbox();
         place.write("cluster.yaml", &file(2, "write_files:\n  - path: /srv/kept\n    content: x"));
         place.muster(&["up"]).success();
@@ -221,13 +209,11 @@ mod lifecycle {
 }
 
 mod commands {
-    use muster_testkit::{Sandbox, can_make_nodes};
+    use muster_testkit::{Sandbox, require_nodes};
 
     #[test]
     fn exec_accounts_for_every_node() {
-        if !can_make_nodes() {
-            return;
-        }
+        require_nodes();
         let place = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
         place.write("cluster.yaml", "cluster: ex\ngroups:\n  web: { count: 3 }\n  db: {}\n");
         place.muster(&["up"]).success();
@@ -325,7 +311,7 @@ mod commands {
 }
 
 mod scale {
-    use muster_testkit::{Sandbox, can_make_nodes};
+    use muster_testkit::{Sandbox, require_nodes};
 
     const FILE: &str = "cluster: sized\ngroups:\n  web: { count: 1..3 }\n  db: { count: 1 }\n";
 
@@ -335,9 +321,7 @@ mod scale {
 
     #[test]
     fn groups_grow_and_shrink_and_up_keeps_the_number() {
-        if !can_make_nodes() {
-            return;
-        }
+        require_nodes();
         let place = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
         let file = place.write("sized.yaml", FILE);
         let file = file.to_str().unwrap();
@@ -372,7 +356,7 @@ mod scale {
 }
 
 mod machine {
-    use muster_testkit::{Sandbox, can_make_nodes};
+    use muster_testkit::{Sandbox, require_nodes};
 
     #[test]
     fn doctor_tells_what_this_machine_can_do_and_changes_nothing() {
@@ -382,7 +366,7 @@ mod machine {
         let report = reported.json();
         let local = &report["providers"][0];
         assert_eq!((&report["version"], &local["provider"]), (&1.into(), &"local".into()), "{report}");
-        let can = can_make_nodes();
+        let can = require_nodes();
         assert_eq!(local["verdict"] != "bad", can, "{report}");
         let reported = reported.exits(i32::from(!can));
         assert_eq!(reported.stderr, "");

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use muster_testkit::PATIENCE;
 use muster_testkit::guide::{blocks, missing};
-use muster_testkit::{Certificate, Running, Sandbox, Server, can_make_nodes, count, figure, free_port, wait_for};
+use muster_testkit::{Certificate, Running, Sandbox, Server, count, figure, free_port, require_nodes, wait_for};
 use nix::sys::signal::Signal;
 use rand::RngExt as _;
 
@@ -161,7 +161,7 @@ impl Place {
 
 #[test]
 fn the_tutorial_works_with_the_queue_that_is_built_in() {
-    let Some(docker) = Server::docker() else { return };
+    let docker = Server::docker();
     let place = Place::new(Some(docker), Vec::new());
     place.every_line_of_the_tutorial_gives_the_answer_that_it_prints();
     place.what_cqueue_got_wrong_is_right();
@@ -172,8 +172,8 @@ fn the_tutorial_works_with_the_queue_that_is_built_in() {
 #[test]
 fn the_tutorial_works_with_rabbitmq_and_redis_under_tls() {
     let certificate = Certificate::new();
-    let servers = (Server::docker(), Server::rabbitmq(Some(&certificate)), Server::redis(Some(&certificate)));
-    let (Some(docker), Some(rabbit), Some(redis)) = servers else { return };
+    let (docker, rabbit, redis) =
+        (Server::docker(), Server::rabbitmq(Some(&certificate)), Server::redis(Some(&certificate)));
     let authorities = certificate.file().display().to_string();
     let queue = vec![("BROKER", rabbit.address()), ("RESULT_BACKEND", redis.address()), ("SSL_CERT_FILE", authorities)];
     let place = Place::new(Some(docker), queue);
@@ -188,10 +188,8 @@ const IMAGE: &str = "cd / && tar -c bin lib lib64 usr/lib64 usr/bin/echo usr/lib
 
 #[test]
 fn a_cluster_of_the_recipe_runs_containers_on_its_workers() {
-    if !can_make_nodes() {
-        return;
-    }
-    let place = Sandbox::alone(env!("CARGO_BIN_EXE_muster")).with_images();
+    require_nodes();
+    let place = Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images();
     let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/cqueue.yaml");
     let address = format!("127.0.0.1:{}", free_port());
     let text = fs_err::read_to_string(example).unwrap().replace("8080:8080", &format!("{}:8080", &address[10..]));
@@ -247,7 +245,7 @@ fn hand_in(address: &str, folder: &str, wanted: u64, accepted: &AtomicU64) -> Ve
 
 #[test]
 fn killed_servers_lose_no_task_and_run_none_twice_at_once() {
-    let (Some(mut rabbit), Some(mut redis)) = (Server::rabbitmq(None), Server::redis(None)) else { return };
+    let (mut rabbit, mut redis) = (Server::rabbitmq(None), Server::redis(None));
     let tasks: u64 = count(100, 4000);
     let mut place = Place::new(None, vec![("BROKER", rabbit.address()), ("RESULT_BACKEND", redis.address())]);
     let folder = place.sandbox.work();

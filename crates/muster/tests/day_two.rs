@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
-use muster_testkit::{Output, Running, Sandbox, can_make_nodes};
+use muster_testkit::{Output, Running, Sandbox, require_nodes};
 use serde_json::Value;
 
 fn sandbox() -> Sandbox {
@@ -62,9 +62,7 @@ mod size {
 
     #[test]
     fn another_size_is_given_to_the_machine_that_is_there() {
-        if !can_make_nodes() {
-            return;
-        }
+        require_nodes();
         let place = sandbox();
         let file = |memory: &str, command: &str| {
             let facts = "write_files: [{ path: /etc/memory, content: '{{ node.facts.memory_mb }}' }], runcmd";
@@ -95,9 +93,7 @@ mod size {
 
     #[test]
     fn a_process_that_is_ended_for_lack_of_memory_is_reported() {
-        if !can_make_nodes() {
-            return;
-        }
+        require_nodes();
         let place = sandbox();
         place.write("cluster.yaml", &file("96M", "tail /dev/zero"));
         let failed = place.muster(&["up"]);
@@ -136,9 +132,7 @@ mod nodes {
 
     #[test]
     fn older_agents_continue_working_and_are_upgraded_one_after_the_other() {
-        if !can_make_nodes() {
-            return;
-        }
+        require_nodes();
         let folder = tempfile::tempdir().unwrap();
         let program = folder.path().join("muster");
         older(&program);
@@ -162,9 +156,7 @@ mod nodes {
 
     #[test]
     fn what_nodes_are_busy_with_is_shown_and_silence_is_reported() {
-        if !can_make_nodes() {
-            return;
-        }
+        require_nodes();
         let place = sandbox();
         place.write("cluster.yaml", FILE);
         place.muster(&["up"]).success();
@@ -177,9 +169,7 @@ mod nodes {
     /// The arguments after `--` are the command line up to the cursor, as fish passes it.
     #[test]
     fn shells_are_offered_the_names_there_are() {
-        if !can_make_nodes() {
-            return;
-        }
+        require_nodes();
         let place = sandbox();
         let offered = |line: &str| {
             let mut command = place.command(&["--", "muster"]);
@@ -200,9 +190,7 @@ mod nodes {
 
     #[test]
     fn single_nodes_are_stopped_replaced_and_removed_and_no_others_are_touched() {
-        if !can_make_nodes() {
-            return;
-        }
+        require_nodes();
         let place = sandbox();
         place.write("cluster.yaml", FILE);
         place.muster(&["up"]).success();
@@ -262,9 +250,7 @@ mod plans {
 
     #[test]
     fn what_drifts_is_reported_and_repaired_and_a_kept_plan_holds_only_while_nothing_moves() {
-        if !can_make_nodes() {
-            return;
-        }
+        require_nodes();
         let place = sandbox();
         place.write("cluster.yaml", FILE);
         place.muster(&["up"]).success();
@@ -329,10 +315,8 @@ mod sweeping {
 
     #[test]
     fn what_a_lost_state_leaves_is_found_shown_and_removed_and_what_is_known_is_not() {
-        if !can_make_nodes() {
-            return;
-        }
-        let place = Sandbox::alone(env!("CARGO_BIN_EXE_muster"));
+        require_nodes();
+        let place = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
         let before = place.traces();
         place.write("cluster.yaml", &FILE.replace("days", "lost"));
         place.muster(&["up"]).success();

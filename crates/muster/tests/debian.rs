@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use muster_dist::Release;
-use muster_testkit::{Sandbox, can_make_nodes, skipped};
+use muster_testkit::{Sandbox, require_nodes, skipped};
 
 fn sandbox() -> Sandbox {
     Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images()
@@ -52,9 +52,7 @@ fn file(init: &str, config: &str) -> String {
 }
 
 fn every_key_is_done(init: &str) {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = sandbox();
     place.write("deb.yaml", &file(init, EVERY_KEY));
     place.muster(&["up", "deb.yaml", "--yes"]).success();
@@ -109,9 +107,7 @@ fn every_key_is_done_under_our_own_init() {
 
 #[test]
 fn services_are_managed_and_sshd_takes_in_its_settings() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = sandbox();
     let unit = "[Service]\\nExecStart=/bin/sleep infinity\\nExecReload=/bin/sh -c 'echo reloaded >> /run/reloads'\\n\
                 [Install]\\nWantedBy=multi-user.target\\n";
@@ -154,9 +150,7 @@ fn services_are_managed_and_sshd_takes_in_its_settings() {
 
 #[test]
 fn sshd_offers_the_given_host_key_with_its_certificate() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = sandbox();
     let script = "for key in ca host; do ssh-keygen -q -t ed25519 -N '' -C '' -f $key; done; ssh-keygen -q -s ca -I n -h host.pub";
     assert!(Command::new("sh").args(["-ec", script]).current_dir(place.work()).status().unwrap().success());
@@ -172,9 +166,7 @@ fn sshd_offers_the_given_host_key_with_its_certificate() {
 
 #[test]
 fn reboots_in_the_middle_and_at_the_end_lose_nothing() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = sandbox();
     let config = "      bootcmd: [echo boot >> /root/log]\n      \
                   write_files: [{path: /run/gone/conf, content: x}]\n      \
@@ -188,11 +180,9 @@ fn reboots_in_the_middle_and_at_the_end_lose_nothing() {
 
 #[test]
 fn packages_are_brought_to_nodes_that_run_and_cannot_fetch_them() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     if !Path::new("/dev/fuse").exists() {
-        return skipped("this machine has no /dev/fuse");
+        skipped("this machine has no /dev/fuse");
     }
     let place = sandbox();
     place.write("deb.yaml", &file("agent", "      runcmd: ['echo once >> /root/log']\n"));
@@ -230,9 +220,7 @@ echo 'deb [trusted=yes] file:/srv/packages ./' > /etc/apt/sources.list"#;
 
 #[test]
 fn tasks_of_apt_and_versions_with_stars_are_installed() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = sandbox();
     place.write("deb.yaml", &file("agent", "      final_message: up\n"));
     place.muster(&["up", "deb.yaml", "--yes"]).success();
@@ -247,9 +235,7 @@ fn tasks_of_apt_and_versions_with_stars_are_installed() {
 /// The life of the package: installed, running, upgraded with a changed setting, removed, purged.
 #[test]
 fn the_package_runs_is_upgraded_and_leaves_nothing() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = sandbox();
     place.write("deb.yaml", &file("systemd", "      final_message: up\n"));
     place.muster(&["up", "deb.yaml", "--yes"]).success();

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use muster_testkit::{PATIENCE, Sandbox, Traces, can_make_nodes, count, figure};
+use muster_testkit::{PATIENCE, Sandbox, Traces, count, figure, require_nodes};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
@@ -133,7 +133,7 @@ impl Tally {
 
 /// Creates the sandbox with the cluster file.
 fn cluster() -> Sandbox {
-    let place = Sandbox::alone(env!("CARGO_BIN_EXE_muster"));
+    let place = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
     place.write("cluster.yaml", FILE);
     place
 }
@@ -147,9 +147,7 @@ fn assert_state(place: &Sandbox, wanted: &[(String, String, String)], reported: 
 
 #[test]
 fn kill_up_anywhere_and_up_continues() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = cluster();
     let up = ["up", "--jsonl", "--yes"];
     let undisturbed = steps(&place, &up);
@@ -171,9 +169,7 @@ fn kill_up_anywhere_and_up_continues() {
 
 #[test]
 fn kill_down_anywhere_and_down_continues() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = cluster();
     place.muster(&["up"]).success();
     let down = ["down", "--jsonl", "--yes", "killed"];
@@ -197,9 +193,7 @@ fn kill_down_anywhere_and_down_continues() {
 
 #[test]
 fn kill_scale_anywhere_and_scale_continues() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = cluster();
     let before = place.traces();
     place.muster(&["up"]).success();
@@ -229,9 +223,7 @@ fn kill_scale_anywhere_and_scale_continues() {
 
 #[test]
 fn kill_a_replacement_anywhere_and_up_continues() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = cluster();
     let before = place.traces();
     place.muster(&["up"]).success();

@@ -6,7 +6,7 @@
 use std::collections::HashSet;
 
 use muster_testkit::services::NodeProcesses;
-use muster_testkit::{PATIENCE, Sandbox, can_make_nodes, wait_for};
+use muster_testkit::{PATIENCE, Sandbox, require_nodes, wait_for};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
@@ -60,9 +60,7 @@ fn all_see_all(place: &Sandbox) {
 
 #[test]
 fn nodes_that_start_again_and_new_ones_form_one_ring() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
     place.write("cluster.yaml", &FILE.replace("count: 3", "count: 1"));
     place.muster(&["up"]).success();
@@ -90,9 +88,7 @@ fn stopped_strangers() -> Sandbox {
 
 #[test]
 fn running_nodes_in_separate_rings_are_joined() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = stopped_strangers();
     place.muster(&["node", "start", "a-1"]).success();
     let first = NodeProcesses::of(&place, "a-1");
@@ -109,9 +105,7 @@ fn running_nodes_in_separate_rings_are_joined() {
 
 #[test]
 fn started_nodes_that_have_not_found_each_other_are_joined() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     // Without addresses to try, they look like nodes whose first attempt is still under way.
     let place = stopped_strangers();
     place.muster(&["up", "--yes"]).success();
@@ -122,9 +116,7 @@ fn started_nodes_that_have_not_found_each_other_are_joined() {
 
 #[test]
 fn up_waits_for_a_node_whose_seed_nodes_do_not_answer() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
     let file = |count: u8| format!("cluster: pair\ngroups:\n  a: {{ count: {count} }}\n");
     // The address that the second node will get.
@@ -142,9 +134,7 @@ fn up_waits_for_a_node_whose_seed_nodes_do_not_answer() {
 
 #[test]
 fn programs_on_nodes_take_orders_of_operators_and_answer() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = sandbox();
     // Right after `up`, all members are listed.
     let shown = place.muster(&["members", "colour=green"]).success().stdout;
@@ -195,9 +185,7 @@ fn programs_on_nodes_take_orders_of_operators_and_answer() {
 
 #[test]
 fn peer_reports_are_shown_and_members_reconnect() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = sandbox();
     all_see_all(&place);
     let filter = |rule: &str| {

@@ -9,7 +9,7 @@ mod operation;
 #[path = "recipes/tools.rs"]
 mod tools;
 
-use muster_testkit::{Sandbox, can_make_nodes};
+use muster_testkit::{Sandbox, require_nodes};
 use serde_json::Value;
 
 const RECIPE: &str = r#"
@@ -81,9 +81,7 @@ fn a_wrong_variable_is_shown_where_it_stands_and_nothing_is_made() {
 
 #[test]
 fn a_file_that_commands_are_meant_to_change_gets_no_warning() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = place();
     let recipe = "name: vault\ndescription: Two files.\nfiles:\n  \
         /etc/meant: { source: key.j2, changed_by_commands: true }\n  /etc/other: { source: key.j2 }\n\
@@ -97,9 +95,7 @@ fn a_file_that_commands_are_meant_to_change_gets_no_warning() {
 
 #[test]
 fn a_secret_is_made_once_reaches_the_nodes_and_shows_nowhere() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = place();
     let planned = place.muster(&["plan", "--json"]).success();
     assert!(!place.state().join("clusters/vault/pki/secrets.json").exists(), "a plan creates nothing");
@@ -146,7 +142,7 @@ mod cluster_files {
     use std::path::Path;
     use std::process::{Command, Stdio};
 
-    use muster_testkit::{Output, Running, Sandbox, can_make_nodes, python, skipped};
+    use muster_testkit::{Output, Running, Sandbox, python, require_nodes, skipped};
     use serde_json::{Value, json};
 
     fn sandbox() -> Sandbox {
@@ -227,9 +223,7 @@ mod cluster_files {
         place.muster(&["validate"]).success();
         place.muster(&["plan"]).success();
         assert!(place.muster(&["render"]).success().stdout.contains("<secret token>/<secret key>/<secret word>"));
-        if !can_make_nodes() {
-            return;
-        }
+        require_nodes();
         let reported = place.muster(&["up"]).exits(65).stderr;
         for part in ["APP_TOKEN is not set", "the secret `key` cannot be read", "the secret `word` cannot be read"] {
             assert!(reported.contains(part), "{part} in {reported}");
@@ -270,10 +264,7 @@ mod cluster_files {
                              return None\n    return [e.json_path + ': ' + e.message[:200] for e in validator.iter_errors(document)]\n\
                              print(json.dumps({path: wrong(path) for path in files}))\n";
         let libraries = ["jsonschema==4.23.0", "pyyaml==6.0.2"];
-        let interpreter = match python(env!("CARGO_TARGET_TMPDIR"), "jsonschema-1", &libraries) {
-            Ok(interpreter) => interpreter,
-            Err(reason) => return skipped(&reason),
-        };
+        let interpreter = python(env!("CARGO_TARGET_TMPDIR"), "jsonschema-1", &libraries);
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
         let yaml = |folder: &str| {
             let files = fs_err::read_dir(root.join(folder)).unwrap().map(|file| file.unwrap().path());

@@ -4,22 +4,20 @@
 
 use std::time::Duration;
 
-use muster_testkit::{Output, PATIENCE, Sandbox, can_make_nodes, skipped, wait_for};
+use muster_testkit::{Output, PATIENCE, Sandbox, require_nodes, skipped, wait_for};
 
 /// Without a cache, a base image is built and packages are downloaded.
 const COLD_TIMEOUT: Duration = Duration::from_mins(10);
 
-/// Whether Debian nodes can be created here. Reports the reason if not.
-fn can_make_debian_nodes() -> bool {
-    let there = std::process::Command::new("mmdebstrap").arg("--version").output().is_ok();
-    if !there {
+fn require_debian_nodes() {
+    if std::process::Command::new("mmdebstrap").arg("--version").output().is_err() {
         skipped("images are made by mmdebstrap, which is not installed");
     }
-    there && can_make_nodes()
+    require_nodes();
 }
 
 fn sandbox() -> Sandbox {
-    Sandbox::alone(env!("CARGO_BIN_EXE_muster")).with_images()
+    Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images()
 }
 
 mod guide {
@@ -54,9 +52,7 @@ mod guide {
 
     #[test]
     fn every_command_of_the_slurm_guide_does_what_the_page_says() {
-        if !can_make_debian_nodes() {
-            return;
-        }
+        require_debian_nodes();
         let page = fs_err::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guides/slurm.md")).unwrap();
         let place = sandbox();
         let before = place.traces();
@@ -195,9 +191,7 @@ groups:
 
     #[test]
     fn a_cluster_that_breaks_is_repaired_works_grows_and_shrinks_under_its_jobs() {
-        if !can_make_debian_nodes() {
-            return;
-        }
+        require_debian_nodes();
         let place = sandbox();
         let before = place.traces();
         breaks_and_is_mended(&place);
@@ -381,9 +375,7 @@ groups:
 /// Its duration is measured by `cargo xtask bench slurm`.
 #[test]
 fn the_example_runs_a_job_on_all_its_nodes() {
-    if !can_make_debian_nodes() {
-        return;
-    }
+    require_debian_nodes();
     let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/slurm.yaml");
     let place = sandbox();
     place.write("slurm.yaml", &fs_err::read_to_string(example).unwrap());

@@ -83,7 +83,7 @@ const IN_TROUBLE: [&str; 3] =
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tasks_survive_their_workers_and_both_servers() {
-    let (Some(rabbit), Some(redis)) = (Server::rabbitmq(None), Server::redis(None)) else { return };
+    let (rabbit, redis) = (Server::rabbitmq(None), Server::redis(None));
     let mut place = Place { rabbit, redis };
     let queue = place.queue();
     // As on a server upgraded from a version before 3.10. All others first try to declare the queue with expiry.

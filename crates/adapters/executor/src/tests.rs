@@ -165,7 +165,7 @@ fn processes_of_a_killed_worker_end_before_the_next_attempt() {
     let name = format!("{}{}-1-0", crate::process_group::prefix().unwrap(), std::process::id());
     let cgroups = Cgroups::detect(&name).unwrap();
     if cgroups.places("slot-1").is_empty() || cgroups.create("slot-1").is_err() {
-        return muster_testkit::skipped("this user has no cgroups, which are needed to find leftover processes");
+        muster_testkit::skipped("this user has no cgroups, which are needed to find leftover processes");
     }
     let mut left = Command::new("sleep").arg("20").spawn().unwrap();
     cgroups.add("slot-1", left.id()).unwrap();
@@ -227,7 +227,6 @@ fn a_run_that_exceeds_its_memory_limit_is_recognised() {
     let cgroups = muster_sys::cgroup::Cgroups::detect("look").unwrap();
     if !nix::unistd::geteuid().is_root() || !cgroups.can_limit() {
         muster_testkit::skipped("limiting memory needs root and a memory controller");
-        return;
     }
     // The whole output is one line, which `tail` keeps in memory.
     let mut greedy = shell("head -c 300M /dev/zero | tail -n 1");
@@ -240,7 +239,7 @@ fn a_run_that_exceeds_its_memory_limit_is_recognised() {
 
 #[test]
 fn a_container_s_code_and_output_are_kept_and_it_is_removed() {
-    let Some(docker) = muster_testkit::Server::docker() else { return };
+    let docker = muster_testkit::Server::docker();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let settings = Settings::new([("DOCKER_HOST".to_owned(), docker.address())]);
     let engine = runtime.block_on(Engine::find(settings)).unwrap().unwrap();

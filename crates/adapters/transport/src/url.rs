@@ -306,12 +306,11 @@ mod tests {
     }
 
     #[tokio::test]
-    #[expect(clippy::print_stderr, reason = "a test that a machine cannot run says so")]
     async fn a_certificate_that_nobody_vouches_for_is_refused() {
-        if rustls_native_certs::load_native_certs().certs.is_empty() {
-            eprintln!("skipped: this machine has no root certificates");
-            return;
-        }
+        assert!(
+            !rustls_native_certs::load_native_certs().certs.is_empty(),
+            "cannot run here: this machine has no root certificates"
+        );
         let (listener, address) = listener().await;
         let url = format!("https://{address}/");
         let plain = async {

@@ -66,7 +66,7 @@ async fn login(socket: &Path, user: &str, password: &str, database: &str) -> Res
 #[tokio::test]
 async fn logins_are_taken_and_refused_as_the_server_says() {
     if !tools().join("sbin/mariadbd").exists() {
-        return skipped("the real MariaDB is not there: `cargo xtask setup` fetches it");
+        skipped("the real MariaDB is not there: `cargo xtask setup` fetches it");
     }
     let folder = tempfile::tempdir().expect("a folder");
     let (mut child, socket) = start(folder.path()).await;

@@ -184,8 +184,8 @@ mod tests {
     }
 
     #[test]
-    fn ipv6_is_the_same_where_the_machine_has_it() {
-        let Ok(listener) = TcpListener::bind((Ipv6Addr::LOCALHOST, 0)) else { return };
+    fn ipv6_is_the_same() {
+        let listener = TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).expect("cannot run here: loopback has no IPv6");
         let (_client, server) = ends(&listener, listener.local_addr().unwrap());
         let owners = SocketOwners::from(SocketOwners::of(listener.local_addr().unwrap()).unwrap().try_clone().unwrap());
         let found = owners.owner(server.peer_addr().unwrap(), server.local_addr().unwrap()).unwrap();

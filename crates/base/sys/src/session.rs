@@ -319,12 +319,8 @@ mod tests {
     }
 
     #[test]
-    #[expect(clippy::print_stderr, reason = "a skipped test says why")]
     fn a_user_has_the_groups_that_are_given_and_no_others() {
-        if !nix::unistd::geteuid().is_root() {
-            eprintln!("skipped: only root can become another user");
-            return;
-        }
+        assert!(nix::unistd::geteuid().is_root(), "cannot run here: only root can become another user");
         let mut command = shell("id -u; id -G");
         command.stdout(Stdio::piped());
         let user = UserIds { uid: 65534, gid: 65533, groups: vec![65533, 12, 34] };

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use crate::PATIENCE;
 use crate::ssh_hosts::TOOLS;
-use crate::{Inside, Network, Sandbox, can_make_networks, skipped, wait_for};
+use crate::{Inside, Network, Sandbox, require_networks, skipped, wait_for};
 
 const BOOT: &str = include_str!("cloud_machines.sh");
 const DEBIAN: &str = include_str!("cloud_debian.sh");
@@ -50,13 +50,12 @@ struct Running {
 }
 
 impl CloudMachines {
-    /// `None`, with a reason, where they cannot be had.
-    pub fn new() -> Option<Self> {
+    #[expect(clippy::new_without_default, reason = "it creates networks")]
+    pub fn new() -> Self {
         if !Path::new(TOOLS).join("usr/sbin/sshd").exists() {
             skipped("machines need sshd, which `cargo xtask setup` unpacks");
-            return None;
         }
-        can_make_networks().then_some(())?;
+        require_networks();
         let folder = tempfile::Builder::new().prefix("muster-cloud-").tempdir().expect(WRITABLE);
         let (owner, router) = (Network::new(), Network::new());
         let link = format!("ip link add owner type veth peer name cloud netns {}; ip link set owner up", owner.path());
@@ -67,7 +66,7 @@ impl CloudMachines {
         let machines = Self { folder, owner, router, running: Mutex::default(), boots: AtomicU32::new(0) };
         fs_err::create_dir_all(machines.image(None)).expect(WRITABLE);
         run(Command::new("sh").args(["-c", IMAGE]).env("tools", TOOLS).current_dir(machines.image(None)));
-        Some(machines)
+        machines
     }
 
     /// Moves this thread, and what it starts, to the owner's network.

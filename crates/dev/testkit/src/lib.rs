@@ -8,6 +8,7 @@ pub mod guide;
 mod http_mock;
 mod machine;
 mod network;
+mod ports;
 mod python;
 mod qemu;
 mod run;
@@ -25,8 +26,9 @@ mod wait;
 
 pub use cloud_machines::{Boot, CloudMachines};
 pub use http_mock::{HttpMock, Received};
-pub use machine::{can_make_networks, can_make_nodes, can_make_nodes_as_plain_user, free_port};
+pub use machine::{require_networks, require_nodes, require_nodes_as_plain_user};
 pub use network::{Inside, Network};
+pub use ports::free_port;
 pub use python::python;
 pub use qemu::Qemu;
 pub use run::{Output, Running, copy_program};

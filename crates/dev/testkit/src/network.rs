@@ -15,7 +15,7 @@ pub struct Inside {
 }
 
 impl Network {
-    /// Requires what `can_make_networks` checks.
+    /// Requires what `require_networks` checks.
     #[expect(clippy::new_without_default, reason = "making one changes the machine")]
     pub fn new() -> Self {
         let inside = Inside { before: current() };
@@ -63,9 +63,7 @@ mod tests {
 
     #[test]
     fn addresses_of_another_network_are_free_and_out_of_reach() {
-        if !crate::can_make_networks() {
-            return;
-        }
+        crate::require_networks();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let network = Network::new();

@@ -3,12 +3,21 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// Returns the interpreter, or the reason why there is none. `folder` is the caller's `CARGO_TARGET_TMPDIR`; `name` identifies
+/// Returns the interpreter. `folder` is the caller's `CARGO_TARGET_TMPDIR`; `name` identifies
 /// the list of libraries, so it must change with the list.
-pub fn python(folder: &str, name: &str, libraries: &[&str]) -> Result<PathBuf, String> {
+pub fn python(folder: &str, name: &str, libraries: &[&str]) -> PathBuf {
+    crate::scale::require_more_than_basic();
+    install(folder, name, libraries)
+        .unwrap_or_else(|reason| crate::skipped(&format!("cannot install {name}: {reason}")))
+}
+
+fn install(folder: &str, name: &str, libraries: &[&str]) -> Result<PathBuf, String> {
     let folder = Path::new(folder);
     let made = folder.join(name);
     let python = made.join("bin/python");
+    // Tests that start together install it once.
+    let lock = fs_err::File::create(folder.join(format!("{name}.lock"))).map_err(|error| error.to_string())?;
+    lock.file().lock().map_err(|error| error.to_string())?;
     if python.exists() {
         return Ok(python);
     }
@@ -17,12 +26,7 @@ pub fn python(folder: &str, name: &str, libraries: &[&str]) -> Result<PathBuf, S
     run(Command::new("python3").args(["-m", "venv"]).arg(beside.path()))?;
     let mut install = Command::new(beside.path().join("bin/python"));
     run(install.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check"]).args(libraries))?;
-    // Another test run may have created it in the meantime.
-    match fs_err::rename(beside.path(), &made) {
-        Ok(()) => drop(beside.keep()),
-        Err(_) if python.exists() => {}
-        Err(error) => return Err(error.to_string()),
-    }
+    fs_err::rename(beside.keep(), &made).map_err(|error| error.to_string())?;
     Ok(python)
 }
 

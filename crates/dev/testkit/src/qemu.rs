@@ -20,11 +20,10 @@ pub struct Qemu {
 }
 
 impl Qemu {
-    /// Builds the guest unless it exists. `None`, after reporting the reason, if QEMU is not available.
-    pub fn unpacked() -> Option<Self> {
+    /// Builds the guest unless it exists.
+    pub fn unpacked() -> Self {
         if !Path::new(TOOLS).join("usr/bin/qemu-system-x86_64").exists() {
             skipped("QEMU is not unpacked; `cargo xtask setup` does it");
-            return None;
         }
         let tools = fs_err::canonicalize(TOOLS).expect("it exists");
         let mut hash = DefaultHasher::new();
@@ -41,7 +40,7 @@ impl Qemu {
             Running::start(build).wait().success();
             fs_err::rename(new, &folder).expect("a folder can be renamed");
         }
-        Some(Self { folder })
+        Self { folder }
     }
 
     pub fn program(&self) -> PathBuf {

@@ -48,8 +48,7 @@ impl Sandbox {
         Self::with_turn(program.into(), FlockArg::LockShared, user::unnamed())
     }
 
-    /// Excludes all other sandboxes on this machine, in any process: for tests that compare the machine before and after, or
-    /// measure performance.
+    /// Excludes all other sandboxes of this user, in any process: for benchmarks. A test would wait for all others.
     pub fn alone(program: impl Into<PathBuf>) -> Self {
         Self::with_turn(program.into(), FlockArg::LockExclusive, user::asked())
     }
@@ -73,7 +72,8 @@ impl Sandbox {
             crate::copy_program(&program, &lent);
             lent
         };
-        Self { program, root, images: None, user, accounts: true, variables: Vec::new(), _turn: turn }
+        let variables = crate::stripped::search_path(&program).map(|path| ("PATH", path)).into_iter().collect();
+        Self { program, root, images: None, user, accounts: true, variables, _turn: turn }
     }
 
     /// Uses the images shared by all tests. They are kept, so a test must only create images with names of its own.
@@ -235,9 +235,9 @@ fn images_of(user: Option<u32>) -> PathBuf {
     fs_err::canonicalize(folder).expect("it was just made")
 }
 
-/// A lock shared by all tests on the machine, in any process: the kernel releases it when the process ends.
-pub(crate) fn take_turn(turn: FlockArg) -> Flock<File> {
-    let path = std::env::temp_dir().join("muster-testkit.lock");
+/// A lock shared by all tests of this user, in any process: the kernel releases it when the process ends.
+fn take_turn(turn: FlockArg) -> Flock<File> {
+    let path = std::env::temp_dir().join(format!("muster-testkit-{}.lock", nix::unistd::geteuid()));
     let file = fs_err::OpenOptions::new().create(true).truncate(false).write(true).open(path);
     let file = file.expect("there is a place for temporary files");
     Flock::lock(file.into_parts().0, turn).map_err(|(_, error)| error).expect("a lock can be waited for")

@@ -5,8 +5,6 @@ use std::io::Write as _;
 
 /// `quick` (the default for normal runs) or `full` (`cargo xtask soak`).
 const SCALE: &str = "MUSTER_TEST_SCALE";
-/// A file read by `cargo xtask test` after the run: one line for each skipped test.
-const SKIPS: &str = "MUSTER_TEST_SKIPS";
 
 /// Selects by `$MUSTER_TEST_SCALE`: `quick` for normal runs, `full` for a soak test.
 pub fn count<T>(quick: T, full: T) -> T {
@@ -23,14 +21,17 @@ pub fn figure(key: &str, value: impl Display) {
     say(&format!("figure: {key} {value}"));
 }
 
-/// Reports why a test cannot run on this machine. The test must return afterwards.
-pub fn skipped(reason: &str) {
-    let thread = std::thread::current();
-    let line = format!("skipped: {}: {reason}", thread.name().unwrap_or("a test"));
-    say(&line);
-    if let Some(path) = std::env::var_os(SKIPS) {
-        let file = fs_err::OpenOptions::new().append(true).create(true).open(path);
-        file.and_then(|mut file| writeln!(file, "{line}")).expect("a skip can be counted");
+/// Ends a test that cannot run on this machine. It fails, so that no test runner counts it as passed; `cargo xtask test`
+/// recognises the message, and reports the test as not run.
+#[track_caller]
+pub fn skipped(reason: &str) -> ! {
+    panic!("cannot run here: {reason}")
+}
+
+/// Skips a test that needs nodes, root or an installation, if `cargo xtask check` has selected it.
+pub(crate) fn require_more_than_basic() {
+    if std::env::var_os("MUSTER_TEST_BASIC").is_some() {
+        skipped("it needs more than the area `basic` has: add it to crates/dev/xtask/src/test/areas.rs");
     }
 }
 

@@ -13,7 +13,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tempfile::TempDir;
 
-use crate::{Network, PATIENCE, can_make_nodes, free_port, skipped, wait_for};
+use crate::{Network, PATIENCE, free_port, require_networks, skipped, wait_for};
 
 pub(crate) const TOOLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../target/tools");
 
@@ -95,44 +95,44 @@ impl Certificate {
 }
 
 impl Server {
-    /// Redis with persistent data. `None`, after reporting the reason, if it is not available.
-    pub fn redis(certificate: Option<&Certificate>) -> Option<Self> {
-        let server = Self::new("redis-server", REDIS)?;
-        Some(server.showing(certificate).started())
+    /// Redis with persistent data.
+    pub fn redis(certificate: Option<&Certificate>) -> Self {
+        let server = Self::new("redis-server", REDIS);
+        server.showing(certificate).started()
     }
 
     /// `RabbitMQ` with the user `guest`.
-    pub fn rabbitmq(certificate: Option<&Certificate>) -> Option<Self> {
-        let mut server = Self::new("rabbitmq-server", RABBITMQ)?.showing(certificate);
+    pub fn rabbitmq(certificate: Option<&Certificate>) -> Self {
+        let mut server = Self::new("rabbitmq-server", RABBITMQ).showing(certificate);
         server.environment.extend([("EPMD", free_port().to_string()), ("DISTRIBUTION", free_port().to_string())]);
-        Some(server.started())
+        server.started()
     }
 
     /// Docker, whose containers are in a network that only they can reach. It has one image, `ubuntu`, with a shell and the usual small programs.
-    pub fn docker() -> Option<Self> {
+    pub fn docker() -> Self {
         Self::docker_with_tls(None)
     }
 
     /// With a certificate, it also listens on `port` in its network, for clients that have the same certificate.
-    pub fn docker_with_tls(certificate: Option<&Certificate>) -> Option<Self> {
-        let mut server = Self::new("dockerd", DOCKER)?.showing(certificate);
+    pub fn docker_with_tls(certificate: Option<&Certificate>) -> Self {
+        let mut server = Self::new("dockerd", DOCKER).showing(certificate);
         let cgroup = format!("muster-test-{}", server.port);
         server.environment.push(("CGROUP", cgroup.clone()));
         server.cgroup = Some(cgroup);
         server.has_network = true;
         let server = server.started();
         server.import("ubuntu");
-        Some(server)
+        server
     }
 
     /// As `docker`, with the API that both have.
-    pub fn podman() -> Option<Self> {
-        let mut server = Self::new("podman", PODMAN)?;
+    pub fn podman() -> Self {
+        let mut server = Self::new("podman", PODMAN);
         server.environment.push(("TOOLS", TOOLS.to_owned()));
         server.has_network = true;
         let server = server.started();
         server.import("ubuntu");
-        Some(server)
+        server
     }
 
     pub fn port(&self) -> u16 {
@@ -145,20 +145,18 @@ impl Server {
         Network::of(holder.id())
     }
 
-    fn new(program: &'static str, script: &'static str) -> Option<Self> {
+    fn new(program: &'static str, script: &'static str) -> Self {
         let is_there =
             ["usr/bin", "usr/sbin"].iter().any(|folder| Path::new(TOOLS).join(folder).join(program).exists());
         if !is_there {
             skipped(&format!("{program} is not unpacked; `cargo xtask setup` does it"));
         }
-        if !is_there || !can_make_nodes() {
-            return None;
-        }
+        require_networks();
         let folder =
             tempfile::Builder::new().prefix("muster-").tempdir().expect("there is a place for temporary files");
         let port = free_port();
         let (environment, holder, cgroup) = (Vec::new(), None, None);
-        Some(Self { program, script, environment, folder, holder, port, is_tls: false, cgroup, has_network: false })
+        Self { program, script, environment, folder, holder, port, is_tls: false, cgroup, has_network: false }
     }
 
     /// Accepts only TLS connections if there is a certificate.

@@ -7,7 +7,7 @@ use tempfile::TempDir;
 
 use crate::PATIENCE;
 use crate::network::Network;
-use crate::{Inside, can_make_networks, skipped, wait_for};
+use crate::{Inside, require_networks, skipped, wait_for};
 
 pub(crate) const TOOLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../target/tools");
 const SCRIPT: &str = include_str!("ssh_hosts.sh");
@@ -27,24 +27,20 @@ pub struct SshHosts {
 }
 
 impl SshHosts {
-    /// `None`, with a reason, where they cannot be had.
-    pub fn new(near: u8, behind: u8) -> Option<Self> {
+    pub fn new(near: u8, behind: u8) -> Self {
         Self::start(near, behind, None)
     }
 
     /// Hosts that have the agent's program already, which saves its transfer.
-    pub fn with_program(near: u8, program: &Path) -> Option<Self> {
+    pub fn with_program(near: u8, program: &Path) -> Self {
         Self::start(near, 0, Some(program))
     }
 
-    fn start(near: u8, behind: u8, program: Option<&Path>) -> Option<Self> {
+    fn start(near: u8, behind: u8, program: Option<&Path>) -> Self {
         if !Path::new(TOOLS).join("usr/sbin/sshd").exists() {
             skipped("sshd is not unpacked; `cargo xtask setup` does it");
-            return None;
         }
-        if !can_make_networks() {
-            return None;
-        }
+        require_networks();
         let folder = tempfile::Builder::new().prefix("muster-hosts-").tempdir().expect("there is a place for files");
         for key in ["key", "host_key"] {
             let mut command = Command::new("ssh-keygen");
@@ -70,7 +66,7 @@ impl SshHosts {
             folder.path().join("ready").exists().then_some(())
         });
         let network = Network::of(holder.id());
-        Some(Self { folder, holder, network })
+        Self { folder, holder, network }
     }
 
     /// Settings for `ssh -F`, with the names of the hosts.

@@ -1,4 +1,4 @@
-//! Real storage servers for tests: `MinIO` for S3, and rclone for `WebDAV` and HTTP. `cargo xtask setup` installs them.
+//! Real storage servers for tests: Swift or `MinIO` for S3, and rclone for `WebDAV` and HTTP.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 use crate::PATIENCE;
 use crate::servers::TOOLS;
-use crate::{Sandbox, free_port, skipped, wait_for};
+use crate::{Running, Sandbox, count, free_port, skipped, wait_for};
 
 pub const ACCESS_KEY: &str = "tester";
 pub const SECRET_KEY: &str = "secret/of+the=tester";
@@ -22,13 +22,13 @@ pub struct StorageServer {
     pub address: String,
 }
 
-/// `None`, with a reason, if it is not installed.
-pub fn program(name: &str) -> Option<PathBuf> {
+/// A program from conda-forge, which only soaks, benchmarks and additional runs may need.
+pub fn program(name: &str) -> PathBuf {
     let path = Path::new(TOOLS).join("conda/bin").join(name);
     if !path.exists() {
         skipped(&format!("`{name}` is missing: install micromamba, and run `cargo xtask setup`"));
     }
-    path.exists().then_some(path)
+    path
 }
 
 /// Gives a sandbox the keys of the S3 servers.
@@ -51,41 +51,66 @@ pub fn content(seed: u64, bytes: usize) -> Vec<u8> {
 }
 
 impl StorageServer {
-    pub fn s3() -> Option<Self> {
-        Self::s3_at(&format!("127.0.0.1:{}", free_port()), &std::env::temp_dir())
+    pub fn s3() -> Self {
+        Self::s3_at(&format!("127.0.0.1:{}", free_port()))
+    }
+
+    /// Swift, or `MinIO` in soaks and with `MUSTER_TEST_S3=minio`.
+    pub fn s3_at(address: &str) -> Self {
+        if count(std::env::var("MUSTER_TEST_S3").is_ok_and(|name| name == "minio"), true) {
+            return Self::minio(address, &std::env::temp_dir());
+        }
+        let python = Path::new(TOOLS).join("swift/bin/python");
+        if !python.exists() {
+            skipped("Swift is not installed; `cargo xtask setup` does it");
+        }
+        let mut command = Command::new(python);
+        command.env_clear().envs([("ACCESS_KEY", ACCESS_KEY), ("SECRET_KEY", SECRET_KEY)]);
+        command.args([concat!(env!("CARGO_MANIFEST_DIR"), "/src/swift_server.py"), address]);
+        // Swift needs extended attributes, which a tmpfs may not have.
+        Self::new(command, address, Path::new(TOOLS))
     }
 
     /// Its data is in a new folder in `parent`.
-    pub fn s3_at(address: &str, parent: &Path) -> Option<Self> {
-        let mut command = Command::new(program("minio")?);
+    pub fn minio(address: &str, parent: &Path) -> Self {
+        let mut command = Command::new(program("minio"));
         command.env_clear().envs([("MINIO_ROOT_USER", ACCESS_KEY), ("MINIO_ROOT_PASSWORD", SECRET_KEY)]);
         // `CI` allows a folder on the root disk.
         command.envs([("MINIO_BROWSER", "off"), ("MINIO_UPDATE", "off"), ("MINIO_CI_CD", "on")]);
         command.args(["server", "--quiet", "--address", address, "data"]);
-        Some(Self::new(command, address, parent))
+        Self::new(command, address, parent)
     }
 
     /// `protocol` is `webdav` or `http`. The user and the password are the keys above.
-    pub fn web(protocol: &str) -> Option<Self> {
-        let (mut command, address) = (Command::new(program("rclone")?), format!("127.0.0.1:{}", free_port()));
+    pub fn web(protocol: &str) -> Self {
+        let rclone = Path::new(TOOLS).join("usr/bin/rclone");
+        if !rclone.exists() {
+            skipped("rclone is not unpacked; `cargo xtask setup` does it");
+        }
+        let (mut command, address) = (Command::new(rclone), format!("127.0.0.1:{}", free_port()));
         command.env_clear().envs([("RCLONE_USER", ACCESS_KEY), ("RCLONE_PASS", SECRET_KEY)]);
         command.args(["serve", protocol, "--addr", &address, "data"]);
-        Some(Self::new(command, &address, &std::env::temp_dir()))
+        Self::new(command, &address, &std::env::temp_dir())
     }
 
     fn new(mut command: Command, address: &str, parent: &Path) -> Self {
         let folder = tempfile::tempdir_in(parent).expect("a folder can be created");
         fs_err::create_dir(folder.path().join("data")).expect("a folder can be created");
         command.env("HOME", folder.path()).current_dir(folder.path());
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        command
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(fs_err::File::create(folder.path().join("log")).expect("a file can be created").into_parts().0);
         let mut server = Self { command, process: None, folder, address: address.to_owned() };
         server.start();
         server
     }
 
     pub fn start(&mut self) {
-        self.process = Some(self.command.spawn().expect("it is installed"));
+        let process = self.process.insert(self.command.spawn().expect("it is installed"));
+        let log = || fs_err::read_to_string(self.folder.path().join("log")).unwrap_or_default();
         let answers = || {
+            assert!(process.try_wait().expect("it is our child").is_none(), "the server has ended: {}", log());
             let (mut stream, mut status) = (TcpStream::connect(&self.address).ok()?, [0; 10]);
             stream.write_all(b"GET / HTTP/1.0\r\n\r\n").and_then(|()| stream.read_exact(&mut status)).ok()?;
             (status[9] != b'5').then_some(())
@@ -107,14 +132,36 @@ impl StorageServer {
         self.folder.path().join("data")
     }
 
-    /// The multipart uploads that S3 has neither completed nor aborted.
+    /// The number of multipart uploads to the bucket `lab` that are neither completed nor aborted.
     pub fn open_uploads(&self) -> usize {
+        // `MinIO` lists the uploads of a whole bucket only from its memory.
+        let stored = self.data().join(".minio.sys/multipart");
+        if !stored.exists() {
+            return self.upload_ids("").len();
+        }
         let below =
             |folder: PathBuf| fs_err::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
-        below(self.data().join(".minio.sys/multipart"))
-            .flat_map(below)
-            .filter(|upload| upload.join("xl.meta").exists())
-            .count()
+        below(stored).flat_map(below).filter(|upload| upload.join("xl.meta").exists()).count()
+    }
+
+    /// Aborts the one multipart upload of this object of the bucket `lab`, as a lifecycle rule would.
+    pub fn abort_upload(&self, key: &str) {
+        let [id] = &self.upload_ids(key)[..] else { panic!("{key} does not have exactly one upload") };
+        assert_eq!(self.request("DELETE", &format!("lab/{key}?uploadId={id}")), "");
+    }
+
+    fn upload_ids(&self, prefix: &str) -> Vec<String> {
+        let list = self.request("GET", &format!("lab?prefix={prefix}&uploads="));
+        assert!(list.contains("ListMultipartUploadsResult") || list.contains("NoSuchBucket"), "{list}");
+        list.split("<UploadId>").skip(1).filter_map(|rest| Some(rest.split_once('<')?.0.to_owned())).collect()
+    }
+
+    fn request(&self, method: &str, path: &str) -> String {
+        let mut curl = Command::new("curl");
+        curl.args(["-sS", "--noproxy", "*", "-X", method, "--aws-sigv4", "aws:amz:us-east-1:s3"]);
+        curl.args(["-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "--user", &format!("{ACCESS_KEY}:{SECRET_KEY}")]);
+        curl.arg(format!("http://{}/{path}", self.address));
+        Running::start(curl).wait().success().stdout
     }
 }
 

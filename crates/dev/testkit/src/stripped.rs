@@ -1,27 +1,24 @@
-//! Removes the symbols from the program, for tests that send it to other machines.
+//! Strips and compresses the program once for all tests that send it to other machines.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::OnceLock;
+
+use crate::{PATIENCE, Running};
+
+const PACK: &str = include_str!("stripped.sh");
 
 /// Returns a smaller copy of `built`, which is kept below `temporary`.
 pub fn stripped(built: impl AsRef<Path>, temporary: impl AsRef<Path>) -> PathBuf {
-    static SMALL: OnceLock<PathBuf> = OnceLock::new();
-    let small = SMALL.get_or_init(|| {
-        let built = built.as_ref();
-        let folder = temporary.as_ref().join("stripped");
-        let small = folder.join("muster");
-        let age = |path: &Path| fs_err::metadata(path).and_then(|found| found.modified()).ok();
-        if age(&small) < age(built) {
-            fs_err::create_dir_all(&folder).expect("the folder can be written");
-            let fresh = tempfile::NamedTempFile::new_in(&folder).expect("the folder can be written").into_temp_path();
-            let stripped = Command::new("strip").arg("-o").arg(&fresh).arg(built).status();
-            if !stripped.is_ok_and(|status| status.success()) {
-                fs_err::copy(built, &fresh).expect("the folder can be written");
-            }
-            fresh.persist(&small).expect("the folder can be written");
-        }
-        small
-    });
-    small.clone()
+    let folder = temporary.as_ref().join("packed");
+    fs_err::create_dir_all(&folder).expect("the folder can be written");
+    let mut pack = Command::new("flock");
+    pack.args([".", "sh", "-c", PACK, "sh"]).arg(built.as_ref()).current_dir(&folder);
+    Running::start(pack).wait_within(PATIENCE).success();
+    folder.join("muster")
+}
+
+/// For a program from `stripped`: a `PATH` whose `gzip` has compressed it already.
+pub(crate) fn search_path(program: &Path) -> Option<String> {
+    let folder = program.with_file_name("cached-gzip");
+    folder.exists().then(|| format!("{}:{}", folder.display(), std::env::var("PATH").unwrap_or_default()))
 }

@@ -203,15 +203,11 @@ fn files(top: &Path) -> BTreeSet<String> {
 mod tests {
     use std::time::Duration;
 
-    use nix::fcntl::FlockArg;
-
     use super::*;
     use crate::run::Running;
-    use crate::sandbox::take_turn;
 
     #[test]
     fn a_process_and_its_files_are_seen_until_they_are_gone() {
-        let _turn = take_turn(FlockArg::LockExclusive);
         let folder = tempfile::tempdir().unwrap();
         let program = folder.path().join("program");
         crate::copy_program(Path::new("/bin/sh"), &program);
@@ -239,10 +235,7 @@ mod tests {
 
     #[test]
     fn a_namespace_is_seen_while_the_program_is_in_it() {
-        if !crate::can_make_nodes() {
-            return;
-        }
-        let _turn = take_turn(FlockArg::LockExclusive);
+        crate::require_networks();
         let folder = tempfile::tempdir().unwrap();
         let program = folder.path().join("program");
         crate::copy_program(Path::new("/bin/sh"), &program);

@@ -326,6 +326,8 @@ fn program() -> Result<PathBuf> {
 
 fn watch(arguments: &[&str]) -> Result<Seen> {
     let mut tests = cargo(&[&["test"], arguments].concat());
+    // Tests that only soaks run are marked as ignored.
+    tests.args((!arguments.contains(&"--")).then_some("--")).arg("--include-ignored");
     tests.env("MUSTER_TEST_SCALE", "full").stdout(Stdio::piped());
     let mut child = tests.spawn().context("cannot start cargo")?;
     let stdout = child.stdout.take().context("stdout was piped")?;

@@ -1,12 +1,10 @@
 //! `muster copy` between this machine and nodes.
 
-use muster_testkit::{Sandbox, can_make_nodes};
+use muster_testkit::{Sandbox, require_nodes};
 
 #[test]
 fn files_and_folders_reach_nodes_and_come_back() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
     let file = place.write("cluster.yaml", "cluster: files\ngroups: { web: { count: 2 } }\n");
     place.muster(&["up", "--yes", file.to_str().unwrap()]).success();

@@ -6,13 +6,11 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::os::unix::ffi::OsStringExt as _;
 use std::process::{Output, Stdio};
 
-use muster_testkit::{PATIENCE, Sandbox, can_make_nodes, wait_for};
+use muster_testkit::{PATIENCE, Sandbox, require_nodes, wait_for};
 
 #[test]
 fn commands_get_what_they_are_given_and_nodes_are_accounted_for() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
     place.write("cluster.yaml", "cluster: ex\ngroups:\n  web: { count: 3 }\n");
     place.muster(&["up"]).success();

@@ -1,6 +1,6 @@
 //! Health of existing nodes: all commands see failures, `up` repairs them, and data is only lost if the node is named.
 
-use muster_testkit::{Sandbox, can_make_nodes};
+use muster_testkit::{Sandbox, require_nodes};
 
 /// A node that is healthy while its service, simulated by a file, exists. Its reload starts the service.
 const SERVICE: &str = r"cluster: care
@@ -32,9 +32,7 @@ fn machines(place: &Sandbox) -> Vec<String> {
 
 #[test]
 fn a_service_that_died_is_seen_by_all_commands_and_started_by_up() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = place();
     let before = machines(&place);
     place.muster(&["status"]).success();
@@ -60,9 +58,7 @@ fn a_service_that_died_is_seen_by_all_commands_and_started_by_up() {
 
 #[test]
 fn machines_that_hold_data_go_by_name_only() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = place();
     let before = machines(&place);
     // A change that would require a new machine: the node keeps its own, and the plan shows the necessary option.
@@ -87,9 +83,7 @@ fn machines_that_hold_data_go_by_name_only() {
 
 #[test]
 fn nodes_whose_turn_never_came_cause_no_warning_and_do_not_count_as_removed() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
     let hub = "{ write_files: [{ path: /etc/all, content: '{{ nodes | length }}' }], runcmd: ['false'] }";
     let groups = format!("{{ hub: {{ cloud_init: {hub} }}, web: {{ count: 2, needs: [hub] }} }}");

@@ -1,6 +1,6 @@
 //! Commands that run through a controller, for its own user and for remote operators.
 
-use muster_testkit::{PATIENCE, Sandbox, can_make_nodes, skipped, wait_for};
+use muster_testkit::{PATIENCE, Sandbox, require_nodes, skipped, wait_for};
 
 use crate::{Serving, sandbox, utf8};
 
@@ -16,9 +16,7 @@ groups:
 
 #[test]
 fn a_command_is_the_same_with_a_controller() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = sandbox();
     place.write("cluster.yaml", FILE);
     let bad = place.write("bad.yaml", "cluster: 1 2\n");
@@ -52,9 +50,7 @@ fn a_command_is_the_same_with_a_controller() {
 
 #[test]
 fn another_machine_has_the_same_commands_by_a_context() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let (place, other) = (sandbox(), sandbox());
     let serving = Serving::start(&place, &[]);
     let invite = |name: &str, role: &str| {
@@ -101,11 +97,9 @@ fn another_machine_has_the_same_commands_by_a_context() {
 /// Files of an operator are never trusted like those of the machine's owner, whoever works with that cluster later.
 #[test]
 fn files_from_elsewhere_name_nothing_of_this_machine() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     if !nix::unistd::geteuid().is_root() {
-        return skipped("only root has two accounts that cannot read each other's files, as on two machines");
+        skipped("only root has two accounts that cannot read each other's files, as on two machines");
     }
     let (place, other) = (sandbox(), Sandbox::of_plain_user(env!("CARGO_BIN_EXE_muster")));
     let serving = Serving::start(&place, &[]);

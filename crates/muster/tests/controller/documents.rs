@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use muster_testkit::{PATIENCE, can_make_nodes, wait_for};
+use muster_testkit::{PATIENCE, require_nodes, wait_for};
 use serde_json::Value;
 
 use crate::{Serving, sandbox};
@@ -87,9 +87,7 @@ const ELSEWHERE: [&str; 13] = [
 
 #[test]
 fn whatever_is_printed_is_as_published() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = sandbox();
     place.write("cluster.yaml", FILE);
     let mut seen: BTreeSet<&str> = ELSEWHERE.into();

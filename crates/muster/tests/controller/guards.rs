@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::process::Command;
 
 use muster_api::CommandRequest;
-use muster_testkit::{PATIENCE, Running, Sandbox, can_make_nodes, wait_for};
+use muster_testkit::{PATIENCE, Running, Sandbox, require_nodes, wait_for};
 use muster_transport::{ControllerAddress, ControllerClient, Proof, TransportError};
 use muster_types::Redacted;
 
@@ -125,9 +125,7 @@ async fn one_reader_leaves_room_for_others() {
 
 #[test]
 fn orders_to_nodes_are_written_down_and_end_with_their_operator() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let (place, other) = (sandbox(), sandbox());
     place.write("cluster.yaml", "cluster: guarded\ngroups:\n  web: {}\n");
     let serving = Serving::start(&place, &[]);

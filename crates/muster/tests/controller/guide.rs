@@ -2,7 +2,7 @@
 
 use muster_testkit::PATIENCE;
 use muster_testkit::guide::{blocks, missing, shell};
-use muster_testkit::{Output, Running, Sandbox, can_make_nodes, wait_for};
+use muster_testkit::{Output, Running, Sandbox, require_nodes, wait_for};
 use nix::sys::signal::Signal;
 
 use crate::sandbox;
@@ -92,17 +92,15 @@ fn with_examples(paths: &[(&str, &str)]) -> Sandbox {
 
 #[test]
 fn the_commands_of_the_readme_work() {
-    if can_make_nodes() {
-        let place = with_examples(&[("quickstart.yaml", "examples/quickstart.yaml")]);
-        assert!(follow("README.md", &place) > 0);
-    }
+    require_nodes();
+    let place = with_examples(&[("quickstart.yaml", "examples/quickstart.yaml")]);
+    assert!(follow("README.md", &place) > 0);
 }
 
 #[test]
 fn the_commands_of_the_guide_to_the_controller_work() {
-    if can_make_nodes() {
-        assert!(follow("docs/guides/controller.md", &sandbox()) > 5);
-    }
+    require_nodes();
+    assert!(follow("docs/guides/controller.md", &sandbox()) > 5);
 }
 
 #[test]
@@ -112,31 +110,27 @@ fn the_commands_of_the_guide_to_cluster_files_work() {
 
 #[test]
 fn the_commands_of_the_guide_to_tasks_work() {
-    if can_make_nodes() {
-        assert!(follow("docs/guides/tasks.md", &sandbox()) > 2);
-    }
+    require_nodes();
+    assert!(follow("docs/guides/tasks.md", &sandbox()) > 2);
 }
 
 #[test]
 fn the_commands_of_the_guide_to_membership_work() {
-    if can_make_nodes() {
-        assert!(follow("docs/guides/members.md", &sandbox()) > 4);
-    }
+    require_nodes();
+    assert!(follow("docs/guides/members.md", &sandbox()) > 4);
 }
 
 #[test]
 fn the_commands_of_the_guide_to_troubleshooting_work() {
-    if can_make_nodes() {
-        assert!(follow("docs/guides/trouble.md", &sandbox()) > 4);
-    }
+    require_nodes();
+    assert!(follow("docs/guides/trouble.md", &sandbox()) > 4);
 }
 
 #[test]
 fn the_commands_of_the_guide_to_occopus_work() {
-    if can_make_nodes() {
-        let files = ["infra-ping.yaml", "nodes/node_definitions.yaml", "nodes/cloud_init_ping_sender.yaml"];
-        let files = files.map(|file| (format!("occopus/ping/{file}"), format!("ping/{file}")));
-        let files = files.each_ref().map(|(path, copy)| (path.as_str(), copy.as_str()));
-        assert!(follow("docs/guides/occopus.md", &with_examples(&files)) > 5);
-    }
+    require_nodes();
+    let files = ["infra-ping.yaml", "nodes/node_definitions.yaml", "nodes/cloud_init_ping_sender.yaml"];
+    let files = files.map(|file| (format!("occopus/ping/{file}"), format!("ping/{file}")));
+    let files = files.each_ref().map(|(path, copy)| (path.as_str(), copy.as_str()));
+    assert!(follow("docs/guides/occopus.md", &with_examples(&files)) > 5);
 }

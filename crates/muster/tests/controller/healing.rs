@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use muster_provider::{Factory as _, ImageContext, Machine, OpenContext, Provider, Tags};
 use muster_provider_local::LocalFactory;
-use muster_testkit::{Sandbox, can_make_nodes, count, figure, skipped, wait_for};
+use muster_testkit::{Sandbox, count, figure, require_nodes, skipped, wait_for};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -34,9 +34,7 @@ fn ready(place: &Sandbox) -> bool {
 
 #[test]
 fn a_killed_node_is_back_and_the_log_says_why() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = sandbox();
     let file = place.write("healed.yaml", &FILE.replace("count: 3", "count: 2..3"));
     place.muster(&["up", "healed.yaml"]).success();
@@ -99,9 +97,7 @@ async fn machines(provider: &dyn Provider) -> Vec<Machine> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_controller_that_is_cut_off_replaces_nothing() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = sandbox();
     place.write("cluster.yaml", FILE);
     place.muster(&["up"]).success();
@@ -138,11 +134,9 @@ groups:
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_compute_node_works_for_slurm_again() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     if Command::new("mmdebstrap").arg("--version").output().is_err() {
-        return skipped("images are made by mmdebstrap, which is not installed");
+        skipped("images are made by mmdebstrap, which is not installed");
     }
     let place = sandbox().with_images();
     // Repairs of a node that fails often are delayed more and more.

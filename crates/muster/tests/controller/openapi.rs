@@ -5,7 +5,7 @@ use std::io::Write as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use muster_testkit::can_make_nodes;
+use muster_testkit::require_nodes;
 use serde_json::{Value, json};
 
 use crate::{Serving, sandbox};
@@ -24,9 +24,7 @@ fn served() -> BTreeSet<String> {
 
 #[test]
 fn what_is_served_is_as_the_document_says() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let document = fs_err::read_to_string(Path::new(ROOT).join("openapi/controller.json")).unwrap();
     let document: Value = serde_json::from_str(&document).unwrap();
     let paths = document["paths"].as_object().unwrap();
@@ -49,7 +47,7 @@ fn what_is_served_is_as_the_document_says() {
         }
     }
     let libraries = ["openapi-spec-validator==0.9.0", "jsonschema==4.26.0"];
-    let python = muster_testkit::python(env!("CARGO_TARGET_TMPDIR"), "openapi-1", &libraries).unwrap();
+    let python = muster_testkit::python(env!("CARGO_TARGET_TMPDIR"), "openapi-1", &libraries);
     let script = Path::new(ROOT).join("crates/muster/tests/controller/openapi.py");
     let mut checking = Command::new(python).arg(script).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     let given = json!({ "document": document, "answers": answers }).to_string();

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use muster_testkit::{PATIENCE, Running, Sandbox, can_make_networks, count, figure, wait_for};
+use muster_testkit::{PATIENCE, Running, Sandbox, count, figure, require_networks, wait_for};
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -240,9 +240,7 @@ fn on_a_full_disk_tasks_can_be_looked_at_and_continue() {
 
 #[test]
 fn on_a_full_disk_tasks_can_be_cancelled() {
-    if !can_make_networks() {
-        return;
-    }
+    require_networks();
     // Only this thread and its children see the small disk.
     nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNS).unwrap();
     muster_sys::mount::make_private().unwrap();

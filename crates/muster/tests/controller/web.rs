@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use muster_testkit::{Running, can_make_nodes, count, figure, skipped};
+use muster_testkit::{Running, count, figure, require_nodes, skipped};
 
 use crate::openapi::ROOT;
 use crate::sandbox;
@@ -12,11 +12,9 @@ use crate::sandbox;
 fn run(script: &str, arguments: &[&str]) {
     let web = Path::new(ROOT).join("web");
     if !web.join("node_modules").exists() {
-        return skipped("the libraries of the web interface are missing: run `cargo xtask setup`");
+        skipped("the libraries of the web interface are missing: run `cargo xtask setup`");
     }
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = sandbox();
     let mut node = Command::new("node");
     node.arg(script).arg(place.program()).arg(place.root()).args(arguments).current_dir(web);

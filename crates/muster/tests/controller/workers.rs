@@ -1,6 +1,6 @@
 //! Nodes that run tasks because their file asks for it, and that are added and removed with the load.
 
-use muster_testkit::{PATIENCE, Sandbox, can_make_nodes, wait_for};
+use muster_testkit::{PATIENCE, Sandbox, require_nodes, wait_for};
 
 use crate::{Serving, sandbox};
 
@@ -12,9 +12,7 @@ fn nodes(place: &Sandbox) -> Vec<String> {
 
 #[test]
 fn nodes_of_a_group_that_works_run_tasks_and_end_them_before_they_leave() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = sandbox();
     place.write("crew.yaml", "cluster: crew\ngroups:\n  desk:\n  hand: { count: 1..2, worker: true }\n");
     let serving = Serving::start(&place, &[]);
@@ -66,9 +64,7 @@ fn nodes_of_a_group_that_works_run_tasks_and_end_them_before_they_leave() {
 
 #[test]
 fn nodes_come_for_work_and_leave_when_there_is_none() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = sandbox();
     let file = "cluster: tide\ngroups:\n  desk:\n  hand: { count: 0..2, scale: { by: queue, idle: 1s } }\n";
     place.write("tide.yaml", file);

@@ -3,7 +3,7 @@
 use std::net::TcpStream;
 use std::process::Command;
 
-use muster_testkit::{Network, PATIENCE, Running, can_make_networks, figure, wait_for};
+use muster_testkit::{Network, PATIENCE, Running, figure, require_networks, wait_for};
 
 use crate::{Lab, assert_says};
 
@@ -13,9 +13,7 @@ const ENDPOINT: &str = "http://127.0.0.1:10000/tester";
 
 #[test]
 fn azure_stores_files() {
-    if !can_make_networks() {
-        return;
-    }
+    require_networks();
     let packages = ["azurite@3", "@azure/storage-blob@12"];
     assert!(
         Command::new("npm")

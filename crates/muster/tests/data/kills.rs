@@ -48,10 +48,7 @@ fn check(lab: &Lab, to: &StorageServer, round: usize, are_all: bool) {
 
 #[test]
 fn transfers_complete_or_report_what_is_missing_and_leave_nothing_incomplete() {
-    let (Some(lab), Some(mut from), Some(mut to)) = (nodes::cluster(3), StorageServer::s3(), StorageServer::s3())
-    else {
-        return;
-    };
+    let (lab, mut from, mut to) = (nodes::cluster(3), StorageServer::s3(), StorageServer::s3());
     for (name, bytes) in [("large", BYTES), ("small", 70_000), ("empty", 0)] {
         lab.write(&format!("tree/{name}"), 1, bytes);
     }

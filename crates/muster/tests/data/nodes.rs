@@ -2,7 +2,7 @@
 
 use muster_testkit::PATIENCE;
 use muster_testkit::storage::StorageServer;
-use muster_testkit::{can_make_nodes, count, figure, wait_for};
+use muster_testkit::{count, figure, require_nodes, wait_for};
 use serde_json::Value;
 
 use crate::{LARGE, Lab, assert_says};
@@ -10,11 +10,12 @@ use crate::{LARGE, Lab, assert_says};
 /// Prints everything about a folder that a copy must keep.
 const DESCRIBE: &str = r"find . -mindepth 1 -printf '%p %y %m %l\n' -type f -printf '%T@ ' -exec cksum {} \; | sort";
 
-pub(crate) fn cluster(nodes: u32) -> Option<Lab> {
-    let lab = can_make_nodes().then(Lab::new)?;
+pub(crate) fn cluster(nodes: u32) -> Lab {
+    require_nodes();
+    let lab = Lab::new();
     lab.0.write("cluster.yaml", &format!("cluster: data\ngroups: {{ n: {{ count: {nodes} }} }}\n"));
     lab.muster("up").success();
-    Some(lab)
+    lab
 }
 
 #[track_caller]
@@ -33,7 +34,7 @@ fn each(result: &Value, key: &str) -> Vec<u64> {
 
 #[test]
 fn only_differences_are_sent_and_the_options_of_rsync_work() {
-    let Some(lab) = cluster(3) else { return };
+    let lab = cluster(3);
     lab.write_tree();
     lab.shell("cd tree; touch $'caf\\xe9'; ln -s sub/large link; mkdir -m 750 hollow; chmod 751 empty");
     assert_eq!(each(&lab.json("copy tree *:/srv/"), "files"), [8; 3]);
@@ -60,7 +61,7 @@ fn only_differences_are_sent_and_the_options_of_rsync_work() {
 
 #[test]
 fn nodes_get_chunks_from_each_other_and_continue_after_a_kill() {
-    let Some(lab) = cluster(3) else { return };
+    let lab = cluster(3);
     lab.write("tree/large", 1, LARGE);
     let copy = lab.start("copy --bwlimit 1M tree *:/srv/");
     let has_begun = || {
@@ -82,7 +83,7 @@ fn nodes_get_chunks_from_each_other_and_continue_after_a_kill() {
 
 #[test]
 fn a_file_that_changes_during_the_copy_arrives_in_its_new_version() {
-    let Some(lab) = cluster(2) else { return };
+    let lab = cluster(2);
     lab.write("tree/large", 1, LARGE);
     let copy = lab.start("copy --bwlimit 4M tree *:/srv/");
     wait_for("the first chunk", PATIENCE, || (lab.muster("exec * -- test -d /srv/tree").code == 0).then_some(()));
@@ -93,7 +94,7 @@ fn a_file_that_changes_during_the_copy_arrives_in_its_new_version() {
 
 #[test]
 fn files_go_from_a_url_to_nodes_and_back() {
-    let (Some(lab), Some(server)) = (cluster(2), StorageServer::s3()) else { return };
+    let (lab, server) = (cluster(2), StorageServer::s3());
     let url = server.s3_url("lab");
     lab.shell(&format!(
         "echo text >note; muster data mkdir {url}; muster copy note {url}/; muster copy {url}/note '*:/srv/'"
@@ -104,7 +105,7 @@ fn files_go_from_a_url_to_nodes_and_back() {
 
 #[test]
 fn many_files_are_copied() {
-    let (Some(lab), Some(server), files) = (cluster(2), StorageServer::s3(), count(1200, 100_000)) else { return };
+    let (lab, server, files) = (cluster(2), StorageServer::s3(), count(1200, 100_000));
     for number in 0..files {
         lab.0.write(&format!("many/{}/{number}", number % 100), &number.to_string());
     }

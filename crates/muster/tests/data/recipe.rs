@@ -1,21 +1,26 @@
 //! The recipe `dataavenue` by its guide. Its storage nodes are also a real Swift, and a second implementation of S3.
 
-use muster_testkit::{PATIENCE, Sandbox, can_make_nodes, count, figure, free_port, guide};
+use muster_testkit::{PATIENCE, Sandbox, figure, free_port, guide, require_nodes};
 
 use crate::Lab;
 use crate::systems::exercise;
 
 const GUIDE: &str = include_str!("../../../../docs/guides/dataavenue.md");
 
-/// Only in the soak: it needs an image with Swift.
 #[test]
-fn the_cluster_of_the_guide_copies_between_its_servers() {
-    let lab = Lab(Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images());
+fn the_file_of_the_guide_is_valid() {
+    let lab = Lab::new();
     lab.0.write("cluster.yaml", &guide::blocks(GUIDE)[0].text);
     lab.muster("validate").success();
-    if !count(false, true) || !can_make_nodes() {
-        return;
-    }
+}
+
+/// Only in the soak: it needs an image with Swift.
+#[test]
+#[ignore = "soak data"]
+fn the_cluster_of_the_guide_copies_between_its_servers() {
+    let lab = Lab(Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images());
+    require_nodes();
+    lab.0.write("cluster.yaml", &guide::blocks(GUIDE)[0].text);
     let (guide, _) = GUIDE.split_once("```sh\nmuster down").unwrap();
     guide::run(&lab.0, guide);
     let (port, secret) = (free_port(), lab.shell("muster exec storage-1 -- cat /etc/object-storage/secret_key"));

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use muster_testkit::storage::{ACCESS_KEY, SECRET_KEY, StorageServer};
-use muster_testkit::{HttpMock, SshHosts, can_make_networks};
+use muster_testkit::{HttpMock, SshHosts, require_networks};
 
 use crate::{Lab, assert_says};
 
@@ -50,7 +50,7 @@ pub(crate) fn exercise(lab: &Lab, url: &str) {
 
 #[test]
 fn s3_stores_files_and_explains_refusals() {
-    let (lab, Some(server)) = (Lab::new(), StorageServer::s3()) else { return };
+    let (lab, server) = (Lab::new(), StorageServer::s3());
     exercise(&lab, &server.s3_url("lab"));
     assert_eq!(server.open_uploads(), 0);
     assert_says(&lab.muster(&format!("copy tree {}", server.s3_url("none/x"))).exits(1), "there is no bucket `none`");
@@ -75,14 +75,14 @@ fn with_netrc() -> Lab {
 
 #[test]
 fn webdav_stores_files() {
-    let (lab, Some(server)) = (with_netrc(), StorageServer::web("webdav")) else { return };
+    let (lab, server) = (with_netrc(), StorageServer::web("webdav"));
     exercise(&lab, &format!("dav://{}/top/lab", server.address));
     assert_says(&Lab::new().muster(&format!("data ls dav://{}/", server.address)).exits(77), ".netrc");
 }
 
 #[test]
 fn sftp_stores_files_and_reports_a_full_disk() {
-    let Some(hosts) = SshHosts::new(1, 0) else { return };
+    let hosts = SshHosts::new(1, 0);
     let (_inside, lab) = (hosts.enter(), Lab::new());
     let lab = Lab(lab.0.with_variable("MUSTER_SSH_CONFIG", hosts.config().display().to_string()));
     exercise(&lab, "sftp://a1/~/lab");
@@ -94,7 +94,7 @@ fn sftp_stores_files_and_reports_a_full_disk() {
 
 #[test]
 fn a_folder_of_a_web_server_is_downloaded_by_its_index_pages() {
-    let (lab, Some(server)) = (with_netrc(), StorageServer::web("http")) else { return };
+    let (lab, server) = (with_netrc(), StorageServer::web("http"));
     lab.write_tree();
     lab.shell(&format!("rm tree/line*; cp -r tree {}", server.data().display()));
     assert_eq!(lab.json(&format!("copy http://{}/tree/ back", server.address))["storage"]["files"], 6);
@@ -118,9 +118,7 @@ fn a_server_that_is_overloaded_and_sends_no_ranges_is_waited_for() {
 
 #[test]
 fn a_full_disk_of_this_machine_is_reported_and_nothing_is_left() {
-    if !can_make_networks() {
-        return;
-    }
+    require_networks();
     let lab = Lab::new();
     lab.write_tree();
     let script =

@@ -7,7 +7,7 @@ use crate::{Lab, assert_says};
 
 #[test]
 fn inputs_are_fetched_once_and_a_task_succeeds_only_with_its_outputs_stored() {
-    let (lab, Some(server)) = (Lab::new(), StorageServer::s3()) else { return };
+    let (lab, server) = (Lab::new(), StorageServer::s3());
     let url = server.s3_url("lab");
     lab.shell(&format!("echo first >in; muster data mkdir {url}; muster copy in {url}/; muster copy in {url}/twin"));
     let (controller, worker) = (lab.serve(""), lab.start("worker"));
@@ -41,7 +41,7 @@ fn inputs_are_fetched_once_and_a_task_succeeds_only_with_its_outputs_stored() {
 
 #[test]
 fn a_container_has_its_inputs_and_outputs_in_its_working_folder() {
-    let (Some(docker), Some(server)) = (Server::docker(), StorageServer::s3()) else { return };
+    let (docker, server) = (Server::docker(), StorageServer::s3());
     let (lab, url) = (Lab(Lab::new().0.with_variable("DOCKER_HOST", docker.address())), server.s3_url("lab"));
     lab.shell(&format!("echo first >in; muster data mkdir {url}; muster copy in {url}/"));
     let (controller, worker) = (lab.serve(""), lab.start("worker"));

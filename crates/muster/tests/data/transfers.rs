@@ -5,16 +5,16 @@ use muster_testkit::storage::StorageServer;
 
 use crate::{LARGE, Lab, assert_says};
 
-fn prepare() -> Option<(Lab, StorageServer)> {
-    let (lab, server) = (Lab::new(), StorageServer::s3()?);
+fn prepare() -> (Lab, StorageServer) {
+    let (lab, server) = (Lab::new(), StorageServer::s3());
     lab.write("large", 1, LARGE);
     lab.json(&format!("data mkdir {}", server.s3_url("lab")));
-    Some((lab, server))
+    (lab, server)
 }
 
 #[test]
 fn a_killed_copy_continues_within_its_object_or_is_cancelled() {
-    let Some((lab, server)) = prepare() else { return };
+    let (lab, server) = prepare();
     for (name, is_resumed) in [("lab/resumed", true), ("lab/cancelled", false)] {
         let line = format!("copy large {}", server.s3_url(name));
         let copy = lab.start(&format!("{line} --bwlimit 3M"));
@@ -37,7 +37,7 @@ fn a_killed_copy_continues_within_its_object_or_is_cancelled() {
 
 #[test]
 fn a_transfer_in_the_background_survives_its_process_and_its_server() {
-    let Some((lab, mut server)) = prepare() else { return };
+    let (lab, mut server) = prepare();
     let submit = |name: &str| {
         let started = lab.json(&format!("copy --background --bwlimit 3M large s3+http://{name}"));
         lab.wait_for_a_part();
@@ -62,11 +62,10 @@ fn a_transfer_in_the_background_survives_its_process_and_its_server() {
 
 #[test]
 fn an_upload_that_the_server_has_lost_is_repeated_and_a_failure_is_reported_once() {
-    let Some((lab, server)) = prepare() else { return };
+    let (lab, server) = prepare();
     lab.json(&format!("copy --background --bwlimit 8M large {}", server.s3_url("lab/")));
     lab.wait_for_a_part();
-    // Renamed, since the server writes into it meanwhile.
-    lab.shell(&format!("cd {}/.minio.sys; mv multipart lost; mkdir -p multipart", server.data().display()));
+    server.abort_upload("large");
     lab.muster("transfer wait").success();
     lab.json(&format!("data check large {}", server.s3_url("lab/large")));
 
@@ -80,7 +79,7 @@ fn an_upload_that_the_server_has_lost_is_repeated_and_a_failure_is_reported_once
 
 #[test]
 fn a_file_that_keeps_changing_is_reported_and_not_stored() {
-    let Some((lab, server)) = prepare() else { return };
+    let (lab, server) = prepare();
     let script =
         format!("while :; do touch large; done & muster copy large {} 2>&1 || true; kill $!", server.s3_url("lab/"));
     let output = lab.shell(&script.replace("muster copy", "muster copy --bwlimit 50M"));

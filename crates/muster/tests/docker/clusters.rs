@@ -30,7 +30,7 @@ fn muster(place: &Sandbox, bench: &Bench, words: &[&str]) -> Output {
 #[test]
 fn a_cluster_of_containers_is_made_changed_and_removed_without_a_trace() {
     for kind in [Kind::Docker, Kind::Podman] {
-        let Some(bench) = bench(kind) else { return };
+        let bench = bench(kind);
         let place = Sandbox::new(&bench.program);
         place.write("boxes.yaml", FILE);
         muster(&place, &bench, &["up", "boxes.yaml", "--yes"]).success();
@@ -49,7 +49,7 @@ fn a_cluster_of_containers_is_made_changed_and_removed_without_a_trace() {
 
 #[test]
 fn a_kill_for_lack_of_memory_is_reported_whether_or_not_something_fails() {
-    let Some(bench) = bench(Kind::Docker) else { return };
+    let bench = bench(Kind::Docker);
     let place = bench.sandbox();
     let file = "cluster: small\nprovider: docker\ngroups:\n  \
         step: { image: ubuntu, size: { memory: 96M }, cloud_init: { runcmd: [GREEDY] } }\n  \
@@ -71,7 +71,7 @@ fn a_kill_for_lack_of_memory_is_reported_whether_or_not_something_fails() {
 
 #[test]
 fn sweep_removes_containers_whose_state_was_deleted() {
-    let Some(bench) = bench(Kind::Docker) else { return };
+    let bench = bench(Kind::Docker);
     let place = bench.sandbox();
     place.write("cluster.yaml", "cluster: lost\nprovider: docker\ngroups: { web: { image: ubuntu } }");
     place.muster(&["up"]).success();
@@ -115,7 +115,7 @@ ENTRYPOINT [\"sh\"]
 
 #[test]
 fn node_definitions_of_occopus_with_containers_work_as_they_stand() {
-    let Some(bench) = bench(Kind::Docker) else { return };
+    let bench = bench(Kind::Docker);
     let place = Sandbox::new(&bench.program);
     let files =
         archive(&[("Dockerfile", CLIENT.as_bytes()), ("passwd", b"root:x:0:0::/root:\nana:x:7:8::/home/ana:\n")]);

@@ -3,9 +3,9 @@
 use std::process::Command;
 use std::time::Duration;
 
-use muster_testkit::{Running, count, figure, guide};
+use muster_testkit::{Running, figure, guide};
 
-use crate::support::{Kind, own_bench};
+use crate::support::{Kind, bench};
 
 const LONG: Duration = Duration::from_mins(20);
 
@@ -25,7 +25,7 @@ chmod +x root/usr/sbin/policy-rc.d"#;
 
 #[test]
 fn every_command_of_the_guide_does_what_the_page_says() {
-    let Some(bench) = own_bench(Kind::Docker) else { return };
+    let bench = bench(Kind::Docker);
     for image in ["debian:12", "postgres:16", "registry.example.org/shop/web:1.4"] {
         bench.server.import(image);
     }
@@ -36,19 +36,24 @@ fn every_command_of_the_guide_does_what_the_page_says() {
     guide::run(&place, include_str!("../../../../docs/guides/docker.md"));
 }
 
-/// Ordinary runs have only the first part.
 #[test]
-fn slurm_gets_an_image_with_systemd_and_runs_jobs() {
-    let Some(bench) = own_bench(Kind::Docker) else { return };
+fn an_image_without_a_mirror_is_refused_for_slurm() {
+    let bench = bench(Kind::Docker);
     let place = bench.sandbox();
     place.write("slurm.yaml", include_str!("../../../../examples/slurm.yaml"));
     let up = || place.start(&["up", "slurm.yaml", "--provider", "docker", "--yes"]).wait_within(LONG);
     bench.server.import("debian:12");
     let without_apt = up().exits(1);
     assert!(without_apt.stderr.contains("containers must reach a Debian mirror"), "{without_apt}");
-    if count(true, false) {
-        return;
-    }
+}
+
+#[test]
+#[ignore = "soak containers"]
+fn slurm_gets_an_image_with_systemd_and_runs_jobs() {
+    let bench = bench(Kind::Docker);
+    let place = bench.sandbox();
+    place.write("slurm.yaml", include_str!("../../../../examples/slurm.yaml"));
+    let up = || place.start(&["up", "slurm.yaml", "--provider", "docker", "--yes"]).wait_within(LONG);
     let mut build = Command::new("sh");
     build.args(["-ec", DEBIAN]).current_dir(place.work());
     Running::start(build).wait_within(LONG).success();

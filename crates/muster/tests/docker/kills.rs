@@ -73,7 +73,7 @@ fn is_change(data: &[u8]) -> bool {
 #[test]
 fn after_a_kill_at_any_request_up_continues_and_down_leaves_nothing() {
     for kind in count(&[Kind::Docker][..], &[Kind::Docker, Kind::Podman]) {
-        let Some(bench) = bench(*kind) else { return };
+        let bench = bench(*kind);
         let place = Sandbox::new(&bench.program);
         let socket = place.root().join("engine.sock");
         let proxy = Proxy::start(&socket, bench.server.socket());

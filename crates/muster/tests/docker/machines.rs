@@ -8,7 +8,7 @@ use muster_provider::{
 };
 use muster_types::{ByteSize, NodeName};
 
-use crate::support::{AgentProbe, Bench, Kind, authority, bench, own_bench, request};
+use crate::support::{AgentProbe, Bench, Kind, authority, bench, request};
 
 /// A machine with a shell on it; `change` says what is asked for beyond the usual.
 struct OneMachine {
@@ -56,7 +56,7 @@ impl OneMachine {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn limits_hold_and_the_program_cannot_be_changed() {
     for kind in [Kind::Docker, Kind::Podman] {
-        let Some(bench) = bench(kind) else { return };
+        let bench = bench(kind);
         let size = Size { name: None, memory: Some(ByteSize(128 << 20)), cpus: Some(0.5) };
         let node = OneMachine::start(&bench, |request| request.size = size).await;
         // The shell is ended, and not the machine.
@@ -76,7 +76,7 @@ async fn limits_hold_and_the_program_cannot_be_changed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_connection_waits_for_a_busy_engine() {
-    let Some(bench) = own_bench(Kind::Docker) else { return };
+    let bench = bench(Kind::Docker);
     let node = OneMachine::start(&bench, |_| ()).await;
     node.sh("true").await;
     let client = node.probe.client(&node.machine);
@@ -89,7 +89,7 @@ async fn a_connection_waits_for_a_busy_engine() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_reboot_from_inside_starts_the_machine_anew() {
-    let Some(bench) = bench(Kind::Docker) else { return };
+    let bench = bench(Kind::Docker);
     let node = OneMachine::start(&bench, |_| ()).await;
     assert!(node.provider.dialer().connects_max().await.is_some(), "connections go through the engine");
     node.sh("echo kept >/kept; echo gone >/run/gone").await;
@@ -102,7 +102,7 @@ async fn a_reboot_from_inside_starts_the_machine_anew() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_image_with_systemd_is_started_by_it() {
     for kind in [Kind::Docker, Kind::Podman] {
-        let Some(bench) = bench(kind) else { return };
+        let bench = bench(kind);
         bench.server.import_root("debian:12", &debian().await);
         let node = OneMachine::start(&bench, |request| request.image = None).await;
         assert_eq!(
@@ -136,7 +136,7 @@ async fn debian() -> PathBuf {
 #[test]
 fn machines_are_dialled_over_the_bridge_where_it_is_on_this_machine() {
     for kind in [Kind::Docker, Kind::Podman] {
-        let Some(bench) = bench(kind) else { return };
+        let bench = bench(kind);
         let network = bench.server.network();
         let inside = std::thread::spawn({
             let bench = Arc::clone(&bench);
@@ -167,7 +167,7 @@ fn machines_are_dialled_over_the_bridge_where_it_is_on_this_machine() {
 
 #[tokio::test]
 async fn a_program_that_needs_shared_libraries_is_refused() {
-    let Some(mut bench) = crate::support::own_bench(Kind::Docker) else { return };
+    let mut bench = bench(Kind::Docker);
     bench.program = "/bin/sh".into();
     let folder = tempfile::tempdir().unwrap();
     let refused = bench.open(folder.path()).await.unwrap().preflight_report(&[]).await.unwrap_err();

@@ -18,7 +18,7 @@ mod docker {
 
     use crate::support::{Kind, fixture_of};
 
-    async fn fixture() -> Option<Fixture> {
+    async fn fixture() -> Fixture {
         fixture_of(Kind::Docker).await
     }
 
@@ -30,7 +30,7 @@ mod podman {
 
     use crate::support::{Kind, fixture_of};
 
-    async fn fixture() -> Option<Fixture> {
+    async fn fixture() -> Fixture {
         fixture_of(Kind::Podman).await
     }
 

@@ -39,7 +39,7 @@ fn refuses(command: Command, parts: &[&str]) {
 #[test]
 fn an_engine_of_a_context_with_tls_pulls_with_the_password_of_a_helper() {
     let certificate = Certificate::new();
-    let Some(bench) = Server::docker_with_tls(Some(&certificate)).map(Bench::new) else { return };
+    let bench = Bench::new(Server::docker_with_tls(Some(&certificate)));
     let _inside = bench.server.network().enter();
     let registry = Registry::start();
     let host = format!("tcp://localhost:{}", bench.server.port());
@@ -78,7 +78,7 @@ fn an_engine_of_a_context_with_tls_pulls_with_the_password_of_a_helper() {
 /// A script takes the place of `ssh`, and runs the remote command with Docker's real client.
 #[test]
 fn an_engine_is_used_through_ssh() {
-    let Some(bench) = bench(Kind::Docker) else { return };
+    let bench = bench(Kind::Docker);
     let place = sandbox(&bench, &format!("ssh://ana@lab{}", bench.server.socket().display()));
     place.write("cluster.yaml", "cluster: tunnel\nprovider: docker\ngroups: { web: { image: ubuntu } }");
     install(&place, "ssh", "echo 'ana@lab: Permission denied (publickey).' >&2; exit 255");

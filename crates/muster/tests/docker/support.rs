@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -17,7 +17,6 @@ use muster_provider_docker::DockerFactory;
 use muster_testkit::{Sandbox, Server};
 use muster_transport::{AgentClient, TransportError};
 use muster_types::{ClientToken, NodeName};
-use parking_lot::Mutex;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -41,25 +40,13 @@ pub(crate) struct Bench {
     pub(crate) program: PathBuf,
 }
 
-/// One for all tests that run at the same time; it ends with the last of them. `None`, with a reason, where it cannot be had.
-pub(crate) fn bench(kind: Kind) -> Option<Arc<Bench>> {
-    static BENCHES: [Mutex<Weak<Bench>>; 2] = [Mutex::new(Weak::new()), Mutex::new(Weak::new())];
-    let mut bench = BENCHES[kind as usize].lock();
-    if let Some(running) = bench.upgrade() {
-        return Some(running);
-    }
-    let made = Arc::new(own_bench(kind)?);
-    *bench = Arc::downgrade(&made);
-    Some(made)
-}
-
-/// For a test that needs other images under the usual names.
-pub(crate) fn own_bench(kind: Kind) -> Option<Bench> {
+/// Starts an engine for one test.
+pub(crate) fn bench(kind: Kind) -> Bench {
     let server = match kind {
-        Kind::Docker => Server::docker()?,
-        Kind::Podman => Server::podman()?,
+        Kind::Docker => Server::docker(),
+        Kind::Podman => Server::podman(),
     };
-    Some(Bench::new(server))
+    Bench::new(server)
 }
 
 impl Bench {
@@ -147,9 +134,9 @@ pub(crate) fn request(name: &NodeName, ca: &str) -> MachineRequest {
     }
 }
 
-pub(crate) async fn fixture_of(kind: Kind) -> Option<Fixture> {
+pub(crate) async fn fixture_of(kind: Kind) -> Fixture {
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
-    let bench = bench(kind)?;
+    let bench = Arc::new(bench(kind));
     let folder = Arc::new(tempfile::tempdir().unwrap());
     let ca = authority(folder.path()).ca_pem().to_owned();
     let provider = bench.open(folder.path()).await.unwrap();
@@ -169,7 +156,6 @@ pub(crate) async fn fixture_of(kind: Kind) -> Option<Fixture> {
         }))
         .leftovers(move || leftovers(&asked, left.path()))
         .keep((folder, bench))
-        .into()
 }
 
 /// The scope's folder, and what the engine has of it.

@@ -12,7 +12,7 @@ use crate::{User, assert_says, sandbox};
 #[test]
 fn private_nodes_get_their_agent_through_a_public_one_and_no_secret_leaks() {
     const PASSWORD: &str = "a-password-of-the-cluster";
-    let Some(user) = User::new() else { return };
+    let user = User::new();
     user.cloud.model().boot = Duration::from_secs(1);
     user.sandbox.write("password", PASSWORD);
     user.file(
@@ -64,7 +64,7 @@ fn private_nodes_get_their_agent_through_a_public_one_and_no_secret_leaks() {
 
 #[test]
 fn the_preflight_shows_all_problems_and_creates_nothing() {
-    let Some(user) = User::new() else { return };
+    let user = User::new();
     user.cloud.model().forbidden.insert("RunInstances");
     user.file("groups:\n  many: { count: 201 }\n  odd: { image: debian-3, size: m6i.large, ec2: { key_name: lost } }");
     assert_says(
@@ -77,7 +77,7 @@ fn the_preflight_shows_all_problems_and_creates_nothing() {
 
 #[test]
 fn sweep_finds_everything_from_the_account_and_spares_clusters_of_others() {
-    let Some(user) = User::with_image() else { return };
+    let user = User::with_image();
     user.cloud.machines().route_private();
     user.file("ec2: { spot: true, public_ip: false }\ngroups: { web: }");
     assert_says(&user.muster("up").success(), "no node gets a public `jump`");
@@ -115,7 +115,7 @@ fn sweep_finds_everything_from_the_account_and_spares_clusters_of_others() {
 #[test]
 fn expiry_and_firewall_follow_the_file_and_an_expired_machine_ends_by_itself() {
     const TAG: &str = "muster.expires";
-    let Some(user) = User::with_image() else { return };
+    let user = User::with_image();
     user.file("expires: 1h\ngroups: { web:, xen: }");
     user.muster("up").success();
     let first = user.instance("web-1");
@@ -150,7 +150,7 @@ fn expiry_and_firewall_follow_the_file_and_an_expired_machine_ends_by_itself() {
 
 #[test]
 fn a_built_image_has_the_agent_which_came_through_the_bucket() {
-    let Some(user) = User::new() else { return };
+    let user = User::new();
     user.file("ec2: { bucket: programs }\ngroups: { web: { count: 2 } }");
     let image = user.muster("image build -f cluster.yaml --json").success().json()["images"][0]["id"].clone();
     assert_eq!(user.cloud.model().leftovers().len(), 2, "only the image and its snapshot stay");
@@ -171,7 +171,7 @@ fn listing_local_images_needs_no_account() {
 
 #[test]
 fn an_interruption_notice_drains_and_replaces_the_node() {
-    let Some(user) = User::with_image() else { return };
+    let user = User::with_image();
     user.file("groups: { hand: { worker: true, ec2: { spot: true } } }");
     user.muster("up").success();
     let first = user.instance("hand-1").id;
@@ -185,7 +185,7 @@ fn an_interruption_notice_drains_and_replaces_the_node() {
 
 #[test]
 fn port_22_is_enough_and_a_slow_api_only_delays_commands() {
-    let Some(user) = User::with_image() else { return };
+    let user = User::with_image();
     let environment = user.cloud.machines().image(Some("ami-agent")).join("etc/environment");
     let firewall = "ip rule add sport 7374 to 10.91.0.1 blackhole\n";
     fs_err::write(&environment, fs_err::read_to_string(&environment).unwrap() + firewall).unwrap();

@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 use std::process::Command;
 
-use muster_testkit::{Boot, CloudMachines, PATIENCE, count, guide, wait_for};
+use muster_testkit::{Boot, CloudMachines, PATIENCE, guide, wait_for};
 
 use crate::{User, assert_says, sandbox};
 
@@ -17,16 +17,19 @@ const PUPPET: &str = r##"groups:
       puppet: { install: false, start_service: false, exec: true }
       write_files: [{ path: /usr/bin/puppet, permissions: '0755', content: "#!/bin/sh\necho $* >>/srv/calls\necho /srv\n" }]"##;
 
-/// The image with Slurm and cloud-init takes minutes to build, so only the soak has it. Other runs use a smaller recipe.
 #[test]
+fn the_guide_works_with_hello_in_place_of_slurm() {
+    let user = User::with_image();
+    let page = EC2.replace("slurm/head", "hello").replace("slurm/compute", "hello");
+    guide::run(&user.sandbox, &page.replace("head-1 -- srun -N 2", "'compute-[1-2]' --"));
+    user.assert_nothing_left();
+}
+
+/// The image with Slurm and cloud-init takes minutes to build.
+#[test]
+#[ignore = "soak ec2"]
 fn from_an_empty_account_to_slurm_and_back() {
-    if count(true, false) {
-        let Some(user) = User::with_image() else { return };
-        let page = EC2.replace("slurm/head", "hello").replace("slurm/compute", "hello");
-        guide::run(&user.sandbox, &page.replace("head-1 -- srun -N 2", "'compute-[1-2]' --"));
-        return user.assert_nothing_left();
-    }
-    let (sandbox, Some(machines)) = (sandbox().with_images(), CloudMachines::new()) else { return };
+    let (sandbox, machines) = (sandbox().with_images(), CloudMachines::new());
     machines.use_debian(&sandbox);
     let user = User::of(sandbox, machines);
     guide::run(&user.sandbox, EC2);
@@ -41,7 +44,7 @@ fn from_an_empty_account_to_slurm_and_back() {
 
 #[test]
 fn workers_join_a_head_on_another_provider_while_tasks_are_queued() {
-    let Some(user) = User::with_image() else { return };
+    let user = User::with_image();
     assert!(HYBRID.contains(include_str!("../../../../examples/hybrid.yaml")));
     let work = user.sandbox.work();
     assert!(

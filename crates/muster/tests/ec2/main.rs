@@ -30,13 +30,15 @@ impl User {
         Self { sandbox, _inside: cloud.machines().enter(), cloud }
     }
 
-    fn new() -> Option<Self> {
-        Some(Self::of(sandbox(), CloudMachines::new()?))
+    fn new() -> Self {
+        Self::of(sandbox(), CloudMachines::new())
     }
 
     /// Saves the transfers of the agent.
-    fn with_image() -> Option<Self> {
-        Self::new().inspect(|user| user.cloud.add_image_with_agent(user.sandbox.program()))
+    fn with_image() -> Self {
+        let user = Self::new();
+        user.cloud.add_image_with_agent(user.sandbox.program());
+        user
     }
 
     fn file(&self, rest: &str) {

@@ -15,7 +15,7 @@ fn describe(sandbox: &Sandbox, resource: &str) {
 
 #[test]
 fn occopus_build_creates_the_machine_of_the_resource_section() {
-    let Some(user) = User::with_image() else { return };
+    let user = User::with_image();
     let (sandbox, url) = (&user.sandbox, user.cloud.url());
     sandbox.write("../home/.aws/credentials", "not used");
     let machine =

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use muster_testkit::{Sandbox, Traces, can_make_nodes};
+use muster_testkit::{Sandbox, Traces, require_nodes};
 use nix::sys::signal::Signal;
 
 fn sandbox() -> Sandbox {
-    let place = Sandbox::alone(env!("CARGO_BIN_EXE_muster"));
+    let place = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
     place.write("cluster.yaml", "cluster: mine\ngroups:\n  web: { count: 3, recipe: hello }\n");
     // Creates the state before the first comparison.
     place.muster(&["ls"]).success();
@@ -15,9 +15,7 @@ fn sandbox() -> Sandbox {
 
 #[test]
 fn a_copy_comes_back_from_trouble_and_goes() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = sandbox();
     let before = place.traces();
     let dry = place.muster(&["chaos", "--seed", "7", "--duration", "6s", "--dry-run", "--json"]).success().json();
@@ -36,9 +34,7 @@ fn a_copy_comes_back_from_trouble_and_goes() {
 
 #[test]
 fn an_interrupted_trial_leaves_nothing() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = sandbox();
     let before = place.traces();
     let mut running = place.start(&["chaos", "--seed", "1", "--jsonl"]);

@@ -1,9 +1,9 @@
 //! Tests the expiry of clusters.
 
-use muster_testkit::{PATIENCE, Sandbox, Traces, can_make_nodes, wait_for};
+use muster_testkit::{PATIENCE, Sandbox, Traces, require_nodes, wait_for};
 
 fn sandbox() -> Sandbox {
-    Sandbox::alone(env!("CARGO_BIN_EXE_muster"))
+    Sandbox::new(env!("CARGO_BIN_EXE_muster"))
 }
 
 fn clusters(place: &Sandbox) -> Vec<serde_json::Value> {
@@ -18,9 +18,7 @@ fn wait_for_the_end(place: &Sandbox, before: &Traces) {
 
 #[test]
 fn a_cluster_whose_time_is_up_is_removed_by_itself() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = sandbox();
     place.muster(&["ls"]).success();
     let before = place.traces();
@@ -39,9 +37,7 @@ fn a_cluster_whose_time_is_up_is_removed_by_itself() {
 
 #[test]
 fn a_cluster_that_is_prolonged_stays_and_one_process_looks_after_all() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = sandbox();
     place.muster(&["ls"]).success();
     let before = place.traces();
@@ -72,9 +68,7 @@ fn a_cluster_that_is_prolonged_stays_and_one_process_looks_after_all() {
 
 #[test]
 fn a_cluster_that_nobody_uses_is_removed_and_one_at_work_is_not() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = sandbox();
     place.muster(&["ls"]).success();
     let before = place.traces();

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use muster_testkit::{Sandbox, Traces, can_make_nodes, wait_for};
+use muster_testkit::{Sandbox, Traces, require_nodes, wait_for};
 use nix::sys::signal::Signal;
 
 const FILE: &str = "cluster: mine\ngroups:\n  web:\n    count: 2\n    files: { /etc/motd: hello }\n";
 
 fn cluster() -> Sandbox {
-    let place = Sandbox::alone(env!("CARGO_BIN_EXE_muster"));
+    let place = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
     place.write("cluster.yaml", FILE);
     place
 }
@@ -27,9 +27,7 @@ fn machines(place: &Sandbox) -> Vec<String> {
 
 #[test]
 fn a_lost_state_is_rebuilt_from_what_the_machines_carry() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = cluster();
     let before = place.traces();
     // Several leases, so that the nodes have accepted orders of a generation that a new state does not know.
@@ -56,9 +54,7 @@ fn a_lost_state_is_rebuilt_from_what_the_machines_carry() {
 
 #[test]
 fn a_backup_brings_back_state_and_keys_and_overwrites_nothing() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = cluster();
     place.muster(&["up"]).success();
     let made = machines(&place);
@@ -114,9 +110,7 @@ fn a_backup_brings_back_state_and_keys_and_overwrites_nothing() {
 
 #[test]
 fn nodes_whose_folder_was_removed_by_hand_are_found_and_ended() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = cluster();
     let before = place.traces();
     place.muster(&["up"]).success();
@@ -132,9 +126,7 @@ fn nodes_whose_folder_was_removed_by_hand_are_found_and_ended() {
 
 #[test]
 fn a_process_that_was_stopped_past_its_lease_changes_nothing_when_it_continues() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = cluster();
     place.write("cluster.yaml", "cluster: mine\ngroups:\n  web:\n    cloud_init:\n      runcmd: [ 'until test -e /srv/go; do sleep 0.05; done' ]\n");
     let mut first = place.start(&["up", "--jsonl"]);
@@ -156,9 +148,7 @@ fn a_process_that_was_stopped_past_its_lease_changes_nothing_when_it_continues()
 
 #[test]
 fn one_file_makes_several_clusters() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = cluster();
     let before = place.traces();
     place.muster(&["up", "cluster.yaml", "--name", "other"]).success();

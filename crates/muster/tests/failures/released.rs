@@ -18,7 +18,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use muster_pki::{Authority, NodeKey};
-use muster_testkit::{Sandbox, can_make_nodes};
+use muster_testkit::{Sandbox, require_nodes};
 use muster_types::{ClusterName, NodeName, Redacted};
 use serde_json::Value;
 
@@ -26,7 +26,7 @@ const FILE: &str = include_str!("released/old.yaml");
 const STATE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/failures/released/state.tar.gz");
 
 fn sandbox() -> Sandbox {
-    let place = Sandbox::alone(env!("CARGO_BIN_EXE_muster"));
+    let place = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
     fs_err::create_dir_all(place.state()).unwrap();
     let unpacked = Command::new("tar").arg("-xzf").arg(STATE).arg("-C").arg(place.state()).status().unwrap();
     assert!(unpacked.success());
@@ -57,9 +57,7 @@ fn renew_certificates(cluster: &Path) {
 
 #[test]
 fn a_cluster_keeps_its_machines_and_runs_no_command_again() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = sandbox();
     let plan = place.muster(&["plan", "old.yaml", "--json"]).success().json();
     let verbs: Vec<&str> = plan["actions"].as_array().unwrap().iter().filter_map(|one| one["verb"].as_str()).collect();

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use muster_testkit::can_make_nodes;
+use muster_testkit::require_nodes;
 
 use crate::{listed, sandbox};
 
@@ -25,9 +25,7 @@ tar -C upper -cf nothing.tar .
 
 #[test]
 fn an_archive_of_layers_is_taken_in_and_becomes_nodes() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = sandbox();
     let made = Command::new("sh").args(["-c", ARCHIVE]).current_dir(place.work()).status().unwrap();
     assert!(made.success());

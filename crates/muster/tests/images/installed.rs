@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Instant;
 
 use muster_dist::Release;
-use muster_testkit::{Sandbox, can_make_nodes, count, figure};
+use muster_testkit::{Sandbox, count, figure, require_nodes};
 use tempfile::TempDir;
 
 const QUICKSTART: &str = include_str!("../../../../examples/quickstart.yaml");
@@ -77,9 +77,7 @@ fn says_how_to_build_one_for_debian(place: &Sandbox) {
 
 #[test]
 fn an_installed_program_brings_up_clusters() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let folder = TempDir::new().unwrap();
     let release = place(&packaged(folder.path()));
     brings_up_the_quickstart(&release);

@@ -1,6 +1,6 @@
 //! The content of images, and when they can be removed.
 
-use muster_testkit::can_make_nodes;
+use muster_testkit::require_nodes;
 
 use crate::repository::{Package, Repository};
 use crate::{base, build, listed, run, sandbox};
@@ -23,9 +23,7 @@ const FILE: &str = "cluster: layered\ngroups:\n  a:\n    image: debian-12\n    l
 
 #[test]
 fn a_layer_holds_all_that_its_packages_changed() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = sandbox();
     base(&place);
     let repository = Repository::new();

@@ -1,6 +1,6 @@
 //! The first steps of a new user according to the README, with the complete output as a snapshot.
 
-use muster_testkit::{Output, Sandbox, can_make_nodes};
+use muster_testkit::{Output, Sandbox, require_nodes};
 
 /// The progress of the other nodes is the same, but its order varies.
 const OTHERS: [&str; 4] = ["web-2", "web-3", "web-4", "web-5"];
@@ -46,9 +46,7 @@ fn is_progress_of_others(line: &str) -> bool {
 
 #[test]
 fn quickstart_edit_mistake_scale_crash_removal() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let file = fs_err::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/quickstart.yaml")).unwrap();
     let mut journey = Journey { place: Sandbox::new(env!("CARGO_BIN_EXE_muster")), reported: String::new() };
     journey.types("muster status");

@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::process::Command;
 
 use muster_testkit::{
-    PATIENCE, Running, Sandbox, can_make_networks, can_make_nodes, can_make_nodes_as_plain_user, free_port, wait_for,
+    PATIENCE, Running, Sandbox, free_port, require_networks, require_nodes, require_nodes_as_plain_user, wait_for,
 };
 
 /// A web server on each node, which returns the node's name.
@@ -29,9 +29,7 @@ fn get_as_nobody(port: u16) -> String {
 
 #[test]
 fn ports_lead_to_the_nodes_of_a_group_in_turn_and_close_with_it() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
     let (port, other) = (free_port(), free_port());
     let file = |port: u16| {
@@ -83,9 +81,7 @@ fn ports_lead_to_the_nodes_of_a_group_in_turn_and_close_with_it() {
 
 #[test]
 fn folders_of_the_machine_are_seen_and_written_only_where_the_file_says_so() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
     place.write("site/page", "hello\n");
     let data = place.root().join("cache/data");
@@ -198,9 +194,8 @@ fn fetch(world: &World, place: &Sandbox) -> String {
 
 #[test]
 fn nodes_reach_what_the_machine_reaches_and_nothing_of_it_is_left() {
-    if !can_make_nodes() || !can_make_networks() {
-        return;
-    }
+    require_nodes();
+    require_networks();
     let place = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
     let world = World::new(&place);
     place.write("cluster.yaml", UPLINK);
@@ -240,11 +235,10 @@ fn nodes_reach_what_the_machine_reaches_and_nothing_of_it_is_left() {
 
 #[test]
 fn a_plain_user_s_nodes_get_out_by_a_program_that_ends_with_them() {
-    if !can_make_nodes_as_plain_user() || !can_make_networks() {
-        return;
-    }
+    require_nodes_as_plain_user();
+    require_networks();
     if !["pasta", "slirp4netns"].iter().any(|name| std::path::Path::new("/usr/bin").join(name).exists()) {
-        return muster_testkit::skipped("neither pasta nor slirp4netns is here");
+        muster_testkit::skipped("neither pasta nor slirp4netns is here");
     }
     let place = Sandbox::of_plain_user(env!("CARGO_BIN_EXE_muster"));
     let world = World::new(&place);

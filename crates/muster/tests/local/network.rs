@@ -1,16 +1,14 @@
 //! The network of a local cluster: nodes reach each other through the switch, and protocols that need a shared network
 //! segment work.
 
-use muster_testkit::{PATIENCE, Running, Sandbox, can_make_nodes};
+use muster_testkit::{PATIENCE, Running, Sandbox, require_nodes};
 
 /// Determines the node's own address.
 const OWN: &str = "own = socket.inet_aton(socket.gethostbyname(socket.gethostname()))";
 
 #[test]
 fn a_node_knows_the_hardware_address_of_the_switch_alone() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
     place.write("cluster.yaml", "cluster: wide\ngroups:\n  web: { count: 12 }\n");
     place.muster(&["up"]).success();
@@ -52,9 +50,7 @@ fn multicasts_arrive(place: &Sandbox) {
 
 #[test]
 fn the_process_behind_a_cluster_keeps_no_secret_of_its_caller() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
     place.write("cluster.yaml", "cluster: quiet\ngroups:\n  web: { count: 1 }\n");
     let mut command = place.command(&["up"]);

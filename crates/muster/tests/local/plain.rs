@@ -8,7 +8,7 @@ use muster_provider::{MachineBatch, Size, Tags};
 use muster_types::NodeName;
 
 use crate::support::{
-    Kind, OneNode, authority, context, fixture_of, is_root, open_with, request, wait_for_another_boot,
+    Kind, OneNode, authority, context, fixture_of, open_with, request, require_root, wait_for_another_boot,
 };
 
 async fn fixture() -> Fixture {
@@ -19,9 +19,7 @@ muster_provider::contract_suite!(fixture);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_cannot_change_the_machine_it_runs_on() {
-    if !is_root() {
-        return;
-    }
+    require_root();
     let node = OneNode::start(Kind::Plain, Size::default()).await;
     let tries = [
         "touch /usr/written",
@@ -42,9 +40,7 @@ async fn a_node_cannot_change_the_machine_it_runs_on() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_switch_keeps_its_address_as_nodes_come() {
-    if !is_root() {
-        return;
-    }
+    require_root();
     let node = OneNode::start(Kind::Plain, Size::default()).await;
     // The node's neighbour entry for the switch is where it sends its packets; the provider has just communicated with it.
     let known = "awk '$1 == \"10.77.0.1\" { print $4 }' /proc/net/arp";
@@ -67,9 +63,7 @@ async fn the_switch_keeps_its_address_as_nodes_come() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unknown_name_is_refused_at_once() {
-    if !is_root() {
-        return;
-    }
+    require_root();
     let node = OneNode::start(Kind::Plain, Size::default()).await;
     let hosts = node.sh("cat /etc/hosts").await;
     assert!(hosts.contains(&format!("{} node-1 node-1.contract", node.machine.addresses[0])), "{hosts}");
@@ -80,9 +74,7 @@ async fn an_unknown_name_is_refused_at_once() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_reboot_from_inside_comes_back_with_its_data() {
-    if !is_root() {
-        return;
-    }
+    require_root();
     let node = OneNode::start(Kind::Plain, Size::default()).await;
     node.sh("echo kept > /srv/kept").await;
     let before = node.probe.joined(node.provider.dialer().as_ref(), &node.machine).await.unwrap();
@@ -101,9 +93,7 @@ async fn a_reboot_from_inside_comes_back_with_its_data() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn memory_is_limited_where_the_machine_can() {
-    if !is_root() {
-        return;
-    }
+    require_root();
     let size = Size { memory: Some("64M".parse().unwrap()), cpus: Some(0.5), name: None };
     let node = OneNode::start(Kind::Plain, size).await;
     // Files in a memory file system count as memory, so these are limited to a half and a fifth of it.
@@ -138,9 +128,7 @@ async fn a_program_that_an_image_may_not_run_is_refused_before_the_image_is_made
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cgroups_that_programs_of_a_node_make_go_with_it() {
-    if !is_root() {
-        return;
-    }
+    require_root();
     let node = OneNode::start(Kind::Plain, Size::default()).await;
     let scope = muster_provider_local::scope_name("contract", &node.probe.folder.path().join("data"));
     let mounts = fs_err::read_to_string("/proc/self/mounts").unwrap();
@@ -159,9 +147,7 @@ async fn cgroups_that_programs_of_a_node_make_go_with_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn machines_of_a_killed_supervisor_are_stopped_and_start_again() {
-    if !is_root() {
-        return;
-    }
+    require_root();
     let node = OneNode::start(Kind::Plain, Size::default()).await;
     node.sh("echo kept > /srv/kept").await;
     let identity = fs_err::read(node.probe.folder.path().join("data/shepherd.json")).unwrap();

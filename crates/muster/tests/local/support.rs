@@ -18,13 +18,11 @@ use tempfile::TempDir;
 pub(crate) use crate::contract_agent::authority;
 use crate::contract_agent::{self, enrol, user_data};
 
-/// Nodes need root. Reports a skipped test, which then returns.
-pub(crate) fn is_root() -> bool {
-    let root = nix::unistd::geteuid().is_root();
-    if !root {
+/// Nodes need root.
+pub(crate) fn require_root() {
+    if !nix::unistd::geteuid().is_root() {
         muster_testkit::skipped("sandbox nodes need root");
     }
-    root
 }
 
 /// The kind of nodes for a test.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use muster_provider::contract::Fixture;
 use muster_provider::{Machine, MachineBatch, MachineState, Size, Tags};
 
-use crate::support::{Kind, OneNode, context, fixture_of, is_root, open_with, wait_for_another_boot};
+use crate::support::{Kind, OneNode, context, fixture_of, open_with, require_root, wait_for_another_boot};
 
 async fn fixture() -> Fixture {
     fixture_of(Kind::Systemd).await
@@ -16,8 +16,9 @@ async fn fixture() -> Fixture {
 
 muster_provider::contract_suite!(fixture);
 
-async fn node() -> Option<OneNode> {
-    if is_root() { Some(OneNode::start(Kind::Systemd, Size::default()).await) } else { None }
+async fn node() -> OneNode {
+    require_root();
+    OneNode::start(Kind::Systemd, Size::default()).await
 }
 
 /// Repeats a check with growing pauses until it succeeds; the panic message contains the last result.
@@ -60,7 +61,7 @@ impl OneNode {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_boot_is_whole_and_units_can_be_worked_with_from_the_first_moment() {
-    let Some(node) = node().await else { return };
+    let node = node().await;
     // All of this runs before the boot has finished.
     let unit = "[Service]\nType=notify\nNotifyAccess=all\nExecStart=/bin/sh -c 'systemd-notify --ready; sleep infinity'\n\
                 [Install]\nWantedBy=multi-user.target\n";
@@ -78,7 +79,7 @@ async fn the_boot_is_whole_and_units_can_be_worked_with_from_the_first_moment() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_under_systemd_cannot_change_the_machine_it_runs_on() {
-    let Some(node) = node().await else { return };
+    let node = node().await;
     let tries = [
         "echo 1 > /proc/sys/vm/overcommit_memory",
         "echo h > /proc/sysrq-trigger",
@@ -98,7 +99,7 @@ async fn a_node_under_systemd_cannot_change_the_machine_it_runs_on() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reboots_and_a_power_off_from_inside_are_distinguished() {
-    let Some(node) = node().await else { return };
+    let node = node().await;
     node.sh("echo kept > /srv/kept").await;
     for command in ["systemctl reboot", "reboot -f"] {
         let client = node.probe.joined(node.provider.dialer().as_ref(), &node.machine).await.unwrap();
@@ -122,7 +123,7 @@ async fn reboots_and_a_power_off_from_inside_are_distinguished() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stop_lets_services_finish() {
-    let Some(node) = node().await else { return };
+    let node = node().await;
     let unit =
         "[Service]\nExecStart=/bin/sleep infinity\nExecStop=/bin/sh -c 'sleep 0.2; echo finished > /srv/finished'\n";
     node.sh(&format!("printf '%s' \"{unit}\" > /etc/systemd/system/slow.service; systemctl start slow")).await;
@@ -137,7 +138,7 @@ async fn a_stop_lets_services_finish() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_console_has_what_systemd_and_the_agent_say_also_after_a_hangup() {
-    let Some(node) = node().await else { return };
+    let node = node().await;
     until("the boot on the console", async || {
         let console = node.console().await;
         let whole = [
@@ -163,7 +164,7 @@ async fn the_console_has_what_systemd_and_the_agent_say_also_after_a_hangup() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_agent_that_ends_comes_back_and_what_it_started_continues() {
-    let Some(node) = node().await else { return };
+    let node = node().await;
     let client = node.probe.joined(node.provider.dialer().as_ref(), &node.machine).await.unwrap();
     let before = client.status().await.unwrap().boot_id;
     node.sh("setsid sleep 4321 </dev/null >/dev/null 2>&1 &").await;
@@ -191,7 +192,7 @@ async fn an_agent_that_ends_comes_back_and_what_it_started_continues() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_systemd_that_dies_is_reported_with_the_console() {
-    let Some(node) = node().await else { return };
+    let node = node().await;
     node.provider.stop(&node.machine.id).await.unwrap();
     let folder = node.upper().join("usr/lib/systemd");
     fs_err::create_dir_all(&folder).unwrap();
@@ -208,9 +209,7 @@ async fn a_systemd_that_dies_is_reported_with_the_console() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn limits_from_outside_hold_under_systemd() {
-    if !is_root() {
-        return;
-    }
+    require_root();
     let size = Size { memory: Some("128M".parse().unwrap()), cpus: Some(0.5), name: None };
     let node = OneNode::start(Kind::Systemd, size).await;
     let script = "head -c 200000000 /dev/zero | tail | wc -c; echo survived";
@@ -221,7 +220,7 @@ async fn limits_from_outside_hold_under_systemd() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn systemd_nodes_end_with_their_supervisor_and_start_again() {
-    let Some(node) = node().await else { return };
+    let node = node().await;
     node.sh("echo kept > /srv/kept").await;
     let identity = fs_err::read(node.probe.folder.path().join("data/shepherd.json")).unwrap();
     let identity: serde_json::Value = serde_json::from_slice(&identity).unwrap();
@@ -256,9 +255,7 @@ async fn more_nodes_than_the_machine_can_hold_are_refused_before_the_first() {
 
 /// Simulates a machine with other cgroup mounts, as far as a mount namespace allows.
 async fn boots_where(umount: &str) {
-    if !is_root() {
-        return;
-    }
+    require_root();
     let folder = Arc::new(tempfile::tempdir().unwrap());
     let program = folder.path().join("muster");
     let muster = env!("CARGO_BIN_EXE_muster");

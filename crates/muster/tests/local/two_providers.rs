@@ -27,7 +27,7 @@ use muster_types::{ClusterName, GroupName, MachineId, NodeName, Phase};
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::support::{is_root, leftovers, open};
+use crate::support::{leftovers, open, require_root};
 
 const FILE: &str = "\
 cluster: contract
@@ -256,9 +256,7 @@ async fn assert_whole(folder: &Path, nodes: &[&str]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_on_two_providers_survives_its_owner_and_its_machines() {
-    if !is_root() {
-        return;
-    }
+    require_root();
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();

@@ -1,14 +1,12 @@
 //! Clusters of plain users: what works without privileges, and what subordinate ids add.
 
-use muster_testkit::{Sandbox, can_make_nodes_as_plain_user};
+use muster_testkit::{Sandbox, require_nodes_as_plain_user};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_muster");
 
 #[test]
 fn one_account_is_enough_for_the_machine_s_own_programs() {
-    if !can_make_nodes_as_plain_user() {
-        return;
-    }
+    require_nodes_as_plain_user();
     let place = Sandbox::of_plain_user(PROGRAM).with_one_account();
     // A name of the maximum length.
     place.write("cluster.yaml", &format!("cluster: {}\ngroups:\n  web: {{ count: 2 }}\n", "alone".repeat(12) + "too"));
@@ -79,11 +77,9 @@ impl Drop for Delegated {
 
 #[test]
 fn limits_and_systemd_come_with_a_part_of_the_cgroups() {
-    if !can_make_nodes_as_plain_user() {
-        return;
-    }
+    require_nodes_as_plain_user();
     if !nix::unistd::geteuid().is_root() {
-        return muster_testkit::skipped("only root can give a part of the cgroups away");
+        muster_testkit::skipped("only root can give a part of the cgroups away");
     }
     let place = Sandbox::of_plain_user(PROGRAM).with_images();
     let text = "cluster: given\ngroups:\n  small: { size: { memory: 64M } }\n  debian: { image: debian-12 }\n";
@@ -96,7 +92,7 @@ fn limits_and_systemd_come_with_a_part_of_the_cgroups() {
     let findings = doctor["providers"][0]["findings"].as_array().unwrap();
     let is_good = |topic: &str| findings.iter().any(|found| found["topic"] == topic && found["verdict"] == "good");
     if !is_good("cgroups") || !is_good("systemd in nodes") {
-        return muster_testkit::skipped("this machine hands no memory controller down");
+        muster_testkit::skipped("this machine hands no memory controller down");
     }
     given.run(&place.command(&["up"])).success();
     let eats = "import sys; block = bytearray(200 << 20); print(len(block))";
@@ -113,9 +109,7 @@ fn limits_and_systemd_come_with_a_part_of_the_cgroups() {
 
 #[test]
 fn debian_is_made_and_run_by_a_plain_user() {
-    if !can_make_nodes_as_plain_user() {
-        return;
-    }
+    require_nodes_as_plain_user();
     let place = Sandbox::of_plain_user(PROGRAM).with_images();
     let text = "cluster: debian\ngroups:\n  web:\n    image: debian-12\n    count: 2\n    cloud_init:\n      packages: [tree]\n      \
                 users: [{ name: ana, shell: /bin/bash }]\n      runcmd: [ \"install -d -o ana /srv/ana\" ]\n";

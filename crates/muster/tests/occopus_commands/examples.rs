@@ -1,6 +1,6 @@
 //! The examples in the Occopus guide.
 
-use muster_testkit::can_make_nodes;
+use muster_testkit::require_nodes;
 
 use super::sandbox;
 
@@ -11,9 +11,7 @@ fn example(path: &str) -> String {
 
 #[test]
 fn the_examples_of_the_guide_build_scale_and_go() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = sandbox();
     let (hello, ping) = (example("helloworld/infra-helloworld.yaml"), example("ping/infra-ping.yaml"));
     for file in [&hello, &ping] {

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::sandbox;
-use muster_testkit::{Sandbox, Traces, can_make_nodes};
+use muster_testkit::{Sandbox, Traces, require_nodes};
 use serde_json::Value;
 
 const PLUGINS: [&str; 6] = ["ec2", "nova", "azure", "cloudsigma", "cloudbroker", "docker"];
@@ -30,9 +30,7 @@ fn node<'v>(of: &'v Value, name: &str) -> &'v Value {
 
 #[test]
 fn helloworld_of_every_plug_in_builds() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = sandbox();
     for plugin in PLUGINS.into_iter().chain(["azure-aci"]) {
         up(&place, &set(&format!("{plugin}-helloworld")));
@@ -48,9 +46,7 @@ fn helloworld_of_every_plug_in_builds() {
 
 #[test]
 fn ping_of_every_plug_in_builds() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = sandbox();
     for plugin in PLUGINS {
         let name = format!("{plugin}-ping");
@@ -79,10 +75,8 @@ const WORKER: &str = r#"
 /// A replaced node keeps its name and gets a new address: Occopus would keep the old address in the files of other nodes.
 #[test]
 fn a_replaced_node_is_known_by_its_new_address_and_nothing_is_left_in_the_end() {
-    if !can_make_nodes() {
-        return;
-    }
-    let place = Sandbox::alone(env!("CARGO_BIN_EXE_muster"));
+    require_nodes();
+    let place = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
     let before = place.traces();
     place.write("nodes/node_definitions.yaml", WORKER);
     let file = place.write("infra.yaml", MOVES);
@@ -115,9 +109,7 @@ fn a_replaced_node_is_known_by_its_new_address_and_nothing_is_left_in_the_end() 
 /// A command in a template runs once, and only if something is created.
 #[test]
 fn commands_of_templates_run_only_when_something_is_created() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = sandbox();
     place.write("count.sh", "echo x >> $(dirname $0)/runs; wc -l < $(dirname $0)/runs");
     let script = place.work().join("count.sh");
@@ -167,9 +159,7 @@ const DEFINITIONS: &str = r#"
 
 #[test]
 fn commands_of_containers_run_follow_their_file_and_come_back_and_failures_are_reported() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = sandbox();
     let file = place.write("infra.yaml", INFRA);
     let definitions = place.write("other/definitions.yaml", DEFINITIONS);

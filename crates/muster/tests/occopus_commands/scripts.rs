@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use muster_testkit::{Running, Sandbox, Traces, can_make_nodes};
+use muster_testkit::{Running, Sandbox, Traces, require_nodes};
 
 const INFRA: &str = "infra_name: commands
 user_id: somebody
@@ -36,10 +36,8 @@ runcmd:
 ";
 
 fn run(script: &str) {
-    if !can_make_nodes() {
-        return;
-    }
-    let place = Sandbox::alone(env!("CARGO_BIN_EXE_muster"));
+    require_nodes();
+    let place = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
     place.write("infra.yaml", INFRA);
     place.write("nodes/node_definitions.yaml", DEFINITIONS);
     place.write("nodes/cloud_init.yaml", CLOUD_INIT);

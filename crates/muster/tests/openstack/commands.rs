@@ -20,7 +20,7 @@ groups:
 /// One test, because the real services take minutes to start.
 #[test]
 fn clusters_are_built_changed_and_removed() {
-    let Some(machines) = CloudMachines::new() else { return };
+    let machines = CloudMachines::new();
     let is_soak = count(false, true);
     if is_soak {
         machines.use_debian(&Sandbox::new(program()).with_images());

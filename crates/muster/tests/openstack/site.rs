@@ -58,8 +58,7 @@ pub(crate) fn program() -> PathBuf {
 impl Site {
     /// Uses the test server in normal runs, and the real services in a soak test.
     pub(crate) fn start(machines: CloudMachines) -> Self {
-        let python =
-            count(false, true).then(|| python(env!("CARGO_TARGET_TMPDIR"), "openstack-34", &SERVICES).unwrap());
+        let python = count(false, true).then(|| python(env!("CARGO_TARGET_TMPDIR"), "openstack-34", &SERVICES));
         let inside = machines.enter();
         let (auth_url, backend) = match python {
             Some(python) => Backend::real(python, machines),

@@ -3,16 +3,12 @@
 use std::process::Command;
 use std::time::Duration;
 
-use muster_testkit::{Sandbox, can_make_nodes, count, figure, guide, skipped};
+use muster_testkit::{Sandbox, figure, guide, require_nodes, skipped};
 
 const LIMIT: Duration = Duration::from_hours(1);
 
 fn sandbox() -> Sandbox {
     Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images()
-}
-
-fn is_soak() -> bool {
-    count(false, true) && can_make_nodes()
 }
 
 fn follow(name: &str) {
@@ -56,7 +52,7 @@ fn measure(place: &Sandbox, recipe: &str, cluster: &str) {
 /// Follows the guide, and runs the scenarios with the programs that it has installed.
 fn kubernetes_runs_pods() {
     if Command::new("micromamba").arg("--version").output().is_err() {
-        return skipped("micromamba is not installed");
+        skipped("micromamba is not installed");
     }
     let place = sandbox();
     follow_in(&place, "kubernetes");
@@ -94,18 +90,17 @@ fn docker_pulls_through_the_mirror() {
 
 #[test]
 fn a_shared_folder_a_registry_and_monitoring_work_together() {
-    if can_make_nodes() {
-        follow("shared-services");
-    }
+    require_nodes();
+    follow("shared-services");
 }
 
 macro_rules! soak {
     ($($name:ident: $($call:expr),+;)*) => {
         $(#[test]
+        #[ignore = "soak recipes"]
         fn $name() {
-            if is_soak() {
-                $($call;)+
-            }
+            require_nodes();
+            $($call;)+
         })*
     };
 }

@@ -1,6 +1,6 @@
 //! What recipes do when nodes come, change and go: published values, `once`, hooks, turns, and the check of the cluster.
 
-use muster_testkit::{Sandbox, can_make_nodes};
+use muster_testkit::{Sandbox, require_nodes};
 
 /// All nodes write what happens into one log.
 const RECIPE: &str = r#"
@@ -56,9 +56,7 @@ fn happened(place: &Sandbox) -> String {
 
 #[test]
 fn published_values_follow_the_machine_and_are_not_shown() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = place();
     let up = place.muster(&["up", "--jsonl"]).success();
     let token = shell(&place, "head-1", "cat /etc/token");
@@ -87,9 +85,7 @@ fn published_values_follow_the_machine_and_are_not_shown() {
 
 #[test]
 fn nodes_take_turns_and_hooks_know_the_reason() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = place();
     let run = |words: &str| {
         place.muster(&words.split(' ').chain(["--yes"]).collect::<Vec<_>>()).success();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use muster_testkit::guide::shell;
-use muster_testkit::{HttpMock, Sandbox, can_make_nodes, count, wait_for};
+use muster_testkit::{HttpMock, Sandbox, count, require_nodes, wait_for};
 use nix::sys::signal::Signal;
 
 /// Includes the build of an image.
@@ -48,9 +48,7 @@ fn a_recipe_is_copied_from_the_commit_or_archive_that_its_hash_names() {
 
 #[test]
 fn a_new_recipe_passes_its_test_and_a_broken_one_says_why_not() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = sandbox().with_images();
     place.muster(&["recipe", "new", "mine"]).success();
     let (only, scenarios) = count(("--only=scale", 2), ("--only=scale,crash,replace,restart,interrupt", 6));
@@ -67,9 +65,7 @@ fn a_new_recipe_passes_its_test_and_a_broken_one_says_why_not() {
 
 #[test]
 fn an_interrupted_test_removes_its_cluster() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = sandbox().with_images();
     place.muster(&["recipe", "new", "mine"]).success();
     let clusters = || place.muster(&["ls", "--json"]).success().json()["clusters"].as_array().unwrap().len();
@@ -96,11 +92,10 @@ sum app.tgz
 ";
 
 #[test]
+#[ignore = "soak recipes"]
 fn software_from_other_sources_is_in_the_image() {
     // Each run builds an image of its own, since the address of the server is part of it.
-    if count(true, false) || !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let place = sandbox().with_images();
     place.write("recipes/other/key.asc", "");
     let sum = output(&place, SOURCES);

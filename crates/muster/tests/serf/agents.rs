@@ -16,13 +16,10 @@ pub(crate) enum Program {
     Ours,
 }
 
-/// Returns `false` and reports a skipped test if the package is not installed.
-pub(crate) fn real_is_there() -> bool {
-    let there = Path::new(REAL).exists();
-    if !there {
+pub(crate) fn require_serf() {
+    if !Path::new(REAL).exists() {
         muster_testkit::skipped("the real serf is not there: `cargo xtask setup` fetches it");
     }
-    there
 }
 
 impl Program {

@@ -3,7 +3,7 @@
 use muster_testkit::{Output, PATIENCE};
 use nix::sys::signal::Signal;
 
-use crate::agents::{Agent, Program, real_is_there};
+use crate::agents::{Agent, Program, require_serf};
 
 /// Sorts lines and the tags of each row, and removes values that change over time.
 fn sorted(output: &Output) -> (i32, Vec<String>) {
@@ -151,9 +151,7 @@ const MISTAKES: &[&[&str]] = &[
 
 #[test]
 fn both_say_the_same_to_the_same_agent() {
-    if !real_is_there() {
-        return;
-    }
+    require_serf();
     for programs in [[Program::Real; 3], [Program::Ours, Program::Real, Program::Ours]] {
         let agents = cluster_of(programs);
         for words in ASKED {
@@ -187,9 +185,7 @@ fn answer(output: &Output, agents: &[Agent]) -> (i32, Vec<String>) {
 
 #[test]
 fn both_kinds_of_agents_answer_the_same() {
-    if !real_is_there() {
-        return;
-    }
+    require_serf();
     let (theirs, ours) = (cluster_of([Program::Real; 3]), cluster_of([Program::Ours; 3]));
     for words in ASKED {
         let (real, our) = (theirs[0].ask(Program::Real, words), ours[0].ask(Program::Real, words));
@@ -199,9 +195,7 @@ fn both_kinds_of_agents_answer_the_same() {
 
 #[test]
 fn mistakes_get_the_same_answers() {
-    if !real_is_there() {
-        return;
-    }
+    require_serf();
     // Blank lines and the text below the usage are not compared.
     let heads = |text: &str| -> Vec<String> {
         let lines = text.lines().filter(|line| !line.is_empty());
@@ -244,9 +238,7 @@ const AGENT_MISTAKES: &[&[&str]] = &[
 
 #[test]
 fn agents_of_both_kinds_refuse_the_same() {
-    if !real_is_there() {
-        return;
-    }
+    require_serf();
     for words in AGENT_MISTAKES {
         let [real, ours] = [Program::Real, Program::Ours].map(|program| {
             let [bind, rpc] = [0; 2].map(|_| format!("127.0.0.1:{}", muster_testkit::free_port()));
@@ -267,9 +259,7 @@ fn agents_of_both_kinds_refuse_the_same() {
 
 #[test]
 fn a_wrong_filter_is_reported_with_the_right_one() {
-    if !real_is_there() {
-        return;
-    }
+    require_serf();
     let agents = cluster();
     let ask = |words: &[&str]| agents[0].ask(Program::Ours, words);
     // The command from the guide of GIS.lab: misspelt, and not an expression.
@@ -289,9 +279,7 @@ fn a_wrong_filter_is_reported_with_the_right_one() {
 
 #[test]
 fn keys_are_rotated_and_members_leave_through_either() {
-    if !real_is_there() {
-        return;
-    }
+    require_serf();
     let agents = cluster_of([Program::Real, Program::Ours, Program::Real]);
     for (program, agent) in [(Program::Real, &agents[0]), (Program::Ours, &agents[1])] {
         let old = agent.ask(Program::Real, &["keys", "-list"]).success().stdout;
@@ -316,9 +304,7 @@ fn keys_are_rotated_and_members_leave_through_either() {
 
 #[test]
 fn what_comes_is_shown_as_it_comes() {
-    if !real_is_there() {
-        return;
-    }
+    require_serf();
     for server in [Program::Real, Program::Ours] {
         watched(cluster_of([server, Program::Ours, Program::Real]));
     }

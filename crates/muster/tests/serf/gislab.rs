@@ -2,7 +2,7 @@
 
 use muster_testkit::PATIENCE;
 use muster_testkit::guide::blocks;
-use muster_testkit::{Output, Sandbox, Traces, can_make_nodes, wait_for};
+use muster_testkit::{Output, Sandbox, Traces, require_nodes, wait_for};
 
 const CLUSTER: &str = "cluster: lab
 vars:
@@ -30,10 +30,8 @@ const WORKERS: &str = "wc -l < /etc/gislab/workers";
 
 #[test]
 fn machines_follow_the_events_of_gis_lab() {
-    if !can_make_nodes() {
-        return;
-    }
-    let place = Sandbox::alone(env!("CARGO_BIN_EXE_muster"));
+    require_nodes();
+    let place = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
     let before = place.traces();
     place.write("cluster.yaml", CLUSTER);
     place.muster(&["up", "--yes"]).success();
@@ -79,9 +77,7 @@ fn machines_follow_the_events_of_gis_lab() {
 
 #[test]
 fn the_commands_of_the_guide_work() {
-    if !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let [on_a_member, file, on_the_owner] = &blocks(include_str!("../../../../docs/guides/serf.md"))[..] else {
         panic!("the page has a block that this test does not run");
     };

@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use muster_testkit::{Network, Running, can_make_networks, count, figure};
+use muster_testkit::{Network, Running, count, figure, require_networks};
 use nix::sys::signal::Signal;
 
 use crate::agents::Program;
@@ -39,9 +39,7 @@ fn knows(agent: &mut Running, members: usize) {
 
 #[test]
 fn no_running_agent_is_declared_failed() {
-    if !can_make_networks() {
-        return;
-    }
+    require_networks();
     let (size, loops, time) = count((30, 2, Duration::from_secs(10)), (100, 8, Duration::from_mins(10)));
     let network = Network::new();
     let _inside = network.enter();

@@ -5,7 +5,7 @@ use std::process::Command;
 use muster_testkit::Running;
 use serde_json::Value;
 
-use crate::agents::{Agent, Program, real_is_there};
+use crate::agents::{Agent, Program, require_serf};
 
 /// Commands from the guide and the scripts of GIS.lab, with both programs as `serf`.
 const LINES: &[&str] = &[
@@ -22,9 +22,7 @@ const LINES: &[&str] = &[
 
 #[test]
 fn lines_of_gis_lab_run_unchanged() {
-    if !real_is_there() {
-        return;
-    }
+    require_serf();
     for program in [Program::Real, Program::Ours] {
         lines_run_on(program);
     }
@@ -66,11 +64,8 @@ fn a_client_of_python_sees_the_same_members() {
 }
 
 fn python_sees_members_of(program: Program) {
-    let python = match muster_testkit::python(env!("CARGO_TARGET_TMPDIR"), "serfclient-1.0", &["serfclient==1.0.0"]) {
-        Ok(python) if real_is_there() => python,
-        Ok(_) => return,
-        Err(reason) => return muster_testkit::skipped(&format!("no serfclient: {reason}")),
-    };
+    require_serf();
+    let python = muster_testkit::python(env!("CARGO_TARGET_TMPDIR"), "serfclient-1.0", &["serfclient==1.0.0"]);
     let server = Agent::start(program, "server.gis.lab", &["-tag", "role=server"]);
     let _client = Agent::start(Program::Real, "c50", &["-tag", "role=client", "-join", &server.bind]);
     server.wait_for_members(2);
@@ -98,9 +93,7 @@ print(json.dumps(sorted(seen, key=lambda member: member['name'])))
 
 #[test]
 fn a_key_for_the_rpc_is_asked_for() {
-    if !real_is_there() {
-        return;
-    }
+    require_serf();
     for program in [Program::Real, Program::Ours] {
         key_is_asked_for_by(program);
     }
@@ -141,9 +134,7 @@ fn a_socket_is_reached_by_its_path() {
 /// As described in the guide: agents leave and are replaced by the other program, with the same flags, keys and snapshots.
 #[test]
 fn machines_are_taken_over_one_at_a_time_and_given_back() {
-    if !real_is_there() {
-        return;
-    }
+    require_serf();
     let folder = tempfile::tempdir().unwrap();
     let file = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
     let key = Program::Real.run(&["keygen"]).success().stdout;

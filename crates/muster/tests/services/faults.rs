@@ -68,7 +68,7 @@ fn cause(lab: &mut Lab, fault: Fault, old: &Write, resumed: &mut BTreeMap<u64, D
 
 #[test]
 fn failures_never_cause_two_instances_and_leave_exactly_one() {
-    let Some(mut lab) = Lab::new() else { return };
+    let mut lab = Lab::new();
     // A short lease, so that more failures fit into the time.
     lab.describe(
         "count: 3",

@@ -9,7 +9,7 @@ mod types;
 
 use muster_testkit::PATIENCE;
 use muster_testkit::services::Storage;
-use muster_testkit::{Output, Sandbox, can_make_nodes, wait_for};
+use muster_testkit::{Output, Sandbox, require_nodes, wait_for};
 use serde_json::Value;
 
 /// The cluster `ha`, whose nodes share a folder.
@@ -19,8 +19,9 @@ struct Lab {
 }
 
 impl Lab {
-    fn new() -> Option<Self> {
-        can_make_nodes().then(|| Self::of(Sandbox::new(env!("CARGO_BIN_EXE_muster"))))
+    fn new() -> Self {
+        require_nodes();
+        Self::of(Sandbox::new(env!("CARGO_BIN_EXE_muster")))
     }
 
     fn of(sandbox: Sandbox) -> Self {

@@ -30,7 +30,7 @@ fn web(command: &str, version: u8) -> String {
 
 #[test]
 fn a_service_is_found_wherever_it_moves_and_a_bad_update_is_rolled_back() {
-    let Some(lab) = Lab::new() else { return };
+    let lab = Lab::new();
     lab.sandbox.write("shared/server.pl", SERVER);
     lab.describe("count: 3", "");
     lab.muster("up").success();
@@ -85,7 +85,7 @@ fn a_service_is_found_wherever_it_moves_and_a_bad_update_is_rolled_back() {
 
 #[test]
 fn new_voters_are_appointed_only_when_the_old_ones_cannot_return() {
-    let Some(mut lab) = Lab::new() else { return };
+    let mut lab = Lab::new();
     let sections = "failover: { lease: 1s }\nservices: { writer: { command: [/shared/writer] } }";
     lab.describe("count: 2", sections);
     assert_says(&lab.muster("up").exits(64), "prefer: safety");
@@ -106,7 +106,7 @@ fn new_voters_are_appointed_only_when_the_old_ones_cannot_return() {
 
 #[test]
 fn voters_that_the_user_declares_lost_are_replaced() {
-    let Some(mut lab) = Lab::new() else { return };
+    let mut lab = Lab::new();
     lab.describe("count: 5", "failover: { lease: 1s }\nservices: { writer: { command: [/shared/writer] } }");
     lab.muster("up").success();
     let first = lab.storage.current();
@@ -118,7 +118,7 @@ fn voters_that_the_user_declares_lost_are_replaced() {
 
 #[test]
 fn two_nodes_that_prefer_availability_take_over_from_each_other() {
-    let Some(mut lab) = Lab::new() else { return };
+    let mut lab = Lab::new();
     lab.describe("count: 2", "failover: { prefer: availability }\nservices: { writer: { command: [/shared/writer] } }");
     lab.muster("up").success();
     for _ in 0..2 {

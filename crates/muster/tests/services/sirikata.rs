@@ -9,7 +9,7 @@ use crate::assert_says;
 #[test]
 fn an_adhoc_cluster_runs_services() {
     let program = stripped(env!("CARGO_BIN_EXE_muster"), env!("CARGO_TARGET_TMPDIR"));
-    let Some(hosts) = SshHosts::with_program(3, &program) else { return };
+    let hosts = SshHosts::with_program(3, &program);
     let _inside = hosts.enter();
     let sandbox = Sandbox::new(program).with_variable("MUSTER_SSH_CONFIG", hosts.config().display().to_string());
     let adhoc = |line: &str| {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use muster_testkit::services::NodeProcesses;
-use muster_testkit::{Sandbox, can_make_nodes, count};
+use muster_testkit::{Sandbox, require_nodes};
 
 use crate::{Lab, assert_says};
 
@@ -35,7 +35,7 @@ services:
 
 #[test]
 fn daemons_and_resource_agents_run_with_their_settings_and_are_restarted() {
-    let Some(lab) = Lab::new() else { return };
+    let lab = Lab::new();
     lab.sandbox.write("token", "very-secret");
     let file = format!("{{ /opt/ocf/resource.d/test/State: {{ content: {AGENT:?}, mode: '755' }} }}");
     lab.describe(
@@ -62,10 +62,9 @@ fn daemons_and_resource_agents_run_with_their_settings_and_are_restarted() {
 
 /// Only in the soak: it needs the image of Debian.
 #[test]
+#[ignore = "soak services"]
 fn a_unit_runs_on_one_node_with_its_token() {
-    if !count(false, true) || !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let mut lab = Lab::of(Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images());
     let unit = r#"{ /etc/systemd/system/writer.service: "[Service]\nExecStart=/shared/writer\nRestart=always\n" }"#;
     let group = format!("count: 3, image: debian-12, files: {unit}");
@@ -88,10 +87,9 @@ fn a_unit_runs_on_one_node_with_its_token() {
 
 /// Only in the soak: it needs an image with Docker and `HAProxy`.
 #[test]
+#[ignore = "soak services"]
 fn a_container_of_docker_is_reached_through_haproxy_after_its_node_has_failed() {
-    if !count(false, true) || !can_make_nodes() {
-        return;
-    }
+    require_nodes();
     let lab = Lab::of(Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images());
     let options = r#"{ /etc/default/haproxy: "EXTRAOPTS='-f /etc/haproxy/conf.d'" }"#;
     let group = format!("count: 3, image: debian-12, recipe: engine, files: {options}");
@@ -125,7 +123,7 @@ esac";
 
 #[test]
 fn a_container_is_started_with_its_settings_and_removed_at_its_end() {
-    let Some(lab) = Lab::new() else { return };
+    let lab = Lab::new();
     let service =
         "{ container: 'redis:7', command: [serve], user: '7', limits: { memory: 1M }, env: { PATH: '/opt:/bin' } }";
     let file = format!("files: {{ /opt/docker: {{ content: {ENGINE:?}, mode: '755' }} }}");

@@ -21,7 +21,7 @@ groups:
 
 #[test]
 fn hosts_become_nodes_and_are_left_as_they_were() {
-    let Some(hosts) = SshHosts::new(3, 0) else { return };
+    let hosts = SshHosts::new(3, 0);
     let _inside = hosts.enter();
     let sandbox = Sandbox::new(crate::program());
     let names = ["a1", "a2", "a3"];
@@ -56,7 +56,7 @@ fn hosts_become_nodes_and_are_left_as_they_were() {
 
 #[test]
 fn hosts_behind_a_jump_host_become_nodes() {
-    let Some(hosts) = SshHosts::new(0, 2) else { return };
+    let hosts = SshHosts::new(0, 2);
     let _inside = hosts.enter();
     let sandbox = Sandbox::new(crate::program());
     hosts.run("gate", "usermod -s /usr/sbin/nologin plain");

@@ -6,7 +6,7 @@ use crate::lab::{Lab, assert_says};
 
 #[test]
 fn a_command_runs_on_every_host_and_each_is_accounted_for() {
-    let Some(hosts) = SshHosts::new(3, 2) else { return };
+    let hosts = SshHosts::new(3, 2);
     let _inside = hosts.enter();
     let sandbox = Sandbox::new(crate::program());
     let config = hosts.config().display().to_string();
@@ -32,7 +32,7 @@ fn a_command_runs_on_every_host_and_each_is_accounted_for() {
 
 #[test]
 fn files_are_copied_to_hosts_and_back() {
-    let Some(hosts) = SshHosts::new(2, 1) else { return };
+    let hosts = SshHosts::new(2, 1);
     let _inside = hosts.enter();
     let sandbox = Sandbox::new(crate::program());
     let config = hosts.config().display().to_string();
@@ -58,7 +58,7 @@ fn script(lab: &Lab, text: &str) -> muster_testkit::Output {
 
 #[test]
 fn every_host_reads_all_of_a_pipe() {
-    let Some(lab) = SshHosts::new(2, 0).map(Lab::on) else { return };
+    let lab = Lab::on(SshHosts::new(2, 0));
     let text = "head -c 300000 /dev/zero | muster exec --fanout 1 --hosts a1,a2 -- wc -c
                 echo one | muster exec --hosts csh@a1 -- cat
                 yes | muster exec --hosts a1 -- head -n 1
@@ -69,7 +69,7 @@ fn every_host_reads_all_of_a_pipe() {
 
 #[test]
 fn copies_keep_modes_and_times_and_folders_that_exist_keep_theirs() {
-    let Some(lab) = SshHosts::new(2, 0).map(Lab::on) else { return };
+    let lab = Lab::on(SshHosts::new(2, 0));
     lab.hosts.run("a2", "/usr/bin/busybox --install -s /usr/local/bin; ln -sf /usr/bin/busybox /bin/sh");
     let text = r#"mkdir -p site/'a b'/empty site/fixed back; chmod 711 back
         echo text >"site/a b/.it's"; echo run >site/fixed/run; ln -s fixed/run site/link
@@ -92,7 +92,7 @@ fn copies_keep_modes_and_times_and_folders_that_exist_keep_theirs() {
 
 #[test]
 fn copies_show_their_progress_and_name_their_faults() {
-    let Some(lab) = SshHosts::new(3, 0).map(Lab::on) else { return };
+    let lab = Lab::on(SshHosts::new(3, 0));
     lab.replace_program("a1", "tar", "/bin/tar \"$@\"; sleep 2");
     lab.hosts.run("a2", "mount -t tmpfs -o size=64k tmpfs /srv");
     lab.hosts.run("a3", "rm /bin/tar");

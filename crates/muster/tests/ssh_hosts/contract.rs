@@ -19,11 +19,21 @@ use crate::contract_agent::{self, authority, enrol, user_data};
 
 const HOSTS: u8 = 8;
 
-muster_provider::contract_suite!(fixture);
+muster_provider::contract_suite!(
+    fixture,
+    without: the_same_token_finds_a_stopped_machine,
+    stop_and_start_keep_the_address,
+    stop_and_start_keep_the_data,
+    stop_and_start_of_what_is_so_succeed,
+    a_shared_folder_outlives_its_machines,
+    a_killed_machine_is_down_and_says_why,
+    a_paused_machine_hangs_until_resumed,
+    a_machine_cut_off_is_alone_until_healed
+);
 
-async fn fixture() -> Option<Fixture> {
+async fn fixture() -> Fixture {
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
-    let hosts = Arc::new(SshHosts::with_program(HOSTS, &crate::program())?);
+    let hosts = Arc::new(SshHosts::with_program(HOSTS, &crate::program()));
     // This thread belongs to the one test, which connects to nothing else.
     std::mem::forget(hosts.enter());
     let folder = tempfile::tempdir().unwrap();
@@ -39,7 +49,6 @@ async fn fixture() -> Option<Fixture> {
         .reopen(Arc::new(move || Box::pin(open(path.clone(), config.clone()))))
         .leftovers(move || leftovers(&left.0, &left.1))
         .keep((hosts, folder))
-        .into()
 }
 
 async fn open(folder: PathBuf, config: PathBuf) -> Result<Arc<dyn Provider>, ProviderError> {

@@ -6,7 +6,7 @@ use crate::lab::{Lab, PATIENCE, TRACES, assert_says};
 
 #[test]
 fn hosts_with_faults_are_named_and_the_others_become_ready() {
-    let Some(lab) = Lab::new(12) else { return };
+    let lab = Lab::new(12);
     let _undo = lab.change_host_key(3);
     lab.hosts.run("a2", ": >/etc/ssh/authorized");
     lab.hosts.run("a4", "mount -t tmpfs -o size=1M tmpfs /usr/local");
@@ -43,7 +43,7 @@ fn hosts_with_faults_are_named_and_the_others_become_ready() {
 
 #[test]
 fn changes_of_hosts_are_reported_as_what_they_are() {
-    let Some(lab) = Lab::new(4) else { return };
+    let lab = Lab::new(4);
     lab.describe("hosts: ['a[1-4]']");
     lab.muster("up").success();
     let undo = lab.change_host_key(1);

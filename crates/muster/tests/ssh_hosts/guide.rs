@@ -7,7 +7,7 @@ use muster_testkit::{Running, Sandbox, SshHosts};
 
 #[test]
 fn every_command_of_the_guide_does_what_the_page_says() {
-    let Some(hosts) = SshHosts::with_program(3, &crate::program()) else { return };
+    let hosts = SshHosts::with_program(3, &crate::program());
     let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guides/existing-machines.md");
     let page = fs_err::read_to_string(page).unwrap();
     let _inside = hosts.enter();

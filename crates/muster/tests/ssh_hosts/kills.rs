@@ -31,7 +31,7 @@ fn kill(lab: &Lab, command: &str, step: usize) -> bool {
 
 #[test]
 fn killed_commands_are_repeated_with_the_same_result() {
-    let Some(lab) = Lab::new(1) else { return };
+    let lab = Lab::new(1);
     lab.sandbox.write("ssh", SSH);
     lab.run(&["chmod", "755", "ssh"]).success();
     lab.hosts.run("a1", "echo old >/etc/motd; cp /usr/local/lib/muster/muster /srv");

@@ -21,8 +21,8 @@ pub(crate) struct Lab {
 
 impl Lab {
     /// The hosts have the program already, which saves its transfer.
-    pub(crate) fn new(count: u8) -> Option<Self> {
-        SshHosts::with_program(count, &crate::program()).map(Self::on)
+    pub(crate) fn new(count: u8) -> Self {
+        Self::on(SshHosts::with_program(count, &crate::program()))
     }
 
     pub(crate) fn on(hosts: SshHosts) -> Self {

@@ -6,7 +6,7 @@ use crate::lab::{Lab, PATIENCE, TRACES, assert_says};
 
 #[test]
 fn the_password_is_asked_once_and_is_neither_shown_nor_stored() {
-    let Some(lab) = Lab::new(2) else { return };
+    let lab = Lab::new(2);
     lab.describe("hosts: ['asked@a[1-2]']");
     let password = lab.hosts.password();
     let prompts = |command: &str| {
@@ -26,7 +26,7 @@ fn the_password_is_asked_once_and_is_neither_shown_nor_stored() {
 
 #[test]
 fn a_plan_shows_the_changes_against_the_files_on_the_hosts() {
-    let Some(lab) = Lab::new(2) else { return };
+    let lab = Lab::new(2);
     lab.hosts.run("a1", "echo old >/etc/lab; echo old key >/etc/key; chmod 600 /etc/key");
     lab.describe(
         r#"hosts: [a1, a2], files: { /etc/lab: "new\n", /etc/key: new key, /etc/own: "at {{ node.address }}\n" }"#,
@@ -51,7 +51,7 @@ fn a_plan_shows_the_changes_against_the_files_on_the_hosts() {
 
 #[test]
 fn adding_a_host_needs_no_login_to_the_others() {
-    let Some(lab) = Lab::new(2) else { return };
+    let lab = Lab::new(2);
     lab.describe("hosts: [a1]");
     lab.muster("up").success();
     lab.hosts.run("a1", "echo 'echo >>/srv/logins' >/etc/ssh/sshrc");
@@ -84,7 +84,7 @@ fn an_upgrade_restarts_the_agent_and_nothing_else() {
             .unwrap()
             .success()
     );
-    let Some(lab) = SshHosts::with_program(1, &older).map(Lab::on) else { return };
+    let lab = Lab::on(SshHosts::with_program(1, &older));
     lab.describe("hosts: [a1], cloud_init: { runcmd: ['sleep 900 >/dev/null 2>&1 &'] }");
     lab.run(&[older.to_str().unwrap(), "up"]).success();
     let machine = || lab.hosts.run("a1", "cat /proc/sys/kernel/random/boot_id; pgrep -xf 'sleep 900'");
@@ -96,7 +96,7 @@ fn an_upgrade_restarts_the_agent_and_nothing_else() {
 
 #[test]
 fn a_host_with_only_busybox_gets_files_users_and_commands() {
-    let Some(lab) = SshHosts::new(1, 0).map(Lab::on) else { return };
+    let lab = Lab::on(SshHosts::new(1, 0));
     let script = "echo old >/etc/motd; rm -f /usr/sbin/useradd /usr/sbin/groupadd /usr/bin/openssl /usr/bin/apt-get \
                   /var/lib/dpkg/status; /usr/bin/busybox --install -s /usr/local/bin; ln -sf /usr/bin/busybox /bin/sh";
     lab.hosts.run("a1", script);

@@ -6,7 +6,7 @@ use crate::lab::{Lab, TRACES, assert_says};
 
 #[test]
 fn hosts_of_another_cluster_are_left_to_it() {
-    let Some(hosts) = SshHosts::with_program(3, &crate::program()) else { return };
+    let hosts = SshHosts::with_program(3, &crate::program());
     let _inside = hosts.enter();
     let sandbox = Sandbox::new(crate::program());
     let file = |name: &str, more: &str| {
@@ -38,7 +38,7 @@ fn hosts_of_another_cluster_are_left_to_it() {
 
 #[test]
 fn two_hosts_with_one_address_are_refused() {
-    let Some(lab) = SshHosts::new(1, 0).map(Lab::on) else { return };
+    let lab = Lab::on(SshHosts::new(1, 0));
     lab.describe("hosts: [a1, 10.91.0.11]");
     assert_says(&lab.muster("up").exits(1), &["10.91.0.11: has the address 10.91.0.11, like a1"]);
     assert_eq!(lab.hosts.run("a1", TRACES), "");
@@ -46,7 +46,7 @@ fn two_hosts_with_one_address_are_refused() {
 
 #[test]
 fn a_file_that_does_not_fit_its_hosts_changes_none_of_them() {
-    let Some(lab) = SshHosts::new(3, 0).map(Lab::on) else { return };
+    let lab = Lab::on(SshHosts::new(3, 0));
     lab.replace_program("a1", "uname", "echo riscv64");
     lab.hosts.run("a2", "rm /usr/bin/apt-get; echo 'PRETTY_NAME=\"Rocky Linux 9\"' >/etc/os-release");
     lab.describe("hosts: [a1, a2, a3], cloud_init: { packages: [htop] }");
@@ -61,7 +61,7 @@ fn a_file_that_does_not_fit_its_hosts_changes_none_of_them() {
 
 #[test]
 fn a_node_of_another_provider_is_left_to_it() {
-    let Some(lab) = Lab::new(1) else { return };
+    let lab = Lab::new(1);
     lab.hosts.run("a1", "mkdir /var/lib/muster; echo theirs >/var/lib/muster/bootstrap.json");
     lab.describe("hosts: [a1]");
     assert_says(&lab.muster("up").exits(1), &["a1: already a node of a cluster of another provider"]);

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use muster_testkit::{Qemu, Sandbox, can_make_nodes, count, figure, wait_for};
+use muster_testkit::{Qemu, Sandbox, figure, require_nodes, wait_for};
 
 use crate::lab::{PATIENCE, TRACES, assert_says};
 use crate::machines::Machines;
@@ -25,22 +25,19 @@ const GROUPS: &str = "
 
 #[test]
 fn hosts_are_added_and_removed_while_jobs_run() {
-    if can_make_nodes() {
-        run_jobs(&Machines::new(&GROUPS.replace("PROVIDER", "local"), None));
-    }
+    require_nodes();
+    run_jobs(&Machines::new(&GROUPS.replace("PROVIDER", "local"), None));
 }
 
 /// It takes minutes, so only the soak runs it.
 #[test]
+#[ignore = "soak hosts"]
 fn one_of_the_hosts_is_a_virtual_machine() {
-    if count(false, true)
-        && can_make_nodes()
-        && let Some(qemu) = Qemu::unpacked()
-    {
-        let begun = Instant::now();
-        run_jobs(&Machines::new(&GROUPS.replace("PROVIDER", "qemu"), Some(&qemu)));
-        figure("slurm_with_virtual_machine_s", begun.elapsed().as_secs());
-    }
+    require_nodes();
+    let qemu = Qemu::unpacked();
+    let begun = Instant::now();
+    run_jobs(&Machines::new(&GROUPS.replace("PROVIDER", "qemu"), Some(&qemu)));
+    figure("slurm_with_virtual_machine_s", begun.elapsed().as_secs());
 }
 
 fn run_jobs(machines: &Machines) {

@@ -6,7 +6,7 @@ use crate::lab::{Lab, PATIENCE, TRACES, assert_says};
 
 #[test]
 fn a_spare_takes_the_place_of_a_host_that_is_offline() {
-    let Some(lab) = Lab::new(4) else { return };
+    let lab = Lab::new(4);
     let group = "hosts: ['a[1-4]'], spares: 1, files: { /etc/node: '{{ node.name }}' }";
     lab.describe_with("healing: { quarantine: 1s }", "reboot: true", group);
     assert_says(&lab.muster("up").success(), &["spare of group web: a4"]);

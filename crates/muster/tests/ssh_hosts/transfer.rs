@@ -6,7 +6,7 @@ use crate::lab::{GO_OFFLINE, Lab, TRACES, assert_says};
 
 #[test]
 fn the_program_is_uploaded_once_and_passed_on_with_any_client() {
-    let Some(lab) = SshHosts::new(4, 0).map(Lab::on) else { return };
+    let lab = Lab::on(SshHosts::new(4, 0));
     let names = ["a1", "a2", "a3", "a4"];
     lab.hosts.run("a2", "rm -f /usr/bin/curl");
     for host in ["a3", "a4"] {
@@ -25,7 +25,7 @@ fn the_program_is_uploaded_once_and_passed_on_with_any_client() {
 
 #[test]
 fn wrong_downloads_and_lost_hosts_do_not_stop_the_others() {
-    let Some(lab) = SshHosts::new(3, 0).map(Lab::on) else { return };
+    let lab = Lab::on(SshHosts::new(3, 0));
     for host in ["a1", "a2"] {
         lab.replace_program(host, "curl", "echo another program");
     }

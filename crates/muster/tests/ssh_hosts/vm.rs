@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::Duration;
 
-use muster_testkit::{Network, Qemu, Running, Sandbox, can_make_networks, count, figure, images, wait_for};
+use muster_testkit::{Network, Qemu, Running, Sandbox, figure, images, require_networks, wait_for};
 
 use crate::lab::{TRACES, assert_says};
 
@@ -18,11 +18,10 @@ const GROUPS: &str = "groups:
 ";
 
 #[test]
+#[ignore = "soak hosts"]
 fn a_virtual_machine_behind_a_forwarded_port_is_a_node_across_a_reboot() {
-    if count(true, false) || !can_make_networks() {
-        return;
-    }
-    let Some(qemu) = Qemu::unpacked() else { return };
+    require_networks();
+    let qemu = Qemu::unpacked();
     let sandbox = Sandbox::new(crate::program()).with_images().with_variable("PATH", qemu.path());
     let muster = |words: &[&str]| sandbox.start(words).wait_within(LIMIT).success();
     let built = muster(&["image", "build", "--provider", "qemu", "--json"]).json();

@@ -20,13 +20,13 @@ struct Place {
 }
 
 impl Place {
-    fn new(near: u8, behind: u8) -> Option<Self> {
-        let hosts = SshHosts::new(near, behind)?;
+    fn new(near: u8, behind: u8) -> Self {
+        let hosts = SshHosts::new(near, behind);
         let runtime_dir = tempfile::tempdir().unwrap();
         let client =
             Client::new(Settings { config: Some(hosts.config()), ..Settings::new(runtime_dir.path()) }).unwrap();
         let inside = hosts.enter();
-        Some(Self { client, _runtime_dir: runtime_dir, _inside: inside, hosts })
+        Self { client, _runtime_dir: runtime_dir, _inside: inside, hosts }
     }
 }
 

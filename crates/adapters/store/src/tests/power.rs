@@ -258,7 +258,7 @@ async fn a_power_failure_keeps_acknowledged_writes() {
         return write_nodes(Path::new(&path)).await;
     }
     if Command::new("strace").arg("-V").stdout(Stdio::null()).status().is_err() {
-        return skipped("strace is not installed; `cargo xtask setup` installs it");
+        skipped("strace is not installed; `cargo xtask setup` installs it");
     }
     let events = trace(&Place::new());
     let last =

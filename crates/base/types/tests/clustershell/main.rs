@@ -64,10 +64,7 @@ fn ask(python: &Path, expressions: &[String]) -> Vec<Vec<String>> {
 
 #[test]
 fn expressions_mean_what_they_mean_there() {
-    let python = match python(env!("CARGO_TARGET_TMPDIR"), "clustershell-1", &LIBRARIES) {
-        Ok(python) => python,
-        Err(reason) => return skipped(&format!("there is no ClusterShell: {reason}")),
-    };
+    let python = python(env!("CARGO_TARGET_TMPDIR"), "clustershell-1", &LIBRARIES);
     let mut runner = TestRunner::default();
     let strategy = expression();
     let expressions: Vec<String> =

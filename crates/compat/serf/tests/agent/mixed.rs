@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::peer::{Kind, Ours, PAIRS, PATIENCE, Peer, Real, is_there};
+use crate::peer::{Kind, Ours, PAIRS, PATIENCE, Peer, Real, require_serf};
 
 const KEY: &str = "cGFzc3dvcmQxMjM0NTY3OA==";
 const OTHER_KEY: &str = "AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=";
@@ -81,26 +81,22 @@ async fn queries_by_filter(one: &mut Peer, two: &mut Peer) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_day_in_plain() {
-    if is_there() {
-        let [a, b, c] = PAIRS.map(|pair| a_day(pair, None));
-        tokio::join!(a, b, c);
-    }
+    require_serf();
+    let [a, b, c] = PAIRS.map(|pair| a_day(pair, None));
+    tokio::join!(a, b, c);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_day_with_a_key() {
-    if is_there() {
-        let [a, b, c] = PAIRS.map(|pair| a_day(pair, Some(KEY)));
-        tokio::join!(a, b, c);
-    }
+    require_serf();
+    let [a, b, c] = PAIRS.map(|pair| a_day(pair, Some(KEY)));
+    tokio::join!(a, b, c);
 }
 
 /// Four agents of each kind: all know each other, receive all events, and notice the same failures.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn eight_of_both_kinds() {
-    if !is_there() {
-        return;
-    }
+    require_serf();
     let mut peers = Vec::new();
     for number in 0..8 {
         let kind = if number % 2 == 0 { Ours } else { Real };
@@ -150,9 +146,8 @@ async fn relayed(kinds: [Kind; 3]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn answers_come_by_way_of_others_too() {
-    if is_there() {
-        tokio::join!(relayed([Ours, Real, Real]), relayed([Real, Ours, Ours]));
-    }
+    require_serf();
+    tokio::join!(relayed([Ours, Real, Real]), relayed([Real, Ours, Ours]));
 }
 
 async fn keys_change([one, two]: [Kind; 2]) {
@@ -187,10 +182,9 @@ async fn keys_change([one, two]: [Kind; 2]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn keys_change_on_all_members_and_in_their_files() {
-    if is_there() {
-        let [a, b, c] = PAIRS.map(keys_change);
-        tokio::join!(a, b, c);
-    }
+    require_serf();
+    let [a, b, c] = PAIRS.map(keys_change);
+    tokio::join!(a, b, c);
 }
 
 async fn comes_back([one, two]: [Kind; 2]) {
@@ -228,8 +222,7 @@ async fn comes_back([one, two]: [Kind; 2]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_leads_back() {
-    if is_there() {
-        let [a, b, c] = PAIRS.map(comes_back);
-        tokio::join!(a, b, c);
-    }
+    require_serf();
+    let [a, b, c] = PAIRS.map(comes_back);
+    tokio::join!(a, b, c);
 }

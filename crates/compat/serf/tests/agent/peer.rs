@@ -33,13 +33,10 @@ pub(crate) use Kind::{Ours, Real};
 /// Two agents, at least one of them Muster's.
 pub(crate) const PAIRS: [[Kind; 2]; 3] = [[Ours, Real], [Real, Ours], [Ours, Ours]];
 
-/// Returns `false`, and prints a message, if the package is not installed.
-pub(crate) fn is_there() -> bool {
-    let there = std::path::Path::new(PROGRAM).exists();
-    if !there {
+pub(crate) fn require_serf() {
+    if !std::path::Path::new(PROGRAM).exists() {
         muster_testkit::skipped("the real serf is not there: `cargo xtask setup` fetches it");
     }
-    there
 }
 
 enum Body {

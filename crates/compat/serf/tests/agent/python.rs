@@ -20,10 +20,7 @@ client.close()
 
 #[tokio::test]
 async fn serfclient_takes_our_agent_for_a_real_one() {
-    let python = match muster_testkit::python(env!("CARGO_TARGET_TMPDIR"), "serfclient-1", &["serfclient==1.2.0"]) {
-        Ok(python) => python,
-        Err(error) => return muster_testkit::skipped(&format!("serfclient cannot be installed: {error}")),
-    };
+    let python = muster_testkit::python(env!("CARGO_TARGET_TMPDIR"), "serfclient-1", &["serfclient==1.2.0"]);
     let mut peer = Peer::start(Ours, "one", json!({"rpc_auth": "secret", "tags": {"role": "web"}})).await;
     let run = Command::new(python).args(["-c", PROGRAM]).arg(peer.rpc.to_string()).output();
     let output = tokio::time::timeout(PATIENCE, run).await.expect("it ends").expect("it starts");

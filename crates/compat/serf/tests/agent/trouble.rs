@@ -5,7 +5,7 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use serde_json::json;
 
-use crate::peer::{Kind, Ours, PAIRS, PATIENCE, Peer, Real, free_address, is_there};
+use crate::peer::{Kind, Ours, PAIRS, PATIENCE, Peer, Real, free_address, require_serf};
 use crate::proxy::Proxy;
 
 /// The profile with the fastest failure detection.
@@ -43,18 +43,15 @@ async fn dies([kind, two]: [Kind; 2]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_dead_are_noticed_and_forgotten_on_demand() {
-    if is_there() {
-        let [a, b, c] = PAIRS.map(dies);
-        tokio::join!(a, b, c);
-    }
+    require_serf();
+    let [a, b, c] = PAIRS.map(dies);
+    tokio::join!(a, b, c);
 }
 
 /// A member that stops for a while is declared failed, and returns, like one that was cut off.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_paused_member_returns() {
-    if !is_there() {
-        return;
-    }
+    require_serf();
     let config = || json!({"profile": PROFILE});
     let ours = Peer::start(Ours, "ours", config()).await;
     let real = Peer::start(Real, "real", config()).await;
@@ -69,9 +66,7 @@ async fn a_paused_member_returns() {
 /// The reason for a suspicion is kept, and included in metrics.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failed_members_are_accounted_for() {
-    if !is_there() {
-        return;
-    }
+    require_serf();
     let config = || json!({"profile": PROFILE});
     let ours = Peer::start(Ours, "ours", json!({"profile": PROFILE, "metrics_addr": "127.0.0.1:0"})).await;
     let (real, doomed) = (Peer::start(Real, "real", config()).await, Peer::start(Ours, "doomed", config()).await);
@@ -112,10 +107,9 @@ async fn is_cut_off([one, two]: [Kind; 2]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_partition_heals() {
-    if is_there() {
-        let [a, b, c] = PAIRS.map(is_cut_off);
-        tokio::join!(a, b, c);
-    }
+    require_serf();
+    let [a, b, c] = PAIRS.map(is_cut_off);
+    tokio::join!(a, b, c);
 }
 
 /// Two members know the first `twin`; the second one must stop.
@@ -132,9 +126,8 @@ async fn takes_a_name(knows: Kind, first: Kind, second: Kind) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_with_a_duplicate_name_has_to_leave() {
-    if is_there() {
-        tokio::join!(takes_a_name(Real, Real, Ours), takes_a_name(Ours, Real, Ours), takes_a_name(Ours, Ours, Real));
-    }
+    require_serf();
+    tokio::join!(takes_a_name(Real, Real, Ours), takes_a_name(Ours, Real, Ours), takes_a_name(Ours, Ours, Real));
 }
 
 async fn waits_for_the_other([one, two]: [Kind; 2]) {
@@ -149,9 +142,8 @@ async fn waits_for_the_other([one, two]: [Kind; 2]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn joins_are_tried_until_they_succeed() {
-    if is_there() {
-        tokio::join!(waits_for_the_other([Ours, Real]), waits_for_the_other([Real, Ours]));
-    }
+    require_serf();
+    tokio::join!(waits_for_the_other([Ours, Real]), waits_for_the_other([Real, Ours]));
 }
 
 /// Needs multicast, which not every machine has.
@@ -168,13 +160,11 @@ async fn is_found([one, two]: [Kind; 2], cluster: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn others_are_found_by_multicast() {
-    if !is_there() {
-        return;
-    }
+    require_serf();
     let name = |pair: &str| format!("{pair}-{}", std::process::id());
     // If the real agents do not discover each other, this network has no multicast.
     if !is_found([Real, Real], &name("rr")).await {
-        return muster_testkit::skipped("the real agents do not find each other: no multicast here");
+        muster_testkit::skipped("the real agents do not find each other: no multicast here");
     }
     for (pair, kinds) in ["or", "ro", "oo"].iter().zip(PAIRS) {
         assert!(is_found(kinds, &name(pair)).await, "{kinds:?}");

@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use muster_gossip::wire::keyring::{Key, Keyring};
 use serde_json::json;
 
-use crate::peer::{Ours, PATIENCE, Peer, Real, free_address, is_there};
+use crate::peer::{Ours, PATIENCE, Peer, Real, free_address, require_serf};
 use crate::proxy::Proxy;
 
 /// Uses the same checks as the codec's own tests with recorded messages.
@@ -93,8 +93,7 @@ fn hex(bytes: &[u8]) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn messages_of_real_agents_are_encoded_identically() {
-    if is_there() {
-        let [plain, a, b, c] = [0, 128, 192, 256].map(a_day_on_record);
-        tokio::join!(plain, a, b, c);
-    }
+    require_serf();
+    let [plain, a, b, c] = [0, 128, 192, 256].map(a_day_on_record);
+    tokio::join!(plain, a, b, c);
 }

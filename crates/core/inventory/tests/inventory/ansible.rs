@@ -69,7 +69,7 @@ fn as_json(host: &Host) -> Value {
 
 #[test]
 fn ansible_reads_the_same_hosts() {
-    let python = muster_testkit::python(env!("CARGO_TARGET_TMPDIR"), "ansible-1", &LIBRARIES).unwrap();
+    let python = muster_testkit::python(env!("CARGO_TARGET_TMPDIR"), "ansible-1", &LIBRARIES);
     for case in &CASES {
         let folder = tempfile::tempdir().unwrap();
         for (name, text) in case.files {

@@ -160,10 +160,7 @@ const KNOWN: [&str; 7] = [
 /// Tests each Jinja2 construct separately, in a text of one line and in one of several lines.
 #[test]
 fn constructs_render_as_the_original_renders_them() {
-    let python = match python::environment() {
-        Ok(python) => python,
-        Err(reason) => return skipped(&reason),
-    };
+    let python = python::environment();
     let variables = json!({
         "s": "a,b", "n": 5, "f": 1.5, "t": true, "none": null, "l": ["x", "y z", 3], "empty": [], "numbers": [3, 1, 2, 3],
         "d": {"p": 1, "q": "two"}, "people": [{"name": "ann", "age": 3}, {"name": "bob", "age": 0}], "day": "2021-11-30",
@@ -190,10 +187,7 @@ fn constructs_render_as_the_original_renders_them() {
 
 #[test]
 fn whole_sets_render_as_the_original_renders_them() {
-    let python = match python::environment() {
-        Ok(python) => python,
-        Err(reason) => return skipped(&reason),
-    };
+    let python = python::environment();
     let questions = sets();
     assert!(questions.len() >= 25, "{} nodes", questions.len());
     for (question, answer) in questions.iter().zip(&python::ask(&python, &questions)) {
@@ -214,10 +208,7 @@ fn sentence(value: &Value) -> String {
 
 #[test]
 fn what_is_rendered_is_what_the_original_renders() {
-    let python = match python::environment() {
-        Ok(python) => python,
-        Err(reason) => return skipped(&reason),
-    };
+    let python = python::environment();
     let (batches, size) = count((2, 150), (25, 200));
     let config = Config { cases: batches, max_shrink_iters: 12, failure_persistence: None, ..Config::default() };
     let mut tally: BTreeMap<String, usize> = BTreeMap::new();

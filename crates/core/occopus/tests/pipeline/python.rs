@@ -11,7 +11,7 @@ use serde_json::Value;
 const LIBRARIES: [&str; 2] = ["ruamel.yaml==0.17.21", "jinja2==3.1.6"];
 
 /// The interpreter, or why there is none.
-pub(crate) fn environment() -> Result<PathBuf, String> {
+pub(crate) fn environment() -> PathBuf {
     muster_testkit::python(env!("CARGO_TARGET_TMPDIR"), "occopus-python-1", &LIBRARIES)
 }
 

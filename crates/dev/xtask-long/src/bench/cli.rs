@@ -33,7 +33,7 @@ const METHOD: &str = "Method: medians of the time from starting the program to i
     ClusterShell, with the same names on its standard input, in the same run.";
 
 pub(super) fn run(args: &Args, program: &Path) -> Result<String> {
-    ensure!(muster_testkit::can_make_nodes(), "this machine cannot make sandbox nodes");
+    muster_testkit::require_nodes();
     let sandbox = Sandbox::alone(program);
     let file =
         format!("cluster: {CLUSTER}\ngroups:\n  node:\n    count: {}\n    health: {{ agent: true }}\n", args.nodes);
@@ -82,7 +82,7 @@ fn nodeset() -> Result<PathBuf> {
     let folder = workspace::root().join("target/tmp");
     fs_err::create_dir_all(&folder)?;
     let folder = folder.to_str().context("the target folder's path is a text")?;
-    python(folder, "clustershell-1", &["ClusterShell==1.9.3"]).map_err(anyhow::Error::msg)
+    Ok(python(folder, "clustershell-1", &["ClusterShell==1.9.3"]))
 }
 
 fn folding(python: &Path) -> Command {

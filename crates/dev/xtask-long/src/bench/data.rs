@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::Result;
 use muster_testkit::storage::{self, ACCESS_KEY, SECRET_KEY, StorageServer, content};
 use muster_testkit::{Sandbox, guide};
 use xtask::out::say;
@@ -67,10 +67,9 @@ pub(super) fn run(args: &Args, program: &Path) -> Result<String> {
 }
 
 fn between_servers(args: &Args, program: &Path) -> Result<String> {
-    let (sandbox, rclone) =
-        (storage::with_keys(Sandbox::new(program)), storage::program("rclone").context("no rclone")?);
-    let start = || StorageServer::s3_at(&format!("127.0.0.1:{}", muster_testkit::free_port()), Path::new("/dev/shm"));
-    let (from, to) = start().zip(start()).context("no MinIO")?;
+    let (sandbox, rclone) = (storage::with_keys(Sandbox::new(program)), storage::program("rclone"));
+    let start = || StorageServer::minio(&format!("127.0.0.1:{}", muster_testkit::free_port()), Path::new("/dev/shm"));
+    let (from, to) = (start(), start());
     let remote = |name: &str, server: &StorageServer| {
         let keys = format!("access_key_id = {ACCESS_KEY}\nsecret_access_key = {SECRET_KEY}");
         format!("[{name}]\ntype = s3\nprovider = Minio\nendpoint = http://{}\n{keys}\n", server.address)
@@ -108,7 +107,7 @@ fn between_servers(args: &Args, program: &Path) -> Result<String> {
 }
 
 fn to_nodes(count: u32, program: &Path) -> Result<String> {
-    ensure!(muster_testkit::can_make_nodes(), "this machine cannot make sandbox nodes");
+    muster_testkit::require_nodes();
     if !setup::is_there("rsync") {
         setup::install(&["rsync"])?;
     }

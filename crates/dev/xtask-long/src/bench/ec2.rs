@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use muster_testkit::ec2::Ec2Server;
 use muster_testkit::{CloudMachines, Sandbox};
 use xtask::out::say;
@@ -49,7 +49,7 @@ pub(super) fn run(args: &Args, program: &Path) -> Result<String> {
 }
 
 fn measure(case: &Case, program: &Path) -> Result<String> {
-    let cloud = Ec2Server::start(CloudMachines::new().context("the machines need root and `cargo xtask setup`")?);
+    let cloud = Ec2Server::start(CloudMachines::new());
     let _inside = cloud.machines().enter();
     let sandbox = Sandbox::new(program);
     cloud.configure(&sandbox);

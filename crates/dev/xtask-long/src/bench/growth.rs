@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use muster_testkit::Sandbox;
 use xtask::out::say;
 
@@ -13,7 +13,7 @@ const RUNS: usize = 3;
 const NEIGHBOURS_MAX: &str = "/proc/sys/net/ipv4/neigh/default/gc_thresh3";
 
 pub(super) fn run(program: &Path) -> Result<String> {
-    ensure!(muster_testkit::can_make_nodes(), "this machine cannot make sandbox nodes");
+    muster_testkit::require_nodes();
     let runs =
         [(); RUNS].map(|()| [(1, 100), (5, 100), (1, 500)].map(|(clusters, nodes)| up(program, clusters, nodes)));
     let column = |at: usize| median(runs.iter().map(|run| run[at]).collect()).context("there are runs");

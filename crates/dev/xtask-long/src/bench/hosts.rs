@@ -63,9 +63,8 @@ struct Lab {
 }
 
 impl Lab {
-    fn new(hosts: Option<SshHosts>, program: &Path) -> Result<Self> {
-        let hosts = hosts.context("hosts cannot be created here")?;
-        Ok(Self { _inside: hosts.enter(), sandbox: Sandbox::new(program), hosts })
+    fn new(hosts: SshHosts, program: &Path) -> Self {
+        Self { _inside: hosts.enter(), sandbox: Sandbox::new(program), hosts }
     }
 
     fn up(&self, count: u8) -> Duration {
@@ -113,7 +112,7 @@ pub(super) fn exec(args: &ExecArgs, program: &Path) -> Result<String> {
     let names = PEERS.map(|(name, _)| name).join(" | ");
     let mut text = format!("| hosts | {names} | muster without agents | muster with agents |\n|{}\n", "--:|".repeat(7));
     for &count in &args.hosts {
-        let lab = Lab::new(SshHosts::with_program(count, program), program)?;
+        let lab = Lab::new(SshHosts::with_program(count, program), program);
         let lines: Vec<&str> = PEERS.iter().map(|(_, line)| *line).chain([WITHOUT_AGENTS]).collect();
         let mut peers = lab.times(&lines, count, args.runs)?;
         let without = peers.pop().context("it is the last")?;
@@ -134,9 +133,9 @@ pub(super) fn up(&UpArgs { new, existing }: &UpArgs, program: &Path) -> Result<S
     let program = &fs_err::canonicalize(program)?;
     let mut text = String::from("| `up` | time |\n|---|--:|\n");
     let mut row = |name: String, time| writeln!(text, "| {name} | {} |", milliseconds(time));
-    row(format!("{new} hosts"), Lab::new(SshHosts::with_program(new, program), program)?.up(new))?;
-    row(format!("{new} hosts, with the transfer"), Lab::new(SshHosts::new(new, 0), program)?.up(new))?;
-    let lab = Lab::new(SshHosts::with_program(existing + 1, program), program)?;
+    row(format!("{new} hosts"), Lab::new(SshHosts::with_program(new, program), program).up(new))?;
+    row(format!("{new} hosts, with the transfer"), Lab::new(SshHosts::new(new, 0), program).up(new))?;
+    let lab = Lab::new(SshHosts::with_program(existing + 1, program), program);
     for before in [1, existing] {
         lab.up(before);
         std::thread::sleep(SETTLING);

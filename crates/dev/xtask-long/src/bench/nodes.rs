@@ -49,7 +49,7 @@ struct Run {
 }
 
 pub(super) fn run(args: &Args, program: &Path) -> Result<String> {
-    ensure!(muster_testkit::can_make_nodes(), "this machine cannot make sandbox nodes");
+    muster_testkit::require_nodes();
     let mut columns = Vec::new();
     for &nodes in &args.nodes {
         let mut runs = Vec::new();

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use muster_testkit::services::{NodeProcesses, Storage, Write, clock};
 use muster_testkit::{Sandbox, wait_for};
 use nix::sys::signal::Signal;
@@ -68,7 +68,7 @@ struct Cluster {
 }
 
 pub(super) fn run(args: &Args, program: &Path) -> Result<String> {
-    ensure!(muster_testkit::can_make_nodes(), "this machine cannot make sandbox nodes");
+    muster_testkit::require_nodes();
     let mut table = "| | node failure | crash | drain | needless failovers |\n|---|---|---|---|---|\n".to_owned();
     let all = [
         (Contender::Muster, "muster"),

@@ -41,7 +41,7 @@ struct Run {
 }
 
 pub(super) fn run(args: &Args, program: &Path) -> Result<String> {
-    ensure!(muster_testkit::can_make_nodes(), "this machine cannot make sandbox nodes");
+    muster_testkit::require_nodes();
     let example = fs_err::read_to_string(workspace::root().join(EXAMPLE))?;
     let sandbox = Sandbox::alone(program);
     sandbox.write("slurm.yaml", &example);

@@ -73,7 +73,6 @@ pub(super) fn run(args: &Args, program: &Path) -> Result<String> {
         format!("Medians of {} runs.\n\n| | programs | no-ops | one at a time |\n|---|--:|--:|--:|\n", args.runs);
     writeln!(text, "| muster | {} | {} | {} |", rate(programs), rate(noops), milliseconds(one))?;
     for (name, server) in peers {
-        let server = server.with_context(|| format!("{name} is not there: `cargo xtask setup`"))?;
         let [noop, process, one] = celery(&server, args.tasks)?;
         writeln!(text, "| Celery with {name} | {} | {} | {} |", rate(process), rate(noop), milliseconds(one))?;
     }
@@ -199,7 +198,7 @@ fn spawn(count: u32) -> Result<Duration> {
 fn celery(server: &Server, count: u32) -> Result<[Duration; 3]> {
     let python = interpreter()?;
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/src/bench/celery_peer.py");
-    let redis = Server::redis(None).context("Redis keeps the results")?;
+    let redis = Server::redis(None);
     let command = |words: &[&str]| {
         let mut command = Command::new(&python);
         command.arg(script).args(words).env("BROKER", server.address()).env("RESULTS", redis.address());
@@ -218,5 +217,5 @@ fn interpreter() -> Result<PathBuf> {
     let folder = workspace::root().join("target/tmp");
     fs_err::create_dir_all(&folder)?;
     let folder = folder.to_str().context("the target folder's path is a text")?;
-    python(folder, "celery-1", &LIBRARIES).map_err(anyhow::Error::msg)
+    Ok(python(folder, "celery-1", &LIBRARIES))
 }

@@ -28,7 +28,7 @@ const METHOD: &str = "Method: the first boot of `debian-12` with one emulated pr
     is measured until `login:` is on its console. The image is built before.\n\nAim: at most 1.10×.";
 
 pub(super) fn run(args: &Args, program: &Path) -> Result<String> {
-    let qemu = Qemu::unpacked().context("QEMU is missing")?;
+    let qemu = Qemu::unpacked();
     let sandbox = Sandbox::new(program).with_images().with_variable("PATH", qemu.path());
     let muster = |words: &[&str]| sandbox.start(words).wait_within(LIMIT).success();
     say("making the image");

@@ -21,7 +21,7 @@ const ALL: [&str; 3] = ["tasks-1", "web-1", "web-2"];
 const IN_NODE: &str = "/run/muster/bin/muster";
 
 pub(super) fn run(commit: Option<&str>) -> Result<Seen> {
-    ensure!(muster_testkit::can_make_nodes(), "this machine cannot make sandbox nodes");
+    muster_testkit::require_nodes();
     let released = released::build(commit.unwrap_or(COMMIT))?;
     let today = program()?;
     let mut seen = Seen { figures: vec![format!("released {}", released.commit)], passed: 0 };

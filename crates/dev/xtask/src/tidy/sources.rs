@@ -5,9 +5,12 @@ use super::File;
 /// Longest file, in lines.
 const LINES_MAX: usize = 800;
 
+/// Marks a test that only a soak runs; the name of the soak follows.
+const SOAK_ONLY: &str = concat!("#[", "ignore = \"soak ");
+
 /// Forbidden in the whole project. Each is split into two strings, so that this file passes.
 const NOWHERE: [(&str, &str); 3] = [
-    (concat!("#[", "ignore"), "run the test, or report with `skipped` why this machine cannot run it"),
+    (concat!("#[", "ignore"), "run the test, or give `soak NAME` as the reason"),
     (concat!("todo", "!("), "remove what is missing, or return an error"),
     (concat!("unimplemented", "!("), "remove what is missing, or return an error"),
 ];
@@ -56,7 +59,7 @@ fn complaints_of(file: &File) -> Vec<String> {
     let in_core = file.path.starts_with("crates/core") && file.path.components().any(|part| part.as_os_str() == "src");
     for (number, line) in file.text.lines().enumerate() {
         let code = line.trim_start();
-        if code.starts_with("//") {
+        if code.starts_with("//") || code.starts_with(SOAK_ONLY) {
             continue;
         }
         let place = || format!("{path}:{}", number + 1);

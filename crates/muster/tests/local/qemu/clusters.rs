@@ -2,7 +2,7 @@
 
 use std::io::{Read as _, Write as _};
 
-use muster_testkit::{Sandbox, can_make_nodes_as_plain_user, count, figure, free_port, wait_for};
+use muster_testkit::{Sandbox, count, figure, free_port, require_nodes_as_plain_user, wait_for};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -12,10 +12,8 @@ const ONE: &str = "vm: { image: small, size: { memory: 256M }, qemu: { KERNEL } 
 
 #[test]
 fn a_plain_user_s_virtual_machine_shares_the_network_with_sandbox_nodes() {
-    if !can_make_nodes_as_plain_user() {
-        return;
-    }
-    let Some(place) = Place::new(Sandbox::of_plain_user(PROGRAM).with_one_account()) else { return };
+    require_nodes_as_plain_user();
+    let place = Place::new(Sandbox::of_plain_user(PROGRAM).with_one_account());
     let port = free_port();
     place.groups(&format!(
         "vm: {{ image: small, size: {{ memory: 256M }}, publish: ['{port}:80'], qemu: {{ KERNEL }} }}\n  \
@@ -42,7 +40,7 @@ fn a_plain_user_s_virtual_machine_shares_the_network_with_sandbox_nodes() {
 
 #[test]
 fn a_snapshot_restores_all_disks_and_a_new_size_keeps_them() {
-    let Some(place) = Place::new(Sandbox::new(PROGRAM)) else { return };
+    let place = Place::new(Sandbox::new(PROGRAM));
     let file = |size: &str, text: &str| {
         place.groups(&format!(
             "vm: {{ image: small, size: {size}, qemu: {{ disks: [1G, 2G], KERNEL }}, \
@@ -75,7 +73,7 @@ fn a_snapshot_restores_all_disks_and_a_new_size_keeps_them() {
 
 #[test]
 fn after_a_kill_at_any_step_up_goes_on_and_down_leaves_nothing() {
-    let Some(place) = Place::new(Sandbox::new(PROGRAM)) else { return };
+    let place = Place::new(Sandbox::new(PROGRAM));
     place.groups(ONE);
     let machines = place.sandbox.state().join("clusters/vms/local/machines");
     let has = |file: &str| {
@@ -105,7 +103,7 @@ fn after_a_kill_at_any_step_up_goes_on_and_down_leaves_nothing() {
 
 #[test]
 fn sweep_ends_virtual_machines_whose_state_was_deleted() {
-    let Some(place) = Place::new(Sandbox::new(PROGRAM)) else { return };
+    let place = Place::new(Sandbox::new(PROGRAM));
     place.groups(ONE);
     let up = place.sandbox.start(&["up"]);
     wait_for("QEMU", LONG, || (!place.processes("qemu-system").is_empty() || !up.is_running()).then_some(()));

@@ -17,7 +17,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use super::{LONG, PROGRAM};
 use crate::support::{Kind, context, leftovers, request};
 
-muster_provider::contract_suite!(fixture);
+muster_provider::contract_suite!(fixture, without: a_shared_folder_outlives_its_machines);
 
 async fn open(folder: PathBuf) -> Result<Arc<dyn Provider>, ProviderError> {
     let images = ImageContext { images_dir: folder.join("images"), cache_dir: folder.join("cache") };
@@ -27,8 +27,8 @@ async fn open(folder: PathBuf) -> Result<Arc<dyn Provider>, ProviderError> {
     QemuFactory(local).open(OpenContext { data_dir, images, ..context(&folder) }).await
 }
 
-async fn fixture() -> Option<Fixture> {
-    let qemu = Qemu::unpacked()?;
+async fn fixture() -> Fixture {
+    let qemu = Qemu::unpacked();
     let folder = tempfile::tempdir().unwrap();
     let (path, again) = (folder.path().to_owned(), folder.path().to_owned());
     // Installed by another process: one that is forked here meanwhile could keep the file open, which prevents running it.
@@ -50,7 +50,6 @@ async fn fixture() -> Option<Fixture> {
         .reopen(Arc::new(move || Box::pin(open(again.clone()))))
         .leftovers(left)
         .keep(folder)
-        .into()
 }
 
 struct ShellProbe;

@@ -1,39 +1,42 @@
 //! Debian guests. They take minutes without KVM, so ordinary runs only validate their cluster files.
 
-use muster_testkit::{Sandbox, count, figure, guide};
+use muster_testkit::{Sandbox, figure, guide};
 
 use super::{PROGRAM, Place};
 
 const GUIDE: &str = include_str!("../../../../../docs/guides/qemu.md");
 
-/// Returns a place with this cluster file, in a soak.
-pub(super) fn soak(file: &str) -> Option<Place> {
-    let place = Place::new(Sandbox::new(PROGRAM).with_images())?;
+/// Returns a place with this cluster file, after validating it.
+pub(super) fn with_file(file: &str) -> Place {
+    let place = Place::new(Sandbox::new(PROGRAM).with_images());
     place.sandbox.write("cluster.yaml", file);
     place.muster("validate --provider qemu").success();
-    count(None, Some(place))
+    place
 }
 
 #[test]
+#[ignore = "soak vms"]
 fn the_guide_s_machines_use_lvm_nfs_and_snapshots() {
-    let Some(place) = soak(&guide::blocks(GUIDE)[0].text) else { return };
+    let place = with_file(&guide::blocks(GUIDE)[0].text);
     let begun = std::time::Instant::now();
     guide::run(&place.sandbox, GUIDE);
     figure("guide_s", begun.elapsed().as_secs());
 }
 
 #[test]
+#[ignore = "soak vms"]
 fn slurm_runs_jobs() {
     let example = include_str!("../../../../../examples/slurm.yaml");
-    let Some(place) = soak(example) else { return };
+    let place = with_file(example);
     place.muster("image build -f cluster.yaml --provider qemu").success();
     figure("slurm_s", place.muster("up --provider qemu").success().elapsed.as_secs());
     assert_eq!(place.sh("head-1", "srun -N 2 hostname | sort"), "compute-1\ncompute-2\n");
 }
 
 #[test]
+#[ignore = "soak vms"]
 fn cloud_init_starts_the_agent_of_an_imported_image_at_each_boot_with_uefi() {
-    let Some(place) = soak("cluster: vms\ngroups: { vm: { qemu: { firmware: uefi } } }") else { return };
+    let place = with_file("cluster: vms\ngroups: { vm: { qemu: { firmware: uefi } } }");
     let built = place.muster("image build --provider qemu --json").success().json();
     let layer = muster_testkit::images().join("images/qemu/layers").join(built["images"][0]["id"].as_str().unwrap());
     place.sandbox.muster(&["image", "import", "cloud", layer.join("root/disk.qcow2").to_str().unwrap()]).success();
@@ -47,4 +50,10 @@ fn cloud_init_starts_the_agent_of_an_imported_image_at_each_boot_with_uefi() {
     muster_testkit::wait_for("the next boot", super::LONG, || {
         Some(place.muster(boot_id)).filter(|now| now.code == 0 && now.stdout != before)
     });
+}
+
+#[test]
+fn the_files_of_the_guide_and_of_slurm_are_valid() {
+    with_file(&guide::blocks(GUIDE)[0].text);
+    with_file(include_str!("../../../../../examples/slurm.yaml"));
 }

@@ -8,7 +8,7 @@ mod volumes;
 
 use std::time::Duration;
 
-use muster_testkit::{Output, Qemu, Sandbox, can_make_nodes};
+use muster_testkit::{Output, Qemu, Sandbox, require_nodes};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_muster");
 /// Emulated machines are slow, especially next to other tests.
@@ -21,11 +21,12 @@ struct Place {
 }
 
 impl Place {
-    fn new(sandbox: Sandbox) -> Option<Self> {
-        let qemu = Qemu::unpacked().filter(|_| can_make_nodes())?;
+    fn new(sandbox: Sandbox) -> Self {
+        require_nodes();
+        let qemu = Qemu::unpacked();
         let sandbox = sandbox.with_variable("PATH", qemu.path());
         sandbox.muster(&["image", "import", "small", qemu.disk().to_str().unwrap()]).success();
-        Some(Self { sandbox, qemu })
+        Self { sandbox, qemu }
     }
 
     /// Writes the cluster file. `KERNEL` stands for the setting that boots the small guest with an agent.

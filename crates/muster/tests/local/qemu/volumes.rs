@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use muster_testkit::{Running, Sandbox, figure, guide, wait_for};
 
-use super::debian::soak;
+use super::debian::with_file;
 use super::{LONG, PROGRAM, Place};
 
 const GUIDE: &str = include_str!("../../../../../docs/guides/volumes.md");
@@ -78,18 +78,20 @@ fn mistakes_in_volumes_are_reported_with_their_cause() {
 }
 
 #[test]
+#[ignore = "soak volumes"]
 fn the_guide_s_volume_is_shared_grown_and_shrunk() {
-    let Some(place) = soak(&guide::blocks(GUIDE)[0].text) else { return };
+    let place = with_file(&guide::blocks(GUIDE)[0].text);
     let begun = Instant::now();
     guide::run(&place.sandbox, GUIDE);
     figure("guide_s", begun.elapsed().as_secs());
 }
 
 #[test]
+#[ignore = "soak volumes"]
 fn commands_create_mount_shrink_and_remove_a_volume_and_snapshots_include_its_disk() {
     let file = "cluster: vms\nprovider: qemu\n\
                 groups: { store: { size: 512M, cloud_init: { packages: [lvm2, nfs-kernel-server] } } }";
-    let Some(place) = soak(file) else { return };
+    let place = with_file(file);
     place.muster("up").success();
     place.muster("volume create logs --node store-1 --size 400M --mount /srv/first").success();
     place.sh("store-1", "echo old >/srv/first/note");
@@ -108,8 +110,9 @@ fn commands_create_mount_shrink_and_remove_a_volume_and_snapshots_include_its_di
 }
 
 #[test]
+#[ignore = "soak volumes"]
 fn a_volume_made_by_hand_grows_and_shrinks_with_a_power_loss_in_each_step() {
-    let Some(place) = soak(SITE) else { return };
+    let place = with_file(SITE);
     place.muster("up").success();
     place.sh("store-1", BY_HAND);
     place.sandbox.write("cluster.yaml", &format!("{SITE}{EXPORTED}"));
@@ -178,4 +181,10 @@ fn cut_power(place: &Place, running: &Running, step: &str, program: &str) -> boo
     // Its arguments disappear before it has exited.
     wait_for("the end of QEMU", LONG, || (!Path::new(&format!("/proc/{}", store[0])).exists()).then_some(()));
     true
+}
+
+#[test]
+fn files_with_volumes_are_valid() {
+    with_file(&guide::blocks(GUIDE)[0].text);
+    with_file(SITE);
 }

@@ -14,7 +14,6 @@ mod sharing;
 
 use std::any::Any;
 use std::future::Future;
-use std::io::Write as _;
 use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 
@@ -105,14 +104,11 @@ pub async fn run_case(name: &str, fixture: Fixture) -> CaseResult {
     finish(case.unwrap_or_else(|| panic!("the contract has no case {name}")), fixture).await
 }
 
-/// Panics with the reason if a case failed, and reports on stderr if it was skipped.
+/// Panics with the reason unless a case has passed.
 pub fn require(result: &CaseResult) {
     match &result.outcome {
         Outcome::Passed => {}
-        Outcome::Skipped(reason) => {
-            // Bypasses the output capture of the test harness, so that skipped tests are visible. Nothing depends on it.
-            drop(writeln!(std::io::stderr(), "skipped {}: {reason}", result.name));
-        }
+        Outcome::Skipped(reason) => panic!("{} does not apply, so list it after `without`: {reason}", result.name),
         Outcome::Failed(reason) => panic!("{}: {reason}", result.name),
     }
 }
@@ -145,11 +141,15 @@ fn words_of(panic: &(dyn Any + Send)) -> &str {
     text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("without words")
 }
 
-/// Generates one test for each case of the contract. Takes the path of an async function that creates a `Fixture`, or an
-/// `Option` of it, with `None` after it has reported the test as skipped. The crate that uses it must depend on tokio.
+/// Generates one test for each case of the contract. Takes the path of an async function that creates a `Fixture`, and
+/// after `without:` the cases that do not apply to the provider. The crate that uses it must depend on tokio.
 #[macro_export]
 macro_rules! contract_suite {
-    ($make:path) => {
+    ($make:path $(, without: $($without:ident),+)?) => {
+        macro_rules! if_it_applies {
+            $($(($without $test:item) => {};)+)?
+            ($other:ident $test:item) => { $test };
+        }
         $crate::contract_suite! {
             $make:
             a_created_machine_is_listed
@@ -185,12 +185,12 @@ macro_rules! contract_suite {
             assert_eq!($crate::contract::names(), [$(stringify!($name)),*]);
         }
 
-        $(
+        $(if_it_applies! {
+            $name
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn $name() {
-                let Some(fixture): Option<$crate::contract::Fixture> = $make().await.into() else { return };
-                $crate::contract::require(&$crate::contract::run_case(stringify!($name), fixture).await);
+                $crate::contract::require(&$crate::contract::run_case(stringify!($name), $make().await).await);
             }
-        )*
+        })*
     };
 }

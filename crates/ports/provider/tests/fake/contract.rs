@@ -28,7 +28,7 @@ fn fixture_on(cloud: &FakeCloud) -> Fixture {
         })
 }
 
-muster_provider::contract_suite!(fixture);
+muster_provider::contract_suite!(fixture, without: a_shared_folder_outlives_its_machines);
 
 /// Runs a case against a fake that violates the contract, and returns why the case failed.
 async fn failure(case: &str, lie: impl FnOnce(&FakeCloud)) -> String {

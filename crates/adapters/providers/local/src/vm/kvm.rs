@@ -145,7 +145,7 @@ mod tests {
     /// QEMU uses the first accelerator that works.
     #[test]
     fn the_test_guest_passes_on_a_working_processor() {
-        let Some(qemu) = muster_testkit::Qemu::unpacked() else { return };
+        let qemu = muster_testkit::Qemu::unpacked();
         let mut command = Command::new(qemu.program());
         command.args(["-accel", "tcg"]);
         assert_eq!(check_guest(command, PATIENCE), Ok(()));

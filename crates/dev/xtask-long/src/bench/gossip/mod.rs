@@ -61,7 +61,7 @@ struct Figures {
 type Both = [Figures; 2];
 
 pub(super) fn run(args: &Args, program: &Path) -> Result<String> {
-    ensure!(muster_testkit::can_make_networks(), "this machine cannot make networks");
+    muster_testkit::require_networks();
     setup::ensure()?;
     let real = workspace::root().join("target/tools/usr/bin/serf");
     ensure!(real.exists(), "Serf is not installed, and this machine has no apt-get to download it");

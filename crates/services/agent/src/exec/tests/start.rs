@@ -9,12 +9,10 @@ use tokio::time::timeout;
 use super::client::{Client, PATIENCE, QUICK, on_terminal, request, run, shell};
 use crate::exec::ExecError;
 
-fn is_root() -> bool {
-    let root = nix::unistd::geteuid().is_root();
-    if !root {
+fn require_root() {
+    if !nix::unistd::geteuid().is_root() {
         muster_testkit::skipped("only root can become another user");
     }
-    root
 }
 
 #[tokio::test]
@@ -69,9 +67,7 @@ async fn the_folder_is_the_one_asked_for_else_the_home() {
 
 #[tokio::test]
 async fn a_user_is_switched_to_with_its_groups_and_nothing_else() {
-    if !is_root() {
-        return;
-    }
+    require_root();
     let script = "id -u; id -g; id -G; echo $USER $LOGNAME $HOME; pwd; cat /etc/shadow";
     let nobody = ExecRequest { user: Some("nobody".to_owned()), ..shell(script) };
     for request in [nobody.clone(), ExecRequest { user: Some("65534".to_owned()), ..nobody }] {
@@ -84,9 +80,7 @@ async fn a_user_is_switched_to_with_its_groups_and_nothing_else() {
 
 #[tokio::test]
 async fn the_terminal_of_another_user_is_its_own() {
-    if !is_root() {
-        return;
-    }
+    require_root();
     let request = ExecRequest { user: Some("nobody".to_owned()), ..shell("echo opened > $(tty); stat -c %U $(tty)") };
     assert_eq!(run(&on_terminal(request)).await.text(), "opened\r\nnobody\r\n");
 }

@@ -185,7 +185,6 @@ async fn users_are_made_by_the_tools_of_an_image_that_has_them() {
     let node = Node::new();
     if !(node.borrow("useradd") && node.borrow("groupadd")) {
         muster_testkit::skipped("this machine has no useradd");
-        return;
     }
     node.write("etc/login.defs", "UID_MIN 1000\nUID_MAX 60000\nGID_MIN 1000\nGID_MAX 60000\nUSERGROUPS_ENAB yes\n");
     users_are_made_and_stay(&node).await;

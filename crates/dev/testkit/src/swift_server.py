@@ -1,0 +1,73 @@
+"""Runs OpenStack Swift with its S3 interface in one process, at the address in the argument, with data in ./data."""
+
+import os
+import sys
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import eventlet
+import eventlet.wsgi
+from swift.common import swob, utils, wsgi
+from swift.common.http_protocol import SwiftHttpProtocol
+from swift.common.ring import RingData
+
+Application = Callable[[dict[str, Any], Any], Any]
+
+FOLDER = Path.cwd()
+COMMON = f"[DEFAULT]\nswift_dir = {FOLDER}\ndevices = {FOLDER}\nmount_check = false\nlog_level = ERROR\n"
+FILTERS = ["catch_errors", "gatekeeper", "listing_formats", "s3api", "copy", "slo"]
+PROXY = """
+auth_pipeline_check = false
+[pipeline:main]
+pipeline = catch_errors gatekeeper listing_formats s3api keys copy slo proxy
+[app:proxy]
+use = egg:swift#proxy
+account_autocreate = true
+conn_timeout = 60
+node_timeout = 60
+[filter:keys]
+paste.filter_factory = __main__:key_filter
+""" + "".join(f"[filter:{name}]\nuse = egg:swift#{name}\n" for name in FILTERS)
+
+
+class KeyCheck:
+    """Admits requests that are signed with the one pair of keys. Swift verifies the signature."""
+
+    def __init__(self, app: Application) -> None:
+        self.app = app
+
+    def __call__(self, request: dict[str, Any], respond: Any) -> Any:
+        login = request.get("s3api.auth_details", {})
+        is_known = login.get("access_key") == os.environ["ACCESS_KEY"]
+        is_internal = request.get("swift.authorize_override")
+        if is_internal or (is_known and login["check_signature"](os.environ["SECRET_KEY"])):
+            return self.app(request, respond)
+        return swob.HTTPUnauthorized()(request, respond)
+
+
+def key_filter(_settings: dict[str, str]) -> type[KeyCheck]:
+    return KeyCheck
+
+
+def serve(listener: Any, settings: str) -> None:
+    app = wsgi.loadapp(wsgi.ConfigString(COMMON + settings))
+    eventlet.wsgi.server(listener, app, protocol=SwiftHttpProtocol, log_output=False, capitalize_response_headers=False)
+
+
+def main() -> None:
+    utils.eventlet_monkey_patch()
+    utils.HASH_PATH_SUFFIX = b"test"
+    for kind in ["account", "container", "object"]:
+        listener = eventlet.listen(("127.0.0.1", 0))
+        host, port = listener.getsockname()
+        disk = {"id": 0, "region": 1, "zone": 1, "ip": host, "port": port, "device": "data", "weight": 1}
+        RingData([[0, 0]], [disk], 31).save(f"{kind}.ring.gz")
+        settings = f"[pipeline:main]\npipeline = server\n[app:server]\nuse = egg:swift#{kind}\n"
+        eventlet.spawn(serve, listener, settings + "container_update_timeout = 60\nconn_timeout = 60\n")
+    host, port = sys.argv[1].split(":")
+    serve(eventlet.listen((host, int(port)), reuse_port=False), PROXY)
+
+
+if __name__ == "__main__":
+    main()
