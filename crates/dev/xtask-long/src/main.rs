@@ -8,6 +8,7 @@ mod stamp;
 use std::process::ExitCode;
 
 use clap::Parser;
+use xtask::setup::RaisedLimits;
 
 #[derive(Debug, Parser)]
 #[command(name = "cargo xtask", bin_name = "cargo xtask", max_term_width = 100)]
@@ -22,8 +23,8 @@ enum Command {
 
 fn main() -> ExitCode {
     xtask::out::conclude(match Command::parse() {
-        Command::Bench(args) => bench::run(&args),
-        Command::Soak(args) => soak::run(&args),
+        Command::Bench(args) => RaisedLimits::raise().and_then(|_limits| bench::run(&args)),
+        Command::Soak(args) => RaisedLimits::raise().and_then(|_limits| soak::run(&args)),
         Command::Dist(args) => dist::run(args),
     })
 }

@@ -1,10 +1,11 @@
-//! Development tasks: `cargo xtask COMMAND`. CI runs `verify`.
+//! Development tasks: `cargo xtask COMMAND`. CI runs `lint` and `test`.
 //!
 //! This crate uses no other crate of the workspace: it is built first, with other features of the libraries, so all that it
 //! uses is compiled twice. Tasks that need those crates are in `xtask-long`.
 
 mod generate;
 mod layers;
+mod lint;
 pub mod out;
 pub mod page;
 pub mod setup;
@@ -12,7 +13,6 @@ pub mod shell;
 mod test;
 mod tidy;
 mod verify;
-mod watch;
 pub mod web;
 pub mod workspace;
 
@@ -32,11 +32,15 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Install the dependencies of the tests, as listed in `setup.rs`; fast if nothing is missing
+    /// Install what all tests and lints need; fast if nothing is missing
     Setup,
-    /// Run all tests at reduced counts; further arguments are passed to `cargo test`
+    /// Check format, clippy and layers, and run the tests that need no server, no root and no installation
+    Check,
+    /// Run all tests, or those of one area, after installing what they need
     Test(test::Args),
-    /// Run all checks of CI: format, lints, layers, generated files, tests
+    /// Check the sources in all languages, dependencies and generated files
+    Lint,
+    /// Run all checks of CI: `lint`, then `test`
     Verify,
     /// Run a benchmark, and write the results to docs/BENCH.md
     Bench(Passed),
@@ -61,6 +65,8 @@ pub fn run() -> Result<()> {
     match Cli::parse().command {
         Command::Setup => setup::run(),
         Command::Test(args) => test::run(&args),
+        Command::Check => verify::check(),
+        Command::Lint => verify::lint(),
         Command::Verify => verify::run(),
         Command::Bench(_) | Command::Soak(_) | Command::Dist(_) => {
             let mut long = shell::cargo(&["run", "--quiet", "--package", "xtask-long", "--"]);

@@ -1,48 +1,58 @@
-//! `cargo xtask verify`: runs all checks of CI, and shows when each step began.
+//! `cargo xtask check`, `lint` and `verify`: run lists of checks, and show when each began.
 
-use std::ffi::OsString;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result};
+use clap::ValueEnum as _;
 
 use crate::out::{say, seconds};
-use crate::shell::{cargo, command, run as run_command};
-use crate::{generate, layers, setup, test, tidy};
+use crate::test::{self, Area};
+use crate::{generate, layers, lint, setup, tidy};
 
 /// A step: its name and function.
 type Step = (&'static str, fn() -> Result<()>);
 
-/// Fast checks come first; the summaries of the tests come last.
-const STEPS: [Step; 7] = [
-    ("setup", setup::ensure),
-    ("format", || run_command(cargo(&["fmt", "--all", "--check"]))),
+/// The tests include `tidy`.
+const CHECK: [Step; 4] = [
+    ("format", lint::format),
     ("layers", layers::check),
-    ("tidy", tidy::check),
-    ("build tests", || run_command(cargo(&["test", "--workspace", "--no-run", "--quiet"]))),
-    ("generated files", generate::check),
-    ("tests and clippy", tests),
+    ("clippy", lint::clippy),
+    ("tests", || test::run_areas(&[Area::Basic], false)),
 ];
 
-/// Prints nothing after the summaries of the tests: readers look for them at the end of the log.
-pub(crate) fn run() -> Result<()> {
-    let all = Instant::now();
-    for (name, step) in STEPS {
-        say(&format!("== {name} (after {})", seconds(all.elapsed())));
-        step().with_context(|| format!("verify fails at: {name}"))?;
-    }
-    Ok(())
+/// Fast checks come first.
+const LINT: [Step; 9] = [
+    ("setup", setup::for_lints),
+    ("format", lint::format),
+    ("layers", layers::check),
+    ("tidy", tidy::check),
+    ("shell", lint::shell),
+    ("Python", lint::python),
+    ("dependencies", lint::dependencies),
+    ("clippy", lint::clippy),
+    ("generated files and TypeScript", generate::check),
+];
+
+pub(crate) fn check() -> Result<()> {
+    run_steps(&CHECK)
 }
 
-/// Runs at the lowest priority, in the time that tests spend waiting for timers and for each other.
-fn clippy() -> Result<()> {
-    let lint = cargo(&["clippy", "--workspace", "--all-targets", "--features=muster/azblob,muster/gcs", "--quiet"]);
-    let mut nice = command("nice", &["-n", "19"]);
-    nice.arg(lint.get_program()).args(lint.get_args()).args(["--", "-D", "warnings"]);
-    run_command(nice)
+pub(crate) fn lint() -> Result<()> {
+    run_steps(&LINT)
 }
 
 /// In CI no test may be skipped: otherwise some tests might run nowhere.
-fn tests() -> Result<()> {
-    let in_ci = std::env::var("CI").is_ok_and(|value| value == "true");
-    test::run_beside(&test::Args { no_skips: in_ci, arguments: Vec::<OsString>::new() }, clippy)
+pub(crate) fn run() -> Result<()> {
+    setup::ensure()?;
+    lint()?;
+    test::run_areas(Area::value_variants(), std::env::var("CI").is_ok_and(|value| value == "true"))
+}
+
+fn run_steps(steps: &[Step]) -> Result<()> {
+    let all = Instant::now();
+    for (name, step) in steps {
+        say(&format!("== {name} (after {})", seconds(all.elapsed())));
+        step().with_context(|| format!("the step `{name}` failed"))?;
+    }
+    Ok(())
 }

@@ -7,6 +7,9 @@ use anyhow::Result;
 use crate::shell::{command, run};
 use crate::workspace;
 
+const LOCK: &str = "web/package-lock.json";
+const INSTALLED_LOCK: &str = "web/node_modules/.installed-lock";
+
 /// A command that runs in the folder of the web interface.
 pub fn tool(program: &str, arguments: &[&str]) -> Command {
     let mut tool = command(program, arguments);
@@ -14,15 +17,18 @@ pub fn tool(program: &str, arguments: &[&str]) -> Command {
     tool
 }
 
-/// Does nothing if the libraries of this lock file are installed.
+/// Whether the libraries of this lock file are installed.
+pub(crate) fn is_installed() -> bool {
+    let [wanted, installed] = [LOCK, INSTALLED_LOCK].map(|path| fs_err::read(workspace::root().join(path)).ok());
+    installed.is_some() && installed == wanted
+}
+
 pub fn install() -> Result<()> {
-    let wanted = fs_err::read(workspace::root().join("web/package-lock.json"))?;
-    let installed = workspace::root().join("web/node_modules/.installed-lock");
-    if fs_err::read(&installed).is_ok_and(|installed| installed == wanted) {
-        return Ok(());
+    if !is_installed() {
+        run(tool("npm", &["ci", "--loglevel=error"]))?;
+        fs_err::copy(workspace::root().join(LOCK), workspace::root().join(INSTALLED_LOCK))?;
     }
-    run(tool("npm", &["ci", "--loglevel=error"]))?;
-    Ok(fs_err::write(installed, wanted)?)
+    Ok(())
 }
 
 pub(crate) fn build() -> Result<()> {

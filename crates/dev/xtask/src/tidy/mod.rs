@@ -1,6 +1,7 @@
 //! Checks conventions that the compiler does not: reads the whole project and reports all violations.
 
 mod cycles;
+mod early_returns;
 mod links;
 mod manifests;
 mod sources;
@@ -23,6 +24,7 @@ struct File {
 pub(crate) fn check() -> Result<()> {
     let sources = read("rs")?;
     let mut complaints = sources::complaints(&sources);
+    complaints.extend(early_returns::complaints(&sources)?);
     complaints.extend(cycles::complaints(&sources)?);
     complaints.extend(manifests::complaints(&read("toml")?, &sources)?);
     complaints.extend(manifests::banned_crates()?);

@@ -1,0 +1,75 @@
+//! Installs what tests and lints need, apart from Rust, after saying what is missing.
+
+mod debian;
+mod limits;
+mod tools;
+
+use anyhow::Result;
+use clap::ValueEnum as _;
+
+pub use self::debian::{install, is_there};
+pub use self::limits::RaisedLimits;
+pub(crate) use self::tools::{DENY, LINTERS, NEXTEST, has_minio};
+use crate::out::say;
+use crate::test::Area;
+use crate::web;
+
+/// Something that is not installed yet.
+struct Missing {
+    /// What it is, and where it goes.
+    description: String,
+    install: Box<dyn FnOnce() -> Result<()>>,
+}
+
+impl Missing {
+    fn new(description: impl Into<String>, install: impl FnOnce() -> Result<()> + 'static) -> Self {
+        Self { description: description.into(), install: Box::new(install) }
+    }
+}
+
+/// Installs what any test needs.
+pub fn ensure() -> Result<()> {
+    for_tests(Area::value_variants())
+}
+
+pub(crate) fn for_tests(areas: &[Area]) -> Result<()> {
+    let mut missing = debian::missing_for_tests(areas);
+    missing.extend(NEXTEST.missing());
+    if areas.contains(&Area::Web) {
+        missing.extend(web_libraries());
+    }
+    if areas.contains(&Area::Data) {
+        missing.extend(tools::SWIFT.missing().into_iter().chain(tools::missing_minio()));
+    }
+    if areas.iter().any(|area| *area != Area::Basic) {
+        say(
+            "At first use, tests download images of Debian to target/test-images and Python libraries to target/*/tmp.",
+        );
+    }
+    install_all(missing)
+}
+
+pub(crate) fn for_lints() -> Result<()> {
+    let missing = debian::missing_for_lints().into_iter().chain([web_libraries(), LINTERS.missing(), DENY.missing()]);
+    install_all(missing.flatten().collect())
+}
+
+/// The command `setup`.
+pub(crate) fn run() -> Result<()> {
+    ensure()?;
+    for_lints()?;
+    say("everything is installed");
+    Ok(())
+}
+
+fn web_libraries() -> Option<Missing> {
+    (!web::is_installed())
+        .then(|| Missing::new("with npm, in web/node_modules: libraries of the web interface", web::install))
+}
+
+fn install_all(missing: Vec<Missing>) -> Result<()> {
+    for item in &missing {
+        say(&format!("will install {}", item.description));
+    }
+    missing.into_iter().try_for_each(|item| (item.install)())
+}

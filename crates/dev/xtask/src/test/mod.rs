@@ -1,0 +1,165 @@
+//! `cargo xtask test`: installs what the selected tests need, and runs them with cargo-nextest.
+
+mod areas;
+mod report;
+
+use std::ffi::OsString;
+use std::process::{Command, Stdio};
+
+use anyhow::{Context as _, Result, ensure};
+use clap::ValueEnum as _;
+use serde_json::Value;
+
+pub(crate) use self::areas::Area;
+use self::report::Report;
+use crate::out::say;
+use crate::setup::{self, RaisedLimits};
+use crate::shell::{self, cargo, command};
+use crate::workspace;
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = help())]
+pub(crate) struct Args {
+    /// Fail if a test cannot run on this machine, instead of only counting it
+    #[arg(long)]
+    no_skips: bool,
+    /// An area, or arguments of `cargo test`, such as `-p muster-doc` or `-- name`
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "ARGUMENT")]
+    arguments: Vec<OsString>,
+}
+
+/// Tests that run a second time with another setting. Their profile in `.config/nextest.toml` selects them.
+struct Repetition {
+    profile: &'static str,
+    area: Area,
+    variable: (&'static str, &'static str),
+    is_possible: fn() -> bool,
+}
+
+const REPETITIONS: [Repetition; 2] = [
+    Repetition { profile: "nobody", area: Area::Nodes, variable: ("MUSTER_TEST_USER", "65534"), is_possible: has_root },
+    Repetition {
+        profile: "minio",
+        area: Area::Data,
+        variable: ("MUSTER_TEST_S3", "minio"),
+        is_possible: setup::has_minio,
+    },
+];
+
+/// Exit codes of nextest.
+const TESTS_FAILED: i32 = 100;
+const ARGUMENTS_REFUSED: [i32; 2] = [2, 96];
+
+pub(crate) fn run(args: &Args) -> Result<()> {
+    // After `--`, which clap removes, the name of an area is a part of the names of tests.
+    let is_name = std::env::args_os().any(|argument| argument == "--");
+    match args.arguments.as_slice() {
+        [] => run_areas(Area::value_variants(), args.no_skips),
+        [word] if !is_name && let Ok(area) = Area::from_str(&word.to_string_lossy(), false) => {
+            run_areas(&[area], args.no_skips)
+        }
+        arguments => run_chosen(arguments, args.no_skips),
+    }
+}
+
+pub(crate) fn run_areas(areas: &[Area], no_skips: bool) -> Result<()> {
+    setup::for_tests(areas)?;
+    let _limits = RaisedLimits::for_areas(areas)?;
+    let (mut report, has_root) = (Report::default(), has_root());
+    if !has_root {
+        let left_out = areas::filter(|rule| areas.contains(&rule.area) && rule.needs_root);
+        let tests = list(&["--workspace", "-E", &left_out].map(OsString::from))?;
+        for (program, name) in tests.context("nextest cannot list the tests")? {
+            report.add_not_run(&format!("{program} {name}"), "it needs root with CAP_SYS_ADMIN");
+        }
+    }
+    for again in REPETITIONS.iter().filter(|again| areas.contains(&again.area) && (again.is_possible)()) {
+        let mut tests = runner(again.profile);
+        tests.arg("--workspace").envs([again.variable]);
+        record(tests, again.profile, &mut report)?;
+    }
+    let mut tests = runner("default");
+    let filter = areas::filter(|rule| areas.contains(&rule.area) && (has_root || !rule.needs_root));
+    tests.args(["--workspace", "-E", &filter]).envs((areas == [Area::Basic]).then_some(("MUSTER_TEST_BASIC", "1")));
+    record(tests, "default", &mut report)?;
+    report.conclude(no_skips)
+}
+
+fn run_chosen(arguments: &[OsString], no_skips: bool) -> Result<()> {
+    let chooses = ["-p", "--package", "--workspace", "--all"];
+    let mut arguments = arguments.to_vec();
+    if !arguments.iter().any(|argument| chooses.iter().any(|word| argument == word)) {
+        arguments.insert(0, "--workspace".into());
+    }
+    setup::for_tests(&[Area::Basic])?;
+    let listed = list(&arguments)?;
+    let mut areas = Area::value_variants().to_vec();
+    if let Some(tests) = &listed {
+        areas.retain(|area| tests.iter().any(|(program, name)| areas::area_of(program, name) == *area));
+    }
+    setup::for_tests(&areas)?;
+    let _limits = RaisedLimits::for_areas(&areas)?;
+    // Without their output, the report could not tell why tests have failed.
+    if listed.is_none() || arguments.iter().any(|argument| argument == "--nocapture") {
+        say("these arguments need `cargo test`, where a test that cannot run counts as failed");
+        let mut tests = cargo(&["test", "--no-fail-fast"]);
+        tests.args(arguments);
+        return shell::run(tests);
+    }
+    let (mut tests, mut report) = (runner("default"), Report::default());
+    tests.args(arguments);
+    record(tests, "default", &mut report)?;
+    report.conclude(no_skips)
+}
+
+/// Builds the selected tests, and returns their programs and names. `None` if nextest does not know the arguments.
+fn list(arguments: &[OsString]) -> Result<Option<Vec<(String, String)>>> {
+    let mut list = setup::NEXTEST.command(&["list", "--message-format=json"]);
+    let output = list.args(arguments).stderr(Stdio::inherit()).output().context("cannot start nextest")?;
+    if output.status.code().is_some_and(|code| ARGUMENTS_REFUSED.contains(&code)) {
+        return Ok(None);
+    }
+    ensure!(output.status.success(), "cannot build and list the tests");
+    let listed: Value = serde_json::from_slice(&output.stdout).context("cannot read the list of tests")?;
+    let mut tests = Vec::new();
+    for (program, suite) in listed["rust-suites"].as_object().context("the list of tests has no programs")? {
+        let cases = suite["testcases"].as_object().into_iter().flatten();
+        let selected = cases.filter(|(_, case)| case["filter-match"]["status"] == "matches");
+        tests.extend(selected.map(|(name, _)| (program.clone(), name.clone())));
+    }
+    Ok(Some(tests))
+}
+
+fn runner(profile: &str) -> Command {
+    // More than there are processors, since many tests wait for timers of real servers.
+    let usual = std::thread::available_parallelism().map_or(1, usize::from) + 6;
+    let threads = ["NEXTEST_TEST_THREADS", "RUST_TEST_THREADS"].iter().find_map(|name| std::env::var(name).ok());
+    let mut tests = setup::NEXTEST.command(&["run", "--no-tests=warn", "--profile", profile]);
+    tests.env("NEXTEST_TEST_THREADS", threads.unwrap_or_else(|| usual.to_string()));
+    tests
+}
+
+fn record(mut tests: Command, profile: &str, report: &mut Report) -> Result<()> {
+    let junit = workspace::root().join(format!("target/nextest/{profile}/junit.xml"));
+    if junit.exists() {
+        fs_err::remove_file(&junit)?;
+    }
+    let status = tests.status().context("cannot start nextest")?;
+    ensure!(status.success() || status.code() == Some(TESTS_FAILED), "nextest ended with {status}");
+    let label = if profile == "default" { String::new() } else { format!(" ({profile})") };
+    let problems = report.problems();
+    report.add(&fs_err::read_to_string(junit)?, &label)?;
+    ensure!(status.success() || report.problems() > problems, "nextest was interrupted");
+    Ok(())
+}
+
+/// Root in a container usually may not create namespaces.
+fn has_root() -> bool {
+    command("unshare", &["--net", "true"]).output().is_ok_and(|output| output.status.success())
+}
+
+fn help() -> String {
+    let areas = Area::value_variants().iter().filter_map(Area::to_possible_value);
+    let lines = areas.map(|area| format!("  {:12}{}", area.get_name(), area.get_help().cloned().unwrap_or_default()));
+    format!("Areas:\n{}", lines.collect::<Vec<_>>().join("\n"))
+}
