@@ -366,7 +366,7 @@ mod machine {
         let report = reported.json();
         let local = &report["providers"][0];
         assert_eq!((&report["version"], &local["provider"]), (&1.into(), &"local".into()), "{report}");
-        let can = require_nodes();
+        let can = muster_testkit::supports_nodes();
         assert_eq!(local["verdict"] != "bad", can, "{report}");
         let reported = reported.exits(i32::from(!can));
         assert_eq!(reported.stderr, "");

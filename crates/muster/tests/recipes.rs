@@ -142,7 +142,7 @@ mod cluster_files {
     use std::path::Path;
     use std::process::{Command, Stdio};
 
-    use muster_testkit::{Output, Running, Sandbox, python, require_nodes, skipped};
+    use muster_testkit::{Output, Running, Sandbox, python, require_nodes};
     use serde_json::{Value, json};
 
     fn sandbox() -> Sandbox {

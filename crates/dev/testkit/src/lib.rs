@@ -26,7 +26,7 @@ mod wait;
 
 pub use cloud_machines::{Boot, CloudMachines};
 pub use http_mock::{HttpMock, Received};
-pub use machine::{require_networks, require_nodes, require_nodes_as_plain_user};
+pub use machine::{require_networks, require_nodes, require_nodes_as_plain_user, supports_nodes};
 pub use network::{Inside, Network};
 pub use ports::free_port;
 pub use python::python;

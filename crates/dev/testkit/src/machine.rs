@@ -5,6 +5,11 @@ use crate::{skipped, user};
 /// The number of `CAP_SYS_ADMIN`, see capabilities(7).
 const CAP_SYS_ADMIN: u32 = 21;
 
+/// For a test that checks something in both cases.
+pub fn supports_nodes() -> bool {
+    why_no_nodes(user::asked()).is_none()
+}
+
 /// Ends the test as skipped unless sandbox nodes can be created here.
 pub fn require_nodes() {
     skip_for(why_no_nodes(user::asked()));

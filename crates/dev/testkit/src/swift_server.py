@@ -20,8 +20,8 @@ FILTERS = ["catch_errors", "gatekeeper", "listing_formats", "s3api", "copy", "sl
 PROXY = """
 auth_pipeline_check = false
 [pipeline:main]
-pipeline = catch_errors gatekeeper listing_formats s3api keys copy slo proxy
-[app:proxy]
+pipeline = catch_errors gatekeeper listing_formats s3api keys copy slo proxy-server
+[app:proxy-server]
 use = egg:swift#proxy
 account_autocreate = true
 conn_timeout = 60
@@ -46,7 +46,7 @@ class KeyCheck:
         return swob.HTTPUnauthorized()(request, respond)
 
 
-def key_filter(_settings: dict[str, str]) -> type[KeyCheck]:
+def key_filter(_defaults: dict[str, str], **_settings: str) -> type[KeyCheck]:
     return KeyCheck
 
 

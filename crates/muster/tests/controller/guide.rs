@@ -45,6 +45,8 @@ fn with_address(text: &str, address: &str) -> String {
 /// Runs all commands of a page, and returns their number. Blocks of other kinds are examples.
 fn follow(page: &str, place: &Sandbox) -> usize {
     let page = fs_err::read_to_string(format!("{}/../../{page}", env!("CARGO_MANIFEST_DIR"))).unwrap();
+    // The program that cargo would build and run is the one under test.
+    let page = page.replace("cargo run --locked --", "muster");
     let blocks = blocks(&page);
     let mut in_terminals = Vec::new();
     let mut controller = ADDRESSES[0].to_owned();
@@ -95,6 +97,12 @@ fn the_commands_of_the_readme_work() {
     require_nodes();
     let place = with_examples(&[("quickstart.yaml", "examples/quickstart.yaml")]);
     assert!(follow("README.md", &place) > 0);
+}
+
+#[test]
+fn the_commands_of_the_first_cluster_work() {
+    require_nodes();
+    assert!(follow("docs/getting-started/first-cluster.md", &sandbox()) > 2);
 }
 
 #[test]

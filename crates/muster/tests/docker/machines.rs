@@ -136,7 +136,7 @@ async fn debian() -> PathBuf {
 #[test]
 fn machines_are_dialled_over_the_bridge_where_it_is_on_this_machine() {
     for kind in [Kind::Docker, Kind::Podman] {
-        let bench = bench(kind);
+        let bench = Arc::new(bench(kind));
         let network = bench.server.network();
         let inside = std::thread::spawn({
             let bench = Arc::clone(&bench);

@@ -92,7 +92,7 @@ pub(crate) fn request(kind: Kind, name: &NodeName, ca: &str) -> MachineRequest {
 
 pub(crate) async fn fixture_of(kind: Kind) -> Fixture {
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
-    assert!(is_root(), "the contract needs root: run the tests as root, as CI does");
+    require_root();
     let folder = Arc::new(tempfile::tempdir().unwrap());
     let ca = authority(folder.path()).ca_pem().to_owned();
     let provider = open(folder.path().to_owned()).await.unwrap();

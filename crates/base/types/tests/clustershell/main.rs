@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use muster_testkit::{count, figure, python, skipped};
+use muster_testkit::{count, figure, python};
 use muster_types::{NodeSet, fold_names};
 use proptest::prelude::*;
 use proptest::strategy::ValueTree as _;

@@ -13,7 +13,7 @@ use muster_doc::{Diagnostic, SourceMap, Tree, codes, emit};
 use muster_occopus::{
     Contextualisation, Fault, Instance, Instances, Lookup, Target, read_definitions, read_infrastructure, resolve,
 };
-use muster_testkit::{count, figure, skipped};
+use muster_testkit::{count, figure};
 use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestRng, TestRunner};
 use serde_json::{Value, json};
 

@@ -83,7 +83,7 @@ const PEERS: Needs = &[
         WITH_NODES,
         &[Need { program: "busybox", package: "busybox-static", why: "provides the content of container images" }],
     ),
-    (&[Gossip, Nodes], &[Need { program: "serf", package: "serf", why: "tests our gossip against Serf's own agent" }]),
+    (&[Gossip], &[Need { program: "serf", package: "serf", why: "tests our gossip against Serf's own agent" }]),
     (
         &[Nodes],
         &[

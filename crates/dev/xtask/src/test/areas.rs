@@ -40,7 +40,52 @@ pub(super) struct Rule {
 const ALL: &[&str] = &[""];
 
 /// The last rule that matches a test applies.
-const RULES: &[Rule] = &[user(Basic, "*", ALL), user(Nodes, "muster::*", ALL)];
+const RULES: &[Rule] = &[
+    user(Basic, "*", ALL),
+    user(Nodes, "muster::*", ALL),
+    user(Basic, "muster::bin/*", ALL),
+    user(Basic, "muster::failures", &["cluster_file::", "codes::"]),
+    user(Basic, "muster::occopus_commands", &["import::", "links::", "table::"]),
+    root(Nodes, "muster::local", &["plain::", "systemd::", "two_providers::"]),
+    root(
+        Nodes,
+        "muster-agent",
+        &[
+            "exec::tests::start::a_user_is",
+            "exec::tests::start::the_terminal_of_another",
+            "apply::steps::tests::users_are_made",
+        ],
+    ),
+    root(Nodes, "muster-sys", &["session::tests::a_user_has"]),
+    root(Nodes, "muster-testkit", &["network::", "traces::tests::a_namespace"]),
+    user(Nodes, "muster-store-sqlite", &["tests::power::"]),
+    user(Nodes, "muster-transport::mysql", &["logins_are"]),
+    root(Containers, "muster::docker", ALL),
+    user(Vms, "muster::local", &["qemu::"]),
+    user(Vms, "muster-provider-local", &["vm::kvm::tests::the_test_guest"]),
+    root(Hosts, "muster::ssh_hosts", ALL),
+    root(Hosts, "muster::services", &["sirikata::"]),
+    root(Hosts, "muster-ssh::*", ALL),
+    root(Clouds, "muster::ec2", ALL),
+    user(Basic, "muster::ec2", &["credentials::", "simulated::"]),
+    root(Clouds, "muster::openstack", ALL),
+    user(Basic, "muster::openstack", &["crashes::", "credentials::", "variations::"]),
+    user(Data, "muster::data", ALL),
+    root(Data, "muster::data", &["dataavenue::", "systems::sftp", "systems::a_full_disk"]),
+    root(Tasks, "muster::cqueue", ALL),
+    root(Tasks, "muster-broker", &["tests::"]),
+    root(
+        Tasks,
+        "muster-executor",
+        &["tests::a_container", "tests::a_run_that_exceeds_its_memory", "tests::processes_of_a_killed"],
+    ),
+    user(Gossip, "muster::serf", ALL),
+    user(Gossip, "muster-serf::agent", ALL),
+    user(Web, "muster::controller", &["web::"]),
+    user(Formats, "muster-inventory::inventory", &["ansible::"]),
+    user(Formats, "muster-occopus::pipeline", ALL),
+    user(Formats, "muster-types::clustershell", ALL),
+];
 
 const fn user(area: Area, program: &'static str, names: &'static [&'static str]) -> Rule {
     Rule { program, names, area, needs_root: false }
