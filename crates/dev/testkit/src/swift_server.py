@@ -40,10 +40,10 @@ class KeyCheck:
     def __call__(self, request: dict[str, Any], respond: Any) -> Any:
         login = request.get("s3api.auth_details", {})
         is_known = login.get("access_key") == os.environ["ACCESS_KEY"]
-        is_internal = request.get("swift.authorize_override")
-        if is_internal or (is_known and login["check_signature"](os.environ["SECRET_KEY"])):
-            return self.app(request, respond)
-        return swob.HTTPUnauthorized()(request, respond)
+        is_signed = is_known and login["check_signature"](os.environ["SECRET_KEY"])
+        # Swift's own further requests inherit this decision.
+        request.setdefault("swift.authorize", lambda _: None if is_signed else swob.HTTPUnauthorized())
+        return self.app(request, respond)
 
 
 def key_filter(_defaults: dict[str, str], **_settings: str) -> type[KeyCheck]:
