@@ -356,7 +356,7 @@ mod scale {
 }
 
 mod machine {
-    use muster_testkit::{Sandbox, require_nodes};
+    use muster_testkit::Sandbox;
 
     #[test]
     fn doctor_tells_what_this_machine_can_do_and_changes_nothing() {

@@ -41,6 +41,8 @@ class KeyCheck:
         login = request.get("s3api.auth_details", {})
         is_known = login.get("access_key") == os.environ["ACCESS_KEY"]
         is_signed = is_known and login["check_signature"](os.environ["SECRET_KEY"])
+        if is_signed:
+            request["REMOTE_USER"] = login["access_key"]
         # Swift's own further requests inherit this decision.
         request.setdefault("swift.authorize", lambda _: None if is_signed else swob.HTTPUnauthorized())
         return self.app(request, respond)
