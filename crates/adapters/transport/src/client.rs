@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use hyper::upgrade::Upgraded;
@@ -26,8 +26,9 @@ use tokio::time::timeout;
 
 use crate::connection::{Call, Connection, Pool, Shared, call_error};
 use crate::exec::request_frames;
+use crate::renewal::{self, Issuer, Renewals, Renewer};
 use crate::ticket::Tickets;
-use crate::tls::{ClientTls, Trust};
+use crate::tls::ClientTls;
 use crate::{EventStream, ExecStream, Limits, TransportError, enrol, ticket};
 
 /// The address of an agent, and the node that it must belong to.
@@ -77,7 +78,19 @@ impl AgentClients {
         let tls = ClientTls::new(credentials).map_err(|source| TransportError::Credentials { source })?;
         let generation = AtomicU64::new(0);
         let (supervisor, tickets) = (Supervisor::new(), Tickets::open(credentials.tickets.clone()));
-        Ok(Self { shared: Arc::new(Shared { tls, dialer, limits, supervisor, generation, tickets }) })
+        Ok(Self {
+            shared: Arc::new(Shared { tls, dialer, limits, supervisor, generation, tickets, renewer: OnceLock::new() }),
+        })
+    }
+
+    /// From now on, connections renew the certificates of nodes that are due or expired.
+    pub fn renew_with(&self, issuer: Arc<dyn Issuer>) {
+        self.shared.renewer.get_or_init(|| Renewer { issuer, results: parking_lot::Mutex::default() });
+    }
+
+    /// What connections have renewed so far, or failed to.
+    pub fn renewals(&self) -> Renewals {
+        self.shared.renewer.get().map(|renewer| renewer.results.lock().clone()).unwrap_or_default()
     }
 
     /// Sets the generation that is sent with commands and checks. Nodes that have obeyed a newer
@@ -117,12 +130,15 @@ impl AgentClient {
     /// Uses a ticket if no connection is open and the node has issued one; otherwise requests a ticket for the next time.
     pub async fn status(&self) -> Result<StatusReply, TransportError> {
         let (node, tickets) = (&self.endpoint.node, &self.shared.tickets);
+        let is_due = |not_after| self.shared.renewer.get().is_some_and(|renewer| renewer.is_due(node, not_after));
         if self.pool.is_empty()
             && let Some(ticket) = tickets.of(node)
         {
             match self.show(&ticket).await {
                 // The agent was restarted, or another one responds: it must authenticate again.
                 Err(TransportError::Closed { .. } | TransportError::Protocol { .. }) => tickets.forget(node),
+                // A renewal needs a full connection.
+                Ok(status) if is_due(status.certificate_not_after) => {}
                 result => return result,
             }
         }
@@ -351,7 +367,7 @@ impl AgentClient {
     }
 
     async fn open(&self) -> Result<Connection, TransportError> {
-        Box::pin(Connection::open(&self.shared, &self.endpoint, Trust::Verified)).await
+        Box::pin(renewal::connect(&self.shared, &self.endpoint)).await
     }
 
     fn keep_after<T>(&self, connection: Connection, result: Result<T, TransportError>) -> Result<T, TransportError> {

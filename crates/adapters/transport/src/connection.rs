@@ -2,8 +2,8 @@
 
 use std::error::Error as _;
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
@@ -28,6 +28,7 @@ use tokio_rustls::TlsConnector;
 
 use crate::client::AgentEndpoint;
 use crate::error::HandshakeFailure;
+use crate::renewal::Renewer;
 use crate::ticket::Tickets;
 use crate::tls::{ClientTls, SelfSigned, Trust, server_name};
 use crate::{Limits, TransportError, watch_connection};
@@ -47,6 +48,7 @@ pub(crate) struct Shared {
     /// The generation under which the owner gives orders; 0 if unknown.
     pub(crate) generation: AtomicU64,
     pub(crate) tickets: Tickets,
+    pub(crate) renewer: OnceLock<Renewer>,
 }
 
 impl Shared {
@@ -292,9 +294,11 @@ pub(crate) fn handshake_error(node: &NodeName, error: io::Error) -> TransportErr
         rustls::Error::InvalidCertificate(CertificateError::Other(other)) if other.0.is::<SelfSigned>() => {
             TransportError::NotEnrolled { node }
         }
-        rustls::Error::InvalidCertificate(CertificateError::Expired | CertificateError::ExpiredContext { .. }) => {
-            TransportError::Expired { node }
-        }
+        rustls::Error::InvalidCertificate(
+            CertificateError::Expired
+            | CertificateError::ExpiredContext { .. }
+            | CertificateError::NotValidYetContext { .. },
+        ) => TransportError::Expired { node },
         rustls::Error::InvalidCertificate(_) => {
             TransportError::Handshake { node, source: HandshakeFailure::Certificate(found) }
         }

@@ -47,7 +47,7 @@ pub enum TransportError {
     #[error("{node} is not enrolled yet")]
     NotEnrolled { node: NodeName },
     /// Only `renew` accepts it.
-    #[error("the certificate of {node} has expired")]
+    #[error("the certificate of {node} has expired, or is not valid yet")]
     Expired { node: NodeName },
     /// Another machine responds in place of the node, or the node was started with another bootstrap document. The token was not
     /// sent.
@@ -120,7 +120,7 @@ impl TransportError {
                 HandshakeFailure::Protocol(_) => "another program than a muster agent listens on this port",
             },
             Self::NotEnrolled { .. } => "run `muster up` to enrol it",
-            Self::Expired { .. } => "run `muster up` to renew it",
+            Self::Expired { .. } => "`muster status` shows why it was not renewed",
             Self::Impostor { .. } => "do not trust this address; if the machine is yours, replace the node",
             Self::Refused { error, .. } => &error.hint,
             Self::Closed { .. } | Self::Timeout { .. } => "check the console of the node, then try again",

@@ -1,7 +1,6 @@
 //! TLS for the owner: version 1.3, only the cluster's CA, and the node's name in its certificate.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use muster_types::{NodeName, Redacted};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -21,8 +20,6 @@ use x509_parser::prelude::FromDer as _;
 use crate::TlsError;
 use crate::client::Credentials;
 
-/// A node that was off for longer is replaced instead of renewed.
-const EXPIRED_FOR_MAX: Duration = Duration::from_hours(24 * 365);
 /// Turns every node name, even one of digits only, into a server name that rustls accepts. It is not sent.
 const NAME_SUFFIX: &str = ".node";
 
@@ -33,7 +30,7 @@ pub(crate) enum Trust {
     Verified,
     /// The same, or a self-signed certificate, which must then be proven.
     Enrolling,
-    /// Signed by the CA, for this node, and not expired for too long. A node's certificate cannot give orders; accepting an
+    /// Signed by the CA, for this node, whatever its validity period. A node's certificate cannot give orders; accepting an
     /// old one only means that someone who stole a node's key can continue to impersonate the node, as before its expiry.
     /// Rejecting it would mean that a laptop which was closed for a month has lost its cluster.
     Renewing,
@@ -228,12 +225,11 @@ impl CertificatePolicy for NodeTrust {
         }
         let signed = |time| shown.is_signed_by(&self.roots, shown.others, time);
         match signed(shown.now) {
-            Err(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. }))
-                if self.trust == Trust::Renewing
-                    && shown.now.as_secs() <= not_after.as_secs().saturating_add(EXPIRED_FOR_MAX.as_secs()) =>
-            {
-                signed(not_after)?;
-            }
+            // A certificate from the future was issued while the owner's clock was wrong.
+            Err(Error::InvalidCertificate(
+                CertificateError::ExpiredContext { not_after: valid_at, .. }
+                | CertificateError::NotValidYetContext { not_before: valid_at, .. },
+            )) if self.trust == Trust::Renewing => signed(valid_at)?,
             result => result?,
         }
         let wanted = shown.server.to_str();

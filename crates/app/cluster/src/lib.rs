@@ -9,6 +9,7 @@ pub mod expiry;
 pub mod file;
 pub mod format;
 pub mod gossip;
+pub mod health;
 pub mod hosts;
 pub mod hosts_file;
 pub mod lease;

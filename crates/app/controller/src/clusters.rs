@@ -6,7 +6,8 @@ use axum::routing::get;
 use axum::{Json, Router};
 use muster_api::{Permission, StatusDocument};
 use muster_cluster::context::Context;
-use muster_cluster::documents::{list, status};
+use muster_cluster::documents::list;
+use muster_cluster::health::{self, Checks};
 use muster_console::error::Failure;
 use muster_server::{Controller, Problem};
 use muster_types::ClusterName;
@@ -32,7 +33,8 @@ async fn list_clusters(State(context): State<Context>) -> Result<Json<list::Docu
 
 async fn show(Path(name): Path<String>, State(context): State<Context>) -> Result<Json<StatusDocument>, Problem> {
     let cluster = known(&name, &context).await?;
-    let found = status::document(&context, Some(cluster.as_str())).await;
+    let opened = context.open(Some(cluster.as_str())).await.map_err(|failure| problem(&failure))?;
+    let found = health::observe(&opened, Checks::RunIfSmall, &context).await;
     Ok(Json(found.map_err(|failure| problem(&failure))?))
 }
 

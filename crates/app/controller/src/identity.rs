@@ -1,12 +1,17 @@
-//! Opens the controller's own CA, and creates its server certificate.
+//! Opens the controller's own CA, and creates and renews its server certificate.
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::time::Duration;
 
 use muster_console::error::Failure;
 use muster_pki::Authority;
+use muster_server::Controller;
 use muster_transport::{ServerCertificate, ServerTls, fingerprint};
 
 use super::Reach;
+
+const RENEWAL_INTERVAL: Duration = Duration::from_mins(10);
 
 pub(super) struct Identity {
     pub(super) tls: ServerTls,
@@ -15,12 +20,36 @@ pub(super) struct Identity {
 }
 
 pub(super) fn open(authority: &Authority, reach: &Reach) -> Result<Identity, Failure> {
+    let tls =
+        ServerTls::open_to_all(authority.ca_pem(), certificate(authority, reach)?).map_err(anyhow::Error::from)?;
+    Ok(Identity { tls, fingerprint: fingerprint(authority.ca_der()) })
+}
+
+/// Renews the certificate while the controller runs. Open connections are not affected.
+pub(super) fn keep_renewed(controller: &mut Controller, authority: Authority, reach: &Reach, tls: ServerTls) {
+    let reach = reach.clone();
+    controller.service("renewal of the certificate", |token| async move {
+        token.run_until_cancelled(renew(&authority, &reach, &tls)).await;
+        Ok::<(), Infallible>(())
+    });
+}
+
+async fn renew(authority: &Authority, reach: &Reach, tls: &ServerTls) -> Infallible {
+    loop {
+        tokio::time::sleep(RENEWAL_INTERVAL).await;
+        match certificate(authority, reach) {
+            Ok(certificate) => tls.show(certificate),
+            Err(failure) => tracing::warn!("cannot renew the certificate of the controller: {}", failure.words()),
+        }
+    }
+}
+
+/// The stored certificate, or a new one if that is about to expire.
+fn certificate(authority: &Authority, reach: &Reach) -> Result<ServerCertificate, Failure> {
     let shown = authority.server(&names(reach)?)?;
     // Includes the CA certificate, so that clients that only know its fingerprint can verify the chain.
     let chain = format!("{}{}", shown.certificate_pem, authority.ca_pem());
-    let certificate = ServerCertificate::new(&chain, &shown.key_pem).map_err(anyhow::Error::from)?;
-    let tls = ServerTls::open_to_all(authority.ca_pem(), certificate).map_err(anyhow::Error::from)?;
-    Ok(Identity { tls, fingerprint: fingerprint(authority.ca_der()) })
+    Ok(ServerCertificate::new(&chain, &shown.key_pem).map_err(anyhow::Error::from)?)
 }
 
 /// The names and addresses by which clients may connect to this machine.

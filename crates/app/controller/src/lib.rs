@@ -9,6 +9,7 @@ pub mod interfaces;
 mod metrics;
 mod monitoring;
 mod nodes;
+mod notify;
 mod reconcilers;
 mod state_watch;
 mod tasks;
@@ -77,6 +78,8 @@ pub struct Options {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
+    notify: notify::NotifyOptions,
+    #[command(flatten)]
     tasks: tasks::TaskOptions,
 }
 
@@ -106,7 +109,7 @@ async fn add_parts(
 ) -> Result<Listening, Failure> {
     let state = state_watch::add(controller, context)?;
     let queue = tasks::add(controller, context, &options.tasks)?;
-    reconcilers::add(controller, context, &state, &queue, options.dry_run);
+    reconcilers::add(controller, context, &state, &queue, options)?;
     clusters::add(controller, context, state.clone());
     commands::add(controller, context, program.parse);
     for interface in program.interfaces {
@@ -123,6 +126,7 @@ pub async fn serve(options: Options, program: Program<'_>, context: &Context) ->
     let mut controller = Controller::new(place.operators());
     let nodes = add_parts(&mut controller, context, &options, program).await?;
     let identity = identity::open(&place.authority()?, &options.reach)?;
+    identity::keep_renewed(&mut controller, place.authority()?, &options.reach, identity.tls.clone());
     let failed = |error: muster_server::ListenError| {
         let hint = "choose another address with `--listen`, or stop the program that uses it";
         Failure::new(muster_stdx::chain(&error), hint, ExitStatus::FAILED)

@@ -1,5 +1,6 @@
 //! Serves `/api/v1/clusters/NAME/nodes/NODE`: the phases that a node went through, and the steps of its configuration.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use axum::Json;
@@ -35,6 +36,8 @@ pub(crate) struct NodeDetails {
     steps: Vec<Step>,
     facts: Option<NodeFacts>,
     booted_at: Option<Timestamp>,
+    /// Those of the file, and those set with `muster tags`.
+    tags: BTreeMap<String, String>,
     /// Why steps and facts are unknown.
     agent_error: Option<String>,
 }
@@ -87,7 +90,8 @@ async fn details(context: &Context, path: &NodePath) -> Result<Option<NodeDetail
     events.retain(|event| Some(event.at) >= created_at);
     let mut details = NodeDetails { phases: phases(events, &node.name), ..NodeDetails::default() };
     match tokio::time::timeout(AGENT_TIMEOUT, ask(&opened, &node)).await {
-        Ok(Ok(status)) => {
+        Ok(Ok((status, tags))) => {
+            details.tags = tags;
             let redactor = opened.redactor();
             for step in status.config.into_iter().flat_map(|config| config.steps) {
                 let mut detail = step.detail.unwrap_or_default();
@@ -102,10 +106,12 @@ async fn details(context: &Context, path: &NodePath) -> Result<Option<NodeDetail
     Ok(Some(details))
 }
 
-async fn ask(opened: &Opened, node: &NodeRecord) -> Result<StatusReply, Failure> {
+async fn ask(opened: &Opened, node: &NodeRecord) -> Result<(StatusReply, BTreeMap<String, String>), Failure> {
     let agents = Agents::new(opened)?;
-    match agents.of(node).await?.status().await {
-        Ok(status) => Ok(status),
+    let client = agents.of(node).await?;
+    match client.status().await {
+        // A node has no tags before it has joined the gossip.
+        Ok(status) => Ok((status, client.info().await.map(|info| info.tags).unwrap_or_default())),
         Err(error) => Err(agents.explain(node, &error).await.into()),
     }
 }

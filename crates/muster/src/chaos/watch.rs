@@ -122,6 +122,7 @@ mod tests {
             agent: None,
             health: None,
             peers: None,
+            drained: false,
         };
         StatusDocument {
             version: 1,
@@ -131,6 +132,11 @@ mod tests {
             ends_at: None,
             idle_ms: None,
             used_at: None,
+            conditions: Vec::new(),
+            services: Vec::new(),
+            voters: Vec::new(),
+            volumes: Vec::new(),
+            renewed: Vec::new(),
         }
     }
 

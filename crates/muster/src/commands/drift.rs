@@ -3,24 +3,25 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use muster_api::Permission;
+use muster_api::{Condition, Permission};
 use muster_cluster::context::Context;
 use muster_cluster::file;
+use muster_cluster::health::{self, Checks};
 use muster_cluster::open::EngineOptions;
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
-use muster_console::output::DocumentType;
 use muster_console::output::printer::Tone;
 use muster_console::output::table::table;
+use muster_console::output::{DocumentType, conditions};
 use muster_engine::{DriftReport, Level};
-use muster_types::fold_names;
+use muster_types::{ResourceKind, fold_names};
 
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
 
 /// Compare machines, configuration, membership and health with the cluster file; changes nothing
 ///
 /// Checks the configuration on the nodes themselves: files, packages, users, mounts. `muster up` corrects what has drifted, and
-/// nothing else.
+/// nothing else. Also lists services, volumes and other resources that need attention.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  muster drift\n  muster drift demo --detailed-exitcode   exit with 2 if something has drifted\n  \
@@ -46,9 +47,12 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 
 async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     let cluster = file::open(context, args.cluster.as_deref(), args.file.as_deref()).await?;
-    let report = cluster.opened.engine("drift", EngineOptions::default())?.engine.drift(&cluster.compiled).await?;
+    let mut report = cluster.opened.engine("drift", EngineOptions::default())?.engine.drift(&cluster.compiled).await?;
+    report.conditions = health::observe(&cluster.opened, Checks::Run, context).await?.conditions;
+    report.conditions.retain(|condition| condition.kind != ResourceKind::Node && condition.needs_attention());
     show(&report, context)?;
-    let pending = args.detailed_exitcode && !report.findings.is_empty();
+    let pending =
+        args.detailed_exitcode && (!report.findings.is_empty() || report.conditions.iter().any(Condition::is_outage));
     Ok(if pending { ExitStatus::PENDING } else { ExitStatus::DONE })
 }
 
@@ -56,6 +60,10 @@ fn show(report: &DriftReport, context: &Context) -> Result<(), Failure> {
     let printer = &context.printer;
     if !printer.is_text() {
         return printer.json(report);
+    }
+    if !report.conditions.is_empty() {
+        conditions::print(printer, &report.conditions);
+        printer.line("");
     }
     if report.findings.is_empty() {
         let noun = if report.nodes == 1 { "node" } else { "nodes" };

@@ -1,9 +1,10 @@
-//! `muster explain`: explains the code of a message, or the state of a node.
+//! `muster explain`: explains the code of a message, or the state of a node or another resource.
 
-use muster_api::Permission;
+use muster_api::{Condition, Event, EventBody, Permission};
 use muster_cluster::context::Context;
 use muster_cluster::file::saved_files;
-use muster_cluster::open::EngineOptions;
+use muster_cluster::health::{self, Checks};
+use muster_cluster::open::{EngineOptions, Opened};
 use muster_cluster::select::wrong;
 use muster_console::documents;
 use muster_console::error::Failure;
@@ -11,7 +12,7 @@ use muster_console::exit::ExitStatus;
 use muster_console::output::events::tone;
 use muster_console::output::printer::{Tone, one_line};
 use muster_console::output::table::age;
-use muster_console::output::{VERSION, Version};
+use muster_console::output::{VERSION, Version, conditions};
 use muster_engine::{DesiredState, Explanation};
 use muster_types::{ClusterName, NodeName, split_cluster};
 use schemars::JsonSchema;
@@ -19,23 +20,37 @@ use serde::Serialize;
 
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
 
-/// Explain the code of a message, or the state of a node with its cause and remedy
+const EVENTS_SEARCHED: usize = 5_000;
+const EVENTS_SHOWN_MAX: usize = 10;
+
+/// Explain the code of a message, or the state of a node, service or volume with its cause and remedy
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  muster explain M0104      meaning, an example that causes it, remedy\n  muster explain            list every code\n  \
-                        muster explain web-1      what it is waiting for, evidence, likely cause, remedy"
+                        muster explain web-1      what it is waiting for, evidence, likely cause, remedy\n  \
+                        muster explain service/db its health, remedy and last changes"
 )]
 pub(crate) struct Args {
-    /// A code, such as M0104, or a node; default: list all codes
+    /// A code, such as M0104, a node, or another resource as NAME, KIND or KIND/NAME; default: list all codes
     subject: Option<String>,
 }
 
-/// The explanation of codes or of a node.
+/// The explanation of codes, of a node, or of other resources.
 #[derive(Debug, Serialize, JsonSchema)]
 #[serde(untagged)]
 pub(crate) enum Document<'a> {
     Node(Explanation),
-    Codes { version: Version, codes: Vec<ExplainedCode<'a>> },
+    Resources {
+        version: Version,
+        cluster: ClusterName,
+        conditions: Vec<Condition>,
+        /// Their last changes of health, oldest first.
+        events: Vec<Event>,
+    },
+    Codes {
+        version: Version,
+        codes: Vec<ExplainedCode<'a>>,
+    },
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -71,10 +86,11 @@ fn is_code(text: &str) -> bool {
 }
 
 async fn node(subject: &str, context: &Context) -> Result<ExitStatus, Failure> {
-    let (cluster, name) = split_cluster(subject).map_err(wrong)?;
-    let hint = "give a node from `muster status`, or a code such as M0104";
-    let name: NodeName = name.parse().map_err(|error| Failure::usage(error, hint))?;
+    let (cluster, subject) = split_cluster(subject).map_err(wrong)?;
     let opened = context.open(cluster.as_ref().map(ClusterName::as_str)).await?;
+    let Ok(name) = subject.strip_prefix("node/").unwrap_or(subject).parse::<NodeName>() else {
+        return resources(&opened, subject, context).await;
+    };
     let record = opened.store.cluster(&opened.name).await?;
     let file = match record {
         Some(record) => saved_files::look(&record, context).await,
@@ -84,7 +100,7 @@ async fn node(subject: &str, context: &Context) -> Result<ExitStatus, Failure> {
     let engine = opened.engine("explain", EngineOptions::default())?.engine;
     let found = engine.explain(&opened.name, desired_state, &name).await?;
     let Some(found) = found else {
-        return Err(Failure::usage(format!("cluster {} has no node `{name}`", opened.name), hint));
+        return resources(&opened, subject, context).await;
     };
     if context.printer.is_text() {
         show(&found, context);
@@ -94,9 +110,66 @@ async fn node(subject: &str, context: &Context) -> Result<ExitStatus, Failure> {
     Ok(ExitStatus::DONE)
 }
 
+async fn resources(opened: &Opened, subject: &str, context: &Context) -> Result<ExitStatus, Failure> {
+    let is_meant = |condition: &Condition| {
+        let kind = condition.kind.as_str();
+        let name = subject.strip_prefix(&format!("{kind}/")).unwrap_or(subject);
+        subject == kind
+            || name == condition.name
+            || condition.name.split_once('@').is_some_and(|(short, _)| short == name)
+    };
+    let mut found = health::observe(opened, Checks::Skip, context).await?.conditions;
+    found.retain(is_meant);
+    if found.is_empty() {
+        let message = format!("cluster {} has no node `{subject}`, and no other resource of this name", opened.name);
+        return Err(Failure::usage(message, "give a name from `muster status`, or a code such as M0104"));
+    }
+    // Events of an earlier cluster with the same name are skipped.
+    let begun = opened.store.cluster(&opened.name).await?.map(|cluster| cluster.created_at);
+    let mut events = opened.store.events(&opened.name, EVENTS_SEARCHED).await?;
+    events.retain(|event| {
+        Some(event.at) >= begun && matches!(&event.body, EventBody::Health { condition, .. } if is_meant(condition))
+    });
+    let (events, printer) = (events.split_off(events.len().saturating_sub(EVENTS_SHOWN_MAX)), &context.printer);
+    if !printer.is_text() {
+        printer.json(&Document::Resources {
+            version: VERSION,
+            cluster: opened.name.clone(),
+            conditions: found,
+            events,
+        })?;
+        return Ok(ExitStatus::DONE);
+    }
+    for condition in &found {
+        let since = condition.since.map(|since| format!(" for {}", age(since))).unwrap_or_default();
+        printer.line(&format!(
+            "{}: {}{since}",
+            one_line(&condition.resource()),
+            conditions::state(printer, condition.state)
+        ));
+        let deadline = condition.deadline.map(|end| end.strftime("%Y-%m-%d %H:%M UTC").to_string()).unwrap_or_default();
+        for (label, text) in [("cause", &condition.cause), ("remedy", &condition.remedy), ("deadline", &deadline)] {
+            if !text.is_empty() {
+                printer.line(&format!("  {label}: {}", one_line(text)));
+            }
+        }
+    }
+    if !events.is_empty() {
+        printer.line("last changes:");
+    }
+    for event in &events {
+        printer.line(&format!(
+            "  {} {}",
+            event.at.strftime("%Y-%m-%d %H:%M:%S"),
+            one_line(&super::logs::words(&event.body))
+        ));
+    }
+    Ok(ExitStatus::DONE)
+}
+
 fn show(found: &Explanation, context: &Context) {
     let printer = &context.printer;
-    let phase = printer.data_tone(found.phase.as_str(), tone(found.phase));
+    let phase = printer.data_tone(if found.drained { "drained" } else { found.phase.as_str() }, tone(found.phase));
     printer.line(&format!("{}: {phase} for {}", found.node, age(found.since)));
     let waiting_for = if found.waiting_for.is_empty() { "nothing" } else { &found.waiting_for };
     printer.line(&format!("waiting for: {}", one_line(waiting_for)));

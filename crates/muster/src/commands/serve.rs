@@ -26,6 +26,7 @@ use crate::storage::KeepTransfers;
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  muster serve\n  muster serve --listen 0.0.0.0:7377      accept other machines\n  \
+                        muster serve --notify-webhook file:/etc/muster/webhook\n  \
                         muster serve --occopus --provider local\n  \
                         muster serve --compat --broker amqp://rabbit:5672 --results redis://redis:6379"
 )]
@@ -39,7 +40,7 @@ pub(crate) struct Args {
         require_equals = true,
         default_missing_value = "127.0.0.1:5000",
         value_name = "ADDRESS",
-        conflicts_with_all = ["compat", "listen", "group", "dry_run"]
+        conflicts_with_all = ["compat", "listen", "group", "dry_run", "notify_webhook", "notify_command"]
     )]
     occopus: Option<SocketAddr>,
     /// Serve the Occopus interface without a token to anyone who can connect, on loopback every account of this machine.

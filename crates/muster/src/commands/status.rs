@@ -1,25 +1,25 @@
-//! `muster status`: shows the state of every node.
+//! `muster status`: shows the state of every node, and the health of the other resources.
 
-use muster_api::Permission;
+use muster_api::{Condition, Permission, StatusDocument};
 use muster_cluster::context::Context;
-use muster_cluster::documents::status::{HEALTH_NODES_MAX, look};
 use muster_cluster::expiry::text;
+use muster_cluster::health::{self, Checks, HEALTH_NODES_MAX};
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
-use muster_console::output::DocumentType;
 use muster_console::output::events::tone;
 use muster_console::output::table::{age, table};
-use muster_types::Phase;
+use muster_console::output::{DocumentType, Printer, conditions};
+use muster_types::{Phase, ResourceKind, fold};
 
 use crate::commands::upgrade;
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
 
-/// Show every node of a cluster: its phase, its address, and what it is waiting for
+/// Show the nodes, services and volumes of a cluster, and everything that needs attention
 ///
 /// Runs the health checks; for clusters of more than 32 nodes, it shows their last results instead.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Examples:\n  muster status\n  muster status demo --json\n\nExits with 0 if all nodes are ready, 3 if some are, 1 if none is."
+    after_help = "Examples:\n  muster status\n  muster status demo --json\n\nExits with 0 if all nodes are ready and nothing else has failed or is unknown, 1 if no node is ready, else 3."
 )]
 pub(crate) struct Args {
     /// The cluster
@@ -28,7 +28,7 @@ pub(crate) struct Args {
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: Some(Section::Inspect(1)),
-    documents: &[&[DocumentType::of::<muster_api::StatusDocument>("status")]],
+    documents: &[&[DocumentType::of::<StatusDocument>("status")]],
     execution: |_| Execution::new(Route::Look(Permission::Read)),
     run: Run::Command(|args, context| Box::pin(run(args, context))),
 };
@@ -40,11 +40,11 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     if let Some(hosts) = opened.provider.existing_hosts() {
         hosts.check_logins();
     }
-    let document = look(&opened, record, context).await?;
+    let document = health::observe(&opened, Checks::RunIfSmall, context).await?;
     let ready = document.nodes.iter().filter(|node| node.phase == Phase::Ready).count();
     let status = match document.nodes.len() {
         _ if is_leaving => ExitStatus::FAILED,
-        total if ready == total => ExitStatus::DONE,
+        total if ready == total && !document.conditions.iter().any(Condition::is_outage) => ExitStatus::DONE,
         _ if ready > 0 => ExitStatus::PARTLY,
         _ => ExitStatus::FAILED,
     };
@@ -65,13 +65,14 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
         let why = if node.reason.is_empty() { node.waiting_for.clone() } else { node.reason.clone() };
         vec![
             node.name.to_string(),
-            context.printer.data_tone(node.phase.as_str(), tone(node.phase)),
+            context.printer.data_tone(if node.drained { "drained" } else { node.phase.as_str() }, tone(node.phase)),
             node.addresses.join(","),
             age(node.since),
             why,
         ]
     });
     context.printer.line(&table(&context.printer, &["NODE", "PHASE", "ADDRESS", "SINCE", "WHY"], rows));
+    show_resources(&document, &context.printer);
     let (ends_at, idle_ms) = (document.ends_at, document.idle_ms);
     if ends_at.is_some() || idle_ms.is_some() {
         let used = document.used_at.map(|used| format!(" It was last used {} ago.", age(used))).unwrap_or_default();
@@ -89,4 +90,24 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
         context.printer.hint(&format!("{agents} older than {version}: update them with `muster upgrade {cluster}`"));
     }
     Ok(status)
+}
+
+/// Shows services and volumes, and other resources if they need attention.
+fn show_resources(document: &StatusDocument, printer: &Printer) {
+    let is_ready =
+        |name: &str| document.nodes.iter().any(|node| node.name.as_str() == name && node.phase == Phase::Ready);
+    let mut shown = document.conditions.clone();
+    shown.retain(|condition| match condition.kind {
+        ResourceKind::Service | ResourceKind::Volume => true,
+        // The table of nodes has the reasons of all others.
+        ResourceKind::Node => condition.needs_attention() && is_ready(&condition.name),
+        _ => condition.needs_attention(),
+    });
+    if !shown.is_empty() {
+        printer.line("");
+        conditions::print(printer, &shown);
+    }
+    if !document.renewed.is_empty() {
+        printer.note(&format!("Renewed the certificate of {}.", fold(&document.renewed)));
+    }
 }

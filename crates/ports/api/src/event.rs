@@ -5,6 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::agent::{LogStream, StepOutcome};
+use crate::condition::{Condition, HealthState};
 
 pub const EVENT_VERSION: u32 = 1;
 
@@ -120,6 +121,12 @@ pub enum EventBody {
         message: String,
         log: Vec<String>,
         hint: String,
+    },
+    /// The health of a resource has changed. It belongs to no run.
+    Health {
+        condition: Condition,
+        /// Null if the resource was not observed before.
+        previous: Option<HealthState>,
     },
     /// The last event of a run; `exit` is the exit code.
     RunFinished {

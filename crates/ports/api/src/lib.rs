@@ -2,11 +2,13 @@
 
 mod agent;
 mod bootstrap;
+mod condition;
 mod controller;
 mod event;
 mod frame;
 mod load;
 mod membership;
+mod mounts;
 mod route;
 mod status;
 
@@ -17,6 +19,7 @@ pub use agent::{
     WindowSize,
 };
 pub use bootstrap::{AGENT_PORT, BOOTSTRAP_FILE, BOOTSTRAP_VERSION, Bootstrap};
+pub use condition::{Condition, HealthState};
 pub use controller::{COMMAND_BYTES_MAX, CONTROLLER_PORT, CommandRequest, Health, Permission, Role, SentFile};
 pub use event::{EVENT_VERSION, Event, EventBody};
 pub use frame::{FRAME_BYTES_MAX, Frame, FrameError, FrameKind, WORDS_BYTES_MAX};
@@ -26,5 +29,6 @@ pub use membership::{
     MemberReply, MemberStatus, MembersReply, MonitorEvent, OrderRequest, PeerReport, Place, QueryEvent,
     SuspicionReport, TagsRequest, View,
 };
+pub use mounts::{MOUNTS_PART, MountState, VolumeMount};
 pub use route::AgentRoute;
-pub use status::{NodeStatus, STATUS_VERSION, StatusDocument};
+pub use status::{NodeStatus, STATUS_VERSION, ServiceStatus, ServiceVoter, StatusDocument, VolumeStatus};

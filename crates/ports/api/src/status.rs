@@ -5,11 +5,12 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::agent::HealthReport;
+use crate::condition::Condition;
 use crate::membership::PeerReport;
 
 pub const STATUS_VERSION: u32 = 1;
 
-/// The status of all nodes of a cluster.
+/// The status of a cluster: its nodes, and all its other resources.
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 pub struct StatusDocument {
     pub version: u32,
@@ -25,6 +26,18 @@ pub struct StatusDocument {
     /// The last time that any node was busy, if this counts as use and is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub used_at: Option<Timestamp>,
+    /// The health of each resource.
+    #[serde(default)]
+    pub conditions: Vec<Condition>,
+    #[serde(default)]
+    pub services: Vec<ServiceStatus>,
+    #[serde(default)]
+    pub voters: Vec<ServiceVoter>,
+    #[serde(default)]
+    pub volumes: Vec<VolumeStatus>,
+    /// Nodes whose certificates were renewed while they were asked.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub renewed: Vec<NodeName>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
@@ -50,4 +63,41 @@ pub struct NodeStatus {
     /// What the other nodes report about it; absent if none could be asked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peers: Option<PeerReport>,
+    /// In the phase `draining`: its work has moved away completely.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub drained: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+pub struct ServiceStatus {
+    pub name: String,
+    /// `command`, `daemon`, `unit`, `ocf` or `container`.
+    pub kind: String,
+    /// `running`, `starting`, `restarting`, `stopping`, `stopped`, `pending`, or `unknown` if its node does not answer.
+    pub state: String,
+    pub node: Option<String>,
+    /// The fencing token of its last start.
+    pub fence: Option<u64>,
+    pub address: Option<String>,
+    /// Why it is on its node, or has none.
+    pub reason: String,
+    pub last_failure: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+pub struct ServiceVoter {
+    pub node: String,
+    /// `leader`, `follower` or `missing`.
+    pub role: String,
+}
+
+/// The name of its condition is `NAME@NODE`.
+#[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+pub struct VolumeStatus {
+    pub name: String,
+    pub node: NodeName,
+    pub mount: String,
+    /// Known while it is mounted.
+    pub used_bytes: Option<u64>,
+    pub free_bytes: Option<u64>,
 }

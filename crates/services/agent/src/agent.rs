@@ -14,8 +14,8 @@ use crate::idle::Usage;
 use crate::node::Node;
 use crate::parts::Parts;
 use crate::resources::facts::Facts;
-use crate::resources::load;
 use crate::resources::memory_kills::{self, MemoryKills};
+use crate::resources::{load, mounts};
 use crate::serve::Service;
 use crate::status::Status;
 use crate::{AgentConfig, AgentError, apply, boot, checks, exec, membership, routes, serve, services, status, worker};
@@ -33,6 +33,7 @@ fn add_parts(parts: &mut Parts, tickets: &Arc<TicketIssuer>) -> Result<(), Agent
     status::add(parts);
     load::add(parts);
     memory_kills::add(parts);
+    mounts::add(parts);
     routes::identity::add(parts, tickets);
     let applier = apply::routes::add(parts)?;
     checks::routes::add(parts, &applier);

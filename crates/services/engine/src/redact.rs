@@ -91,6 +91,7 @@ impl Redactor {
                 self.clean(step);
             }
             EventBody::Warning { message, .. } | EventBody::Checked { found: message, .. } => self.clean(message),
+            EventBody::Health { condition, .. } => self.clean(&mut condition.cause),
             EventBody::Decided { reason, .. } => self.clean(reason),
             EventBody::Called { error, .. } => error.iter_mut().for_each(|error| self.clean(error)),
             EventBody::Failed { step, message, log, hint, .. } => {

@@ -1,7 +1,6 @@
 //! Documents about clusters that both commands and the controller print.
 
 pub mod list;
-pub mod status;
 
 muster_console::documents! {
     /// Those whose types belong to this crate.

@@ -1,6 +1,7 @@
 //! All output of the program: data goes to stdout, everything else to stderr.
 
 mod changes;
+pub mod conditions;
 mod document;
 pub mod events;
 mod live;

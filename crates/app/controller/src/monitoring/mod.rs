@@ -1,5 +1,6 @@
 //! Measures clusters and task queues, and serves the results: live, as history, and to Prometheus.
 
+mod health_metrics;
 mod history;
 mod monitor;
 mod sample;

@@ -17,8 +17,8 @@ use tokio::sync::watch;
 
 use super::history::{self, EXTENSION, Point};
 use super::sample::{self, Purpose, Sample};
-use super::seconds;
 use super::series::SERIES;
+use super::{health_metrics, seconds};
 use crate::state_watch::Watched;
 
 /// While somebody is watching, a cluster is measured at this interval, and whenever the state changes.
@@ -36,6 +36,8 @@ pub(crate) struct Monitor {
     pub(super) context: Context,
     state: Watched,
     clusters: Arc<Mutex<BTreeMap<ClusterName, Arc<Samples>>>>,
+    /// Clusters whose last measurement for the history has failed.
+    unobservable: Arc<Mutex<BTreeSet<ClusterName>>>,
 }
 
 #[derive(Default)]
@@ -62,7 +64,7 @@ impl Samples {
 
 impl Monitor {
     pub(super) fn new(context: &Context, state: &Watched) -> Self {
-        Self { context: context.clone(), state: state.clone(), clusters: Arc::default() }
+        Self { context: context.clone(), state: state.clone(), clusters: Arc::default(), unobservable: Arc::default() }
     }
 
     /// Returns the latest sample at once, unless it is the one of the time `after`: then waits for the next.
@@ -93,7 +95,9 @@ impl Monitor {
 
     /// Adds the current load of a cluster and its nodes to their history.
     pub(crate) async fn record(&self, cluster: &ClusterName) -> Result<(), Failure> {
-        let sample = self.measure(cluster, VIEWER_INTERVAL * 2, Purpose::History).await?;
+        let sample = self.measure(cluster, VIEWER_INTERVAL * 2, Purpose::History).await;
+        let sample = sample.inspect_err(|_| self.unobservable.lock().extend([cluster.clone()]))?;
+        self.unobservable.lock().remove(cluster);
         // Its folder is about to be deleted.
         if self.state.store.cluster(cluster).await?.is_none_or(|record| record.removing) {
             return Ok(());
@@ -106,6 +110,7 @@ impl Monitor {
 
     pub(crate) fn forget(&self, cluster: &ClusterName) {
         self.clusters.lock().remove(cluster);
+        self.unobservable.lock().remove(cluster);
     }
 
     /// The history is in the cluster's folder, and so is removed with the cluster.
@@ -170,6 +175,10 @@ impl Collector for Monitor {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let all: Vec<Latest> =
             self.clusters.lock().values().filter_map(|samples| samples.younger_than(AGE_MAX)).collect();
+        let unobservable = self.unobservable.lock().clone();
+        let statuses = all.iter().map(|latest| (&latest.sample.status.cluster, Some(&latest.sample.status)));
+        let statuses: BTreeMap<_, _> = statuses.chain(unobservable.iter().map(|cluster| (cluster, None))).collect();
+        health_metrics::encode(&mut encoder, &Vec::from_iter(statuses))?;
         for series in SERIES {
             let name = format!("node_{}", series.name);
             let mut family = encoder.encode_descriptor(&name, series.help, None, MetricType::Gauge)?;

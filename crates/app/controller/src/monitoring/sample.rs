@@ -7,7 +7,8 @@ use futures_util::StreamExt as _;
 use muster_api::{LOAD, StatusDocument};
 use muster_cluster::agents::Agents;
 use muster_cluster::context::Context;
-use muster_cluster::documents::status;
+use muster_cluster::health::record::Recorder;
+use muster_cluster::health::{self, Checks, HEALTH_NODES_MAX};
 use muster_cluster::open::Opened;
 use muster_console::error::Failure;
 use muster_types::{ClusterName, NodeName, Timestamp};
@@ -19,11 +20,13 @@ const AGENTS_PARALLEL_MAX: usize = 32;
 const AGENT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Rates over shorter times would mostly show the work of measuring.
 const READINGS_APART: Duration = Duration::from_secs(3);
+/// The time between two runs of the health checks, in small and in large clusters.
+const CHECKS_APART: [Duration; 2] = [Duration::from_mins(1), Duration::from_mins(5)];
 
 /// Who needs a sample.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// Health checks are not run.
+    /// Health checks are run when they are due.
     History,
     /// Health checks are run as for `muster status`.
     Viewer,
@@ -41,6 +44,8 @@ pub(super) struct Sample {
     pub(super) finished: Instant,
     #[serde(skip)]
     pub(super) took: Duration,
+    #[serde(skip)]
+    checks_due: Instant,
 }
 
 pub(super) async fn take(
@@ -50,9 +55,18 @@ pub(super) async fn take(
     purpose: Purpose,
 ) -> Result<Sample, Failure> {
     let started = Instant::now();
-    let opened = context.open(Some(cluster.as_str())).await?;
-    let record = if purpose == Purpose::Viewer { opened.store.cluster(cluster).await? } else { None };
-    let status = status::look(&opened, record, context).await?;
+    let opened = open(context, cluster).await?;
+    let mut checks_due = last.map_or(started, |last| last.checks_due);
+    let checks = match purpose {
+        // Also for viewers: while there are some, the history uses their samples.
+        _ if checks_due <= started && (last.is_some() || purpose == Purpose::History) => Checks::Run,
+        Purpose::Viewer => Checks::RunIfSmall,
+        Purpose::History => Checks::Skip,
+    };
+    let status = health::observe(&opened, checks, context).await?;
+    if checks == Checks::Run {
+        checks_due = started + CHECKS_APART[usize::from(status.nodes.len() > HEALTH_NODES_MAX)];
+    }
     let recent = last.filter(|last| last.readings.values().any(|reading| reading.at.elapsed() < READINGS_APART));
     let (load, readings) = match recent {
         Some(recent) => (recent.load.clone(), recent.readings.clone()),
@@ -61,7 +75,27 @@ pub(super) async fn take(
             (loads(last.map(|last| &last.readings), &readings), readings)
         }
     };
-    Ok(Sample { at: Timestamp::now(), status, load, readings, finished: Instant::now(), took: started.elapsed() })
+    Ok(Sample {
+        at: Timestamp::now(),
+        status,
+        load,
+        readings,
+        finished: Instant::now(),
+        took: started.elapsed(),
+        checks_due,
+    })
+}
+
+/// It is a change of health, too, if a cluster can no longer be opened.
+async fn open(context: &Context, cluster: &ClusterName) -> Result<Opened, Failure> {
+    let opened = context.open(Some(cluster.as_str())).await;
+    if let Err(failure) = &opened {
+        let (store, reason) = (context.store()?, failure.words());
+        if let Some(record) = store.cluster(cluster).await? {
+            Recorder::begin(&*store, &record).await?.fail(&reason).await;
+        }
+    }
+    opened
 }
 
 pub(super) fn loads(

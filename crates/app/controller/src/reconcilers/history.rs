@@ -1,4 +1,4 @@
-//! Records the load of clusters and their nodes at regular intervals.
+//! Records the health and the load of clusters at regular intervals. Asking the nodes also renews their certificates.
 
 use std::time::Duration;
 

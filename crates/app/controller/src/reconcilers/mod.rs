@@ -7,6 +7,7 @@ mod healing;
 mod healing_state;
 mod history;
 mod interruptions;
+mod notifications;
 mod scaling;
 
 #[cfg(test)]
@@ -33,8 +34,8 @@ use muster_types::ClusterName;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use crate::monitoring;
 use crate::state_watch::Watched;
+use crate::{Options, monitoring};
 use cluster_pass::{ClusterPass, SavedSpecs};
 
 /// Interval for checking the list of clusters if no changes are reported, because some were released for a while.
@@ -75,16 +76,26 @@ trait ClusterReconciler: Send + Sync {
     fn forget(&self, _cluster: &ClusterName) {}
 }
 
-/// Adds all reconcilers to the controller. With `dry_run`, they only log their decisions.
-pub(super) fn add(controller: &mut Controller, context: &Context, state: &Watched, queue: &TaskQueue, dry_run: bool) {
-    let all: Vec<Arc<dyn ClusterReconciler>> = vec![
+/// Adds all reconcilers to the controller.
+pub(super) fn add(
+    controller: &mut Controller,
+    context: &Context,
+    state: &Watched,
+    queue: &TaskQueue,
+    options: &Options,
+) -> Result<(), Failure> {
+    let mut all: Vec<Arc<dyn ClusterReconciler>> = vec![
         Arc::new(expiry::Expiry { paths: context.paths.clone() }),
         Arc::new(scaling::Scaling::new(queue.clone())),
         Arc::new(interruptions::Interruptions),
         Arc::new(healing::Healing::new(controller, context, state)),
         Arc::new(history::History(monitoring::add(controller, context, state, queue))),
     ];
-    run(controller, Clusters::new(context, state, dry_run), all);
+    for notifications in notifications::Notifications::all(controller, options.notify.targets()?) {
+        all.push(Arc::new(notifications));
+    }
+    run(controller, Clusters::new(context, state, options.dry_run), all);
+    Ok(())
 }
 
 /// What the passes of all reconcilers share.

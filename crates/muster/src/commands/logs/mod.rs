@@ -186,6 +186,7 @@ pub(crate) fn words(body: &EventBody) -> String {
             let place: Vec<String> = node.iter().map(ToString::to_string).chain(step.clone()).collect();
             format!("{}: {message}", place.join(", "))
         }
+        EventBody::Health { condition, .. } => condition.to_string(),
         EventBody::RunFinished { exit, ready, total, duration_ms } => {
             format!("finished with {exit}: {ready} of {total} ready, {duration_ms} ms")
         }

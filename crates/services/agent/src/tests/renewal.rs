@@ -55,15 +55,19 @@ async fn a_node_that_slept_is_renewed_and_takes_no_orders_before() {
     running.stop().await;
 }
 
+/// The second certificate was issued by a clock that was three months ahead.
 #[tokio::test]
-async fn a_node_that_slept_for_years_is_not_renewed() {
-    let world = World::new();
-    let running = world.start();
-    let client = world.client(running.address);
-    client.enrol(&world.token, |offer: &EnrolOffer| ended(&world, &offer.csr, 366)).await.unwrap();
-    let error = client.renew(|_| panic!("nothing is signed for it")).await.unwrap_err();
-    assert!(matches!(error, TransportError::Expired { .. }), "{error:?}");
-    running.stop().await;
+async fn a_certificate_of_any_date_is_renewed() {
+    for days in [1000, -120] {
+        let world = World::new();
+        let running = world.start();
+        let client = world.client(running.address);
+        client.enrol(&world.token, |offer: &EnrolOffer| ended(&world, &offer.csr, days)).await.unwrap();
+        assert!(matches!(client.status().await, Err(TransportError::Expired { .. })));
+        client.renew(|offer| world.sign(&offer.csr)).await.unwrap();
+        client.status().await.unwrap();
+        running.stop().await;
+    }
 }
 
 #[tokio::test]

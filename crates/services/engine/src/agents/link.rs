@@ -9,6 +9,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use futures_util::Stream;
 use muster_api::{AgentRoute, ApplyEvent, ApplyRequest, Check, CheckEvent, LogStream, Place, StatusReply};
+use muster_transport::Renewals;
 use muster_types::{Generation, NodeName, Redacted};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -137,6 +138,11 @@ pub trait AgentLinks: Send + Sync {
 
     /// Sets the generation under which requests are sent from now on.
     fn under(&self, _generation: Generation) {}
+
+    /// The certificates that these links have renewed by themselves, or failed to.
+    fn renewals(&self) -> Renewals {
+        Renewals::new()
+    }
 }
 
 pub(crate) type Replies = BTreeMap<NodeName, Result<StatusReply, LinkError>>;

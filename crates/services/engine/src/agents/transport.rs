@@ -11,18 +11,18 @@ use muster_api::{
     AGENT_PORT, AgentRoute, ApplyEvent, ApplyRequest, Check, CheckEvent, ExecExit, ExecRequest, FRAME_BYTES_MAX, Frame,
     FrameKind, JoinRequest, LogStream, StatusReply,
 };
-use muster_pki::Authority;
+use muster_pki::{Authority, certificate_validity};
 use muster_provider::Dialer;
 use muster_stdx::chain;
 use muster_transport::{
-    AgentClient, AgentClients, AgentEndpoint, Credentials, EventStream, ExecStream, TransportError,
+    AgentClient, AgentClients, AgentEndpoint, Credentials, EventStream, ExecStream, Issuer, Renewals, TransportError,
 };
-use muster_types::{Generation, NodeName, Redacted};
+use muster_types::{Generation, NodeName, Redacted, Timestamp};
 use serde_json::Value;
 use tokio::io::AsyncReadExt as _;
 
-use crate::EngineError;
 use crate::agents::link::{AgentLink, AgentLinks, Invitation, LinkError, LinkStream, RunEvent};
+use crate::{EngineError, Limits};
 
 /// Longer lines of a command's output are split.
 const LINE_BYTES_MAX: usize = 8 << 10;
@@ -45,6 +45,7 @@ impl TransportLinks {
         };
         let clients = AgentClients::new(&credentials, Arc::clone(&dialer));
         let clients = clients.map_err(|source| EngineError::Credentials { source: Box::new(source) })?;
+        clients.renew_with(Arc::new(NodeIssuer(Arc::clone(&authority))));
         Ok(Self { clients, authority, dialer })
     }
 
@@ -66,6 +67,24 @@ impl AgentLinks for TransportLinks {
 
     fn under(&self, generation: Generation) {
         self.clients.under(generation);
+    }
+
+    fn renewals(&self) -> Renewals {
+        self.clients.renewals()
+    }
+}
+
+struct NodeIssuer(Arc<Authority>);
+
+impl Issuer for NodeIssuer {
+    fn is_due(&self, not_after: Timestamp) -> bool {
+        // No certificate outlasts its CA.
+        not_after < Timestamp::now() + Limits::default().renew_before
+            && certificate_validity(self.0.ca_der()).is_some_and(|(_, end)| not_after < end)
+    }
+
+    fn sign(&self, node: &NodeName, request_pem: &str) -> Result<String, String> {
+        self.0.sign_node(request_pem, node).map_err(|error| chain(&error))
     }
 }
 

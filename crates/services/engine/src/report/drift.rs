@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use muster_api::{PeerReport, StatusReply};
+use muster_api::{Condition, PeerReport, StatusReply};
 use muster_plan::{Change, Facts, Health, Verb};
 use muster_provider::MachineState;
 use muster_store::NodeRecord;
@@ -65,6 +65,8 @@ pub struct DriftReport {
     pub nodes: usize,
     /// By node, then by level.
     pub findings: Vec<Finding>,
+    /// Resources other than nodes that need attention.
+    pub conditions: Vec<Condition>,
 }
 
 impl DriftReport {
@@ -103,6 +105,7 @@ impl Engine {
             provider: prepared.observation.provider_names(&self.config.providers),
             nodes: prepared.desired.len(),
             findings,
+            conditions: Vec::new(),
         })
     }
 }

@@ -1,15 +1,15 @@
 //! Explains why a node is in its state: what it waits for, the evidence, the likely cause, and what to do.
 
-use muster_api::{ConfigPhase, EventBody, GOSSIP_PORT, HealthReport, PeerReport, StatusReply, StepOutcome};
+use muster_api::{ConfigPhase, EventBody, GOSSIP_PORT, HealthReport, NodeStatus, PeerReport, StatusReply, StepOutcome};
 use muster_provider::{Machine, MachineState, Provider as _};
 use muster_store::NodeRecord;
-use muster_types::{ClusterName, NodeName, Phase, Timestamp};
+use muster_types::{ClusterName, NodeName, Phase, ResourceKind, Timestamp};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::agents::link::LinkError;
 use crate::desired_state::DesiredState;
-use crate::inspect::facts::{agents, examine_agents};
+use crate::inspect::facts::{Reports, agents, examine_agents};
 use crate::inspect::health_checks::remark;
 use crate::inspect::observe::observe_available;
 use crate::inspect::peer_reports::testimonies;
@@ -30,6 +30,8 @@ pub struct Explanation {
     pub cluster: ClusterName,
     pub node: NodeName,
     pub phase: Phase,
+    /// In the phase `draining`: its work has moved away completely.
+    pub drained: bool,
     pub since: Timestamp,
     /// What the node waits for; empty if it does not wait.
     pub waiting_for: String,
@@ -56,7 +58,7 @@ impl Engine {
         };
         let Some(seen) = status.nodes.iter().find(|seen| seen.name == *node) else { return Ok(None) };
         let observation = observe_available(&self.config, cluster).await?.partial()?;
-        let (record, machine) = (observation.records.get(node), observation.machine(node));
+        let machine = observation.machine(node);
         let replies = examine_agents(&self.config, &agents(&self.config, &observation)).await;
         let reply = replies.get(node);
         let peers = testimonies(&replies, std::iter::once(node)).remove(node).unwrap_or_default();
@@ -88,16 +90,13 @@ impl Engine {
         for text in &mut evidence {
             redactor.clean(text);
         }
-        // The cluster is named explicitly, since the current folder may contain the file of another cluster.
-        let target = format!("{node} -c {cluster}");
-        let of_peers = reply.and_then(|reply| doubted(&target, &peers, reply));
-        let known = Known { phase: seen.phase, reason: &seen.reason, record, machine, reply };
-        let (cause, remedy) = of_peers.unwrap_or_else(|| judge(&target, &known));
+        let (cause, remedy) = diagnose(seen, Reports { observation: &observation, replies: &replies });
         Ok(Some(Explanation {
             version: EXPLANATION_VERSION,
             cluster: cluster.clone(),
             node: node.clone(),
             phase: seen.phase,
+            drained: seen.drained,
             since: seen.since,
             waiting_for: seen.waiting_for.clone(),
             evidence,
@@ -105,6 +104,17 @@ impl Engine {
             remedy,
         }))
     }
+}
+
+/// The likely cause of a node's state, and the remedy.
+pub(super) fn diagnose(node: &NodeStatus, Reports { observation, replies }: Reports<'_>) -> (String, String) {
+    // The cluster is named explicitly, since the current folder may contain the file of another cluster.
+    let target = format!("{} -c {}", node.name, observation.name);
+    let (record, machine) = (observation.records.get(&node.name), observation.machine(&node.name));
+    let reply = replies.get(&node.name);
+    let of_peers = reply.zip(node.peers.as_ref()).and_then(|(reply, peers)| doubted(&target, peers, reply));
+    of_peers
+        .unwrap_or_else(|| judge(&target, &Known { phase: node.phase, reason: &node.reason, record, machine, reply }))
 }
 
 fn line(at: Timestamp, words: &str) -> String {
@@ -120,6 +130,9 @@ fn words(body: &EventBody, of: &NodeName) -> Option<String> {
             Some(format!("{order}: {error}"))
         }
         EventBody::Phase { node, phase: Phase::Ready, .. } if node == of => Some("it was ready".to_owned()),
+        EventBody::Health { condition, .. } if condition.key() == (ResourceKind::Node, of.as_str()) => {
+            Some(format!("{}: {}", condition.state.as_str(), condition.cause))
+        }
         _ => None,
     }
 }
@@ -262,6 +275,10 @@ fn of_agent(node: &str, known: &Known<'_>) -> (String, String) {
                 "check `muster logs {node} --console`, then run `muster node reboot {node}` or `muster node replace {node}`"
             );
             return tell("its agent or its network has failed", remedy);
+        }
+        Some(Err(LinkError::Expired)) => {
+            let remedy = "`muster explain certificate/nodes` shows why".to_owned();
+            return tell("its certificate has expired, and could not be renewed", remedy);
         }
         Some(Err(_)) | None => {
             let remedy = format!("replace its machine with `muster node replace {node}`");

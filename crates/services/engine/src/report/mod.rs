@@ -1,8 +1,10 @@
 //! Builds reports for users: status, drift, explanations.
 
+mod conditions;
 pub(crate) mod drift;
 pub(crate) mod explain;
 pub(crate) mod file_changes;
 mod file_diff;
 pub(crate) mod last_run;
 pub(crate) mod status;
+mod volume_health;

@@ -11,6 +11,7 @@ use muster_store::{Drained, IntentAction, NodeRecord};
 use muster_types::{ClusterName, NodeName, Phase, Timestamp};
 
 use crate::agents::link::{Agents, Replies};
+use crate::compile::Compiled;
 use crate::desired_state::DesiredState;
 use crate::inspect::facts::{Reports, agents, ask_agents, members};
 use crate::inspect::health_checks::{CheckInputs, TO_SHOW, examine, is_starting, remark, should_pass};
@@ -19,13 +20,17 @@ use crate::inspect::peer_reports::testimonies;
 use crate::overrides::Overrides;
 use crate::redact::Redactor;
 use crate::report::last_run::{LastRun, last_run};
+use crate::report::{conditions, volume_health};
 use crate::{Engine, EngineError, expiry};
+
+/// The reason of a node whose health checks fail begins with this.
+pub const FAILED_CHECK: &str = "a health check fails";
 
 impl Engine {
     /// Reports every recorded or listed node. A node is ready only if its agent confirms it now, and if its health checks passed
     /// when they last ran.
     pub async fn status(&self, cluster: &ClusterName) -> Result<StatusDocument, EngineError> {
-        self.status_by(cluster, None).await
+        self.status_by(cluster, None, None).await
     }
 
     /// The same, after running the health checks of all nodes, or of one.
@@ -34,13 +39,20 @@ impl Engine {
         desired_state: &dyn DesiredState,
         only: Option<&NodeName>,
     ) -> Result<StatusDocument, EngineError> {
-        self.status_by(desired_state.cluster(), Some(HealthRequest { desired_state, only })).await
+        self.status_by(desired_state.cluster(), Some(HealthRequest { desired_state, only }), None).await
+    }
+
+    /// The same for all nodes, with the volumes that the file defines.
+    pub async fn status_of_file(&self, file: &Compiled, runs_checks: bool) -> Result<StatusDocument, EngineError> {
+        let asked = runs_checks.then_some(HealthRequest { desired_state: file, only: None });
+        self.status_by(file.cluster(), asked, Some(file)).await
     }
 
     async fn status_by(
         &self,
         cluster: &ClusterName,
         asked: Option<HealthRequest<'_>>,
+        file: Option<&Compiled>,
     ) -> Result<StatusDocument, EngineError> {
         let observation = observe_available(&self.config, cluster).await?.partial()?;
         let agents = agents(&self.config, &observation);
@@ -79,6 +91,13 @@ impl Engine {
         let term = observation.cluster.as_ref().and_then(|record| record.term);
         let answers = replies.values().map(|reply| reply.as_ref().ok()?.used_at);
         let used_at = term.filter(|term| term.idle_ms.is_some()).and_then(|term| expiry::last_use(term, answers));
+        let (renewals, now) = (self.config.links.renewals(), Timestamp::now());
+        let mut conditions = conditions::of_nodes(&nodes, Reports { observation: &observation, replies: &replies });
+        let defined = file.into_iter().flat_map(Compiled::volumes);
+        let (volumes, of_volumes): (_, Vec<_>) = volume_health::all(defined, &conditions, &replies).into_iter().unzip();
+        conditions.extend(conditions::of_network(&nodes, &replies, now));
+        conditions.extend(of_volumes);
+        conditions.extend(conditions::of_certificates(&replies, &renewals, now + self.config.limits.renew_before));
         Ok(StatusDocument {
             version: STATUS_VERSION,
             cluster: cluster.clone(),
@@ -87,6 +106,11 @@ impl Engine {
             ends_at: term.and_then(|term| term.ends_at),
             idle_ms: term.and_then(|term| term.idle_ms),
             used_at,
+            conditions,
+            services: Vec::new(),
+            voters: Vec::new(),
+            volumes,
+            renewed: renewals.into_iter().filter_map(|(node, result)| result.ok().map(|()| node)).collect(),
         })
     }
 }
@@ -180,7 +204,7 @@ fn recorded(observation: &Observation, record: &NodeRecord, replies: &Replies) -
             let view = if is_starting(reply) {
                 View { waiting_for: failing, ..View::new(Phase::Checking, "") }
             } else {
-                View::new(Phase::Failed, format!("a health check fails: {failing}"))
+                View::new(Phase::Failed, format!("{FAILED_CHECK}: {failing}"))
             };
             (view, health.since)
         }
@@ -200,6 +224,7 @@ fn recorded(observation: &Observation, record: &NodeRecord, replies: &Replies) -
         agent: reply.map(|reply| reply.version.clone()),
         health: reply.and_then(|reply| reply.health.clone()),
         peers: None,
+        drained: view.phase == Phase::Draining && record.drained == Some(Drained::Asked) && record.is_drain_complete,
     }
 }
 
@@ -304,6 +329,7 @@ fn planned(name: &NodeName, reported: &LastRun) -> NodeStatus {
         agent: None,
         health: None,
         peers: None,
+        drained: false,
     }
 }
 
@@ -321,5 +347,6 @@ fn unrecorded(machine: &Machine) -> NodeStatus {
         agent: None,
         health: None,
         peers: None,
+        drained: false,
     }
 }

@@ -1,0 +1,108 @@
+//! Observes the health of all resources of a cluster. Everything that shows health gets it from here.
+
+pub mod deadlines;
+pub mod record;
+pub mod services;
+
+use muster_api::{Condition, HealthState, StatusDocument};
+use muster_console::error::Failure;
+use muster_engine::FAILED_CHECK;
+use muster_store::ClusterRecord;
+use muster_types::{ResourceKind, Timestamp};
+
+use crate::context::Context;
+use crate::file::saved_files;
+use crate::open::{EngineOptions, Opened};
+use record::Recorder;
+
+/// For larger clusters, status shows the last health results: running the checks would take longer than everything else.
+pub const HEALTH_NODES_MAX: usize = 32;
+
+/// Whether the health checks of nodes are run. Otherwise their last results count.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Checks {
+    Run,
+    /// Up to `HEALTH_NODES_MAX` nodes.
+    RunIfSmall,
+    Skip,
+}
+
+/// Asks providers and nodes, and logs each change of health as an event. Needs no lease.
+pub async fn observe(opened: &Opened, checks: Checks, context: &Context) -> Result<StatusDocument, Failure> {
+    let Some(cluster) = opened.store.cluster(&opened.name).await?.filter(|cluster| !cluster.removing) else {
+        return Ok(opened.engine("status", EngineOptions::default())?.engine.status(&opened.name).await?);
+    };
+    let runs_checks = match checks {
+        Checks::RunIfSmall => opened.nodes().await?.len() <= HEALTH_NODES_MAX,
+        checks => checks == Checks::Run,
+    };
+    let recorder = Recorder::begin(&*opened.store, &cluster).await?;
+    let mut status = match Box::pin(ask(opened, &cluster, runs_checks, context)).await {
+        Ok(status) => status,
+        Err(failure) => {
+            recorder.fail(&opened.redactor().cleaned(&failure.words())).await;
+            return Err(failure);
+        }
+    };
+    if !runs_checks {
+        keep_failed_checks(&mut status.conditions, recorder.current());
+    }
+    add_unreported_volumes(&mut status, recorder.previous());
+    recorder.finish(&mut status.conditions).await;
+    Ok(status)
+}
+
+async fn ask(
+    opened: &Opened,
+    cluster: &ClusterRecord,
+    runs_checks: bool,
+    context: &Context,
+) -> Result<StatusDocument, Failure> {
+    let engine = opened.engine("status", EngineOptions::default())?.engine;
+    // Only checks need the secrets.
+    let file = if runs_checks {
+        saved_files::look(cluster, context).await
+    } else {
+        saved_files::compile(cluster, context).ok()
+    };
+    let mut status = match &file {
+        Some(file) => engine.status_of_file(file, runs_checks).await?,
+        None => engine.status(&opened.name).await?,
+    };
+    services::add(&mut status, opened, context).await;
+    let now = Timestamp::now();
+    status.conditions.push(deadlines::of_cluster_ca(opened.authority.as_deref(), now));
+    status.conditions.extend(deadlines::of_controller(context, now));
+    status.conditions.extend(deadlines::of_expiry(cluster, status.used_at, context));
+    let redactor = opened.redactor();
+    let causes = status.conditions.iter_mut().map(|condition| &mut condition.cause);
+    let failures =
+        status.services.iter_mut().flat_map(|service| service.last_failure.iter_mut().chain([&mut service.reason]));
+    causes.chain(failures).for_each(|text| redactor.clean(text));
+    Ok(status)
+}
+
+/// Agents do not know the results of checks from outside, so only running the checks can show that a node has recovered.
+fn keep_failed_checks(conditions: &mut [Condition], known: &[Condition]) {
+    for failed in known.iter().filter(|known| known.cause.starts_with(FAILED_CHECK)) {
+        let same = conditions.iter_mut().find(|condition| condition.key() == failed.key());
+        if let Some(condition) = same.filter(|condition| condition.state == HealthState::Healthy) {
+            condition.clone_from(failed);
+        }
+    }
+}
+
+/// Only its node knows a volume that is not in the file. It has not disappeared when that node does not answer.
+fn add_unreported_volumes(status: &mut StatusDocument, known: &[Condition]) {
+    for volume in known.iter().filter(|known| known.kind == ResourceKind::Volume) {
+        let Some((_, node)) = volume.name.split_once('@') else { continue };
+        let is_silent = status.nodes.iter().any(|found| found.name.as_str() == node && found.agent.is_none());
+        if !is_silent || status.conditions.iter().any(|condition| condition.key() == volume.key()) {
+            continue;
+        }
+        let of_node = status.conditions.iter().find(|condition| condition.key() == (ResourceKind::Node, node));
+        let state = of_node.map_or(HealthState::Unknown, |node| node.state.min(HealthState::Unknown));
+        let condition = Condition::new(volume.kind, &volume.name, state, "its node does not answer");
+        status.conditions.push(condition.with_remedy(format!("`muster explain {node}` shows why")));
+    }
+}

@@ -1,0 +1,209 @@
+//! Derives the state and the conditions of services and their voters from the answers of the nodes.
+
+use muster_api::{Condition, HealthState, ServiceStatus, ServiceVoter, StatusDocument};
+use muster_console::error::Failure;
+use muster_console::output::table::duration;
+use muster_failover::{Catalog, Service, Stage, State, Table};
+use muster_types::{ResourceKind, fold_names};
+
+use crate::context::Context;
+use crate::open::Opened;
+use crate::run::services::{ServiceClient, stored};
+
+/// The name of the one condition of the voters.
+const QUORUM: &str = "quorum";
+
+/// Adds services and voters to a status that has the conditions of the nodes.
+pub(super) async fn add(status: &mut StatusDocument, opened: &Opened, context: &Context) {
+    if let Err(failure) = Box::pin(ask(status, opened, context)).await {
+        let unknown = Condition::new(ResourceKind::Service, "*", HealthState::Unknown, failure.words());
+        status.conditions.push(unknown.with_remedy("`muster service status` shows more"));
+    }
+}
+
+async fn ask(status: &mut StatusDocument, opened: &Opened, context: &Context) -> Result<(), Failure> {
+    let Some(known) = stored(&opened.name, context)?.filter(|known| !known.services.is_empty()) else { return Ok(()) };
+    if status.nodes.iter().all(|node| node.agent.is_none()) {
+        add_unasked(status, &known);
+        return Ok(());
+    }
+    let client = ServiceClient::look(opened, None, context).await?;
+    (status.services, status.voters) = (statuses(&client), voters(&client));
+    status.conditions.extend(catalog(&client).map(|catalog| of_voters(&client, catalog)));
+    let conditions = status.services.iter().map(|service| {
+        let remedy = format!(
+            "see `muster service explain {0} -c {1}` and `muster service logs {0} -c {1}`",
+            service.name, opened.name
+        );
+        duplicated(&client, &service.name).unwrap_or_else(|| of_service(&client, service).with_remedy(remedy))
+    });
+    status.conditions.extend(conditions);
+    Ok(())
+}
+
+/// No node answers, which is as it should be in a stopped cluster.
+fn add_unasked(status: &mut StatusDocument, catalog: &Catalog) {
+    let nodes = status.conditions.iter().filter(|condition| condition.kind == ResourceKind::Node);
+    let health = nodes.map(|node| node.state).max().unwrap_or(HealthState::Inactive).min(HealthState::Unknown);
+    let (state, cause, remedy) = match health {
+        HealthState::Inactive => ("stopped", "the cluster is stopped", "`muster start` starts it"),
+        _ => ("unknown", "no node answers", "repair the nodes first"),
+    };
+    status.conditions.push(Condition::new(ResourceKind::Voters, QUORUM, health, cause).with_remedy(remedy));
+    for (name, service) in &catalog.services {
+        status.conditions.push(Condition::new(ResourceKind::Service, name, health, cause).with_remedy(remedy));
+        status.services.push(ServiceStatus {
+            name: name.clone(),
+            kind: service.definition.program.kind.as_str().to_owned(),
+            state: state.to_owned(),
+            node: None,
+            fence: None,
+            address: service.definition.program.address.map(|address| address.to_string()),
+            reason: cause.to_owned(),
+            last_failure: None,
+        });
+    }
+}
+
+fn catalog<'a>(client: &'a ServiceClient<'_>) -> Option<&'a Catalog> {
+    client.catalog.as_ref().filter(|catalog| !catalog.services.is_empty())
+}
+
+pub fn statuses(client: &ServiceClient<'_>) -> Vec<ServiceStatus> {
+    let (table, services) = (client.table(), catalog(client).into_iter().flat_map(|catalog| &catalog.services));
+    services.map(|(name, service)| status_of(client, &table, name, service)).collect()
+}
+
+pub fn voters(client: &ServiceClient<'_>) -> Vec<ServiceVoter> {
+    let voters = catalog(client).into_iter().flat_map(|catalog| &catalog.voters.members).map(|voter| {
+        let role =
+            client.answer_of(voter).map_or("missing", |answer| if answer.is_leader { "leader" } else { "follower" });
+        ServiceVoter { node: voter.name.clone(), role: role.to_owned() }
+    });
+    voters.collect()
+}
+
+fn status_of(client: &ServiceClient<'_>, table: &Table, name: &str, service: &Service) -> ServiceStatus {
+    let assignment = table.assigned.get(name);
+    let instances = client.answers.iter().filter_map(|(node, answer)| Some((node, answer.instances.get(name)?)));
+    // While it moves, the node with its processes counts.
+    let instance = instances.max_by_key(|(_, instance)| instance.state != State::Claiming);
+    let state = match (instance.map(|(_, instance)| instance.state), assignment) {
+        (Some(State::Running), _) => "running",
+        (Some(State::Starting), _) => "starting",
+        (Some(State::Waiting), _) => "restarting",
+        (Some(State::Stopping | State::Killing), _) => "stopping",
+        _ if service.stopped => "stopped",
+        (None, Some(assignment)) if !client.answers.contains_key(&assignment.node) => "unknown",
+        _ => "pending",
+    };
+    let reason = match assignment {
+        Some(assignment) if state == "pending" => format!("{} waits for a lease from the voters", assignment.node),
+        Some(assignment) => assignment.reason.clone(),
+        None => table.unassigned.get(name).map_or("the voters have not placed it", String::as_str).to_owned(),
+    };
+    ServiceStatus {
+        name: name.to_owned(),
+        kind: service.definition.program.kind.as_str().to_owned(),
+        state: state.to_owned(),
+        node: instance.map(|(node, _)| node).or(assignment.map(|assignment| &assignment.node)).cloned(),
+        fence: instance.map(|(_, instance)| instance.fence),
+        address: service.definition.program.address.map(|address| address.to_string()),
+        reason,
+        last_failure: client.failure(name),
+    }
+}
+
+fn of_service(client: &ServiceClient<'_>, service: &ServiceStatus) -> Condition {
+    let ServiceStatus { name, state, reason, .. } = service;
+    let node = service.node.as_deref().unwrap_or_default();
+    let failures =
+        client.answers.get(node).and_then(|answer| answer.instances.get(name)).map_or(0, |found| found.failures);
+    let failure = service.last_failure.as_ref().map(|failure| format!("; last failure: {failure}")).unwrap_or_default();
+    let (health, cause) = match state.as_str() {
+        // The token changes with each start.
+        "running" => {
+            (HealthState::Healthy, format!("it runs on {node} with fencing token {}", service.fence.unwrap_or(0)))
+        }
+        "stopped" => (HealthState::Inactive, "it was stopped on request".to_owned()),
+        "unknown" => (HealthState::Unknown, format!("its node {node} does not answer")),
+        "pending" if client.answers.is_empty() => (HealthState::Unknown, "no node answers".to_owned()),
+        "pending" => (HealthState::Failed, format!("it runs nowhere: {reason}{failure}")),
+        "starting" | "restarting" if failures > 0 => {
+            (HealthState::Failed, format!("it is restarting on {node}{failure}"))
+        }
+        _ => (HealthState::Changing, format!("it is {state} on {node}")),
+    };
+    Condition::new(ResourceKind::Service, name, health, cause)
+}
+
+/// The condition of a service that runs on several nodes, as `prefer: availability` allows during a partition.
+pub fn duplicated(client: &ServiceClient<'_>, name: &str) -> Option<Condition> {
+    let answers = client.answers.iter();
+    let running =
+        answers.filter(|(_, answer)| answer.instances.get(name).is_some_and(|found| found.state == State::Running));
+    let nodes: Vec<&str> = running.map(|(node, _)| node.as_str()).collect();
+    (nodes.len() > 1).then(|| {
+        let cause = format!("it runs on several nodes: {}", fold_names(nodes));
+        Condition::new(ResourceKind::Service, name, HealthState::Failed, cause)
+            .with_remedy("restore the network between them")
+    })
+}
+
+fn of_voters(client: &ServiceClient<'_>, catalog: &Catalog) -> Condition {
+    let mut problems = problems(client, catalog);
+    let missing = catalog.voters.members.iter().filter(|voter| client.answer_of(voter).is_none());
+    let missing: Vec<&str> = missing.map(|voter| voter.name.as_str()).collect();
+    if !missing.is_empty() {
+        let cause = format!("voters are missing: {}", fold_names(missing));
+        problems.push(quorum(HealthState::Warning, cause, "start them or replace them, then run `muster up`"));
+    }
+    problems
+        .into_iter()
+        .next()
+        .unwrap_or_else(|| quorum(HealthState::Healthy, "all voters answer, and have a leader", ""))
+}
+
+fn quorum(state: HealthState, cause: impl Into<String>, remedy: &str) -> Condition {
+    Condition::new(ResourceKind::Voters, QUORUM, state, cause).with_remedy(remedy)
+}
+
+/// What prevents or endangers failover, the worst first.
+fn problems(client: &ServiceClient<'_>, catalog: &Catalog) -> Vec<Condition> {
+    let mut all = Vec::new();
+    if let Err(failure) = client.require_majority() {
+        all.push(quorum(HealthState::Failed, failure.words(), "start them or replace them, then run `muster up`"));
+    } else if !client.answers.values().any(|answer| answer.is_leader) {
+        let remedy = format!("nodes must reach each other on TCP port {}", catalog.port);
+        all.push(quorum(HealthState::Failed, "the voters have no leader", &remedy));
+    }
+    if catalog.voters.stage != Stage::Open {
+        let cause = "there is no failover while voters are being replaced";
+        all.push(quorum(HealthState::Warning, cause, "if that was interrupted, run `muster up`"));
+    }
+    for (node, answer) in &client.answers {
+        if let Some(problem) = &answer.problem {
+            all.push(quorum(HealthState::Warning, format!("{node} {problem}"), "correct that on the node"));
+        }
+        if answer.serial == 0 {
+            all.push(quorum(
+                HealthState::Warning,
+                format!("{node} has no catalog of services"),
+                "`muster up` sends it",
+            ));
+        }
+    }
+    all
+}
+
+/// Everything that affects failover, as text.
+pub fn warnings(client: &ServiceClient<'_>) -> Vec<String> {
+    let Some(catalog) = catalog(client) else { return Vec::new() };
+    let problems = problems(client, catalog).into_iter().map(|found| format!("{}; {}", found.cause, found.remedy));
+    let answers = client.answers.iter();
+    let slow = answers.filter(|(_, answer)| answer.lease_ms > catalog.voters.lease_ms && !answer.instances.is_empty());
+    let slow = slow.map(|(node, answer)| {
+        format!("{node} was slow, so its leases last {} for now", duration(answer.lease_ms.into()))
+    });
+    client.silent.values().cloned().chain(problems).chain(slow).collect()
+}

@@ -1,0 +1,164 @@
+//! Derives the conditions of nodes, of the network between them, and of their certificates from what agents report. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use muster_api::{Condition, GOSSIP_PORT, HealthState, MemberStatus, NodeStatus, PeerReport, SuspicionReport, View};
+use muster_transport::Renewals;
+use muster_types::{NodeName, Phase, ResourceKind, SignedDuration, Timestamp, fold_names};
+
+use crate::agents::link::{LinkError, Replies};
+use crate::inspect::facts::Reports;
+use crate::members::rings::{separated, views};
+use crate::report::explain::diagnose;
+
+/// After a boot, others may still count a node as failed for this long.
+const REJOINS_WITHIN: SignedDuration = SignedDuration::from_mins(1);
+const LINKS_SHOWN_MAX: usize = 4;
+
+pub(super) fn of_nodes(nodes: &[NodeStatus], reports: Reports<'_>) -> Vec<Condition> {
+    nodes.iter().map(|node| of_node(node, reports)).collect()
+}
+
+fn of_node(node: &NodeStatus, reports: Reports<'_>) -> Condition {
+    let recorded = reports.observation.records.get(&node.name).map(|record| record.phase);
+    if reports.observation.machine(&node.name).is_some_and(|machine| machine.id.as_str() != node.id) {
+        // A surplus machine is listed under the name of its node.
+        let name = format!("{}@{}", node.name, node.id);
+        return Condition::new(ResourceKind::Node, name, HealthState::Warning, &node.reason)
+            .with_remedy("run `muster up`");
+    }
+    let is_silent = matches!(reports.replies.get(&node.name), Some(Err(_)));
+    let is_ordered = reports.observation.intents.iter().any(|intent| intent.node == node.name);
+    let state = match node.phase {
+        Phase::Ready => {
+            return Condition::new(ResourceKind::Node, node.name.as_str(), HealthState::Healthy, "it is ready");
+        }
+        Phase::Stopped if recorded == Some(Phase::Stopped) => HealthState::Inactive,
+        Phase::Draining if node.drained => HealthState::Inactive,
+        Phase::Failed | Phase::Stopped if is_ordered && recorded != Some(Phase::Failed) => HealthState::Changing,
+        Phase::Failed if is_silent && node.peers.as_ref().is_some_and(PeerReport::is_seen) => HealthState::Unknown,
+        Phase::Failed | Phase::Stopped => HealthState::Failed,
+        _ => HealthState::Changing,
+    };
+    let (likely, remedy) = diagnose(node, reports);
+    let cause = if node.phase == Phase::Failed && !node.reason.is_empty() { node.reason.clone() } else { likely };
+    Condition::new(ResourceKind::Node, node.name.as_str(), state, cause).with_remedy(remedy)
+}
+
+/// Whether the nodes that answer reach each other. `None` for a cluster in which fewer than two should.
+pub(super) fn of_network(nodes: &[NodeStatus], replies: &Replies, now: Timestamp) -> Option<Condition> {
+    let joined = nodes.iter().filter(|node| matches!(node.phase, Phase::Ready | Phase::Failed) || node.drained);
+    let joined: BTreeSet<&NodeName> = joined.map(|node| &node.name).collect();
+    let mut views = views(replies);
+    views.retain(|(node, _)| joined.contains(node));
+    let uptime = |node: &NodeName| Some(now.duration_since(replies.get(node)?.as_ref().ok()?.booted_at));
+    let uptimes = views.iter().filter_map(|(node, _)| Some((node.as_str(), uptime(node)?))).collect();
+    (joined.len() > 1).then(|| network(&views, &uptimes))
+}
+
+fn network(views: &[(&NodeName, &View)], uptimes: &BTreeMap<&str, SignedDuration>) -> Condition {
+    let condition = |state, cause: &str| Condition::new(ResourceKind::Network, "gossip", state, cause);
+    let [(_, first), _, ..] = views else {
+        return condition(HealthState::Unknown, "fewer than two nodes answer").with_remedy("repair the nodes first");
+    };
+    let port = first.place.as_ref().map_or(GOSSIP_PORT, |place| place.port);
+    let is_current = |doubt: &SuspicionReport| {
+        let uptime = uptimes.get(doubt.node.as_str());
+        uptime.is_some_and(|uptime| *uptime > REJOINS_WITHIN || uptime.as_millis() > i128::from(doubt.since_ms))
+    };
+    if let Some(links) = broken_links(views, |doubt| doubt.status == MemberStatus::Failed && is_current(doubt)) {
+        return condition(HealthState::Failed, &links)
+            .with_remedy(format!("allow TCP and UDP port {port} between the nodes"));
+    }
+    let apart = separated(views);
+    if !apart.is_empty() {
+        let cause = format!("the other nodes do not know {}", fold_names(apart.iter().map(|node| node.as_str())));
+        let remedy = format!("allow TCP and UDP port {port} between the nodes, then run `muster up`");
+        return condition(HealthState::Failed, &cause).with_remedy(remedy);
+    }
+    match broken_links(views, |doubt| doubt.stream_only && is_current(doubt)) {
+        Some(links) => condition(HealthState::Warning, &format!("by UDP, {links}"))
+            .with_remedy(format!("allow UDP port {port} between the nodes")),
+        None => condition(HealthState::Healthy, "the nodes that answer reach each other"),
+    }
+}
+
+/// `web-[1-2] cannot reach db-1`.
+fn broken_links(views: &[(&NodeName, &View)], is_broken: impl Fn(&SuspicionReport) -> bool) -> Option<String> {
+    let mut reporters: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for (node, view) in views {
+        let missed: Vec<&str> =
+            view.doubts.iter().filter(|doubt| is_broken(doubt)).map(|doubt| doubt.node.as_str()).collect();
+        if !missed.is_empty() {
+            reporters.entry(fold_names(missed)).or_default().push(node.as_str());
+        }
+    }
+    let more = (reporters.len() > LINKS_SHOWN_MAX).then(|| "and others".to_owned());
+    let links = reporters.into_iter().map(|(missed, nodes)| format!("{} cannot reach {missed}", fold_names(nodes)));
+    let links: Vec<String> = links.take(LINKS_SHOWN_MAX).chain(more).collect();
+    (!links.is_empty()).then(|| links.join("; "))
+}
+
+/// Asking a node renews its certificate, so one that still ends before `due` could not be renewed. `None` if no node has shown one.
+pub(super) fn of_certificates(replies: &Replies, renewals: &Renewals, due: Timestamp) -> Option<Condition> {
+    let ends = || replies.iter().filter_map(|(node, reply)| Some((node, reply.as_ref().ok()?.certificate_not_after?)));
+    let deadline = ends().map(|(_, end)| end).min();
+    let condition =
+        |state, cause: &str| Condition::new(ResourceKind::Certificate, "nodes", state, cause).with_deadline(deadline);
+    let expired = replies.iter().filter(|(_, reply)| matches!(reply, Err(LinkError::Expired)));
+    let expired: Vec<&NodeName> = expired.map(|(node, _)| node).collect();
+    let ending = ends().filter(|(_, end)| *end < due).map(|(node, _)| node).collect();
+    for (nodes, state, fact) in
+        [(expired, HealthState::Failed, "expired"), (ending, HealthState::Warning, "about to expire")]
+    {
+        if let Some(error) = nodes.iter().find_map(|node| renewals.get(*node)?.as_ref().err()) {
+            let cause =
+                format!("{fact} on {}, and not renewed: {error}", fold_names(nodes.iter().map(|node| node.as_str())));
+            let remedy = "check that the node can write to /var/lib/muster; each command tries again";
+            return Some(condition(state, &cause).with_remedy(remedy));
+        }
+    }
+    deadline.map(|_| condition(HealthState::Healthy, "they are renewed automatically"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each node has run for half a minute, and has counted some others as failed for `since_ms`.
+    fn judged(missed: &[&[&str]], since_ms: u64) -> Condition {
+        let names: Vec<NodeName> = (1..=missed.len()).map(|index| format!("n-{index}").parse().unwrap()).collect();
+        let doubt = |node: &&str| SuspicionReport {
+            node: (*node).to_owned(),
+            status: MemberStatus::Failed,
+            since_ms,
+            accusers: Vec::new(),
+            evidence: String::new(),
+            stream_only: false,
+        };
+        let view = |missed: &&[&str]| View {
+            alive: "n-[1-4]".to_owned(),
+            doubts: missed.iter().map(doubt).collect(),
+            ..View::default()
+        };
+        let views: Vec<View> = missed.iter().map(view).collect();
+        let uptimes = names.iter().map(|name| (name.as_str(), SignedDuration::from_secs(30))).collect();
+        network(&names.iter().zip(&views).collect::<Vec<_>>(), &uptimes)
+    }
+
+    #[test]
+    fn a_partition_without_a_majority_is_named() {
+        let found = judged(&[&["n-3", "n-4"], &["n-3", "n-4"], &["n-1", "n-2"], &["n-1", "n-2"]], 1000);
+        assert_eq!(
+            found.to_string(),
+            "network/gossip: failed: n-[3-4] cannot reach n-[1-2]; n-[1-2] cannot reach n-[3-4]"
+        );
+    }
+
+    #[test]
+    fn a_node_that_is_down_or_has_just_booted_is_no_fault_of_the_network() {
+        assert_eq!(judged(&[&["n-3"], &["n-3"]], 1000).state, HealthState::Healthy);
+        assert_eq!(judged(&[&["n-2"], &[]], 40_000).state, HealthState::Healthy);
+        assert_eq!(judged(&[&[]], 0).state, HealthState::Unknown);
+    }
+}
