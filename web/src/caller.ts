@@ -9,5 +9,9 @@ export const Caller = createContext<Api["Health"]>(undefined!);
 export function useCaller() {
   const { caller, role } = useContext(Caller);
   // Names of invited operators have no spaces.
-  return { mayOperate: role !== "read", isOwner: role === "admin" && caller.startsWith("user ") };
+  return {
+    mayOperate: role !== "read",
+    isAdmin: role === "admin",
+    isOwner: role === "admin" && caller.startsWith("user "),
+  };
 }

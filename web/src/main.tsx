@@ -20,8 +20,9 @@ import { NewCluster } from "./views/plan";
 import { SignIn } from "./views/sign-in";
 import { TaskView } from "./views/task";
 import { Tasks } from "./views/tasks";
+import { Transfers } from "./views/transfers";
 
-const SECTIONS = { clusters: "Clusters", tasks: "Tasks", audit: "Audit log" };
+const SECTIONS = { clusters: "Clusters", tasks: "Tasks", transfers: "Transfers", audit: "Audit log" };
 const THEME_KEY = "muster-theme";
 
 function View({ parts }: { parts: string[] }) {
@@ -36,6 +37,8 @@ function View({ parts }: { parts: string[] }) {
       return <NewCluster />;
     case "tasks":
       return /^\d+$/.test(name) ? <TaskView id={name} key={name} /> : <Tasks tab={name} />;
+    case "transfers":
+      return <Transfers />;
     case "audit":
       return <Audit />;
     default:
@@ -49,6 +52,8 @@ function applyTheme() {
 
 function Header({ health, signOut }: { health: Api["Health"]; signOut(): void }) {
   const [current = "clusters"] = route().parts;
+  const { isAdmin, isOwner } = useCaller();
+  const sections = Object.entries(SECTIONS).filter(([section]) => section !== "transfers" || isAdmin);
   return (
     <header class="top">
       <button class="skip" onClick={() => document.querySelector("h1")?.focus()}>
@@ -58,14 +63,14 @@ function Header({ health, signOut }: { health: Api["Health"]; signOut(): void })
         <img src="icon.svg" alt="" width="18" height="18" /> Muster
       </a>
       <nav aria-label="Main">
-        {Object.entries(SECTIONS).map(([section, title]) => (
+        {sections.map(([section, title]) => (
           <a href={`#/${section}`} aria-current={section === current && "page"}>
             {title}
           </a>
         ))}
       </nav>
       <span class="quiet caller">
-        {useCaller().isOwner ? "Owner" : health.caller} · {health.role}
+        {isOwner ? "Owner" : health.caller} · {health.role}
       </span>
       <select
         aria-label="Theme"

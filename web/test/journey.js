@@ -171,9 +171,9 @@ async function changeSeveralNodes({ page, dialog }) {
   await inspect(page);
   await press(dialog, "Drain");
   await finish(dialog);
-  await see(page, "2 nodes draining");
+  await see(page, "2 nodes drained");
   assert.equal(await page.evaluate(() => document.activeElement.textContent), "Change nodes");
-  await page.getByRole("searchbox").fill("draining");
+  await page.getByRole("searchbox").fill("drained");
   await press(page, "Change nodes");
   await dialog.getByLabel("Action for each node").selectOption("Resume");
   await see(dialog, "muster node resume 'render-[1,3]' -c studio");

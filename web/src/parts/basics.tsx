@@ -10,9 +10,10 @@ import { route, setQuery } from "../route";
 
 export type Tone = "good" | "busy" | "warn" | "bad" | "idle";
 
-/** Phases of nodes, states of tasks and steps, and verbs of plans. All others are in progress. */
+/** Phases of nodes, states of health, tasks, transfers and steps, and verbs of plans. All others are in progress. */
 const TONES: Record<string, Tone | undefined> = {
   ready: "good",
+  healthy: "good",
   succeeded: "good",
   done: "good",
   create: "good",
@@ -22,6 +23,11 @@ const TONES: Record<string, Tone | undefined> = {
   stopped: "warn",
   draining: "warn",
   expired: "warn",
+  warning: "warn",
+  unknown: "warn",
+  interrupted: "warn",
+  inactive: "idle",
+  scheduled: "idle",
   planned: "idle",
   waiting: "idle",
   pending: "idle",

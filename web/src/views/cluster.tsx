@@ -6,17 +6,30 @@ import { CommandDialog, Opens } from "../parts/action";
 import { Failure, Heading, Loaded, Tabs } from "../parts/basics";
 import { Charts, loadCharts } from "../parts/charts";
 import { Events } from "./events";
+import { Health } from "./health";
 import { ChangeNodes, Extend, RunCommand, Scale } from "./node-actions";
 import { ClusterBadge, ClusterSummary, filtered, Nodes } from "./nodes";
 import { PlanAndDrift } from "./plan";
+import { Services } from "./services";
+import { Volumes } from "./volumes";
 
 const ABOVE = { "#/clusters": "Clusters" };
+const RESOURCE_VIEWS = new Map(Object.entries({ services: Services, volumes: Volumes, health: Health }));
 
 export function ClusterView({ name, tab = "nodes" }: { name: string; tab?: string }) {
   const live = useOverview(name);
   const { mayOperate } = useCaller();
   const nodes = live.data?.status.nodes;
-  const tabs = { nodes: "Nodes", plan: mayOperate && "Plan and drift", charts: "Charts", events: "Events" };
+  const tabs = {
+    nodes: "Nodes",
+    services: "Services",
+    volumes: "Volumes",
+    health: "Health",
+    plan: mayOperate && "Plan and drift",
+    charts: "Charts",
+    events: "Events",
+  };
+  const Resources = RESOURCE_VIEWS.get(tab);
   const selection = tab === "nodes" && nodes ? filtered(nodes) : undefined;
   if (live.error?.code === "not_found")
     return (
@@ -30,7 +43,7 @@ export function ClusterView({ name, tab = "nodes" }: { name: string; tab?: strin
       <Heading
         title={name}
         above={ABOVE}
-        badge={<span role="status">{nodes && <ClusterBadge nodes={nodes} />}</span>}
+        badge={<span role="status">{live.data && <ClusterBadge status={live.data.status} />}</span>}
         detail={live.data && <ClusterSummary overview={live.data} />}
       >
         <Opens label="Run command">
@@ -78,6 +91,11 @@ export function ClusterView({ name, tab = "nodes" }: { name: string; tab?: strin
       {tab === "nodes" && (
         <Loaded live={live} waiting="Asking the nodes">
           {(overview) => <Nodes overview={overview} />}
+        </Loaded>
+      )}
+      {Resources && (
+        <Loaded live={live} waiting="Asking the nodes">
+          {({ status }) => <Resources status={status} />}
         </Loaded>
       )}
       {tab === "plan" && <PlanAndDrift cluster={name} />}

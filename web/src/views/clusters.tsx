@@ -4,6 +4,7 @@ import { useGet } from "../api/live";
 import type { Api, Cluster } from "../api/types";
 import { useCaller } from "../caller";
 import { Badge, Bar, Card, Copyable, Empty, Heading, Loaded, type Tone, toneOf } from "../parts/basics";
+import { ResourceProblems } from "./health";
 import { ClusterBadge, ClusterSummary, Problems } from "./nodes";
 
 export function Clusters() {
@@ -37,7 +38,8 @@ function ClusterCard({ cluster: { name, state } }: { cluster: Cluster }) {
   const nodes = live.data?.status.nodes;
   const parts: Record<Tone, number> = { good: 0, busy: 0, idle: 0, warn: 0, bad: 0 };
   nodes?.forEach((node) => parts[toneOf(node.phase)]++);
-  const badge = state === "removing" ? <Badge state={state} /> : nodes && <ClusterBadge nodes={nodes} />;
+  const badge =
+    state === "removing" ? <Badge state={state} /> : live.data && <ClusterBadge status={live.data.status} />;
   return (
     <Card
       title={
@@ -57,6 +59,7 @@ function ClusterCard({ cluster: { name, state } }: { cluster: Cluster }) {
             </p>
             <Bar total={overview.status.nodes.length} parts={parts} />
             <Problems status={overview.status} />
+            <ResourceProblems status={overview.status} />
           </>
         )}
       </Loaded>

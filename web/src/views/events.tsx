@@ -8,6 +8,7 @@ import { between, count, duration, printable } from "../format";
 import { nodeSet } from "../node-set";
 import { Card, Choice, chosen, Loaded, matches, Search, Table, Time, type Tone, toneOf } from "../parts/basics";
 import { route } from "../route";
+import { resourceOf } from "./health";
 
 type Event = Printed["Event"];
 
@@ -26,6 +27,11 @@ export interface Entry {
   tone: Tone;
   isDetail: boolean;
   isOfNode?: boolean;
+}
+
+function nodeOf(event: Event): string {
+  if (event.type === "health") return event.condition.kind === "node" ? event.condition.name : "";
+  return ("node" in event && event.node) || "";
 }
 
 function words(event: Event): (string | null | undefined)[] {
@@ -62,6 +68,8 @@ function words(event: Event): (string | null | undefined)[] {
       return [event.message];
     case "failed":
       return [event.step, [event.message, ...event.log, event.hint].join("\n").trim()];
+    case "health":
+      return [nodeOf(event) ? "" : resourceOf(event.condition), event.condition.state, event.condition.cause];
     case "run_finished":
       return [
         `finished in ${duration(event.duration_ms)}${event.exit ? ` with exit code ${event.exit}` : ""}`,
@@ -73,6 +81,7 @@ function words(event: Event): (string | null | undefined)[] {
 function tone(event: Event): Tone {
   if (event.type === "failed" || (event.type === "called" && event.error)) return "bad";
   if (event.type === "warning" || (event.type === "decided" && event.verb === "heal")) return "warn";
+  if (event.type === "health") return toneOf(event.condition.state);
   if (event.type === "run_finished") return event.exit ? "bad" : "good";
   return event.type === "phase" ? toneOf(event.phase) : "idle";
 }
@@ -80,14 +89,14 @@ function tone(event: Event): Tone {
 export const entryOf = (event: Event, key: number): Entry => ({
   key,
   at: event.at,
-  subject: ("node" in event && event.node) || "",
+  subject: nodeOf(event),
   text: words(event)
     .filter(Boolean)
     .map((word) => printable(word!))
     .join(": "),
   tone: tone(event),
   isDetail: DETAILS.includes(event.type),
-  isOfNode: "node" in event && !!event.node,
+  isOfNode: !!nodeOf(event),
 });
 
 export const EntryFilters = () => (

@@ -41,10 +41,17 @@ export function NodeView({ cluster, name, tab = "state" }: { cluster: string; na
       </Heading>
       <Tabs base={nodeLink(cluster, name)} current={tab} tabs={tabs} />
       <Loaded live={live} waiting="Asking the node">
-        {({ load }) =>
+        {({ load, status }) =>
           node ? (
             <>
-              {tab === "state" && <State cluster={cluster} node={node} load={node.agent ? load[name] : undefined} />}
+              {tab === "state" && (
+                <State
+                  services={status.services}
+                  cluster={cluster}
+                  node={node}
+                  load={node.agent ? load[name] : undefined}
+                />
+              )}
               {tab === "charts" && (
                 <Charts path={`clusters/${cluster}/history`} node={name} charts={loadCharts("Root file system")} />
               )}
@@ -61,7 +68,8 @@ export function NodeView({ cluster, name, tab = "state" }: { cluster: string; na
   );
 }
 
-function State({ cluster, node, load }: Props & { load?: Api["Load"] }) {
+function State({ cluster, node, load, services }: Props & { load?: Api["Load"]; services: Api["Status"]["services"] }) {
+  const own = services.filter((service) => service.node === node.name);
   const everyMs = nodeTone(node) === "busy" ? 2000 : 15_000;
   const live = usePoll(node.phase, everyMs, (signal) =>
     request<Api["NodeDetails"]>(`clusters/${cluster}/nodes/${node.name}`, { signal }),
@@ -89,6 +97,23 @@ function State({ cluster, node, load }: Props & { load?: Api["Load"] }) {
                 <Phases node={node} recorded={details.phases} />
               </div>
               <div class="stack">
+                <Card title="Services and tags">
+                  <Facts
+                    facts={{
+                      Services: own.length ? (
+                        <a href={`#/clusters/${cluster}/services`}>
+                          {own.map(({ name, state }) => `${name} (${state})`).join(", ")}
+                        </a>
+                      ) : (
+                        "none"
+                      ),
+                      Tags:
+                        Object.entries(details.tags)
+                          .map(([key, value]) => `${key}=${value}`)
+                          .join(", ") || "unknown",
+                    }}
+                  />
+                </Card>
                 <Peers cluster={cluster} node={node} />
                 <Machine node={node} load={load} details={details} />
               </div>

@@ -21,6 +21,7 @@ import {
   toneOf,
 } from "../parts/basics";
 import { nodeLink, route } from "../route";
+import { resourceOf, ResourceProblems, resourceProblems } from "./health";
 
 /** Larger groups get small tiles. */
 const LARGE_TILES_MAX = 24;
@@ -45,7 +46,7 @@ const needsAttention = (node: Node) => node.phase === "failed" || node.phase ===
 export const nodeTone = (node: Node): Tone => (isDoubted(node) ? "warn" : toneOf(node.phase));
 const why = (node: Node) =>
   (node.reason !== node.phase && node.reason) || (node.waiting_for && `waiting for ${node.waiting_for}`);
-export const stateOf = (node: Node) => (isDoubted(node) ? "suspect" : node.phase);
+export const stateOf = (node: Node) => (isDoubted(node) ? "suspect" : node.drained ? "drained" : node.phase);
 
 function ratio(measure: Measure, load?: Api["Load"]): number {
   if (!load) return 0;
@@ -79,7 +80,19 @@ export function groupBy<T>(items: T[], key: (item: T) => string): [string, T[]][
   return [...groups];
 }
 
-export function ClusterBadge({ nodes }: { nodes: Node[] }) {
+export function ClusterBadge({ status }: { status: Api["Status"] }) {
+  const [worst, ...others] = resourceProblems(status);
+  if (!worst) return <NodesBadge nodes={status.nodes} />;
+  const more = others.length ? `, and ${others.length} more` : "";
+  return (
+    <>
+      {status.nodes.some((node) => nodeTone(node) !== "good") && <NodesBadge nodes={status.nodes} />}{" "}
+      <Badge state={`${resourceOf(worst)} ${worst.state}${more}`} tone={toneOf(worst.state)} />
+    </>
+  );
+}
+
+function NodesBadge({ nodes }: { nodes: Node[] }) {
   if (nodes.length === 0) return <Badge state="no nodes" tone="idle" />;
   for (const tone of ["bad", "busy", "warn", "idle"] as const) {
     const phases = groupBy(
@@ -151,6 +164,7 @@ export function Nodes({ overview: { status, load } }: { overview: Api["Overview"
   return (
     <>
       <Problems status={status} />
+      <ResourceProblems status={status} />
       <div class="row">
         <Search label="Name, phase, address" name="find" />
         <Choice label="Nodes" name="show" options={{ all: "All nodes", problems: "With problems" }} />

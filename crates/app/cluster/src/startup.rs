@@ -31,18 +31,21 @@ pub fn with_runtime(
 pub enum Log {
     Nothing,
     Faults,
+    /// Faults, of a process whose standard error is a log file of Muster.
+    Background,
     Everything,
 }
 
 pub fn start_log(log: Log) {
     let usual = match log {
         Log::Nothing => "off",
-        Log::Faults => "muster=warn,error",
+        Log::Faults | Log::Background => "muster=warn,error",
         Log::Everything => "muster=debug,info",
     };
     let filter = tracing_subscriber::EnvFilter::try_from_env("MUSTER_LOG")
         .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new(usual));
+    let stderr = if log == Log::Background { muster_stdx::bounded_stderr } else { std::io::stderr };
     // The reader of the log may be gone; reporting that error would end the program.
     let log = tracing_subscriber::fmt().with_env_filter(filter).log_internal_errors(false);
-    log.with_writer(|| LogWriter).with_ansi(false).init();
+    log.with_writer(move || LogWriter(stderr())).with_ansi(false).init();
 }

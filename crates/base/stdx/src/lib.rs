@@ -4,6 +4,7 @@
 mod backoff;
 mod chain;
 mod file;
+mod log_file;
 mod notify;
 mod section;
 mod supervisor;
@@ -12,6 +13,7 @@ mod url;
 
 pub use backoff::Backoff;
 pub use chain::chain;
+pub use log_file::{bounded_stderr, shorten_log};
 pub use file::{append_private, create_in_private_dir, create_private_dir, read_at_most, write_atomic, write_whole};
 pub use notify::notify;
 pub use section::Section;

@@ -19,6 +19,6 @@ pub(crate) struct Args {
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: None,
     documents: &[],
-    execution: |_| Execution { log: Log::Faults, ..Execution::new(Route::Here) },
+    execution: |_| Execution { log: Log::Background, ..Execution::new(Route::Here) },
     run: Run::Command(|_, context| Box::pin(remove_expired::run(context))),
 };

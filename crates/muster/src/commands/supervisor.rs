@@ -21,7 +21,7 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args) -> ExitStatus {
-    let log = tracing_subscriber::fmt().with_writer(std::io::stderr).with_ansi(false);
+    let log = tracing_subscriber::fmt().with_writer(muster_stdx::bounded_stderr).with_ansi(false);
     log.with_max_level(tracing::Level::INFO).init();
     let options = SupervisorOptions {
         scope: args.scope.clone(),

@@ -21,7 +21,7 @@ pub(crate) struct Args {
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: None,
     documents: &[],
-    execution: |_| Execution { log: Log::Faults, ..Execution::new(Route::Here) },
+    execution: |_| Execution { log: Log::Background, ..Execution::new(Route::Here) },
     run: Run::Command(|args, _| Box::pin(run(args))),
 };
 

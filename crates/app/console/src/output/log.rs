@@ -5,16 +5,16 @@ use std::io::{self, Write};
 use muster_types::OneLine;
 
 /// Receives complete events from the formatter of `tracing`.
-pub struct LogWriter;
+pub struct LogWriter(pub io::Stderr);
 
 impl Write for LogWriter {
     fn write(&mut self, event: &[u8]) -> io::Result<usize> {
         let text = String::from_utf8_lossy(event);
-        writeln!(io::stderr().lock(), "{}", OneLine(text.trim_end_matches('\n')))?;
+        writeln!(self.0.lock(), "{}", OneLine(text.trim_end_matches('\n')))?;
         Ok(event.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        io::stderr().flush()
+        self.0.flush()
     }
 }

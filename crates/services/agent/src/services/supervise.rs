@@ -1,6 +1,6 @@
 //! Starts a service, checks it, and stops it in an orderly way. Runs in the watchdog, which kills whatever this leaves.
 
-use std::io::{self, PipeReader, Read as _, Seek as _, SeekFrom, Write as _};
+use std::io::{self, PipeReader};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use std::os::unix::fs::PermissionsExt as _;
@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use muster_failover::{Check, Kind};
-use muster_stdx::{append_private, chain, read_at_most, write_whole};
+use muster_stdx::{append_private, chain, read_at_most, shorten_log, write_whole};
 use muster_sys::process::signal_pidfd;
 use muster_sys::session::{Session, SessionChild, SessionError, pidfd_open, signal_group, why_not_executed};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -23,8 +23,6 @@ use crate::exec::Account;
 /// A service has failed when its check has failed this many times in a row.
 const CHECK_FAILURES_MAX: u32 = 3;
 const CHECK_TIMEOUT_MS: u64 = 10_000;
-/// A log that is longer is cut to its last quarter.
-const LOG_BYTES_MAX: u64 = 8 << 20;
 const STOPPED: &str = "it was stopped";
 
 /// A service that is being started or runs.
@@ -87,7 +85,6 @@ impl Supervised<'_> {
         let mut failures = 0;
         loop {
             self.wait(self.job.program.check_interval_ms)?;
-            shorten(&self.job.log).ok();
             if let Some(address) = self.job.program.address {
                 // Restores it if it was removed, and corrects neighbours that have missed the first announcement.
                 address::add(address).map_err(|error| error.to_string())?;
@@ -125,6 +122,7 @@ impl Supervised<'_> {
 
     /// Fails at once if the service ends or is to stop.
     fn wait(&mut self, ms: u64) -> Result<(), String> {
+        shorten_log(&self.job.log).ok();
         let child = self.child.as_ref().map(|child| child.pidfd.as_fd());
         let watched: Vec<_> =
             [Some(self.stop), child, self.main.as_ref().map(OwnedFd::as_fd)].into_iter().flatten().collect();
@@ -232,6 +230,7 @@ fn main_of_unit(kind: &Kind) -> Option<OwnedFd> {
 
 fn spawn(job: &Job, words: &[String]) -> Result<SessionChild, String> {
     let (account, (program, arguments)) = (account(job)?, words.split_first().ok_or("its command is empty")?);
+    shorten_log(&job.log).ok();
     let log = || append_private(&job.log).map_or_else(|_| Stdio::null(), |log| log.into_parts().0.into());
     let mut command = Command::new(program);
     command.args(arguments).env_clear().envs(account.environment()).envs(job.environment());
@@ -278,15 +277,3 @@ fn is_descendant(pid: u32) -> bool {
     std::iter::successors(Some(pid), parent).skip(1).take(1024).any(|ancestor| ancestor == std::process::id())
 }
 
-/// The service keeps the file open, so it is cut in place; what it writes meanwhile may be lost.
-fn shorten(log: &Path) -> io::Result<()> {
-    let length = fs_err::metadata(log)?.len();
-    if length <= LOG_BYTES_MAX {
-        return Ok(());
-    }
-    let (mut file, mut end) = (fs_err::OpenOptions::new().read(true).append(true).open(log)?, Vec::new());
-    file.seek(SeekFrom::Start(length - LOG_BYTES_MAX / 4))?;
-    (&mut file).take(LOG_BYTES_MAX).read_to_end(&mut end)?;
-    file.set_len(0)?;
-    file.write_all(&end)
-}

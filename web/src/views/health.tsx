@@ -1,0 +1,74 @@
+// Shows the health of a cluster's resources other than nodes.
+
+import type { Api, Condition } from "../api/types";
+import { Badge, Card, Message, Table, Time, toneOf } from "../parts/basics";
+
+type Status = Api["Status"];
+
+const WORST_FIRST: Condition["state"][] = ["failed", "unknown", "warning"];
+const TABS: Record<string, string | undefined> = { service: "services", voters: "services", volume: "volumes" };
+
+export const resourceOf = ({ kind, name }: Pick<Condition, "kind" | "name">) => `${kind}/${name}`;
+
+export const conditionOf = (status: Status, kind: string, name: string) =>
+  status.conditions.find((condition) => condition.kind === kind && condition.name === name);
+
+/** The resources other than nodes that need attention, the worst first. */
+export const resourceProblems = ({ conditions }: Status) =>
+  WORST_FIRST.flatMap((wanted) => conditions.filter(({ kind, state }) => kind !== "node" && state === wanted));
+
+export const CauseAndRemedy = ({ condition }: { condition: Condition }) => (
+  <>
+    <Message text={condition.cause} />
+    {condition.remedy && (
+      <div class="quiet">
+        <Message text={condition.remedy} />
+      </div>
+    )}
+  </>
+);
+
+export function ResourceProblems({ status }: { status: Status }) {
+  const problems = resourceProblems(status);
+  if (problems.length === 0) return null;
+  return (
+    <ul class="problems" aria-label="Resources that need attention">
+      {problems.map((condition) => (
+        <li class={`notice ${toneOf(condition.state)}`} key={resourceOf(condition)}>
+          <strong class="marked">
+            {resourceOf(condition)} {condition.state}
+          </strong>
+          <span class="grow">
+            <Message text={condition.cause} />
+          </span>
+          <a href={`#/clusters/${status.cluster}/${TABS[condition.kind] ?? "health"}`}>Details</a>
+        </li>
+      ))}
+    </ul>
+  );
+}
+
+/** Healthy nodes are left to their own view. */
+export const Health = ({ status }: { status: Status }) => (
+  <Card title="Health" words={["status", status.cluster]}>
+    <Table columns={["Resource", "Health", "Since", "Expires", "Cause and remedy"]} empty="Nothing is observed.">
+      {status.conditions
+        .filter(({ kind, state }) => kind !== "node" || state !== "healthy")
+        .map((condition) => (
+          <tr key={resourceOf(condition)}>
+            <td>{resourceOf(condition)}</td>
+            <td>
+              <Badge state={condition.state} />
+            </td>
+            <td class="quiet">{condition.since && <Time at={condition.since} />}</td>
+            <td>
+              {condition.deadline && new Date(condition.deadline).toLocaleDateString("en", { dateStyle: "medium" })}
+            </td>
+            <td class="text">
+              <CauseAndRemedy condition={condition} />
+            </td>
+          </tr>
+        ))}
+    </Table>
+  </Card>
+);

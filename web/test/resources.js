@@ -1,0 +1,53 @@
+// Finds a failed service and a volume that is not mounted, and looks at transfers.
+
+import assert from "node:assert/strict";
+import { go, inspect, muster, openPage, press, root, see, serve, startServer, test, visit, write } from "./support.js";
+
+const FILE = `cluster: office
+groups: { app: { count: 3, tags: { rack: b4 } } }
+services:
+  wiki: { command: "test ! -e /tmp/broken && echo $$ >/tmp/wiki.pid && exec sleep 9999", restarts: 0, check: { command: test ! -e /tmp/broken } }
+  mail: { command: sleep 9999 }
+`;
+const FSTAB = "/dev/scans/data /srv/scans auto defaults,nofail,x-systemd.device-timeout=10min 0 2";
+
+await test(async (browser) => {
+  write("cluster.yaml", FILE);
+  await muster("up");
+  await serve();
+  const page = await openPage(browser, (await startServer(["open", "--no-browser"])).url);
+  await see(page, "all ready");
+
+  await muster("exec", "*", "--", "sh", "-c", "touch /tmp/broken; kill $(cat /tmp/wiki.pid) || true");
+  await muster("exec", "app-1", "--", "sh", "-c", `echo ${FSTAB} >>/etc/fstab`);
+  await see(page, "service/wiki failed");
+  assert.equal(await page.getByText("all ready").count(), 0);
+  await inspect(page);
+  await go(page, "clusters/office/services");
+  await see(page, "It runs nowhere");
+  await see(page, "leader");
+  await inspect(page, "services");
+  await visit(page.getByRole("row", { name: "mail" }), "app-");
+  await see(page, "mail (running)");
+  await see(page, "rack=b4");
+
+  await go(page, "clusters/office/volumes");
+  await see(page, "It is not mounted at /srv/scans");
+  await inspect(page);
+  await visit(page, "Health");
+  await see(page, "certificate/ca");
+  await inspect(page);
+  await visit(page, "Events");
+  await see(page, "service/wiki: failed");
+  await visit(page, "Services");
+  await press(page, "Stop wiki");
+  await press(page.getByRole("dialog"), "Stop");
+  await see(page.getByRole("dialog").getByRole("status"), "done");
+  await press(page.getByRole("dialog"), "Close");
+  await see(page, "It was stopped on request");
+
+  await muster("copy", "--background", "cluster.yaml", `file://${root}/work/copy.yaml`);
+  await visit(page, "Transfers");
+  await see(page, "1 of 1 file");
+  await inspect(page);
+});
