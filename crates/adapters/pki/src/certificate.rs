@@ -22,7 +22,8 @@ const BACKDATED: SignedDuration = SignedDuration::from_hours(1);
 const SERIAL_BYTES: usize = 16;
 
 pub(crate) const CA_DAYS: i64 = 3650;
-pub(crate) const OPERATOR_DAYS: i64 = 365;
+/// How long certificates of operators and of the controller are valid.
+pub const OPERATOR_DAYS: i64 = 365;
 pub(crate) const NODE_DAYS: i64 = 30;
 
 /// The validity period of a certificate.

@@ -17,7 +17,7 @@ mod signed_command;
 mod token;
 
 pub use authority::{Authority, Identity};
-pub use certificate::Validity;
+pub use certificate::{OPERATOR_DAYS, Validity};
 pub use error::PkiError;
 pub use node::NodeKey;
 pub use peer::{Peer, certificate_validity, peer_identity};

@@ -13,8 +13,8 @@ mod url;
 
 pub use backoff::Backoff;
 pub use chain::chain;
-pub use log_file::{bounded_stderr, shorten_log};
 pub use file::{append_private, create_in_private_dir, create_private_dir, read_at_most, write_atomic, write_whole};
+pub use log_file::{bounded_stderr, shorten_log};
 pub use notify::notify;
 pub use section::Section;
 pub use supervisor::{OnError, Supervisor};

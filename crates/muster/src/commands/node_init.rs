@@ -95,7 +95,8 @@ fn node_limits(size: &Size) -> NodeLimits {
 
 fn run_agent(config: AgentConfig) -> anyhow::Result<()> {
     // If the console is gone, reporting that error to the console would end the program.
-    let log = tracing_subscriber::fmt().with_writer(muster_stdx::bounded_stderr).with_ansi(false).log_internal_errors(false);
+    let log =
+        tracing_subscriber::fmt().with_writer(muster_stdx::bounded_stderr).with_ansi(false).log_internal_errors(false);
     log.with_max_level(tracing::Level::INFO).init();
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
     // One thread is enough, because nodes are small.

@@ -33,3 +33,8 @@ fn operators_manage_a_cluster_in_the_browser() {
 fn a_busy_page_of_500_nodes_does_not_grow() {
     run("test/busy.js", &[count("0", "60")]);
 }
+
+#[test]
+fn operators_find_failed_services_and_volumes_in_the_browser() {
+    run("test/resources.js", &[]);
+}

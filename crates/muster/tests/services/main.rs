@@ -1,15 +1,17 @@
-//! Highly available services, with the whole program on sandbox nodes. No controller runs in any of these tests.
+//! Highly available services, with the whole program on sandbox nodes. A controller runs only where a test says so.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod faults;
+mod health;
 mod operation;
+mod renewal;
 mod sirikata;
 mod types;
 
 use muster_testkit::PATIENCE;
 use muster_testkit::services::Storage;
-use muster_testkit::{Output, Sandbox, require_nodes, wait_for};
+use muster_testkit::{Output, Running, Sandbox, require_nodes, wait_for};
 use serde_json::Value;
 
 /// The cluster `ha`, whose nodes share a folder.
@@ -50,6 +52,28 @@ impl Lab {
 
     fn service(&self, name: &str) -> Value {
         self.muster(&format!("service status {name} --json")).json()["services"][0].clone()
+    }
+
+    /// Starts a controller.
+    fn serve(&self, words: &[&str]) -> Running {
+        let mut running = self.sandbox.start(&[&["serve", "--jsonl", "--listen", "127.0.0.1:0"], words].concat());
+        assert!(running.wait_line(PATIENCE, |_| true).is_some(), "{}", running.stderr());
+        running
+    }
+
+    /// Waits until the controller has a value for this metric with its labels.
+    fn metric(&self, series: &str) -> i64 {
+        wait_for(series, PATIENCE, || {
+            let mut curl = std::process::Command::new("curl");
+            curl.args(["-sS", "http://muster/metrics", "--unix-socket"])
+                .arg(self.sandbox.runtime().join("controller.sock"));
+            Running::start(curl)
+                .wait()
+                .success()
+                .stdout
+                .lines()
+                .find_map(|line| line.strip_prefix(series)?.trim().parse().ok())
+        })
     }
 
     fn node_of(&self, name: &str) -> String {

@@ -173,6 +173,9 @@ pub struct NodeRecord {
     /// Set if it accepts no new work.
     #[serde(default)]
     pub drained: Option<Drained>,
+    /// Whether the last requested drain has ended; `drained` is set when it begins.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_drain_complete: bool,
     /// The file declares that its machine holds data: it must not be removed unless the node is named explicitly.
     #[serde(default)]
     pub keep: bool,

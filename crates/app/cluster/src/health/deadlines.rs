@@ -65,14 +65,8 @@ fn certificate(name: &str, end: Timestamp, notice: SignedDuration, now: Timestam
 }
 
 /// `used_at`: the last use of the cluster, if it is known.
-pub fn of_expiry(cluster: &ClusterRecord, used_at: Option<Timestamp>, context: &Context) -> Option<Condition> {
-    let condition = expiry(cluster.name.as_str(), cluster.term?, used_at, Timestamp::now());
-    let Some(problem) = crate::expiry::check::problem(cluster, context) else { return Some(condition) };
-    let is_over = condition.deadline.is_some_and(|end| end < Timestamp::now());
-    let state = if is_over { HealthState::Failed } else { HealthState::Warning };
-    let cause = format!("the cluster cannot be removed automatically: {problem}");
-    let remedy = format!("correct that, or remove it yourself with `muster down {}`", cluster.name);
-    Some(Condition { state, cause, remedy, ..condition })
+pub fn of_expiry(cluster: &ClusterRecord, used_at: Option<Timestamp>, _context: &Context) -> Option<Condition> {
+    Some(expiry(cluster.name.as_str(), cluster.term?, used_at, Timestamp::now()))
 }
 
 fn expiry(cluster: &str, term: Expiry, used_at: Option<Timestamp>, now: Timestamp) -> Condition {

@@ -76,7 +76,6 @@ impl ClusterReconciler for Healing {
     async fn pass(&self, cluster: &ClusterPass<'_>) -> Result<Next, Failure> {
         let name = &cluster.record.name;
         let opened = self.context.open(Some(name.as_str())).await?;
-        self.figures.nodes(name, &opened.nodes().await?);
         // If the file cannot be read, machines can still be started, and the log shows why nothing else was done.
         let rules = cluster.spec().map_or_else(|| Some(Rules::default()), |spec| rules(&spec.healing));
         let Some(rules) = rules else { return Ok(Next::Again) };
@@ -138,7 +137,6 @@ impl ClusterReconciler for Healing {
     }
 
     fn forget(&self, cluster: &ClusterName) {
-        self.figures.nodes(cluster, &[]);
         self.states.lock().remove(cluster);
     }
 }

@@ -94,6 +94,11 @@ fn commands_create_mount_shrink_and_remove_a_volume_and_snapshots_include_its_di
     let place = with_file(file);
     place.muster("up").success();
     place.muster("volume create logs --node store-1 --size 400M --mount /srv/first").success();
+    let health = || place.muster("explain volume/logs --json").success().json()["conditions"][0]["cause"].clone();
+    assert_eq!(health(), "0% of it is used");
+    place.sh("store-1", "mount -o remount,ro /srv/first");
+    assert_eq!(health(), "it is mounted read-only");
+    place.sh("store-1", "mount -o remount,rw /srv/first");
     place.sh("store-1", "echo old >/srv/first/note");
     place.muster("node snapshot create store-1 early").success();
     place.sh("store-1", "echo new >/srv/first/note");

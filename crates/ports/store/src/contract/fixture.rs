@@ -65,6 +65,7 @@ pub fn node(index: u32) -> NodeRecord {
         document_hash: None,
         facts: None,
         drained: None,
+        is_drain_complete: false,
         keep: false,
         values: std::collections::BTreeMap::new(),
     }

@@ -276,4 +276,3 @@ fn is_descendant(pid: u32) -> bool {
     };
     std::iter::successors(Some(pid), parent).skip(1).take(1024).any(|ancestor| ancestor == std::process::id())
 }
-

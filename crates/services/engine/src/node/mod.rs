@@ -525,6 +525,7 @@ fn blank(run: &Run<'_>, action: &Action, machine: Option<&Machine>) -> NodeRecor
         document_hash: None,
         facts: None,
         drained: None,
+        is_drain_complete: false,
         keep: false,
         values: std::collections::BTreeMap::new(),
     }

@@ -143,6 +143,7 @@ fn recorded(cluster: &ClusterName, machine: &Machine, reply: Option<&StatusReply
         document_hash: config.map(|config| config.hash.clone()),
         facts: reply.map(|reply| reply.facts.clone()),
         drained: None,
+        is_drain_complete: false,
         keep: false,
         values: std::collections::BTreeMap::new(),
     }

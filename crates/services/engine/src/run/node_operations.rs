@@ -249,11 +249,9 @@ impl NodeRun<'_> {
     }
 
     async fn take_out(&mut self) -> Result<(), Stop> {
-        if self.withdraw(Drained::Asked, Reason::Drain).await? {
-            return Ok(());
-        }
-        if self.run.config.policy.moves_services {
-            self.record.drained = Some(Drained::Asked);
+        self.record.is_drain_complete = false;
+        if self.withdraw(Drained::Asked, Reason::Drain).await? || self.run.config.policy.moves_services {
+            (self.record.drained, self.record.is_drain_complete) = (Some(Drained::Asked), true);
             return Ok(self.save().await?);
         }
         let hint = "add a `drain` hook to its recipe, or stop the node with `muster node stop`";

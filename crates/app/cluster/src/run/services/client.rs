@@ -56,7 +56,7 @@ fn path(cluster: &ClusterName, context: &Context) -> PathBuf {
 }
 
 /// The operator's copy of the catalog.
-pub(super) fn stored(cluster: &ClusterName, context: &Context) -> Result<Option<Catalog>, Failure> {
+pub(crate) fn stored(cluster: &ClusterName, context: &Context) -> Result<Option<Catalog>, Failure> {
     let path = path(cluster, context);
     let text = match fs_err::read(&path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),

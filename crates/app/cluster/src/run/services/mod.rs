@@ -23,6 +23,7 @@ use serde::Serialize;
 use tokio_util::sync::CancellationToken;
 
 pub use client::ServiceClient;
+pub(crate) use client::stored;
 use resolve::Nodes;
 
 use crate::context::Context;
