@@ -96,6 +96,14 @@ function Plan({ source, applied }: PlanProps) {
             {plan.images.map((image) => (
               <p>Image {image} is built first.</p>
             ))}
+            {plan.clouds.map(({ provider, account, region, machines }) => (
+              <p>
+                New machines on {provider}, account {account ?? "unknown"}
+                {region && `, region ${region}`}:{" "}
+                {machines.map(({ count, machine_type }) => `${count} of type ${machine_type}`).join(", ")}.
+              </p>
+            ))}
+            {plan.changes.length > 0 && <Changes changes={plan.changes} />}
             <Actions actions={plan.actions} />
             <div>
               {plan.files?.map((change) => (
@@ -103,8 +111,8 @@ function Plan({ source, applied }: PlanProps) {
               ))}
             </div>
             <div class="row spread">
-              <span>{isEmpty(plan) ? "There is nothing to do on the nodes." : summary(plan)}</span>
-              {/* Settings such as `healing` change no node, but apply only after `up`. */}
+              <span>{isEmpty(plan) ? "There is nothing to do." : summary(plan)}</span>
+              {/* `up` still saves the file and postpones the expiry. */}
               <Opens
                 label={isEmpty(plan) ? "Apply anyway" : "Approve plan"}
                 kind={isEmpty(plan) ? undefined : "primary"}
@@ -119,12 +127,13 @@ function Plan({ source, applied }: PlanProps) {
   );
 }
 
-const isEmpty = (plan: Printed["plan"]) => plan.actions.every(({ verb }) => verb === "keep");
+const isEmpty = (plan: Printed["plan"]) => plan.changes.length === 0 && plan.actions.every(({ verb }) => verb === "keep");
 
 const summary = (plan: Printed["plan"]) =>
   Object.entries(plan.summary)
     .filter(([, count]) => count > 0)
     .map(([verb, count]) => `${count} to ${verb}`)
+    .concat(plan.changes.length > 0 ? [plural(plan.changes.length, "other change")] : [])
     .join(", ");
 
 const Names = ({ of }: { of: { node: string }[] }) => (
@@ -171,6 +180,27 @@ function Actions({ actions }: { actions: Printed["Action"][] }) {
     </Table>
   );
 }
+
+const Changes = ({ changes }: { changes: Printed["ResourceChange"][] }) => (
+  <Table columns={["Change", "Resource and reason"]}>
+    {changes.map(({ verb, kind, name, node, reason, risk }) => (
+      <tr class="wraps">
+        <td>
+          <Badge state={verb} />
+        </td>
+        <td class="text">
+          {kind} <span class="name">{name}</span> {node && <small>on {node}</small>}
+          <p>
+            <Message text={reason} />
+          </p>
+          {risk.loses_data && <Badge state="loses data" tone="bad" />}
+          {risk.interrupts_work && <Badge state="interrupts work" tone="warn" />}
+          {risk.opens_access && <Badge state="opens access" tone="warn" />}
+        </td>
+      </tr>
+    ))}
+  </Table>
+);
 
 const FileChange = ({
   change: { path, summary, nodes, diff },

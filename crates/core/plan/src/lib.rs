@@ -8,6 +8,8 @@ mod match_machines;
 mod order;
 mod plan;
 mod planner;
+mod resource;
+mod risk;
 mod text;
 
 pub use batch::Batch;
@@ -19,3 +21,5 @@ pub use match_machines::{Assigned, Assignment, Extra, assign};
 pub use order::levels;
 pub use plan::{Action, PLAN_VERSION, Plan, Summary, Verb};
 pub use planner::plan;
+pub use resource::{CloudSummary, MachineCount, ResourceChange, ResourceVerb};
+pub use risk::{Consent, Risk};

@@ -2,10 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use muster_types::{ClientToken, ClusterName, GroupName, MachineId, NodeName};
+use muster_types::{ClientToken, ClusterName, GroupName, MachineId, NodeName, ResourceKind};
 use schemars::JsonSchema;
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
+
+use crate::planner::NOT_SELECTED;
+use crate::{CloudSummary, ResourceChange, ResourceVerb, Risk};
 
 /// Version of the JSON form.
 pub const PLAN_VERSION: u32 = 1;
@@ -80,6 +83,9 @@ pub struct Action {
     /// Its group has `keep: true`: its machine is replaced or removed only if `--allow-destroy` names the node.
     #[serde(skip_serializing_if = "is_false")]
     pub protected: bool,
+    /// Missing if there is none.
+    #[serde(skip_serializing_if = "Risk::is_none")]
+    pub risk: Risk,
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
@@ -106,6 +112,7 @@ impl Action {
             spared: None,
             failing: Vec::new(),
             protected: false,
+            risk: Risk::LOSES_DATA.and(Risk::INTERRUPTS_WORK).only_if(verb.is_destructive()),
         }
     }
 }
@@ -136,6 +143,10 @@ pub struct Plan {
     images: Vec<String>,
     /// Nodes in the order of the file, each followed by its surplus machines; then removed nodes.
     actions: Vec<Action>,
+    /// Changes of all other resources, sorted by kind.
+    changes: Vec<ResourceChange>,
+    /// The clouds in which machines are created.
+    clouds: Vec<CloudSummary>,
 }
 
 impl Plan {
@@ -152,8 +163,34 @@ impl Plan {
             };
             *count += 1;
         }
-        let hash = content_hash(&cluster, &provider, &images, &actions);
-        Self { version: PLAN_VERSION, cluster, provider, hash, summary, images, actions }
+        let plan = Self {
+            version: PLAN_VERSION,
+            cluster,
+            provider,
+            hash: String::new(),
+            summary,
+            images,
+            actions,
+            changes: Vec::new(),
+            clouds: Vec::new(),
+        };
+        plan.hashed()
+    }
+
+    /// The plan with these further changes, and with a hash that covers them.
+    pub fn with_changes(mut self, changes: impl IntoIterator<Item = ResourceChange>) -> Self {
+        self.changes.extend(changes);
+        self.changes.sort_by_key(|change| (change.kind, change.verb != ResourceVerb::Remove));
+        self.hashed()
+    }
+
+    pub fn without_changes_of(mut self, kind: ResourceKind) -> Self {
+        self.changes.retain(|change| change.kind != kind);
+        self.hashed()
+    }
+
+    pub fn with_clouds(self, clouds: Vec<CloudSummary>) -> Self {
+        Self { clouds, ..self }.hashed()
     }
 
     pub fn cluster(&self) -> &ClusterName {
@@ -183,12 +220,29 @@ impl Plan {
         &self.actions
     }
 
+    pub fn changes(&self) -> &[ResourceChange] {
+        &self.changes
+    }
+
+    pub fn clouds(&self) -> &[CloudSummary] {
+        &self.clouds
+    }
+
     /// Whether there is nothing to do.
     pub fn is_empty(&self) -> bool {
+        self.keeps_all_nodes() && self.changes.is_empty()
+    }
+
+    /// Whether it leaves out nodes because the run does not select them.
+    pub fn is_partial(&self) -> bool {
+        self.actions.iter().any(|action| action.reason == NOT_SELECTED)
+    }
+
+    pub fn keeps_all_nodes(&self) -> bool {
         self.actions.iter().all(|action| action.verb == Verb::Keep)
     }
 
-    /// Whether it removes or replaces something, which needs confirmation.
+    /// Whether it removes or replaces a machine.
     pub fn is_destructive(&self) -> bool {
         self.actions.iter().any(|action| action.verb.is_destructive())
     }
@@ -198,12 +252,6 @@ impl Plan {
         let known: BTreeSet<(&NodeName, Option<&MachineId>)> =
             approved.destructive().map(|action| (&action.node, action.machine.as_ref())).collect();
         self.destructive().filter(|action| !known.contains(&(&action.node, action.machine.as_ref()))).collect()
-    }
-
-    /// Nodes that would lose their machine although their group has `keep: true` and they are not in `allowed`.
-    pub fn protected_losses(&self, allowed: &BTreeSet<NodeName>) -> Vec<&NodeName> {
-        let protected = self.destructive().filter(|action| action.protected && !allowed.contains(&action.node));
-        protected.map(|action| &action.node).collect()
     }
 
     /// Nodes that would lose their machine without an explicit request, if there are more than one of them and they are
@@ -218,10 +266,18 @@ impl Plan {
     fn destructive(&self) -> impl Iterator<Item = &Action> {
         self.actions.iter().filter(|action| action.verb.is_destructive())
     }
-}
 
-fn content_hash(cluster: &ClusterName, provider: &str, images: &[String], actions: &[Action]) -> String {
-    let content = serde_json::to_vec(&(PLAN_VERSION, cluster, provider, images, actions));
-    let content = content.expect("names, strings and lists of them always serialise to JSON");
-    hex::encode(Sha256::digest(content))
+    /// A plan that changes only nodes has the hash that it had in version 0.2, so that saved plans stay valid. The risk of an
+    /// action follows from its verb.
+    fn hashed(self) -> Self {
+        const SERIALISABLE: &str = "names, strings and lists of them always serialise to JSON";
+        let actions: Vec<Action> =
+            self.actions.iter().map(|action| Action { risk: Risk::NONE, ..action.clone() }).collect();
+        let nodes = (PLAN_VERSION, &self.cluster, &self.provider, &self.images, actions);
+        let mut content = serde_json::to_vec(&nodes).expect(SERIALISABLE);
+        if !self.changes.is_empty() || !self.clouds.is_empty() {
+            content.extend(serde_json::to_vec(&(&self.changes, &self.clouds)).expect(SERIALISABLE));
+        }
+        Self { hash: hex::encode(Sha256::digest(content)), ..self }
+    }
 }

@@ -2,8 +2,7 @@
 
 use std::fmt;
 
-use crate::planner::NOT_SELECTED;
-use crate::{Action, Plan, Summary, Verb};
+use crate::{Action, CloudSummary, Plan, ResourceChange, ResourceVerb, Summary, Verb};
 
 /// How many steps a line lists by name; the rest are only counted.
 const STEPS_SHOWN_MAX: usize = 4;
@@ -11,8 +10,8 @@ const STEPS_SHOWN_MAX: usize = 4;
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let shown = || self.actions().iter().filter(|action| action.verb != Verb::Keep || action.spared.is_some());
-        if shown().next().is_none() {
-            if self.actions().iter().any(|action| action.reason == NOT_SELECTED) {
+        if shown().next().is_none() && self.changes().is_empty() {
+            if self.is_partial() {
                 return write!(f, "Nothing to do: none of the selected nodes needs a change.");
             }
             return match self.summary().keep {
@@ -21,7 +20,15 @@ impl fmt::Display for Plan {
                 n => write!(f, "Nothing to do: all {n} nodes of cluster {} match the file.", self.cluster()),
             };
         }
-        writeln!(f, "Plan for cluster {} on {}: {}.", self.cluster(), self.provider(), self.summary())?;
+        write!(f, "Plan for cluster {} on {}: {}", self.cluster(), self.provider(), self.summary())?;
+        match self.changes().len() {
+            0 => writeln!(f, ".")?,
+            1 => writeln!(f, "; 1 other change.")?,
+            count => writeln!(f, "; {count} other changes.")?,
+        }
+        for cloud in self.clouds() {
+            write!(f, "\n  *   {cloud}")?;
+        }
         for image in self.images() {
             write!(f, "\n  *   image {image} is not built yet and will be built first")?;
         }
@@ -30,7 +37,31 @@ impl fmt::Display for Plan {
             write!(f, "\n  {:<3} {:<width$}  ", mark(action.verb), action.node)?;
             line(f, action)?;
         }
+        for change in self.changes() {
+            let mark = match change.verb {
+                ResourceVerb::Add => '+',
+                ResourceVerb::Update => '~',
+                ResourceVerb::Remove => '-',
+            };
+            write!(f, "\n  {mark}   {change}")?;
+        }
         Ok(())
+    }
+}
+
+impl fmt::Display for ResourceChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let node = self.node.as_ref().map(|node| format!(" on {node}")).unwrap_or_default();
+        write!(f, "{}{node}: {}", self.title(), self.reason)?;
+        if self.risk.is_none() { Ok(()) } else { write!(f, " ({})", self.risk.describe()) }
+    }
+}
+
+impl fmt::Display for CloudSummary {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: account {}", self.provider, self.account.as_deref().unwrap_or("unknown"))?;
+        self.region.iter().try_for_each(|region| write!(f, ", region {region}"))?;
+        self.machines.iter().try_for_each(|machines| write!(f, ", {} of type {}", machines.count, machines.machine_type))
     }
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use muster_api::Permission;
 use muster_cluster::context::Context;
-use muster_cluster::expiry::process;
+use muster_cluster::expiry::{check, process};
 use muster_cluster::expiry::{remove_expired, text};
 use muster_cluster::lease;
 use muster_cluster::open::EngineOptions;
@@ -78,6 +78,7 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
         remove_expired::settle(context).await?;
     }
     show(&record, how, context)?;
+    check::warn(&record, context).await;
     Ok(ExitStatus::DONE)
 }
 

@@ -1,25 +1,27 @@
 //! `muster plan`: shows what `up` would do, and why.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use muster_api::Permission;
 use muster_cluster::context::Context;
 use muster_cluster::expiry::text;
-use muster_cluster::file;
+use muster_cluster::file::{self, ClusterFile};
 use muster_cluster::file::read::ReadingArgs;
 use muster_cluster::hosts;
 use muster_cluster::open::EngineOptions;
 use muster_cluster::run::apply::usually;
 use muster_cluster::run::plan_file::{self, Made, PlanFile};
-use muster_cluster::run::services::{self, Preview};
+use muster_cluster::run::planning::{self, Planned};
+use muster_cluster::run::services::{Preview, ServicePlan};
 use muster_console::documents;
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
 use muster_console::output::Printer;
 use muster_console::output::printer::Tone;
-use muster_engine::FileChange;
+use muster_engine::{Extent, FileChange};
 use muster_engine::compile::Compiled;
-use muster_plan::Plan;
+use muster_plan::{Consent, Plan};
 use muster_stdx::chain;
 use muster_types::{NodeName, fold_names};
 use schemars::JsonSchema;
@@ -61,12 +63,13 @@ pub(crate) struct Args {
 struct Document<'a> {
     #[serde(flatten)]
     plan: &'a Plan,
+    consent: Consent,
     /// The changes in files; only with `--diff`.
     #[serde(skip_serializing_if = "Option::is_none")]
     files: Option<Vec<FileChange>>,
     /// Only if the cluster has services.
     #[serde(skip_serializing_if = "Option::is_none")]
-    services: Option<&'a Preview>,
+    services: Option<Preview>,
 }
 
 documents! {
@@ -100,12 +103,13 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     let replace = policy.replace.clone();
     hosts::replace(&replace, &mut compiled, &opened, &context.printer).await?;
     let engine = opened.engine("plan", EngineOptions { policy, ..EngineOptions::default() })?.engine;
+    let cluster = ClusterFile { compiled, opened };
+    let ClusterFile { compiled, opened } = &cluster;
     let hosts = opened.hosts(&context.printer);
-    let plan = hosts::plan(&engine, &compiled, hosts.as_ref()).await?;
-    let services = services::preview(&compiled, &plan, context)?;
-    let files = if args.diff { Some(engine.file_changes(&compiled).await) } else { None };
+    let Planned { plan, services } = planning::plan(&engine, &cluster, Extent::Everything, hosts.as_ref(), context).await?;
+    let files = if args.diff { Some(engine.file_changes(compiled).await) } else { None };
     if let Some(path) = &args.output {
-        check_output(path, &compiled)?;
+        check_output(path, compiled)?;
         let reality = engine.preconditions().await.unwrap_or_default();
         let made = Made { plan: &plan, reality: &reality, sources: &compiled.sources };
         PlanFile::new(Path::new(&compiled.path), &args.reading, replace, &made)?.write(path)?;
@@ -114,30 +118,29 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     if context.printer.is_text() {
         context.printer.line(plan.to_string().trim_end());
         if let Some(services) = &services {
-            context.printer.line(&format!("\n{services}"));
+            context.printer.line(&format!("\n{}", services.failover));
         }
         for change in files.iter().flatten() {
             show_change(change, &context.printer);
         }
-        if let Some(words) = &text::planned(compiled.spec.lifetime) {
+        if let Some(words) = &text::planned(engine.planned_lifetime().await) {
             context.printer.line(words);
         }
         if let Some(words) = usually(&plan, context) {
             context.printer.line(&format!("\n{words}"));
         }
     } else {
-        context.printer.json(&Document { plan: &plan, files, services: services.as_ref() })?;
+        let services = services.as_ref().map(ServicePlan::preview);
+        context.printer.json(&Document { plan: &plan, consent: plan.consent(&BTreeSet::new()), files, services })?;
     }
     if let Some(error) = engine.obstacle().await {
         let words = format!("{} `up` will be refused: {}", context.printer.tone("warning:", Tone::Busy), chain(&error));
         context.printer.note(&words);
         context.printer.hint(&error.hint());
     } else if let Some(hosts) = &hosts {
-        hosts.warn_of_problems(&plan, &compiled).await;
+        hosts.warn_of_problems(&plan, compiled).await;
     }
-    let pending =
-        args.detailed_exitcode && (!plan.is_empty() || services.is_some_and(|services| !services.changes.is_empty()));
-    Ok(if pending { ExitStatus::PENDING } else { ExitStatus::DONE })
+    Ok(if args.detailed_exitcode && !plan.is_empty() { ExitStatus::PENDING } else { ExitStatus::DONE })
 }
 
 fn show_change(change: &FileChange, printer: &Printer) {

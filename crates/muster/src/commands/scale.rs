@@ -10,6 +10,7 @@ use muster_cluster::run::scale::Wanted;
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
 use muster_console::output::DocumentType;
+use muster_engine::Extent;
 
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
 
@@ -17,7 +18,8 @@ const HINT: &str = "use for example `muster scale compute=4`";
 
 /// Change the number of nodes in groups, within the range of `count` in the file
 ///
-/// The number is saved: later runs of `up` use it, too. Otherwise this command works like `up`. Nodes with the highest
+/// The number is saved: later runs of `up` use it, too. Like `up`, it applies the edits of the file and shows them in its
+/// plan, but it never shortens or drops the expiry. Nodes with the highest
 /// numbers are removed first, unless you choose otherwise; they are drained before if their recipe supports it.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  muster scale compute=4\n  muster scale slurm compute=+1 login=0\n  \
@@ -56,7 +58,7 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
         (_, true) => RemovalOrder::Newest,
         _ => RemovalOrder::Highest,
     };
-    let order = Order { command: "scale", again, policy: muster_plan::Policy::default(), scale, victims, kept: None };
+    let order = Order { command: "scale", again, policy: muster_plan::Policy::default(), extent: Extent::Edits, scale, victims, kept: None };
     args.work.carry_out(order, &cluster, context).await
 }
 

@@ -10,6 +10,7 @@ use muster_cluster::run::apply::{Order, RemovalOrder, Work};
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
 use muster_console::output::DocumentType;
+use muster_engine::Extent;
 use muster_plan::Policy;
 use muster_types::Phase;
 
@@ -21,7 +22,7 @@ use crate::declaration::{Declaration, Execution, Route, Run, Section};
 pub(crate) struct Args {
     /// The cluster, by name or by file
     cluster: Option<String>,
-    /// The cluster file; default: the one that the cluster was created from
+    /// The cluster file; default: the one that was last applied, without later edits
     #[arg(short, long)]
     file: Option<PathBuf>,
     #[command(flatten)]
@@ -31,18 +32,19 @@ pub(crate) struct Args {
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: Some(Section::Build(7)),
     documents: &[&[DocumentType::of::<muster_console::output::outcome::Document<'_>>("start")]],
-    execution: |_| Execution { needs_secrets: true, ..Execution::new(Route::Change(Permission::Operate)) },
+    execution: |args| Execution { needs_secrets: args.file.is_some(), ..Execution::new(Route::Change(Permission::Operate)) },
     run: Run::Command(|args, context| Box::pin(run(args, context))),
 };
 
 async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
-    let cluster = file::open(context, args.cluster.as_deref(), args.file.as_deref()).await?;
+    let cluster = file::open_applied(context, args.cluster.as_deref(), args.file.as_deref()).await?;
     let opened = &cluster.opened;
     let status = opened.engine("start", EngineOptions::default())?.engine.status(&opened.name).await?;
     let stopped = status.nodes.into_iter().filter(|node| node.phase == Phase::Stopped).map(|node| node.name);
     let policy = Policy { only: Some(stopped.collect()), spare: true, ..Policy::default() };
     let again = format!("muster start {}", opened.name);
+    let extent = if args.file.is_some() { Extent::Edits } else { Extent::Nodes };
     let order =
-        Order { command: "start", again, policy, scale: Vec::new(), victims: RemovalOrder::Highest, kept: None };
+        Order { command: "start", again, policy, extent, scale: Vec::new(), victims: RemovalOrder::Highest, kept: None };
     args.work.carry_out(order, &cluster, context).await
 }

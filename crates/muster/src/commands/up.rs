@@ -15,6 +15,7 @@ use muster_cluster::select::choose;
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
 use muster_console::output::DocumentType;
+use muster_engine::Extent;
 use muster_plan::{Batch, Policy};
 
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
@@ -22,7 +23,7 @@ use crate::declaration::{Declaration, Execution, Route, Run, Section};
 /// Create a cluster, or update it to match its file: create, start, join, configure and verify its nodes
 ///
 /// After a failure or interruption, run it again: it resumes where it stopped. It asks for confirmation before it replaces
-/// or removes nodes.
+/// or removes nodes, removes services, changes the firewall of existing machines, or shortens the expiry.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  muster up examples/quickstart.yaml\n  muster up cluster.yaml --yes          replace and remove without confirmation\n  \
@@ -93,7 +94,7 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     };
     hosts::replace(&policy.replace, &mut compiled, &opened, &context.printer).await?;
     policy.batch = args.batch;
-    let order = Order { command: "up", again, policy, scale: Vec::new(), victims: RemovalOrder::Highest, kept };
+    let order = Order { command: "up", again, policy, extent: Extent::Everything, scale: Vec::new(), victims: RemovalOrder::Highest, kept };
     args.work.carry_out(order, &ClusterFile { compiled, opened }, context).await
 }
 

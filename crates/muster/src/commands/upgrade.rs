@@ -31,7 +31,7 @@ pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 pub(crate) struct Args {
     /// The cluster, by name or by file
     cluster: Option<String>,
-    /// The cluster file; default: the one that the cluster was created from
+    /// The cluster file; default: the one that was last applied, without later edits
     #[arg(short, long)]
     file: Option<PathBuf>,
     /// Restart this many nodes at a time, such as 2 or 10%
@@ -44,12 +44,12 @@ pub(crate) struct Args {
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: Some(Section::Build(8)),
     documents: &[&[DocumentType::of::<muster_console::output::outcome::Document<'_>>("upgrade")]],
-    execution: |_| Execution { needs_secrets: true, ..Execution::new(Route::Change(Permission::Operate)) },
+    execution: |args| Execution { needs_secrets: args.file.is_some(), ..Execution::new(Route::Change(Permission::Operate)) },
     run: Run::Command(|args, context| Box::pin(run(args, context))),
 };
 
 async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
-    let cluster = file::open(context, args.cluster.as_deref(), args.file.as_deref()).await?;
+    let cluster = file::open_applied(context, args.cluster.as_deref(), args.file.as_deref()).await?;
     let opened = &cluster.opened;
     let nodes = behind(&status(opened).await?);
     if nodes.is_empty() && context.printer.is_text() {

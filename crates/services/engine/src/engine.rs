@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use muster_plan::{Plan, Policy, Verb};
+use muster_plan::{Plan, Policy, ResourceChange, Verb};
 use muster_types::{ClusterName, Generation, GroupName, NodeName, Timestamp};
 use tokio::sync::Mutex;
 
@@ -58,7 +58,7 @@ impl Engine {
 
     /// Plans the changes. Read-only; needs no lease.
     pub async fn plan(&self, desired_state: &dyn DesiredState) -> Result<Plan, EngineError> {
-        let prepared = self.prepare_with_health(desired_state).await?;
+        let prepared = self.prepare_all(desired_state).await?;
         let plan = prepared.plan.clone();
         *self.prepared.lock().await = Some(prepared);
         Ok(plan)
@@ -132,7 +132,7 @@ impl Engine {
     }
 
     /// The state from which an approved plan was made, if the lease was held ever since. Otherwise plans again; the new plan
-    /// may not destroy more than the approved one.
+    /// may not risk more than the approved one.
     pub(crate) async fn prepared_for(
         &self,
         desired_state: &dyn DesiredState,
@@ -146,15 +146,22 @@ impl Engine {
         {
             return Ok(prepared);
         }
-        let prepared = self.prepare_with_health(desired_state).await?;
+        let prepared = self.prepare_all(desired_state).await?;
         let beyond = prepared.plan.destroys_beyond(approved);
-        if beyond.is_empty() {
-            return Ok(prepared);
-        }
-        let actions = beyond.iter().map(|action| format!("{} {}", action.verb.as_str(), action.node)).collect();
-        Err(EngineError::PlanChanged { actions })
+        let nodes = beyond.iter().map(|action| format!("{} {}", action.verb.as_str(), action.node));
+        let is_unapproved = |change: &&ResourceChange| change.needs_confirmation() && !approved.changes().contains(change);
+        let others = prepared.plan.changes().iter().filter(is_unapproved).map(ResourceChange::title);
+        let actions: Vec<String> = nodes.chain(others).collect();
+        if actions.is_empty() { Ok(prepared) } else { Err(EngineError::PlanChanged { actions }) }
     }
 
+    /// Plans the nodes and all other resources that the engine changes.
+    async fn prepare_all(&self, desired_state: &dyn DesiredState) -> Result<Prepared, EngineError> {
+        let nodes = self.prepare_with_health(desired_state).await?;
+        Box::pin(self.plan_resources(nodes)).await
+    }
+
+    /// Plans only the nodes.
     pub(crate) async fn prepare(&self, desired_state: &dyn DesiredState) -> Result<Prepared, EngineError> {
         self.prepare_by(desired_state, PlanOptions::new(self.config.policy.clone())).await
     }
@@ -201,7 +208,7 @@ impl Engine {
         let Planned { plan, inputs, known } = planned;
         let facts = inputs.facts;
         let renewals = renewals(&self.config, &replies, Timestamp::now());
-        Ok(Prepared { plan, desired, observation, known, renewals, overrides, is_partial, facts, replies, generation })
+        Ok(Prepared { plan, cloud_orders: Vec::new(), desired, observation, known, renewals, overrides, is_partial, facts, replies, generation })
     }
 
     /// A run that selects only some nodes does not need the providers of the others to answer.

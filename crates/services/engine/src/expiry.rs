@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use muster_provider::{MachineState, Provider as _};
-use muster_spec::Lifetime;
 use muster_store::{ClusterRecord, Expiry};
 use muster_types::{ClusterName, SignedDuration, Timestamp};
 
@@ -29,15 +28,6 @@ pub enum ExpiryReason {
     Idle(Timestamp),
 }
 
-pub(crate) fn from_now(lifetime: Lifetime, now: Timestamp) -> Option<Expiry> {
-    let Lifetime { expires, idle } = lifetime;
-    if lifetime == Lifetime::default() {
-        return None;
-    }
-    let idle_ms = idle.map(|idle| u64::try_from(idle.as_millis()).unwrap_or(u64::MAX));
-    Some(Expiry { wanted_at: now, ends_at: expires.map(|expires| later(now, expires)), idle_ms })
-}
-
 /// Passes the expiry on to machines that end by themselves. Called before it is recorded: a cluster must not seem to be
 /// extended while its machines still have the old time.
 pub(crate) async fn tell_providers(
@@ -56,17 +46,12 @@ pub(crate) async fn tell_providers(
     Ok(())
 }
 
-fn later(from: Timestamp, by: Duration) -> Timestamp {
+pub(crate) fn later(from: Timestamp, by: Duration) -> Timestamp {
     let by = SignedDuration::try_from(by).unwrap_or(SignedDuration::MAX);
     from.checked_add(by).unwrap_or(Timestamp::MAX)
 }
 
 impl Engine {
-    /// Sets a new lifetime, which counts from the next run. Without this call, the expiry does not change.
-    pub async fn live(&self, lifetime: Lifetime) {
-        self.overrides.lock().await.lifetime = Some(lifetime);
-    }
-
     /// Changes the expiry of a cluster that has one. Returns its record; `None` if the cluster is unknown.
     pub async fn prolong(
         &self,
@@ -82,7 +67,7 @@ impl Engine {
             (ExpiryChange::Forever, _) | (_, None) => None,
             (ExpiryChange::By(time), Some(term)) => Some(Expiry {
                 // Until then the cluster does not count as idle.
-                wanted_at: later(now, time),
+                wanted_at: later(now, time).max(term.wanted_at),
                 ends_at: term.ends_at.map(|ends| later(ends.max(now), time)),
                 ..term
             }),
@@ -136,14 +121,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_term_counts_from_now_and_is_none_without_a_lifetime() {
+    fn the_last_use_is_known_only_if_all_nodes_answer() {
         let now = Timestamp::UNIX_EPOCH;
-        assert_eq!(from_now(Lifetime::default(), now), None);
-        let hour = Duration::from_hours(1);
-        let term = from_now(Lifetime { expires: Some(hour), idle: None }, now).unwrap();
-        assert_eq!((term.ends_at, term.idle_ms), (Some(Timestamp::from_second(3600).unwrap()), None));
-        let term = from_now(Lifetime { expires: None, idle: Some(hour) }, now).unwrap();
-        assert_eq!((term.ends_at, term.idle_ms, term.wanted_at), (None, Some(3_600_000), now));
+        let term = Expiry { wanted_at: now, ..Expiry::default() };
         assert_eq!(later(now, Duration::MAX), Timestamp::MAX);
         let later = Timestamp::from_second(7).unwrap();
         assert_eq!(last_use(term, [Some(later), Some(now)].into_iter()), Some(later));

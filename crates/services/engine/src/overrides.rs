@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use muster_spec::Lifetime;
 use muster_store::ClusterRecord;
 use muster_types::{GroupName, NodeName};
+
+use crate::resources::{Extent, expiry};
 
 /// Recorded with the first step of the run that applies them, so that a later run chooses the same nodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -12,13 +13,14 @@ pub(crate) struct Overrides {
     pub(crate) scaled: BTreeMap<GroupName, u32>,
     pub(crate) leaving: BTreeSet<NodeName>,
     /// Counts from the run that applies it; `None` does not change the cluster's expiry.
-    pub(crate) lifetime: Option<Lifetime>,
+    pub(crate) lifetime: Option<expiry::Wanted>,
+    pub(crate) extent: Extent,
 }
 
 impl Overrides {
     /// Merges the settings of this run into those of earlier runs.
     pub(crate) fn of(record: Option<&ClusterRecord>, now: &Self) -> Self {
-        let mut all = Self { lifetime: now.lifetime, ..Self::default() };
+        let mut all = Self { lifetime: now.lifetime, extent: now.extent, ..Self::default() };
         if let Some(record) = record {
             all.scaled.clone_from(&record.scaled);
             all.leaving.clone_from(&record.leaving);
@@ -63,7 +65,7 @@ mod tests {
         let overrides = |wanted, leaving: &[u32]| Overrides {
             scaled: BTreeMap::from([(group.clone(), wanted)]),
             leaving: leaving.iter().copied().map(node).collect(),
-            lifetime: None,
+            ..Overrides::default()
         };
         let staying = |overrides: Overrides| -> Vec<u32> {
             overrides.staying(existing.clone())[&group].iter().filter_map(NodeName::index).collect()

@@ -10,9 +10,12 @@ use crate::compile::DesiredNode;
 use crate::inspect::observe::Observation;
 use crate::members::state::InitialState;
 use crate::overrides::Overrides;
+use crate::resources::cloud::CloudOrder;
 
 pub(crate) struct Prepared {
     pub(crate) plan: Plan,
+    /// The calls for its changes of firewall rules and other resources of clouds.
+    pub(crate) cloud_orders: Vec<CloudOrder>,
     pub(crate) desired: Vec<DesiredNode>,
     pub(crate) observation: Observation,
     pub(crate) known: InitialState,

@@ -1,11 +1,11 @@
-//! Creates the security groups of a cluster, and keeps their rules as its settings say.
+//! Creates the security groups of a cluster, and reads and changes their rules.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use muster_api::AGENT_PORT;
 use muster_aws::Xml;
-use muster_provider::ProviderError;
+use muster_provider::{FirewallRule, ProviderError, SecurityGroup};
 use tokio::sync::Mutex;
 
 use crate::Result;
@@ -26,16 +26,8 @@ const MARK: &str = "muster";
 
 pub(crate) struct Firewall {
     region: Arc<Region>,
-    /// The ids of groups that have their rules, by network and name.
+    /// The ids of groups that have their rules, or whose rules are up to a plan, by network and name.
     ready: Mutex<HashMap<String, String>>,
-}
-
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Rule {
-    /// Of TCP; `None`: all traffic.
-    port: Option<u16>,
-    /// A network, or the id of a group.
-    from: String,
 }
 
 impl Firewall {
@@ -47,12 +39,15 @@ impl Firewall {
     pub(crate) async fn groups(&self, settings: &Settings, vpc: &str) -> Result<Vec<String>> {
         let mut ready = self.ready.lock().await;
         let mut ids = Vec::new();
-        for purpose in [NODES].into_iter().chain(settings.security_groups.is_empty().then_some(ACCESS)) {
-            let name = format!("muster-{}-{purpose}", self.region.scope.id());
+        for purpose in purposes(settings) {
+            let name = self.name(purpose);
             let key = note(vpc, &name);
             if !ready.contains_key(&key) {
                 let group = self.find_or_create(vpc, &name).await?;
-                self.set_rules(&group).await?;
+                let SecurityGroup { present, wanted, .. } = self.compare(&group);
+                for rule in wanted.difference(&present) {
+                    self.add_rule(group.text("groupId"), rule).await?;
+                }
                 ready.insert(key.clone(), group.text("groupId").to_owned());
             }
             ids.push(ready[&key].clone());
@@ -60,12 +55,26 @@ impl Firewall {
         Ok(ids)
     }
 
-    /// Applies changed settings to the existing groups.
-    pub(crate) async fn update(&self) -> Result<()> {
-        for group in self.list().await? {
-            self.set_rules(&group).await?;
-        }
-        Ok(())
+    /// The existing groups, and those that new machines need in these networks and with these settings.
+    pub(crate) async fn observe(&self, new: &[(String, Settings)]) -> Result<Vec<SecurityGroup>> {
+        let mut listed = if self.region.is_used()? { self.list().await? } else { Vec::new() };
+        let key = |group: &Xml| note(group.text("vpcId"), group.text("groupName"));
+        listed.sort_by_key(key);
+        let mut ready = self.ready.lock().await;
+        *ready = listed.iter().map(|group| (key(group), group.text("groupId").to_owned())).collect();
+        let needed = new.iter().flat_map(|(vpc, settings)| purposes(settings).map(move |purpose| (vpc, purpose)));
+        let missing: BTreeSet<_> =
+            needed.filter(|(vpc, purpose)| !ready.contains_key(&note(vpc, &self.name(purpose)))).collect();
+        let missing = missing.into_iter().map(|(_, purpose)| self.new_group(purpose));
+        Ok(listed.iter().map(|group| self.compare(group)).chain(missing).collect())
+    }
+
+    pub(crate) async fn add_rule(&self, group: &str, rule: &FirewallRule) -> Result<()> {
+        self.change_rule("AuthorizeSecurityGroupIngress", group, rule).await
+    }
+
+    pub(crate) async fn remove_rule(&self, group: &str, rule: &FirewallRule) -> Result<()> {
+        self.change_rule("RevokeSecurityGroupIngress", group, rule).await
     }
 
     /// Waits until the groups that an interrupted command has ordered are listed, so that they can be removed.
@@ -85,7 +94,7 @@ impl Firewall {
 
     async fn list(&self) -> Result<Vec<Xml>> {
         let mut groups = self.region.api.items(&self.region.own("DescribeSecurityGroups"), "securityGroupInfo").await?;
-        groups.retain(|group| group.text("groupName").starts_with(&format!("muster-{}-", self.region.scope.id())));
+        groups.retain(|group| group.text("groupName").starts_with(&self.name("")));
         for group in &groups {
             self.region.notes.clear(&note(group.text("vpcId"), group.text("groupName")));
         }
@@ -119,51 +128,68 @@ impl Firewall {
         }
     }
 
-    async fn set_rules(&self, group: &Xml) -> Result<()> {
-        let (id, settings) = (group.text("groupId"), &self.region.settings);
-        let access = |from: &str| [22, AGENT_PORT].map(|port| Rule { port: Some(port), from: from.to_owned() });
-        let wanted: BTreeSet<Rule> = if group.text("groupName").ends_with(ACCESS) {
+    fn name(&self, purpose: &str) -> String {
+        format!("muster-{}-{purpose}", self.region.scope.id())
+    }
+
+    fn new_group(&self, purpose: &str) -> SecurityGroup {
+        let settings = &self.region.settings;
+        let access =
+            |from: &str| [22, AGENT_PORT].map(|port| FirewallRule { from: Some(from.to_owned()), port: Some(port) });
+        let wanted = if purpose == ACCESS {
             access(ANYWHERE).into_iter().filter(|_| settings.allow_from.is_none()).collect()
         } else {
-            let trusted = settings.trust.iter().cloned().chain([id.to_owned()]).map(|from| Rule { port: None, from });
+            let trusted = settings.trust.iter().cloned().map(Some).chain([None]);
+            let trusted = trusted.map(|from| FirewallRule { from, port: None });
             trusted.chain(settings.allow_from.iter().flatten().map(String::as_str).flat_map(access)).collect()
         };
-        let present = own_rules(group);
-        let added = wanted.difference(&present).map(|rule| rule.query("AuthorizeSecurityGroupIngress", id));
-        let removed = present.difference(&wanted).map(|rule| rule.query("RevokeSecurityGroupIngress", id));
-        let queries: Vec<Query> = added.chain(removed).collect();
-        for query in queries {
-            match self.region.api.call_while(&query, is_new_group).await {
-                Err(error)
-                    if matches!(error.code.as_str(), "InvalidPermission.Duplicate" | "InvalidPermission.NotFound") => {}
-                result => drop(result?),
+        SecurityGroup { name: purpose.to_owned(), id: None, present: BTreeSet::new(), wanted }
+    }
+
+    fn compare(&self, listed: &Xml) -> SecurityGroup {
+        let id = listed.text("groupId");
+        let mut group = self.new_group(if listed.text("groupName").ends_with(ACCESS) { ACCESS } else { NODES });
+        group.id = Some(id.to_owned());
+        for permission in listed.items("ipPermissions") {
+            let first = permission.text("fromPort");
+            let port = match (permission.text("ipProtocol"), first.parse()) {
+                ("-1", _) => None,
+                ("tcp", Ok(port)) if first == permission.text("toPort") => Some(port),
+                _ => continue,
+            };
+            let networks = permission.items("ipRanges").iter().map(|source| (source, Some(source.text("cidrIp"))));
+            let members = permission.items("groups").iter().filter(|source| source.text("groupId") == id);
+            for (source, from) in networks.chain(members.map(|source| (source, None))) {
+                let rule = FirewallRule { from: from.map(str::to_owned), port };
+                if source.text("description") == MARK || group.wanted.contains(&rule) {
+                    group.present.insert(rule);
+                }
             }
         }
-        Ok(())
+        group
     }
-}
 
-impl Rule {
-    fn query(&self, action: &'static str, group: &str) -> Query {
-        let (source, field) = if self.from.contains('/') { ("IpRanges", "CidrIp") } else { ("Groups", "GroupId") };
-        Query::new(action)
+    async fn change_rule(&self, action: &'static str, group: &str, rule: &FirewallRule) -> Result<()> {
+        let (source, field) = if rule.from.is_some() { ("IpRanges", "CidrIp") } else { ("Groups", "GroupId") };
+        let query = Query::new(action)
             .with("GroupId", group)
-            .with("IpPermissions.1.IpProtocol", if self.port.is_some() { "tcp" } else { "-1" })
-            .with_some("IpPermissions.1.FromPort", self.port)
-            .with_some("IpPermissions.1.ToPort", self.port)
-            .with(format!("IpPermissions.1.{source}.1.{field}"), &self.from)
-            .with(format!("IpPermissions.1.{source}.1.Description"), MARK)
+            .with("IpPermissions.1.IpProtocol", if rule.port.is_some() { "tcp" } else { "-1" })
+            .with_some("IpPermissions.1.FromPort", rule.port)
+            .with_some("IpPermissions.1.ToPort", rule.port)
+            .with(format!("IpPermissions.1.{source}.1.{field}"), rule.from.as_deref().unwrap_or(group))
+            .with(format!("IpPermissions.1.{source}.1.Description"), MARK);
+        match self.region.api.call_while(&query, is_new_group).await {
+            Err(error) if matches!(error.code.as_str(), "InvalidPermission.Duplicate" | "InvalidPermission.NotFound") => {
+                Ok(())
+            }
+            result => Ok(result.map(drop)?),
+        }
     }
 }
 
-fn own_rules(group: &Xml) -> BTreeSet<Rule> {
-    let rules = group.items("ipPermissions").iter().flat_map(|permission| {
-        let port = permission.text("fromPort").parse().ok();
-        let sources = permission.items("ipRanges").iter().chain(permission.items("groups"));
-        let own = sources.filter(|source| source.text("description") == MARK);
-        own.map(move |source| Rule { port, from: [source.text("cidrIp"), source.text("groupId")].concat() })
-    });
-    rules.collect()
+/// The groups of a machine.
+fn purposes(settings: &Settings) -> impl Iterator<Item = &'static str> {
+    [NODES].into_iter().chain(settings.security_groups.is_empty().then_some(ACCESS))
 }
 
 /// A group that one call lists may still be unknown to another.

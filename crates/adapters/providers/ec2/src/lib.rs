@@ -3,6 +3,7 @@
 mod api;
 mod bucket;
 mod catalog;
+mod cloud_resources;
 mod disks;
 mod errors;
 mod expiry;

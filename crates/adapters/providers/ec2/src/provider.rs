@@ -9,7 +9,7 @@ use base64::Engine as _;
 use muster_cloud::{Access, CloudMachine, Listing};
 use muster_doc::Tree;
 use muster_provider::{
-    Account, Capabilities, Dialer, Disks, Finding, Machine, MachineBatch, MachineRequest, MachineState, Provider,
+    Account, Capabilities, CloudResources, Dialer, Disks, Finding, Machine, MachineBatch, MachineRequest, MachineState, Provider,
     ProviderError, Publication, Repair, Tags,
 };
 use muster_types::{MachineId, Timestamp};
@@ -120,6 +120,10 @@ impl Provider for Ec2Provider {
         Some(&*self.region)
     }
 
+    fn cloud_resources(&self) -> Option<&dyn CloudResources> {
+        Some(self)
+    }
+
     fn disks(&self) -> Option<&dyn Disks> {
         Some(&*self.region)
     }
@@ -189,7 +193,6 @@ impl Provider for Ec2Provider {
     async fn publish(&self, _ports: &[Publication]) -> Result<()> {
         if self.region.is_used()? {
             self.region.remember().await?;
-            self.firewall.update().await?;
         }
         Ok(())
     }
@@ -211,6 +214,10 @@ impl Provider for Ec2Provider {
     async fn release(&self) -> Result<()> {
         if self.listing.fresh().await?.iter().any(|found| found.machine.state != MachineState::Removing) {
             return Ok(());
+        }
+        // The security groups may be the last proof that these are the right credentials.
+        if self.region.is_used()? {
+            self.region.remember().await?;
         }
         self.firewall.prepare_removal().await?;
         self.region.purge(self.region.scope.id()).await?;

@@ -55,8 +55,8 @@ impl Project {
         self.remove_labelled(&Kind::ALL, &Label { scope: scope.to_owned(), ..Label::default() }).await
     }
 
-    /// Removes what remains of interrupted commands, and of servers that were deleted by other means.
-    pub(crate) async fn remove_abandoned(&self, scope: &str) -> Result<(), ProviderError> {
+    /// Lists what remains of interrupted commands, and of servers that were deleted by other means.
+    pub(crate) async fn abandoned(&self, scope: &str) -> Result<Vec<Item>, ProviderError> {
         let items = resources::of_scope(&self.api, Kind::of_server(true), scope).await?;
         let servers = servers::with_metadata(&self.api, SCOPE_TAG, scope).await?;
         let is_used = |item: &Item| {
@@ -66,6 +66,7 @@ impl Project {
             servers.iter().any(|server| server.get(PORT_KEY) == id || server.get(VOLUME_KEY) == id || is_moved(server))
         };
         let unused: Vec<&Item> = items.iter().filter(|item| !is_used(item) && !item.persists()).collect();
+        let mut abandoned = Vec::new();
         for item in &unused {
             let related = unused.iter().filter(|other| other.description == item.description);
             let related: Vec<Item> = related.map(|other| (*other).clone()).collect();
@@ -76,11 +77,33 @@ impl Project {
                 continue;
             }
             let is_recent = related.iter().any(|other| self.api.age(&other.created_at) < ABANDONED_AFTER);
-            if !is_recent && self.attached_server(&related).await?.is_none() {
+            if !is_recent && !self.is_attached(&related).await? {
+                abandoned.push((*item).clone());
+            }
+        }
+        Ok(abandoned)
+    }
+
+    /// Removes those of these resources that are still abandoned.
+    pub(crate) async fn remove_abandoned(&self, scope: &str, ids: &[&str]) -> Result<(), ProviderError> {
+        let mut items = self.abandoned(scope).await?;
+        items.retain(|item| ids.contains(&item.id.as_str()));
+        if self.attached_server(&items).await?.is_none() {
+            for item in &items {
                 self.remove_item(item.kind, &item.id).await?;
             }
         }
         Ok(())
+    }
+
+    /// Like `attached_server`, but changes nothing.
+    async fn is_attached(&self, items: &[Item]) -> Result<bool, ProviderError> {
+        for port in items.iter().filter(|item| !item.device_id.is_empty()) {
+            if servers::get(&self.api, &port.device_id).await?.is_some_and(|server| !server.is_deleted()) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// A server that uses one of these ports. Lists do not prove that there is none: they omit cells that are down.

@@ -1,6 +1,9 @@
 //! Maintains the cluster's security group: all traffic between its nodes, and ssh and the agent's port from outside.
 
+use std::collections::BTreeSet;
+
 use muster_api::AGENT_PORT;
+use muster_provider::{FirewallRule, SecurityGroup};
 use serde_json::{Value, json};
 
 use crate::api::{Api, ApiError, Service};
@@ -25,19 +28,36 @@ pub(crate) async fn ensure(project: &Project, scope: &str, allow_from: &[String]
         Some(group) => group,
         None => project.create(Kind::SecurityGroup, &label(scope), json!({})).await?,
     };
-    add_rules(api, &group, allow_from).await?;
+    for rule in rules(allow_from).iter().filter(|rule| !has_rule(&group, rule)) {
+        add_rule(api, &group.id, rule).await?;
+    }
     Ok(group.id)
 }
 
-/// Makes an existing group accept exactly these networks.
-pub(crate) async fn update(api: &Api, scope: &str, allow_from: &[String]) -> Result<(), ApiError> {
+/// The group as it is before it was created.
+pub(crate) fn missing(allow_from: &[String]) -> SecurityGroup {
+    SecurityGroup { name: "nodes".to_owned(), id: None, present: BTreeSet::new(), wanted: rules(allow_from) }
+}
+
+/// Compares the existing group with one that accepts exactly these networks.
+pub(crate) async fn observe(api: &Api, scope: &str, allow_from: &[String]) -> Result<Option<SecurityGroup>, ApiError> {
+    let Some(found) = find(api, scope).await? else { return Ok(None) };
+    let group = missing(allow_from);
+    let own = found.security_group_rules.iter().filter(|rule| rule["description"] == OURS).filter_map(|rule| {
+        let port = rule["port_range_min"].as_u64()?.try_into().ok()?;
+        Some(FirewallRule { from: Some(rule["remote_ip_prefix"].as_str()?.to_owned()), port: Some(port) })
+    });
+    let present = own.chain(group.wanted.iter().cloned()).filter(|rule| has_rule(&found, rule)).collect();
+    Ok(Some(SecurityGroup { id: Some(found.id), present, ..group }))
+}
+
+pub(crate) async fn remove_rule(api: &Api, scope: &str, rule: &FirewallRule) -> Result<(), ApiError> {
     let Some(group) = find(api, scope).await? else { return Ok(()) };
-    add_rules(api, &group, allow_from).await?;
-    let wanted = rules(&group.id, allow_from);
-    let is_outdated = |rule: &&Value| rule["description"] == OURS && !wanted.iter().any(|wanted| matches(rule, wanted));
-    let outdated: Vec<&str> =
-        group.security_group_rules.iter().filter(is_outdated).filter_map(|rule| rule["id"].as_str()).collect();
-    for id in outdated {
+    let meant = neutron_rules(&group.id, rule);
+    let is_meant = |rule: &&Value| rule["description"] == OURS && meant.iter().any(|meant| matches(rule, meant));
+    let ids: Vec<&str> =
+        group.security_group_rules.iter().filter(is_meant).filter_map(|rule| rule["id"].as_str()).collect();
+    for id in ids {
         api.call(Service::Neutron, "delete a security group rule", &["security-group-rules", id]).delete().await?;
     }
     Ok(())
@@ -47,32 +67,37 @@ fn label(scope: &str) -> Label {
     Label { scope: scope.to_owned(), ..Label::default() }
 }
 
-fn rules(group: &str, allow_from: &[String]) -> Vec<Value> {
-    let between_nodes = ["IPv4", "IPv6"].map(|family| json!({ "ethertype": family, "remote_group_id": group }));
-    let from_outside = allow_from.iter().flat_map(|network| {
-        [22, AGENT_PORT].map(|port| {
-            json!({
-                "ethertype": if network.contains(':') { "IPv6" } else { "IPv4" },
-                "remote_ip_prefix": network,
-                "protocol": "tcp",
-                "port_range_min": port,
-                "port_range_max": port,
-            })
-        })
-    });
-    between_nodes.into_iter().chain(from_outside).collect()
+fn rules(allow_from: &[String]) -> BTreeSet<FirewallRule> {
+    let access = |from: &String| [22, AGENT_PORT].map(|port| FirewallRule { from: Some(from.clone()), port: Some(port) });
+    allow_from.iter().flat_map(access).chain([FirewallRule { from: None, port: None }]).collect()
+}
+
+/// Neutron needs one rule for each address family.
+fn neutron_rules(group: &str, rule: &FirewallRule) -> Vec<Value> {
+    let Some(network) = &rule.from else {
+        return ["IPv4", "IPv6"].map(|family| json!({ "ethertype": family, "remote_group_id": group })).into();
+    };
+    vec![json!({
+        "ethertype": if network.contains(':') { "IPv6" } else { "IPv4" },
+        "remote_ip_prefix": network,
+        "protocol": "tcp",
+        "port_range_min": rule.port,
+        "port_range_max": rule.port,
+    })]
+}
+
+fn has_rule(group: &Item, rule: &FirewallRule) -> bool {
+    let exists = |wanted: &Value| group.security_group_rules.iter().any(|existing| matches(existing, wanted));
+    neutron_rules(&group.id, rule).iter().all(exists)
 }
 
 fn matches(rule: &Value, wanted: &Value) -> bool {
     rule["direction"] == "ingress" && wanted.as_object().into_iter().flatten().all(|(key, value)| rule[key] == *value)
 }
 
-async fn add_rules(api: &Api, group: &Item, allow_from: &[String]) -> Result<(), ApiError> {
-    for mut rule in rules(&group.id, allow_from) {
-        if group.security_group_rules.iter().any(|existing| matches(existing, &rule)) {
-            continue;
-        }
-        rule["security_group_id"] = group.id.clone().into();
+pub(crate) async fn add_rule(api: &Api, group: &str, rule: &FirewallRule) -> Result<(), ApiError> {
+    for mut rule in neutron_rules(group, rule) {
+        rule["security_group_id"] = group.into();
         rule["direction"] = "ingress".into();
         rule["description"] = OURS.into();
         let call = api.call(Service::Neutron, "add a security group rule", &["security-group-rules"]);

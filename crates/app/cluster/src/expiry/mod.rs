@@ -1,5 +1,6 @@
 //! Expiry of clusters: `expires` and `idle` in their files.
 
+pub mod check;
 pub mod process;
 pub mod remove_expired;
 pub mod text;

@@ -13,7 +13,11 @@ use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
 /// The process may run for a long time, so it gets only these variables, and no passwords from the environment.
-const ENVIRONMENT: [&str; 13] = [
+const ENVIRONMENT: [&str; 22] = [
+    "AWS_CA_BUNDLE",
+    "AWS_CONFIG_FILE",
+    "AWS_EC2_METADATA_DISABLED",
+    "AWS_SHARED_CREDENTIALS_FILE",
     "HOME",
     "LOGNAME",
     "MUSTER_CALLER",
@@ -21,10 +25,15 @@ const ENVIRONMENT: [&str; 13] = [
     "MUSTER_FROM_ELSEWHERE",
     "MUSTER_IMAGES",
     "MUSTER_LOG",
+    "OS_CLIENT_CONFIG_FILE",
     "PATH",
+    "SSH_AUTH_SOCK",
+    "SSL_CERT_DIR",
+    "SSL_CERT_FILE",
     "SUDO_USER",
     "USER",
     "XDG_CACHE_HOME",
+    "XDG_CONFIG_HOME",
     "XDG_RUNTIME_DIR",
     "XDG_STATE_HOME",
 ];

@@ -14,17 +14,21 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
-use muster_engine::{Exit, ExpiryReason};
+use muster_engine::{Engine, EngineError, Exit, ExpiryReason};
+use muster_provider::Tags;
 use muster_stdx::Backoff;
 use muster_store::{ClusterRecord, Expiry};
 use muster_sys::{clock, process};
 use muster_types::{ClusterName, SignedDuration, Timestamp};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::context::Context;
-use crate::expiry::process::{Identity, holder, lock_file, log_file, take, wake};
+use crate::expiry::check;
+use crate::expiry::process::{Identity, ensure, holder, lock_file, log_file, take, wake};
 use crate::lease;
 use crate::open::{EngineOptions, Ready};
 use crate::remove::remove;
@@ -33,6 +37,8 @@ use crate::remove::remove;
 const LOOK_EVERY: Duration = Duration::from_mins(1);
 /// Retry interval for a cluster that could not be removed.
 const AGAIN_AFTER: Duration = Duration::from_secs(30);
+/// How often the credentials for a removal are checked.
+const CHECK_EVERY: Duration = Duration::from_mins(15);
 /// How long `settle` waits for the process to end.
 const END_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -43,13 +49,35 @@ pub async fn settle(context: &Context) -> Result<(), Failure> {
         return Ok(());
     }
     wake(&context.paths)?;
+    wait_for_exit(&holder).await;
+    Ok(())
+}
+
+/// Takes the lease for `down`. If the process holds it, that is restarted: it may be waiting for machines that only the user can
+/// reach, and a removal can be interrupted at any point.
+pub async fn take_lease(engine: &Engine, cluster: &ClusterName, context: &Context) -> Result<(), Failure> {
+    if let Some(process) = holder(&context.paths)?
+        && let Err(EngineError::Locked { lease }) = engine.lease(cluster).await
+        && (lease.holder.pid, lease.holder.start_ticks) == (process.pid, process.start_ticks)
+    {
+        context.printer.note("The cluster has expired; this command takes over its removal.");
+        // It may have exited just now.
+        kill(Pid::from_raw(process.pid.cast_signed()), Signal::SIGTERM).ok();
+        wait_for_exit(&process).await;
+        let taken = lease::take(engine, cluster, context).await;
+        ensure(&context.paths)?;
+        return taken;
+    }
+    lease::take(engine, cluster, context).await
+}
+
+async fn wait_for_exit(holder: &Identity) {
     let until = Instant::now() + END_TIMEOUT;
     let mut pauses = Backoff::new(Duration::from_millis(1), Duration::from_millis(50));
     // It is not a child process, so its end must be polled. If it is busy, it exits after its current check.
     while process::is_alive(holder.pid, holder.start_ticks) && Instant::now() < until {
         tokio::time::sleep(pauses.pause()).await;
     }
-    Ok(())
 }
 
 async fn has_terms(context: &Context) -> Result<bool, Failure> {
@@ -68,6 +96,9 @@ async fn terms(context: &Context) -> Result<Vec<ClusterRecord>, Failure> {
 /// Returns why a cluster has expired; `None` if it has not.
 pub async fn due(context: &Context, record: &ClusterRecord) -> Result<Option<String>, Failure> {
     let Some(term) = record.term.filter(|term| next(term, Timestamp::now()).is_zero()) else { return Ok(None) };
+    if record.removing {
+ return Ok(Some("its removal was interrupted".to_owned()));
+ }
     let opened = context.open(Some(record.name.as_str())).await?;
     let over = opened.engine("reaper", EngineOptions::default())?.engine.over(&record.name).await?;
     Ok(over.map(|over| words(over, term)))
@@ -137,24 +168,19 @@ async fn watch(context: &Context, woken: &mut tokio::signal::unix::Signal) -> Re
             let Some(term) = record.term.filter(|_| !busy.contains(&record.name)) else { continue };
             let patience = patience.entry(record.name.clone()).or_default();
             let left = patience.left(&term);
-            if left.is_zero() {
+            let is_checked = patience.checked.is_some_and(|(of, at)| of == term && at.elapsed() < CHECK_EVERY);
+            if left.is_zero() || (!is_checked && check::is_needed(&record, context)) {
+                patience.checked = Some((term, Instant::now()));
                 busy.insert(record.name.clone());
-                ending.push(async move { (end(context, &record).await, record.name) });
+                ending.push(async move { (Box::pin(handle(context, &record, left.is_zero())).await, record.name) });
             } else {
                 pause = pause.min(left);
             }
         }
         tokio::select! {
             // Cancelled removals stay in the list and continue.
-            Some((ended, name)) = ending.next() => {
+            Some((again, name)) = ending.next() => {
                 busy.remove(&name);
-                let again = match ended {
-                    Ok(again) => again,
-                    Err(failure) => {
-                        context.printer.note(&format!("{} {name}: {}", Timestamp::now(), failure.words()));
-                        AGAIN_AFTER
-                    }
-                };
                 patience.entry(name).or_default().not_before = Some(Instant::now() + again);
             }
             // Several signals at the same time count as one.
@@ -169,6 +195,8 @@ async fn watch(context: &Context, woken: &mut tokio::signal::unix::Signal) -> Re
 #[derive(Default)]
 struct ExpiryState {
     not_before: Option<Instant>,
+    /// For which expiry the credentials were last checked, and when.
+    checked: Option<(Expiry, Instant)>,
     /// The expiry and its time on the monotonic clock, so that a jump of the wall clock does not remove a cluster.
     seen: Option<(Expiry, Duration)>,
 }
@@ -186,23 +214,47 @@ impl ExpiryState {
     }
 }
 
+/// Removes a cluster that may have expired, or only checks that this would be possible. Returns when to look at it again.
+async fn handle(context: &Context, record: &ClusterRecord, may_be_due: bool) -> Duration {
+    let (result, pause) = if may_be_due {
+        (end(context, record).await, AGAIN_AFTER)
+    } else {
+        (check::list_machines(record, context).await.map(|()| Duration::ZERO), Duration::ZERO)
+    };
+    let problem = result.as_ref().err().map(Failure::words);
+    let news = match check::store(record, problem.clone(), context).await {
+        Ok(is_new) => problem.filter(|_| is_new && may_be_due),
+        Err(failure) => Some(failure.words()),
+    };
+    if let Some(news) = news {
+        context.printer.note(&format!("{} {}: {news}", Timestamp::now(), record.name));
+    }
+    result.unwrap_or(pause)
+}
+
 /// Removes a cluster if it has expired. Returns when to check it again.
 async fn end(context: &Context, record: &ClusterRecord) -> Result<Duration, Failure> {
     let name = &record.name;
     let Some(reason) = due(context, record).await? else { return Ok(idle_pause(record)) };
     let opened = context.open(Some(name.as_str())).await?;
     let Ready { engine, mut events } = opened.engine(&format!("reaper: {reason}"), EngineOptions::default())?;
-    lease::take(&engine, name, context).await?;
+    // A removal that cannot succeed neither takes the lease nor marks the cluster as being removed.
+    opened.provider.list(&Tags::new()).await?;
+    match lease::take(&engine, name, context).await {
+        Err(Failure::Error { status: ExitStatus::LOCKED, .. }) => return Ok(AGAIN_AFTER),
+        taken => taken?,
+    }
     // It may have been extended before this process got the lease.
-    if engine.over(name).await?.is_none() {
+    let over = engine.over(name).await;
+    if !record.removing && !matches!(over, Ok(Some(_))) {
         engine.release().await?;
-        return Ok(Duration::ZERO);
+        return Ok(over.map(|_| Duration::ZERO)?);
     }
     let listening = async { while events.recv().await.is_some() {} };
     let (outcome, ()) = tokio::join!(remove(name, engine, CancellationToken::new(), context), listening);
     let outcome = outcome?;
     if outcome.exit != Exit::Done {
-        context.printer.note(&format!("{} {name}: {}", Timestamp::now(), outcome.leftovers.join("; ")));
+        return Err(Failure::new(outcome.leftovers.join("; "), check::REMEDY, ExitStatus::FAILED));
     }
     Ok(AGAIN_AFTER)
 }
@@ -219,7 +271,7 @@ mod tests {
 
     fn term(ends: Option<i64>, idle_ms: Option<u64>) -> Expiry {
         let at = |second| Timestamp::from_second(second).unwrap();
-        Expiry { wanted_at: at(100), ends_at: ends.map(at), idle_ms }
+        Expiry { wanted_at: at(100), ends_at: ends.map(at), idle_ms, ..Expiry::default() }
     }
 
     #[test]
@@ -235,7 +287,7 @@ mod tests {
     fn a_jump_of_the_wall_clock_removes_nothing() {
         let hour = SignedDuration::from_hours(1);
         let now = Timestamp::now();
-        let term = Expiry { wanted_at: now, ends_at: Some(now + hour), idle_ms: None };
+        let term = Expiry { wanted_at: now, ends_at: Some(now + hour), ..Expiry::default() };
         let mut patience = ExpiryState::default();
         assert!(patience.left(&term) > Duration::from_mins(59));
         // Simulates a change of the wall clock: the expiry has passed on that clock only.

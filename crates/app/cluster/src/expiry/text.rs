@@ -49,7 +49,7 @@ mod tests {
     #[test]
     fn expiries_are_described() {
         let hour = Duration::from_hours(1);
-        let term = Expiry { wanted_at: Timestamp::now(), ends_at: None, idle_ms: Some(3_600_000) };
+        let term = Expiry { idle_ms: Some(3_600_000), ..Expiry::default() };
         assert_eq!((short(Some(&term)).as_str(), short(None).as_str()), ("idle for 1 h", ""));
         assert!(sentence("demo", term.ends_at, term.idle_ms).contains("when idle for 1 h"));
         assert_eq!(planned(Lifetime::default()), None);

@@ -36,7 +36,7 @@ pub async fn compile(context: &Context, file: Option<&Path>, reading: &ReadingAr
             return context.compile_again(&record, &file);
         }
     }
-    context.compile(file, reading)
+    context.compile_for_cluster(file, reading).await
 }
 
 /// Reads the copy of the selected cluster's file that was saved at the last `up`.
@@ -47,6 +47,17 @@ pub async fn compile_saved(context: &Context) -> Result<Compiled, Failure> {
         Some(record) => saved_files::compile(&record, context),
         None => Err(context.unknown_cluster(store.as_ref(), &name).await?),
     }
+}
+
+/// Opens a cluster with the file and the secrets that were last applied, unless a file is given.
+pub async fn open_applied(context: &Context, cluster: Option<&str>, file: Option<&Path>) -> Result<ClusterFile, Failure> {
+    if file.is_some() {
+        return Box::pin(open(context, cluster, file)).await;
+    }
+    let context = Context { cluster: cluster.map(str::to_owned).or_else(|| context.cluster.clone()), ..context.clone() };
+    let mut compiled = compile_saved(&context).await?;
+    let opened = context.remembering().reopen(&mut compiled).await?;
+    Ok(ClusterFile { compiled, opened })
 }
 
 /// Reads the file of a recorded cluster: the given one, else the one that it was created from, else the copy that was saved at

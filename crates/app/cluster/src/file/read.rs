@@ -8,7 +8,7 @@ use muster_console::exit::ExitStatus;
 use muster_console::paths;
 use muster_engine::compile::{self, Compiled, Reach};
 use muster_provider::Factory;
-use muster_store::{ClusterRecord, Reading};
+use muster_store::{ClusterRecord, ProviderChoice, Reading};
 use muster_types::ClusterName;
 
 use crate::context::Context;
@@ -16,10 +16,13 @@ use crate::context::Context;
 /// Maximum size of a cluster file.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
+/// The value of `--provider` that ends an earlier choice.
+const AS_IN_FILE: &str = "file";
+
 /// Command-line options for reading a cluster file.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct ReadingArgs {
-    /// Use this provider instead of the one in the file
+    /// Use this provider instead of the one in the file; the cluster remembers it until `--provider file`
     #[arg(long, value_name = "NAME")]
     pub provider: Option<String>,
     /// The node definitions of an Occopus infrastructure; default: `nodes/node_definitions.yaml` in the same folder
@@ -62,6 +65,32 @@ impl Context {
         self.compile_source(source(file, self.reach.as_ref())?, reading)
     }
 
+    /// The same with the `--provider` of the cluster's last `up`, unless one is given.
+    pub(crate) async fn compile_for_cluster(&self, file: Option<&Path>, reading: &ReadingArgs) -> Result<Compiled, Failure> {
+        let source = source(file, self.reach.as_ref())?;
+        let mut reading = reading.clone();
+        if reading.provider.is_none()
+            && self.paths.database().exists()
+            && let Some(name) = reading.name.clone().or_else(|| self.name_in(&source))
+            && let Some(record) = self.store()?.cluster(&name).await?
+            && let ProviderChoice::Given(provider) = record.reading.provider
+        {
+            if self.printer.is_text() {
+                let undo = format!("`--provider {AS_IN_FILE}` returns to that of the file");
+                self.printer.note(&format!("{name} keeps `--provider {provider}` of its last `up`; {undo}"));
+            }
+            reading.provider = Some(provider);
+        }
+        self.compile_source(source, &reading)
+    }
+
+    fn name_in(&self, source: &compile::Source) -> Option<ClusterName> {
+        match self.format(source) {
+            Some(format) => format.cluster_name(source),
+            None => compile::cluster_name(source),
+        }
+    }
+
     /// The same for commands that only read the file, which need not have its provider.
     pub fn compile_to_read(&self, file: Option<&Path>, reading: &ReadingArgs) -> Result<Compiled, Failure> {
         let source = source(file, self.reach.as_ref())?;
@@ -86,7 +115,7 @@ impl Context {
             return Err(Failure::usage(message, "omit it, or give an Occopus infrastructure description"));
         }
         let options = compile::Options {
-            provider: reading.provider.as_deref(),
+            provider: reading.provider.as_deref().filter(|name| *name != AS_IN_FILE),
             image: reading.image.as_deref(),
             name: reading.name.as_ref(),
             agent: reading.agent_wish(),
@@ -120,11 +149,7 @@ impl Context {
     /// Returns the name of the cluster that a file describes. Ignores other mistakes in the file.
     pub fn described(&self, file: Option<&Path>) -> Result<ClusterName, Failure> {
         let source = source(file, self.reach.as_ref())?;
-        let name = match self.format(&source) {
-            Some(format) => format.cluster_name(&source),
-            None => compile::cluster_name(&source),
-        };
-        match name {
+        match self.name_in(&source) {
             Some(name) => Ok(name),
             None => Ok(self.compile(file, &ReadingArgs::default())?.spec.name.value.clone()),
         }

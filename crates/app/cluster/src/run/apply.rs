@@ -15,20 +15,20 @@ use muster_console::output::outcome::summary;
 use muster_console::output::table::duration;
 use muster_console::values::parse_duration;
 use muster_engine::compile::Compiled;
-use muster_engine::{Drain, Engine, EngineError, Exit};
+use muster_engine::{Drain, Engine, EngineError, Exit, Extent};
 use muster_plan::{Action, Plan, Policy, Verb};
 use muster_provider::Tags;
-use muster_spec::Lifetime;
+use muster_store::ClusterRecord;
 use muster_types::{GroupName, NodeName, fold_names};
 
 use crate::context::Context;
-use crate::expiry::process;
-use crate::expiry::{remove_expired, text};
+use crate::expiry::{check, process, remove_expired, text};
 use crate::file::{ClusterFile, saved_files};
 use crate::lease;
 use crate::open::{EngineOptions, Opened, Ready};
 use crate::remove;
 use crate::run::plan_file::{Made, PlanFile};
+use crate::run::planning::{self, Planned};
 use crate::run::scale::{Wanted, resolve};
 use crate::run::services;
 use crate::select::choose;
@@ -43,7 +43,7 @@ pub struct Work {
     /// unexpectedly removes more than a third of the cluster
     #[arg(long, value_name = "NODES|N", value_parser = Losses::from_str)]
     allow_destroy: Vec<Losses>,
-    /// Remove the cluster automatically after this time, regardless of its file: 8h, 2d
+    /// Remove the cluster automatically after this time, instead of that in its file: 8h, 2d; later commands keep it
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     expires: Option<Duration>,
     /// Change nothing unless the plan has this hash, as printed by `muster plan --json`
@@ -95,6 +95,7 @@ pub struct Order {
     /// The command that resumes this one after an interruption.
     pub again: String,
     pub policy: Policy,
+    pub extent: Extent,
     pub scale: Vec<Wanted>,
     pub victims: RemovalOrder,
     /// The saved plan, which must match the new one.
@@ -131,27 +132,30 @@ impl Work {
         // Held from planning until the end, so that nothing changes in between.
         lease::take(&engine, &opened.name, context).await?;
         scale(&engine, compiled, &order.scale, order.victims).await?;
-        // Running this command postpones the expiry of the cluster.
-        let Lifetime { expires, idle } = compiled.spec.lifetime;
-        engine.live(Lifetime { expires: self.expires.or(expires), idle }).await;
         let hosts = opened.hosts(printer);
         hosts.iter().try_for_each(|hosts| hosts.begin(compiled))?;
-        let plan = crate::hosts::plan(&engine, compiled, hosts.as_ref()).await?;
-        let preview = services::preview(compiled, &plan, context)?;
-        announce(&plan, preview.as_ref(), context);
+        let Planned { plan: of_file, services } =
+            planning::plan(&engine, cluster, order.extent, hosts.as_ref(), context).await?;
+        // `muster plan` has no `--expires`, so a reviewed plan is compared without it.
+        let plan = match self.expires {
+            Some(time) => engine.expire_after(time).await,
+            None => of_file.clone(),
+        };
+        let consent = plan.consent(&asked.expendable);
+        announce(&plan, consent.question.is_some(), context);
         if let Some(kept) = &order.kept {
             let reality = engine.preconditions().await.unwrap_or_default();
-            kept.check(&Made { plan: &plan, reality: &reality, sources: &compiled.sources })?;
+            kept.check(&Made { plan: &of_file, reality: &reality, sources: &compiled.sources })?;
         }
-        if self.expect_plan.as_ref().is_some_and(|hash| !hash.eq_ignore_ascii_case(plan.hash())) {
+        if self.expect_plan.as_ref().is_some_and(|hash| !hash.eq_ignore_ascii_case(of_file.hash())) {
             let message = "the plan has changed since it was reviewed, so nothing was done";
             return Err(Failure::new(message, "review the new plan: `muster plan`", ExitStatus::FAILED));
         }
-        check_protected(&plan, &asked)?;
+        check_protected(&plan, &consent.allow_destroy, &asked)?;
         self.check_losses(&plan, &asked)?;
         // A saved plan was already reviewed by the user.
         let agreed = context.yes || order.kept.is_some();
-        if plan.is_destructive() && !confirm("Replace or remove the nodes above?", agreed)? {
+        if let Some(question) = &consent.question && !confirm(question, agreed)? {
             printer.note("Nothing was changed.");
             return Ok(ExitStatus::FAILED);
         }
@@ -173,7 +177,7 @@ impl Work {
         let (outcome, shown) = tokio::join!(working, showing);
         shown?;
         let outcome = outcome?;
-        let are_running = services::after_plan(cluster, &interrupt.token, context).await;
+        let are_running = services::after_plan(cluster, services, &interrupt.token, context).await;
         summary(&outcome, printer)?;
         tell_end(opened, context).await?;
         let status = if outcome.exit == Exit::Done && !are_running {
@@ -198,11 +202,12 @@ async fn forget_unmade(opened: &Opened, context: &Context) {
 /// Reports when the cluster expires, and makes sure that the process that removes it is running.
 async fn tell_end(opened: &Opened, context: &Context) -> Result<(), Failure> {
     let record = opened.store.cluster(&opened.name).await?;
-    let Some(term) = record.and_then(|record| record.term) else { return remove_expired::settle(context).await };
+    let Some(record @ ClusterRecord { term: Some(term), .. }) = record else { return remove_expired::settle(context).await };
     process::call(&context.paths)?;
     if context.printer.is_text() {
         context.printer.note(&text::sentence(opened.name.as_str(), term.ends_at, term.idle_ms));
     }
+    check::warn(&record, context).await;
     Ok(())
 }
 
@@ -231,12 +236,12 @@ impl NamedNodes {
 }
 
 /// Machines with protected data are only removed if `--allow-destroy` names them, regardless of other options.
-fn check_protected(plan: &Plan, asked: &NamedNodes) -> Result<(), EngineError> {
+fn check_protected(plan: &Plan, lost: &[NodeName], asked: &NamedNodes) -> Result<(), EngineError> {
     // Nodes that were to be replaced, but keep their machine in this plan.
     let spared = plan.actions().iter().filter(|action| action.protected && action.spared.is_some());
     let named = spared.filter(|action| asked.nodes.contains(&action.node));
     let nodes: BTreeSet<&NodeName> =
-        plan.protected_losses(&asked.expendable).into_iter().chain(named.map(|action| &action.node)).collect();
+        lost.iter().chain(named.map(|action| &action.node)).collect();
     if nodes.is_empty() { Ok(()) } else { Err(EngineError::Protected { nodes: nodes.into_iter().cloned().collect() }) }
 }
 
@@ -298,34 +303,27 @@ async fn scale(engine: &Engine, compiled: &Compiled, wanted: &[Wanted], victims:
     Ok(())
 }
 
-/// Prints the plan before it is carried out: completely if nodes are lost, if nothing is to be done or if there are
-/// problems, else as one line.
-fn announce(plan: &Plan, preview: Option<&services::Preview>, context: &Context) {
+/// Prints the plan before it is carried out: completely if it needs confirmation, if nothing is to be done or if there are
+/// problems, else with one line for all nodes.
+fn announce(plan: &Plan, has_question: bool, context: &Context) {
     let printer = &context.printer;
     if !printer.is_text() {
         return;
     }
     let is_notable = |action: &Action| action.protected || !action.failing.is_empty();
-    let changes = preview.map(|preview| preview.changes.as_slice()).unwrap_or_default();
-    if plan.is_destructive() || (plan.is_empty() && changes.is_empty()) || plan.actions().iter().any(is_notable) {
+    if has_question || plan.is_empty() || plan.actions().iter().any(is_notable) {
         printer.note(plan.to_string().trim_end());
     } else {
-        let summary = plan.summary();
-        let counts = [
-            ("create", summary.create),
-            ("start", summary.start),
-            ("configure", summary.configure),
-            ("keep", summary.keep),
-        ];
-        let words: Vec<String> =
-            counts.iter().filter(|(_, count)| *count > 0).map(|(verb, count)| format!("{verb} {count}")).collect();
-        printer.note(&format!("{}: {}", plan.cluster(), words.join(", ")));
+        printer.note(&format!("{}: {}", plan.cluster(), plan.summary()));
+        for cloud in plan.clouds() {
+            printer.note(&cloud.to_string());
+        }
         for image in plan.images() {
             printer.note(&format!("image {image} will be built first"));
         }
-    }
-    for change in changes {
-        printer.note(change);
+        for change in plan.changes() {
+            printer.note(&change.to_string());
+        }
     }
     if let Some(words) = usually(plan, context) {
         printer.note(&words);

@@ -72,7 +72,7 @@ pub async fn carry_out(
     shown?;
     let outcome = outcome?;
     if kind != NodeOperation::Drain || outcome.exit != Exit::Done || manner.draining.drain() == Drain::Skip {
-        interrupt.token.run_until_cancelled(services::after_nodes_changed(opened, compiled, context)).await;
+        interrupt.token.run_until_cancelled(services::after_nodes_changed(opened, context)).await;
     }
     summary(&outcome, kind, printer)?;
     Ok(interrupt.status().filter(|_| outcome.exit != Exit::Done).unwrap_or(ExitStatus(outcome.exit.code())))

@@ -189,8 +189,12 @@ impl PlanFile {
         let gone = before.iter().filter(|line| !now.contains(line)).map(|line| format!("removed: {line}"));
         let new = now.iter().filter(|line| !before.contains(line)).map(|line| format!("added: {line}"));
         let mut other: Vec<String> = gone.chain(new).take(ACTIONS_SHOWN_MAX).collect();
+        let saved = self.plan.get("changes").and_then(serde_json::Value::as_array).cloned().unwrap_or_default();
+        let changes = plan.changes().iter();
+        let new = changes.filter(|change| !serde_json::to_value(change).is_ok_and(|change| saved.contains(&change)));
+        other.extend(new.take(ACTIONS_SHOWN_MAX).map(|change| format!("added: {change}")));
         if other.is_empty() {
-            other.push("the order or the images of the plan changed".to_owned());
+            other.push("the order, the images, the cloud account or other entries of the plan changed".to_owned());
         }
         other
     }

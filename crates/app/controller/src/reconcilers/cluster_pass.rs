@@ -10,11 +10,12 @@ use muster_cluster::context::Context;
 use muster_cluster::controller_dir::HOLDER;
 use muster_cluster::file::saved_files;
 use muster_cluster::open::Ready;
+use muster_cluster::run::planning;
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
 use muster_console::output::events::show;
 use muster_engine::compile::Compiled;
-use muster_engine::{Engine, EngineError, Exit, NodeOperation, NodeOrder};
+use muster_engine::{Engine, Exit, NodeOperation, NodeOrder};
 use muster_spec::ClusterSpec;
 use muster_store::{ClusterRecord, Revision};
 use muster_types::{ClusterName, NodeName};
@@ -64,11 +65,11 @@ impl ClusterPass<'_> {
         let status = audit::record(&as_controller, cluster, order, async || {
             let Ready { engine, events } = ready;
             let working = async {
-                let result = work(&engine, &change, self.token.clone()).await;
+                let result = work(&engine, &change, self.token.clone(), context).await;
                 let released = engine.release().await;
                 // The engine holds the sender of the event channel; dropping it ends the display.
                 drop(engine);
-                result.and_then(|all| released.map(|()| all))
+                result.and_then(|all| Ok(released.map(|()| all)?))
             };
             let (all, shown) = tokio::join!(working, show(events, &context.printer, &context.paths));
             shown?;
@@ -79,7 +80,7 @@ impl ClusterPass<'_> {
     }
 }
 
-async fn work(engine: &Engine, change: &Change<'_>, token: CancellationToken) -> Result<bool, EngineError> {
+async fn work(engine: &Engine, change: &Change<'_>, token: CancellationToken, context: &Context) -> Result<bool, Failure> {
     let Change { compiled, reboot, plans, .. } = change;
     let mut all = true;
     if !reboot.is_empty() {
@@ -87,7 +88,7 @@ async fn work(engine: &Engine, change: &Change<'_>, token: CancellationToken) ->
         all = Box::pin(engine.operate(*compiled, order, token.clone())).await?.exit == Exit::Done;
     }
     if *plans {
-        let plan = engine.plan(*compiled).await?;
+        let plan = planning::plan_repair(engine, compiled, context).await?;
         all &= Box::pin(engine.up(*compiled, plan, token)).await?.exit == Exit::Done;
     }
     Ok(all)

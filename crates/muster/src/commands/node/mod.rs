@@ -16,7 +16,7 @@ use muster_cluster::select::{choose, wrong};
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
 use muster_console::output::DocumentType;
-use muster_engine::NodeOperation;
+use muster_engine::{Extent, NodeOperation};
 use muster_plan::Policy;
 use muster_store::NodeRecord;
 use muster_types::{ClusterName, NodeName, NodeSet, split_cluster};
@@ -62,7 +62,7 @@ enum Verb {
 struct Chosen {
     /// Nodes: web-1, web-[1-3,7], @group, '*', separated by commas; CLUSTER:NODES for another cluster
     nodes: String,
-    /// The cluster file; default: the one that the cluster was created from
+    /// The cluster file; default: the one that was last applied, and for `replace` and `rm` the current one
     #[arg(short, long)]
     file: Option<PathBuf>,
 }
@@ -120,14 +120,15 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
 
 async fn operate(kind: NodeOperation, arguments: NodeOperationArgs, context: &Context) -> Result<ExitStatus, Failure> {
     let NodeOperationArgs { chosen, manner } = arguments;
-    let (cluster, nodes) = chosen.open(context).await?;
+    let (cluster, nodes) = chosen.open(Extent::Nodes, context).await?;
     let nodes = nodes.into_iter().map(|node| node.name).collect();
     let again = format!("muster node {} {}", kind.as_str(), chosen.nodes);
     node_operations::carry_out(Operation { kind, nodes, again }, manner, &cluster, context).await
 }
 
 async fn work(verb: &'static str, worked: Worked, context: &Context) -> Result<ExitStatus, Failure> {
-    let (mut cluster, nodes) = worked.chosen.open(context).await?;
+    let extent = if verb == "start" && worked.chosen.file.is_none() { Extent::Nodes } else { Extent::Edits };
+    let (mut cluster, nodes) = worked.chosen.open(extent, context).await?;
     let names: BTreeSet<NodeName> = nodes.iter().map(|node| node.name.clone()).collect();
     let mut policy = Policy { only: Some(names.clone()), ..Policy::default() };
     let (mut scale, mut victims) = (Vec::new(), RemovalOrder::Highest);
@@ -143,16 +144,20 @@ async fn work(verb: &'static str, worked: Worked, context: &Context) -> Result<E
     }
     hosts::replace(&policy.replace, &mut cluster.compiled, &cluster.opened, &context.printer).await?;
     let again = format!("muster node {verb} {}", worked.chosen.nodes);
-    let order = Order { command: "node", again, policy, scale, victims, kept: None };
+    let order = Order { command: "node", again, policy, extent, scale, victims, kept: None };
     worked.work.carry_out(order, &cluster, context).await
 }
 
 impl Chosen {
-    async fn open(&self, context: &Context) -> Result<(ClusterFile, Vec<NodeRecord>), Failure> {
+    async fn open(&self, extent: Extent, context: &Context) -> Result<(ClusterFile, Vec<NodeRecord>), Failure> {
         let (cluster, expression) = split_cluster(&self.nodes).map_err(wrong)?;
         // Reports a syntax error before anything else is read.
         NodeSet::parse(expression).map_err(wrong)?;
-        let cluster = file::open(context, cluster.as_ref().map(ClusterName::as_str), self.file.as_deref()).await?;
+        let (name, file) = (cluster.as_ref().map(ClusterName::as_str), self.file.as_deref());
+        let cluster = match extent {
+            Extent::Nodes => file::open_applied(context, name, file).await?,
+            Extent::Edits | Extent::Everything => file::open(context, name, file).await?,
+        };
         let nodes = choose(expression, &cluster.opened).await?;
         Ok((cluster, nodes))
     }

@@ -117,7 +117,7 @@ fn document<'a>(targets: &'a [Target<'_>]) -> Document<'a> {
 }
 
 async fn list(chosen: &Chosen, context: &Context) -> Result<ExitStatus, Failure> {
-    let (cluster, nodes) = chosen.open(context).await?;
+    let (cluster, nodes) = chosen.open(muster_engine::Extent::Nodes, context).await?;
     let targets = targets(&cluster.opened, &nodes).await?;
     let printer = &context.printer;
     let rows = targets.iter().flat_map(|Target { state, .. }| {

@@ -83,15 +83,8 @@ async fn publish(config: &EngineConfig, ports: &[Publication], desired: &[Desire
         let node = desired.iter().find(|node| group == Some(node.group.as_str()));
         node.map_or(first, |node| node.provider.as_str())
     };
-    // A run that selects only some nodes does not need the providers of the others to answer.
-    let is_selected = |provider: &Providers| {
-        let mut nodes = desired.iter().filter(|node| node.provider == provider.name());
-        config.policy.only.is_none() || nodes.any(|node| config.policy.asks_for(&node.name))
-    };
-    let mut waiting: Vec<Providers> = config.providers.each().collect();
-    if config.providers.are_several() {
-        waiting.retain(is_selected);
-    }
+    let mut waiting: Vec<Providers> =
+        config.providers.each().filter(|provider| is_selected(config, provider, desired)).collect();
     // A port can be opened only after the provider that had it before has closed it, so each has a second try.
     for is_last in [!config.providers.are_several(), true] {
         for provider in std::mem::take(&mut waiting) {
@@ -113,6 +106,14 @@ async fn publish(config: &EngineConfig, ports: &[Publication], desired: &[Desire
     Ok(())
 }
 
+/// A run that selects only some nodes does not need the providers of the others to answer.
+pub(crate) fn is_selected(config: &EngineConfig, provider: &Providers, desired: &[DesiredNode]) -> bool {
+    let mut nodes = desired.iter().filter(|node| node.provider == provider.name());
+    !config.providers.are_several()
+        || config.policy.only.is_none()
+        || nodes.any(|node| config.policy.asks_for(&node.name))
+}
+
 /// The machines that are about to run on each provider, besides those that run there now.
 fn batches<'a>(providers: &Providers, plan: &Plan, desired: &'a [DesiredNode]) -> BTreeMap<&'a str, Vec<MachineBatch>> {
     let desired: BTreeMap<&NodeName, &DesiredNode> = desired.iter().map(|node| (&node.name, node)).collect();
@@ -130,9 +131,15 @@ fn batches<'a>(providers: &Providers, plan: &Plan, desired: &'a [DesiredNode]) -
         if !(is_new || action.verb == Verb::Replace && is_remote()) {
             continue;
         }
-        let batches = all.entry(&node.provider).or_default();
+        add_to_batches(all.entry(&node.provider).or_default(), node, usize::from(is_new));
+    }
+    all
+}
+
+/// Counts a node's machine with others of its kind.
+pub(crate) fn add_to_batches(batches: &mut Vec<MachineBatch>, node: &DesiredNode, count: usize) {
         let batch = MachineBatch {
-            count: usize::from(is_new),
+            count,
             image: node.image.clone(),
             size: node.size.clone(),
             packages: node.packages.clone(),
@@ -143,6 +150,4 @@ fn batches<'a>(providers: &Providers, plan: &Plan, desired: &'a [DesiredNode]) -
             Some(known) => known.count += batch.count,
             None => batches.push(batch),
         }
-    }
-    all
 }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use muster_provider::{Disks, Machine, Provider, ProviderError, Snapshots};
+use muster_provider::{CloudResources, Disks, Machine, Provider, ProviderError, Snapshots};
 use muster_types::MachineId;
 use parking_lot::Mutex;
 
@@ -136,6 +136,11 @@ impl Providers {
     pub(crate) fn disks_of(&self, machine: &MachineId) -> Option<(&dyn Disks, MachineId)> {
         let at = self.locate(machine);
         Some((at.provider.disks()?, at.id))
+    }
+
+    /// What the selected provider has besides machines, if it is a cloud.
+    pub(crate) fn cloud_resources(&self) -> Option<&dyn CloudResources> {
+        self.members[self.first()].provider.cloud_resources()
     }
 
     fn select(&self, index: usize) -> Self {

@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use std::future::Future;
 use std::time::Duration;
 
-use muster_plan::{Plan, Verb};
+use muster_plan::{Plan, ResourceChange, Verb};
 use muster_provider::{ProviderError, Status};
 use muster_stdx::Backoff;
 use muster_types::{Generation, NodeName};
@@ -63,6 +63,8 @@ pub(crate) struct Run<'a> {
     pub(crate) emitter: &'a Emitter,
     pub(crate) owner_tag: &'a str,
     pub(crate) desired_state: &'a dyn DesiredState,
+    /// What the plan allows besides its actions on nodes.
+    pub(crate) changes: &'a [ResourceChange],
     pub(crate) state: RunState,
     pub(crate) seeds: SeedNodes,
     pub(crate) image_builds: ImageBuilds,
@@ -84,7 +86,7 @@ impl<'a> Run<'a> {
         context: RunContext<'a>,
         desired_state: &'a dyn DesiredState,
         start: Start<'a>,
-        plan: Option<&Plan>,
+        plan: Option<&'a Plan>,
     ) -> Self {
         let RunContext { config, hold, emitter } = context;
         let Start { desired, observation, replies, known } = start;
@@ -95,6 +97,7 @@ impl<'a> Run<'a> {
             emitter,
             owner_tag: &observation.owner_tag,
             desired_state,
+            changes: plan.map(Plan::changes).unwrap_or_default(),
             state: RunState::new(desired, known, plan.map(moving).unwrap_or_default()),
             seeds: SeedNodes::of(replies, observation),
             image_builds: ImageBuilds::new(config, desired_state),

@@ -26,6 +26,7 @@ use crate::node::{NodePart, NodeResult, NodeRun};
 use crate::overrides::Overrides;
 use crate::planning::PlanOptions;
 use crate::prepared::Prepared;
+use crate::resources::{self, cloud};
 use crate::run::outcome::{NodeOutcome, Outcome};
 use crate::run::results::{Parts, tell_end};
 use crate::run::rollback::Added;
@@ -52,8 +53,7 @@ impl Engine {
         let hold = self.hold(cluster).await?;
         let emitter = self.emitter(cluster);
         let prepared = Box::pin(self.prepared_for(desired_state, &plan, hold.generation())).await?;
-        let protected: Vec<NodeName> =
-            prepared.plan.protected_losses(&self.config.policy.allow_destroy).into_iter().cloned().collect();
+        let protected = prepared.plan.consent(&self.config.policy.allow_destroy).allow_destroy;
         if !protected.is_empty() {
             return Err(EngineError::Protected { nodes: protected });
         }
@@ -116,7 +116,7 @@ impl Engine {
             return Ok(undone.account(parts, rest));
         }
         let is_ready = parts.nodes.iter().all(NodeOutcome::is_as_asked);
-        let may_be_behind = parts.has_moved || (self.config.policy.only.is_some() && !approved.is_empty());
+        let may_be_behind = parts.has_moved || (self.config.policy.only.is_some() && !approved.keeps_all_nodes());
         if !may_be_behind || parts.interrupted || !is_ready {
             return Ok(parts);
         }
@@ -156,7 +156,7 @@ async fn execute(
     prepared: Prepared,
     token: &CancellationToken,
 ) -> Result<Parts, EngineError> {
-    let Prepared { plan, desired, observation, mut known, renewals, overrides, is_partial, replies, .. } = prepared;
+    let Prepared { plan, cloud_orders, desired, observation, mut known, renewals, overrides, is_partial, replies, .. } = prepared;
     for event in preflight::check(context.config, desired_state, &plan, &desired).await? {
         context.emitter.emit(event).await;
     }
@@ -166,6 +166,9 @@ async fn execute(
     }
     let noted = Noted { observation: &observation, desired: &desired, overrides };
     note_cluster(context.config, context.hold, desired_state, noted).await?;
+    // Machines that are removed may need the old rules until they are drained.
+    let (last, first) = cloud_orders.into_iter().partition(|order| order.closes_access() && plan.is_destructive());
+    Box::pin(cloud::carry_out(context, first)).await?;
     let start = Start { desired: &desired, observation: &observation, replies: &replies, known };
     let run = Run::new(context, desired_state, start, Some(&plan));
     if !is_partial {
@@ -193,6 +196,9 @@ async fn execute(
         }
     })
     .await?;
+    if !result.interrupted {
+        Box::pin(cloud::carry_out(context, last)).await?;
+    }
     result.removed.sort_by(|a, b| (a.index(), a).cmp(&(b.index(), b)));
     result.has_moved = run.state.has_moved();
     result.nodes = in_order(&run, &plan, outcomes, result.interrupted);
@@ -269,9 +275,11 @@ pub(crate) async fn note_cluster(
     let definitions = reading.definitions.as_deref().map(whole_path);
     record.reading = Reading { definitions, ..reading };
     note_providers(&mut record, desired_state, desired);
-    let Overrides { scaled, leaving, lifetime } = overrides;
+    let Overrides { scaled, leaving, lifetime, extent } = overrides;
     (record.scaled, record.leaving) = (scaled, leaving);
-    record.term = lifetime.map_or(record.term, |lifetime| expiry::from_now(lifetime, Timestamp::now()));
+    if let Some(wanted) = lifetime {
+        record.term = resources::expiry::next(record.term, wanted, extent, Timestamp::now());
+    }
     expiry::tell_providers(config, hold, record.term).await?;
     if observation.cluster.as_ref() == Some(&record) {
         return Ok(());

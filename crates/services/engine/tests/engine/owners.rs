@@ -65,7 +65,7 @@ async fn a_replaced_owner_gets_an_error_and_changes_nothing() {
 
 async fn living(world: &World, lifetime: Lifetime) {
     let process = world.process();
-    process.engine.live(lifetime).await;
+    process.engine.apply_file(muster_engine::Extent::Everything, lifetime).await;
     let plan = process.engine.plan(&web(1)).await.unwrap();
     process.engine.up(&web(1), plan, CancellationToken::new()).await.unwrap();
 }

@@ -37,8 +37,8 @@ pub(crate) struct Location {
     pub(crate) account: AccountSettings,
     origin: Origin,
     pub(crate) project_id: String,
-    project_name: String,
-    region: Option<String>,
+    pub(crate) project_name: String,
+    pub(crate) region: Option<String>,
 }
 
 pub(crate) struct Login {

@@ -1,8 +1,9 @@
 //! The operator's side of highly available services: signs the catalog, sends it to the nodes, and waits for the result.
 //!
-//! The functions in this file are called around changes of nodes. For clusters without services they only look for one file.
+//! The functions in this file are called around changes of nodes. For clusters without services they only look for the catalog.
 
 mod client;
+mod plan;
 mod resolve;
 mod update;
 mod voters;
@@ -14,7 +15,6 @@ use muster_console::error::Failure;
 use muster_console::output::table::duration;
 use muster_engine::NodeOperation;
 use muster_engine::compile::Compiled;
-use muster_engine::services::{Definitions, FailoverSettings};
 use muster_failover::Voters;
 use muster_plan::{Plan, Verb};
 use muster_types::{ClusterName, NodeName};
@@ -24,20 +24,11 @@ use tokio_util::sync::CancellationToken;
 
 pub use client::ServiceClient;
 pub(crate) use client::stored;
-use resolve::Nodes;
+pub use plan::{Preview, ServicePlan};
 
 use crate::context::Context;
-use crate::file::ClusterFile;
+use crate::file::{ClusterFile, saved_files};
 use crate::open::Opened;
-
-/// What `up` would do with services.
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "ServicePlan")]
-pub struct Preview {
-    /// `add service db`.
-    pub changes: Vec<String>,
-    failover: FailoverTime,
-}
 
 /// The longest time from the failure of a node to the start of its services on another one.
 #[derive(Debug, Clone, Copy, Serialize, JsonSchema)]
@@ -61,44 +52,10 @@ impl fmt::Display for FailoverTime {
     }
 }
 
-impl fmt::Display for Preview {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.changes.iter().try_for_each(|change| writeln!(f, "{change}"))?;
-        write!(f, "{}", self.failover)
-    }
-}
-
 /// Whether the cluster has services, according to the operator's copy of the catalog.
 pub fn exist(cluster: &ClusterName, context: &Context) -> bool {
     // A damaged copy is reported where it is needed.
     client::stored(cluster, context).map_or(true, |found| found.is_some_and(|catalog| !catalog.services.is_empty()))
-}
-
-/// Compares the file with the catalog, and checks that the planned nodes can run its services. `None`: there are none.
-pub fn preview(compiled: &Compiled, plan: &Plan, context: &Context) -> Result<Option<Preview>, Failure> {
-    let Definitions(wanted) = compiled.spec.section();
-    let known = client::stored(&compiled.spec.name.value, context)?.map(|catalog| catalog.services).unwrap_or_default();
-    if wanted.is_empty() && known.is_empty() {
-        return Ok(None);
-    }
-    let staying = plan.actions().iter().filter(|action| action.verb != Verb::Remove);
-    let nodes = Nodes::new(compiled, staying.map(|action| (&action.node, &action.group)));
-    let mut changes = Vec::new();
-    for (name, definition) in &wanted {
-        let found = known.get(name);
-        if found.is_some_and(|found| found.definition == *definition && found.previous.is_none()) {
-            continue;
-        }
-        nodes.check(name, definition)?;
-        changes.push(format!("{} service {name}", if found.is_some() { "update" } else { "add" }));
-    }
-    let removed = known.iter().filter(|(name, service)| service.from_file && !wanted.contains_key(*name));
-    changes.extend(removed.map(|(name, _)| format!("remove service {name}")));
-    if !wanted.is_empty() || known.values().any(|service| !service.from_file) {
-        nodes.voter_rule()?;
-    }
-    let settings: FailoverSettings = compiled.spec.section();
-    Ok(Some(Preview { changes, failover: FailoverTime::of(&Voters::first(Vec::new(), settings.lease_ms)) }))
 }
 
 /// Moves services, and voters if necessary, off the nodes whose machines a plan removes.
@@ -118,14 +75,11 @@ pub async fn before_plan(cluster: &ClusterFile, plan: &Plan, context: &Context) 
     warn(Box::pin(work).await, context);
 }
 
-/// Brings the services in line with the file and the nodes. Returns whether that has succeeded.
-pub async fn after_plan(cluster: &ClusterFile, token: &CancellationToken, context: &Context) -> bool {
-    let Definitions(wanted) = cluster.compiled.spec.section();
-    if wanted.is_empty() && !exist(&cluster.opened.name, context) {
-        return true;
-    }
+/// Carries out the plan for services, and waits until they run. Returns whether that has succeeded.
+pub async fn after_plan(cluster: &ClusterFile, plan: Option<ServicePlan>, token: &CancellationToken, context: &Context) -> bool {
+    let Some(ServicePlan { edits, .. }) = plan else { return true };
     let work =
-        async { ServiceClient::change_all(&cluster.opened, context).await?.apply(&cluster.compiled, wanted).await };
+        async { ServiceClient::change_all(&cluster.opened, context).await?.apply(&cluster.compiled, edits).await };
     token.run_until_cancelled(Box::pin(work)).await.is_some_and(|result| warn(result, context))
 }
 
@@ -166,14 +120,16 @@ pub async fn before_operation(
     Ok(())
 }
 
-/// Updates the nodes and voters in the catalog, but not the definitions of services.
-pub async fn after_nodes_changed(opened: &Opened, compiled: &Compiled, context: &Context) {
+/// Updates the nodes and voters in the catalog by the file that was last applied, but not the definitions of services.
+pub async fn after_nodes_changed(opened: &Opened, context: &Context) {
     if !exist(&opened.name, context) {
         return;
     }
     let work = async {
+        let Some(record) = opened.store.cluster(&opened.name).await? else { return Ok(()) };
+        let compiled = saved_files::compile(&record, context)?;
         let mut client = ServiceClient::change_all(opened, context).await?;
-        if client.is_switched_off() { Ok(()) } else { client.refresh(compiled, &BTreeSet::new()).await }
+        if client.is_switched_off() { Ok(()) } else { client.refresh(&compiled, &BTreeSet::new()).await }
     };
     warn(Box::pin(work).await, context);
 }
@@ -183,7 +139,7 @@ pub async fn after_repair(compiled: &Compiled, context: &Context) {
     let name = &compiled.spec.name.value;
     if exist(name, context) {
         match context.open(Some(name.as_str())).await {
-            Ok(opened) => after_nodes_changed(&opened, compiled, context).await,
+            Ok(opened) => after_nodes_changed(&opened, context).await,
             Err(failure) => {
                 warn(Err(failure), context);
             }

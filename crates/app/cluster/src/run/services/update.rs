@@ -21,17 +21,18 @@ const STANDSTILL: (Duration, Duration) = (Duration::from_secs(1), Duration::from
 const LEADERLESS: Duration = Duration::from_secs(45);
 
 impl ServiceClient<'_> {
-    /// Makes the file's services those of the catalog. Updates happen one after the other, and end at the first failure.
+    /// Carries out the planned edits, and no others. Updates happen one after the other, and end at the first failure.
     pub(super) async fn apply(
         &mut self,
         compiled: &Compiled,
-        wanted: BTreeMap<String, Definition>,
+        edits: BTreeMap<String, Option<Definition>>,
     ) -> Result<(), Failure> {
         self.refresh(compiled, &BTreeSet::new()).await?;
         let (mut catalog, nodes) = (self.draft()?, self.nodes(compiled));
-        catalog.services.retain(|name, service| !service.from_file || wanted.contains_key(name));
+        catalog.services.retain(|name, _| edits.get(name) != Some(&None));
         let (mut added, mut updates) = (BTreeSet::new(), Vec::new());
-        for (name, definition) in wanted {
+        for (name, definition) in edits {
+ let Some(definition) = definition else { continue };
             let service = catalog.services.entry(name.clone()).or_insert_with(|| {
                 added.insert(name.clone());
                 Service::new(definition.clone(), catalog.serial)

@@ -37,7 +37,7 @@ impl ServiceClient<'_> {
             services: BTreeMap::new(),
         });
         catalog.port = nodes.settings.port;
-        catalog.nodes = self.records.iter().filter_map(entry).collect();
+        catalog.nodes = self.node_entries();
         catalog.services.values_mut().for_each(|service| nodes.place(service));
         if catalog.voters.next(&members, lease_ms).is_none() {
             self.require_majority()?;
@@ -77,23 +77,31 @@ impl ServiceClient<'_> {
         self.refresh(compiled, leaving).await
     }
 
+    pub(super) fn node_entries(&self) -> BTreeMap<String, NodeEntry> {
+        self.records.iter().filter_map(entry).collect()
+    }
+
     /// Voters stay as long as they have their machine and their disk, also while they do not answer.
+    pub(super) fn stays(&self, voter: &VoterId, candidates: &[String]) -> bool {
+        candidates.contains(&voter.name)
+            && self.machine_of(&voter.name).as_ref() == Some(&voter.machine)
+            && self.answers.get(&voter.name).is_none_or(|answer| answer.disk == voter.disk)
+            && (self.answers.contains_key(&voter.name) || !self.confirmed_off.contains(&voter.name))
+    }
+
+    fn machine_of(&self, node: &str) -> Option<String> {
+        let record = self.records.iter().find(|record| record.name.as_str() == node)?;
+        record.machine.as_ref().map(ToString::to_string)
+    }
+
     fn choose(&self, rule: VoterRule, leaving: &BTreeSet<String>) -> Result<Vec<VoterId>, Failure> {
-        let machine = |name: &str| {
-            let record = self.records.iter().find(|record| record.name.as_str() == name)?;
-            record.machine.as_ref().map(ToString::to_string)
-        };
         let VoterRule { count, mut candidates } = rule;
         candidates.retain(|name| !leaving.contains(name));
-        let current = self.catalog.iter().flat_map(|catalog| &catalog.voters.members).filter(|voter| {
-            candidates.contains(&voter.name)
-                && machine(&voter.name).as_ref() == Some(&voter.machine)
-                && self.answers.get(&voter.name).is_none_or(|answer| answer.disk == voter.disk)
-                && (self.answers.contains_key(&voter.name) || !self.confirmed_off.contains(&voter.name))
-        });
+        let current = self.catalog.iter().flat_map(|catalog| &catalog.voters.members);
+        let current = current.filter(|voter| self.stays(voter, &candidates));
         let mut members: Vec<VoterId> = current.take(count).cloned().collect();
         for name in &candidates {
-            if let (Some(answer), Some(machine)) = (self.answers.get(name), machine(name))
+            if let (Some(answer), Some(machine)) = (self.answers.get(name), self.machine_of(name))
                 && members.len() < count
                 && members.iter().all(|voter| voter.name != *name)
             {
@@ -138,9 +146,7 @@ impl ServiceClient<'_> {
 
     /// Whether the voter's own machine answers with another disk.
     fn has_lost_disk(&self, voter: &VoterId) -> bool {
-        let record = self.records.iter().find(|record| record.name.as_str() == voter.name);
-        let machine = record.and_then(|record| record.machine.as_ref());
-        self.answers.contains_key(&voter.name) && machine.is_some_and(|machine| machine.to_string() == voter.machine)
+        self.answers.contains_key(&voter.name) && self.machine_of(&voter.name).as_ref() == Some(&voter.machine)
     }
 
     pub(super) fn check_addresses(&self, catalog: &Catalog) -> Result<(), Failure> {

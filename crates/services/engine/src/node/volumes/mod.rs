@@ -4,8 +4,8 @@ pub(crate) mod driver;
 
 use async_trait::async_trait;
 use muster_stdx::chain;
-use muster_types::{NodeName, Phase};
-use muster_volume::{Definition, Wanted, plan_growth, plan_resumption};
+use muster_types::{NodeName, Phase, ResourceKind};
+use muster_volume::{Definition, Refusal, Step, Wanted, plan_growth, plan_resumption};
 
 use crate::EngineError;
 use crate::node::NodeRun;
@@ -37,7 +37,7 @@ impl NodeRun<'_> {
             self.enter(Phase::Configuring, &format!("volume {}", volume.name)).await;
             let events = Events { run: self.run, node: self.name() };
             let node = VolumeNode::new(self.link()?, &self.run.config.providers, &machine, &events);
-            match provide(&node, volume).await {
+            match provide(&node, volume, self.planned_steps(volume)).await {
                 Ok(steps) => self.changed += steps,
                 Err(VolumeError::Lease(error)) => return Err(Stop::Run(error)),
                 Err(error) => {
@@ -47,18 +47,40 @@ impl NodeRun<'_> {
         }
         Ok(())
     }
+
+    /// `None`: whatever the volume lacks, because the plan could not know its state, or the node got another machine.
+    fn planned_steps(&self, volume: &Definition) -> Option<&[String]> {
+        if self.record.machine != self.action.machine {
+            return None;
+        }
+        let mut changes = self.run.changes.iter();
+        let planned = changes.find(|change| change.kind == ResourceKind::Volume && change.name == volume.name);
+        planned.map_or(Some(&[]), |change| change.steps.as_deref())
+    }
+}
+
+fn check_planned(steps: &[Step], planned: Option<&[String]>) -> Result<(), Refusal> {
+    match planned.and_then(|planned| steps.iter().find(|step| !planned.contains(&step.to_string()))) {
+        None => Ok(()),
+        Some(step) => Err(Refusal {
+            message: format!("it has changed since the plan was made, which lacks the step to {step}"),
+            hint: "run the command again to get a new plan".to_owned(),
+        }),
+    }
 }
 
 /// Returns the number of steps. An interrupted shrink is completed, since it keeps the volume from being mounted.
-async fn provide(node: &VolumeNode<'_>, volume: &Definition) -> Result<usize, VolumeError> {
+async fn provide(node: &VolumeNode<'_>, volume: &Definition, planned: Option<&[String]>) -> Result<usize, VolumeError> {
     let name = &volume.name;
     let mut report = node.prepare(name, &volume.disks).await?;
     let resumed = plan_resumption(&report, name)?;
     if !resumed.is_empty() {
+        check_planned(&resumed, planned)?;
         node.carry_out(&report, name, &resumed).await?;
         report = node.observe(&volume.disks).await?;
     }
     let steps = plan_growth(&report, name, &Wanted::from(volume))?;
+    check_planned(&steps, planned)?;
     node.carry_out(&report, name, &steps).await?;
     Ok(resumed.len() + steps.len())
 }

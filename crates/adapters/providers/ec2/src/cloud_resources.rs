@@ -1,0 +1,49 @@
+//! Reports the account, the instance types and the security groups for plans, and changes the rules that a plan lists.
+
+use async_trait::async_trait;
+use muster_provider::{CloudLocation, CloudResources, FirewallRule, MachineBatch, MachineChoice, SecurityGroup};
+
+use crate::Result;
+use crate::provider::Ec2Provider;
+
+#[async_trait]
+impl CloudResources for Ec2Provider {
+    async fn location(&self) -> Result<CloudLocation> {
+        let account = self.region.account().await.map(str::to_owned);
+        Ok(CloudLocation { account, region: Some(self.region.api.region.clone()) })
+    }
+
+    async fn choice_for(&self, batch: &MachineBatch) -> Result<MachineChoice> {
+        let settings = self.settings_of(batch.settings.as_ref())?;
+        let types: Vec<String> =
+            self.catalog.types(&settings, &batch.size).await?.into_iter().map(|found| found.name).collect();
+        let subnets = self.catalog.subnets(&settings).await?;
+        Ok(MachineChoice {
+            machine_type: types.join(" or ") + if settings.spot { " (spot)" } else { "" },
+            network: subnets[0].text("vpcId").to_owned(),
+            has_public_address: settings.public_ip.unwrap_or(subnets[0].text("mapPublicIpOnLaunch") != "false"),
+            security_groups: settings.security_groups,
+        })
+    }
+
+    async fn security_groups(&self, _all: &[MachineBatch], new: &[MachineBatch]) -> Result<Vec<SecurityGroup>> {
+        let mut placed = Vec::new();
+        for batch in new {
+            let settings = self.settings_of(batch.settings.as_ref())?;
+            match self.catalog.subnets(&settings).await {
+                // The preflight check refuses these machines.
+                Err(error) if !error.is_temporary() => {}
+                subnets => placed.push((subnets?[0].text("vpcId").to_owned(), settings)),
+            }
+        }
+        self.firewall.observe(&placed).await
+    }
+
+    async fn add_rule(&self, group: &str, rule: &FirewallRule) -> Result<()> {
+        self.firewall.add_rule(group, rule).await
+    }
+
+    async fn remove_rule(&self, group: &str, rule: &FirewallRule) -> Result<()> {
+        self.firewall.remove_rule(group, rule).await
+    }
+}

@@ -1,0 +1,97 @@
+//! Records whether an expiry can be carried out, and reports it.
+//!
+//! The process that removes expired clusters lacks the credentials in a user's variables. So it lists the machines itself as soon
+//! as an expiry is set, and stores the result, as it does for a removal that has failed.
+
+use std::time::Duration;
+
+use muster_console::error::Failure;
+use muster_console::output::printer::Tone;
+use muster_provider::Tags;
+use muster_stdx::Backoff;
+use muster_store::{ClusterRecord, Expiry};
+use muster_types::{SignedDuration, Timestamp};
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use crate::context::Context;
+
+/// What the user can do about a [`problem`].
+pub const REMEDY: &str = "the background process reads credentials only from files, such as ~/.aws/credentials or clouds.yaml; \
+                          put them there, or run `muster down` yourself";
+const DOCUMENT: &str = "expiry-check";
+/// How long a command waits for the check.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
+/// More than the removal of a large cluster in a cloud takes.
+const OVERDUE_AFTER: SignedDuration = SignedDuration::from_mins(30);
+
+#[derive(Default, Clone, PartialEq, Serialize, Deserialize)]
+struct Check {
+    /// The expiry at the time of the check.
+    expiry: Option<Expiry>,
+    problem: Option<String>,
+}
+
+/// Why the cluster will not be removed when it expires, or has not been.
+pub fn problem(record: &ClusterRecord, context: &Context) -> Option<String> {
+    let is_overdue = record.term?.ends_at.is_some_and(|end| Timestamp::now().duration_since(end) > OVERDUE_AFTER);
+    let stored = stored(record, context).map_or_else(|failure| Some(failure.words()), |check| check.problem);
+    stored.or_else(|| is_overdue.then(|| "its time has passed, but no process has removed it".to_owned()))
+}
+
+/// Waits for the check of the expiry that a command has just set, and prints what is wrong.
+pub async fn warn(record: &ClusterRecord, context: &Context) {
+    if !is_needed(record, context) {
+        return;
+    }
+    let until = Instant::now() + CHECK_TIMEOUT;
+    let mut pauses = Backoff::new(Duration::from_millis(10), Duration::from_millis(200));
+    let message = loop {
+        match stored(record, context).ok().filter(|check| check.expiry == record.term) {
+            Some(Check { problem: None, .. }) => return,
+            Some(Check { problem: Some(problem), .. }) => break format!("the expiry cannot be carried out: {problem}"),
+            None if !exists(record, context).await => return,
+            None if Instant::now() < until => tokio::time::sleep(pauses.pause()).await,
+            None => break "it is not known yet whether the expiry can be carried out; `muster ls` will say".to_owned(),
+        }
+    };
+    context.printer.note(&format!("{} {message}", context.printer.tone("warning:", Tone::Busy)));
+    context.printer.hint(REMEDY);
+}
+
+/// Machines on this host need no credentials.
+pub(super) fn is_needed(record: &ClusterRecord, context: &Context) -> bool {
+    record.term.is_some()
+        && record.providers().any(|provider| !context.factory(provider.name).is_ok_and(|factory| factory.is_here()))
+}
+
+pub(super) async fn list_machines(record: &ClusterRecord, context: &Context) -> Result<(), Failure> {
+    context.open(Some(record.name.as_str())).await?.provider.list(&Tags::new()).await?;
+    Ok(())
+}
+
+/// Returns whether the problem differs from the last one.
+pub(super) async fn store(record: &ClusterRecord, problem: Option<String>, context: &Context) -> Result<bool, Failure> {
+    if !exists(record, context).await {
+        return Ok(false);
+    }
+    let (documents, new) = (context.documents_of(&record.name), Check { expiry: record.term, problem });
+    let old = documents.update_json(DOCUMENT, |check: &mut Check| std::mem::replace(check, new.clone()))?;
+    // `down` may have deleted the cluster's documents in between.
+    if !exists(record, context).await {
+        documents.remove(DOCUMENT)?;
+    }
+    Ok(old.problem != new.problem)
+}
+
+fn stored(record: &ClusterRecord, context: &Context) -> Result<Check, Failure> {
+    Ok(context.documents_of(&record.name).json(DOCUMENT)?.unwrap_or_default())
+}
+
+/// Does not create the state again if it was deleted.
+async fn exists(record: &ClusterRecord, context: &Context) -> bool {
+    match context.paths.database().exists().then(|| context.store()) {
+        Some(Ok(store)) => !matches!(store.cluster(&record.name).await, Ok(None)),
+        opened => opened.is_some(),
+    }
+}

@@ -1,0 +1,77 @@
+//! Compares a cluster file with the one that was last applied, for the changes that no observation of machines shows: published
+//! ports, volumes that go with their machines, and the settings of the controller.
+
+use muster_engine::compile::Compiled;
+use muster_engine::{GROUP_TAG, sources_hash};
+use muster_plan::{Plan, ResourceChange, ResourceVerb, Risk};
+use muster_provider::{Provider as _, Publication};
+use muster_spec::{ClusterSpec, GroupSpec};
+use muster_types::ResourceKind;
+
+use crate::file::ClusterFile;
+
+/// `applied`: `None` for a new cluster.
+pub(super) fn changes(applied: Option<&Compiled>, cluster: &ClusterFile, plan: &Plan) -> Vec<ResourceChange> {
+    let compiled = &cluster.compiled;
+    let mut changes = ports(&applied.map(Compiled::publications).unwrap_or_default(), &compiled.publications(), plan);
+    let Some(applied) = applied else { return changes };
+    changes.extend(lost_volumes(applied, cluster, plan));
+    let mut edits = settings(&applied.spec, &compiled.spec);
+    if plan.is_partial() && sources_hash(&applied.sources) != sources_hash(&compiled.sources) {
+        edits.push("it was edited; the other nodes get the edits at their next `up`, start or repair".to_owned());
+    }
+    changes.extend(edits.into_iter().map(|edit| ResourceChange::new(ResourceVerb::Update, ResourceKind::File, "", edit)));
+    changes
+}
+
+fn ports(old: &[Publication], new: &[Publication], plan: &Plan) -> Vec<ResourceChange> {
+    let entry = |verb, port: &Publication| {
+        let group = port.tags.get(GROUP_TAG).map_or("", String::as_str);
+        let users = if port.anyone { ", for all users of this machine" } else { "" };
+        let reason = format!("forwarded to port {} of group {group}{users}", port.target);
+        let has_machines = plan.actions().iter().any(|action| action.group.as_str() == group && action.machine.is_some());
+        ResourceChange::new(verb, ResourceKind::Port, port.port.to_string(), reason).intended_if(!has_machines)
+    };
+    let removed = old.iter().filter(|port| !new.contains(port));
+    let removed = removed.map(|port| entry(ResourceVerb::Remove, port).with_risk(Risk::INTERRUPTS_WORK).intended_if(true));
+    let added = new.iter().filter(|port| !old.contains(port));
+    let added = added.map(|port| entry(ResourceVerb::Add, port).with_risk(Risk::OPENS_ACCESS.only_if(port.anyone)));
+    removed.chain(added).collect()
+}
+
+/// Existing hosts keep their disks.
+fn lost_volumes(applied: &Compiled, cluster: &ClusterFile, plan: &Plan) -> Vec<ResourceChange> {
+    let losses = plan.actions().iter().filter(|action| action.verb.is_destructive() && !action.extra);
+    let deleted = losses.filter(|action| {
+        action.machine.as_ref().is_some_and(|machine| cluster.opened.providers.of(machine).existing_hosts().is_none())
+    });
+    let volumes = deleted.flat_map(|action| applied.volumes().filter(|volume| volume.node == action.node));
+    let entries = volumes.map(|volume| {
+        let reason = "its disks are deleted with the machine";
+        let change = ResourceChange::new(ResourceVerb::Remove, ResourceKind::Volume, &volume.name, reason);
+        change.on(&volume.node).with_risk(Risk::LOSES_DATA)
+    });
+    entries.collect()
+}
+
+/// Edits that change no node now, but what may happen to it later.
+fn settings(old: &ClusterSpec, new: &ClusterSpec) -> Vec<String> {
+    let mut edits = Vec::new();
+    match (old.healing.off, new.healing.off) {
+        (false, true) => edits.push("healing is switched off".to_owned()),
+        (true, false) => edits.push("healing is switched on".to_owned()),
+        _ => edits.extend((old.healing != new.healing).then(|| "the limits of `healing` change".to_owned())),
+    }
+    for group in &new.groups {
+        let Some(before) = old.group(&group.name) else { continue };
+        let name = &group.name;
+        if before.keep != group.keep {
+            edits.push(format!("group {name} {} `keep: true`", if group.keep { "gets" } else { "loses" }));
+        }
+        let scaling = |group: &GroupSpec| group.scale.map(|scale| (scale, group.population.bounds()));
+        if scaling(before) != scaling(group) {
+            edits.push(format!("the automatic scaling of group {name} changes"));
+        }
+    }
+    edits
+}

@@ -1,0 +1,46 @@
+//! Makes the whole plan of a run. Commands that show a plan and those that carry it out get it from here.
+
+use muster_console::error::Failure;
+use muster_engine::compile::Compiled;
+use muster_engine::{Engine, Extent};
+use muster_plan::Plan;
+
+use crate::context::Context;
+use crate::file::{ClusterFile, saved_files};
+use crate::hosts::{self, Hosts};
+use crate::run::file_edits;
+use crate::run::services::ServicePlan;
+
+/// A plan, with the orders for those of its entries that the engine does not carry out.
+pub struct Planned {
+    pub plan: Plan,
+    /// `None`: the cluster has no services.
+    pub services: Option<ServicePlan>,
+}
+
+/// Changes nothing.
+pub async fn plan(
+    engine: &Engine,
+    cluster: &ClusterFile,
+    extent: Extent,
+    hosts: Option<&Hosts<'_>>,
+    context: &Context,
+) -> Result<Planned, Failure> {
+    let ClusterFile { compiled, opened } = cluster;
+    engine.apply_file(extent, compiled.spec.lifetime).await;
+    let nodes = Box::pin(hosts::plan(engine, compiled, hosts)).await?;
+    let services = Box::pin(ServicePlan::new(opened, compiled, &nodes, extent, context)).await?;
+    let mut changes = services.as_ref().map(|services| services.changes.clone()).unwrap_or_default();
+    if extent != Extent::Nodes {
+        let applied = opened.store.cluster(&opened.name).await?.map(|record| saved_files::compile(&record, context));
+        changes.extend(file_edits::changes(applied.and_then(Result::ok).as_ref(), cluster, &nodes));
+    }
+    Ok(Planned { plan: engine.add_changes(changes).await, services })
+}
+
+/// The plan of a run that nobody confirms, for the file that was last applied.
+pub async fn plan_repair(engine: &Engine, compiled: &Compiled, context: &Context) -> Result<Plan, Failure> {
+    let nodes = Box::pin(engine.plan(compiled)).await?;
+    let services = Box::pin(ServicePlan::for_repair(compiled, &nodes, context)).await;
+    Ok(engine.add_changes(services).await)
+}

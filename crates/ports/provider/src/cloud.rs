@@ -1,0 +1,92 @@
+//! What a cluster has in a cloud besides its machines: an optional interface of providers.
+//!
+//! The provider reports what exists and what its settings ask for. It changes an existing resource only when a plan says so.
+
+use std::collections::BTreeSet;
+
+use async_trait::async_trait;
+
+use crate::{MachineBatch, ProviderError, Resource};
+
+/// Allows incoming traffic.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct FirewallRule {
+    /// A network; `None`: the machines of the same security group.
+    pub from: Option<String>,
+    /// Of TCP; `None`: all traffic.
+    pub port: Option<u16>,
+}
+
+/// A security group of the cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SecurityGroup {
+    /// Its purpose, such as `nodes`.
+    pub name: String,
+    /// `None`: it is created, with its rules, together with the first machine that needs it.
+    pub id: Option<String>,
+    /// Rules that others have added are included only if they are wanted, so that they are never removed.
+    pub present: BTreeSet<FirewallRule>,
+    pub wanted: BTreeSet<FirewallRule>,
+}
+
+/// Where machines are created, as far as the cloud says.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CloudLocation {
+    pub account: Option<String>,
+    pub region: Option<String>,
+}
+
+/// What the machines of a batch get.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MachineChoice {
+    pub machine_type: String,
+    pub network: String,
+    pub has_public_address: bool,
+    /// Those that the user has named.
+    pub security_groups: Vec<String>,
+}
+
+/// Something that was created for a machine that no longer exists.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Abandoned {
+    pub resource: Resource,
+    pub purpose: AbandonedPurpose,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AbandonedPurpose {
+    Address,
+    BootDisk,
+    DataDisk,
+}
+
+#[async_trait]
+pub trait CloudResources: Send + Sync {
+    async fn location(&self) -> Result<CloudLocation, ProviderError>;
+
+    async fn choice_for(&self, batch: &MachineBatch) -> Result<MachineChoice, ProviderError>;
+
+    /// The groups that exist, and those that the `new` machines need. `all` are the machines that the cluster is to have.
+    /// From now on, `create` does not change the rules of the groups that exist.
+    async fn security_groups(
+        &self,
+        all: &[MachineBatch],
+        new: &[MachineBatch],
+    ) -> Result<Vec<SecurityGroup>, ProviderError>;
+
+    /// Succeeds if the group has the rule already.
+    async fn add_rule(&self, group: &str, rule: &FirewallRule) -> Result<(), ProviderError>;
+
+    /// Succeeds if the group does not have the rule.
+    async fn remove_rule(&self, group: &str, rule: &FirewallRule) -> Result<(), ProviderError>;
+
+    /// Changes nothing.
+    async fn abandoned(&self) -> Result<Vec<Abandoned>, ProviderError> {
+        Ok(Vec::new())
+    }
+
+    /// Removes those of them that are still abandoned.
+    async fn remove_abandoned(&self, _resources: &[Abandoned]) -> Result<(), ProviderError> {
+        Ok(())
+    }
+}

@@ -1,0 +1,214 @@
+//! Plans and changes what a cluster has in clouds besides machines: firewall rules, addresses, and the remains of lost machines.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use muster_plan::{CloudSummary, MachineCount, ResourceChange, ResourceVerb, Risk, Verb};
+use muster_provider::{
+    Abandoned, AbandonedPurpose, CloudLocation, CloudResources, FirewallRule, MachineBatch, MachineChoice,
+    ProviderError, SecurityGroup,
+};
+use muster_types::{NodeName, ResourceKind};
+
+use super::Extent;
+use crate::compile::DesiredNode;
+use crate::inspect::preflight::{add_to_batches, is_selected};
+use crate::prepared::Prepared;
+use crate::run::RunContext;
+use crate::{EngineConfig, EngineError};
+
+/// The remains of lost machines must not hold up a command when a service of the cloud is slow.
+const ABANDONED_TIMEOUT: Duration = Duration::from_secs(20);
+
+#[derive(Default)]
+pub(super) struct CloudPlan {
+    pub(super) changes: Vec<ResourceChange>,
+    pub(super) summaries: Vec<CloudSummary>,
+    pub(super) orders: Vec<CloudOrder>,
+}
+
+pub(crate) struct CloudOrder {
+    provider: String,
+    call: CloudCall,
+}
+
+enum CloudCall {
+    AddRule { group: String, rule: FirewallRule },
+    RemoveRule { group: String, rule: FirewallRule },
+    /// An error: they could not be listed, which the run reports.
+    RemoveAbandoned(Result<Vec<Abandoned>, ProviderError>),
+}
+
+/// One provider while it is planned.
+#[derive(Clone, Copy)]
+struct Target<'a> {
+    provider: &'a str,
+    cloud: &'a dyn CloudResources,
+    has_machines: bool,
+    extent: Extent,
+}
+
+pub(super) async fn plan(config: &EngineConfig, prepared: &Prepared) -> Result<CloudPlan, EngineError> {
+    let mut plan = CloudPlan::default();
+    for selected in config.providers.each() {
+        let Some(cloud) = selected.cloud_resources().filter(|_| is_selected(config, &selected, &prepared.desired))
+        else {
+            continue;
+        };
+        let provider = selected.name();
+        let has_machines = prepared.observation.machines.keys().any(|id| config.providers.of(id).name() == provider);
+        let target = Target { provider, cloud, has_machines, extent: prepared.overrides.extent };
+        let planned = within(config.limits.provider_call, Box::pin(plan.add(target, prepared))).await;
+        planned.map_err(failed(provider, "report its account and its firewall rules"))?;
+    }
+    // Access that both the old and the new rules allow is never closed in between.
+    plan.orders.sort_by_key(CloudOrder::closes_access);
+    Ok(plan)
+}
+
+impl CloudPlan {
+    async fn add(&mut self, target: Target<'_>, prepared: &Prepared) -> Result<(), ProviderError> {
+        let (all, new) = batches(target.provider, prepared);
+        for group in target.cloud.security_groups(&all, &new).await? {
+            if group.id.is_none() || !target.has_machines || target.extent != Extent::Nodes {
+                self.add_rules(target, &group);
+            }
+        }
+        if !new.is_empty() {
+            self.add_machines(target, &new).await?;
+        }
+        self.add_abandoned(target, within(ABANDONED_TIMEOUT, target.cloud.abandoned()).await);
+        Ok(())
+    }
+
+    fn add_rules(&mut self, target: Target<'_>, group: &SecurityGroup) {
+        let SecurityGroup { name, id, present, wanted } = group;
+        let (added, removed) = (wanted - present, present - wanted);
+        let entry = |verb, reason: String| {
+            let change = ResourceChange::new(verb, ResourceKind::Firewall, format!("{}/{name}", target.provider), reason);
+            change.intended_if(id.is_none() || !target.has_machines)
+        };
+        if id.is_none() && wanted.is_empty() {
+            self.changes.push(entry(ResourceVerb::Add, "a security group without rules".to_owned()));
+        }
+        for (from, traffic) in by_source(&added) {
+            let risk = Risk::OPENS_ACCESS.only_if(from.is_some());
+            self.changes.push(entry(ResourceVerb::Add, format!("allow {traffic}")).with_risk(risk));
+        }
+        for traffic in by_source(&removed).into_values() {
+            let reason = format!("no longer allow {traffic}");
+            self.changes.push(entry(ResourceVerb::Remove, reason).with_risk(Risk::INTERRUPTS_WORK));
+        }
+        let Some(id) = id else { return };
+        let added = added.into_iter().map(|rule| CloudCall::AddRule { group: id.clone(), rule });
+        let removed = removed.into_iter().map(|rule| CloudCall::RemoveRule { group: id.clone(), rule });
+        self.orders.extend(added.chain(removed).map(|call| CloudOrder { provider: target.provider.to_owned(), call }));
+    }
+
+    async fn add_machines(&mut self, target: Target<'_>, new: &[MachineBatch]) -> Result<(), ProviderError> {
+        let mut types: BTreeMap<String, usize> = BTreeMap::new();
+        let mut networks: BTreeMap<(String, bool, Vec<String>), usize> = BTreeMap::new();
+        for batch in new {
+            let MachineChoice { machine_type, network, has_public_address, security_groups } =
+                match target.cloud.choice_for(batch).await {
+                    // The preflight check reports all wrong settings at once.
+                    Err(error) if !error.is_temporary() => continue,
+                    choice => choice?,
+                };
+            *types.entry(machine_type).or_default() += batch.count;
+            *networks.entry((network, has_public_address, security_groups)).or_default() += batch.count;
+        }
+        for ((network, is_public, groups), count) in networks {
+            let kind = if is_public { "public" } else { "private" };
+            let noun = if count == 1 { "address" } else { "addresses" };
+            let groups = if groups.is_empty() { String::new() } else { format!(", open as {} allow", groups.join(", ")) };
+            let reason = format!("gets {count} {kind} {noun} for new machines{groups}");
+            let change = ResourceChange::new(ResourceVerb::Update, ResourceKind::Network, network, reason);
+            self.changes.push(change.with_risk(Risk::OPENS_ACCESS.only_if(is_public)).intended_if(true));
+        }
+        let CloudLocation { account, region } = target.cloud.location().await?;
+        let machines = types.into_iter().map(|(machine_type, count)| MachineCount { count, machine_type }).collect();
+        self.summaries.push(CloudSummary { provider: target.provider.to_owned(), account, region, machines });
+        Ok(())
+    }
+
+    fn add_abandoned(&mut self, target: Target<'_>, mut found: Result<Vec<Abandoned>, ProviderError>) {
+        if let Ok(found) = &mut found {
+            found.retain(|found| found.purpose != AbandonedPurpose::DataDisk || target.extent == Extent::Everything);
+            if found.is_empty() {
+                return;
+            }
+            self.changes.extend(found.iter().map(|Abandoned { resource, purpose }| {
+                let kind = if *purpose == AbandonedPurpose::Address { ResourceKind::Network } else { ResourceKind::Disk };
+                let change = ResourceChange::new(ResourceVerb::Remove, kind, resource.to_string(), "its machine is gone");
+                change.with_risk(Risk::LOSES_DATA.only_if(*purpose == AbandonedPurpose::DataDisk))
+            }));
+        }
+        self.orders.push(CloudOrder { provider: target.provider.to_owned(), call: CloudCall::RemoveAbandoned(found) });
+    }
+}
+
+impl CloudOrder {
+    pub(crate) fn closes_access(&self) -> bool {
+        matches!(self.call, CloudCall::RemoveRule { .. })
+    }
+}
+
+pub(crate) async fn carry_out(context: RunContext<'_>, orders: Vec<CloudOrder>) -> Result<(), EngineError> {
+    let limit = context.config.limits.provider_call;
+    for CloudOrder { provider, call } in orders {
+        let selected = context.config.providers.named(&provider)?;
+        let cloud = selected.cloud_resources().expect("the order was planned with this provider");
+        context.hold.check()?;
+        match call {
+            CloudCall::AddRule { group, rule } => {
+                within(limit, cloud.add_rule(&group, &rule)).await.map_err(failed(&provider, "add a firewall rule"))?;
+            }
+            CloudCall::RemoveRule { group, rule } => {
+                let removed = within(limit, cloud.remove_rule(&group, &rule)).await;
+                removed.map_err(failed(&provider, "remove a firewall rule"))?;
+            }
+            CloudCall::RemoveAbandoned(found) => {
+                if let Err(error) = within(ABANDONED_TIMEOUT, async { cloud.remove_abandoned(&found?).await }).await {
+                    let message = format!("unused ports, addresses or volumes may remain until the next command: {error}");
+                    context.emitter.warn(None, message).await;
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// All machines that the provider is to have, and the new ones among them.
+fn batches(provider: &str, prepared: &Prepared) -> (Vec<MachineBatch>, Vec<MachineBatch>) {
+    let made = prepared.plan.actions().iter().filter(|action| matches!(action.verb, Verb::Create | Verb::Replace));
+    let made: BTreeSet<&NodeName> = made.map(|action| &action.node).collect();
+    let of = |is_included: &dyn Fn(&DesiredNode) -> bool| {
+        let mut batches = Vec::new();
+        for node in prepared.desired.iter().filter(|node| node.provider == provider && is_included(node)) {
+            add_to_batches(&mut batches, node, 1);
+        }
+        batches
+    };
+    (of(&|_| true), of(&|node| made.contains(&node.name)))
+}
+
+/// `TCP 22, TCP 7374 from 192.0.2.0/24` for each source.
+fn by_source(rules: &BTreeSet<FirewallRule>) -> BTreeMap<Option<&str>, String> {
+    let mut ports: BTreeMap<Option<&str>, Vec<String>> = BTreeMap::new();
+    for rule in rules {
+        let port = rule.port.map_or_else(|| "all traffic".to_owned(), |port| format!("TCP {port}"));
+        ports.entry(rule.from.as_deref()).or_default().push(port);
+    }
+    let described = ports.into_iter();
+    described.map(|(from, ports)| (from, format!("{} from {}", ports.join(", "), from.unwrap_or("the nodes")))).collect()
+}
+
+async fn within<T>(limit: Duration, call: impl Future<Output = Result<T, ProviderError>>) -> Result<T, ProviderError> {
+    let late = |_| Err(ProviderError::temporary("call the cloud", format!("no answer within {} s", limit.as_secs())));
+    tokio::time::timeout(limit, call).await.unwrap_or_else(late)
+}
+
+fn failed(provider: &str, operation: &'static str) -> impl FnOnce(ProviderError) -> EngineError {
+    move |source| EngineError::Provider { provider: provider.to_owned(), operation, source: Box::new(source) }
+}

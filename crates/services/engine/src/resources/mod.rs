@@ -1,0 +1,89 @@
+//! Adds the resources other than nodes to a plan; see `docs/decisions/0080-one-plan.md`.
+//!
+//! Each kind returns its entries together with the orders that carry them out, and a run has nothing but those orders.
+
+pub(crate) mod cloud;
+pub(crate) mod expiry;
+mod volumes;
+
+use std::time::Duration;
+
+use muster_plan::{Plan, ResourceChange};
+use muster_spec::Lifetime;
+use muster_store::Expiry;
+use muster_types::{ResourceKind, Timestamp};
+
+use crate::prepared::Prepared;
+use crate::{Engine, EngineError};
+
+/// How much of the file a run applies.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Extent {
+    /// Nodes, and what they need to run. For `start`, and for runs that nobody confirms.
+    #[default]
+    Nodes,
+    /// Also the edits of other resources, unless they shorten or drop the expiry. For `scale`.
+    Edits,
+    /// For `up`.
+    Everything,
+}
+
+impl Engine {
+    /// Sets how much of the file the next plan applies, and the lifetime in that file. Without this call, the extent is
+    /// [`Extent::Nodes`] and the expiry is not even postponed.
+    pub async fn apply_file(&self, extent: Extent, lifetime: Lifetime) {
+        let mut overrides = self.overrides.lock().await;
+        overrides.extent = extent;
+        overrides.lifetime = Some(expiry::Wanted { file: lifetime, given: None });
+    }
+
+    /// Adds changes that the caller carries out to the last plan, and returns that.
+    pub async fn add_changes(&self, changes: Vec<ResourceChange>) -> Plan {
+        self.edit_plan(|prepared| prepared.plan.clone().with_changes(changes)).await
+    }
+
+    /// Makes the last plan set this expiry instead of that of the file, and returns it.
+    pub async fn expire_after(&self, time: Duration) -> Plan {
+        self.edit_plan(|prepared| {
+            prepared.overrides.lifetime.get_or_insert_default().given = Some(time);
+            prepared.plan.clone().without_changes_of(ResourceKind::Expiry).with_changes(expiry_change(prepared))
+        })
+        .await
+    }
+
+    /// The lifetime that the cluster has after the last plan.
+    pub async fn planned_lifetime(&self) -> Lifetime {
+        let prepared = self.prepared.lock().await;
+        prepared.as_ref().and_then(|prepared| expiries(prepared).1).map(expiry::lifetime).unwrap_or_default()
+    }
+
+    async fn edit_plan(&self, edit: impl FnOnce(&mut Prepared) -> Plan) -> Plan {
+        let mut prepared = self.prepared.lock().await;
+        let prepared = prepared.as_mut().expect("a plan was made");
+        prepared.plan = edit(prepared);
+        prepared.plan.clone()
+    }
+
+    /// Changes nothing.
+    pub(crate) async fn plan_resources(&self, mut prepared: Prepared) -> Result<Prepared, EngineError> {
+        let cloud::CloudPlan { mut changes, summaries, orders } = cloud::plan(&self.config, &prepared).await?;
+        changes.extend(volumes::plan(&self.config, &prepared).await);
+        changes.extend(expiry_change(&prepared));
+        prepared.plan = prepared.plan.with_changes(changes).with_clouds(summaries);
+        prepared.cloud_orders = orders;
+        Ok(prepared)
+    }
+}
+
+/// The expiry before and after the run.
+fn expiries(prepared: &Prepared) -> (Option<Expiry>, Option<Expiry>) {
+    let Prepared { observation, overrides, .. } = prepared;
+    let old = observation.cluster.as_ref().and_then(|record| record.term);
+    (old, overrides.lifetime.map_or(old, |wanted| expiry::next(old, wanted, overrides.extent, Timestamp::now())))
+}
+
+fn expiry_change(prepared: &Prepared) -> Option<ResourceChange> {
+    let (old, new) = expiries(prepared);
+    let is_given = prepared.overrides.lifetime?.given.is_some();
+    Some(expiry::change(old, new)?.intended_if(is_given || prepared.observation.machines.is_empty()))
+}
