@@ -15,6 +15,7 @@ impl ExitStatus {
     /// Changes are pending; only with `--detailed-exitcode`.
     pub const PENDING: Self = Self(2);
     pub const PARTLY: Self = Self(3);
+    pub const LOCKED: Self = Self(5);
     pub const USAGE: Self = Self(64);
     pub const BAD_FILE: Self = Self(65);
     pub const UNREACHABLE: Self = Self(69);

@@ -80,7 +80,8 @@ impl Plan {
             Some(format!("The plan above {}. Carry it out?", of_nodes.and(of_others).describe()))
         };
         let protected = self.actions().iter().filter(|action| action.risk.loses_data && action.protected);
-        let allow_destroy = protected.map(|action| action.node.clone()).filter(|node| !allowed.contains(node)).collect();
+        let allow_destroy =
+            protected.map(|action| action.node.clone()).filter(|node| !allowed.contains(node)).collect();
         Consent { question, allow_destroy }
     }
 }

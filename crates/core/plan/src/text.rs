@@ -61,7 +61,9 @@ impl fmt::Display for CloudSummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: account {}", self.provider, self.account.as_deref().unwrap_or("unknown"))?;
         self.region.iter().try_for_each(|region| write!(f, ", region {region}"))?;
-        self.machines.iter().try_for_each(|machines| write!(f, ", {} of type {}", machines.count, machines.machine_type))
+        self.machines
+            .iter()
+            .try_for_each(|machines| write!(f, ", {} of type {}", machines.count, machines.machine_type))
     }
 }
 

@@ -11,9 +11,13 @@ use muster_engine::{AgentLink, AgentLinks, LinkError, LinkStream, RunEvent};
 use muster_types::{ClusterName, Generation, NodeName, Redacted, Timestamp};
 use parking_lot::Mutex;
 
-/// The hash of the configuration at each address.
 #[derive(Clone, Default)]
-pub(crate) struct Agents(Arc<Mutex<BTreeMap<IpAddr, String>>>);
+pub(crate) struct Agents {
+    /// The hash of the configuration at each address.
+    applied: Arc<Mutex<BTreeMap<IpAddr, String>>>,
+    /// The node of each order that may have changed something.
+    pub(crate) ordered: Arc<Mutex<Vec<NodeName>>>,
+}
 
 struct Link {
     agents: Agents,
@@ -30,7 +34,7 @@ impl AgentLinks for Agents {
 #[async_trait]
 impl AgentLink for Link {
     async fn status(&self) -> Result<StatusReply, LinkError> {
-        let applied = self.agents.0.lock().get(&self.address).cloned();
+        let applied = self.agents.applied.lock().get(&self.address).cloned();
         Ok(StatusReply {
             node: self.node.clone(),
             config: applied.map(|hash| ConfigState { hash, phase: ConfigPhase::Done, steps: Vec::new() }),
@@ -53,6 +57,7 @@ impl AgentLink for Link {
     }
 
     async fn enrol(&self, _token: &Redacted<String>) -> Result<(), LinkError> {
+        self.agents.ordered.lock().push(self.node.clone());
         Ok(())
     }
 
@@ -61,8 +66,9 @@ impl AgentLink for Link {
     }
 
     async fn apply(&self, request: &ApplyRequest) -> Result<LinkStream<ApplyEvent>, LinkError> {
+        self.agents.ordered.lock().push(self.node.clone());
         let hash = request.hash.clone();
-        self.agents.0.lock().insert(self.address, hash.clone());
+        self.agents.applied.lock().insert(self.address, hash.clone());
         Ok(Box::pin(stream::iter([Ok(ApplyEvent::Finished { hash, phase: ConfigPhase::Done, changed: 0, total: 0 })])))
     }
 
@@ -71,6 +77,7 @@ impl AgentLink for Link {
     }
 
     async fn run(&self, _command: &str) -> Result<LinkStream<RunEvent>, LinkError> {
+        self.agents.ordered.lock().push(self.node.clone());
         Ok(Box::pin(stream::iter([Ok(RunEvent::Ended { code: 0 })])))
     }
 

@@ -4,18 +4,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use muster_engine::{Clock as _, Drain, Engine, EngineConfig, EngineError, Exit, Limits, Outcome, Providers};
+use muster_engine::{EngineError, Exit, Outcome};
 use muster_plan::Policy;
 use muster_provider::Provider;
-use muster_store::LeaseHolder;
-use tokio::time::Instant;
 
-use crate::agents::Agents;
-use crate::clock::SimClock;
 use crate::desired_state::{TestBlueprint, TestGroup, name};
 use crate::dice::Dice;
 use crate::life::{Life, Mishap};
-use crate::store::{Disk, SimStore};
+use crate::owner::Owner;
 
 /// A simulated cloud with its provider.
 pub trait Cloud {
@@ -42,17 +38,14 @@ struct Story<'a, C> {
     cloud: &'a C,
     seed: u64,
     dice: Dice,
-    disk: Disk,
-    agents: Agents,
-    clock: SimClock,
+    owner: Owner,
     processes: u32,
 }
 
 /// Panics if a node ever has two machines, or if something is missing or left over. Needs a runtime with paused time.
 pub async fn run(seed: u64, cloud: &impl Cloud) {
-    let (dice, clock) = (Dice::new(seed), SimClock { start: Instant::now() });
-    let (disk, agents) = (Disk::default(), Agents::default());
-    let mut story = Story { cloud, seed, dice: dice.clone(), disk, agents, clock, processes: 0 };
+    let dice = Dice::new(seed);
+    let mut story = Story { cloud, seed, dice: dice.clone(), owner: Owner::new(dice.clone()), processes: 0 };
     for step in 0..=dice.roll(2) {
         let count = dice.pick(&[1, 2, 3]);
         let up = Command::Up { count };
@@ -101,9 +94,10 @@ impl<C: Cloud> Story<'_, C> {
     ) -> Option<Result<Outcome, EngineError>> {
         self.processes += 1;
         let life = Life::new(self.processes, mishap);
-        self.disk.born(life.pid);
+        self.owner.disk.born(life.pid);
         let replace = matches!(command, Command::ReplaceFirst { .. }).then(|| name("web-1"));
-        let engine = self.engine(&life, Policy { replace: replace.into_iter().collect(), ..Policy::default() }).await;
+        let policy = Policy { replace: replace.into_iter().collect(), ..Policy::default() };
+        let engine = self.owner.engine(&life, self.cloud.open().await, policy);
         let work = async {
             let mut file = TestBlueprint::new(Vec::new());
             let (Command::Up { count } | Command::ReplaceFirst { count }) = command else {
@@ -120,28 +114,9 @@ impl<C: Cloud> Story<'_, C> {
             () = life.died() => None,
             result = tokio::time::timeout(lifetime, Box::pin(work)) => result.ok(),
         };
-        self.disk.buried(life.pid);
+        self.owner.disk.buried(life.pid);
         let machines = self.cloud.machines();
         assert_eq!(BTreeSet::from_iter(&machines).len(), machines.len(), "seed {}: {machines:?}", self.seed);
         result
-    }
-
-    async fn engine(&self, life: &Life, policy: Policy) -> Engine {
-        let (disk, dice, clock) = (self.disk.clone(), self.dice.clone(), self.clock);
-        let (host, boot_id, command) = ("here".to_owned(), "this".to_owned(), "muster".to_owned());
-        Engine::new(EngineConfig {
-            store: Arc::new(SimStore { disk, life: life.clone(), dice, wall: Arc::new(move || clock.now()) }),
-            providers: Providers::new("fake", self.cloud.open().await),
-            ca_pem: "a certificate".to_owned(),
-            links: Arc::new(self.agents.clone()),
-            holder: LeaseHolder { host, boot_id, pid: life.pid, start_ticks: 0, command },
-            concurrency_max: 32,
-            events: tokio::sync::mpsc::channel(1).0,
-            limits: Limits { pause_longest: Duration::from_secs(30), ..Limits::default() },
-            clock: Arc::new(clock),
-            policy,
-            drain: Drain::Skip,
-            redact: Vec::new(),
-        })
     }
 }

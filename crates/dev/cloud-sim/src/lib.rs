@@ -5,14 +5,18 @@
 
 mod agents;
 pub mod clock;
+mod cloud_resources;
 mod contract;
 mod crashes;
 pub mod desired_state;
 pub mod dice;
 pub mod life;
+mod owner;
 mod seeds;
 pub mod store;
 
+pub use cloud_resources::update_cloud_resources;
 pub use contract::run_contract;
 pub use crashes::{Cloud, run};
+pub use owner::Owner;
 pub use seeds::for_seeds;

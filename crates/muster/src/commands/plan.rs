@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use muster_api::Permission;
 use muster_cluster::context::Context;
 use muster_cluster::expiry::text;
-use muster_cluster::file::{self, ClusterFile};
 use muster_cluster::file::read::ReadingArgs;
+use muster_cluster::file::{self, ClusterFile};
 use muster_cluster::hosts;
 use muster_cluster::open::EngineOptions;
 use muster_cluster::run::apply::usually;
@@ -19,8 +19,8 @@ use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
 use muster_console::output::Printer;
 use muster_console::output::printer::Tone;
-use muster_engine::{Extent, FileChange};
 use muster_engine::compile::Compiled;
+use muster_engine::{Extent, FileChange};
 use muster_plan::{Consent, Plan};
 use muster_stdx::chain;
 use muster_types::{NodeName, fold_names};
@@ -106,7 +106,8 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     let cluster = ClusterFile { compiled, opened };
     let ClusterFile { compiled, opened } = &cluster;
     let hosts = opened.hosts(&context.printer);
-    let Planned { plan, services } = planning::plan(&engine, &cluster, Extent::Everything, hosts.as_ref(), context).await?;
+    let Planned { plan, services } =
+        planning::plan(&engine, &cluster, Extent::Everything, hosts.as_ref(), context).await?;
     let files = if args.diff { Some(engine.file_changes(compiled).await) } else { None };
     if let Some(path) = &args.output {
         check_output(path, compiled)?;

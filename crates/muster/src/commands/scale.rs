@@ -58,7 +58,15 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
         (_, true) => RemovalOrder::Newest,
         _ => RemovalOrder::Highest,
     };
-    let order = Order { command: "scale", again, policy: muster_plan::Policy::default(), extent: Extent::Edits, scale, victims, kept: None };
+    let order = Order {
+        command: "scale",
+        again,
+        policy: muster_plan::Policy::default(),
+        extent: Extent::Edits,
+        scale,
+        victims,
+        kept: None,
+    };
     args.work.carry_out(order, &cluster, context).await
 }
 

@@ -32,7 +32,10 @@ pub(crate) struct Args {
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: Some(Section::Build(7)),
     documents: &[&[DocumentType::of::<muster_console::output::outcome::Document<'_>>("start")]],
-    execution: |args| Execution { needs_secrets: args.file.is_some(), ..Execution::new(Route::Change(Permission::Operate)) },
+    execution: |args| Execution {
+        needs_secrets: args.file.is_some(),
+        ..Execution::new(Route::Change(Permission::Operate))
+    },
     run: Run::Command(|args, context| Box::pin(run(args, context))),
 };
 
@@ -44,7 +47,14 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     let policy = Policy { only: Some(stopped.collect()), spare: true, ..Policy::default() };
     let again = format!("muster start {}", opened.name);
     let extent = if args.file.is_some() { Extent::Edits } else { Extent::Nodes };
-    let order =
-        Order { command: "start", again, policy, extent, scale: Vec::new(), victims: RemovalOrder::Highest, kept: None };
+    let order = Order {
+        command: "start",
+        again,
+        policy,
+        extent,
+        scale: Vec::new(),
+        victims: RemovalOrder::Highest,
+        kept: None,
+    };
     args.work.carry_out(order, &cluster, context).await
 }

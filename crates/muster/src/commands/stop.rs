@@ -34,7 +34,10 @@ pub(crate) struct Args {
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: Some(Section::Build(6)),
     documents: &[&[DocumentType::of::<muster_console::output::outcome::Document<'_>>("stop")]],
-    execution: |args| Execution { needs_secrets: args.file.is_some(), ..Execution::new(Route::Change(Permission::Operate)) },
+    execution: |args| Execution {
+        needs_secrets: args.file.is_some(),
+        ..Execution::new(Route::Change(Permission::Operate))
+    },
     run: Run::Command(|args, context| Box::pin(run(args, context))),
 };
 

@@ -94,7 +94,15 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     };
     hosts::replace(&policy.replace, &mut compiled, &opened, &context.printer).await?;
     policy.batch = args.batch;
-    let order = Order { command: "up", again, policy, extent: Extent::Everything, scale: Vec::new(), victims: RemovalOrder::Highest, kept };
+    let order = Order {
+        command: "up",
+        again,
+        policy,
+        extent: Extent::Everything,
+        scale: Vec::new(),
+        victims: RemovalOrder::Highest,
+        kept,
+    };
     args.work.carry_out(order, &ClusterFile { compiled, opened }, context).await
 }
 

@@ -44,7 +44,10 @@ pub(crate) struct Args {
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: Some(Section::Build(8)),
     documents: &[&[DocumentType::of::<muster_console::output::outcome::Document<'_>>("upgrade")]],
-    execution: |args| Execution { needs_secrets: args.file.is_some(), ..Execution::new(Route::Change(Permission::Operate)) },
+    execution: |args| Execution {
+        needs_secrets: args.file.is_some(),
+        ..Execution::new(Route::Change(Permission::Operate))
+    },
     run: Run::Command(|args, context| Box::pin(run(args, context))),
 };
 

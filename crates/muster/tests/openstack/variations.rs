@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use muster_cloud_sim::update_cloud_resources;
 use muster_provider::{Factory as _, MachineBatch, MachineRequest, MachineState, Size, Tags, Verdict};
 use muster_provider_openstack::OpenStackFactory;
 use serde_json::json;
@@ -179,7 +180,7 @@ async fn resources_go_with_a_deleted_server_but_not_with_an_unlisted_one() {
     cloud.server.state().variations.push(Variation::CellDown);
     sleep(Duration::from_mins(3)).await;
     let provider = cloud.provider("");
-    provider.publish(&[]).await.unwrap();
+    update_cloud_resources(&*provider).await;
     assert!(provider.release().await.is_err());
     assert_eq!(provider.create(&request(2)).await.unwrap().id, unlisted.id);
     assert_eq!(counts(&cloud), [1, 1, 1, 0]);
@@ -210,11 +211,15 @@ async fn servers_start_from_any_state_or_give_the_reason() {
 async fn allow_from_replaces_the_rules_of_a_running_cluster() {
     let cloud = Simulated::new();
     running(&*cloud.provider(""), 1).await;
-    cloud.provider("allow_from: 192.0.2.7").publish(&[]).await.unwrap();
+    update_cloud_resources(&*cloud.provider("allow_from: 192.0.2.7")).await;
     let rules = cloud.server.state().all("security_group_rules").clone();
     let sources: Vec<_> =
         rules.iter().map(|rule| (text(&rule["remote_ip_prefix"]), rule["port_range_min"].as_u64())).collect();
     assert_eq!(sources, [("", None), ("", None), ("192.0.2.7/32", Some(22)), ("192.0.2.7/32", Some(7374))]);
+    for (settings, from_outside) in [("", 4), ("security_groups: [default]", 0)] {
+        update_cloud_resources(&*cloud.provider(settings)).await;
+        assert_eq!(cloud.count("security_group_rules"), 2 + from_outside, "{settings}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -233,7 +238,7 @@ async fn added_disks_exist_once_despite_late_requests_and_kills_and_end_with_the
         // A later command removes abandoned resources.
         sleep(Duration::from_mins(10)).await;
         let later = cloud.provider("");
-        later.publish(&[]).await.unwrap();
+        update_cloud_resources(&*later).await;
         assert_eq!((cloud.count("volumes"), later.take_warnings()), (2, Vec::new()), "step {step}");
         disks.remove_disk(&id, "data.1").await.unwrap();
         disks.remove_disk(&id, "data.1").await.unwrap();

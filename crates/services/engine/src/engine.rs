@@ -149,7 +149,8 @@ impl Engine {
         let prepared = self.prepare_all(desired_state).await?;
         let beyond = prepared.plan.destroys_beyond(approved);
         let nodes = beyond.iter().map(|action| format!("{} {}", action.verb.as_str(), action.node));
-        let is_unapproved = |change: &&ResourceChange| change.needs_confirmation() && !approved.changes().contains(change);
+        let is_unapproved =
+            |change: &&ResourceChange| change.needs_confirmation() && !approved.changes().contains(change);
         let others = prepared.plan.changes().iter().filter(is_unapproved).map(ResourceChange::title);
         let actions: Vec<String> = nodes.chain(others).collect();
         if actions.is_empty() { Ok(prepared) } else { Err(EngineError::PlanChanged { actions }) }
@@ -208,7 +209,19 @@ impl Engine {
         let Planned { plan, inputs, known } = planned;
         let facts = inputs.facts;
         let renewals = renewals(&self.config, &replies, Timestamp::now());
-        Ok(Prepared { plan, cloud_orders: Vec::new(), desired, observation, known, renewals, overrides, is_partial, facts, replies, generation })
+        Ok(Prepared {
+            plan,
+            cloud_orders: Vec::new(),
+            desired,
+            observation,
+            known,
+            renewals,
+            overrides,
+            is_partial,
+            facts,
+            replies,
+            generation,
+        })
     }
 
     /// A run that selects only some nodes does not need the providers of the others to answer.

@@ -179,7 +179,9 @@ impl Firewall {
             .with(format!("IpPermissions.1.{source}.1.{field}"), rule.from.as_deref().unwrap_or(group))
             .with(format!("IpPermissions.1.{source}.1.Description"), MARK);
         match self.region.api.call_while(&query, is_new_group).await {
-            Err(error) if matches!(error.code.as_str(), "InvalidPermission.Duplicate" | "InvalidPermission.NotFound") => {
+            Err(error)
+                if matches!(error.code.as_str(), "InvalidPermission.Duplicate" | "InvalidPermission.NotFound") =>
+            {
                 Ok(())
             }
             result => Ok(result.map(drop)?),

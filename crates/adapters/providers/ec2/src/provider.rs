@@ -9,8 +9,8 @@ use base64::Engine as _;
 use muster_cloud::{Access, CloudMachine, Listing};
 use muster_doc::Tree;
 use muster_provider::{
-    Account, Capabilities, CloudResources, Dialer, Disks, Finding, Machine, MachineBatch, MachineRequest, MachineState, Provider,
-    ProviderError, Publication, Repair, Tags,
+    Account, Capabilities, CloudResources, Dialer, Disks, Finding, Machine, MachineBatch, MachineRequest, MachineState,
+    Provider, ProviderError, Publication, Repair, Tags,
 };
 use muster_types::{MachineId, Timestamp};
 

@@ -68,7 +68,8 @@ fn label(scope: &str) -> Label {
 }
 
 fn rules(allow_from: &[String]) -> BTreeSet<FirewallRule> {
-    let access = |from: &String| [22, AGENT_PORT].map(|port| FirewallRule { from: Some(from.clone()), port: Some(port) });
+    let access =
+        |from: &String| [22, AGENT_PORT].map(|port| FirewallRule { from: Some(from.clone()), port: Some(port) });
     allow_from.iter().flat_map(access).chain([FirewallRule { from: None, port: None }]).collect()
 }
 

@@ -97,8 +97,8 @@ async fn terms(context: &Context) -> Result<Vec<ClusterRecord>, Failure> {
 pub async fn due(context: &Context, record: &ClusterRecord) -> Result<Option<String>, Failure> {
     let Some(term) = record.term.filter(|term| next(term, Timestamp::now()).is_zero()) else { return Ok(None) };
     if record.removing {
- return Ok(Some("its removal was interrupted".to_owned()));
- }
+        return Ok(Some("its removal was interrupted".to_owned()));
+    }
     let opened = context.open(Some(record.name.as_str())).await?;
     let over = opened.engine("reaper", EngineOptions::default())?.engine.over(&record.name).await?;
     Ok(over.map(|over| words(over, term)))

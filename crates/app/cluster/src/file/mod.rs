@@ -50,11 +50,16 @@ pub async fn compile_saved(context: &Context) -> Result<Compiled, Failure> {
 }
 
 /// Opens a cluster with the file and the secrets that were last applied, unless a file is given.
-pub async fn open_applied(context: &Context, cluster: Option<&str>, file: Option<&Path>) -> Result<ClusterFile, Failure> {
+pub async fn open_applied(
+    context: &Context,
+    cluster: Option<&str>,
+    file: Option<&Path>,
+) -> Result<ClusterFile, Failure> {
     if file.is_some() {
         return Box::pin(open(context, cluster, file)).await;
     }
-    let context = Context { cluster: cluster.map(str::to_owned).or_else(|| context.cluster.clone()), ..context.clone() };
+    let context =
+        Context { cluster: cluster.map(str::to_owned).or_else(|| context.cluster.clone()), ..context.clone() };
     let mut compiled = compile_saved(&context).await?;
     let opened = context.remembering().reopen(&mut compiled).await?;
     Ok(ClusterFile { compiled, opened })

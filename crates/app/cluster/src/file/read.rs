@@ -66,7 +66,11 @@ impl Context {
     }
 
     /// The same with the `--provider` of the cluster's last `up`, unless one is given.
-    pub(crate) async fn compile_for_cluster(&self, file: Option<&Path>, reading: &ReadingArgs) -> Result<Compiled, Failure> {
+    pub(crate) async fn compile_for_cluster(
+        &self,
+        file: Option<&Path>,
+        reading: &ReadingArgs,
+    ) -> Result<Compiled, Failure> {
         let source = source(file, self.reach.as_ref())?;
         let mut reading = reading.clone();
         if reading.provider.is_none()

@@ -155,7 +155,9 @@ impl Work {
         self.check_losses(&plan, &asked)?;
         // A saved plan was already reviewed by the user.
         let agreed = context.yes || order.kept.is_some();
-        if let Some(question) = &consent.question && !confirm(question, agreed)? {
+        if let Some(question) = &consent.question
+            && !confirm(question, agreed)?
+        {
             printer.note("Nothing was changed.");
             return Ok(ExitStatus::FAILED);
         }
@@ -202,7 +204,9 @@ async fn forget_unmade(opened: &Opened, context: &Context) {
 /// Reports when the cluster expires, and makes sure that the process that removes it is running.
 async fn tell_end(opened: &Opened, context: &Context) -> Result<(), Failure> {
     let record = opened.store.cluster(&opened.name).await?;
-    let Some(record @ ClusterRecord { term: Some(term), .. }) = record else { return remove_expired::settle(context).await };
+    let Some(record @ ClusterRecord { term: Some(term), .. }) = record else {
+        return remove_expired::settle(context).await;
+    };
     process::call(&context.paths)?;
     if context.printer.is_text() {
         context.printer.note(&text::sentence(opened.name.as_str(), term.ends_at, term.idle_ms));
@@ -240,8 +244,7 @@ fn check_protected(plan: &Plan, lost: &[NodeName], asked: &NamedNodes) -> Result
     // Nodes that were to be replaced, but keep their machine in this plan.
     let spared = plan.actions().iter().filter(|action| action.protected && action.spared.is_some());
     let named = spared.filter(|action| asked.nodes.contains(&action.node));
-    let nodes: BTreeSet<&NodeName> =
-        lost.iter().chain(named.map(|action| &action.node)).collect();
+    let nodes: BTreeSet<&NodeName> = lost.iter().chain(named.map(|action| &action.node)).collect();
     if nodes.is_empty() { Ok(()) } else { Err(EngineError::Protected { nodes: nodes.into_iter().cloned().collect() }) }
 }
 

@@ -1,12 +1,14 @@
 //! Compares a cluster file with the one that was last applied, for the changes that no observation of machines shows: published
 //! ports, volumes that go with their machines, and the settings of the controller.
 
+use std::collections::BTreeMap;
+
 use muster_engine::compile::Compiled;
 use muster_engine::{GROUP_TAG, sources_hash};
 use muster_plan::{Plan, ResourceChange, ResourceVerb, Risk};
 use muster_provider::{Provider as _, Publication};
 use muster_spec::{ClusterSpec, GroupSpec};
-use muster_types::ResourceKind;
+use muster_types::{GroupName, ResourceKind};
 
 use crate::file::ClusterFile;
 
@@ -17,10 +19,12 @@ pub(super) fn changes(applied: Option<&Compiled>, cluster: &ClusterFile, plan: &
     let Some(applied) = applied else { return changes };
     changes.extend(lost_volumes(applied, cluster, plan));
     let mut edits = settings(&applied.spec, &compiled.spec);
+    edits.extend(protection(applied, compiled));
     if plan.is_partial() && sources_hash(&applied.sources) != sources_hash(&compiled.sources) {
         edits.push("it was edited; the other nodes get the edits at their next `up`, start or repair".to_owned());
     }
-    changes.extend(edits.into_iter().map(|edit| ResourceChange::new(ResourceVerb::Update, ResourceKind::File, "", edit)));
+    changes
+        .extend(edits.into_iter().map(|edit| ResourceChange::new(ResourceVerb::Update, ResourceKind::File, "", edit)));
     changes
 }
 
@@ -29,11 +33,13 @@ fn ports(old: &[Publication], new: &[Publication], plan: &Plan) -> Vec<ResourceC
         let group = port.tags.get(GROUP_TAG).map_or("", String::as_str);
         let users = if port.anyone { ", for all users of this machine" } else { "" };
         let reason = format!("forwarded to port {} of group {group}{users}", port.target);
-        let has_machines = plan.actions().iter().any(|action| action.group.as_str() == group && action.machine.is_some());
+        let has_machines =
+            plan.actions().iter().any(|action| action.group.as_str() == group && action.machine.is_some());
         ResourceChange::new(verb, ResourceKind::Port, port.port.to_string(), reason).intended_if(!has_machines)
     };
     let removed = old.iter().filter(|port| !new.contains(port));
-    let removed = removed.map(|port| entry(ResourceVerb::Remove, port).with_risk(Risk::INTERRUPTS_WORK).intended_if(true));
+    let removed =
+        removed.map(|port| entry(ResourceVerb::Remove, port).with_risk(Risk::INTERRUPTS_WORK).intended_if(true));
     let added = new.iter().filter(|port| !old.contains(port));
     let added = added.map(|port| entry(ResourceVerb::Add, port).with_risk(Risk::OPENS_ACCESS.only_if(port.anyone)));
     removed.chain(added).collect()
@@ -65,13 +71,20 @@ fn settings(old: &ClusterSpec, new: &ClusterSpec) -> Vec<String> {
     for group in &new.groups {
         let Some(before) = old.group(&group.name) else { continue };
         let name = &group.name;
-        if before.keep != group.keep {
-            edits.push(format!("group {name} {} `keep: true`", if group.keep { "gets" } else { "loses" }));
-        }
         let scaling = |group: &GroupSpec| group.scale.map(|scale| (scale, group.population.bounds()));
         if scaling(before) != scaling(group) {
             edits.push(format!("the automatic scaling of group {name} changes"));
         }
     }
     edits
+}
+
+/// Groups that get or lose `keep: true`, which may also come from a recipe or a volume.
+fn protection(old: &Compiled, new: &Compiled) -> Vec<String> {
+    let [old, new]: [BTreeMap<GroupName, bool>; 2] = [old, new].map(|compiled| {
+        let one_each = compiled.spec.groups.iter().map(|group| (group.name.clone(), 1)).collect();
+        compiled.desired(&BTreeMap::new(), &one_each).into_iter().map(|node| (node.group, node.keep)).collect()
+    });
+    let changed = new.into_iter().filter(|(group, keep)| old.get(group).is_some_and(|before| before != keep));
+    changed.map(|(group, keep)| format!("group {group} {} `keep: true`", if keep { "gets" } else { "loses" })).collect()
 }

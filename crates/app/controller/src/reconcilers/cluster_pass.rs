@@ -80,7 +80,12 @@ impl ClusterPass<'_> {
     }
 }
 
-async fn work(engine: &Engine, change: &Change<'_>, token: CancellationToken, context: &Context) -> Result<bool, Failure> {
+async fn work(
+    engine: &Engine,
+    change: &Change<'_>,
+    token: CancellationToken,
+    context: &Context,
+) -> Result<bool, Failure> {
     let Change { compiled, reboot, plans, .. } = change;
     let mut all = true;
     if !reboot.is_empty() {

@@ -19,6 +19,8 @@ pub struct Ec2 {
     pub resources: Vec<Resource>,
     /// How often each action was called.
     pub calls: BTreeMap<String, usize>,
+    /// All calls, in order.
+    pub requests: Vec<Parameters>,
     /// The duration of each change of an instance's state.
     pub boot: Duration,
     /// How long the id of a new resource is unknown. Lists lack it for twice as long.
@@ -64,6 +66,7 @@ impl Default for Ec2 {
         Self {
             resources,
             calls: BTreeMap::new(),
+            requests: Vec::new(),
             boot: Duration::ZERO,
             hidden: Duration::ZERO,
             limits_rate: false,
@@ -88,6 +91,7 @@ impl Ec2 {
         let parameters = Parameters(form_urlencoded::parse(body).into_owned().collect());
         let action = parameters.get("Action");
         *self.calls.entry(action.to_owned()).or_default() += 1;
+        self.requests.push(parameters.clone());
         let answer = match action {
             _ if self.forbidden.contains(action) => Err("UnauthorizedOperation".to_owned()),
             _ if parameters.get("DryRun") == "true" => Err("DryRunOperation".to_owned()),

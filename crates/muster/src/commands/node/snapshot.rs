@@ -137,7 +137,7 @@ async fn list(chosen: &Chosen, context: &Context) -> Result<ExitStatus, Failure>
 }
 
 async fn change(action: SnapshotAction, chosen: &Chosen, name: &str, context: &Context) -> Result<ExitStatus, Failure> {
-    let (cluster, nodes) = chosen.open(context).await?;
+    let (cluster, nodes) = chosen.open(muster_engine::Extent::Nodes, context).await?;
     let (opened, printer) = (&cluster.opened, &context.printer);
     let engine = opened.engine("node snapshot", EngineOptions::default())?.engine;
     lease::take(&engine, &opened.name, context).await?;

@@ -156,7 +156,9 @@ async fn execute(
     prepared: Prepared,
     token: &CancellationToken,
 ) -> Result<Parts, EngineError> {
-    let Prepared { plan, cloud_orders, desired, observation, mut known, renewals, overrides, is_partial, replies, .. } = prepared;
+    let Prepared {
+        plan, cloud_orders, desired, observation, mut known, renewals, overrides, is_partial, replies, ..
+    } = prepared;
     for event in preflight::check(context.config, desired_state, &plan, &desired).await? {
         context.emitter.emit(event).await;
     }

@@ -76,7 +76,12 @@ pub async fn before_plan(cluster: &ClusterFile, plan: &Plan, context: &Context) 
 }
 
 /// Carries out the plan for services, and waits until they run. Returns whether that has succeeded.
-pub async fn after_plan(cluster: &ClusterFile, plan: Option<ServicePlan>, token: &CancellationToken, context: &Context) -> bool {
+pub async fn after_plan(
+    cluster: &ClusterFile,
+    plan: Option<ServicePlan>,
+    token: &CancellationToken,
+    context: &Context,
+) -> bool {
     let Some(ServicePlan { edits, .. }) = plan else { return true };
     let work =
         async { ServiceClient::change_all(&cluster.opened, context).await?.apply(&cluster.compiled, edits).await };

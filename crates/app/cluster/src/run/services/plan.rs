@@ -113,7 +113,12 @@ impl ServicePlan {
 }
 
 impl ServiceClient<'_> {
-    fn plan_voters(&self, catalog: &Catalog, nodes: &Nodes<'_>, plan: &Plan) -> Result<Option<ResourceChange>, Failure> {
+    fn plan_voters(
+        &self,
+        catalog: &Catalog,
+        nodes: &Nodes<'_>,
+        plan: &Plan,
+    ) -> Result<Option<ResourceChange>, Failure> {
         let (rule, voters) = (nodes.voter_rule()?, &catalog.voters);
         let is_replaced = |voter: &VoterId| {
             let mut actions = plan.actions().iter().filter(|action| action.node.as_str() == voter.name);
@@ -152,7 +157,11 @@ fn edit(name: &str, known: Option<&Service>, definition: &Definition) -> Option<
     } else {
         return None;
     };
-    Some(entry(ResourceVerb::Update, name, reason).with_risk(Risk::INTERRUPTS_WORK.only_if(interrupts)).intended_if(true))
+    Some(
+        entry(ResourceVerb::Update, name, reason)
+            .with_risk(Risk::INTERRUPTS_WORK.only_if(interrupts))
+            .intended_if(true),
+    )
 }
 
 /// The change of a service whose node sets select other nodes than before.

@@ -32,7 +32,7 @@ impl ServiceClient<'_> {
         catalog.services.retain(|name, _| edits.get(name) != Some(&None));
         let (mut added, mut updates) = (BTreeSet::new(), Vec::new());
         for (name, definition) in edits {
- let Some(definition) = definition else { continue };
+            let Some(definition) = definition else { continue };
             let service = catalog.services.entry(name.clone()).or_insert_with(|| {
                 added.insert(name.clone());
                 Service::new(definition.clone(), catalog.serial)

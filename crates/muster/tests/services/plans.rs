@@ -1,0 +1,112 @@
+//! Services, voters and the expiry change only as the shown plan says.
+
+use std::collections::BTreeMap;
+
+use muster_cloud_sim::dice::Dice;
+use serde_json::Value;
+
+use crate::{Lab, assert_says};
+
+/// Long, so that nothing moves on a busy machine.
+const FAILOVER: &str = "failover: { lease: 10s, voters: n-1 }";
+
+impl Lab {
+    fn describe_services(&self, services: &BTreeMap<&str, usize>, rest: &str) {
+        let service = |(name, version)| {
+            format!("{name}: {{ nodes: n-1, check: 'true', command: 'echo {version} >> /shared/{name}; exec sleep 9999' }}")
+        };
+        let services: Vec<String> = services.iter().map(service).collect();
+        self.describe("count: 1..2", &format!("{FAILOVER}\nservices: {{ {} }}\n{rest}", services.join(", ")));
+    }
+
+    /// Each service with the token of its current start.
+    fn starts(&self) -> BTreeMap<String, Value> {
+        let listed = self.muster("service ls --json").json();
+        let services = listed["services"].as_array().unwrap().iter();
+        services.map(|service| (service["name"].as_str().unwrap().to_owned(), service["fence"].clone())).collect()
+    }
+
+    fn end(&self) -> Option<String> {
+        self.muster("ls --json").json()["clusters"][0]["ends_at"].as_str().map(str::to_owned)
+    }
+}
+
+#[test]
+fn after_random_edits_exactly_the_services_in_the_shown_plan_change() {
+    let (lab, dice) = (Lab::new(), Dice::new(7));
+    let mut services = BTreeMap::from([("stable", 0), ("a", 0)]);
+    lab.describe_services(&services, "");
+    assert_says(&lab.muster("up").success(), "add voters: n-1, with leases of 10000 ms");
+    let mut changes = 0;
+    for step in 1..=12 {
+        let name = dice.pick(&["a", "b"]);
+        if dice.once_in(3) { services.remove(name) } else { services.insert(name, step) };
+        lab.describe_services(&services, "");
+        let command = dice.pick(&["up", "up", "scale n=1", "scale n=2", "start", "node start n-1", "upgrade"]);
+        let before = lab.starts();
+        let output = lab.muster(&format!("{command} --yes")).success();
+        let after = lab.starts();
+        let applies_edits = command == "up" || command.starts_with("scale");
+        for name in ["stable", "a", "b"] {
+            let verb = match (before.get(name), after.get(name)) {
+                (before, after) if before == after => None,
+                (None, _) => Some("add"),
+                (_, None) => Some("remove"),
+                _ => Some("update"),
+            };
+            let is_shown = |verb: &&str| output.stderr.contains(&format!("{verb} service {name}:"));
+            assert_eq!(["add", "update", "remove"].into_iter().find(is_shown), verb, "{name}: {output}");
+            assert!(applies_edits || verb.is_none(), "{output}");
+            changes += usize::from(verb.is_some());
+        }
+        if applies_edits {
+            lab.muster("plan --detailed-exitcode").success();
+        }
+    }
+    assert!(changes >= 3, "only {changes} changes");
+}
+
+#[test]
+fn the_hash_covers_definitions_and_a_removal_needs_confirmation() {
+    let lab = Lab::new();
+    lab.describe_services(&[("db", 1)].into(), "");
+    lab.muster("up").success();
+    let before = lab.starts();
+    lab.describe_services(&[("db", 2)].into(), "");
+    let plan = lab.muster("plan --json --detailed-exitcode").exits(2).json();
+    assert_eq!(plan["services"]["changes"][0], "update service db");
+    assert_eq!((&plan["changes"][0]["risk"]["interrupts_work"], &plan["consent"]["question"]), (&true.into(), &Value::Null));
+    lab.describe_services(&[("db", 3)].into(), "");
+    let approved = format!("up --yes --expect-plan {}", plan["hash"].as_str().unwrap());
+    assert_says(&lab.muster(&approved).exits(1), "the plan has changed");
+    lab.describe_services(&BTreeMap::new(), "");
+    assert_says(&lab.muster("up").exits(64), "The plan above interrupts work");
+    assert_eq!(lab.starts(), before);
+}
+
+#[test]
+fn provider_and_expiry_of_up_are_remembered_and_start_ignores_edits() {
+    let lab = Lab::new();
+    let describe = |text: &str, rest: &str| {
+        lab.describe(&format!("count: 1..2, files: {{ /etc/text: {text} }}"), &format!("provider: qemu\n{rest}"));
+    };
+    describe("old", "");
+    lab.muster("up --provider local --expires 2h").success();
+    for command in ["plan --detailed-exitcode", "up", "scale n=2"] {
+        lab.muster(command).success();
+        assert!(lab.end().is_some(), "{command}");
+    }
+    assert_says(&lab.muster("plan --provider file"), "on qemu: replace 2");
+    lab.muster("extend 7d").success();
+    let extended = lab.end();
+    describe("new", "expires: 1h\nhealing: false");
+    for command in ["stop", "start"] {
+        lab.muster(command).success();
+    }
+    assert_eq!(lab.shell("n-1", "cat /etc/text").success().stdout.trim(), "old");
+    assert_says(&lab.muster("scale n=1 --yes").success(), "healing is switched off");
+    assert_says(&lab.muster("up").exits(64), "update expiry: the cluster is removed in 1h (loses data)");
+    assert_eq!(lab.end(), extended);
+    lab.muster("up --yes").success();
+    assert!(lab.end() < extended);
+}
