@@ -171,7 +171,7 @@ async fn build(
     let ClusterFile { compiled, opened } = cluster;
     let Ready { engine, events } = opened.engine("chaos", EngineOptions::default())?;
     lease::take(&engine, &opened.name, context).await?;
-    engine.live(Lifetime { expires: Some(expires), idle: None }).await;
+    engine.apply_file(muster_engine::Extent::Everything, Lifetime { expires: Some(expires), idle: None }).await;
     let plan = engine.plan(compiled).await?;
     let working = async {
         let outcome = engine.up(compiled, plan, token).await;

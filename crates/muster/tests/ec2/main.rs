@@ -4,6 +4,7 @@
 
 mod clusters;
 mod credentials;
+mod expiry;
 mod guides;
 mod occopus;
 mod simulated;

@@ -1,5 +1,7 @@
 //! The contract suite and crashes of the engine, against the model of EC2 in simulated time.
 
+mod plans;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
@@ -57,8 +59,12 @@ impl Simulated {
 
     /// `more`: further entries of the cluster's settings.
     fn provider_with(&self, more: &str) -> Arc<dyn Provider> {
+        self.provider_with_key("id", more)
+    }
+
+    fn provider_with_key(&self, key: &str, more: &str) -> Arc<dyn Provider> {
         let folder = self.0.folder.path();
-        let variables = [("AWS_ACCESS_KEY_ID", "id"), ("AWS_SECRET_ACCESS_KEY", "secret")];
+        let variables = [("AWS_ACCESS_KEY_ID", key), ("AWS_SECRET_ACCESS_KEY", "secret")];
         let variables = variables.map(|(name, value)| (name.into(), value.into())).into();
         let environment = Environment { variables, ..Environment::default() };
         let fixed = "region: test-1, endpoint: 'http://ec2.invalid', instance_type: [t3.small, t3.medium], spot: true";
@@ -237,7 +243,7 @@ async fn allow_from_applies_to_existing_machines_and_its_removal_opens_only_thos
     for (settings, named, anywhere) in
         [("allow_from: 192.0.2.7", [true; 3], [false; 3]), ("", [false; 3], [true, false, false])]
     {
-        cloud.provider_with(settings).publish(&[]).await.unwrap();
+        muster_cloud_sim::update_cloud_resources(&*cloud.provider_with(settings)).await;
         let open_to = |network| ["web-1", "web-2", "web-3"].map(|node| is_open(node, network));
         assert_eq!((open_to("192.0.2.7/32"), open_to("0.0.0.0/0")), (named, anywhere), "{settings}");
     }
@@ -265,5 +271,23 @@ async fn added_disks_exist_once_despite_faults_and_kills_and_end_with_their_mach
         assert_eq!((disks.list_disks(&id).await.unwrap()[0].name.as_str(), volumes()), ("data.2", 2), "seed {seed}");
         provider.destroy(&id).await.unwrap();
         assert_eq!(volumes(), 0, "seed {seed}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_empty_list_counts_only_with_proof_of_the_account() {
+    for knows_account in [true, false] {
+        let cloud = Simulated::new(0);
+        let model = || cloud.0.model.lock();
+        model().hidden = Duration::ZERO;
+        model().forbidden.extend((!knows_account).then_some("GetCallerIdentity"));
+        cloud.provider().create(&request(1)).await.unwrap();
+        model().forbidden.insert("GetCallerIdentity");
+        let list = async |key| cloud.provider_with_key(key, "").list(&Tags::new()).await;
+        model().resources.retain(|found| found.kind != "instance");
+        assert_eq!(list("rotated").await.unwrap(), [], "its security group is visible");
+        model().resources.clear();
+        assert!(list("foreign").await.unwrap_err().message.contains("it is not known"));
+        assert_eq!(list("id").await.unwrap(), [], "it is the same key");
     }
 }

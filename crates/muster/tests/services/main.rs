@@ -6,6 +6,7 @@ mod faults;
 mod health;
 mod operation;
 mod renewal;
+mod plans;
 mod sirikata;
 mod types;
 

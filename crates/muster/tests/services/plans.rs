@@ -13,7 +13,9 @@ const FAILOVER: &str = "failover: { lease: 10s, voters: n-1 }";
 impl Lab {
     fn describe_services(&self, services: &BTreeMap<&str, usize>, rest: &str) {
         let service = |(name, version)| {
-            format!("{name}: {{ nodes: n-1, check: 'true', command: 'echo {version} >> /shared/{name}; exec sleep 9999' }}")
+            format!(
+                "{name}: {{ nodes: n-1, check: 'true', command: 'echo {version} >> /shared/{name}; exec sleep 9999' }}"
+            )
         };
         let services: Vec<String> = services.iter().map(service).collect();
         self.describe("count: 1..2", &format!("{FAILOVER}\nservices: {{ {} }}\n{rest}", services.join(", ")));
@@ -40,7 +42,11 @@ fn after_random_edits_exactly_the_services_in_the_shown_plan_change() {
     let mut changes = 0;
     for step in 1..=12 {
         let name = dice.pick(&["a", "b"]);
-        if dice.once_in(3) { services.remove(name) } else { services.insert(name, step) };
+        if dice.once_in(3) {
+            services.remove(name)
+        } else {
+            services.insert(name, step)
+        };
         lab.describe_services(&services, "");
         let command = dice.pick(&["up", "up", "scale n=1", "scale n=2", "start", "node start n-1", "upgrade"]);
         let before = lab.starts();
@@ -75,7 +81,10 @@ fn the_hash_covers_definitions_and_a_removal_needs_confirmation() {
     lab.describe_services(&[("db", 2)].into(), "");
     let plan = lab.muster("plan --json --detailed-exitcode").exits(2).json();
     assert_eq!(plan["services"]["changes"][0], "update service db");
-    assert_eq!((&plan["changes"][0]["risk"]["interrupts_work"], &plan["consent"]["question"]), (&true.into(), &Value::Null));
+    assert_eq!(
+        (&plan["changes"][0]["risk"]["interrupts_work"], &plan["consent"]["question"]),
+        (&true.into(), &Value::Null)
+    );
     lab.describe_services(&[("db", 3)].into(), "");
     let approved = format!("up --yes --expect-plan {}", plan["hash"].as_str().unwrap());
     assert_says(&lab.muster(&approved).exits(1), "the plan has changed");

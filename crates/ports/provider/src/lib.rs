@@ -5,6 +5,7 @@
 //! retry can help. Every provider must pass the contract suite (`contract`).
 
 mod account;
+mod cloud;
 #[cfg(feature = "contract")]
 pub mod contract;
 mod diagnosis;
@@ -20,6 +21,9 @@ mod snapshots;
 mod types;
 
 pub use account::{Account, Resource};
+pub use cloud::{
+    Abandoned, AbandonedPurpose, CloudLocation, CloudResources, FirewallRule, MachineChoice, SecurityGroup,
+};
 pub use diagnosis::{Finding, Verdict};
 pub use disks::{Disk, Disks};
 pub use error::{ProviderError, Status};
@@ -216,6 +220,11 @@ pub trait Provider: Send + Sync {
         None
     }
 
+    /// Its firewall rules and other resources besides machines, if it is a cloud.
+    fn cloud_resources(&self) -> Option<&dyn CloudResources> {
+        None
+    }
+
     /// Requests a machine. Returns when the provider has accepted the request; the machine may still be starting.
     async fn create(&self, request: &MachineRequest) -> Result<Machine, ProviderError>;
 
@@ -266,7 +275,7 @@ pub trait Provider: Send + Sync {
 
     /// Forwards exactly these ports of this host to the scope's machines. If one of them is in use, the error names it and nothing
     /// changes. Forwarding may end with the last running machine, so it must be requested again after starting machines. Called in
-    /// each run, so other connections in and out are maintained here, too.
+    /// each run, so outbound access is restored here, too.
     async fn publish(&self, ports: &[Publication]) -> Result<(), ProviderError> {
         if ports.is_empty() {
             return Ok(());

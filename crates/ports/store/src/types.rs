@@ -89,13 +89,19 @@ impl ClusterRecord {
 }
 
 /// The expiry of a cluster, unless it is extended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Expiry {
     /// The last time that it was confirmed to be needed: by `up`, or by extending it.
     pub wanted_at: Timestamp,
     pub ends_at: Option<Timestamp>,
     /// It also expires after this time without use.
     pub idle_ms: Option<u64>,
+    /// `expires` in the file when it was last applied.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file_ms: Option<u64>,
+    /// `--expires`, which overrides that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub given_ms: Option<u64>,
 }
 
 /// Options given besides the file, which are needed to read it again.

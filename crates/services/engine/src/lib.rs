@@ -20,6 +20,7 @@ mod prepared;
 mod providers;
 mod redact;
 mod report;
+mod resources;
 mod run;
 
 pub use agents::link::{AgentLink, AgentLinks, Invitation, LinkError, LinkStream, RunEvent};
@@ -43,6 +44,7 @@ pub use report::drift::{DRIFT_VERSION, DriftReport, Finding, Level};
 pub use report::explain::{EXPLANATION_VERSION, Explanation};
 pub use report::file_changes::FileChange;
 pub use report::status::FAILED_CHECK;
+pub use resources::Extent;
 pub use run::adopt::Adopted;
 pub use run::node_operations::{NodeOperation, NodeOrder};
 pub use run::outcome::{Counts, Exit, NodeOutcome, Outcome};

@@ -25,6 +25,9 @@ struct Place {
     auth_data: Option<AuthData>,
     jump: Option<String>,
     account: Option<String>,
+    /// A hash of the endpoint and the access key that were last used in this account.
+    #[serde(default)]
+    key: Option<String>,
 }
 
 pub(crate) struct Region {
@@ -77,8 +80,15 @@ impl Region {
             None => Arc::new(config.http_client().map_err(failed)?),
         };
         let (profile, jump) = (config.profile().to_owned(), settings.jump.clone());
-        let place =
-            Place { region: region.clone(), endpoint: endpoint.clone(), profile, auth_data, jump, account: None };
+        let place = Place {
+            region: region.clone(),
+            endpoint: endpoint.clone(),
+            profile,
+            auth_data,
+            jump,
+            account: None,
+            key: None,
+        };
         let api =
             Api { transport, config, credentials, region, endpoint, rates: Mutex::default(), clock: Mutex::default() };
         Ok(Self { api, notes: Notes(scope.folder().to_owned()), scope, settings, place, account: OnceCell::new() })
@@ -95,19 +105,41 @@ impl Region {
 
     /// Must be called before anything is created.
     pub(crate) async fn remember(&self) -> Result<()> {
-        let account = match self.scope.recall::<Place>()? {
-            Some(earlier) => earlier.account,
+        self.check_account().await?;
+        let key = Some(self.key().await?);
+        let account = match self.scope.recall::<Place>()?.and_then(|earlier| earlier.account) {
+            Some(account) => Some(account),
             None => self.account().await.map(str::to_owned),
         };
-        self.scope.remember(&Place { account, ..self.place.clone() })
+        self.scope.remember(&Place { account, key, ..self.place.clone() })
     }
 
-    /// With the credentials of another account, the cluster would seem to be gone.
+    /// With the credentials of another account, the cluster would seem to be gone. STS is not always reachable, so the same
+    /// access key and a visible security group of the cluster are proof, too.
     pub(crate) async fn check_account(&self) -> Result<()> {
-        let Some(expected) = self.scope.recall::<Place>()?.and_then(|place| place.account) else { return Ok(()) };
-        let Some(other) = self.account().await.filter(|found| *found != expected) else { return Ok(()) };
-        let message = format!("the cluster is in the account {expected}, but the credentials belong to {other}");
-        Err(ProviderError::permanent("list", message).hint("check AWS_PROFILE and AWS_ACCESS_KEY_ID"))
+        const HINT: &str = "check AWS_PROFILE and AWS_ACCESS_KEY_ID";
+        let Some(earlier) = self.scope.recall::<Place>()? else { return Ok(()) };
+        if let Some(expected) = &earlier.account
+            && let Some(found) = self.account().await
+        {
+            let message = format!("the cluster is in the account {expected}, but the credentials belong to {found}");
+            return if found == expected { Ok(()) } else { Err(ProviderError::permanent("list", message).hint(HINT)) };
+        }
+        if earlier.key == Some(self.key().await?) {
+            return Ok(());
+        }
+        let groups = self.api.items(&self.own("DescribeSecurityGroups"), "securityGroupInfo").await?;
+        if groups.iter().any(|group| group.text("groupName").contains(self.scope.id())) {
+            return Ok(());
+        }
+        let message = "nothing of the cluster is visible with these credentials, and it is not known whether they belong to its account";
+        let hint = format!("{HINT}, and try again; `muster down --give-up` forgets the cluster without this check");
+        Err(ProviderError::permanent("list", message).hint(hint))
+    }
+
+    async fn key(&self) -> Result<String> {
+        let keys = self.api.credentials.keys().await.map_err(|error| ApiError::unanswered("get credentials", error))?;
+        Ok(muster_aws::sha256_hex(format!("{} {}", self.api.endpoint, keys.id).as_bytes()))
     }
 
     /// A call that lists only resources of this cluster.

@@ -1,5 +1,7 @@
 //! Implements the interface of providers for one cluster.
 
+mod cloud_resources;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -9,8 +11,8 @@ use futures_util::{StreamExt as _, stream};
 use muster_cloud::{Access, CloudMachine, Extras, Listing, SCOPE_TAG, Scope, Source};
 use muster_doc::Tree;
 use muster_provider::{
-    Account, Capabilities, Dialer, Disks, Finding, Machine, MachineBatch, MachineRequest, Provider, ProviderError,
-    Publication, Repair, Resource, Size, Tags,
+    Account, Capabilities, CloudResources, Dialer, Disks, Finding, Machine, MachineBatch, MachineRequest, Provider,
+    ProviderError, Publication, Repair, Resource, Size, Tags,
 };
 use muster_types::{ClientToken, MachineId};
 use parking_lot::Mutex;
@@ -25,15 +27,13 @@ use crate::project::Project;
 use crate::quota::{self, Batch};
 use crate::resources::{self, Kind, Label};
 use crate::servers::{self, MUSTER_TAG, Server};
-use crate::settings::{self, CLUSTER_KEYS, FloatingIp, Settings};
+use crate::settings::{self, CLUSTER_KEYS, FloatingIp, ServerSettings, Settings};
 use crate::template::{Problems, Template};
 use crate::{cleanup, security_group};
 
 const CONCURRENCY_MAX: usize = 10;
 /// How long names are not looked up again. A controller runs for months, and images are replaced meanwhile.
 const TEMPLATE_KEPT: Duration = Duration::from_mins(2);
-/// Removing old remains must not hold up a command when a service is slow.
-const TIDY_TIMEOUT: Duration = Duration::from_secs(20);
 
 type Result<T> = std::result::Result<T, ProviderError>;
 
@@ -54,8 +54,8 @@ struct OpenStack {
     listing: Arc<Listing>,
     access: Arc<dyn Access>,
     templates: AsyncMutex<Vec<CachedTemplate>>,
-    /// Held while the security group is created.
-    securing: AsyncMutex<()>,
+    /// The id of the security group, if its rules are up to a plan. Locked while the group is created.
+    planned_group: AsyncMutex<Option<String>>,
     /// A lock for each token whose server is being created.
     creating: Mutex<BTreeMap<ClientToken, Weak<AsyncMutex<()>>>>,
 }
@@ -89,8 +89,8 @@ impl Config {
         let source = ServersOfScope { project: Arc::clone(&project), scope: scope.id().to_owned() };
         let listing = Listing::new(Arc::new(source), VISIBLE_WITHIN);
         let access = access(Arc::clone(&listing))?;
-        let (templates, securing, creating) = Default::default();
-        Ok(Arc::new(OpenStack { scope, block, settings, project, listing, access, templates, securing, creating }))
+        let (templates, planned_group, creating) = Default::default();
+        Ok(Arc::new(OpenStack { scope, block, settings, project, listing, access, templates, planned_group, creating }))
     }
 }
 
@@ -110,8 +110,7 @@ impl OpenStack {
             let error = ProviderError::permanent("settings", format!("a group cannot have its own `{key}`"));
             return Err(vec![error.hint("move it to the block `openstack:` at the top of the file")]);
         }
-        let merged = self.block.iter().chain(group).cloned().reduce(|shared, own| shared.merged(&own));
-        let mut wanted = settings::read(merged.as_ref()).0.server;
+        let mut wanted = self.server_settings(group);
         let own = settings::read(group).0.server;
         wanted.image = own.image.or(image.cloned()).or(wanted.image);
         wanted.flavor = own.flavor.or(size.name.clone()).or(wanted.flavor);
@@ -128,17 +127,45 @@ impl OpenStack {
         Ok(template)
     }
 
+    fn server_settings(&self, group: Option<&Tree>) -> ServerSettings {
+        let merged = self.block.iter().chain(group).cloned().reduce(|shared, own| shared.merged(&own));
+        settings::read(merged.as_ref()).0.server
+    }
+
+    /// The networks from which the cluster's security group has to accept ssh and the agent's port for these servers.
+    fn allow_from(&self, servers: &ServerSettings) -> Vec<String> {
+        match &self.settings.allow_from {
+            Some(networks) => networks.clone(),
+            None if servers.security_groups.is_empty() => vec!["0.0.0.0/0".into(), "::/0".into()],
+            None => Vec::new(),
+        }
+    }
+
+    /// Whether anything may have been created.
+    fn is_used(&self) -> Result<bool> {
+        Ok(self.scope.recall::<Location>()?.is_some())
+    }
+
+    /// Warns of restrictions that Neutron does not enforce.
+    fn port_security(&self, template: &Template) -> Option<Finding> {
+        let is_restricted = self.settings.allow_from.is_some() || !template.security_groups.is_empty();
+        let network = template.networks.iter().find(|network| is_restricted && !network.has_port_security())?;
+        let found = format!("the network `{}` has no port security", network.named.name);
+        let finding = Finding::gap("firewall", found, "`allow_from` and `security_groups` have no effect there");
+        Some(finding.remedy("choose another network, or run `openstack network set --enable-port-security`"))
+    }
+
     /// The ids of the user's groups and of the cluster's own, which is created if it is missing.
-    async fn security_groups(&self, template: &Template) -> Result<Vec<String>> {
+    async fn security_group_ids(&self, template: &Template) -> Result<Vec<String>> {
         let mut groups = template.security_groups.clone();
         if template.networks[0].has_port_security() {
-            let allow_from = match &self.settings.allow_from {
-                Some(networks) => networks.clone(),
-                None if template.settings.security_groups.is_empty() => vec!["0.0.0.0/0".into(), "::/0".into()],
-                None => Vec::new(),
-            };
-            let _securing = self.securing.lock().await;
-            groups.push(security_group::ensure(&self.project, self.scope.id(), &allow_from).await?);
+            let planned = self.planned_group.lock().await;
+            groups.push(match &*planned {
+                Some(id) => id.clone(),
+                None => {
+                    security_group::ensure(&self.project, self.scope.id(), &self.allow_from(&template.settings)).await?
+                }
+            });
         }
         Ok(groups)
     }
@@ -198,6 +225,10 @@ impl Provider for OpenStack {
         std::mem::take(&mut self.project.warnings.lock())
     }
 
+    fn cloud_resources(&self) -> Option<&dyn CloudResources> {
+        Some(self)
+    }
+
     fn disks(&self) -> Option<&dyn Disks> {
         Some(&*self.project)
     }
@@ -222,6 +253,7 @@ impl Provider for OpenStack {
             match self.template(batch.settings.as_ref(), batch.image.as_ref(), &batch.size).await {
                 Ok(template) => {
                     findings.extend(template.findings());
+                    findings.extend(self.port_security(&template));
                     batches.push(Batch { count: batch.count as u64, template });
                 }
                 Err(problems) => findings.extend(problems.into_iter().map(failed)),
@@ -249,7 +281,7 @@ impl Provider for OpenStack {
             label: Label { scope: self.scope.id().to_owned(), node, token },
             tags: &request.tags,
             user_data: self.access.user_data(request, &Extras::default()).await?,
-            security_groups: self.security_groups(&template).await?,
+            security_groups: self.security_group_ids(&template).await?,
         };
         let server = creation.run().await?;
         let created = server.machine().ok_or_else(|| {
@@ -297,24 +329,11 @@ impl Provider for OpenStack {
         Arc::clone(&self.access).dialer()
     }
 
-    /// Runs at the start of each change, when this process holds the lease and creates nothing yet.
     async fn publish(&self, ports: &[Publication]) -> Result<()> {
         if !ports.is_empty() {
             return Err(ProviderError::permanent("publish ports", "servers of OpenStack do not run on this host")
                 .hint("use `muster forward`, or open the port in one of `security_groups`"));
         }
-        if self.scope.recall::<Location>()?.is_none() {
-            return Ok(());
-        }
-        if let Some(networks) = &self.settings.allow_from {
-            security_group::update(&self.project.api, self.scope.id(), networks).await?;
-        }
-        let problem = match tokio::time::timeout(TIDY_TIMEOUT, self.project.remove_abandoned(self.scope.id())).await {
-            Ok(Ok(())) => return Ok(()),
-            Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("the cloud took more than {} s", TIDY_TIMEOUT.as_secs()),
-        };
-        self.project.warn(format!("unused ports, addresses or volumes may remain until the next command: {problem}"));
         Ok(())
     }
 

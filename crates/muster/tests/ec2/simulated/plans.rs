@@ -29,7 +29,8 @@ impl Cluster {
     fn new(seed: u64) -> Self {
         let cloud = Simulated::new(seed);
         cloud.0.model.lock().hidden = Duration::ZERO;
-        let file = TestBlueprint::new(vec![TestGroup { checks: Vec::new(), timeout: None, ..TestGroup::new("web", 2) }]);
+        let file =
+            TestBlueprint::new(vec![TestGroup { checks: Vec::new(), timeout: None, ..TestGroup::new("web", 2) }]);
         Self { cloud, owner: Owner::new(Dice::new(seed)), file, settings: "", lifetime: Lifetime::default() }
     }
 

@@ -33,8 +33,14 @@ pub(crate) struct CloudOrder {
 }
 
 enum CloudCall {
-    AddRule { group: String, rule: FirewallRule },
-    RemoveRule { group: String, rule: FirewallRule },
+    AddRule {
+        group: String,
+        rule: FirewallRule,
+    },
+    RemoveRule {
+        group: String,
+        rule: FirewallRule,
+    },
     /// An error: they could not be listed, which the run reports.
     RemoveAbandoned(Result<Vec<Abandoned>, ProviderError>),
 }
@@ -85,7 +91,8 @@ impl CloudPlan {
         let SecurityGroup { name, id, present, wanted } = group;
         let (added, removed) = (wanted - present, present - wanted);
         let entry = |verb, reason: String| {
-            let change = ResourceChange::new(verb, ResourceKind::Firewall, format!("{}/{name}", target.provider), reason);
+            let change =
+                ResourceChange::new(verb, ResourceKind::Firewall, format!("{}/{name}", target.provider), reason);
             change.intended_if(id.is_none() || !target.has_machines)
         };
         if id.is_none() && wanted.is_empty() {
@@ -121,7 +128,8 @@ impl CloudPlan {
         for ((network, is_public, groups), count) in networks {
             let kind = if is_public { "public" } else { "private" };
             let noun = if count == 1 { "address" } else { "addresses" };
-            let groups = if groups.is_empty() { String::new() } else { format!(", open as {} allow", groups.join(", ")) };
+            let groups =
+                if groups.is_empty() { String::new() } else { format!(", open as {} allow", groups.join(", ")) };
             let reason = format!("gets {count} {kind} {noun} for new machines{groups}");
             let change = ResourceChange::new(ResourceVerb::Update, ResourceKind::Network, network, reason);
             self.changes.push(change.with_risk(Risk::OPENS_ACCESS.only_if(is_public)).intended_if(true));
@@ -139,8 +147,10 @@ impl CloudPlan {
                 return;
             }
             self.changes.extend(found.iter().map(|Abandoned { resource, purpose }| {
-                let kind = if *purpose == AbandonedPurpose::Address { ResourceKind::Network } else { ResourceKind::Disk };
-                let change = ResourceChange::new(ResourceVerb::Remove, kind, resource.to_string(), "its machine is gone");
+                let kind =
+                    if *purpose == AbandonedPurpose::Address { ResourceKind::Network } else { ResourceKind::Disk };
+                let change =
+                    ResourceChange::new(ResourceVerb::Remove, kind, resource.to_string(), "its machine is gone");
                 change.with_risk(Risk::LOSES_DATA.only_if(*purpose == AbandonedPurpose::DataDisk))
             }));
         }
@@ -170,7 +180,8 @@ pub(crate) async fn carry_out(context: RunContext<'_>, orders: Vec<CloudOrder>) 
             }
             CloudCall::RemoveAbandoned(found) => {
                 if let Err(error) = within(ABANDONED_TIMEOUT, async { cloud.remove_abandoned(&found?).await }).await {
-                    let message = format!("unused ports, addresses or volumes may remain until the next command: {error}");
+                    let message =
+                        format!("unused ports, addresses or volumes may remain until the next command: {error}");
                     context.emitter.warn(None, message).await;
                 }
             }
@@ -201,7 +212,9 @@ fn by_source(rules: &BTreeSet<FirewallRule>) -> BTreeMap<Option<&str>, String> {
         ports.entry(rule.from.as_deref()).or_default().push(port);
     }
     let described = ports.into_iter();
-    described.map(|(from, ports)| (from, format!("{} from {}", ports.join(", "), from.unwrap_or("the nodes")))).collect()
+    described
+        .map(|(from, ports)| (from, format!("{} from {}", ports.join(", "), from.unwrap_or("the nodes"))))
+        .collect()
 }
 
 async fn within<T>(limit: Duration, call: impl Future<Output = Result<T, ProviderError>>) -> Result<T, ProviderError> {

@@ -63,8 +63,9 @@ async fn observe(config: &EngineConfig, prepared: &Prepared, volume: &Definition
 fn on_new_machine(volume: &Definition) -> Vec<ResourceChange> {
     let name = &volume.name;
     let devices = volume.disks.iter();
-    let mut changes: Vec<ResourceChange> =
-        devices.map(|path| disk(ResourceVerb::Add, volume, path, format!("for volume {name}, if it is empty"))).collect();
+    let mut changes: Vec<ResourceChange> = devices
+        .map(|path| disk(ResourceVerb::Add, volume, path, format!("for volume {name}, if it is empty")))
+        .collect();
     if let (Some(size), true) = (volume.size, changes.is_empty()) {
         changes.push(disk(ResourceVerb::Add, volume, &format!("{name}.1"), format!("{size} from the provider")));
     }
@@ -79,7 +80,8 @@ fn from_report(report: &Report, volume: &Definition) -> Result<Vec<ResourceChang
     let texts: Vec<String> = steps.iter().map(Step::to_string).collect();
     let mut changes: Vec<ResourceChange> = steps.iter().filter_map(|step| disk_of(step, volume)).collect();
     if is_resumed {
-        let reason = format!("complete an interrupted shrink ({}), then provide {}", texts.join(", "), describe(volume));
+        let reason =
+            format!("complete an interrupted shrink ({}), then provide {}", texts.join(", "), describe(volume));
         changes.push(entry(ResourceVerb::Update, volume, reason).with_risk(Risk::INTERRUPTS_WORK).intended_if(true));
     } else if !steps.is_empty() {
         let verb = if report.volume(&volume.name).is_some() { ResourceVerb::Update } else { ResourceVerb::Add };
@@ -92,7 +94,9 @@ fn from_report(report: &Report, volume: &Definition) -> Result<Vec<ResourceChang
 fn disk_of(step: &Step, volume: &Definition) -> Option<ResourceChange> {
     let (verb, name, reason) = match step {
         Step::AddDisk(Source::Device(path)) => (ResourceVerb::Add, path, format!("for volume {}", volume.name)),
-        Step::AddDisk(Source::Provider { name, size }) => (ResourceVerb::Add, name, format!("{size} from the provider")),
+        Step::AddDisk(Source::Provider { name, size }) => {
+            (ResourceVerb::Add, name, format!("{size} from the provider"))
+        }
         Step::DeleteDisk(name) | Step::ReleaseDevice(name) => {
             (ResourceVerb::Remove, name, format!("volume {} no longer needs it", volume.name))
         }

@@ -22,7 +22,8 @@ impl CloudResources for OpenStack {
         let template = self.template(batch.settings.as_ref(), batch.image.as_ref(), &batch.size).await;
         let template = template.map_err(|mut problems| problems.remove(0))?;
         let networks: Vec<&str> = template.networks.iter().map(|network| network.named.name.as_str()).collect();
-        let open = if template.networks[0].has_port_security() { "" } else { " (no port security: all ports are open)" };
+        let open =
+            if template.networks[0].has_port_security() { "" } else { " (no port security: all ports are open)" };
         Ok(MachineChoice {
             machine_type: template.flavor.named.name.clone(),
             network: networks.join(", ") + open,
