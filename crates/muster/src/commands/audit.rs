@@ -166,7 +166,7 @@ fn is_of_audit(body: &EventBody) -> bool {
             | EventBody::Recorded { .. }
             | EventBody::Failed { .. }
             | EventBody::RunFinished { .. }
-    )
+    ) || matches!(body, EventBody::Planned { changes, .. } if !changes.is_empty())
 }
 
 fn concerns(body: &EventBody, of: &NodeName) -> bool {

@@ -5,8 +5,8 @@
 mod faults;
 mod health;
 mod operation;
-mod renewal;
 mod plans;
+mod renewal;
 mod sirikata;
 mod types;
 

@@ -35,6 +35,9 @@ pub enum EventBody {
         replace: usize,
         remove: usize,
         keep: usize,
+        /// The changes of other resources, as the plan shows them.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        changes: Vec<String>,
     },
     /// Who started the run, and the hash of its plan; empty if it has none.
     Ordered {

@@ -92,6 +92,7 @@ impl Redactor {
             }
             EventBody::Warning { message, .. } | EventBody::Checked { found: message, .. } => self.clean(message),
             EventBody::Health { condition, .. } => self.clean(&mut condition.cause),
+            EventBody::Planned { changes, .. } => changes.iter_mut().for_each(|change| self.clean(change)),
             EventBody::Decided { reason, .. } => self.clean(reason),
             EventBody::Called { error, .. } => error.iter_mut().for_each(|error| self.clean(error)),
             EventBody::Failed { step, message, log, hint, .. } => {
@@ -101,7 +102,6 @@ impl Redactor {
             }
             EventBody::RunStarted { .. }
             | EventBody::Ordered { .. }
-            | EventBody::Planned { .. }
             | EventBody::Intent { .. }
             | EventBody::Recorded { .. }
             | EventBody::RunFinished { .. } => {}

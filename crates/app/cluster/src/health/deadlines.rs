@@ -122,7 +122,12 @@ mod tests {
 
     #[test]
     fn the_earlier_end_of_a_cluster_is_announced() {
-        let term = Expiry { wanted_at: in_hours(0), ends_at: Some(in_hours(100)), idle_ms: Some(20 * 3_600_000) };
+        let term = Expiry {
+            wanted_at: in_hours(0),
+            ends_at: Some(in_hours(100)),
+            idle_ms: Some(20 * 3_600_000),
+            ..Expiry::default()
+        };
         let warns = |used: i64, now: i64| expiry("demo", term, Some(in_hours(used)), in_hours(now)).needs_attention();
         assert_eq!([warns(0, 17), warns(0, 19), warns(89, 89), warns(91, 91)], [false, true, false, true]);
     }

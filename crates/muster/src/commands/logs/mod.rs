@@ -149,9 +149,12 @@ async fn events(args: &Args, context: &Context) -> Result<ExitStatus, Failure> {
 pub(crate) fn words(body: &EventBody) -> String {
     match body {
         EventBody::RunStarted { cluster, command } => format!("{command} of {cluster} started"),
-        EventBody::Planned { create, start, configure, replace, remove, keep } => format!(
-            "planned: create {create}, start {start}, configure {configure}, replace {replace}, remove {remove}, keep {keep}"
-        ),
+        EventBody::Planned { create, start, configure, replace, remove, keep, changes } => {
+            let nodes = format!(
+                "planned: create {create}, start {start}, configure {configure}, replace {replace}, remove {remove}, keep {keep}"
+            );
+            [&[nodes], changes.as_slice()].concat().join("; ")
+        }
         EventBody::Image { image, step, .. } if step.is_empty() => format!("image {image}: ready"),
         EventBody::Image { image, step, detail } if detail.is_empty() => format!("image {image}: {step}"),
         EventBody::Image { image, step, detail } => format!("image {image}: {step}: {detail}"),

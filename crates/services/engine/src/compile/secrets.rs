@@ -27,6 +27,11 @@ impl Compiled {
         self.secrets = secrets;
     }
 
+    /// Those that templates see.
+    pub fn given_secrets(&self) -> &Secrets {
+        &self.secrets
+    }
+
     /// The secrets for which the file names a source, each with the folder to which a path in it is relative.
     pub fn brought_secrets(&self) -> impl Iterator<Item = (&SecretSpec, &Path)> {
         self.spec.secrets.iter().map(|secret| (secret, self.folders.of(secret.span)))

@@ -147,6 +147,7 @@ fn planned(plan: &Plan) -> EventBody {
         replace: summary.replace,
         remove: summary.remove,
         keep: summary.keep,
+        changes: plan.changes().iter().map(ToString::to_string).collect(),
     }
 }
 
