@@ -42,7 +42,7 @@ fn place() -> Sandbox {
 
 /// The secret as stored on disk.
 fn secret(place: &Sandbox) -> String {
-    let text = fs_err::read_to_string(place.state().join("clusters/vault/pki/secrets.json")).unwrap();
+    let text = place.documents().text("clusters/vault/pki/secrets.json").unwrap().unwrap();
     let stored: Value = serde_json::from_str(&text).unwrap();
     stored["secrets"]["vault/key"].as_str().unwrap().to_owned()
 }
@@ -98,7 +98,7 @@ fn a_secret_is_made_once_reaches_the_nodes_and_shows_nowhere() {
     require_nodes();
     let place = place();
     let planned = place.muster(&["plan", "--json"]).success();
-    assert!(!place.state().join("clusters/vault/pki/secrets.json").exists(), "a plan creates nothing");
+    assert!(place.documents().at("clusters").is_empty().unwrap(), "a plan creates nothing");
     let up = place.muster(&["up", "--jsonl"]).success();
     let key = secret(&place);
     assert_eq!(key.len(), 33);
@@ -134,7 +134,7 @@ fn a_secret_is_made_once_reaches_the_nodes_and_shows_nowhere() {
     assert!(place.muster(&["render", "--node", "guest-3"]).success().stdout.contains("<secret vault/key> quiet"));
     assert!(place.muster(&["render", "--show-secrets", "--node", "head-1"]).success().stdout.contains(&key));
     place.muster(&["down", "--yes"]).success();
-    assert!(!place.state().join("clusters/vault").exists(), "the secret is gone with the cluster");
+    assert!(place.documents().at("clusters").is_empty().unwrap(), "the secret is gone with the cluster");
 }
 
 mod cluster_files {

@@ -18,7 +18,7 @@ use crate::boot::{Boots, Mirror};
 use crate::listing::Listing;
 use crate::logins::Logins;
 use crate::routes::Routes;
-use crate::scope::{Scope, on_disk};
+use crate::scope::{Scope, pending};
 use crate::user_data::{self, Extras};
 
 /// Clouds reset a machine that has ignored a reboot for some minutes.
@@ -73,7 +73,7 @@ impl SshAccess {
             let checked = host.parse::<muster_ssh::Target>().and_then(|target| target.check());
             checked.map_err(|error| muster_provider::ProviderError::permanent("read `jump`", error.to_string()))?;
         }
-        let routes = Arc::new(Routes::new(listing, Logins::new(scope.folder(), runtime_dir, ssh_config), jump));
+        let routes = Arc::new(Routes::new(listing, Logins::new(&scope, runtime_dir, ssh_config), jump));
         Ok(Self(Boots { scope, routes, programs: Programs::new(program), mirror: None, reasons: Mutex::default() }))
     }
 
@@ -98,15 +98,14 @@ async fn boot_id(session: &Session) -> Option<String> {
 impl Access for SshAccess {
     async fn user_data(&self, request: &MachineRequest, extras: &Extras) -> Result<String> {
         let key = self.0.routes.logins.public_key().await?;
-        let pending = fs_err::tokio::File::create(self.0.scope.pending(&request.token)).await.map_err(on_disk)?;
-        pending.sync_all().await.map_err(on_disk)?;
+        self.0.scope.documents().put(&pending(&request.token), [])?;
         Ok(user_data::script(request, &key, extras))
     }
 
     async fn list(&self, tags: &Tags) -> Result<Vec<Machine>> {
         let mut machines = self.0.routes.listing.with_tags(tags).await?;
         for machine in &mut machines {
-            if machine.state == MachineState::Running && self.0.scope.pending(&machine.token).exists() {
+            if machine.state == MachineState::Running && self.0.scope.documents().contains(&pending(&machine.token))? {
                 machine.state = MachineState::Creating;
             }
         }

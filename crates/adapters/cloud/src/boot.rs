@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use crate::Result;
 use crate::listing::CloudMachine;
 use crate::routes::{Route, Routes, SSH_PORT};
-use crate::scope::{Scope, if_exists};
+use crate::scope::{Scope, if_exists, pending};
 
 const PROBE_EVERY: Duration = Duration::from_millis(250);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -74,7 +74,7 @@ impl Boots {
             let next = Instant::now() + PROBE_EVERY;
             if let Some(found) = self.routes.listing.known(id) {
                 if self.attempt(&found, &mut progress).await? {
-                    if_exists(fs_err::remove_file(self.scope.pending(&found.machine.token)))?;
+                    self.scope.documents().remove(&pending(&found.machine.token))?;
                     return Ok(Machine { state: MachineState::Running, ..found.machine });
                 }
                 let is_running = found.machine.state == MachineState::Running;
@@ -111,7 +111,7 @@ impl Boots {
             return Ok(agent.is_ok());
         };
         let Err(silence) = self.probe(&route, AGENT_PORT, PROBE_TIMEOUT).await else { return Ok(true) };
-        let is_new = self.scope.pending(&found.machine.token).exists();
+        let is_new = self.scope.documents().contains(&pending(&found.machine.token))?;
         let has_agent = found.brings_agent || !is_new;
         if has_agent && silence == ErrorKind::ConnectionRefused && sshd_since.elapsed() < AGENT_START {
             self.tell(id, "its agent to start".to_owned());

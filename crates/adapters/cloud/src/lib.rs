@@ -20,7 +20,7 @@ pub use boot::Mirror;
 pub use leftovers::{Leftovers, remove_all};
 pub use listing::{CloudMachine, Listing, Source};
 pub use preflight::{clock, report};
-pub use scope::{NAME_TAG, SCOPE_FILE, SCOPE_TAG, Scope, TOKEN_TAG};
+pub use scope::{NAME_TAG, SCOPE_DOCUMENT, SCOPE_TAG, Scope, TOKEN_TAG};
 #[cfg(feature = "simulation")]
 pub use simulation::NoAccess;
 pub use user_data::Extras;

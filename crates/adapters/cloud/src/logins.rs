@@ -2,23 +2,30 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Stdio;
 
 use muster_provider::ProviderError;
 use muster_ssh::{Client, Problem, Session, Settings, SshError, Target};
-use muster_stdx::{create_private_dir, percent_encode, write_atomic, write_whole};
+use muster_stdx::{create_private_dir, percent_encode, write_whole};
+use muster_store::{Documents, Write};
 use muster_types::MachineId;
 use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio::sync::OnceCell;
 
 use crate::Result;
-use crate::scope::{if_exists, on_disk};
+use crate::scope::{Scope, on_disk};
 use crate::user_data::ACCOUNT;
 
+const KEY: &str = "key";
+const PUBLIC_KEY: &str = "key.pub";
+/// A copy of the key in the folder, since `ssh` reads it from a file.
+const KEY_FILE: &str = ".key";
+
 pub(crate) struct Logins {
-    /// The provider's folder, which has the key and the host keys.
+    documents: Documents,
+    /// The provider's folder, in which `ssh` writes the host keys.
     folder: PathBuf,
     runtime_dir: PathBuf,
     user_config: Option<PathBuf>,
@@ -30,9 +37,10 @@ pub(crate) struct Logins {
 }
 
 impl Logins {
-    pub(crate) fn new(folder: &Path, runtime_dir: PathBuf, user_config: Option<PathBuf>) -> Self {
+    pub(crate) fn new(scope: &Scope, runtime_dir: PathBuf, user_config: Option<PathBuf>) -> Self {
         Self {
-            folder: folder.to_owned(),
+            documents: scope.documents().clone(),
+            folder: scope.folder().to_owned(),
             runtime_dir,
             user_config: user_config.or_else(|| Some(std::env::home_dir()?.join(".ssh/config"))),
             client: OnceCell::new(),
@@ -44,14 +52,13 @@ impl Logins {
     /// Creates the cluster's key pair if there is none.
     pub(crate) async fn public_key(&self) -> Result<String> {
         let _creating = self.creating_key.lock().await;
-        let public = self.folder.join("key.pub");
-        if let Some(key) = if_exists(fs_err::read_to_string(&public))? {
+        if let Some(key) = self.documents.text(PUBLIC_KEY)? {
             return Ok(key);
         }
         create_private_dir(&self.folder).map_err(on_disk)?;
         let new = tempfile::tempdir_in(&self.folder).map_err(on_disk)?;
         let mut command = tokio::process::Command::new("ssh-keygen");
-        command.args(["-q", "-t", "ed25519", "-N", "", "-C", "muster", "-f"]).arg(new.path().join("key"));
+        command.args(["-q", "-t", "ed25519", "-N", "", "-C", "muster", "-f"]).arg(new.path().join(KEY));
         let failed = |reason: String| {
             ProviderError::permanent("create a key", format!("ssh-keygen: {reason}")).hint(Problem::NoProgram.hint())
         };
@@ -59,11 +66,11 @@ impl Logins {
         if !output.status.success() {
             return Err(failed(String::from_utf8_lossy(&output.stderr).into_owned()));
         }
-        for name in ["key", "key.pub"] {
-            let content = fs_err::read(new.path().join(name)).map_err(on_disk)?;
-            write_atomic(&self.folder.join(name), &content, 0o600).map_err(on_disk)?;
-        }
-        fs_err::read_to_string(public).map_err(on_disk)
+        let read = |name| fs_err::read_to_string(new.path().join(name)).map_err(on_disk);
+        let public = read(PUBLIC_KEY)?;
+        let is_first = Write::Expect { name: PUBLIC_KEY.to_owned(), revision: 0 };
+        self.documents.commit(vec![is_first, Write::put(KEY, read(KEY)?), Write::put(PUBLIC_KEY, public.clone())])?;
+        Ok(public)
     }
 
     /// Clouds reuse addresses, so host keys are stored by machine.
@@ -79,7 +86,7 @@ impl Logins {
             "Host {name}\nHostName {address}\nPort 22\nUser {ACCOUNT}\nIdentityFile \"{}\"\nIdentitiesOnly yes\n\
              HostKeyAlias machine\nUserKnownHostsFile \"{}\"\nGlobalKnownHostsFile /dev/null\nCheckHostIP no\n\
              StrictHostKeyChecking accept-new\nProxyJump {}\n",
-            path(self.folder.join("key")),
+            path(self.folder.join(KEY_FILE)),
             path(self.host_key(id)),
             jump.unwrap_or("none"),
         );
@@ -103,6 +110,13 @@ impl Logins {
         let own = self.user_config.as_ref().map(std::path::absolute).transpose()?;
         let own = own.map(|path| format!("Include \"{}\"\n", path.display())).unwrap_or_default();
         let hosts = self.hosts.lock();
+        let key_file = self.folder.join(KEY_FILE);
+        if let Some(key) = self.documents.get(KEY)?
+            && !fs_err::read(&key_file).is_ok_and(|found| found == key.content)
+        {
+            create_private_dir(&self.folder)?;
+            write_whole(&key_file, &key.content, 0o600)?;
+        }
         let sections: String = hosts.values().map(String::as_str).collect();
         let text = format!("{sections}Host *\n{own}Include /etc/ssh/ssh_config\n");
         write_whole(&folder.path().join("config"), text.as_bytes(), 0o600)?;

@@ -3,10 +3,9 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use muster_provider::ProviderError;
-use muster_stdx::{create_private_dir, percent_encode, write_atomic};
+use muster_provider::{Documents, ProviderError};
+use muster_stdx::{create_private_dir, percent_encode};
 use muster_types::ClientToken;
-use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -19,16 +18,17 @@ pub const SCOPE_TAG: &str = "muster.scope";
 pub const TOKEN_TAG: &str = "muster.token";
 /// The name of a machine.
 pub const NAME_TAG: &str = "muster.name";
-/// In the provider's folder of each cluster that has used a cloud.
-pub const SCOPE_FILE: &str = "cloud.json";
+/// A document of each cluster that has used a cloud.
+pub const SCOPE_DOCUMENT: &str = "cloud.json";
 
 #[derive(Debug, Clone)]
 pub struct Scope {
     id: String,
     folder: PathBuf,
+    documents: Documents,
 }
 
-#[derive(PartialEq, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 struct Record {
     id: String,
     cloud: serde_json::Value,
@@ -36,9 +36,9 @@ struct Record {
 
 impl Scope {
     /// Creates nothing.
-    pub fn open(cluster: &str, data_dir: &Path) -> Result<Self> {
-        let id = read(data_dir)?.map_or_else(|| derived_id(cluster, data_dir), |record| record.id);
-        Ok(Self { id, folder: data_dir.to_owned() })
+    pub fn open(cluster: &str, data_dir: &Path, documents: Documents) -> Result<Self> {
+        let id = read(&documents)?.map_or_else(|| derived_id(cluster, data_dir), |record| record.id);
+        Ok(Self { id, folder: data_dir.to_owned(), documents })
     }
 
     /// Such as `demo-1f3c09ab`: other users of the account may have a cluster of the same name.
@@ -46,43 +46,42 @@ impl Scope {
         &self.id
     }
 
+    pub fn documents(&self) -> &Documents {
+        &self.documents
+    }
+
+    /// For the files that `ssh` needs.
     pub fn folder(&self) -> &Path {
         &self.folder
     }
 
     /// Stores where the cloud is, so that later commands find it whatever their environment says. It must contain no secret.
     pub fn remember(&self, cloud: &impl Serialize) -> Result<()> {
-        // Threads of one process would use the same temporary file.
-        static WRITING: Mutex<()> = Mutex::new(());
-        let _writing = WRITING.lock();
-        let record = Record { id: self.id.clone(), cloud: serde_json::to_value(cloud).map_err(on_disk)? };
-        if read(&self.folder)?.as_ref() == Some(&record) {
-            return Ok(());
-        }
+        let cloud = serde_json::to_value(cloud).map_err(on_disk)?;
         create_private_dir(&self.folder).map_err(on_disk)?;
-        let text = serde_json::to_vec(&record).map_err(on_disk)?;
-        write_atomic(&self.folder.join(SCOPE_FILE), &text, 0o600).map_err(on_disk)
+        let replace =
+            |record: &mut Option<Record>| *record = Some(Record { id: self.id.clone(), cloud: cloud.clone() });
+        Ok(self.documents.update_json(SCOPE_DOCUMENT, replace)?)
     }
 
     pub fn recall<T: DeserializeOwned>(&self) -> Result<Option<T>> {
-        read(&self.folder)?.map(|record| serde_json::from_value(record.cloud).map_err(on_disk)).transpose()
+        read(&self.documents)?.map(|record| serde_json::from_value(record.cloud).map_err(on_disk)).transpose()
     }
 
-    /// Removes the folder.
+    /// Removes the folder and the documents.
     pub fn forget(&self) -> Result<()> {
-        if_exists(fs_err::remove_dir_all(&self.folder)).map(drop)
-    }
-
-    /// A file that exists from before a machine is created until its agent runs.
-    pub(crate) fn pending(&self, token: &ClientToken) -> PathBuf {
-        self.folder.join(format!("pending-{}", percent_encode(token.as_str())))
+        if_exists(fs_err::remove_dir_all(&self.folder))?;
+        Ok(self.documents.clear()?)
     }
 }
 
-fn read(folder: &Path) -> Result<Option<Record>> {
-    let path = folder.join(SCOPE_FILE);
-    let damaged = |error| on_disk(io::Error::other(format!("{}: {error}", path.display())));
-    if_exists(fs_err::read(&path))?.map(|text| serde_json::from_slice(&text).map_err(damaged)).transpose()
+/// A document that exists from before a machine is created until its agent runs.
+pub(crate) fn pending(token: &ClientToken) -> String {
+    format!("pending-{}", percent_encode(token.as_str()))
+}
+
+fn read(documents: &Documents) -> Result<Option<Record>> {
+    Ok(documents.json(SCOPE_DOCUMENT)?)
 }
 
 /// The same after the folder was lost. Containers have no machine id, so the host name is included.

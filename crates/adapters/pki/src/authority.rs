@@ -1,9 +1,9 @@
-//! A cluster's certificate authority (CA), stored in a folder of its owner.
+//! A cluster's certificate authority (CA), stored in its owner's state.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
 
 use jiff::{SignedDuration, Timestamp};
+use muster_store::{Documents, Write};
 use muster_types::{ClusterName, NodeName, Redacted};
 use rcgen::{CertificateParams, Issuer, KeyPair, PublicKeyData as _, SubjectPublicKeyInfo};
 use rustls_pki_types::pem::PemObject as _;
@@ -17,8 +17,10 @@ use x509_parser::x509::AlgorithmIdentifier;
 use crate::certificate::{self, CA_DAYS, NODE_DAYS, OPERATOR_DAYS};
 use crate::node::one_certificate;
 use crate::peer::{Peer, identity_of, is_operator_name};
-use crate::{PkiError, Validity, certificate_validity, files, keyring};
+use crate::{PkiError, Validity, certificate_validity, keyring};
 
+const CA_KEY: &str = "ca.key";
+const CA_CERTIFICATE: &str = "ca.crt";
 /// A stored certificate is renewed when it is valid for less than this.
 const RENEWED_BEFORE: SignedDuration = SignedDuration::from_hours(24 * 30);
 /// Largest certificate request; one with a P-256 key takes a few hundred bytes.
@@ -26,28 +28,13 @@ const REQUEST_BYTES_MAX: usize = 16 * 1024;
 
 /// Signs the certificates of operators and nodes.
 pub struct Authority {
-    folder: PathBuf,
+    documents: Documents,
     cluster: ClusterName,
     ca_pem: String,
     ca_der: CertificateDer<'static>,
     not_after: Timestamp,
     issuer: Issuer<'static, KeyPair>,
 }
-
-/// A certificate and key stored in the folder, and their names in errors.
-struct StoredCertificate {
-    stem: &'static str,
-    key: &'static str,
-    certificate: &'static str,
-}
-
-const OPERATOR: StoredCertificate = StoredCertificate {
-    stem: "operator",
-    key: "the key of the operator",
-    certificate: "the certificate of the operator",
-};
-const SERVER: StoredCertificate =
-    StoredCertificate { stem: "server", key: "the key of the server", certificate: "the certificate of the server" };
 
 /// A certificate and its key, PEM.
 #[derive(Debug, Clone)]
@@ -60,53 +47,48 @@ impl std::fmt::Debug for Authority {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Authority")
             .field("cluster", &self.cluster)
-            .field("folder", &self.folder)
+            .field("documents", &self.documents)
             .finish_non_exhaustive()
     }
 }
 
 impl Authority {
-    /// Opens the CA in a folder; `None` if there is none.
-    pub fn open(folder: &Path, cluster: &ClusterName) -> Result<Option<Self>, PkiError> {
-        let is_there = ["ca.key", "ca.crt"].iter().any(|file| folder.join(file).exists());
-        is_there.then(|| Self::open_or_create(folder, cluster)).transpose()
+    /// Whether these documents contain a CA.
+    pub fn exists(documents: &Documents) -> Result<bool, PkiError> {
+        Ok(documents.contains(CA_KEY)? || documents.contains(CA_CERTIFICATE)?)
     }
 
-    /// Opens the CA in a folder, or creates it. Reads and writes files, and waits while another process does the same.
+    /// Opens a stored CA; `None` if there is none.
+    pub fn open(documents: &Documents, cluster: &ClusterName) -> Result<Option<Self>, PkiError> {
+        Self::exists(documents)?.then(|| Self::open_or_create(documents, cluster)).transpose()
+    }
+
+    /// Opens a stored CA, or creates it. Concurrent callers get the same one.
     ///
-    /// The key is stored before the certificate. A crash in between leaves a key that nothing trusts yet; the next call
-    /// uses it. In the same way, a lost certificate is replaced: those who trust the old one, with the same
-    /// name and key, also trust what is signed under the new one.
-    pub fn open_or_create(folder: &Path, cluster: &ClusterName) -> Result<Self, PkiError> {
-        files::private_folder(folder)?;
-        let _lock = files::lock(folder)?;
-        let (key_path, certificate_path) = (folder.join("ca.key"), folder.join("ca.crt"));
-        let key = files::read(&key_path, "the key of the CA")?;
-        let certificate = files::read(&certificate_path, "the certificate of the CA")?;
-        let pair = match (&key, &certificate) {
-            (Some(pem), _) => KeyPair::from_pem(pem)
-                .map_err(|error| PkiError::KeyFile { path: key_path.clone(), detail: error.to_string() })?,
-            (None, None) => {
-                let pair = certificate::new_key()?;
-                files::store(&key_path, "the key of the CA", &pair.serialize_pem())?;
-                pair
+    /// A lost certificate is replaced: those who trust the old one, with the same name and key, also trust what is signed under
+    /// the new one.
+    pub fn open_or_create(documents: &Documents, cluster: &ClusterName) -> Result<Self, PkiError> {
+        let (ca_pem, pair) = documents.update(CA_CERTIFICATE, |found| {
+            let pair = match (documents.text(CA_KEY)?, &found) {
+                (Some(pem), _) => KeyPair::from_pem(&pem).map_err(|error| PkiError::KeyFile {
+                    path: documents.full_name(CA_KEY),
+                    detail: error.to_string(),
+                })?,
+                (None, None) => certificate::new_key()?,
+                (None, Some(_)) => return Err(PkiError::KeyMissing { path: documents.full_name(CA_CERTIFICATE) }),
+            };
+            if let Some(found) = found {
+                return Ok((Vec::new(), (String::from_utf8_lossy(&found.content).into_owned(), pair)));
             }
-            (None, Some(_)) => return Err(PkiError::KeyMissing { path: certificate_path }),
-        };
-        let ca_pem = if let Some(pem) = certificate {
-            pem
-        } else {
-            let params = certificate::ca(cluster, Validity::days(Timestamp::now(), CA_DAYS))?;
-            let signed = params.self_signed(&pair);
+            let signed = certificate::ca(cluster, Validity::days(Timestamp::now(), CA_DAYS))?.self_signed(&pair);
             let pem = signed.map_err(|source| PkiError::Sign { subject: "the CA".to_owned(), source })?.pem();
-            files::store(&certificate_path, "the certificate of the CA", &pem)?;
-            pem
-        };
-        Self::assemble(folder, cluster, ca_pem, pair)
+            Ok((vec![Write::put(CA_KEY, pair.serialize_pem()), Write::put(CA_CERTIFICATE, pem.clone())], (pem, pair)))
+        })?;
+        Self::assemble(documents, cluster, ca_pem, pair)
     }
 
-    fn assemble(folder: &Path, cluster: &ClusterName, ca_pem: String, pair: KeyPair) -> Result<Self, PkiError> {
-        let path = folder.join("ca.crt");
+    fn assemble(documents: &Documents, cluster: &ClusterName, ca_pem: String, pair: KeyPair) -> Result<Self, PkiError> {
+        let path = documents.full_name(CA_CERTIFICATE);
         let damaged = |detail: &str| PkiError::CertificateFile { path: path.clone(), detail: detail.to_owned() };
         let ca_der = one_certificate(&ca_pem).ok_or_else(|| damaged("not a single certificate in PEM format"))?;
         let (_, parsed) = X509Certificate::from_der(&ca_der).map_err(|_| damaged("it is invalid"))?;
@@ -114,23 +96,19 @@ impl Authority {
             return Err(damaged("it is not a CA certificate"));
         }
         if parsed.public_key().raw != pair.subject_public_key_info() {
-            return Err(PkiError::KeyMismatch { path: folder.join("ca.key") });
+            return Err(PkiError::KeyMismatch { path: documents.full_name(CA_KEY) });
         }
         let organization = parsed.subject().iter_organization().next().and_then(|found| found.as_str().ok());
         let found = organization.unwrap_or_default();
         if found != cluster.as_str() {
-            return Err(PkiError::OtherCluster {
-                path: folder.to_owned(),
-                expected: cluster.clone(),
-                found: found.to_owned(),
-            });
+            return Err(PkiError::OtherCluster { path, expected: cluster.clone(), found: found.to_owned() });
         }
         let (_, not_after) = certificate_validity(&ca_der).ok_or_else(|| damaged("its validity period is invalid"))?;
         if not_after <= Timestamp::now() {
-            return Err(PkiError::CaExpired { path: folder.to_owned() });
+            return Err(PkiError::CaExpired { path });
         }
         let issuer = Issuer::from_ca_cert_der(&ca_der, pair).map_err(|error| damaged(&error.to_string()))?;
-        Ok(Self { folder: folder.to_owned(), cluster: cluster.clone(), ca_pem, ca_der, not_after, issuer })
+        Ok(Self { documents: documents.clone(), cluster: cluster.clone(), ca_pem, ca_der, not_after, issuer })
     }
 
     /// The certificate that nodes trust, PEM: it is part of the bootstrap document.
@@ -147,20 +125,15 @@ impl Authority {
         &self.cluster
     }
 
-    /// The file in the folder for tickets that nodes issue to the user of this program.
-    pub fn tickets(&self) -> PathBuf {
-        self.folder.join("tickets")
-    }
-
     /// The keys for the nodes' gossip, in base64; the first key encrypts, all decrypt.
     pub fn gossip_keys(&self) -> Result<Vec<Redacted<String>>, PkiError> {
-        keyring::open_or_create(&self.folder)
+        self.require_stored()?;
+        keyring::open_or_create(&self.documents)
     }
 
     /// Replaces the keys that new nodes get.
     pub fn store_gossip_keys(&self, keys: &[Redacted<String>]) -> Result<(), PkiError> {
-        let _lock = files::lock(&self.folder)?;
-        keyring::store(&self.folder, keys)
+        keyring::store(&self.documents, keys)
     }
 
     /// Generates a new key.
@@ -168,8 +141,8 @@ impl Authority {
         keyring::generate()
     }
 
-    /// The certificate of the user of this program. Stored in the folder; renewed if it is about to expire, does not
-    /// belong to this CA, or has no key because of a crash.
+    /// The certificate of the user of this program. It is stored, and renewed if it is about to expire, does not
+    /// belong to this CA, or has no key.
     pub fn operator(&self) -> Result<Identity, PkiError> {
         self.operator_at(&operator_name(), Timestamp::now())
     }
@@ -183,14 +156,14 @@ impl Authority {
                 matches!(identity_of(found), Some(Peer::Operator { cluster, .. }) if cluster == self.cluster);
             is_operator && is_ecdsa_p256(&found.public_key().algorithm)
         };
-        self.kept(&OPERATOR, now, is_ours, |validity| certificate::leaf(&peer, validity))
+        self.kept("operator", now, is_ours, |validity| certificate::leaf(&peer, validity))
     }
 
     /// The certificate of the owner's server for other programs, valid for these names and addresses. Stored like that of the
     /// operator, and renewed if a name is missing.
     pub fn server(&self, names: &BTreeSet<String>) -> Result<Identity, PkiError> {
         let is_good = |found: &X509Certificate<'_>| certificate::names(found).is_superset(names);
-        self.kept(&SERVER, Timestamp::now(), is_good, |validity| certificate::server(&self.cluster, names, validity))
+        self.kept("server", Timestamp::now(), is_good, |validity| certificate::server(&self.cluster, names, validity))
     }
 
     /// Creates a certificate for another operator, whose key is not stored here.
@@ -204,30 +177,34 @@ impl Authority {
     /// The stored certificate and key, unless they are about to expire, do not match, or `is_good` rejects them.
     fn kept(
         &self,
-        kept: &StoredCertificate,
+        stem: &str,
         now: Timestamp,
         is_good: impl Fn(&X509Certificate<'_>) -> bool,
-        make: impl FnOnce(Validity) -> Result<CertificateParams, PkiError>,
+        make: impl Fn(Validity) -> Result<CertificateParams, PkiError>,
     ) -> Result<Identity, PkiError> {
-        let _lock = files::lock(&self.folder)?;
-        let path = |ending: &str| self.folder.join(format!("{}.{ending}", kept.stem));
-        let (key_path, certificate_path) = (path("key"), path("crt"));
-        let key = files::read(&key_path, kept.key)?;
-        let certificate = files::read(&certificate_path, kept.certificate)?;
-        if let (Some(key), Some(certificate)) = (key, certificate)
-            && self.still_holds(&key, &certificate, now, is_good)
-        {
-            return Ok(Identity { certificate_pem: certificate, key_pem: Redacted::new(key) });
-        }
-        let pair = certificate::new_key()?;
-        let params = make(Validity::days(now, OPERATOR_DAYS).until(self.not_after))?;
-        let signed = params.signed_by(&pair, &self.issuer);
-        let certificate = signed.map_err(|source| PkiError::Sign { subject: kept.stem.to_owned(), source })?.pem();
-        // A crash in between leaves a key without its certificate, which the check above detects.
-        let key = pair.serialize_pem();
-        files::store(&key_path, kept.key, &key)?;
-        files::store(&certificate_path, kept.certificate, &certificate)?;
-        Ok(Identity { certificate_pem: certificate, key_pem: Redacted::new(key) })
+        let [key_name, certificate_name] = ["key", "crt"].map(|ending| format!("{stem}.{ending}"));
+        self.documents.update(&key_name, |key| {
+            let key = key.and_then(|key| String::from_utf8(key.content).ok());
+            if let (Some(key), Some(certificate)) = (key, self.documents.text(&certificate_name)?)
+                && self.still_holds(&key, &certificate, now, &is_good)
+            {
+                return Ok((Vec::new(), Identity { certificate_pem: certificate, key_pem: Redacted::new(key) }));
+            }
+            self.require_stored()?;
+            let pair = certificate::new_key()?;
+            let params = make(Validity::days(now, OPERATOR_DAYS).until(self.not_after))?;
+            let signed = params.signed_by(&pair, &self.issuer);
+            let certificate = signed.map_err(|source| PkiError::Sign { subject: stem.to_owned(), source })?.pem();
+            let key = pair.serialize_pem();
+            let writes = vec![Write::put(&key_name, key.clone()), Write::put(&certificate_name, certificate.clone())];
+            Ok((writes, Identity { certificate_pem: certificate, key_pem: Redacted::new(key) }))
+        })
+    }
+
+    /// No keys must be created for a cluster that was removed since it was opened.
+    fn require_stored(&self) -> Result<(), PkiError> {
+        let missing = || PkiError::KeyMissing { path: self.documents.full_name(CA_CERTIFICATE) };
+        self.documents.contains(CA_KEY)?.then_some(()).ok_or_else(missing)
     }
 
     /// Signs the key in a node's request for 30 days. Everything else in the request is ignored.

@@ -1,36 +1,26 @@
 //! Errors about keys and certificates.
 
-use std::io;
-use std::path::PathBuf;
-
+use muster_store::StoreError;
 use muster_types::{ClusterName, NodeName};
 
 #[derive(Debug, thiserror::Error)]
 pub enum PkiError {
-    #[error("the folder of the CA, {}, cannot be restricted to its owner", path.display())]
-    Folder { path: PathBuf, source: io::Error },
-    #[error("the CA in {} cannot be locked", path.display())]
-    Lock { path: PathBuf, source: io::Error },
-    #[error("another process has held the lock {} for {seconds} seconds", path.display())]
-    Locked { path: PathBuf, seconds: u64 },
-    #[error("{what} cannot be read")]
-    Read { what: &'static str, source: io::Error },
-    #[error("{what} cannot be stored")]
-    Store { what: &'static str, source: io::Error },
-    #[error("{} contains no usable key: {detail}", path.display())]
-    KeyFile { path: PathBuf, detail: String },
-    #[error("{} contains no usable certificate: {detail}", path.display())]
-    CertificateFile { path: PathBuf, detail: String },
-    #[error("{} contains no usable secrets: {detail}", path.display())]
-    SecretsFile { path: PathBuf, detail: String },
-    #[error("the CA certificate {} has no key next to it", path.display())]
-    KeyMissing { path: PathBuf },
-    #[error("the key {} does not belong to the CA certificate next to it", path.display())]
-    KeyMismatch { path: PathBuf },
-    #[error("the CA in {} belongs to the cluster {found}, not {expected}", path.display())]
-    OtherCluster { path: PathBuf, expected: ClusterName, found: String },
-    #[error("the CA in {} has expired", path.display())]
-    CaExpired { path: PathBuf },
+    #[error("cannot read or store keys")]
+    Store(#[from] StoreError),
+    #[error("{path} contains no usable key: {detail}")]
+    KeyFile { path: String, detail: String },
+    #[error("{path} contains no usable certificate: {detail}")]
+    CertificateFile { path: String, detail: String },
+    #[error("{path} contains no usable secrets: {detail}")]
+    SecretsFile { path: String, detail: String },
+    #[error("the CA certificate {path} has no key next to it")]
+    KeyMissing { path: String },
+    #[error("the key {path} does not belong to the CA certificate next to it")]
+    KeyMismatch { path: String },
+    #[error("the CA in {path} belongs to the cluster {found}, not {expected}")]
+    OtherCluster { path: String, expected: ClusterName, found: String },
+    #[error("the CA in {path} has expired")]
+    CaExpired { path: String },
     #[error("cannot create a key")]
     Generate { source: rcgen::Error },
     #[error("the operating system provided no random bytes")]
@@ -53,28 +43,23 @@ impl PkiError {
     /// What the user can do; may be empty.
     pub fn hint(&self) -> &'static str {
         match self {
-            Self::Folder { .. } | Self::Read { .. } | Self::Store { .. } | Self::Lock { .. } => {
-                "check that the folder belongs to you and that its disk is not full"
-            }
-            Self::Locked { .. } => "find the muster command that hangs, end it, and try again",
+            Self::Store(_) => "check that the state folder belongs to you and that its disk is not full",
             Self::KeyFile { .. }
             | Self::KeyMissing { .. }
             | Self::KeyMismatch { .. }
             | Self::CertificateFile { .. } => {
-                "restore the whole folder from a backup; without the CA's key, the nodes can only be replaced"
+                "move documents.db out of the state folder, and run `muster restore BACKUP`"
             }
             Self::SecretsFile { .. } => {
                 "restore it from a backup; without it, the software on the nodes cannot authenticate to each other: create \
                  the cluster again"
             }
-            Self::OtherCluster { .. } => "the folder was moved or copied: every cluster has its own CA",
+            Self::OtherCluster { .. } => "the keys were moved or copied: every cluster has its own CA",
             Self::CaExpired { .. } => "check the clock of this machine; if it is right, create the cluster again",
             Self::Request { .. } | Self::Certificate { .. } | Self::NodeKey { .. } => {
                 "the node may be damaged or not genuine: replace it"
             }
-            Self::OrderKey => {
-                "remove operator.key and operator.crt from the folder of the CA: they will be created again"
-            }
+            Self::OrderKey => "report this as a bug",
             Self::TokenHash => "the bootstrap document of the node is damaged: replace the node",
             Self::Generate { .. } | Self::Random | Self::Sign { .. } => "",
         }

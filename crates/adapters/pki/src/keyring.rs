@@ -1,46 +1,33 @@
 //! The keys that encrypt the gossip between a cluster's nodes. Stored with the CA; nodes get them
 //! from their owner after enrolment, and can change them through the gossip.
 
-use std::path::Path;
-
+use muster_store::{Documents, Write};
 use muster_types::Redacted;
 
+use crate::PkiError;
 use crate::secrets::{SecretForm, SecretShape};
-use crate::{PkiError, files};
 
-const FILE: &str = "gossip.keys";
-const WHAT: &str = "the keys of the cluster's gossip";
+const NAME: &str = "gossip.keys";
 const SHAPE: SecretShape = SecretShape { bytes: 32, form: SecretForm::Base64 };
 
-/// The keys in base64, the encrypting one first; creates a key if there is none. Reads and writes files.
-pub(crate) fn open_or_create(folder: &Path) -> Result<Vec<Redacted<String>>, PkiError> {
-    if let Some(keys) = read(folder)? {
-        return Ok(keys);
-    }
-    let _lock = files::lock(folder)?;
-    if let Some(keys) = read(folder)? {
-        return Ok(keys);
-    }
-    let keys = vec![generate()?];
-    store(folder, &keys)?;
-    Ok(keys)
+/// The keys in base64, the encrypting one first; creates a key if there is none.
+pub(crate) fn open_or_create(documents: &Documents) -> Result<Vec<Redacted<String>>, PkiError> {
+    documents.update(NAME, |found| {
+        let Some(found) = found else {
+            let keys = vec![generate()?];
+            return Ok((vec![Write::json(NAME, &keys)?], keys));
+        };
+        let damaged =
+            |detail: &str| PkiError::SecretsFile { path: documents.full_name(NAME), detail: detail.to_owned() };
+        let keys: Vec<_> = documents.parse(&found).map_err(|_| damaged("it is not a list of keys"))?;
+        if keys.is_empty() { Err(damaged("it contains no key")) } else { Ok((Vec::new(), keys)) }
+    })
 }
 
 pub(crate) fn generate() -> Result<Redacted<String>, PkiError> {
     SHAPE.generate()
 }
 
-pub(crate) fn store(folder: &Path, keys: &[Redacted<String>]) -> Result<(), PkiError> {
-    let text =
-        serde_json::to_string_pretty(keys).map_err(|error| PkiError::Store { what: WHAT, source: error.into() })?;
-    files::store(&folder.join(FILE), WHAT, &(text + "\n"))
-}
-
-fn read(folder: &Path) -> Result<Option<Vec<Redacted<String>>>, PkiError> {
-    let path = folder.join(FILE);
-    let Some(text) = files::read(&path, WHAT)? else { return Ok(None) };
-    // The parser's own message may quote the content.
-    let damaged = |detail: &str| PkiError::SecretsFile { path: path.clone(), detail: detail.to_owned() };
-    let keys: Vec<Redacted<String>> = serde_json::from_str(&text).map_err(|_| damaged("it is not a list of keys"))?;
-    if keys.is_empty() { Err(damaged("it contains no key")) } else { Ok(Some(keys)) }
+pub(crate) fn store(documents: &Documents, keys: &[Redacted<String>]) -> Result<(), PkiError> {
+    Ok(documents.put_json(NAME, &keys)?)
 }

@@ -2,12 +2,11 @@
 //! cluster's software.
 //!
 //! Each certificate contains one URI that identifies its holder: `muster://CLUSTER/operator/USER` may give orders,
-//! `muster://CLUSTER/node/NAME` may not. All functions are synchronous; those that access files say so.
+//! `muster://CLUSTER/node/NAME` may not. All functions are synchronous; those that take `Documents` wait for the store.
 
 mod authority;
 mod certificate;
 mod error;
-mod files;
 mod keyring;
 mod node;
 mod peer;

@@ -1,19 +1,18 @@
 //! Secrets shared by a cluster's software, such as a key for all nodes: generated once, and stored with the cluster's CA.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
 
 use aws_lc_rs::rand;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use muster_store::{Document, Documents, Write};
 use muster_types::Redacted;
 use serde::{Deserialize, Serialize};
 
+use crate::PkiError;
 use crate::secret_keys::{self, RecipeAuthority, ssh_public_key};
-use crate::{PkiError, files};
 
-const FILE: &str = "secrets.json";
-const WHAT: &str = "the file of the cluster's secrets";
+const NAME: &str = "secrets.json";
 const VERSION: u32 = 1;
 
 const LETTERS: &[u8; 62] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
@@ -76,7 +75,7 @@ impl SecretShape {
         let random = |count: usize| {
             let mut bytes = vec![0; count];
             rand::fill(&mut bytes).map_err(|_| PkiError::Random)?;
-            Ok(bytes)
+            Ok::<_, PkiError>(bytes)
         };
         let text = match self.form {
             SecretForm::Base64 => STANDARD.encode(random(self.bytes)?),
@@ -101,7 +100,7 @@ impl SecretShape {
 #[derive(Debug, Clone, Default)]
 pub struct Secrets(BTreeMap<String, Redacted<String>>);
 
-/// The content of the file.
+/// The content of the document.
 #[derive(Serialize, Deserialize)]
 struct Stored {
     version: u32,
@@ -109,14 +108,17 @@ struct Stored {
 }
 
 impl Secrets {
-    /// Reads the existing secrets from a file.
-    pub fn read(folder: &Path) -> Result<Self, PkiError> {
-        let path = folder.join(FILE);
-        let Some(text) = files::read(&path, WHAT)? else { return Ok(Self::default()) };
+    /// Reads the existing secrets.
+    pub fn read(documents: &Documents) -> Result<Self, PkiError> {
+        Self::parse(documents, documents.get(NAME)?)
+    }
+
+    fn parse(documents: &Documents, found: Option<Document>) -> Result<Self, PkiError> {
+        let Some(found) = found else { return Ok(Self::default()) };
         // The parser's own message may quote the content.
-        let damaged = |detail: String| PkiError::SecretsFile { path: path.clone(), detail };
-        let stored: Stored =
-            serde_json::from_str(&text).map_err(|error| damaged(format!("line {} is invalid", error.line())))?;
+        let damaged = |detail: String| PkiError::SecretsFile { path: documents.full_name(NAME), detail };
+        let stored: Stored = serde_json::from_slice(&found.content)
+            .map_err(|error| damaged(format!("line {} is invalid", error.line())))?;
         if stored.version != VERSION {
             return Err(damaged(format!("it has version {}, but only {VERSION} is supported", stored.version)));
         }
@@ -124,36 +126,25 @@ impl Secrets {
     }
 
     /// Returns the existing secrets, after replacing those given by the user and generating missing ones.
-    /// Reads and writes files, and waits while another process does the same. A crash leaves the file unchanged, or with
-    /// all new secrets.
+    /// Concurrent callers get the same generated values.
     pub fn open_or_create(
-        folder: &Path,
+        documents: &Documents,
         wanted: &BTreeMap<String, SecretShape>,
         brought: BTreeMap<String, Redacted<String>>,
     ) -> Result<Self, PkiError> {
-        if wanted.is_empty() && brought.is_empty() {
-            return Self::read(folder);
-        }
-        files::private_folder(folder)?;
-        let _lock = files::lock(folder)?;
-        let Self(mut secrets) = Self::read(folder)?;
-        let before = secrets.clone();
-        secrets.extend(brought);
-        for (name, shape) in wanted {
-            if !secrets.contains_key(name) {
-                secrets.insert(name.clone(), shape.generate()?);
+        documents.update(NAME, move |found| {
+            let Self(before) = Self::parse(documents, found)?;
+            let mut secrets = before.clone();
+            secrets.extend(brought.clone());
+            for (name, shape) in wanted {
+                if !secrets.contains_key(name) {
+                    secrets.insert(name.clone(), shape.generate()?);
+                }
             }
-        }
-        if secrets != before {
-            let path: PathBuf = folder.join(FILE);
             let stored = Stored { version: VERSION, secrets };
-            // A map of strings can always be converted to JSON.
-            let text = serde_json::to_string_pretty(&stored)
-                .map_err(|error| PkiError::Store { what: WHAT, source: error.into() })?;
-            files::store(&path, WHAT, &(text + "\n"))?;
-            secrets = stored.secrets;
-        }
-        Ok(Self(secrets))
+            let writes = if stored.secrets == before { Vec::new() } else { vec![Write::json(NAME, &stored)?] };
+            Ok((writes, Self(stored.secrets)))
+        })
     }
 
     pub fn get(&self, name: &str) -> Option<&Redacted<String>> {

@@ -181,8 +181,9 @@ mod tests {
 
     #[test]
     fn a_catalog_counts_only_with_the_signature_of_an_operator_of_the_cluster() {
-        let (cluster, folders) = (ClusterName::new("demo").unwrap(), [(); 2].map(|()| tempfile::tempdir().unwrap()));
-        let [own, other] = [0, 1].map(|place| Authority::open_or_create(folders[place].path(), &cluster).unwrap());
+        let cluster = ClusterName::new("demo").unwrap();
+        let [own, other] =
+            [(); 2].map(|()| Authority::open_or_create(&muster_store::Documents::in_memory(), &cluster).unwrap());
         let open = |signed: &str| open_catalog(signed, own.ca_pem(), &cluster);
         let signed = sign_catalog(b"{}", &own.operator().unwrap()).unwrap();
         assert_eq!(open(&signed).unwrap(), b"{}");

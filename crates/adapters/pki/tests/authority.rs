@@ -1,11 +1,10 @@
 //! Tests the CA: its files, and which requests it signs or rejects.
 #![expect(clippy::unwrap_used, reason = "helpers of tests may fail as tests do")]
 
-use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
 use std::sync::Barrier;
 
 use muster_pki::{Authority, NodeKey, Peer, PkiError, Validity, certificate_validity, peer_identity};
+use muster_store::Documents;
 use muster_types::{ClusterName, NodeName, Redacted, SignedDuration, Timestamp};
 use rcgen::{
     BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, PKCS_ECDSA_P256_SHA256,
@@ -24,16 +23,12 @@ fn web_1() -> NodeName {
     NodeName::new("web-1").unwrap()
 }
 
-fn open(folder: &Path) -> Result<Authority, PkiError> {
-    Authority::open_or_create(&folder.join("pki"), &demo())
+fn open(documents: &Documents) -> Result<Authority, PkiError> {
+    Authority::open_or_create(documents, &demo())
 }
 
 fn der(pem: &str) -> CertificateDer<'static> {
     CertificateDer::from_pem_slice(pem.as_bytes()).unwrap()
-}
-
-fn mode(path: &Path) -> u32 {
-    fs_err::metadata(path).unwrap().permissions().mode() & 0o777
 }
 
 fn days_left(pem: &str) -> i64 {
@@ -42,40 +37,25 @@ fn days_left(pem: &str) -> i64 {
 }
 
 #[test]
-fn a_ca_is_private_and_stays_the_same() {
-    let temporary = tempfile::tempdir().unwrap();
-    let first = open(temporary.path()).unwrap();
+fn a_ca_stays_the_same() {
+    let documents = Documents::in_memory();
+    let first = open(&documents).unwrap();
     let operator = first.operator().unwrap();
-    let folder = temporary.path().join("pki");
-    assert_eq!(mode(&folder), 0o700);
-    for file in ["ca.key", "ca.crt", "operator.key", "operator.crt"] {
-        assert_eq!(mode(&folder.join(file)), 0o600, "{file}");
-    }
-    let second = open(temporary.path()).unwrap();
+    let second = open(&documents).unwrap();
     assert_eq!(first.ca_pem(), second.ca_pem());
     assert_eq!(operator.certificate_pem, second.operator().unwrap().certificate_pem);
     assert!((3649..=3650).contains(&days_left(first.ca_pem())));
 }
 
 #[test]
-fn a_folder_that_was_open_to_others_is_closed() {
-    let temporary = tempfile::tempdir().unwrap();
-    let folder = temporary.path().join("pki");
-    fs_err::create_dir(&folder).unwrap();
-    fs_err::set_permissions(&folder, std::fs::Permissions::from_mode(0o755)).unwrap();
-    open(temporary.path()).unwrap();
-    assert_eq!(mode(&folder), 0o700);
-}
-
-#[test]
 fn many_at_once_make_one_ca_and_one_operator() {
-    let temporary = tempfile::tempdir().unwrap();
+    let documents = Documents::in_memory();
     let count = 8;
     let barrier = Barrier::new(count);
     let found: Vec<(String, String)> = std::thread::scope(|scope| {
         let start = || {
             barrier.wait();
-            let authority = open(temporary.path()).unwrap();
+            let authority = open(&documents).unwrap();
             (authority.ca_pem().to_owned(), authority.operator().unwrap().certificate_pem)
         };
         let threads: Vec<_> = (0..count).map(|_| scope.spawn(start)).collect();
@@ -85,14 +65,13 @@ fn many_at_once_make_one_ca_and_one_operator() {
 }
 
 #[test]
-fn a_crash_between_key_and_certificate_is_repaired() {
-    let temporary = tempfile::tempdir().unwrap();
-    let folder = temporary.path().join("pki");
-    let before = open(temporary.path()).unwrap();
+fn a_lost_ca_certificate_is_replaced() {
+    let documents = Documents::in_memory();
+    let before = open(&documents).unwrap();
     let key = NodeKey::generate().unwrap();
     let signed_before = before.sign_node(&key.csr(&web_1()).unwrap(), &web_1()).unwrap();
-    fs_err::remove_file(folder.join("ca.crt")).unwrap();
-    let after = open(temporary.path()).unwrap();
+    documents.remove("ca.crt").unwrap();
+    let after = open(&documents).unwrap();
     assert_ne!(before.ca_pem(), after.ca_pem());
     // Trust in either certificate covers what was signed under the other.
     let signed_after = after.sign_node(&key.csr(&web_1()).unwrap(), &web_1()).unwrap();
@@ -101,15 +80,14 @@ fn a_crash_between_key_and_certificate_is_repaired() {
 }
 
 #[test]
-fn a_crash_between_the_operators_files_is_repaired() {
-    let temporary = tempfile::tempdir().unwrap();
-    let folder = temporary.path().join("pki");
-    let authority = open(temporary.path()).unwrap();
+fn a_damaged_operator_identity_is_replaced() {
+    let documents = Documents::in_memory();
+    let authority = open(&documents).unwrap();
     let first = authority.operator().unwrap();
     let half: [&dyn Fn(); 3] = [
-        &|| fs_err::write(folder.join("operator.key"), KeyPair::generate().unwrap().serialize_pem()).unwrap(),
-        &|| fs_err::remove_file(folder.join("operator.crt")).unwrap(),
-        &|| fs_err::write(folder.join("operator.crt"), "").unwrap(),
+        &|| documents.put("operator.key", KeyPair::generate().unwrap().serialize_pem()).unwrap(),
+        &|| documents.remove("operator.crt").unwrap(),
+        &|| documents.put("operator.crt", "").unwrap(),
     ];
     for damage in half {
         damage();
@@ -124,47 +102,45 @@ fn a_crash_between_the_operators_files_is_repaired() {
 
 #[test]
 fn an_operators_key_that_cannot_sign_orders_is_replaced() {
-    let temporary = tempfile::tempdir().unwrap();
-    let folder = temporary.path().join("pki");
-    let authority = open(temporary.path()).unwrap();
-    let ca = KeyPair::from_pem(&fs_err::read_to_string(folder.join("ca.key")).unwrap()).unwrap();
+    let documents = Documents::in_memory();
+    let authority = open(&documents).unwrap();
+    let ca = KeyPair::from_pem(&documents.text("ca.key").unwrap().unwrap()).unwrap();
     let issuer = Issuer::from_ca_cert_der(&der(authority.ca_pem()), ca).unwrap();
     for (kind, stays) in [(&PKCS_ECDSA_P256_SHA256, true), (&PKCS_ECDSA_P384_SHA384, false)] {
         let pair = KeyPair::generate_for(kind).unwrap();
         let mut params = CertificateParams::default();
         params.subject_alt_names.push(SanType::URI("muster://demo/operator/anna".try_into().unwrap()));
         let certificate = params.signed_by(&pair, &issuer).unwrap().pem();
-        fs_err::write(folder.join("operator.key"), pair.serialize_pem()).unwrap();
-        fs_err::write(folder.join("operator.crt"), &certificate).unwrap();
+        documents.put("operator.key", pair.serialize_pem()).unwrap();
+        documents.put("operator.crt", certificate.clone()).unwrap();
         assert_eq!(authority.operator().unwrap().certificate_pem == certificate, stays, "{kind:?}");
     }
 }
 
 #[test]
 fn files_that_do_not_belong_together_are_refused() {
-    let (temporary, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    open(temporary.path()).unwrap();
-    open(other.path()).unwrap();
-    let folder = temporary.path().join("pki");
-    let foreign = Authority::open_or_create(&folder, &ClusterName::new("other").unwrap());
+    let (documents, other) = (Documents::in_memory(), Documents::in_memory());
+    open(&documents).unwrap();
+    open(&other).unwrap();
+    let foreign = Authority::open_or_create(&documents, &ClusterName::new("other").unwrap());
     assert!(matches!(foreign, Err(PkiError::OtherCluster { .. })), "{foreign:?}");
-    fs_err::copy(other.path().join("pki/ca.key"), folder.join("ca.key")).unwrap();
-    let mixed = open(temporary.path());
+    documents.put("ca.key", other.text("ca.key").unwrap().unwrap()).unwrap();
+    let mixed = open(&documents);
     assert!(matches!(mixed, Err(PkiError::KeyMismatch { .. })), "{mixed:?}");
-    fs_err::remove_file(folder.join("ca.key")).unwrap();
-    let keyless = open(temporary.path());
+    documents.remove("ca.key").unwrap();
+    let keyless = open(&documents);
     assert!(matches!(keyless, Err(PkiError::KeyMissing { .. })), "{keyless:?}");
-    fs_err::write(folder.join("ca.key"), "nonsense").unwrap();
-    let damaged = open(temporary.path());
+    documents.put("ca.key", "nonsense").unwrap();
+    let damaged = open(&documents);
     assert!(matches!(damaged, Err(PkiError::KeyFile { .. })), "{damaged:?}");
     // Nothing has been replaced.
-    assert_eq!(fs_err::read_to_string(folder.join("ca.key")).unwrap(), "nonsense");
+    assert_eq!(documents.text("ca.key").unwrap().unwrap(), "nonsense");
 }
 
 #[test]
 fn an_operator_certificate_is_recreated_near_its_end() {
-    let temporary = tempfile::tempdir().unwrap();
-    let authority = open(temporary.path()).unwrap();
+    let documents = Documents::in_memory();
+    let authority = open(&documents).unwrap();
     let now = Timestamp::now();
     let first = authority.operator_at("jane", now).unwrap();
     let same = authority.operator_at("jane", now + SignedDuration::from_hours(24 * 334)).unwrap();
@@ -175,8 +151,8 @@ fn an_operator_certificate_is_recreated_near_its_end() {
 
 #[test]
 fn an_operator_may_ask_and_a_node_may_ask_and_answer() {
-    let temporary = tempfile::tempdir().unwrap();
-    let authority = open(temporary.path()).unwrap();
+    let documents = Documents::in_memory();
+    let authority = open(&documents).unwrap();
     let operator = authority.operator_at("jane", Timestamp::now()).unwrap();
     let operator_der = der(&operator.certificate_pem);
     let expected = Peer::Operator { cluster: demo(), name: "jane".to_owned() };
@@ -201,8 +177,8 @@ fn an_operator_may_ask_and_a_node_may_ask_and_answer() {
 
 #[test]
 fn a_request_gets_a_certificate_for_its_key_and_nothing_else() {
-    let temporary = tempfile::tempdir().unwrap();
-    let authority = open(temporary.path()).unwrap();
+    let documents = Documents::in_memory();
+    let authority = open(&documents).unwrap();
     let pair = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
     let mut greedy = CertificateParams::new(vec!["db-1".to_owned(), "10.0.0.1".to_owned()]).unwrap();
     greedy.subject_alt_names.push(SanType::URI("muster://demo/operator/root".try_into().unwrap()));
@@ -219,8 +195,8 @@ fn a_request_gets_a_certificate_for_its_key_and_nothing_else() {
 
 #[test]
 fn bad_requests_are_refused() {
-    let temporary = tempfile::tempdir().unwrap();
-    let authority = open(temporary.path()).unwrap();
+    let documents = Documents::in_memory();
+    let authority = open(&documents).unwrap();
     let good = NodeKey::generate().unwrap().csr(&web_1()).unwrap();
     authority.sign_node(&good, &web_1()).unwrap();
     // The last bytes of a request are its signature.
@@ -245,8 +221,8 @@ fn bad_requests_are_refused() {
 
 #[test]
 fn a_node_takes_only_the_certificate_that_it_asked_for() {
-    let (temporary, foreign) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (authority, stranger) = (open(temporary.path()).unwrap(), open(foreign.path()).unwrap());
+    let (documents, foreign) = (Documents::in_memory(), Documents::in_memory());
+    let (authority, stranger) = (open(&documents).unwrap(), open(&foreign).unwrap());
     let (key, other_key) = (NodeKey::generate().unwrap(), NodeKey::generate().unwrap());
     let request = key.csr(&web_1()).unwrap();
     let check = |certificate: &str| key.check_certificate(certificate, authority.ca_pem(), &demo(), &web_1());
@@ -274,8 +250,8 @@ fn a_node_takes_only_the_certificate_that_it_asked_for() {
 
 #[test]
 fn no_certificate_outlives_its_ca() {
-    let temporary = tempfile::tempdir().unwrap();
-    let authority = open(temporary.path()).unwrap();
+    let documents = Documents::in_memory();
+    let authority = open(&documents).unwrap();
     let request = NodeKey::generate().unwrap().csr(&web_1()).unwrap();
     let long = authority.sign_node_for(&request, &web_1(), Validity::days(Timestamp::now(), 9999)).unwrap();
     let (_, ca_end) = certificate_validity(&der(authority.ca_pem())).unwrap();
@@ -284,8 +260,8 @@ fn no_certificate_outlives_its_ca() {
 
 #[test]
 fn a_ca_and_a_self_signed_certificate_identify_no_peer() {
-    let temporary = tempfile::tempdir().unwrap();
-    let authority = open(temporary.path()).unwrap();
+    let documents = Documents::in_memory();
+    let authority = open(&documents).unwrap();
     assert_eq!(peer_identity(&der(authority.ca_pem())), None);
     let own = NodeKey::generate().unwrap().self_signed(&demo(), &web_1()).unwrap();
     assert_eq!(peer_identity(&der(&own)), None);

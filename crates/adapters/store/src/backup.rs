@@ -1,7 +1,7 @@
-//! Backs up the whole state to one file: a consistent copy of the database, with an additional table for the files that belong
-//! to it, such as keys.
+//! Backs up the whole state to one file: a consistent copy of the database, with additional tables for the documents and
+//! for the task queue.
 
-use std::io;
+use std::io::{self, Read as _, Write as _};
 use std::path::Path;
 
 use fs_err::os::unix::fs::OpenOptionsExt as _;
@@ -11,28 +11,33 @@ use rusqlite::{Connection, OpenFlags, params};
 use crate::error::Cause;
 use crate::open::{existing, open_error};
 
-/// A file that belongs to a state.
+/// A document, or a file that belongs to a state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeptFile {
-    /// The path relative to the folder of the state, with `/` as separator.
+    /// Its name, or its path relative to the folder of the state, with `/` as separator.
     pub path: String,
     pub content: Vec<u8>,
 }
 
 const TABLE: &str = "CREATE TABLE kept_file (path TEXT PRIMARY KEY, content BLOB NOT NULL) STRICT";
 
+/// The queue is stored in parts, since a value has at most a gigabyte.
+const PART_BYTES: u64 = 4 << 20;
+
+/// Copies a database that may be in use to a new file with mode 0600, and flushes it.
+pub fn snapshot(from: &Path, to: &Path) -> Result<(), StoreError> {
+    let database = existing(from)?;
+    // `SQLite` fills an existing empty file and keeps its mode.
+    let made = fs_err::OpenOptions::new().write(true).create_new(true).mode(0o600).open(to);
+    let made = made.map_err(|source| open_error(to, source))?;
+    database.execute("VACUUM INTO ?1", [to.to_string_lossy()]).map_err(sql(from))?;
+    made.sync_all().map_err(|source| open_error(to, source))
+}
+
 /// Copies the state at `from` to a new file at `to`, with mode 0600. Other commands may use the state meanwhile. `files` is
 /// called after the database was copied.
 pub fn back_up(from: &Path, to: &Path, files: impl FnOnce() -> io::Result<Vec<KeptFile>>) -> Result<(), StoreError> {
-    let sql = |path: &Path| {
-        let path = path.to_owned();
-        move |source| open_error(&path, Cause::of(source))
-    };
-    let state = existing(from)?;
-    // `SQLite` fills an existing empty file and keeps its mode.
-    let made = fs_err::OpenOptions::new().write(true).create_new(true).mode(0o600).open(to);
-    made.map_err(|source| open_error(to, source))?;
-    state.execute("VACUUM INTO ?1", [to.to_string_lossy()]).map_err(sql(from))?;
+    snapshot(from, to)?;
     let files = files().map_err(|source| open_error(to, source))?;
     let mut copy = existing(to)?;
     let write = |copy: &mut Connection| {
@@ -40,7 +45,7 @@ pub fn back_up(from: &Path, to: &Path, files: impl FnOnce() -> io::Result<Vec<Ke
         let transaction = copy.transaction()?;
         transaction.execute_batch(TABLE)?;
         // Holders of leases in the original hold none in the copy.
-        transaction.execute("UPDATE lease SET held = NULL", ())?;
+        transaction.execute("UPDATE lease SET holder = NULL", ())?;
         for KeptFile { path, content } in &files {
             transaction.execute("INSERT INTO kept_file (path, content) VALUES (?1, ?2)", params![path, content])?;
         }
@@ -58,4 +63,47 @@ pub fn kept_files(backup: &Path) -> Result<Vec<KeptFile>, StoreError> {
         rows.collect()
     };
     read().map_err(|source| open_error(backup, Cause::of(source)))
+}
+
+/// Adds a snapshot of the task queue to a backup.
+pub fn add_queue(backup: &Path, snapshot: &Path) -> Result<(), StoreError> {
+    let unreadable = |source| open_error(snapshot, source);
+    let file = fs_err::File::open(snapshot).map_err(unreadable)?;
+    let copy = existing(backup)?;
+    let begin = "BEGIN; CREATE TABLE queue_part (number INTEGER PRIMARY KEY, content BLOB NOT NULL) STRICT";
+    copy.execute_batch(begin).map_err(sql(backup))?;
+    let mut part = Vec::new();
+    while (&file).take(PART_BYTES).read_to_end(&mut part).map_err(unreadable)? > 0 {
+        copy.execute("INSERT INTO queue_part (content) VALUES (?1)", [&part]).map_err(sql(backup))?;
+        part.clear();
+    }
+    copy.execute_batch("COMMIT").map_err(sql(backup))
+}
+
+/// Writes the task queue of a backup to a new file. Returns false if the backup has none.
+pub fn extract_queue(backup: &Path, to: &Path) -> Result<bool, StoreError> {
+    let copy = existing(backup)?;
+    if !copy.table_exists(None, "queue_part").map_err(sql(backup))? {
+        return Ok(false);
+    }
+    let unwritable = |source| open_error(to, source);
+    let mut file = muster_stdx::append_private(to).map_err(unwritable)?;
+    let mut statement = copy.prepare("SELECT content FROM queue_part ORDER BY number").map_err(sql(backup))?;
+    for part in statement.query_map((), |row| row.get::<_, Vec<u8>>(0)).map_err(sql(backup))? {
+        file.write_all(&part.map_err(sql(backup))?).map_err(unwritable)?;
+    }
+    file.sync_all().map(|()| true).map_err(unwritable)
+}
+
+/// Whether a task queue exists, and contains tasks or schedules.
+pub fn queue_has_entries(path: &Path) -> Result<bool, StoreError> {
+    if !path.exists() {
+        return Ok(false);
+    }
+    let query = "SELECT EXISTS (SELECT 1 FROM task) OR EXISTS (SELECT 1 FROM schedule)";
+    existing(path)?.query_row(query, (), |row| row.get(0)).map_err(sql(path))
+}
+
+fn sql(path: &Path) -> impl Fn(rusqlite::Error) -> StoreError {
+    move |source| open_error(path, Cause::of(source))
 }

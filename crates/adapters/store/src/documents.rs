@@ -23,10 +23,10 @@ const WITH_PREFIX: &str = "name >= ?1 AND name < ?1 || x'ff'";
 
 /// The documents in a state folder. The file is opened by the first call, and created by the first write.
 pub fn documents(state: &Path) -> Documents {
-    Documents::new(Arc::new(SqliteDocuments { path: state.join(FILE), open: Mutex::new(None) }))
+    Documents::new(Arc::new(SqliteDocuments::new(state)))
 }
 
-struct SqliteDocuments {
+pub struct SqliteDocuments {
     path: PathBuf,
     open: Mutex<Option<OpenFile>>,
 }
@@ -37,6 +37,10 @@ struct OpenFile {
 }
 
 impl SqliteDocuments {
+    pub fn new(state: &Path) -> Self {
+        Self { path: state.join(FILE), open: Mutex::new(None) }
+    }
+
     fn inode(&self) -> Result<Option<u64>, StoreError> {
         match fs_err::metadata(&self.path) {
             Ok(found) => Ok(Some(found.ino())),

@@ -71,14 +71,14 @@ pub(crate) fn release(connection: &Connection, lease: &Lease) -> Result<(), Faul
     if row.is_none_or(|row| row.generation != lease.generation) {
         return Err(fenced(&lease.cluster, lease.generation));
     }
-    let mut statement = connection.prepare_cached("UPDATE lease SET held = NULL WHERE cluster = ?1")?;
+    let mut statement = connection.prepare_cached("UPDATE lease SET holder = NULL WHERE cluster = ?1")?;
     statement.execute([lease.cluster.as_str()])?;
     Ok(())
 }
 
 /// A lease is free if it has expired, if its holder was a process of this boot of this host and has ended, or if this
 /// host was rebooted since.
-fn is_free(lease: &Lease, wanted_by: &LeaseHolder, now: Timestamp) -> bool {
+pub(crate) fn is_free(lease: &Lease, wanted_by: &LeaseHolder, now: Timestamp) -> bool {
     if now >= lease.expires_at {
         return true;
     }
@@ -100,7 +100,7 @@ fn held(connection: &Connection, cluster: &ClusterName, under: Generation) -> Re
 }
 
 fn find(connection: &Connection, cluster: &ClusterName) -> Result<Option<Row>, Fault> {
-    let mut statement = connection.prepare_cached("SELECT generation, held FROM lease WHERE cluster = ?1")?;
+    let mut statement = connection.prepare_cached("SELECT generation, holder FROM lease WHERE cluster = ?1")?;
     let row = statement
         .query_row([cluster.as_str()], |row| Ok((row.get::<_, i64>(0)?, row.get::<_, Option<String>>(1)?)))
         .optional()?;
@@ -111,8 +111,8 @@ fn find(connection: &Connection, cluster: &ClusterName) -> Result<Option<Row>, F
 
 fn write(connection: &Connection, lease: &Lease) -> Result<(), Fault> {
     let mut statement = connection.prepare_cached(
-        "INSERT INTO lease (cluster, generation, held) VALUES (?1, ?2, ?3)
-         ON CONFLICT (cluster) DO UPDATE SET generation = excluded.generation, held = excluded.held",
+        "INSERT INTO lease (cluster, generation, holder) VALUES (?1, ?2, ?3)
+         ON CONFLICT (cluster) DO UPDATE SET generation = excluded.generation, holder = excluded.holder",
     )?;
     let text = serde_json::to_string(lease)?;
     statement.execute(params![lease.cluster.as_str(), integer(lease.generation.0)?, text])?;

@@ -9,14 +9,16 @@ mod change_watch;
 mod documents;
 mod error;
 mod lease;
+mod old_format;
 mod open;
 mod rows;
 mod store;
 mod worker;
 
-pub use backup::{KeptFile, back_up, kept_files};
+pub use backup::{KeptFile, add_queue, back_up, extract_queue, kept_files, queue_has_entries, snapshot};
 pub use change_watch::CommitWatcher;
-pub use documents::documents;
+pub use documents::{SqliteDocuments, documents};
+pub use old_format::leases_of_old_format;
 pub use open::{FileKind, open};
 pub use store::{Clock, SqliteStore};
 

@@ -32,7 +32,7 @@ pub struct FileKind {
 /// `Must`.
 pub(crate) const STATE: FileKind = FileKind {
     application_id: 0x4d75_7374,
-    migrations: &[include_str!("../schema/1.sql"), include_str!("../schema/2.sql")],
+    migrations: &[include_str!("../schema/1.sql"), include_str!("../schema/2.sql"), include_str!("../schema/3.sql")],
 };
 
 /// `SQLite`'s default, set explicitly in case the library was built with another one.
@@ -169,7 +169,7 @@ fn migrate(mut connection: Connection, path: &Path, kind: FileKind) -> Result<Co
     Ok(connection)
 }
 
-fn version_of(connection: &Connection) -> rusqlite::Result<(u32, i32)> {
+pub(crate) fn version_of(connection: &Connection) -> rusqlite::Result<(u32, i32)> {
     let version = connection.pragma_query_value(None, "user_version", |row| row.get(0))?;
     let application = connection.pragma_query_value(None, "application_id", |row| row.get(0))?;
     Ok((version, application))

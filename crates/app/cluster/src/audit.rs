@@ -1,20 +1,18 @@
 //! Writes the audit log of everything that is not a run of `up` or the like: commands on nodes, events, changes of
 //! operators, tasks.
 //!
-//! The log is a file of JSON lines next to the state database: it outlives clusters, and can be written when nothing else can.
+//! Each entry is a document, named by its time, and outlives its cluster. A log file of an older version is one document with
+//! many lines.
 
 use std::collections::BTreeMap;
-use std::io;
-use std::os::unix::fs::MetadataExt as _;
-use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
-use muster_console::paths::Paths;
 use muster_engine::Redactor;
 use muster_pki::Secrets;
 use muster_server::OrderLog;
+use muster_store::{Documents, Durability, StoreError, Write};
 use muster_types::{ClusterName, NodeName, NodeSet, Timestamp, split_cluster};
 use regex::Regex;
 use schemars::JsonSchema;
@@ -22,20 +20,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::context::Context;
 
-/// File names in the state folder.
-pub const FILES: [&str; 4] = [ORDERS.old, ORDERS.new, TASKS.old, TASKS.new];
-const ORDERS: Log = Log { old: "audit.old.jsonl", new: "audit.jsonl" };
-/// A separate file: thousands of tasks may be submitted in a minute, and must not push other entries out of the log.
-const TASKS: Log = Log { old: "audit-tasks.old.jsonl", new: "audit-tasks.jsonl" };
-/// A larger file is rotated: it replaces the old one, and a new one is started.
-const FILE_BYTES_MAX: u64 = 16 << 20;
+const ORDERS: &str = "audit/orders";
+/// A separate log: thousands of tasks may be submitted in a minute, and must not push other entries out.
+const TASKS: &str = "audit/tasks";
+/// Each log keeps this many entries.
+const ENTRIES_KEPT: u32 = 100_000;
+/// Counting the entries takes milliseconds, so only one write in so many does it. A prime, since commands write in patterns.
+const TRIM_EVERY: u64 = 251;
 /// Maximum length of a logged command; the rest is cut off.
 const CHARS_MAX: usize = 500;
-
-struct Log {
-    old: &'static str,
-    new: &'static str,
-}
 
 /// An action that an operator or a user ordered.
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
@@ -78,11 +71,15 @@ impl Action {
     }
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Deserialize)]
 #[serde(untagged)]
 enum Line {
     Began(Action),
-    Ended { id: String, ended_at: Timestamp, exit: u8 },
+    /// Only in the files of older versions.
+    Ended {
+        id: String,
+        exit: u8,
+    },
 }
 
 /// What to log about a command.
@@ -122,19 +119,18 @@ pub async fn record(
 
 /// A logged action that has not ended yet.
 struct OpenAction {
-    id: String,
-    file: PathBuf,
+    action: Action,
+    log: Documents,
 }
 
 /// Logs orders to the task queue. Each is complete when it is logged.
-pub fn task_log(paths: &Paths) -> OrderLog {
-    let state = paths.state.clone();
+pub fn task_log(context: &Context) -> OrderLog {
+    let log = context.documents().at(TASKS);
     OrderLog::new(move |by, order| {
         let (id, at) = new_id();
         let order = shortened(masked(order));
         let action = Action { id, at, by: by.to_owned(), cluster: None, order, nodes: None, exit: Some(0) };
-        let written = TASKS.open(&state).and_then(|mut file| add(&mut file, &Line::Began(action)));
-        if let Err(error) = written {
+        if let Err(error) = add(&log, &action, ENTRIES_KEPT) {
             tracing::warn!(error = muster_stdx::chain(&error), "the audit log could not be written");
         }
     })
@@ -145,80 +141,51 @@ fn new_id() -> (String, Timestamp) {
     (format!("{}-{}", at.as_nanosecond(), std::process::id()), at)
 }
 
-/// Writes a line with a single call, so that lines of several processes do not mix.
-fn add(file: &mut impl io::Write, line: &Line) -> io::Result<()> {
-    let mut text = serde_json::to_vec(line)?;
-    text.push(b'\n');
-    file.write_all(&text)
+fn add(log: &Documents, action: &Action, keep: u32) -> Result<(), StoreError> {
+    let revision = log.commit_with(vec![Write::json(&action.id, action)?], Durability::ProcessCrash)?;
+    if revision.is_multiple_of(TRIM_EVERY) {
+        log.commit_with(vec![Write::Trim { prefix: String::new(), keep }], Durability::ProcessCrash)?;
+    }
+    Ok(())
 }
 
 impl OpenAction {
     fn write(context: &Context, cluster: Option<ClusterName>, order: Order) -> Result<Self, Failure> {
-        let secrets = cluster.as_ref().map(|name| Secrets::read(&context.paths.pki(name))).transpose()?;
+        let secrets = cluster.as_ref().map(|name| Secrets::read(&context.pki(name))).transpose()?;
         let secrets = secrets.iter().flat_map(|secrets| secrets.values().cloned()).collect();
         let Order { nodes, action, words } = order;
         let words = masked(&Redactor::new(secrets).cleaned(&words));
         let order = shortened(if words.is_empty() { action } else { format!("{action}: {words}") });
         let nodes = nodes.filter(|nodes| nodes.len() <= CHARS_MAX);
         let (id, at) = new_id();
-        let began = Action { id: id.clone(), at, by: by(context), cluster, order, nodes, exit: None };
-        muster_stdx::create_private_dir(&context.paths.state)?;
-        add(&mut ORDERS.open(&context.paths.state)?, &Line::Began(began))?;
-        Ok(Self { id, file: context.paths.state.join(ORDERS.new) })
+        let action = Action { id, at, by: by(context), cluster, order, nodes, exit: None };
+        let log = context.documents().at(ORDERS);
+        add(&log, &action, ENTRIES_KEPT)?;
+        Ok(Self { action, log })
     }
 
     fn end(self, status: ExitStatus) -> Result<(), Failure> {
-        let ended = Line::Ended { id: self.id, ended_at: Timestamp::now(), exit: status.0 };
-        Ok(add(&mut muster_stdx::append_private(&self.file)?, &ended)?)
-    }
-}
-
-impl Log {
-    /// Opens the log for appending. Rotates it first if it is too large.
-    fn open(&self, state: &Path) -> io::Result<fs_err::File> {
-        let path = state.join(self.new);
-        let is_large = |found: &std::fs::Metadata| found.len() > FILE_BYTES_MAX;
-        let seen = muster_stdx::append_private(&path)?;
-        if !is_large(&seen.metadata()?) {
-            return Ok(seen);
-        }
-        // If several processes notice this, only the first one rotates. The others must not rename the new file over the
-        // old one.
-        seen.lock()?;
-        let found = seen.metadata()?;
-        if is_large(&found) && fs_err::metadata(&path).is_ok_and(|there| there.ino() == found.ino()) {
-            fs_err::rename(&path, state.join(self.old))?;
-        }
-        muster_stdx::append_private(&path)
+        Ok(add(&self.log, &Action { exit: Some(status.0), ..self.action }, ENTRIES_KEPT)?)
     }
 }
 
 /// Reads all entries, oldest first; orders to the task queue only if `tasks` is set. Skips lines that were cut off by a
 /// crash.
-pub fn all(paths: &Paths, tasks: bool) -> Result<Vec<Action>, Failure> {
-    let mut actions: Vec<Action> = Vec::new();
-    let mut places = BTreeMap::new();
-    let logs = [Some(&ORDERS), tasks.then_some(&TASKS)];
-    for name in logs.into_iter().flatten().flat_map(|log| [log.old, log.new]) {
-        let text = match fs_err::read(paths.state.join(name)) {
-            Ok(text) => text,
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
-            Err(error) => return Err(error.into()),
-        };
-        for line in text.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok()) {
-            match line {
-                Line::Began(action) => {
-                    places.insert(action.id.clone(), actions.len());
-                    actions.push(action);
-                }
-                Line::Ended { id, exit, .. } => {
-                    if let Some(place) = places.get(&id) {
-                        actions[*place].exit = Some(exit);
-                    }
-                }
+pub fn all(context: &Context, tasks: bool) -> Result<Vec<Action>, Failure> {
+    let mut begun = BTreeMap::new();
+    let mut exits = BTreeMap::new();
+    for log in std::iter::once(ORDERS).chain(tasks.then_some(TASKS)) {
+        let documents = context.documents().at(log).list()?;
+        for line in documents.iter().flat_map(|found| found.content.split(|byte| *byte == b'\n')) {
+            match serde_json::from_slice(line) {
+                Ok(Line::Began(action)) => drop(begun.insert(action.id.clone(), action)),
+                Ok(Line::Ended { id, exit }) => drop(exits.insert(id, exit)),
+                Err(_) => {}
             }
         }
     }
+    let with_exit = |action: Action| Action { exit: exits.get(&action.id).copied().or(action.exit), ..action };
+    let mut actions: Vec<Action> = begun.into_values().map(with_exit).collect();
     actions.sort_by_key(|action| action.at);
     Ok(actions)
 }
@@ -261,8 +228,6 @@ fn shortened(mut text: String) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::io::Write as _;
-
     use super::*;
 
     #[test]
@@ -306,13 +271,13 @@ mod tests {
     }
 
     #[test]
-    fn a_large_file_is_rotated_once() {
-        let state = tempfile::tempdir().unwrap();
-        let (file, old) = (state.path().join(ORDERS.new), state.path().join(ORDERS.old));
-        fs_err::File::create(&file).unwrap().set_len(FILE_BYTES_MAX + 1).unwrap();
-        ORDERS.open(state.path()).unwrap().write_all(b"ne").unwrap();
-        ORDERS.open(state.path()).unwrap().write_all(b"w").unwrap();
-        assert_eq!(fs_err::read_to_string(&file).unwrap(), "new");
-        assert!(fs_err::metadata(&old).unwrap().len() > FILE_BYTES_MAX);
+    fn the_oldest_entries_make_room() {
+        let log = Documents::in_memory();
+        for number in 1..=TRIM_EVERY {
+            let entry =
+                serde_json::json!({ "id": format!("{number:03}"), "at": Timestamp::UNIX_EPOCH, "by": "", "order": "" });
+            add(&log, &serde_json::from_value(entry).unwrap(), 2).unwrap();
+        }
+        assert_eq!(log.names().unwrap(), ["250", "251"]);
     }
 }

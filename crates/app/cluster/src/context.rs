@@ -12,6 +12,7 @@ use muster_store_sqlite::SqliteStore;
 use muster_types::ClusterName;
 
 use crate::registry::Registry;
+use crate::state::migration;
 
 #[derive(Clone)]
 pub struct Context {
@@ -61,7 +62,7 @@ impl Context {
         let (running, reach, caller) = (Running::from_environment(), reach(), std::env::var(CALLER).ok());
         let paths = Paths::from_environment()?;
         let (controller, is_direct, yes) = (None, false, false);
-        let documents = muster_store_sqlite::documents(&paths.state);
+        let documents = migration::documents(&paths);
         Ok(Self { registry, printer, paths, cluster, controller, is_direct, yes, running, reach, caller, documents })
     }
 
@@ -85,8 +86,19 @@ impl Context {
         self.documents().cluster(cluster)
     }
 
+    /// The keys and secrets of a cluster.
+    pub fn pki(&self, cluster: &ClusterName) -> Documents {
+        self.documents_of(cluster).at("pki")
+    }
+
+    /// Whether a provider has documents or files of a cluster.
+    pub fn has_used(&self, cluster: &ClusterName, provider: &str) -> Result<bool, Failure> {
+        Ok(!self.documents_of(cluster).at(provider).is_empty()? || self.paths.provider(cluster, provider).exists())
+    }
+
     pub fn store(&self) -> Result<Arc<dyn Store>, Failure> {
         muster_stdx::create_private_dir(&self.paths.state)?;
+        migration::run(&self.paths)?;
         Ok(Arc::new(SqliteStore::open(&self.paths.database())?))
     }
 }

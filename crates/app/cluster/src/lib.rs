@@ -22,3 +22,4 @@ mod removed;
 pub mod run;
 pub mod select;
 pub mod startup;
+pub mod state;

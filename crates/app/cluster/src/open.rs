@@ -1,11 +1,10 @@
 //! Opens clusters: selects the cluster, and opens its provider, keys and secrets.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use muster_api::Event;
-use muster_console::env::CALLER;
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
 use muster_console::paths;
@@ -17,14 +16,14 @@ use muster_engine::{
 use muster_pki::{Authority, Secrets};
 use muster_plan::Policy;
 use muster_provider::{OpenContext, Provider};
-use muster_store::{ClusterRecord, LeaseHolder, NodeRecord, ProviderRecord, Store};
-use muster_sys::process;
+use muster_store::{ClusterRecord, NodeRecord, ProviderRecord, Store};
 use muster_types::{ClusterName, Generation, Redacted, natural_order};
 use tokio::sync::mpsc;
 
 use crate::agents::no_agents::NoAgents;
 use crate::context::{Context, Running};
 use crate::file::secrets;
+pub use crate::state::holder::holder;
 use crate::{lost_keys, orphans, removed};
 
 /// Capacity of the event channel; a slow terminal slows down the run, but loses no events.
@@ -33,6 +32,8 @@ const EVENTS_MAX: usize = 1024;
 /// An open cluster, with everything that commands need to reach its machines.
 pub struct Opened {
     pub name: ClusterName,
+    /// For its caches and locks.
+    pub folder: PathBuf,
     pub store: Arc<dyn Store>,
     /// All providers of the cluster as one: ids of machines say which provider has them.
     pub provider: Arc<dyn Provider>,
@@ -78,7 +79,7 @@ impl Context {
             return Err(self.unknown_cluster(store.as_ref(), &name).await?);
         };
         let providers = self.providers_of(&record).await?;
-        let pki = self.paths.pki(&name);
+        let pki = self.pki(&name);
         let authority = Authority::open(&pki, &name)?.map(Arc::new);
         let secrets = Secrets::read(&pki)?.values().cloned().collect();
         let generation = store.generation(&name).await?;
@@ -88,7 +89,16 @@ impl Context {
             tracing::warn!(%error, "cannot start the process that removes expired clusters");
         }
         let provider = Arc::new(providers.clone());
-        Ok(Opened { name, store, provider, providers, authority, generation, secrets })
+        Ok(Opened {
+            folder: self.paths.cluster(&name),
+            name,
+            store,
+            provider,
+            providers,
+            authority,
+            generation,
+            secrets,
+        })
     }
 
     /// Opens the cluster that a file describes, whether or not it exists. Creates nothing: templates see existing secrets only.
@@ -97,7 +107,7 @@ impl Context {
         let store = self.store()?;
         let record = store.cluster(&name).await?;
         compiled.keep_hosts(&record.as_ref().map(|record| record.reading.hosts.clone()).unwrap_or_default());
-        let pki = self.paths.pki(&name);
+        let pki = self.pki(&name);
         let authority = Authority::open(&pki, &name)?.map(Arc::new);
         let mut known = Secrets::read(&pki)?;
         known.extend(secrets::look(compiled, self.running));
@@ -107,7 +117,16 @@ impl Context {
         compiled.give_secrets(known);
         self.give_commands(compiled, None)?;
         let generation = store.generation(&name).await?;
-        Ok(Opened { name, store, provider, providers, authority, generation, secrets: values })
+        Ok(Opened {
+            folder: self.paths.cluster(&name),
+            name,
+            store,
+            provider,
+            providers,
+            authority,
+            generation,
+            secrets: values,
+        })
     }
 
     /// Like `look_at`, but for commands that create machines: also creates the cluster's CA and secrets if missing.
@@ -127,7 +146,7 @@ impl Context {
         // Secrets from commands and from remote clients are only known now, and providers may need them.
         if compiled.brought_secrets().next().is_some() {
             let record = opened.store.cluster(&opened.name).await?;
-            let secrets = Secrets::read(&self.paths.pki(&opened.name))?;
+            let secrets = Secrets::read(&self.pki(&opened.name))?;
             opened.providers = self.providers(&opened.name, wanted(compiled, record.as_ref()), &secrets).await?;
             opened.provider = Arc::new(opened.providers.clone());
         }
@@ -142,9 +161,10 @@ impl Context {
     }
 
     fn with_keys(&self, compiled: &mut Compiled, mut opened: Opened) -> Result<Opened, Failure> {
-        let pki = self.paths.pki(&opened.name);
+        let pki = self.pki(&opened.name);
         // Secrets are read first, so that a cluster with a missing secret leaves no keys behind.
         let brought = secrets::bring(compiled, &Secrets::read(&pki)?, self)?;
+        muster_stdx::create_private_dir(&opened.folder)?;
         if opened.authority.is_none() {
             opened.authority = Some(Arc::new(Authority::open_or_create(&pki, &opened.name)?));
         }
@@ -177,7 +197,7 @@ impl Context {
 
     /// The providers of a cluster that is in the state, with the settings and credentials of its last `up`.
     pub async fn providers_of(&self, record: &ClusterRecord) -> Result<Providers, Failure> {
-        let secrets = Secrets::read(&self.paths.pki(&record.name))?;
+        let secrets = Secrets::read(&self.pki(&record.name))?;
         self.providers(&record.name, recorded(record), &secrets).await
     }
 
@@ -224,7 +244,11 @@ impl Context {
 impl Opened {
     /// Connections to the cluster's agents.
     pub fn links(&self) -> Result<TransportLinks, Failure> {
-        let links = TransportLinks::new(Arc::clone(self.authority()?), self.provider.dialer())?;
+        let links = TransportLinks::new(
+            Arc::clone(self.authority()?),
+            self.provider.dialer(),
+            Some(self.folder.join("tickets")),
+        )?;
         links.under(self.generation);
         Ok(links)
     }
@@ -346,18 +370,4 @@ fn providers_in(compiled: &Compiled) -> Vec<String> {
         names.push(muster_spec::DEFAULT_PROVIDER.to_owned());
     }
     names
-}
-
-/// Identifies this process, so that others can check whether it is still running.
-pub fn holder(command: &str) -> Result<LeaseHolder, Failure> {
-    let pid = std::process::id();
-    let host = nix::unistd::gethostname().map_err(std::io::Error::from)?;
-    let caller = std::env::var(CALLER).map(|caller| format!(" for {caller}")).unwrap_or_default();
-    Ok(LeaseHolder {
-        host: host.to_string_lossy().into_owned(),
-        boot_id: process::boot_id()?,
-        pid,
-        start_ticks: process::start_ticks(pid)?,
-        command: format!("{command}{caller}"),
-    })
 }

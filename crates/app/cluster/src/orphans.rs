@@ -1,22 +1,25 @@
-//! Finds clusters that have files but no record: the state was lost, or a removal was interrupted.
+//! Finds clusters that have documents or files but no record: the state was lost, or a removal was interrupted.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use muster_console::error::Failure;
 use muster_pki::{Authority, Secrets};
-use muster_provider::{Factory, Tags};
+use muster_provider::Tags;
 use muster_types::ClusterName;
 
 use crate::context::Context;
 use crate::open::{Opened, WantedProvider};
 
-/// Opens such a cluster from the files in its folder; `None` if no provider has any there.
+/// Opens such a cluster; `None` if no provider has anything of it.
 pub async fn open(context: &Context, name: &ClusterName) -> Result<Option<Opened>, Failure> {
-    let pki = context.paths.pki(name);
-    let factories = context.factories()?;
-    let has_folder = |factory: &&Arc<dyn Factory>| context.paths.provider(name, factory.name()).exists();
-    let wanted = |factory: &Arc<dyn Factory>| WantedProvider { name: factory.name().to_owned(), settings: None };
-    let wanted: Vec<WantedProvider> = factories.iter().filter(has_folder).map(wanted).collect();
+    let pki = context.pki(name);
+    let mut wanted = Vec::new();
+    for factory in context.factories()? {
+        if context.has_used(name, factory.name())? {
+            wanted.push(WantedProvider { name: factory.name().to_owned(), settings: None });
+        }
+    }
     if wanted.is_empty() {
         return Ok(None);
     }
@@ -26,6 +29,7 @@ pub async fn open(context: &Context, name: &ClusterName) -> Result<Option<Opened
     let providers = context.providers(name, wanted, &secrets).await?;
     Ok(Some(Opened {
         name: name.clone(),
+        folder: context.paths.cluster(name),
         generation: store.generation(name).await?,
         store,
         provider: Arc::new(providers.clone()),
@@ -41,20 +45,19 @@ pub(crate) async fn has_machines(context: &Context, name: &ClusterName) -> Resul
     Ok(opened.provider.list(&Tags::new()).await.is_ok_and(|machines| !machines.is_empty()))
 }
 
-/// Lists clusters that have a folder but no record.
+/// Lists clusters that have documents or a folder but no record.
 pub async fn names(context: &Context) -> Result<Vec<ClusterName>, Failure> {
     let known = context.store()?.clusters().await?;
-    let folders = match fs_err::read_dir(context.paths.state.join("clusters")) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
-        folders => folders?,
-    };
-    let mut names = Vec::new();
-    for entry in folders {
-        let Ok(name) = entry?.file_name().to_string_lossy().parse::<ClusterName>() else { continue };
-        if !known.iter().any(|record| record.name == name) {
-            names.push(name);
+    let documents = context.documents().at(muster_store::CLUSTERS).names()?;
+    let mut names: BTreeSet<ClusterName> =
+        documents.iter().filter_map(|name| name.split_once('/')?.0.parse().ok()).collect();
+    match fs_err::read_dir(context.paths.state.join("clusters")) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+        folders => {
+            for entry in folders? {
+                names.extend(entry?.file_name().to_string_lossy().parse::<ClusterName>());
+            }
         }
     }
-    names.sort();
-    Ok(names)
+    Ok(names.into_iter().filter(|name| !known.iter().any(|record| record.name == *name)).collect())
 }

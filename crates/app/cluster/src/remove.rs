@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::context::Context;
 use crate::hosts_file;
+use crate::state::migration;
 
 /// How many times a folder is removed into which others may still write.
 const REMOVALS_MAX: u32 = 10;
@@ -36,10 +37,11 @@ pub fn forget(context: &Context, name: &ClusterName) -> Result<(), Failure> {
     context.registry.formats.iter().try_for_each(|format| format.removed(&context.paths, name))
 }
 
-/// Deletes the keys and the rest of the folder last: `down` can be run again as long as they exist.
+/// Deletes the documents and the folder last: `down` can be run again as long as they exist.
 pub fn finish(context: &Context, name: &ClusterName) -> Result<(), Failure> {
-    remove_folder(&context.paths.cluster(name))?;
+    remove_folder(&context.paths.state.join(migration::COPY).join("clusters").join(name.as_str()))?;
     context.documents_of(name).clear()?;
+    remove_folder(&context.paths.cluster(name))?;
     if let Err(error) = hosts_file::forget(name) {
         context.printer.note(&format!("{} {error}", context.printer.tone("warning:", Tone::Busy)));
         context

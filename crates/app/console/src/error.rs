@@ -67,8 +67,15 @@ impl From<muster_engine::EngineError> for Failure {
 
 impl From<muster_store::StoreError> for Failure {
     fn from(error: muster_store::StoreError) -> Self {
-        let hint = "check that the state folder can be written and is not full";
-        Self::Error { error: error.into(), hint: hint.to_owned(), status: ExitStatus::FAILED }
+        let (hint, status) = match error {
+            muster_store::StoreError::UsedByOlder { .. } => (
+                "let commands finish, and restart `muster serve` with this version; nodes keep running",
+                ExitStatus::LOCKED,
+            ),
+            muster_store::StoreError::Newer { .. } => ("use the newer version of muster", ExitStatus::FAILED),
+            _ => ("check that the state folder can be written and is not full", ExitStatus::FAILED),
+        };
+        Self::Error { error: error.into(), hint: hint.to_owned(), status }
     }
 }
 

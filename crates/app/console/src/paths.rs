@@ -54,8 +54,9 @@ impl Paths {
         self.state.join("clusters").join(name.as_str())
     }
 
-    pub fn pki(&self, name: &ClusterName) -> PathBuf {
-        self.cluster(name).join("pki")
+    /// The folder of the task queue.
+    pub fn tasks(&self) -> PathBuf {
+        self.state.join("tasks")
     }
 
     pub fn images(&self) -> ImageContext {

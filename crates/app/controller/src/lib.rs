@@ -121,6 +121,8 @@ async fn add_parts(
 /// Serves until interrupted.
 pub async fn serve(options: Options, program: Program<'_>, context: &Context) -> Result<ExitStatus, Failure> {
     let place = ControllerDir::of(&context.paths);
+    // An old state is converted only while no controller holds the lock.
+    context.store()?;
     let _lock = place.lock()?;
     let interrupt = Interrupt::listen(&context.printer, "muster serve".to_owned())?;
     let mut controller = Controller::new(place.operators());

@@ -28,7 +28,7 @@ fn parse_lease(text: &str) -> Result<Duration, String> {
 }
 
 pub(super) fn add(controller: &mut Controller, context: &Context, options: &TaskOptions) -> Result<TaskQueue, Failure> {
-    let folder = context.paths.state.join("tasks");
+    let folder = context.paths.tasks();
     let milliseconds = |time: Duration| u64::try_from(time.as_millis()).expect("a day at most");
     let settings = Settings {
         lease_ms: milliseconds(options.task_lease),
@@ -39,6 +39,6 @@ pub(super) fn add(controller: &mut Controller, context: &Context, options: &Task
         let hint = format!("check the disk; to start with an empty queue, move {} away", folder.display());
         Failure::Error { error: error.into(), hint, status: ExitStatus::FAILED }
     })?;
-    muster_server::tasks::add(controller, &queue, audit::task_log(&context.paths));
+    muster_server::tasks::add(controller, &queue, audit::task_log(context));
     Ok(queue)
 }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::net::SocketAddr;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use muster_api::AGENT_PORT;
 use muster_cluster::context::Context;
@@ -55,7 +55,7 @@ struct WorkerNode {
 }
 
 /// The version of a cluster's record and of its saved files.
-type ClusterVersion = (Revision, Option<SystemTime>);
+type ClusterVersion = (Revision, Option<Revision>);
 
 /// A cluster, with its groups that have workers.
 struct WorkingCluster {

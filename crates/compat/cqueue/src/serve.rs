@@ -54,7 +54,7 @@ impl CompatArgs {
         context.printer.note(&format!("The CQueue interface is available at http://{address}"));
         let (listening, access) =
             guarded(listening, address, Audience { for_anyone: self.compat_anyone, names }, context)?;
-        let options = Options { access, found: self.compat_found, log: audit::task_log(&context.paths) };
+        let options = Options { access, found: self.compat_found, log: audit::task_log(context) };
         Ok((listening, router(queue, options)))
     }
 }

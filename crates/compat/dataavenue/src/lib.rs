@@ -44,7 +44,7 @@ impl Interface for DataAvenue {
         let keys = Keys::open(&folder)?;
         context.printer.note(&format!("The Data Avenue interface is available at http://{address}/dataavenue/rest"));
         context.printer.note(&format!("Its first access key is in {}", keys.admin_file.display()));
-        let service = Service::new(keys, self.transfers.clone(), folder)?;
+        let service = Service::new(keys, self.transfers.clone(), context.documents().at("dataavenue/aliases"), folder)?;
         controller.front("the Data Avenue interface", listening, router(Arc::new(service)));
         Ok(())
     }

@@ -78,22 +78,18 @@ pub(crate) async fn use_session(
     files::send(&session.place, session.accepts_redirects).await
 }
 
-fn alias_file(service: &Service, id: &str) -> PathBuf {
-    service.folder.join("aliases").join(hash(id))
-}
-
 /// Removes an alias that has expired, with its credentials.
-fn read(path: &std::path::Path) -> Option<Alias> {
-    let alias: Alias = serde_json::from_slice(&fs_err::read(path).ok()?).ok()?;
+fn read(service: &Service, name: &str) -> Option<Alias> {
+    let alias: Alias = service.aliases.json(name).ok()??;
     if alias.ends_at_s <= Timestamp::now().as_second() {
-        fs_err::remove_file(path).ok();
+        service.aliases.remove(name).ok();
         return None;
     }
     Some(alias)
 }
 
 fn alias(service: &Service, id: &str, fits: impl Fn(&Alias) -> bool) -> Answer<Alias> {
-    read(&alias_file(service, id)).filter(fits).ok_or_else(|| not_found(format!("Invalid alias: {id}")))
+    read(service, &hash(id)).filter(fits).ok_or_else(|| not_found(format!("Invalid alias: {id}")))
 }
 
 pub(crate) async fn create_alias(call: Call, body: String) -> Answer<Json<Value>> {
@@ -113,17 +109,17 @@ pub(crate) async fn create_alias(call: Call, body: String) -> Answer<Json<Value>
     {
         answer["directURL"] = url.expose().as_str().into();
     }
-    fs_err::read_dir(service.folder.join("aliases"))?.flatten().for_each(|entry| drop(read(&entry.path())));
+    service.aliases.names().map_err(io::Error::from)?.iter().for_each(|name| drop(read(service, name)));
     let (owner, ends_at_s) = (call.owner.name.clone(), Timestamp::now().as_second() + i64::from(lifetime));
     let alias = serde_json::to_vec(&Alias { owner, resource, is_read, is_archive, redirects, ends_at_s })
         .map_err(io::Error::from)?;
-    muster_stdx::write_atomic(&alias_file(service, &id), &alias, 0o600)?;
+    service.aliases.put(&hash(&id), alias).map_err(io::Error::from)?;
     Ok(Json(answer))
 }
 
 pub(crate) async fn remove_alias(call: Call, Path(id): Path<String>) -> Answer<()> {
     alias(&call.service, &id, |alias| alias.owner == call.owner.name)?;
-    Ok(fs_err::remove_file(alias_file(&call.service, &id))?)
+    Ok(call.service.aliases.remove(&hash(&id)).map_err(io::Error::from)?)
 }
 
 pub(crate) async fn read_alias(State(service): State<Arc<Service>>, Path(id): Path<String>) -> Answer {

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use muster_storage::{Place, Transfers};
+use muster_store::Documents;
 use parking_lot::Mutex;
 
 use crate::keys::Keys;
@@ -13,7 +14,9 @@ use crate::keys::Keys;
 pub(crate) struct Service {
     pub(crate) keys: Keys,
     pub(crate) transfers: Transfers,
-    /// For aliases, and for uploads on their way.
+    /// By the hashes of their ids.
+    pub(crate) aliases: Documents,
+    /// For uploads on their way.
     pub(crate) folder: PathBuf,
     pub(crate) sessions: Mutex<HashMap<String, Session>>,
 }
@@ -27,11 +30,11 @@ pub(crate) struct Session {
 }
 
 impl Service {
-    pub(crate) fn new(keys: Keys, transfers: Transfers, folder: PathBuf) -> io::Result<Self> {
+    pub(crate) fn new(keys: Keys, transfers: Transfers, aliases: Documents, folder: PathBuf) -> io::Result<Self> {
         // A controller that was killed may have left uploads.
         fs_err::remove_dir_all(folder.join("incoming")).ok();
-        ["incoming", "aliases"].iter().try_for_each(|name| muster_stdx::create_private_dir(&folder.join(name)))?;
-        Ok(Self { keys, transfers, folder, sessions: Mutex::default() })
+        muster_stdx::create_private_dir(&folder.join("incoming"))?;
+        Ok(Self { keys, transfers, aliases, folder, sessions: Mutex::default() })
     }
 
     pub(crate) fn temporary_folder(&self) -> io::Result<tempfile::TempDir> {

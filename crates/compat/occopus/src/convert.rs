@@ -117,7 +117,7 @@ fn imported(folder: &Path, context: &Context) -> Result<Option<Source>, Failure>
     if folder.join(DEFINITIONS_FILE).exists() {
         return Ok(None);
     }
-    definitions::imported(&Place::open(&context.paths)?)
+    definitions::imported(&Place::at(&context.paths))
 }
 
 /// Finds the only infrastructure description in a folder.

@@ -1,6 +1,5 @@
-//! Stores imported node definitions in one file, with their own imports resolved.
+//! Stores imported node definitions in one document, with their own imports resolved.
 
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use muster_console::error::Failure;
@@ -68,22 +67,13 @@ pub(crate) fn store(place: &Place, checked: &Checked) -> Result<(), Failure> {
     let Some((first, _)) = entries.first() else { return Ok(()) };
     let span = first.span;
     let text = muster_doc::emit(&Tree { node: Node::Map(entries), span });
-    muster_stdx::write_atomic(&path(place), text.as_bytes(), 0o600)?;
-    Ok(())
+    Ok(place.documents.put(FILE, text)?)
 }
 
-fn path(place: &Place) -> PathBuf {
-    place.file(FILE)
-}
-
-/// Reads the stored definitions. The file is replaced atomically, so this needs no lock.
+/// Reads the stored definitions, which needs no lock.
 pub(crate) fn imported(place: &Place) -> Result<Option<Source>, Failure> {
-    let path = path(place);
-    match fs_err::read(&path) {
-        Ok(text) => Ok(Some(Source { path: path.display().to_string(), text, folder: PathBuf::new() })),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error.into()),
-    }
+    let path = place.documents.full_name(FILE);
+    Ok(place.documents.get(FILE)?.map(|found| Source { path, text: found.content, folder: PathBuf::new() }))
 }
 
 fn entries(place: &Place) -> Result<Vec<(Key, Tree)>, Failure> {
@@ -95,11 +85,7 @@ fn entries(place: &Place) -> Result<Vec<(Key, Tree)>, Failure> {
         Some(Node::Map(entries)) if !found.iter().any(Diagnostic::is_error) => Ok(entries),
         _ => {
             let message = format!("{} is damaged", source.path);
-            Err(Failure::new(
-                message,
-                "remove it, then import the node definitions again",
-                muster_console::exit::ExitStatus::FAILED,
-            ))
+            Err(Failure::new(message, "restore the state from a backup", muster_console::exit::ExitStatus::FAILED))
         }
     }
 }
@@ -124,7 +110,9 @@ mod tests {
                 (definition.name.value.clone(), ways)
             }));
         }
-        let stored = read(&path(&place)).unwrap();
+        let file = folder.path().join(FILE);
+        fs_err::write(&file, imported(&place).unwrap().unwrap().text).unwrap();
+        let stored = read(&file).unwrap();
         assert!(expected.len() > 20, "{}", expected.len());
         assert_eq!(stored.definitions.0.len(), expected.len());
         for (name, ways) in expected {

@@ -76,7 +76,7 @@ impl Format for OccopusFormat {
 
 /// The id of a cluster's infrastructure, with the records that have it; `None` if the Occopus commands did not build the cluster.
 fn id(paths: &Paths, cluster: &ClusterName) -> Result<Option<(Records, String)>, Failure> {
-    let Some(records) = Records::existing(Place::at(paths)) else { return Ok(None) };
+    let records = Records::new(Place::at(paths));
     let found = records.all()?.into_iter().find(|record| record.cluster == *cluster);
     Ok(found.map(|record| (records, record.id)))
 }

@@ -16,7 +16,7 @@ pub(crate) fn run(args: &Import, context: &Context, voice: &OccopusLog) -> Resul
     if !checked.warnings.is_empty() {
         context.printer.diagnostics(&checked.warnings, &checked.sources);
     }
-    definitions::store(&Place::open(&context.paths)?, &checked)?;
+    definitions::store(&Place::at(&context.paths), &checked)?;
     voice.plain(&format!("Successfully imported nodes: {}", checked.names().join(", ")));
     Ok(ExitStatus::DONE)
 }

@@ -1,8 +1,7 @@
 //! Stores the infrastructures: each with its description and the node definitions that it was built from, so that later
-//! imports do not affect it. Each has its own file, which is written atomically.
+//! imports do not affect it. Each has its own document.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::ErrorKind;
 use std::path::PathBuf;
 
 use muster_console::error::Failure;
@@ -105,18 +104,8 @@ pub(crate) struct Records {
 }
 
 impl Records {
-    pub(crate) fn new(place: Place) -> Result<Self, Failure> {
-        muster_stdx::create_private_dir(&place.file(FOLDER))?;
-        Ok(Self { place })
-    }
-
-    /// Opens existing records, for commands that create none.
-    pub(crate) fn existing(place: Place) -> Option<Self> {
-        place.file(FOLDER).is_dir().then_some(Self { place })
-    }
-
-    fn path(&self, id: &str) -> PathBuf {
-        self.place.file(FOLDER).join(format!("{}.json", &digest(id)[..16]))
+    pub(crate) fn new(place: Place) -> Self {
+        Self { place }
     }
 
     /// The infrastructure of that id.
@@ -128,34 +117,19 @@ impl Records {
     }
 
     pub(crate) fn find(&self, id: &str) -> Result<Option<Record>, Failure> {
-        let path = self.path(id);
-        let text = match fs_err::read(&path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            text => text?,
-        };
-        let damaged = |what: String| Failure::new(what, "use the version of muster that wrote it", ExitStatus::FAILED);
-        let record: Record = serde_json::from_slice(&text)
-            .map_err(|error| damaged(format!("cannot read {}: {error}", path.display())))?;
+        let Some(record) = self.place.documents.json::<Record>(&document(id))? else { return Ok(None) };
         if record.version > VERSION {
-            return Err(damaged(format!("{} was written by a newer version", path.display())));
+            let message = format!("the infrastructure {id} was stored by a newer version");
+            return Err(Failure::new(message, "use the version of muster that wrote it", ExitStatus::FAILED));
         }
         Ok(Some(record))
     }
 
     /// Returns all records, oldest first.
     pub(crate) fn all(&self) -> Result<Vec<Record>, Failure> {
-        let mut records = Vec::new();
-        for entry in fs_err::read_dir(self.place.file(FOLDER))? {
-            let path = entry?.path();
-            if path.extension().is_some_and(|extension| extension == "json") {
-                match fs_err::read(&path) {
-                    // It was removed meanwhile.
-                    Err(error) if error.kind() == ErrorKind::NotFound => {}
-                    Err(error) => return Err(error.into()),
-                    Ok(text) => records.extend(serde_json::from_slice::<Record>(&text).ok()),
-                }
-            }
-        }
+        let documents = self.place.documents.at(FOLDER);
+        let mut records: Vec<Record> =
+            documents.list()?.iter().filter_map(|found| documents.parse(found).ok()).collect();
         records.sort_by(|a, b| (a.submitted_at, &a.id).cmp(&(b.submitted_at, &b.id)));
         Ok(records)
     }
@@ -187,18 +161,18 @@ impl Records {
     }
 
     fn write(&self, record: &Record) -> Result<(), Failure> {
-        let text = serde_json::to_vec_pretty(record).map_err(anyhow::Error::from)?;
-        Ok(muster_stdx::write_atomic(&self.path(&record.id), &text, 0o600)?)
+        Ok(self.place.documents.put_json(&document(&record.id), record)?)
     }
 
     pub(crate) fn remove(&self, id: &str) -> Result<(), Failure> {
         let _lock = self.place.lock()?;
         infralist::remove(id)?;
-        match fs_err::remove_file(self.path(id)) {
-            Err(error) if error.kind() != ErrorKind::NotFound => Err(error.into()),
-            _ => Ok(()),
-        }
+        Ok(self.place.documents.remove(&document(id))?)
     }
+}
+
+fn document(id: &str) -> String {
+    format!("{FOLDER}/{}.json", &digest(id)[..16])
 }
 
 /// Creates an id for an infrastructure if none was given: a random UUID.

@@ -50,8 +50,8 @@ pub(crate) struct Order {
 
 impl Session {
     pub(crate) fn open(context: &Context, voice: &OccopusLog) -> Result<Self, Failure> {
-        let place = state_dir::Place::open(&context.paths)?;
-        let records = Records::new(place.clone())?;
+        let place = state_dir::Place::at(&context.paths);
+        let records = Records::new(place.clone());
         Ok(Self { context: context.clone(), place, records, voice: voice.clone(), auth_data: None })
     }
 

@@ -1,40 +1,33 @@
-//! The state folder of the Occopus commands, with a lock for changes.
+//! The documents of the Occopus commands, with a lock for changes.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
+use muster_cluster::state::migration;
 use muster_console::error::Failure;
 use muster_console::paths::Paths;
+use muster_store::Documents;
 
-/// A private folder within the state folder.
+/// The documents, and a folder for the lock.
 #[derive(Debug, Clone)]
 pub(crate) struct Place {
     folder: PathBuf,
+    pub(crate) documents: Documents,
 }
 
 impl Place {
-    pub(crate) fn open(paths: &Paths) -> Result<Self, Failure> {
-        let place = Self::at(paths);
-        muster_stdx::create_private_dir(&place.folder)?;
-        Ok(place)
-    }
-
-    /// Returns the path without creating the folder, for read-only access.
     pub(crate) fn at(paths: &Paths) -> Self {
-        Self { folder: paths.state.join("occopus") }
+        Self { folder: paths.state.join("occopus"), documents: migration::documents(paths).at("occopus") }
     }
 
     #[cfg(test)]
     pub(crate) fn in_folder(folder: &Path) -> Self {
-        Self { folder: folder.to_owned() }
+        Self { folder: folder.to_owned(), documents: Documents::in_memory() }
     }
 
-    pub(crate) fn file(&self, name: &str) -> PathBuf {
-        self.folder.join(name)
-    }
-
-    /// Must be held while changing files. It is only held for the time of writing a file.
+    /// Must be held while changing documents, since the list in the home folder changes with them.
     pub(crate) fn lock(&self) -> Result<Lock, Failure> {
+        muster_stdx::create_private_dir(&self.folder)?;
         lock(&self.folder)
     }
 }

@@ -111,6 +111,11 @@ impl Sandbox {
         self.root().join("state/muster")
     }
 
+    /// The documents of the program's state.
+    pub fn documents(&self) -> muster_store::Documents {
+        muster_store_sqlite::documents(&self.state())
+    }
+
     /// The program's folder in `$XDG_RUNTIME_DIR`.
     pub fn runtime(&self) -> PathBuf {
         self.root().join("run/muster")

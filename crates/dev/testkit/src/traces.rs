@@ -180,10 +180,10 @@ fn links(dev: &str) -> BTreeSet<String> {
     dev.lines().filter_map(|line| Some(line.split_once(':')?.0.trim().to_owned())).collect()
 }
 
-/// Files that are kept on purpose: the state file and its two companions, the audit log, and the empty folder for clusters.
+/// Files that are kept on purpose: the databases with their logs, and the empty folder for clusters.
 fn stays(path: &Path) -> bool {
     let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
-    name.starts_with("muster.db") || name == "audit.jsonl" || name == "clusters"
+    name.starts_with("muster.db") || name.starts_with("documents.db") || name == "clusters"
 }
 
 fn files(top: &Path) -> BTreeSet<String> {

@@ -80,7 +80,7 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     let after =
         args.since.map(|since| Timestamp::now() - SignedDuration::try_from(since).unwrap_or(SignedDuration::MAX));
     let in_time = |at: Timestamp| after.is_none_or(|after| at >= after);
-    let mut actions = audit::all(&context.paths, args.tasks)?;
+    let mut actions = audit::all(context, args.tasks)?;
     let cluster = match context.choose(store.as_ref(), args.cluster.as_deref()).await {
         Ok(cluster) => Some(cluster),
         // Changes of operators can be shown even if there is no cluster.

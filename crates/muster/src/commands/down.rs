@@ -46,7 +46,7 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     let name = context.choose(store.as_ref(), args.cluster.as_deref()).await?;
     let opened = match store.cluster(&name).await? {
         Some(_) => context.open(Some(name.as_str())).await?,
-        None if !context.paths.cluster(&name).exists() => {
+        None if !orphans::names(context).await?.contains(&name) => {
             return Err(context.unknown_cluster(store.as_ref(), &name).await?);
         }
         None => match orphans::open(context, &name).await? {

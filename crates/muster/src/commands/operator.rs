@@ -223,9 +223,7 @@ fn failed(error: OperatorError) -> Failure {
     let hint = match &error {
         OperatorError::Known(name) => format!("remove the existing operator first: `muster operator rm {name}`"),
         OperatorError::Unknown(_) => "`muster operator ls` lists the operators".to_owned(),
-        OperatorError::Damaged { path } => {
-            format!("remove {}, and add all operators again", path.display())
-        }
+        OperatorError::Damaged => "use the version that wrote it, or restore the state from a backup".to_owned(),
         _ => String::new(),
     };
     let status = match &error {

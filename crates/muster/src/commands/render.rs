@@ -145,7 +145,7 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
 fn give_secrets(show: bool, compiled: &mut Compiled, context: &Context) -> Result<(), Failure> {
     let mut there = Secrets::default();
     if show {
-        there = Secrets::read(&context.paths.pki(&compiled.spec.name.value))?;
+        there = Secrets::read(&context.pki(&compiled.spec.name.value))?;
         there.extend(secrets::look(compiled, context.running));
     }
     let brought = compiled.brought_secrets().map(|(secret, _)| secret.name.value.clone());

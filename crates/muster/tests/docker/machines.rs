@@ -128,7 +128,14 @@ async fn debian() -> PathBuf {
     let program = PathBuf::from(env!("CARGO_BIN_EXE_muster"));
     let factory = muster_provider_local::LocalFactory { program, images: images.images_dir.clone() };
     let request = BakeRequest { image: Some("debian-12".to_owned()), ..BakeRequest::default() };
-    let baked = factory.image_builder(images.clone()).unwrap().unwrap().bake(&request, &|_| ()).await.unwrap().unwrap();
+    let baked = factory
+        .image_builder(images.clone(), muster_store::Documents::in_memory())
+        .unwrap()
+        .unwrap()
+        .bake(&request, &|_| ())
+        .await
+        .unwrap()
+        .unwrap();
     images.images_dir.join("layers").join(&baked.id.0).join("root")
 }
 

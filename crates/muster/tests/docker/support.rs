@@ -67,7 +67,7 @@ impl Bench {
         let images = ImageContext { images_dir: folder.join("images"), cache_dir: folder.join("cache") };
         let context = OpenContext {
             scope: "contract".to_owned(),
-            documents: muster_provider::Documents::in_memory(),
+            documents: muster_store_sqlite::documents(&folder.join("state")),
             data_dir: folder.join("data"),
             runtime_dir: folder.join("run"),
             credentials: Credentials::new(),

@@ -35,6 +35,7 @@ struct Shared {
     /// How many more calls may fail.
     faults_left: AtomicU8,
     folder: TempDir,
+    documents: muster_store::Documents,
 }
 
 impl Simulated {
@@ -48,7 +49,7 @@ impl Simulated {
             begun: Instant::now(),
             has_faults: AtomicBool::new(false),
             faults_left: AtomicU8::new(u8::MAX),
-            // In memory, since the provider flushes its files.
+            documents: muster_store::Documents::in_memory(),
             folder: TempDir::new_in("/dev/shm").unwrap(),
         }))
     }
@@ -71,7 +72,7 @@ impl Simulated {
         let settings = format!("{{ {fixed}, {more} }}");
         let context = OpenContext {
             scope: "demo".to_owned(),
-            documents: muster_provider::Documents::in_memory(),
+            documents: self.0.documents.clone(),
             settings: muster_doc::parse(&mut muster_doc::SourceMap::default(), "settings", &settings).0,
             credentials: Credentials::new(),
             data_dir: folder.join("ec2"),

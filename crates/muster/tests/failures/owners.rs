@@ -68,8 +68,8 @@ fn a_backup_brings_back_state_and_keys_and_overwrites_nothing() {
     let refused = place.muster(&["restore", "safe.muster-backup"]).exits(64).stderr;
     assert!(refused.contains("mine already exists"), "{refused}");
     // Without the keys, neither keys nor nodes are created again; the backup restores only the keys.
-    let keys = place.state().join("clusters/mine/pki");
-    fs_err::remove_dir_all(&keys).unwrap();
+    let keys = place.documents().at("clusters/mine");
+    keys.clear().unwrap();
     place.muster(&["status", "mine"]).exits(1);
     let refused = place.muster(&["up"]).exits(1).stderr;
     assert!(
@@ -83,7 +83,7 @@ fn a_backup_brings_back_state_and_keys_and_overwrites_nothing() {
     place.write("cluster.yaml", &FILE.replace("hello", "later"));
     place.muster(&["up"]).success();
     lose_the_state(&place);
-    fs_err::remove_dir_all(&keys).unwrap();
+    keys.clear().unwrap();
     for command in ["up", "adopt", "down"] {
         let refused = place.muster(&[command]).exits(1).stderr;
         assert!(

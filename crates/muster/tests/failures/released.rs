@@ -44,7 +44,11 @@ fn postpone_expiry_of_tasks(database: &Path) {
 
 /// Certificates of nodes are valid for 30 days, and can be renewed for a year. The CA is valid until December 2036.
 fn renew_certificates(cluster: &Path) {
-    let authority = Authority::open(&cluster.join("pki"), &ClusterName::new("old").unwrap()).unwrap().unwrap();
+    let keys = muster_store::Documents::in_memory();
+    for name in ["ca.key", "ca.crt"] {
+        keys.put(name, fs_err::read(cluster.join("pki").join(name)).unwrap()).unwrap();
+    }
+    let authority = Authority::open(&keys, &ClusterName::new("old").unwrap()).unwrap().unwrap();
     for machine in fs_err::read_dir(cluster.join("local/machines")).unwrap() {
         let path = machine.unwrap().path().join("upper/var/lib/muster/identity.json");
         let mut identity: Value = serde_json::from_slice(&fs_err::read(&path).unwrap()).unwrap();

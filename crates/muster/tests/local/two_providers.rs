@@ -181,9 +181,10 @@ async fn providers(folder: &Path, life: &Arc<Life>) -> Providers {
 async fn engine(folder: &Path, life: &Arc<Life>) -> Engine {
     let providers = providers(folder, life).await;
     let name = ClusterName::new("contract").unwrap();
-    let authority = Arc::new(Authority::open_or_create(&folder.join("pki"), &name).unwrap());
+    let authority =
+        Arc::new(Authority::open_or_create(&muster_store_sqlite::documents(&folder.join("pki")), &name).unwrap());
     let ca_pem = authority.ca_pem().to_owned();
-    let links = TransportLinks::new(authority, muster_provider::Provider::dialer(&providers)).unwrap();
+    let links = TransportLinks::new(authority, muster_provider::Provider::dialer(&providers), None).unwrap();
     Engine::new(EngineConfig {
         store: Arc::new(SqliteStore::open(&folder.join("muster.db")).unwrap()),
         providers,

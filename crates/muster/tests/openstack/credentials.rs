@@ -135,7 +135,7 @@ async fn a_cluster_stays_with_its_cloud_and_project() {
     cloud.environment.folders.clear();
     assert!(login(&cloud, "").await.0.contains("national"));
 
-    let record = fs_err::read_to_string(cloud.home.path().join("state/cloud.json")).unwrap();
-    write(&cloud, "state/cloud.json", &record.replace(project(), "earlier"));
+    let record = cloud.documents.text("cloud.json").unwrap().unwrap();
+    cloud.documents.put("cloud.json", record.replace(project(), "earlier")).unwrap();
     refused(cloud.provider("").list(&Tags::new()).await, &["the cluster is in the project research (earlier)"]);
 }

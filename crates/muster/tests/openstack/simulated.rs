@@ -17,6 +17,7 @@ use crate::server::TestServer;
 pub(crate) struct Simulated {
     pub(crate) server: Arc<TestServer>,
     pub(crate) home: TempDir,
+    pub(crate) documents: muster_store::Documents,
     pub(crate) environment: Environment,
     /// What the last login has asked for.
     pub(crate) client: Arc<Mutex<ClientSettings>>,
@@ -33,7 +34,13 @@ impl Simulated {
         let variables = variables.split_whitespace().filter_map(|pair| pair.split_once('='));
         let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
         let environment = Environment { variables, folders: vec![home.path().to_owned()] };
-        Self { server: TestServer::new(), home, environment, client: Arc::default() }
+        Self {
+            server: TestServer::new(),
+            home,
+            documents: muster_store::Documents::in_memory(),
+            environment,
+            client: Arc::default(),
+        }
     }
 
     /// `settings` are the entries of the cluster's block.
@@ -49,7 +56,7 @@ impl Simulated {
             server.clone()
         });
         // The name is longer than a tag of Nova.
-        let scope = Scope::open(&"demo".repeat(15), &self.home.path().join("state")).unwrap();
+        let scope = Scope::open(&"demo".repeat(15), &self.home.path().join("state"), self.documents.clone()).unwrap();
         let config =
             Config { scope, settings: Some(block(settings)), environment: self.environment.clone(), connect, cache };
         config.open(|listing| Ok(Arc::new(NoAccess(listing)))).unwrap()

@@ -20,7 +20,7 @@ fn cluster() -> Lab {
 /// Gives the nodes and the owner the certificates that they would have got this many days ago.
 fn age(lab: &Lab, days: i64) {
     let then = Timestamp::now() - SignedDuration::from_hours(24 * days);
-    let pki = lab.sandbox.state().join("clusters/ha/pki");
+    let pki = lab.sandbox.documents().at("clusters/ha/pki");
     let authority = Authority::open(&pki, &"ha".parse().unwrap()).unwrap().unwrap();
     let operator = authority.operator().unwrap();
     lab.sandbox.write("shared/operator.pem", &format!("{}{}", operator.certificate_pem, operator.key_pem.expose()));

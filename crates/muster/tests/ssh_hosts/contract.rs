@@ -66,7 +66,7 @@ async fn a_program_that_needs_shared_libraries_is_refused() {
 async fn open_with(program: PathBuf, folder: PathBuf, config: PathBuf) -> Result<Arc<dyn Provider>, ProviderError> {
     let context = OpenContext {
         scope: "contract".to_owned(),
-        documents: muster_provider::Documents::in_memory(),
+        documents: muster_store_sqlite::documents(&folder.join("state")),
         data_dir: folder.join("data"),
         runtime_dir: folder.join("run"),
         credentials: muster_provider::Credentials::new(),

@@ -113,8 +113,13 @@ pub trait Factory: Send + Sync {
         &[]
     }
 
-    /// Builds this provider's images; `None` if they come from elsewhere. Needs no cluster.
-    fn image_builder(&self, _context: ImageContext) -> Result<Option<Arc<dyn ImageBuilder>>, ProviderError> {
+    /// Builds this provider's images; `None` if they come from elsewhere. Needs no cluster. `documents` is for builds
+    /// that are under way.
+    fn image_builder(
+        &self,
+        _context: ImageContext,
+        _documents: Documents,
+    ) -> Result<Option<Arc<dyn ImageBuilder>>, ProviderError> {
         Ok(None)
     }
 }

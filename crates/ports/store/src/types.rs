@@ -270,6 +270,8 @@ pub enum StoreError {
     Leased { lease: Box<Lease> },
     #[error("the document {name} in the state is damaged: {detail}")]
     Damaged { name: String, detail: String },
+    #[error("the state cannot be converted to the new format while {user} of an older version is running")]
+    UsedByOlder { user: String },
     #[error("the store was closed")]
     Closed,
 }

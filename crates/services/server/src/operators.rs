@@ -1,27 +1,22 @@
 //! Stores the operators who may use the controller remotely: names, roles, and hashes of their tokens or certificates.
 
-use std::io;
-use std::path::{Path, PathBuf};
-
 use muster_api::Role;
 use muster_pki::{new_token, token_hash, token_matches};
+use muster_store::{Documents, StoreError, Write};
 use muster_types::{Redacted, Timestamp};
 use serde::{Deserialize, Serialize};
 
+const NAME: &str = "operators.json";
 const VERSION: u32 = 1;
 const OPERATORS_MAX: usize = 1000;
 const NAME_CHARS_MAX: usize = 64;
 
 #[derive(Debug, thiserror::Error)]
 pub enum OperatorError {
-    #[error("cannot read or write the operators in {}", path.display())]
-    File {
-        path: PathBuf,
-        #[source]
-        source: io::Error,
-    },
-    #[error("{} is damaged or was written by another version", path.display())]
-    Damaged { path: PathBuf },
+    #[error("cannot read or write the operators")]
+    Store(#[from] StoreError),
+    #[error("the list of operators is damaged or was written by another version")]
+    Damaged,
     #[error("the operator {0} already exists")]
     Known(String),
     #[error("there is no operator {0}")]
@@ -80,26 +75,19 @@ struct Document {
     operators: Vec<Operator>,
 }
 
-/// The private file with all operators. It is read for every request, so that removed operators are rejected at once.
+/// The document with all operators. It is read for every request, so that removed operators are rejected at once.
 #[derive(Debug, Clone)]
 pub struct Operators {
-    path: PathBuf,
+    documents: Documents,
 }
 
 impl Operators {
-    pub fn new(path: PathBuf) -> Self {
-        Self { path }
+    pub fn new(documents: Documents) -> Self {
+        Self { documents }
     }
 
     pub fn all(&self) -> Result<Vec<Operator>, OperatorError> {
-        match fs_err::read(&self.path) {
-            Ok(text) => match serde_json::from_slice::<Document>(&text) {
-                Ok(document) if document.version == VERSION => Ok(document.operators),
-                _ => Err(OperatorError::Damaged { path: self.path.clone() }),
-            },
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-            Err(source) => Err(self.failed(source)),
-        }
+        parse(self.documents.get(NAME)?)
     }
 
     /// Adds an operator and returns the token, which is not available later.
@@ -127,7 +115,7 @@ impl Operators {
             if operators.len() >= OPERATORS_MAX {
                 return Err(OperatorError::Full);
             }
-            operators.push(operator);
+            operators.push(operator.clone());
             Ok(())
         })
     }
@@ -149,38 +137,30 @@ impl Operators {
         })
     }
 
-    fn change(
-        &self,
-        change: impl FnOnce(&mut Vec<Operator>) -> Result<(), OperatorError>,
-    ) -> Result<(), OperatorError> {
-        let folder = self.path.parent().unwrap_or(Path::new("."));
-        muster_stdx::create_private_dir(folder).map_err(|source| self.failed(source))?;
-        // Serialises concurrent changes; the lock is released when the file handle is closed.
-        let lock = muster_stdx::append_private(&folder.join("operators.lock")).map_err(|source| self.failed(source))?;
-        lock.lock().map_err(|source| self.failed(source))?;
-        let mut operators = self.all()?;
-        change(&mut operators)?;
-        let text = serde_json::to_vec_pretty(&Document { version: VERSION, operators });
-        let text = text.map_err(|error| self.failed(error.into()))?;
-        muster_stdx::write_atomic(&self.path, &text, 0o600).map_err(|source| self.failed(source))
+    fn change(&self, change: impl Fn(&mut Vec<Operator>) -> Result<(), OperatorError>) -> Result<(), OperatorError> {
+        self.documents.update(NAME, |found| {
+            let mut operators = parse(found)?;
+            change(&mut operators)?;
+            Ok((vec![Write::json(NAME, &Document { version: VERSION, operators })?], ()))
+        })
     }
+}
 
-    fn failed(&self, source: io::Error) -> OperatorError {
-        OperatorError::File { path: self.path.clone(), source }
+fn parse(found: Option<muster_store::Document>) -> Result<Vec<Operator>, OperatorError> {
+    match found.map(|found| serde_json::from_slice::<Document>(&found.content)) {
+        None => Ok(Vec::new()),
+        Some(Ok(document)) if document.version == VERSION => Ok(document.operators),
+        Some(_) => Err(OperatorError::Damaged),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt as _;
-
     use super::*;
 
     #[test]
     fn a_token_is_good_until_its_operator_is_removed_and_stands_nowhere() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("controller/operators.json");
-        let operators = Operators::new(path.clone());
+        let operators = Operators::new(Documents::in_memory());
         let by_token = |token: &str| operators.all().unwrap().into_iter().find(|operator| operator.has_token(token));
         assert_eq!(by_token("x"), None);
         let token = operators.add("laptop", Role::Operate).unwrap();
@@ -188,9 +168,8 @@ mod tests {
         assert!(matches!(operators.add("laptop", Role::Admin), Err(OperatorError::Known(_))));
         let found = by_token(token.expose()).unwrap();
         assert_eq!((found.name.as_str(), found.role), ("laptop", Role::Operate));
-        let text = fs_err::read_to_string(&path).unwrap();
+        let text = operators.documents.text(NAME).unwrap().unwrap();
         assert!(!text.contains(token.expose()));
-        assert_eq!(fs_err::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         operators.set_role("laptop", Role::Read).unwrap();
         assert_eq!(by_token(token.expose()).unwrap().role, Role::Read);
         operators.remove("laptop").unwrap();
@@ -201,12 +180,11 @@ mod tests {
 
     #[test]
     fn names_and_damage_are_refused() {
-        let folder = tempfile::tempdir().unwrap();
-        let operators = Operators::new(folder.path().join("operators.json"));
+        let operators = Operators::new(Documents::in_memory());
         for name in ["", "a b", "a/b", "..", "é", &"x".repeat(65)] {
             assert!(matches!(operators.add(name, Role::Read), Err(OperatorError::Name(_))), "{name}");
         }
-        fs_err::write(folder.path().join("operators.json"), "{}").unwrap();
-        assert!(matches!(operators.add("a", Role::Read), Err(OperatorError::Damaged { .. })));
+        operators.documents.put(NAME, "{}").unwrap();
+        assert!(matches!(operators.add("a", Role::Read), Err(OperatorError::Damaged)));
     }
 }

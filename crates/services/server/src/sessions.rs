@@ -106,8 +106,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_session_ends_with_its_invitation_and_with_its_role() {
-        let folder = tempfile::tempdir().unwrap();
-        let operators = Operators::new(folder.path().join("operators.json"));
+        let operators = Operators::new(muster_store::Documents::in_memory());
         let tokens = ["gone", "changed", "stays"].map(|name| operators.add(name, Role::Operate).unwrap());
         let invitations = Invitations::new(operators.clone());
         let open = |index: usize| {

@@ -38,7 +38,7 @@ impl Docker {
         self.connection.check_group(&settings, engine)?;
         // Before anything is created, so that it can be removed later.
         self.scope().remember(engine.host()).map_err(|error| {
-            ProviderError::permanent("create", "cannot write to the cluster's folder").source(error)
+            ProviderError::permanent("create", "cannot store the address of the engine").source(error)
         })?;
         let wanted = WantedImage::new(request, &settings, self.settings.init);
         let (network, image) = tokio::join!(self.prepare_network(engine), self.prepare_files(engine, request, &wanted));

@@ -105,20 +105,21 @@ impl Factory for DockerFactory {
         if let Some(diagnostic) = diagnostics.first() {
             return Err(ProviderError::permanent("open", &diagnostic.message).hint(&diagnostic.hint));
         }
-        let scope = scope::Scope::open(&context.scope, &context.data_dir).map_err(|error| {
-            ProviderError::permanent("open", "cannot read the address of the cluster's engine").source(error)
-        })?;
+        let scope =
+            scope::Scope::open(&context.scope, &context.data_dir, context.documents.clone()).map_err(|error| {
+                ProviderError::permanent("open", "cannot read the address of the cluster's engine").source(error)
+            })?;
         let connection = Connection::new(scope, &settings, self.variables());
         Ok(Arc::new(Docker::new(connection, settings, &self.program)))
     }
 }
 
-/// The folder and name of a machine's scope, if the folder was deleted.
+/// The folder and name of a machine's scope, if it belongs to this state. The caller knows which scopes are still recorded.
 fn orphaned_scope(listed: &Listed, state: &Path) -> Option<(PathBuf, String)> {
     let folder = PathBuf::from(listed.label(FOLDER)?);
     let id = listed.label(SCOPE)?;
     let (name, _) = id.rsplit_once('-')?;
-    let is_ours = folder.starts_with(state) && !folder.exists() && scope::id(name, &folder) == id;
+    let is_ours = folder.starts_with(state) && scope::id(name, &folder) == id;
     is_ours.then(|| (folder, name.to_owned()))
 }
 

@@ -117,7 +117,7 @@ impl Provider for Docker {
         }
     }
 
-    /// Without its folder, a scope has created nothing or the folder was deleted: an engine is asked, but need not exist.
+    /// Without its record, a scope has created nothing or the state was lost: an engine is asked, but need not exist.
     async fn list(&self, tags: &Tags) -> Result<Vec<Machine>, ProviderError> {
         let engine = match self.connection.engine("list").await {
             Err(_) if tags.is_empty() && !self.scope().is_remembered() => return Ok(Vec::new()),
@@ -243,7 +243,7 @@ impl Provider for Docker {
         *self.network.lock().await = None;
         self.program.forget().await;
         self.addresses.forget().await;
-        let kept = |error| ProviderError::permanent("release", "cannot remove the provider's folder").source(error);
+        let kept = |error| ProviderError::permanent("release", "cannot forget the address of the engine").source(error);
         self.scope().forget().map_err(kept)
     }
 }

@@ -5,10 +5,11 @@ use std::path::{Path, PathBuf};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use muster_containers::Host;
+use muster_provider::Documents;
 use muster_types::{ClientToken, MachineId, NodeName};
 use serde::{Deserialize, Serialize};
 
-const FILE: &str = "engine.json";
+const NAME: &str = "engine.json";
 
 /// Written before anything is created, so that later commands use the same engine, whatever the environment variables are then.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -23,40 +24,32 @@ pub(crate) struct Scope {
     pub(crate) id: String,
     /// The engine with its machines; `None` if none were created yet.
     pub(crate) engine: Option<Host>,
+    /// Identifies the owner's state in labels; nothing is stored in it.
     folder: PathBuf,
+    documents: Documents,
 }
 
 impl Scope {
     /// `folder`: the provider's folder for this cluster.
-    pub(crate) fn open(cluster: &str, folder: &Path) -> io::Result<Self> {
-        let record = match fs_err::read(folder.join(FILE)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            text => Some(serde_json::from_slice::<Record>(&text?).map_err(io::Error::other)?),
-        };
+    pub(crate) fn open(cluster: &str, folder: &Path, documents: Documents) -> io::Result<Self> {
+        let record: Option<Record> = documents.json(NAME)?;
         let (id, engine) =
             record.map_or_else(|| (id(cluster, folder), None), |record| (record.id, Some(record.engine)));
-        Ok(Self { id, engine, folder: folder.to_owned() })
+        Ok(Self { id, engine, folder: folder.to_owned(), documents })
     }
 
     pub(crate) fn remember(&self, engine: &Host) -> io::Result<()> {
-        let path = self.folder.join(FILE);
-        if path.exists() {
-            return Ok(());
-        }
-        muster_stdx::create_private_dir(&self.folder)?;
         let record = Record { id: self.id.clone(), engine: engine.clone() };
-        muster_stdx::write_atomic(&path, &serde_json::to_vec(&record).map_err(io::Error::other)?, 0o600)
+        Ok(self.documents.get_or_put(NAME, &serde_json::to_vec(&record)?).map(drop)?)
     }
 
+    /// Also true if that is unknown: an engine that does not answer must not count as empty.
     pub(crate) fn is_remembered(&self) -> bool {
-        self.folder.join(FILE).exists()
+        self.documents.contains(NAME).unwrap_or(true)
     }
 
     pub(crate) fn forget(&self) -> io::Result<()> {
-        match fs_err::remove_dir_all(&self.folder) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            result => result,
-        }
+        Ok(self.documents.clear()?)
     }
 
     pub(crate) fn folder(&self) -> String {
@@ -93,19 +86,18 @@ mod tests {
 
     #[test]
     fn the_engine_is_remembered_until_all_is_gone() {
-        let folder = tempfile::tempdir().unwrap();
-        let data = folder.path().join("docker");
-        let scope = Scope::open("demo", &data).unwrap();
+        let documents = Documents::in_memory();
+        let scope = Scope::open("demo", Path::new("/here"), documents.clone()).unwrap();
         assert!(scope.id.starts_with("demo-") && scope.engine.is_none() && !scope.is_remembered());
         let host = Host::Unix("/run/x.sock".into());
         scope.remember(&host).unwrap();
         scope.remember(&Host::Unix("/run/other.sock".into())).unwrap();
-        let again = Scope::open("demo", &data).unwrap();
+        let again = Scope::open("demo", Path::new("/moved"), documents.clone()).unwrap();
         assert_eq!((again.id.as_str(), again.engine.as_ref()), (scope.id.as_str(), Some(&host)));
         let machine = |token: &str| scope.machine(&NodeName::new("web-1").unwrap(), &ClientToken::new(token));
         assert!(machine("a").as_str().starts_with("demo-web-1-") && machine("a") != machine("b"));
         again.forget().unwrap();
         again.forget().unwrap();
-        assert!(!data.exists());
+        assert!(documents.is_empty().unwrap());
     }
 }

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use muster_aws::Environment;
 use muster_cloud::{Access, AccessSettings, Listing, Scope, SshAccess};
 use muster_doc::{Diagnostic, Tree};
-use muster_provider::{Factory, ImageBuilder, ImageContext, OpenContext, Provider};
+use muster_provider::{Documents, Factory, ImageBuilder, ImageContext, OpenContext, Provider};
 use parking_lot::Mutex;
 
 use crate::api::{Transport, VISIBLE_WITHIN};
@@ -49,7 +49,7 @@ impl Ec2Factory {
     ) -> Result<(Ec2Provider, Arc<SshAccess>)> {
         let block = context.settings.filter(|block| !block.is_null());
         let settings = block.as_ref().map(|block| settings::merged(Some(block), None)).transpose()?;
-        let scope = Scope::open(&context.scope, &context.data_dir)?;
+        let scope = Scope::open(&context.scope, &context.data_dir, context.documents.clone())?;
         let region = Arc::new(Region::open(scope.clone(), settings, self.environment.clone(), transport)?);
         let listing =
             Listing::new(Arc::new(Instances { region: Arc::clone(&region), ended: Mutex::default() }), VISIBLE_WITHIN);
@@ -94,7 +94,7 @@ impl Factory for Ec2Factory {
     }
 
     /// Only on request: `up` builds none, since images outlive the cluster and cost money.
-    fn image_builder(&self, context: ImageContext) -> Result<Option<Arc<dyn ImageBuilder>>> {
-        Ok(Some(Arc::new(Ec2ImageBuilder { factory: self.clone(), context })))
+    fn image_builder(&self, context: ImageContext, documents: Documents) -> Result<Option<Arc<dyn ImageBuilder>>> {
+        Ok(Some(Arc::new(Ec2ImageBuilder { factory: self.clone(), context, documents })))
     }
 }

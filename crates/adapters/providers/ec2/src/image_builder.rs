@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use muster_aws::Xml;
-use muster_cloud::SshAccess;
+use muster_cloud::{SCOPE_DOCUMENT, SshAccess};
 use muster_doc::Tree;
 use muster_provider::{
-    Account as _, BakeProgress, BakeRequest, BakedImage, Credentials, ImageBuilder, ImageContext, ImageId,
+    Account as _, BakeProgress, BakeRequest, BakedImage, Credentials, Documents, ImageBuilder, ImageContext, ImageId,
     MachineRequest, OpenContext, Provider as _, ProviderError, Size, Tags,
 };
 use muster_ssh::install::FUNCTIONS;
@@ -34,6 +34,7 @@ const TAG_LENGTH_MAX: usize = 256;
 pub(crate) struct Ec2ImageBuilder {
     pub(crate) factory: Ec2Factory,
     pub(crate) context: ImageContext,
+    pub(crate) documents: Documents,
 }
 
 struct Build<'a> {
@@ -49,9 +50,14 @@ impl Ec2ImageBuilder {
     }
 
     fn open(&self, scope: &str, settings: Option<&Tree>) -> Result<(Ec2Provider, Arc<SshAccess>)> {
+        let documents = self.documents.at(scope);
+        // An interrupted build of an older version.
+        if let Ok(record) = fs_err::read(self.folder().join(scope).join(SCOPE_DOCUMENT)) {
+            documents.get_or_put(SCOPE_DOCUMENT, &record)?;
+        }
         let context = OpenContext {
             scope: scope.to_owned(),
-            documents: muster_provider::Documents::in_memory(),
+            documents,
             data_dir: self.folder().join(scope),
             runtime_dir: self.folder(),
             settings: settings.cloned(),
@@ -266,8 +272,9 @@ impl ImageBuilder for Ec2ImageBuilder {
 
     async fn prune(&self) -> Result<Vec<BakedImage>> {
         let entries = fs_err::read_dir(self.folder()).into_iter().flatten().flatten();
-        let scopes: Vec<String> = entries
+        let scopes: BTreeSet<String> = entries
             .filter_map(|entry| entry.file_name().into_string().ok())
+            .chain(self.documents.names()?.iter().filter_map(|name| Some(name.split_once('/')?.0.to_owned())))
             .filter(|name| name.starts_with(BUILD))
             .collect();
         for scope in scopes {

@@ -91,7 +91,7 @@ impl Region {
         };
         let api =
             Api { transport, config, credentials, region, endpoint, rates: Mutex::default(), clock: Mutex::default() };
-        Ok(Self { api, notes: Notes(scope.folder().to_owned()), scope, settings, place, account: OnceCell::new() })
+        Ok(Self { api, notes: Notes(scope.documents().clone()), scope, settings, place, account: OnceCell::new() })
     }
 
     pub(crate) async fn account(&self) -> Option<&str> {

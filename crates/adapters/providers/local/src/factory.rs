@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use muster_doc::{Diagnostic, Tree};
-use muster_provider::{Factory, Finding, ImageBuilder, ImageContext, OpenContext, Provider, ProviderError, Scope};
+use muster_provider::{
+    Documents, Factory, Finding, ImageBuilder, ImageContext, OpenContext, Provider, ProviderError, Scope,
+};
 
 use crate::host::{doctor, orphans, rootless};
 use crate::image::{IMAGES, LocalImageBuilder, imported};
@@ -63,7 +65,11 @@ impl Factory for LocalFactory {
         Ok(Arc::new(Local::open(&self.program, context, None)?))
     }
 
-    fn image_builder(&self, context: ImageContext) -> Result<Option<Arc<dyn ImageBuilder>>, ProviderError> {
+    fn image_builder(
+        &self,
+        context: ImageContext,
+        _: Documents,
+    ) -> Result<Option<Arc<dyn ImageBuilder>>, ProviderError> {
         Ok(Some(Arc::new(LocalImageBuilder::new(&self.program, &context, None))))
     }
 }

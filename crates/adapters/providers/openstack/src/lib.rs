@@ -52,7 +52,7 @@ impl Factory for OpenStackFactory {
 
     async fn open(&self, context: OpenContext) -> Result<Arc<dyn Provider>, ProviderError> {
         static LOGINS: LazyLock<Arc<LoginCache>> = LazyLock::new(Arc::default);
-        let scope = Scope::open(&context.scope, &context.data_dir)?;
+        let scope = Scope::open(&context.scope, &context.data_dir, context.documents.clone())?;
         let access = AccessSettings {
             scope: scope.clone(),
             runtime_dir: context.runtime_dir,

@@ -1,8 +1,8 @@
 //! Holds what all operations on one project of the cloud share.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 
+use muster_provider::Documents;
 use parking_lot::Mutex;
 
 use crate::api::Api;
@@ -11,8 +11,8 @@ const WARNINGS_MAX: usize = 1000;
 
 pub(crate) struct Project {
     pub(crate) api: Api,
-    /// The provider's folder of the cluster.
-    pub(crate) folder: PathBuf,
+    /// The provider's documents of the cluster.
+    pub(crate) documents: Documents,
     /// Until the engine shows them.
     pub(crate) warnings: Mutex<Vec<String>>,
     /// What each running create waits for, by its token.
@@ -22,8 +22,8 @@ pub(crate) struct Project {
 }
 
 impl Project {
-    pub(crate) fn new(api: Api, folder: PathBuf) -> Self {
-        Self { api, folder, warnings: Mutex::default(), waits: Mutex::default(), choosing_address: ().into() }
+    pub(crate) fn new(api: Api, documents: Documents) -> Self {
+        Self { api, documents, warnings: Mutex::default(), waits: Mutex::default(), choosing_address: ().into() }
     }
 
     pub(crate) fn warn(&self, warning: String) {

@@ -84,7 +84,7 @@ impl Config {
         account.auth_data = account.auth_data.map(|auth_data| auth_data.or_file_of(earlier_file));
         let project = Arc::new(Project::new(
             Api::new(Login { environment, connect, cache, account, earlier }),
-            scope.folder().to_owned(),
+            scope.documents().clone(),
         ));
         let source = ServersOfScope { project: Arc::clone(&project), scope: scope.id().to_owned() };
         let listing = Listing::new(Arc::new(source), VISIBLE_WITHIN);

@@ -1,13 +1,10 @@
 //! Requests ports, floating IPs, volumes and security groups once, although responses get lost and processes get killed.
 //!
-//! Each request is noted in the cluster's folder until its outcome is known. Otherwise the next command could create the
+//! Each request is noted in a document until its outcome is known. Otherwise the next command could create the
 //! resource again, or verify that nothing is left just before it appears.
 
-use std::io::{self, ErrorKind};
-use std::path::PathBuf;
-
 use muster_provider::ProviderError;
-use muster_stdx::{percent_encode, write_whole};
+use muster_stdx::percent_encode;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -36,11 +33,11 @@ impl Project {
         }
         let sent_at = self.api.now().map(|now| now.to_string()).unwrap_or_default();
         let request = OpenRequest { kind, label: label.clone(), sent_at };
-        write_whole(&self.note_of(label), json!(request).to_string().as_bytes(), 0o600).map_err(on_disk)?;
+        self.documents.put_json(&note_of(label), &request).map_err(ProviderError::from)?;
         match self.api.call(service, create, &[path]).post(json!({ key: fields })).read(key).await {
             Err(error) if error.is_uncertain => self.outcome(&request).await?.ok_or(error),
             result => {
-                fs_err::remove_file(self.note_of(label)).map_err(on_disk)?;
+                self.documents.remove(&note_of(label)).map_err(ProviderError::from)?;
                 Ok(Item { kind, ..result? })
             }
         }
@@ -48,29 +45,22 @@ impl Project {
 
     /// Waits for the outcome of an interrupted request with this label, if there is one. Returns what it has created.
     pub(crate) async fn await_request(&self, label: &Label) -> Result<Option<Item>, ApiError> {
-        self.await_noted(self.note_of(label)).await
+        self.await_noted(&note_of(label)).await
     }
 
     pub(crate) async fn await_all_requests(&self) -> Result<(), ApiError> {
-        let entries = match fs_err::read_dir(&self.folder) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-            entries => entries.and_then(Iterator::collect::<io::Result<Vec<_>>>).map_err(on_disk)?,
-        };
-        for entry in entries {
-            if entry.file_name().to_string_lossy().starts_with(PREFIX) {
-                self.await_noted(entry.path()).await?;
+        for name in self.documents.names().map_err(ProviderError::from)? {
+            if name.starts_with(PREFIX) {
+                self.await_noted(&name).await?;
             }
         }
         Ok(())
     }
 
-    async fn await_noted(&self, note: PathBuf) -> Result<Option<Item>, ApiError> {
-        let bytes = match fs_err::read(note) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            bytes => bytes.map_err(on_disk)?,
-        };
-        // A power failure can leave an empty note; the request is over by the time this machine runs again.
-        let Ok(request) = serde_json::from_slice(&bytes) else { return Ok(None) };
+    async fn await_noted(&self, name: &str) -> Result<Option<Item>, ApiError> {
+        let Some(note) = self.documents.get(name).map_err(ProviderError::from)? else { return Ok(None) };
+        // A power failure could leave a note of an older version empty; that request is over.
+        let Ok(request) = self.documents.parse(&note) else { return Ok(None) };
         self.outcome(&request).await
     }
 
@@ -80,18 +70,14 @@ impl Project {
             let items = resources::list(&self.api, &[request.kind], Some(&request.label)).await?;
             let created = items.into_iter().find(|item| !item.persists());
             if created.is_some() || !poll.again().await {
-                fs_err::remove_file(self.note_of(&request.label)).map_err(on_disk)?;
+                self.documents.remove(&note_of(&request.label)).map_err(ProviderError::from)?;
                 return Ok(created);
             }
         }
     }
-
-    /// The resources of one label are requested one after the other.
-    fn note_of(&self, label: &Label) -> PathBuf {
-        self.folder.join(format!("{PREFIX}{}.json", percent_encode(&label.token)))
-    }
 }
 
-fn on_disk(error: io::Error) -> ProviderError {
-    ProviderError::permanent("note a request", "the cluster's folder cannot be used").source(error)
+/// The resources of one label are requested one after the other.
+fn note_of(label: &Label) -> String {
+    format!("{PREFIX}{}.json", percent_encode(&label.token))
 }

@@ -47,7 +47,7 @@ impl Factory for SshFactory {
         let password = settings.sudo_password.as_ref().and_then(|name| context.credentials.get(name).cloned());
         Ok(Arc::new(SshProvider::new(
             Client::new(client).map_err(no_folder)?,
-            Records::new(&context.data_dir),
+            Records(context.documents),
             crate::provider::Owner {
                 scope: context.scope,
                 settings,

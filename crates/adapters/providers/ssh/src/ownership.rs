@@ -45,9 +45,7 @@ impl SshProvider {
         let (id, on_disk) = (record.id(), on_disk("destroy"));
         let failed = |error: SshError| {
             let error = error.for_provider("destroy");
-            let path = self.records.path(&id);
-            let hint =
-                format!("run the command again when it is back; if it no longer exists, delete {}", path.display());
+            let hint = "run the command again when it is back; if it no longer exists, add `--give-up`";
             if error.is_temporary() { error.hint(hint) } else { error }
         };
         record.keep_files |= self.keeps_files.load(Ordering::Relaxed) || self.owner.settings.keep_files;

@@ -322,6 +322,6 @@ impl Provider for SshProvider {
         {
             return Err(error);
         }
-        self.records.release().map_err(on_disk("release"))
+        Ok(())
     }
 }

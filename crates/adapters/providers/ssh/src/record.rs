@@ -1,13 +1,11 @@
-//! Stores on this machine which hosts belong to a cluster, in one file per host, so that processes do not overwrite each other's
+//! Stores which hosts belong to a cluster, in one document per host, so that processes do not overwrite each other's
 //! changes.
 
 use std::io;
 use std::net::IpAddr;
-use std::path::{Path, PathBuf};
 
-use muster_provider::{Machine, MachineState, Tags};
+use muster_provider::{Documents, Machine, MachineState, Tags};
 use muster_ssh::Target;
-use muster_stdx::{create_private_dir, write_atomic};
 use muster_types::{ClientToken, MachineId, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -93,65 +91,34 @@ impl Record {
     }
 }
 
-/// The folder with all records of a cluster.
+/// All records of a cluster.
 #[derive(Debug, Clone)]
-pub(crate) struct Records(PathBuf);
+pub(crate) struct Records(pub(crate) Documents);
 
 impl Records {
-    pub(crate) fn new(data_dir: &Path) -> Self {
-        Self(data_dir.to_owned())
-    }
-
-    pub(crate) fn path(&self, id: &MachineId) -> PathBuf {
-        self.0.join(format!("{id}.json"))
-    }
-
     pub(crate) fn write(&self, record: &Record) -> io::Result<()> {
-        create_private_dir(&self.0)?;
-        write_atomic(&self.path(&record.id()), &serde_json::to_vec(record)?, 0o600)
+        Ok(self.0.put_json(&name(&record.id()), record)?)
     }
 
     pub(crate) fn read(&self, id: &MachineId) -> io::Result<Option<Record>> {
-        // Users can enter ids.
-        if id.as_str().contains('/') {
-            return Ok(None);
-        }
-        read(&self.path(id))
+        Ok(self.0.json(&name(id))?)
     }
 
     pub(crate) fn all(&self) -> io::Result<Vec<Record>> {
-        let entries = match fs_err::read_dir(&self.0) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-            entries => entries?,
-        };
-        let mut records = Vec::new();
-        for entry in entries {
-            let path = entry?.path();
-            if path.extension().is_some_and(|extension| extension == "json") {
-                records.extend(read(&path)?);
-            }
-        }
+        let mut found = self.0.list()?;
+        found.retain(|found| found.name.ends_with(ENDING));
+        let mut records = found.iter().map(|found| self.0.parse(found)).collect::<Result<Vec<Record>, _>>()?;
         records.sort_by_cached_key(Record::id);
         Ok(records)
     }
 
     pub(crate) fn remove(&self, id: &MachineId) -> io::Result<()> {
-        missing_is_fine(fs_err::remove_file(self.path(id)))
-    }
-
-    /// Removes the folder if it has no records.
-    pub(crate) fn release(&self) -> io::Result<()> {
-        if self.all()?.is_empty() { missing_is_fine(fs_err::remove_dir_all(&self.0)) } else { Ok(()) }
+        Ok(self.0.remove(&name(id))?)
     }
 }
 
-fn read(path: &Path) -> io::Result<Option<Record>> {
-    match fs_err::read(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        text => Ok(Some(serde_json::from_slice(&text?)?)),
-    }
-}
+const ENDING: &str = ".json";
 
-fn missing_is_fine(result: io::Result<()>) -> io::Result<()> {
-    result.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+fn name(id: &MachineId) -> String {
+    format!("{id}{ENDING}")
 }

@@ -10,8 +10,10 @@ use muster_console::exit::ExitStatus;
 use muster_console::paths::Paths;
 use muster_pki::Authority;
 use muster_server::Operators;
+use muster_store::Documents;
 use muster_types::ClusterName;
 
+use crate::state::migration;
 pub use address::Served;
 
 /// The command name in the controller's leases.
@@ -39,15 +41,20 @@ impl std::fmt::Display for Sent {
 pub struct ControllerDir {
     pub folder: PathBuf,
     pub socket: PathBuf,
+    documents: Documents,
 }
 
 impl ControllerDir {
     pub fn of(paths: &Paths) -> Self {
-        Self { folder: paths.state.join("controller"), socket: paths.runtime.join("controller.sock") }
+        Self {
+            folder: paths.state.join("controller"),
+            socket: paths.runtime.join("controller.sock"),
+            documents: migration::documents(paths).at("controller"),
+        }
     }
 
     pub fn operators(&self) -> Operators {
-        Operators::new(self.folder.join("operators.json"))
+        Operators::new(self.documents.clone())
     }
 
     /// The folder of uploaded files. It has a subfolder for each caller, and in that one for each command, which is deleted
@@ -60,7 +67,7 @@ impl ControllerDir {
     /// whoever refers to them.
     pub fn sent(&self, file: &Path) -> Option<Sent> {
         // Commands get the path with symbolic links resolved.
-        let whole = self.folder.canonicalize().map(|folder| Self { folder, socket: PathBuf::new() }.files());
+        let whole = self.folder.canonicalize().map(|folder| Self { folder, ..self.clone() }.files());
         let places = [Some(self.files()), whole.ok()];
         let mut parts = places.iter().flatten().find_map(|place| file.strip_prefix(place).ok())?.components();
         let caller = parts.next()?.as_os_str().to_string_lossy().into_owned();
@@ -73,10 +80,22 @@ impl ControllerDir {
         Served::read(&self.folder)
     }
 
+    /// The controller's own CA, if it has one.
+    pub fn existing_authority(&self) -> Result<Option<Authority>, Failure> {
+        Ok(Authority::open(&self.documents.at("pki"), &ClusterName::new(AUTHORITY).expect("letters make a name"))?)
+    }
+
     /// The controller's own CA. Created on first use.
     pub fn authority(&self) -> Result<Authority, Failure> {
         let name = ClusterName::new(AUTHORITY).expect("letters make a name");
-        Ok(Authority::open_or_create(&self.folder.join("pki"), &name)?)
+        let authority = Authority::open_or_create(&self.documents.at("pki"), &name)?;
+        // Browsers and `curl` need the certificate as a file.
+        let exported = self.folder.join("pki/ca.crt");
+        if !fs_err::read_to_string(&exported).is_ok_and(|found| found == authority.ca_pem()) {
+            muster_stdx::create_private_dir(&self.folder.join("pki"))?;
+            muster_stdx::write_atomic(&exported, authority.ca_pem().as_bytes(), 0o600)?;
+        }
+        Ok(authority)
     }
 
     /// Held for the lifetime of the controller, so that there is only one for each state folder.

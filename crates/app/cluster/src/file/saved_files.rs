@@ -5,18 +5,24 @@
 
 use std::io;
 use std::path::{Component, Path, PathBuf};
-use std::time::SystemTime;
 
 use muster_console::error::Failure;
 use muster_engine::compile::{Compiled, Reach};
-use muster_store::ClusterRecord;
+use muster_store::{ClusterRecord, Document, Revision, Write};
 use muster_types::ClusterName;
+use nix::fcntl::{Flock, FlockArg};
+use sha2::{Digest as _, Sha256};
 
 use crate::context::Context;
 use crate::controller_dir::ControllerDir;
 
-const FOLDER: &str = "made-from";
-/// File in that folder that contains the path of the cluster file.
+/// The prefix of the documents.
+const SAVED: &str = "made-from";
+/// The compiler reads files, so the documents are cached in this folder of the cluster.
+const FOLDER: &str = "saved-files";
+/// File in that folder with a hash of its content; written last.
+const HASH: &str = "hash";
+/// The document that contains the path of the cluster file.
 const MAIN: &str = "main";
 const FILES: &str = "files";
 /// Name of a cluster file that came from standard input.
@@ -30,8 +36,6 @@ pub fn keep(compiled: &Compiled, context: &Context) -> Result<(), Failure> {
     if Path::new(source).starts_with(&folder) {
         return Ok(());
     }
-    let fresh = folder.with_extension("new");
-    remove(&fresh)?;
     let named = if compiled.path == "-" { UNNAMED } else { compiled.path.as_str() };
     let controller = ControllerDir::of(&context.paths);
     let place = |path: &Path| {
@@ -39,18 +43,36 @@ pub fn keep(compiled: &Compiled, context: &Context) -> Result<(), Failure> {
         Ok::<_, io::Error>(below(&controller.sent(&path).map_or(path, |sent| sent.path)))
     };
     let main = place(Path::new(named))?;
-    write(&fresh.join(FILES).join(&main), text.as_bytes())?;
+    let put = |path: &Path, content: Vec<u8>| Write::put(format!("{FILES}/{}", path.display()), content);
+    let mut writes = vec![Write::clear(), Write::put(MAIN, main.display().to_string()), put(&main, text.into())];
     for file in &compiled.files {
-        write(&fresh.join(FILES).join(place(file)?), &fs_err::read(file)?)?;
+        writes.push(put(&place(file)?, fs_err::read(file)?));
     }
-    write(&fresh.join(MAIN), main.as_os_str().as_encoded_bytes())?;
-    remove(&folder)?;
-    Ok(fs_err::rename(fresh, folder)?)
+    Ok(context.documents_of(&compiled.spec.name.value).at(SAVED).commit(writes).map(drop)?)
 }
 
 /// Changes whenever copies are saved: an `up` that has nothing to do leaves the record unchanged.
-pub fn kept_at(cluster: &ClusterName, context: &Context) -> Option<SystemTime> {
-    fs_err::metadata(context.paths.cluster(cluster).join(FOLDER)).and_then(|folder| folder.modified()).ok()
+pub fn kept_at(cluster: &ClusterName, context: &Context) -> Option<Revision> {
+    Some(context.documents_of(cluster).at(SAVED).get(MAIN).ok()??.revision)
+}
+
+/// Brings the cache up to date. It stays unchanged while the returned lock is held.
+fn cache(saved: &[Document], folder: &Path) -> Result<Flock<std::fs::File>, Failure> {
+    muster_stdx::create_private_dir(folder)?;
+    let lock = Flock::lock(fs_err::File::open(folder)?.into_parts().0, FlockArg::LockExclusive);
+    let lock = lock.map_err(|(_, error)| io::Error::from(error))?;
+    let add =
+        |hash: Sha256, found: &Document| hash.chain_update(&found.name).chain_update(Sha256::digest(&found.content));
+    let hash = saved.iter().fold(Sha256::new(), add).finalize();
+    if !fs_err::read(folder.join(HASH)).is_ok_and(|found| found == hash[..]) {
+        write(&folder.join(HASH), b"")?;
+        remove(&folder.join(FILES))?;
+        for found in saved.iter().filter(|found| found.name != MAIN) {
+            write(&folder.join(below(Path::new(&found.name))), &found.content)?;
+        }
+        write(&folder.join(HASH), &hash)?;
+    }
+    Ok(lock)
 }
 
 /// Compiles the saved copies; if there are none, the file that the cluster was created from. Uses the context of
@@ -58,12 +80,14 @@ pub fn kept_at(cluster: &ClusterName, context: &Context) -> Option<SystemTime> {
 pub fn compile(record: &ClusterRecord, context: &Context) -> Result<Compiled, Failure> {
     let folder = context.paths.cluster(&record.name).join(FOLDER);
     let mut context = context.remembering().quiet();
-    let Ok(main) = fs_err::read_to_string(folder.join(MAIN)) else {
+    let saved = context.documents_of(&record.name).at(SAVED).list()?;
+    let Some(main) = saved.iter().find(|found| found.name == MAIN) else {
         let file = at_hand(record, &context).ok_or_else(|| gone(record, &context))?;
         return context.compile_again(record, &file);
     };
+    let _lock = cache(&saved, &folder)?;
     let root = folder.join(FILES);
-    let file = root.join(main);
+    let file = root.join(&*String::from_utf8_lossy(&main.content));
     // The `up` that saved the files was allowed to refer to them.
     context.reach = Some(Reach { root, mounts: true });
     let mut kept = record.clone();

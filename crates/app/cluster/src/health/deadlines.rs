@@ -33,11 +33,9 @@ fn of_ca(name: &str, authority: &Authority, now: Timestamp) -> Option<Condition>
 pub fn of_controller(context: &Context, now: Timestamp) -> Vec<Condition> {
     let read = || -> Result<Vec<Condition>, Failure> {
         let place = ControllerDir::of(&context.paths);
-        if place.served().is_none() {
-            return Ok(Vec::new());
-        }
+        let Some(authority) = place.existing_authority()? else { return Ok(Vec::new()) };
         let remedy = "a CA is not renewed: set up a new controller before that day";
-        let ca = of_ca("controller-ca", &place.authority()?, now).map(|ca| ca.with_remedy(remedy));
+        let ca = of_ca("controller-ca", &authority, now).map(|ca| ca.with_remedy(remedy));
         let operators = place.operators().all().map_err(anyhow::Error::from)?;
         let operators = operators.iter().filter_map(|operator| of_operator(operator, now));
         Ok(ca.into_iter().chain(operators).filter(Condition::needs_attention).collect())
@@ -103,8 +101,8 @@ mod tests {
 
     #[test]
     fn the_end_of_a_ca_is_announced_a_year_ahead() {
-        let folder = tempfile::tempdir().unwrap();
-        let authority = Authority::open_or_create(folder.path(), &"demo".parse().unwrap()).unwrap();
+        let authority =
+            Authority::open_or_create(&muster_store::Documents::in_memory(), &"demo".parse().unwrap()).unwrap();
         let after = |days: i64| of_cluster_ca(Some(&authority), in_hours(days * 24)).needs_attention();
         assert_eq!([400, 3650 - 367, 3650 - 365].map(after), [false, false, true]);
     }

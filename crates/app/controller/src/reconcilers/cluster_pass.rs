@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use muster_cluster::audit;
 use muster_cluster::context::Context;
@@ -106,7 +105,7 @@ pub(super) struct SavedSpecs(Mutex<BTreeMap<ClusterName, SavedSpec>>);
 #[derive(Clone)]
 struct SavedSpec {
     revision: Revision,
-    saved_at: Option<SystemTime>,
+    saved_at: Option<Revision>,
     spec: Option<Arc<ClusterSpec>>,
 }
 

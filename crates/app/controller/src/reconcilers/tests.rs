@@ -77,7 +77,7 @@ async fn an_error_in_one_reconciler_does_not_hold_up_another() {
     let (sender, receiver) = mpsc::channel(1);
     let example =
         |name, fails| -> Arc<dyn ClusterReconciler> { Arc::new(Example { name, fails, passes: sender.clone() }) };
-    let mut controller = Controller::new(Operators::new(folder.path().join("operators.json")));
+    let mut controller = Controller::new(Operators::new(muster_store::Documents::in_memory()));
     add_example(&mut controller, receiver);
     run(&mut controller, clusters, vec![example("broken", true), example("working", false)]);
 

@@ -133,12 +133,14 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
 
 fn image_builder(provider: &str, context: &Context) -> Result<Arc<dyn ImageBuilder>, Failure> {
     let factory = context.factory(provider)?;
-    factory.image_builder(context.paths.images())?.ok_or_else(|| {
-        Failure::usage(
-            format!("the provider `{provider}` does not build images"),
-            "build its images with the tools of the provider",
-        )
-    })
+    factory
+        .image_builder(context.paths.images(), context.documents().at("image-builds").at(factory.name()))?
+        .ok_or_else(|| {
+            Failure::usage(
+                format!("the provider `{provider}` does not build images"),
+                "build its images with the tools of the provider",
+            )
+        })
 }
 
 /// Building and removing images needs the same permissions as creating machines.
@@ -165,7 +167,8 @@ async fn list(provider: &OnProvider, context: &Context) -> Result<ExitStatus, Fa
     for other in context.factories()?.iter().filter(|other| printer.is_text() && other.name() != provider.provider) {
         // A cloud needs credentials and a network, so it is asked only when it is named.
         if other.is_here()
-            && let Some(image_builder) = other.image_builder(context.paths.images())?
+            && let Some(image_builder) =
+                other.image_builder(context.paths.images(), context.documents().at("image-builds").at(other.name()))?
             && !image_builder.list().await?.is_empty()
         {
             printer.hint(&format!("another provider has images: `muster image ls --provider {}`", other.name()));

@@ -18,7 +18,7 @@ use muster_console::output::table::table;
 use muster_console::output::{VERSION, Version};
 use muster_engine::CLUSTER_TAG;
 use muster_pki::Secrets;
-use muster_provider::{Credentials, Factory, Machine, OpenContext, Provider, Scope, Tags};
+use muster_provider::{Credentials, Machine, OpenContext, Provider, Scope, Tags};
 use muster_store::{ClusterRecord, Store};
 use muster_types::{ClusterName, MachineId};
 use schemars::JsonSchema;
@@ -174,19 +174,12 @@ async fn find(context: &Context, store: &dyn Store) -> Result<Vec<Stray>, Failur
             }
         }
     }
-    let folders = match fs_err::read_dir(context.paths.state.join("clusters")) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(strays),
-        folders => folders?,
-    };
-    for entry in folders {
-        let entry = entry?;
-        let Ok(name) = entry.file_name().to_string_lossy().parse::<ClusterName>() else { continue };
-        let changed = entry.metadata()?.modified()?;
-        let is_fresh = SystemTime::now().duration_since(changed).is_ok_and(|age| age < FRESH);
-        if is_fresh || known.iter().any(|record| record.name == name) {
-            continue;
+    for name in muster_cluster::orphans::names(context).await? {
+        let changed = fs_err::metadata(context.paths.cluster(&name)).and_then(|folder| folder.modified());
+        let is_fresh = changed.is_ok_and(|at| SystemTime::now().duration_since(at).is_ok_and(|age| age < FRESH));
+        if !is_fresh {
+            strays.extend(unknown(context, &name).await?);
         }
-        strays.extend(unknown(context, &name).await?);
     }
     Ok(strays)
 }
@@ -198,7 +191,7 @@ async fn unknown(context: &Context, cluster: &ClusterName) -> Result<Vec<Stray>,
     // A provider may keep machines in the folder of one that is listed before it.
     for factory in factories.iter().rev() {
         let folder = context.paths.provider(cluster, factory.name());
-        if folder.exists() {
+        if context.has_used(cluster, factory.name())? {
             let provider = context.provider(cluster, factory.name(), None, &Secrets::default()).await?;
             let machines = provider.list(&Tags::new()).await?.iter().map(named).collect();
             let (provider, cluster) = (factory.name(), cluster.clone());
@@ -222,7 +215,9 @@ async fn orphaned(context: &Context, known: &[ClusterRecord]) -> Result<Vec<Stra
     for factory in context.factories()? {
         for scope in factory.orphaned(&context.paths.state)? {
             let Ok(cluster) = scope.name.parse::<ClusterName>() else { continue };
-            if known.iter().any(|record| record.name == cluster) {
+            if known.iter().any(|record| record.name == cluster)
+                || !context.documents_of(&cluster).at(factory.name()).is_empty()?
+            {
                 continue;
             }
             let machines = open(context, factory.name(), &scope).await?.list(&Tags::new()).await?;
@@ -272,7 +267,7 @@ fn show(strays: &[Stray], context: &Context) {
     });
     context.printer.line(&table(&context.printer, &["CLUSTER", "PROVIDER", "KIND", "WHAT"], rows));
     let is_whole = |stray: &&Stray| {
-        let has_keys = context.paths.pki(&stray.cluster).join("ca.crt").exists();
+        let has_keys = muster_pki::Authority::exists(&context.pki(&stray.cluster)).unwrap_or(false);
         !stray.machines.is_empty() && stray.folder.is_some() && has_keys
     };
     let whole: Vec<&str> = strays.iter().filter(is_whole).map(|stray| stray.cluster.as_str()).collect();
@@ -326,13 +321,16 @@ async fn remove_held(stray: &Stray, context: &Context, store: &dyn Store) -> Res
         }
     }
     if let Some(folder) = &stray.folder {
-        let is_left = |factory: &Arc<dyn Factory>| {
-            let other = context.paths.provider(&stray.cluster, factory.name());
-            factory.name() != stray.provider && other.starts_with(folder) && other.exists()
-        };
-        if let Some(other) = context.factories()?.iter().find(|factory| is_left(factory)) {
-            let message = format!("its machines on {} were not removed, and need the folder", other.name());
-            return Err(Failure::new(message, "run the command again", ExitStatus::FAILED));
+        if *folder == context.paths.cluster(&stray.cluster) {
+            for other in context.factories()?.iter().map(|factory| factory.name()) {
+                if other != stray.provider && context.has_used(&stray.cluster, other)? {
+                    let message = format!("its machines on {other} were not removed, and need the folder");
+                    return Err(Failure::new(message, "run the command again", ExitStatus::FAILED));
+                }
+            }
+            context.documents_of(&stray.cluster).clear()?;
+        } else {
+            context.documents_of(&stray.cluster).at(stray.provider).clear()?;
         }
         match fs_err::remove_dir_all(folder) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}

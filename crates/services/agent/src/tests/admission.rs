@@ -89,8 +89,7 @@ async fn before_enrolment_only_two_routes_answer() {
 async fn strangers_do_not_get_past_the_handshake() {
     let world = World::new();
     let (running, _client) = world.enrolled().await;
-    let folder = tempfile::tempdir().unwrap();
-    let foreign = Authority::open_or_create(folder.path(), &cluster()).unwrap();
+    let foreign = Authority::open_or_create(&muster_store::Documents::in_memory(), &cluster()).unwrap();
     let foreign = foreign.operator_at("jane", Timestamp::now()).unwrap();
     let long_ago = Timestamp::now() - SignedDuration::from_hours(24 * 400);
     let expired = World::new();

@@ -71,7 +71,7 @@ impl World {
     fn new() -> Self {
         let folder = tempfile::tempdir().unwrap();
         fs_err::create_dir(folder.path().join("root")).unwrap();
-        let authority = Authority::open_or_create(&folder.path().join("pki"), &cluster()).unwrap();
+        let authority = Authority::open_or_create(&muster_store::Documents::in_memory(), &cluster()).unwrap();
         Self { folder, authority, token: new_token().unwrap() }
     }
 

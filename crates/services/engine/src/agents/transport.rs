@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -35,13 +36,18 @@ pub struct TransportLinks {
 }
 
 impl TransportLinks {
-    pub fn new(authority: Arc<Authority>, dialer: Arc<dyn Dialer>) -> Result<Self, EngineError> {
+    /// `tickets`: the file that caches the tickets which nodes issue.
+    pub fn new(
+        authority: Arc<Authority>,
+        dialer: Arc<dyn Dialer>,
+        tickets: Option<PathBuf>,
+    ) -> Result<Self, EngineError> {
         let identity = authority.operator().map_err(|source| EngineError::Identity { source: Box::new(source) })?;
         let credentials = Credentials {
             ca_pem: authority.ca_pem().to_owned(),
             certificate_pem: identity.certificate_pem,
             key_pem: identity.key_pem,
-            tickets: Some(authority.tickets()),
+            tickets,
         };
         let clients = AgentClients::new(&credentials, Arc::clone(&dialer));
         let clients = clients.map_err(|source| EngineError::Credentials { source: Box::new(source) })?;

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use muster_doc::{Diagnostic, Tree};
 use muster_provider::{
-    Factory, Finding, Helper, ImageBuilder, ImageContext, OpenContext, Provider, ProviderError, Size, Verdict,
+    Documents, Factory, Finding, Helper, ImageBuilder, ImageContext, OpenContext, Provider, ProviderError, Size,
+    Verdict,
 };
 
 use crate::factory::LocalFactory;
@@ -71,7 +72,11 @@ impl Factory for QemuFactory {
         &[Helper { name: "prepare-guest", run: guest::run_prepare }]
     }
 
-    fn image_builder(&self, context: ImageContext) -> Result<Option<Arc<dyn ImageBuilder>>, ProviderError> {
+    fn image_builder(
+        &self,
+        context: ImageContext,
+        _: Documents,
+    ) -> Result<Option<Arc<dyn ImageBuilder>>, ProviderError> {
         Ok(Some(Arc::new(LocalImageBuilder::new(&self.0.program, &context, None).for_disks())))
     }
 }

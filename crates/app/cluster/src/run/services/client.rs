@@ -1,8 +1,6 @@
 //! Reads and publishes the catalog of a cluster's services, and collects the answers of its nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::ErrorKind;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -26,6 +24,8 @@ use crate::open::Opened;
 const CATALOG: AgentRoute<Publication, NodeStatus> = AgentRoute::post("the catalog of services", CATALOG_PATH);
 const STATUS: AgentRoute<Query, NodeStatus> = AgentRoute::post("the services", STATUS_PATH);
 const LOG: AgentRoute<String, String> = AgentRoute::post("the log of a service", LOG_PATH);
+/// The document with the catalog, next to the keys.
+const STORED: &str = "services.json";
 const AT_ONCE: usize = 128;
 /// A round of requests ends when no node has answered for this long: before and after a majority of the voters has.
 const SILENCE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(1));
@@ -50,22 +50,9 @@ pub struct ServiceClient<'a> {
     lock: Option<std::fs::File>,
 }
 
-/// Next to the keys, so that backups contain it.
-fn path(cluster: &ClusterName, context: &Context) -> PathBuf {
-    context.paths.pki(cluster).join("services.json")
-}
-
 /// The operator's copy of the catalog.
 pub(crate) fn stored(cluster: &ClusterName, context: &Context) -> Result<Option<Catalog>, Failure> {
-    let path = path(cluster, context);
-    let text = match fs_err::read(&path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        text => text?,
-    };
-    serde_json::from_slice(&text).map_err(|error| {
-        let hint = "remove the file; `muster up` fetches the catalog from the nodes";
-        Failure::new(format!("cannot read {}: {error}", path.display()), hint, ExitStatus::FAILED)
-    })
+    Ok(context.pki(cluster).json(STORED)?)
 }
 
 fn request<Q, R>(node: &str, agent: &AgentClient, route: &'static AgentRoute<Q, R>, body: Q) -> Request<R>
@@ -120,7 +107,8 @@ impl<'a> ServiceClient<'a> {
     }
 
     async fn locked(mut self) -> Result<Self, Failure> {
-        let path = self.context.paths.cluster(&self.opened.name).join("services.lock");
+        muster_stdx::create_private_dir(&self.opened.folder)?;
+        let path = self.opened.folder.join("services.lock");
         let (lock, mut has_told) = (muster_stdx::append_private(&path)?.into_parts().0, false);
         while let Err(error) = lock.try_lock() {
             if let std::fs::TryLockError::Error(error) = error {
@@ -226,7 +214,7 @@ impl<'a> ServiceClient<'a> {
         }
         let text = serde_json::to_vec(&catalog).map_err(anyhow::Error::from)?;
         let signed = sign_catalog(&text, &self.opened.authority()?.operator()?)?;
-        let values = Secrets::read(&self.context.paths.pki(&self.opened.name))?;
+        let values = Secrets::read(&self.context.pki(&self.opened.name))?;
         let mut requests = Vec::new();
         for (node, agent) in &self.agents {
             let allowed = catalog.services.values().filter(|service| service.allowed.contains(node));
@@ -256,12 +244,8 @@ impl<'a> ServiceClient<'a> {
     }
 
     fn store(&self, catalog: &Catalog) -> Result<(), Failure> {
-        let (path, text) =
-            (path(&self.opened.name, self.context), serde_json::to_vec(catalog).map_err(anyhow::Error::from)?);
-        if !fs_err::read(&path).is_ok_and(|found| found == text) {
-            muster_stdx::write_atomic(&path, &text, 0o600)?;
-        }
-        Ok(())
+        let replace = |stored: &mut Option<Catalog>| *stored = Some(catalog.clone());
+        Ok(self.context.pki(&self.opened.name).update_json(STORED, replace)?)
     }
 
     /// Returns the answers, and notes the reasons for missing ones.

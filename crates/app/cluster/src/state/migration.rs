@@ -1,0 +1,173 @@
+//! Converts a state folder whose keys and records are files into one with documents.
+//!
+//! The old files are moved away last, and their presence starts the conversion. So after a crash, the next process finishes it
+//! before it reads or writes anything.
+
+use std::fs::TryLockError;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use muster_console::paths::Paths;
+use muster_stdx::{create_private_dir, write_atomic};
+use muster_store::{Document, DocumentStore, Documents, Durability, Revision, Store as _, StoreError, Write};
+use muster_store_sqlite::{SqliteDocuments, SqliteStore};
+use nix::fcntl::{Flock, FlockArg};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use super::files;
+use super::holder::holder;
+use crate::expiry::process as reaper;
+
+/// The folder in the state folder that keeps the old state.
+pub(crate) const COPY: &str = "before-format-3";
+const REAPER_END_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The documents of a state folder, which is converted when they are first used.
+pub fn documents(paths: &Paths) -> Documents {
+    let store = SqliteDocuments::new(&paths.state);
+    Documents::new(Arc::new(Converting { paths: paths.clone(), is_current: AtomicBool::new(false), store }))
+}
+
+/// Converts the state folder if it has old files.
+pub(crate) fn run(paths: &Paths) -> Result<(), StoreError> {
+    if files::old(&paths.state).map_err(failed)?.is_empty() {
+        return Ok(());
+    }
+    let folder = fs_err::File::open(&paths.state).map_err(failed)?.into_parts().0;
+    let _lock = Flock::lock(folder, FlockArg::LockExclusive).map_err(|(_, error)| failed(error.into()))?;
+    let me = holder("").map_err(|failure| failed(io::Error::other(failure.words())))?;
+    if let Some(leases) = muster_store_sqlite::leases_of_old_format(&paths.database(), &me)? {
+        if controller_runs(paths).map_err(failed)? {
+            return Err(StoreError::UsedByOlder { user: "the controller".to_owned() });
+        }
+        if let Some(lease) = leases.first() {
+            let user = format!("`{}` (process {})", lease.holder.command, lease.holder.pid);
+            return Err(StoreError::UsedByOlder { user });
+        }
+        copy_database(paths).map_err(failed)?;
+    }
+    // Older programs refuse the state from here on, so the files no longer change.
+    let store = SqliteStore::open(&paths.database())?;
+    let old = files::old(&paths.state).map_err(failed)?;
+    import(&paths.state, &old, &store.documents()).map_err(failed)?;
+    if old.iter().any(|path| path.ends_with("pki/ca.key")) {
+        replace_reaper(paths).map_err(failed)?;
+    }
+    // The exported certificate goes first: alone, it would not start the conversion again.
+    let (exported, others): (Vec<_>, Vec<_>) = old.iter().partition(|path| *path == Path::new(files::EXPORTED));
+    exported.into_iter().chain(others).try_for_each(|path| move_to_copy(&paths.state, path)).map_err(failed)
+}
+
+fn failed(source: io::Error) -> StoreError {
+    StoreError::Io { operation: "convert the files of an older version", source: source.into() }
+}
+
+fn controller_runs(paths: &Paths) -> io::Result<bool> {
+    match fs_err::File::open(paths.state.join("controller/lock")) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        lock => Ok(matches!(lock?.try_lock(), Err(TryLockError::WouldBlock))),
+    }
+}
+
+fn copy_database(paths: &Paths) -> io::Result<()> {
+    let copy = paths.state.join(COPY);
+    let unfinished = copy.join("unfinished");
+    if unfinished.exists() {
+        fs_err::remove_dir_all(&unfinished)?;
+    }
+    create_private_dir(&unfinished)?;
+    muster_store_sqlite::snapshot(&paths.database(), &unfinished.join("muster.db"))?;
+    fs_err::rename(unfinished.join("muster.db"), copy.join("muster.db"))?;
+    fs_err::remove_dir(unfinished)?;
+    fs_err::File::open(copy)?.sync_all()
+}
+
+/// Stores all files in one commit. A document that exists is newer than its file, or equal to it.
+fn import(state: &Path, old: &[PathBuf], documents: &Documents) -> io::Result<()> {
+    let mut writes = Vec::new();
+    let has_controller_key = state.join(files::EXPORTED).with_extension("key").exists();
+    for path in old.iter().filter(|path| has_controller_key || *path != Path::new(files::EXPORTED)) {
+        let content = fs_err::read(state.join(path))?;
+        if let Some(name) = files::document_name(&path.to_string_lossy(), &content)
+            && !documents.contains(&name)?
+        {
+            writes.push(Write::put(name, content));
+        }
+    }
+    Ok(documents.commit(writes).map(drop)?)
+}
+
+/// The old process would end at its next check, and nothing would remove the clusters that expire.
+fn replace_reaper(paths: &Paths) -> io::Result<()> {
+    let is_needed = reaper::lock_file(paths).exists();
+    if let Some(old) = reaper::holder(paths)?.filter(|old| old.pid != std::process::id()) {
+        // It may have ended just now.
+        kill(Pid::from_raw(old.pid.cast_signed()), Signal::SIGTERM).ok();
+        let until = Instant::now() + REAPER_END_TIMEOUT;
+        while reaper::take(&reaper::lock_file(paths))?.is_none() && Instant::now() < until {
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    }
+    if is_needed { reaper::ensure(paths) } else { Ok(()) }
+}
+
+/// Copies instead of renaming, since the folder of the clusters may be on another disk. Overwrites nothing.
+fn move_to_copy(state: &Path, path: &Path) -> io::Result<()> {
+    let file = state.join(path);
+    let content = fs_err::read(&file)?;
+    let mut target = state.join(COPY).join(path);
+    if fs_err::read(&target).is_ok_and(|earlier| earlier != content) {
+        target.as_mut_os_string().push(format!(".{}", muster_types::Timestamp::now().as_nanosecond()));
+    }
+    create_private_dir(target.parent().unwrap_or(state))?;
+    write_atomic(&target, &content, 0o600)?;
+    if path == Path::new(files::EXPORTED) {
+        return Ok(());
+    }
+    fs_err::remove_file(&file)?;
+    // A file that returned after a power failure would bring back a deleted document.
+    fs_err::File::open(file.parent().unwrap_or(state))?.sync_all()?;
+    for folder in path.ancestors().skip(1).filter(|folder| folder.iter().count() > 2) {
+        // Fails until the folder is empty.
+        fs_err::remove_dir(state.join(folder)).ok();
+    }
+    Ok(())
+}
+
+struct Converting {
+    paths: Paths,
+    is_current: AtomicBool,
+    store: SqliteDocuments,
+}
+
+impl Converting {
+    fn current(&self) -> Result<&SqliteDocuments, StoreError> {
+        if !self.is_current.load(Ordering::Acquire) {
+            run(&self.paths)?;
+            self.is_current.store(true, Ordering::Release);
+        }
+        Ok(&self.store)
+    }
+}
+
+impl DocumentStore for Converting {
+    fn get(&self, name: &str) -> Result<Option<Document>, StoreError> {
+        self.current()?.get(name)
+    }
+
+    fn list(&self, prefix: &str) -> Result<Vec<Document>, StoreError> {
+        self.current()?.list(prefix)
+    }
+
+    fn names(&self, prefix: &str) -> Result<Vec<String>, StoreError> {
+        self.current()?.names(prefix)
+    }
+
+    fn commit(&self, writes: Vec<Write>, durability: Durability) -> Result<Revision, StoreError> {
+        self.current()?.commit(writes, durability)
+    }
+}

@@ -1,0 +1,204 @@
+//! Copies the content of a backup into the state. Overwrites nothing that is in use.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use muster_console::error::Failure;
+use muster_console::exit::ExitStatus;
+use muster_pki::Authority;
+use muster_store::{CLUSTERS, ClusterRecord, NodeRecord, Store, Write};
+use muster_store_sqlite::{KeptFile, SqliteStore};
+use muster_types::ClusterName;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::backup::queue_file;
+use super::files;
+use super::holder::holder;
+use crate::context::Context;
+use crate::controller_dir::ControllerDir;
+
+/// Duration of the lease while a cluster is restored.
+const LEASE_MS: u64 = 600_000;
+/// A document of each cluster until all are restored, with its owner tag. It allows the same command to continue after a crash.
+const MARK: &str = "restoring";
+/// Maximum number of events to restore.
+const EVENTS_MAX: usize = 100_000;
+
+pub struct Restored {
+    pub clusters: Vec<ClusterRecord>,
+    pub queue: Queue,
+}
+
+/// What happened to the tasks and schedules of a backup.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(rename = "RestoredQueue")]
+pub enum Queue {
+    /// The backup has none.
+    Absent,
+    Restored,
+    /// Single clusters were chosen, or the state has tasks or schedules of its own.
+    Skipped,
+}
+
+struct Backup {
+    store: SqliteStore,
+    entries: Vec<KeptFile>,
+}
+
+/// Restores the clusters in `wanted`, or everything if it is empty.
+pub async fn restore(file: &Path, wanted: &[ClusterName], context: &Context) -> Result<Restored, Failure> {
+    let store = context.store()?;
+    // Opens a copy, because opening a database upgrades it to the current version.
+    let temporary = tempfile::Builder::new().prefix(".restore-").tempdir_in(&context.paths.state)?;
+    let backup = Backup::open(file, &temporary.path().join("muster.db"))?;
+    let clusters = choose(&backup.store.clusters().await?, wanted)?;
+    refuse_existing(&clusters, store.as_ref(), context).await?;
+    let queue = backup.restore_queue(wanted, context)?;
+    let shared = backup.missing(|path| !Path::new(path).starts_with(CLUSTERS), context)?;
+    context.documents().commit(shared)?;
+    for (name, what) in
+        [("controller/pki/ca.key", "the controller's keys"), ("controller/operators.json", "the operators")]
+    {
+        let here = context.documents().get(name)?.map(|found| found.content);
+        if backup.entries.iter().any(|entry| entry.path == name && here.as_ref() != Some(&entry.content)) {
+            context.printer.note(&format!("warning: {what} were not restored, because this state has its own"));
+        }
+    }
+    for record in &clusters {
+        backup.restore_cluster(record, store.as_ref(), context).await?;
+    }
+    let unmark = |record: &ClusterRecord| Write::Remove { name: context.documents_of(&record.name).full_name(MARK) };
+    context.documents().commit(clusters.iter().map(unmark).collect())?;
+    Ok(Restored { clusters, queue })
+}
+
+impl Backup {
+    fn open(file: &Path, copy: &Path) -> Result<Self, Failure> {
+        let bad = |error: &dyn std::fmt::Display| {
+            let hint = "give a file written by `muster backup`";
+            Failure::new(format!("{} is not a valid backup: {error}", file.display()), hint, ExitStatus::BAD_FILE)
+        };
+        let mut original = fs_err::File::open(file).map_err(|error| bad(&error))?;
+        std::io::copy(&mut original, &mut muster_stdx::append_private(copy)?)?;
+        let entries = muster_store_sqlite::kept_files(copy).map_err(|error| bad(&muster_stdx::chain(&error)))?;
+        if let Some(entry) = entries.iter().find(|entry| !files::is_relative(&entry.path)) {
+            return Err(bad(&format!("it contains a file outside of the state folder: {}", entry.path)));
+        }
+        Ok(Self { store: SqliteStore::open(copy)?, entries })
+    }
+
+    /// Writes the chosen files that are missing, and returns the writes for the missing documents.
+    fn missing(&self, is_chosen: impl Fn(&str) -> bool, context: &Context) -> Result<Vec<Write>, Failure> {
+        let existing: BTreeSet<String> = context.documents().names()?.into_iter().collect();
+        let mut writes = Vec::new();
+        for KeptFile { path, content } in self.entries.iter().filter(|entry| is_chosen(&entry.path)) {
+            let file = context.paths.state.join(path);
+            if !files::is_external(Path::new(path)) {
+                let name = files::document_name(path, content).filter(|name| !existing.contains(name));
+                writes.extend(name.map(|name| Write::put(name, content.clone())));
+            } else if !file.exists() {
+                muster_stdx::create_private_dir(file.parent().unwrap_or(&context.paths.state))?;
+                muster_stdx::write_atomic(&file, content, 0o600)?;
+            }
+        }
+        Ok(writes)
+    }
+
+    fn restore_queue(&self, wanted: &[ClusterName], context: &Context) -> Result<Queue, Failure> {
+        let extracted = self.store.path().with_file_name("tasks.db");
+        if !muster_store_sqlite::extract_queue(self.store.path(), &extracted)? {
+            return Ok(Queue::Absent);
+        }
+        let lock = ControllerDir::of(&context.paths).lock();
+        if !wanted.is_empty() || muster_store_sqlite::queue_has_entries(&queue_file(context))? {
+            return Ok(Queue::Skipped);
+        }
+        let _lock = lock.map_err(|_| {
+            let hint = "stop `muster serve` first, or name the clusters to restore only them";
+            Failure::new("nothing was restored: a controller is using the task queue", hint, ExitStatus::LOCKED)
+        })?;
+        let folder = context.paths.tasks();
+        muster_stdx::create_private_dir(&folder)?;
+        // The log of a lost database would damage the restored one.
+        for log in ["db-wal", "db-shm"].map(|ending| queue_file(context).with_extension(ending)) {
+            if log.exists() {
+                fs_err::remove_file(log)?;
+            }
+        }
+        // The folder may be on another disk.
+        let unfinished = folder.join("tasks.restoring");
+        fs_err::copy(extracted, &unfinished)?;
+        fs_err::File::open(&unfinished)?.sync_all()?;
+        fs_err::rename(unfinished, queue_file(context))?;
+        fs_err::File::open(folder)?.sync_all()?;
+        Ok(Queue::Restored)
+    }
+
+    /// Writes the cluster's record last, so that a listed cluster is always complete.
+    async fn restore_cluster(
+        &self,
+        record: &ClusterRecord,
+        store: &dyn Store,
+        context: &Context,
+    ) -> Result<(), Failure> {
+        let name = &record.name;
+        let lease = store.acquire(name, &holder("muster restore")?, LEASE_MS).await?;
+        let lease = store.raise(&lease, self.store.generation(name).await?).await?;
+        let under = lease.generation;
+        muster_stdx::create_private_dir(&context.paths.cluster(name))?;
+        let own = context.documents_of(name);
+        let mut writes = self.missing(|path| path.starts_with(&own.full_name("")), context)?;
+        writes.push(Write::put(own.full_name(MARK), record.owner_tag.clone()));
+        context.documents().commit(writes)?;
+        if !is_known(record, store).await? {
+            store.remove_cluster(name, under).await?;
+            for node in self.store.nodes(name).await? {
+                store.put_node(&NodeRecord { revision: 0, ..node }, under).await?;
+            }
+            for intent in self.store.open_intents(name).await? {
+                store.begin(&intent, under).await?;
+            }
+            if store.events(name, 1).await?.is_empty() {
+                store.append_events(name, &self.store.events(name, EVENTS_MAX).await?).await?;
+            }
+            // Clears the expiry, which may have passed meanwhile: a restored cluster must not be removed immediately.
+            store.put_cluster(&ClusterRecord { revision: 0, term: None, ..record.clone() }, under).await?;
+        }
+        Ok(store.release(&lease).await?)
+    }
+}
+
+fn choose(found: &[ClusterRecord], wanted: &[ClusterName]) -> Result<Vec<ClusterRecord>, Failure> {
+    if let Some(missing) = wanted.iter().find(|name| !found.iter().any(|record| record.name == **name)) {
+        let names: Vec<&str> = found.iter().map(|record| record.name.as_str()).collect();
+        let hint = format!("clusters in the backup: {}", names.join(", "));
+        return Err(Failure::usage(format!("the backup has no cluster `{missing}`"), hint));
+    }
+    let wanted: BTreeSet<&ClusterName> = wanted.iter().collect();
+    Ok(found.iter().filter(|record| wanted.is_empty() || wanted.contains(&record.name)).cloned().collect())
+}
+
+/// Whether the state contains this same cluster: then only its documents are restored, because everything else here is newer.
+async fn is_known(record: &ClusterRecord, store: &dyn Store) -> Result<bool, Failure> {
+    Ok(store.cluster(&record.name).await?.is_some_and(|known| known.owner_tag == record.owner_tag))
+}
+
+async fn refuse_existing(chosen: &[ClusterRecord], store: &dyn Store, context: &Context) -> Result<(), Failure> {
+    let mut existing = Vec::new();
+    for record in chosen {
+        let is_begun = context.documents_of(&record.name).text(MARK)?.as_ref() == Some(&record.owner_tag);
+        let is_other = store.cluster(&record.name).await?.is_some() && !is_known(record, store).await?;
+        if is_other || (Authority::exists(&context.pki(&record.name))? && !is_begun) {
+            existing.push(record.name.as_str());
+        }
+    }
+    if existing.is_empty() {
+        return Ok(());
+    }
+    let message = format!("nothing was restored: {} already exists", existing.join(", "));
+    let hint = "list the clusters to restore, or remove the existing ones first: `muster down NAME`. If only the \
+                state was lost and the keys exist, use `muster adopt`";
+    Err(Failure::usage(message, hint))
+}
