@@ -14,6 +14,7 @@ use rcgen::{
 use rustls_pki_types::PrivatePkcs8KeyDer;
 
 use crate::PkiError;
+use crate::predecessor::Predecessor;
 
 /// What precedes the seed in a PKCS #8 document (RFC 8410, section 7).
 const PKCS8_PREFIX: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
@@ -28,31 +29,48 @@ pub struct RecipeAuthority {
     issuer: Issuer<'static, KeyPair>,
     /// Derives the keys of certificates.
     derivation: hmac::Key,
+    predecessor: Predecessor,
 }
 
 impl RecipeAuthority {
     /// `None` unless the text contains an Ed25519 key and a certificate.
     pub fn parse(secret: &str) -> Option<Self> {
-        let certificate = block(secret, "CERTIFICATE")?.to_owned();
+        let (secret, predecessor) = Predecessor::split(secret)?;
+        let mut certificate = block(secret, "CERTIFICATE")?.to_owned();
         let key =
             KeyPair::from_pem(block(secret, "PRIVATE KEY")?).ok().filter(|key| key.is_compatible(&PKCS_ED25519))?;
         let derivation = hmac::Key::new(hmac::HMAC_SHA256, key.serialized_der());
         let issuer = Issuer::from_ca_cert_pem(&certificate, key).ok()?;
-        Some(Self { certificate, issuer, derivation })
+        certificate.extend(predecessor.authorities.iter().flat_map(|earlier| ["\n", earlier]));
+        Some(Self { certificate, issuer, derivation, predecessor })
     }
 
-    /// Its own certificate, in PEM.
+    /// Makes the new authority in `secret` the successor of those in `trusted`, whose keys are lost. It keeps trusting them, and
+    /// keeps their certificates and keys among `files`, so that nodes can be changed one at a time.
+    pub fn succeeding(secret: &str, trusted: &str, files: &[&str]) -> String {
+        let all = |label| files.iter().flat_map(|text| pem_blocks(text, label)).collect::<Vec<_>>();
+        Predecessor::find(&pem_blocks(trusted, "CERTIFICATE"), &all("CERTIFICATE"), &all("PRIVATE KEY"))
+            .appended_to(secret)
+    }
+
+    /// Its own certificate and those of its predecessors, in PEM.
     pub fn certificate(&self) -> &str {
         &self.certificate
     }
 
     /// The private key for these host names and addresses, in PEM.
     pub fn key_for(&self, names: &[String]) -> Result<String, PkiError> {
+        if let Some(issued) = self.predecessor.issued_for(names) {
+            return Ok(issued.key.clone());
+        }
         Ok(self.pair_for(names)?.serialize_pem().trim_end().to_owned())
     }
 
     /// The certificate of that key for servers and clients, in PEM.
     pub fn certificate_for(&self, names: &[String]) -> Result<String, PkiError> {
+        if let Some(issued) = self.predecessor.issued_for(names) {
+            return Ok(issued.certificate.clone());
+        }
         let failed = |source| PkiError::Sign { subject: names.join(", "), source };
         let mut params = params(names.first().map_or("", String::as_str));
         params.subject_alt_names = CertificateParams::new(names.to_vec()).map_err(failed)?.subject_alt_names;
@@ -93,6 +111,11 @@ fn params(common_name: &str) -> CertificateParams {
     params.not_before = rcgen::date_time_ymd(2020, 1, 1);
     params.not_after = rcgen::date_time_ymd(2120, 1, 1);
     params
+}
+
+/// All PEM blocks with this label.
+pub fn pem_blocks<'t>(text: &'t str, label: &str) -> Vec<&'t str> {
+    text.match_indices(&format!("-----BEGIN {label}-----")).filter_map(|(at, _)| block(&text[at..], label)).collect()
 }
 
 /// The first PEM block with this label, including its first and last line.

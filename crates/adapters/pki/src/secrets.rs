@@ -71,7 +71,7 @@ impl SecretShape {
         (self.bytes * 8_000).div_ceil(5_954)
     }
 
-    pub(crate) fn generate(self) -> Result<Redacted<String>, PkiError> {
+    pub fn generate(self) -> Result<Redacted<String>, PkiError> {
         let random = |count: usize| {
             let mut bytes = vec![0; count];
             rand::fill(&mut bytes).map_err(|_| PkiError::Random)?;

@@ -123,7 +123,7 @@ impl Hosts<'_> {
         !hosts.is_empty()
     }
 
-    async fn announced<T>(&self, what: &str, mut work: impl Future<Output = T> + Unpin) -> T {
+    pub(crate) async fn announced<T>(&self, what: &str, mut work: impl Future<Output = T> + Unpin) -> T {
         if let Ok(result) = tokio::time::timeout(SILENT_MAX, &mut work).await {
             return result;
         }

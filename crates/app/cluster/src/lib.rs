@@ -1,5 +1,6 @@
 //! Clusters in this state folder: finding, reading, opening, changing and removing them, with their files and secrets.
 
+pub mod adoption;
 pub mod agents;
 pub mod audit;
 pub mod context;

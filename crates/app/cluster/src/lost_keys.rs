@@ -28,6 +28,10 @@ pub async fn lost(opened: &Opened) -> Result<Failure, Failure> {
         None => "`muster sweep`".to_owned(),
     };
     let message = format!("the keys of cluster {name} are missing, so its nodes cannot be controlled from here");
-    let hint = format!("restore them with `muster restore BACKUP`; without a backup, remove the machines: {removal}");
+    let otherwise = match opened.provider.existing_hosts() {
+        Some(_) => "take its hosts over: `muster adopt --file FILE`".to_owned(),
+        None => format!("remove the machines: {removal}"),
+    };
+    let hint = format!("restore them with `muster restore BACKUP`; without a backup, {otherwise}");
     Ok(Failure::new(message, hint, ExitStatus::FAILED))
 }

@@ -24,6 +24,7 @@ use crate::agents::no_agents::NoAgents;
 use crate::context::{Context, Running};
 use crate::file::secrets;
 pub use crate::state::holder::holder;
+use crate::state::unrecovered::Unrecovered;
 use crate::{lost_keys, orphans, removed};
 
 /// Capacity of the event channel; a slow terminal slows down the run, but loses no events.
@@ -113,6 +114,9 @@ impl Context {
         known.extend(secrets::look(compiled, self.running));
         let providers = self.providers(&name, wanted(compiled, record.as_ref()), &known).await?;
         let provider = Arc::new(providers.clone());
+        if record.as_ref().is_none_or(|record| record.reading.hosts.is_empty()) {
+            number_as_recorded(compiled, &providers)?;
+        }
         let values = known.values().cloned().collect();
         compiled.give_secrets(known);
         self.give_commands(compiled, None)?;
@@ -162,6 +166,7 @@ impl Context {
 
     fn with_keys(&self, compiled: &mut Compiled, mut opened: Opened) -> Result<Opened, Failure> {
         let pki = self.pki(&opened.name);
+        Unrecovered::read(&pki)?.check(compiled)?;
         // Secrets are read first, so that a cluster with a missing secret leaves no keys behind.
         let brought = secrets::bring(compiled, &Secrets::read(&pki)?, self)?;
         muster_stdx::create_private_dir(&opened.folder)?;
@@ -314,6 +319,17 @@ impl Default for EngineOptions {
 pub struct Ready {
     pub engine: Engine,
     pub events: mpsc::Receiver<Event>,
+}
+
+/// Keeps each node on the host that the provider has recorded for it.
+pub(crate) fn number_as_recorded(compiled: &mut Compiled, providers: &Providers) -> Result<(), Failure> {
+    let Some(hosts) = providers.existing_hosts() else { return Ok(()) };
+    let mut places = BTreeMap::new();
+    for host in compiled.hosts() {
+        places.extend(hosts.node_on(&host.machine)?.map(|node| (node, host.place)));
+    }
+    compiled.keep_hosts(&places);
+    Ok(())
 }
 
 /// Finds a cluster that has a node of this name.

@@ -4,17 +4,60 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use muster_console::error::Failure;
+use muster_console::exit::ExitStatus;
 use muster_console::output::printer::Tone;
 use muster_engine::{Engine, Exit, Outcome};
 use muster_types::ClusterName;
 use tokio_util::sync::CancellationToken;
 
+use crate::adoption::unrecorded_hosts;
 use crate::context::Context;
 use crate::hosts_file;
+use crate::open::{Opened, holder};
 use crate::state::migration;
 
+const LEASE_MS: u64 = 60_000;
 /// How many times a folder is removed into which others may still write.
 const REMOVALS_MAX: u32 = 10;
+
+/// Fails unless this state owns the cluster, and knows all its hosts. Must be called under the lease, before anything is removed.
+pub async fn require_control(opened: &Opened, engine: &Engine) -> Result<(), Failure> {
+    let name = &opened.name;
+    let unknown = unrecorded_hosts(opened).await?;
+    if !unknown.is_empty() {
+        let message =
+            format!("the hosts of {} are not known here, and may still run their agents", muster_types::fold(&unknown));
+        let hint = format!(
+            "find them with `muster adopt --file FILE`, or leave them as they are: `muster down {name} --give-up`"
+        );
+        return Err(Failure::new(message, hint, ExitStatus::FAILED));
+    }
+    Ok(engine.require_ownership(name).await?)
+}
+
+/// Forgets a cluster that could not be removed, and returns what may remain of it. Calls no provider.
+pub async fn give_up(name: &ClusterName, context: &Context) -> Result<Vec<String>, Failure> {
+    let store = context.store()?;
+    let lease = store.acquire(name, &holder("muster down")?, LEASE_MS).await?;
+    let record = store.cluster(name).await?;
+    let mut left = Vec::new();
+    for node in store.nodes(name).await? {
+        let host = record.as_ref().and_then(|record| record.reading.hosts.get(&node.name));
+        left.extend(node.machine.map(|machine| match host {
+            Some(host) => format!("{} on {host}: run `sudo sh /var/lib/muster-host/remove` there", node.name),
+            None => format!("machine {machine} of {}", node.name),
+        }));
+    }
+    for provider in context.factories()?.iter().map(|factory| factory.name()) {
+        if context.has_used(name, provider)? {
+            left.push(format!("whatever else the provider {provider} had not released"));
+        }
+    }
+    store.remove_cluster(name, lease.generation).await?;
+    forget(context, name)?;
+    store.release(&lease).await?;
+    Ok(left)
+}
 
 /// Removes a cluster, and its folder when nothing is left. Consumes the engine, which closes the event channel.
 pub async fn remove(
@@ -24,11 +67,14 @@ pub async fn remove(
     context: &Context,
 ) -> Result<Outcome, Failure> {
     context.registry.formats.iter().try_for_each(|format| format.removing(&context.paths, name))?;
-    let outcome = engine.down(name, token).await?;
-    if outcome.exit == Exit::Done {
+    let outcome = engine.down(name, token).await;
+    if outcome.as_ref().is_ok_and(|outcome| outcome.exit == Exit::Done) {
         forget(context, name)?;
+    } else {
+        // For `give_up`. If the lease was lost, the outcome says so.
+        engine.release().await.ok();
     }
-    Ok(outcome)
+    Ok(outcome?)
 }
 
 /// Deletes the files of a cluster of which no machine is left, and the records that other programs' commands have of it.

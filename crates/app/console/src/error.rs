@@ -72,6 +72,7 @@ impl From<muster_store::StoreError> for Failure {
                 "let commands finish, and restart `muster serve` with this version; nodes keep running",
                 ExitStatus::LOCKED,
             ),
+            muster_store::StoreError::Leased { .. } => ("wait until that command has ended", ExitStatus::LOCKED),
             muster_store::StoreError::Newer { .. } => ("use the newer version of muster", ExitStatus::FAILED),
             _ => ("check that the state folder can be written and is not full", ExitStatus::FAILED),
         };

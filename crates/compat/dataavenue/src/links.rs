@@ -1,7 +1,6 @@
 //! Gives others access: by a new key, by a session for one download, or by an alias, which is a URL that needs no key.
 
 use std::io::{self, Read as _, Seek as _};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 

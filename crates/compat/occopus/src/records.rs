@@ -2,7 +2,6 @@
 //! imports do not affect it. Each has its own document.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
 
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;

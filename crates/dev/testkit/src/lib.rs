@@ -11,6 +11,7 @@ mod network;
 mod ports;
 mod python;
 mod qemu;
+pub mod recovery;
 mod run;
 mod sandbox;
 mod scale;

@@ -26,6 +26,7 @@ pub struct Sandbox {
     /// The user that runs the program, if it is not the test's own user.
     user: Option<u32>,
     accounts: bool,
+    state_home: parking_lot::Mutex<&'static str>,
     /// Further environment variables of the program.
     variables: Vec<(&'static str, String)>,
     /// Released when the nodes are gone: declared last, so that it is dropped last.
@@ -73,7 +74,7 @@ impl Sandbox {
             lent
         };
         let variables = crate::stripped::search_path(&program).map(|path| ("PATH", path)).into_iter().collect();
-        Self { program, root, images: None, user, accounts: true, variables, _turn: turn }
+        Self { program, root, images: None, user, accounts: true, state_home: "state".into(), variables, _turn: turn }
     }
 
     /// Uses the images shared by all tests. They are kept, so a test must only create images with names of its own.
@@ -108,7 +109,12 @@ impl Sandbox {
 
     /// The program's folder in `$XDG_STATE_HOME`.
     pub fn state(&self) -> PathBuf {
-        self.root().join("state/muster")
+        self.root().join(*self.state_home.lock()).join("muster")
+    }
+
+    /// Gives all further commands another `$XDG_STATE_HOME` in the sandbox, as on another computer. The first is `state`.
+    pub fn use_state_home(&self, name: &'static str) {
+        *self.state_home.lock() = name;
     }
 
     /// The documents of the program's state.
@@ -139,7 +145,7 @@ impl Sandbox {
         command.args(arguments).env_clear().envs(passed_on);
         for (name, folder) in [
             ("HOME", "home"),
-            ("XDG_STATE_HOME", "state"),
+            ("XDG_STATE_HOME", *self.state_home.lock()),
             ("XDG_RUNTIME_DIR", "run"),
             ("XDG_CACHE_HOME", "cache"),
             ("XDG_CONFIG_HOME", "home/.config"),

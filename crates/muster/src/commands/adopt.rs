@@ -1,13 +1,14 @@
 //! `muster adopt`: recovers clusters whose state was lost, from their machines.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use muster_api::Permission;
+use muster_cluster::adoption::{self, Adoption};
 use muster_cluster::context::Context;
 use muster_cluster::file::read::ReadingArgs;
-use muster_cluster::file::saved_files;
-use muster_cluster::open::{EngineOptions, Opened};
-use muster_cluster::{lease, lost_keys, orphans};
+use muster_cluster::open::Opened;
+use muster_cluster::orphans;
 use muster_console::documents;
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
@@ -23,10 +24,12 @@ use crate::declaration::{Declaration, Execution, Route, Run, Section};
 
 /// Recover clusters whose state was lost, from the tags of their machines
 ///
-/// Needs the cluster's keys, which are in its folder of the state (`muster restore` restores them). Nodes and groups are
-/// read from the tags of the machines, their state from the agents. With the cluster's file, everything is recovered;
-/// without it, `status`, `exec`, `node` and `down` work, and `muster up FILE` adds the rest. For a known cluster, this
-/// takes over control: nodes then refuse orders from other machines that controlled it.
+/// Nodes and groups are read from the tags of the machines, their state from the agents. With the cluster's file,
+/// everything is recovered; without it, `status`, `exec`, `node` and `down` work, and `muster up FILE` adds the rest. For a
+/// known cluster, this takes over control: nodes then refuse orders from other machines that controlled it.
+///
+/// Existing hosts need only the file and root's rights: after a question, their agents restart with new keys. Other
+/// machines need the cluster's keys, which `muster restore` restores.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  muster adopt                  every cluster that has a folder but no state\n  \
                         muster adopt demo\n  muster adopt --file demo.yaml")]
@@ -36,6 +39,15 @@ pub(crate) struct Args {
     /// The cluster's file
     #[arg(short, long)]
     file: Option<PathBuf>,
+    /// The profiles of the file that `up` was given
+    #[arg(long = "profile", value_name = "NAME", value_delimiter = ',', requires = "file")]
+    profiles: Vec<String>,
+    /// The name that `up` was given instead of the one in the file
+    #[arg(long, requires = "file")]
+    name: Option<ClusterName>,
+    /// Let the next `up` generate new values for the secrets that cannot be read from the nodes
+    #[arg(long, requires = "file")]
+    new_secrets: bool,
 }
 
 /// The clusters whose machines were examined.
@@ -53,6 +65,10 @@ struct AdoptedCluster {
     /// Nodes that were recovered.
     nodes: Vec<NodeName>,
     silent: Vec<SilentNode>,
+    /// Whether hosts were taken over with new keys.
+    has_new_keys: bool,
+    /// Generated secrets that cannot be read from the nodes. `up` is refused until they are given, or given up.
+    lost_secrets: BTreeSet<String>,
 }
 
 /// A node whose machine runs, but whose agent does not accept the local keys.
@@ -76,40 +92,38 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 
 async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     let mut clusters = Vec::new();
-    let mut is_whole = true;
-    for (opened, compiled) in open(&args, context).await? {
-        let (name, is_filed) = (opened.name.clone(), compiled.is_some());
-        let engine = opened.engine("adopt", EngineOptions::default())?.engine;
-        lease::take(&engine, &name, context).await?;
-        let adopted = engine.adopt(&name).await;
-        let adopted = match (adopted, &compiled) {
-            (Ok(adopted), Some(compiled)) => engine.recall(compiled).await.map(|()| adopted),
-            (adopted, _) => adopted,
-        };
-        let kept = compiled.as_ref().map_or(Ok(()), |compiled| saved_files::keep(compiled, context));
-        engine.release().await?;
-        let adopted = adopted?;
-        kept?;
-        is_whole &= adopted.silent.is_empty();
+    let mut report = |name: ClusterName, Adoption { adopted, has_new_keys, lost_secrets }| {
         if context.printer.is_text() {
-            show(&name, &adopted, is_filed, context);
+            show(&name, &adopted, args.file.is_some(), context);
+        }
+        for secret in &lost_secrets {
+            context.printer.note(&format!("warning: the secret `{secret}` cannot be read from the nodes"));
+            context.printer.hint("give its value under `secrets` in the file, or run this again with `--new-secrets`");
         }
         let Adopted { was_known, nodes, silent } = adopted;
         let silent = silent.into_iter().map(|(node, why)| SilentNode { node, why }).collect();
-        clusters.push(AdoptedCluster { name, was_known, nodes, silent });
+        clusters.push(AdoptedCluster { name, was_known, nodes, silent, has_new_keys, lost_secrets });
+    };
+    if let Some(file) = &args.file {
+        let mut compiled = compile(file, &args, context)?;
+        let adoption = Box::pin(adoption::with_file(&mut compiled, args.new_secrets, context)).await?;
+        report(compiled.spec.name.value.clone(), adoption);
+    } else {
+        for opened in open(&args, context).await? {
+            report(opened.name.clone(), Box::pin(adoption::without_file(&opened, "adopt", context)).await?);
+        }
     }
+    let is_whole = clusters.iter().all(|cluster| cluster.silent.is_empty() && cluster.lost_secrets.is_empty());
     if !context.printer.is_text() {
         context.printer.json(&Document { version: VERSION, clusters })?;
     } else if clusters.is_empty() {
         context.printer.note("Nothing to adopt: every cluster that has a folder is known.");
+        context.printer.hint("to take over existing hosts, give the cluster's file: `muster adopt --file FILE`");
     }
     Ok(if is_whole { ExitStatus::DONE } else { ExitStatus::PARTLY })
 }
 
-async fn open(args: &Args, context: &Context) -> Result<Vec<(Opened, Option<Compiled>)>, Failure> {
-    if let Some(file) = &args.file {
-        return Ok(vec![with_file(file, args.cluster.as_ref(), context).await?]);
-    }
+async fn open(args: &Args, context: &Context) -> Result<Vec<Opened>, Failure> {
     let store = context.store()?;
     let names = match &args.cluster {
         Some(name) => vec![name.clone()],
@@ -118,9 +132,9 @@ async fn open(args: &Args, context: &Context) -> Result<Vec<(Opened, Option<Comp
     let mut opened = Vec::new();
     for name in names {
         if store.cluster(&name).await?.is_some() {
-            opened.push((with_keys(context.open(Some(name.as_str())).await?).await?, None));
+            opened.push(context.open(Some(name.as_str())).await?);
         } else if let Some(found) = orphans::open(context, &name).await? {
-            opened.push((with_keys(found).await?, None));
+            opened.push(found);
         } else if args.cluster.is_some() {
             return Err(context.unknown_cluster(store.as_ref(), &name).await?);
         }
@@ -128,24 +142,15 @@ async fn open(args: &Args, context: &Context) -> Result<Vec<(Opened, Option<Comp
     Ok(opened)
 }
 
-async fn with_file(
-    file: &Path,
-    cluster: Option<&ClusterName>,
-    context: &Context,
-) -> Result<(Opened, Option<Compiled>), Failure> {
-    let mut compiled = context.compile(Some(file), &ReadingArgs::default())?;
+fn compile(file: &Path, args: &Args, context: &Context) -> Result<Compiled, Failure> {
+    let reading = ReadingArgs { profiles: args.profiles.clone(), name: args.name.clone(), ..ReadingArgs::default() };
+    let compiled = context.compile(Some(file), &reading)?;
     let described = &compiled.spec.name.value;
-    if let Some(named) = cluster.filter(|named| *named != described) {
+    if let Some(named) = args.cluster.as_ref().filter(|named| *named != described) {
         let message = format!("{} describes cluster {described}, not {named}", file.display());
-        return Err(Failure::usage(message, "give the cluster's own file"));
+        return Err(Failure::usage(message, "give the cluster's own file, or the `--name` that it was created with"));
     }
-    let opened = context.look_at(&mut compiled).await?;
-    Ok((with_keys(opened).await?, Some(compiled)))
-}
-
-/// Without the CA, the owner of the machines cannot be verified, and nodes refuse orders.
-async fn with_keys(opened: Opened) -> Result<Opened, Failure> {
-    if opened.authority.is_some() { Ok(opened) } else { Err(lost_keys::lost(&opened).await?) }
+    Ok(compiled)
 }
 
 fn show(name: &ClusterName, adopted: &Adopted, is_filed: bool, context: &Context) {

@@ -3,8 +3,8 @@
 use muster_api::Permission;
 use muster_cluster::context::Context;
 use muster_cluster::expiry::remove_expired;
-use muster_cluster::open::{EngineOptions, Ready};
-use muster_cluster::remove::{forget, remove};
+use muster_cluster::open::{EngineOptions, Opened, Ready};
+use muster_cluster::remove::{forget, give_up, remove, require_control};
 use muster_cluster::{lease, lost_keys, orphans};
 use muster_console::confirm::confirm;
 use muster_console::error::Failure;
@@ -13,8 +13,9 @@ use muster_console::interrupt::Interrupt;
 use muster_console::output::DocumentType;
 use muster_console::output::events::show;
 use muster_console::output::outcome::summary;
-use muster_engine::Exit;
+use muster_engine::{Exit, Outcome};
 use muster_provider::Tags;
+use muster_types::{ClusterName, NodeName, RunId};
 
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
 
@@ -23,7 +24,7 @@ use crate::declaration::{Declaration, Execution, Route, Run, Section};
 /// After a failure or interruption, run it again: it resumes where it stopped.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Examples:\n  muster down quickstart\n  muster down examples/quickstart.yaml --yes\n  muster down lab --keep-files"
+    after_help = "Examples:\n  muster down quickstart\n  muster down examples/quickstart.yaml --yes\n  muster down lab --keep-files\n  muster down lab --give-up"
 )]
 pub(crate) struct Args {
     /// The cluster, by name or by file
@@ -31,6 +32,9 @@ pub(crate) struct Args {
     /// Existing hosts: keep the files that the cluster has written, instead of restoring those from before
     #[arg(long)]
     keep_files: bool,
+    /// Forget the cluster and its keys even if hosts or a cloud cannot be reached; lists what may remain
+    #[arg(long)]
+    give_up: bool,
 }
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
@@ -44,57 +48,119 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     let printer = &context.printer;
     let store = context.store()?;
     let name = context.choose(store.as_ref(), args.cluster.as_deref()).await?;
-    let opened = match store.cluster(&name).await? {
-        Some(_) => context.open(Some(name.as_str())).await?,
-        None if !orphans::names(context).await?.contains(&name) => {
-            return Err(context.unknown_cluster(store.as_ref(), &name).await?);
-        }
-        None => match orphans::open(context, &name).await? {
-            Some(opened) => {
-                lost_keys::refuse(&opened).await?;
-                opened
-            }
-            None => {
-                // The record is deleted before the folder: an earlier `down` was interrupted between the two.
-                forget(context, &name)?;
-                printer.note(&format!("{name}: nothing is left"));
-                return Ok(ExitStatus::DONE);
-            }
-        },
-    };
-    if args.keep_files {
-        opened.provider.keep_files();
+    let is_recorded = store.cluster(&name).await?.is_some();
+    if !is_recorded && !orphans::names(context).await?.contains(&name) {
+        return Err(context.unknown_cluster(store.as_ref(), &name).await?);
     }
+    let Some(found) = look(&name, is_recorded, context).await.transpose() else {
+        // The record is deleted before the keys: an earlier `down` was interrupted between the two.
+        forget(context, &name)?;
+        printer.note(&format!("{name}: nothing is left"));
+        return Ok(ExitStatus::DONE);
+    };
+    let found = if args.give_up { found } else { Ok(found?) };
     // A node that was never created has no data to lose.
-    let made = opened.nodes().await?.iter().filter(|node| node.machine.is_some()).count();
-    let listed: Vec<_> = opened.provider.list(&Tags::new()).await?.into_iter().map(|machine| machine.name).collect();
-    let nodes = made.max(listed.len());
+    let made = store.nodes(&name).await?.iter().filter(|node| node.machine.is_some()).count();
+    let nodes = made.max(found.as_ref().map_or(0, |(_, listed)| listed.len()));
     let noun = if nodes == 1 { "node" } else { "nodes" };
-    if !confirm(&format!("Remove cluster {name} with its {nodes} {noun} and all their data?"), context.yes)? {
+    let rest = if args.give_up { ", and forget what cannot be removed" } else { "" };
+    if !confirm(&format!("Remove cluster {name} with its {nodes} {noun} and all their data{rest}?"), context.yes)? {
         printer.note("Nothing was changed.");
         return Ok(ExitStatus::FAILED);
     }
-    let hosts = opened.hosts(printer);
-    if let Some(hosts) = &hosts {
-        hosts.ask_password(&[], &listed).await?;
+    if let Ok((opened, listed)) = &found
+        && let Some(hosts) = opened.hosts(printer)
+    {
+        hosts.ask_password(&[], listed).await?;
     }
     let interrupt = Interrupt::listen(printer, format!("muster down {name}"))?;
-    let Ready { engine, events } = opened.engine("down", EngineOptions::default())?;
-    lease::take(&engine, &name, context).await?;
-    interrupt.token.run_until_cancelled(muster_cluster::run::services::before_down(&opened, context)).await;
-    let working = remove(&name, engine, interrupt.token.clone(), context);
-    let (outcome, shown) = tokio::join!(working, show(events, &context.printer, &context.paths));
-    shown?;
-    let left = if hosts.is_some_and(|hosts| hosts.show_remains()) { "nothing else" } else { "nothing" };
-    let outcome = outcome?;
-    if outcome.exit == Exit::Done {
+    let mut left = "nothing";
+    let result = match found {
+        Ok((opened, _)) => {
+            if args.keep_files {
+                opened.provider.keep_files();
+            }
+            let result = Box::pin(remove_machines(&opened, &interrupt, context)).await;
+            if opened.hosts(printer).is_some_and(|hosts| hosts.show_remains()) {
+                left = "nothing else";
+            }
+            result
+        }
+        Err(failure) => Err(failure),
+    };
+    let is_done = result.as_ref().is_ok_and(|outcome| outcome.exit == Exit::Done);
+    if args.give_up && !is_done && interrupt.status().is_none() {
+        return forget_the_rest(&name, result, context).await;
+    }
+    let outcome = result?;
+    if is_done {
         remove_expired::settle(context).await?;
     }
-    if printer.is_text() && outcome.exit == Exit::Done {
+    if printer.is_text() && is_done {
         let took = muster_console::output::table::duration(outcome.took.as_millis());
         printer.note(&format!("{name}: {} removed, {left} is left, in {took}", outcome.removed.len()));
     } else {
         summary(&outcome, printer)?;
     }
-    Ok(interrupt.status().filter(|_| outcome.exit != Exit::Done).unwrap_or(ExitStatus(outcome.exit.code())))
+    Ok(interrupt.status().filter(|_| !is_done).unwrap_or(ExitStatus(outcome.exit.code())))
+}
+
+/// Opens the cluster and lists its machines; `None` if no provider has anything of it.
+async fn look(
+    name: &ClusterName,
+    is_recorded: bool,
+    context: &Context,
+) -> Result<Option<(Opened, Vec<NodeName>)>, Failure> {
+    let opened = if is_recorded {
+        context.open(Some(name.as_str())).await?
+    } else {
+        let Some(opened) = orphans::open(context, name).await? else { return Ok(None) };
+        lost_keys::refuse(&opened).await?;
+        opened
+    };
+    let listed = opened.provider.list(&Tags::new()).await?.into_iter().map(|machine| machine.name).collect();
+    Ok(Some((opened, listed)))
+}
+
+async fn remove_machines(opened: &Opened, interrupt: &Interrupt, context: &Context) -> Result<Outcome, Failure> {
+    let Ready { engine, events } = opened.engine("down", EngineOptions::default())?;
+    lease::take(&engine, &opened.name, context).await?;
+    if let Err(failure) = require_control(opened, &engine).await {
+        engine.release().await?;
+        return Err(failure);
+    }
+    interrupt.token.run_until_cancelled(muster_cluster::run::services::before_down(opened, context)).await;
+    let working = remove(&opened.name, engine, interrupt.token.clone(), context);
+    let (outcome, shown) = tokio::join!(working, show(events, &context.printer, &context.paths));
+    shown?;
+    outcome
+}
+
+async fn forget_the_rest(
+    name: &ClusterName,
+    attempt: Result<Outcome, Failure>,
+    context: &Context,
+) -> Result<ExitStatus, Failure> {
+    let mut outcome = attempt.unwrap_or_else(|failure| Outcome {
+        cluster: name.clone(),
+        run: RunId::new(""),
+        nodes: Vec::new(),
+        removed: Vec::new(),
+        untouched: 0,
+        leftovers: Vec::new(),
+        warnings: vec![failure.words()],
+        exit: Exit::Done,
+        took: std::time::Duration::ZERO,
+    });
+    outcome.leftovers = give_up(name, context).await?;
+    outcome.exit = Exit::Done;
+    remove_expired::settle(context).await?;
+    for warning in &outcome.warnings {
+        context.printer.note(&format!("warning: {warning}"));
+    }
+    context.printer.note(&format!("{name} is forgotten. This may remain:\n  {}", outcome.leftovers.join("\n  ")));
+    if !context.printer.is_text() {
+        summary(&outcome, &context.printer)?;
+    }
+    Ok(ExitStatus::DONE)
 }

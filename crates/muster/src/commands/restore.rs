@@ -2,9 +2,8 @@
 
 use std::path::PathBuf;
 
+use muster_cluster::adoption;
 use muster_cluster::context::Context;
-use muster_cluster::lease;
-use muster_cluster::open::EngineOptions;
 use muster_cluster::state::restore::{Queue, Restored, restore};
 use muster_console::documents;
 use muster_console::error::Failure;
@@ -88,15 +87,12 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
 
 /// Takes control of the nodes that are still running.
 async fn take_over(record: &ClusterRecord, context: &Context) -> Result<RestoredCluster, Failure> {
-    let opened = context.open(Some(record.name.as_str())).await?;
-    let nodes = opened.nodes().await?.len();
-    let engine = opened.engine("restore", EngineOptions::default())?.engine;
-    lease::take(&engine, &record.name, context).await?;
-    let adopted = engine.adopt(&record.name).await;
-    engine.release().await?;
-    let (silent, problem) = match adopted {
-        Ok(adopted) => (adopted.silent.into_iter().map(|(node, _)| node).collect(), None),
-        Err(error) => (Vec::new(), Some(muster_stdx::chain(&error))),
+    let nodes = context.store()?.nodes(&record.name).await?.len();
+    let adopt =
+        async { adoption::without_file(&context.open(Some(record.name.as_str())).await?, "restore", context).await };
+    let (silent, problem) = match Box::pin(adopt).await {
+        Ok(adoption) => (adoption.adopted.silent.into_iter().map(|(node, _)| node).collect(), None),
+        Err(failure) => (Vec::new(), Some(failure.words())),
     };
     if context.printer.is_text() {
         let name = &record.name;
@@ -106,7 +102,13 @@ async fn take_over(record: &ClusterRecord, context: &Context) -> Result<Restored
         }
         if !silent.is_empty() {
             let silent = muster_types::fold(&silent);
-            context.printer.note(&format!("{name}: running nodes that do not accept its keys: {silent}"));
+            context.printer.note(&format!("{name}: nodes that were not reached with its keys: {silent}"));
+        }
+        if problem.is_some() || !silent.is_empty() {
+            context.printer.hint(&format!("when they can be reached, run `muster adopt {name}`"));
+        }
+        if record.term.is_some() {
+            context.printer.note(&format!("{name}: its expiry is not restored"));
         }
     }
     Ok(RestoredCluster { name: record.name.clone(), nodes, silent, problem })

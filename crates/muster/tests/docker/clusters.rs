@@ -129,3 +129,12 @@ fn node_definitions_of_occopus_with_containers_work_as_they_stand() {
     place.muster(&["down", "greeters", "--yes"]).success();
     assert_eq!(bench.left("greeters"), Vec::<String>::new());
 }
+
+#[test]
+fn a_backup_is_restored_under_another_path() {
+    let bench = bench(Kind::Docker);
+    let place = bench.sandbox();
+    place.write("cluster.yaml", FILE);
+    muster_testkit::recovery::survives_the_loss_of_its_state(&place);
+    assert_eq!(bench.left("boxes"), Vec::<String>::new());
+}

@@ -158,11 +158,11 @@ pub(crate) async fn fixture_of(kind: Kind) -> Fixture {
         .keep((folder, bench))
 }
 
-/// The scope's folder, and what the engine has of it.
+/// The scope's documents, and what the engine has of it.
 fn leftovers(bench: &Bench, folder: &Path) -> Vec<String> {
     let data = folder.join("data");
     let scope = muster_provider_docker::scope_id("contract", &data);
-    let mut left: Vec<String> = Some(data.display().to_string()).filter(|_| data.exists()).into_iter().collect();
+    let mut left = muster_store_sqlite::documents(&folder.join("state")).names().unwrap();
     left.extend(bench.left(&scope));
     left
 }

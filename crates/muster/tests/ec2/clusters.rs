@@ -198,3 +198,11 @@ fn port_22_is_enough_and_a_slow_api_only_delays_commands() {
     drop(model);
     assert_says(&command.wait_within(PATIENCE).success(), "7374 blackhole");
 }
+
+#[test]
+fn a_backup_is_restored_under_another_path() {
+    let user = User::with_image();
+    user.file("groups: { web: }");
+    muster_testkit::recovery::survives_the_loss_of_its_state(&user.sandbox);
+    user.assert_nothing_left();
+}

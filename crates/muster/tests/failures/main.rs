@@ -6,5 +6,6 @@ mod chaos;
 mod cluster_file;
 mod codes;
 mod ends;
+mod migration;
 mod owners;
 mod released;

@@ -157,3 +157,12 @@ fn one_file_makes_several_clusters() {
     place.muster(&["down", "other", "--yes"]).success();
     Traces::assert_same(&before, &place.traces());
 }
+
+#[test]
+fn a_backup_is_restored_under_another_path() {
+    require_nodes();
+    let place = cluster();
+    let before = place.traces();
+    muster_testkit::recovery::survives_the_loss_of_its_state(&place);
+    Traces::assert_same(&before, &place.traces());
+}

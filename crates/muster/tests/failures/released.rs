@@ -25,7 +25,7 @@ use serde_json::Value;
 const FILE: &str = include_str!("released/old.yaml");
 const STATE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/failures/released/state.tar.gz");
 
-fn sandbox() -> Sandbox {
+pub(crate) fn sandbox() -> Sandbox {
     let place = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
     fs_err::create_dir_all(place.state()).unwrap();
     let unpacked = Command::new("tar").arg("-xzf").arg(STATE).arg("-C").arg(place.state()).status().unwrap();
@@ -43,7 +43,7 @@ fn postpone_expiry_of_tasks(database: &Path) {
 }
 
 /// Certificates of nodes are valid for 30 days, and can be renewed for a year. The CA is valid until December 2036.
-fn renew_certificates(cluster: &Path) {
+pub(crate) fn renew_certificates(cluster: &Path) {
     let keys = muster_store::Documents::in_memory();
     for name in ["ca.key", "ca.crt"] {
         keys.put(name, fs_err::read(cluster.join("pki").join(name)).unwrap()).unwrap();

@@ -30,6 +30,10 @@ fn clusters_are_built_changed_and_removed() {
     let site = Site::start(machines);
     let auth = format!("auth_url: '{}', username: member, password: {PASSWORD}, project_name: research", site.auth_url);
     site.sandbox.write("clouds.yaml", &format!("clouds: {{ test: {{ auth: {{ {auth} }} }} }}"));
+    site.sandbox.write("cluster.yaml", CLUSTER);
+    muster_testkit::recovery::survives_the_loss_of_its_state(&site.sandbox);
+    assert_eq!(site.counts(), [0; 5]);
+    site.sandbox.use_state_home("state");
     life_of_a_cluster(&site);
     files_of_occopus(&site);
     sweep_without_state(&site);

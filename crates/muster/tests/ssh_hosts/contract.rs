@@ -43,7 +43,7 @@ async fn fixture() -> Fixture {
     let ca = authority.ca_pem().to_owned();
     let mut fixture = Fixture::new(Arc::clone(&provider), request(&NodeName::new("contract-1").unwrap(), &ca));
     fixture.request = Arc::new(move |name| request(name, &ca));
-    let left = (Arc::clone(&hosts), path.join("data"));
+    let left = (Arc::clone(&hosts), path.join("state"));
     fixture
         .probe(AgentProbe { provider, authority })
         .reopen(Arc::new(move || Box::pin(open(path.clone(), config.clone()))))
@@ -97,11 +97,11 @@ fn request(name: &NodeName, ca: &str) -> MachineRequest {
 }
 
 /// What is still there of the provider's: here, and on the host that every case begins with.
-fn leftovers(hosts: &SshHosts, data: &std::path::Path) -> Vec<String> {
+fn leftovers(hosts: &SshHosts, state: &std::path::Path) -> Vec<String> {
     let look = "ls -d /var/lib/muster* /usr/local/lib/muster /run/muster* /etc/systemd/system/muster* 2>/dev/null; \
                 pgrep -a muster; true";
     let mut left: Vec<String> = hosts.run("a1", look).lines().map(str::to_owned).collect();
-    left.extend(data.exists().then(|| data.display().to_string()));
+    left.extend(muster_store_sqlite::documents(state).names().unwrap());
     left
 }
 

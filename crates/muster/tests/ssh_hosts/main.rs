@@ -13,6 +13,7 @@ mod kills;
 mod lab;
 mod machines;
 mod operation;
+mod recovery;
 mod refusals;
 mod slurm;
 mod spares;

@@ -1,10 +1,12 @@
 //! The additional interface of a provider whose machines exist before and after their time in a cluster.
 
+use std::collections::BTreeMap;
+
 use async_trait::async_trait;
 use muster_doc::Tree;
-use muster_types::{NodeName, Redacted};
+use muster_types::{Generation, MachineId, NodeName, Redacted};
 
-use crate::{MachineBatch, ProviderError};
+use crate::{MachineBatch, ProviderError, Tags};
 
 /// Hosts that are not nodes yet are identified by their settings, as in `MachineRequest::settings`.
 #[async_trait]
@@ -45,6 +47,49 @@ pub trait ExistingHosts: Send + Sync {
 
     /// What remains on the hosts that were restored since the last call.
     fn take_remains(&self) -> Vec<Remains>;
+
+    /// The node that is recorded for a host. Needs no log-in.
+    fn node_on(&self, host: &MachineBatch) -> Result<Option<NodeName>, ProviderError>;
+
+    /// The recorded hosts with their nodes; `None` for spares, and for hosts that have yet to be restored.
+    fn recorded(&self) -> Result<Vec<(String, Option<NodeName>)>, ProviderError>;
+
+    /// Forgets a host without a node, and leaves it as it is.
+    fn give_up(&self, host: &str) -> Result<(), ProviderError>;
+
+    /// The newest generation that the reachable hosts have obeyed, whether or not their agents run.
+    async fn generation(&self) -> Generation;
+
+    /// Reads a host's claim and these files of its agent. `None` if no cluster of this name has it. Changes nothing.
+    async fn inspect(&self, host: &MachineBatch, files: &[&str]) -> Result<Option<HostClaim>, ProviderError>;
+
+    /// Records a host according to its claim, and starts its agent. Does nothing if it is recorded like that.
+    async fn reconnect(&self, host: &MachineBatch) -> Result<(), ProviderError>;
+
+    /// Replaces the claim, so that the previous owner can no longer change the host, and restarts the agent with new files.
+    async fn take_over(&self, host: &MachineBatch, handover: &Handover) -> Result<(), ProviderError>;
+}
+
+/// What a host knows about its cluster.
+#[derive(Debug, Clone)]
+pub struct HostClaim {
+    /// `None` for a spare.
+    pub node: Option<NodeName>,
+    /// The user and machine that made the claim.
+    pub owner: String,
+    pub tags: Tags,
+    /// The first line of each requested file that exists, by its path in the agent's folder.
+    pub files: BTreeMap<String, Redacted<String>>,
+}
+
+/// What a host gets from its new owner.
+#[derive(Debug, Clone, Default)]
+pub struct Handover {
+    /// The id that others know the machine by.
+    pub id: Option<MachineId>,
+    pub tags: Tags,
+    /// By their paths in the agent's folder.
+    pub files: Vec<(&'static str, Redacted<String>)>,
 }
 
 /// What was added to a host during its time in a cluster, and is not removed.

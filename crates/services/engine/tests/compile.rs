@@ -9,6 +9,7 @@ mod compile {
     mod inventory;
     mod layers;
     mod recipes;
+    mod recovery;
     mod relations;
     mod released;
     mod speed;

@@ -1,7 +1,7 @@
 //! Reads the claim: a file on a host that says which cluster it belongs to. It is created atomically, so a host has one cluster.
 
 use muster_provider::Tags;
-use muster_types::{ClientToken, NodeName, Timestamp};
+use muster_types::{ClientToken, MachineId, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 
 /// Shell functions for scripts that use claims.
@@ -16,6 +16,12 @@ pub(crate) struct Claim {
     pub(crate) token: ClientToken,
     pub(crate) tags: Tags,
     pub(crate) since: Timestamp,
+    /// The id of the machine; older versions did not store it.
+    #[serde(default)]
+    pub(crate) id: Option<MachineId>,
+    /// The tokens of the owners from whom it was taken over.
+    #[serde(default)]
+    pub(crate) previous: Vec<ClientToken>,
 }
 
 impl Claim {
@@ -26,8 +32,8 @@ impl Claim {
 }
 
 /// The hint for a host that another cluster has claimed.
-pub(crate) const FREE_IT: &str =
-    "remove it from that cluster; if that no longer exists, run `sudo sh /var/lib/muster-host/remove` on the host";
+pub(crate) const FREE_IT: &str = "if that is your cluster and its state was lost, run `muster adopt --file FILE`; otherwise remove the host from that \
+     cluster, or if that no longer exists, run `sudo sh /var/lib/muster-host/remove` on the host";
 
 /// The state of a host.
 #[derive(Debug, Clone, PartialEq)]
@@ -63,6 +69,8 @@ mod tests {
             node: NodeName::new("web-1").unwrap(),
             token: ClientToken::new("t"),
             tags: Tags::new(),
+            id: None,
+            previous: Vec::new(),
             since: "2026-12-20T20:00:00Z".parse().unwrap(),
         };
         let text = format!("runs\n{}\n", serde_json::to_string(&claim).unwrap());

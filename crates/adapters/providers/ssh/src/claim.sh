@@ -67,3 +67,23 @@ release() {
     added=$([ -s "$home/inventory" ] && inventory | grep -vxFf "$home/inventory")
     rm -rf "$home/files" "$home/made" && rm -rf "$home" && echo "$added"
 }
+
+# TOKEN FILE TEXT [FILE TEXT]...: replaces files while the agent is stopped, if the claim has this token. All are written
+# before the first is replaced, so that a full disk changes nothing.
+hand_over() {
+    lock_host
+    is_claimed_by "$1" || { echo "its claim has changed meanwhile" >&2; return 1; }
+    shift
+    files=
+    while [ $# -gt 0 ]; do
+        (umask 077; mkdir -p "${1%/*}" && printf '%s' "$2" | cat >"$1.new") || return 1
+        sync "$1.new" 2>/dev/null
+        files="$files $1"
+        shift 2
+    done
+    ensure_init
+    if agent_runs; then stop_agent || return 1; fi
+    for file in $files; do mv -f "$file.new" "$file" || return 1; done
+    sync "$data" "$home" 2>/dev/null
+    if [ -x "$program" ] && [ -e "$data/bootstrap.json" ]; then start_agent; fi
+}

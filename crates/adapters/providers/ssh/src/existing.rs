@@ -7,9 +7,9 @@ use std::sync::atomic::Ordering;
 use async_trait::async_trait;
 use futures_util::future::join_all;
 use muster_doc::Tree;
-use muster_provider::{ExistingHosts, MachineBatch, ProviderError, Remains, Tags};
+use muster_provider::{ExistingHosts, Handover, HostClaim, MachineBatch, ProviderError, Remains, Tags};
 use muster_ssh::{Problem, Target};
-use muster_types::{ClientToken, NodeName, Redacted, Timestamp};
+use muster_types::{ClientToken, Generation, NodeName, Redacted, Timestamp};
 
 use crate::provider::{SshProvider, on_disk};
 use crate::record::{Record, Role};
@@ -134,6 +134,47 @@ impl ExistingHosts for SshProvider {
 
     async fn restore_abandoned(&self) -> Vec<ProviderError> {
         self.give_back_all(|record| record.role == Role::Abandoned).await
+    }
+
+    fn node_on(&self, host: &MachineBatch) -> Result<Option<NodeName>, ProviderError> {
+        let Ok(target) = self.target(host.settings.as_ref()) else { return Ok(None) };
+        let mut records = self.records.all().map_err(on_disk("list"))?.into_iter();
+        Ok(records.find(|record| record.is_machine() && record.is_at(&target)).map(|record| record.name))
+    }
+
+    fn recorded(&self) -> Result<Vec<(String, Option<NodeName>)>, ProviderError> {
+        let records = self.records.all().map_err(on_disk("list"))?.into_iter();
+        Ok(records.map(|record| (record.target.host.clone(), record.is_machine().then_some(record.name))).collect())
+    }
+
+    fn give_up(&self, host: &str) -> Result<(), ProviderError> {
+        let mut records = self.records.all().map_err(on_disk("give up"))?;
+        records.retain(|record| !record.is_machine() && record.target.host == host);
+        records.iter().try_for_each(|record| self.records.remove(&record.id())).map_err(on_disk("give up"))
+    }
+
+    async fn generation(&self) -> Generation {
+        // Without records, no host can be changed either.
+        let records = self.records.all().unwrap_or_default();
+        join_all(records.iter().map(|record| self.generation_of(record)))
+            .await
+            .into_iter()
+            .flatten()
+            .max()
+            .unwrap_or_default()
+    }
+
+    async fn inspect(&self, host: &MachineBatch, files: &[&str]) -> Result<Option<HostClaim>, ProviderError> {
+        let Some(host) = self.claimed(host).await? else { return Ok(None) };
+        host.read(files).await.map(Some)
+    }
+
+    async fn reconnect(&self, host: &MachineBatch) -> Result<(), ProviderError> {
+        self.still_claimed(host).await?.reconnect().await
+    }
+
+    async fn take_over(&self, host: &MachineBatch, handover: &Handover) -> Result<(), ProviderError> {
+        self.still_claimed(host).await?.take_over(handover).await
     }
 
     fn take_remains(&self) -> Vec<Remains> {

@@ -99,7 +99,7 @@ pub(crate) async fn give_back(session: &Session, record: &Record) -> Result<Rema
 }
 
 /// A self-contained script. A copy on the host allows removing the node without this program.
-fn removal(token: &ClientToken, keep_files: bool) -> String {
+pub(crate) fn removal(token: &ClientToken, keep_files: bool) -> String {
     let check = format!("lock_host\nis_claimed_by {} || exit 0\n", quote(&json!(token).to_string()));
     let restore = if keep_files { "" } else { "restore_files || exit 1\n" };
     format!("{}{FUNCTIONS}{check}(\n{}) || exit 1\n{restore}release", install::FUNCTIONS, install::REMOVE)

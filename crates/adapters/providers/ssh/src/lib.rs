@@ -13,6 +13,7 @@ mod ownership;
 mod preflight;
 mod provider;
 mod record;
+mod recovery;
 mod settings;
 
 pub use factory::SshFactory;

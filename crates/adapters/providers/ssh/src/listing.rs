@@ -54,6 +54,10 @@ impl SshProvider {
         let host = &record.target;
         let session = self.logins.root(host).await?;
         let Found { claim, runs, is_installed } = host::look(&session).await?;
+        if let Some(claim) = claim.as_ref().filter(|claim| claim.previous.contains(&record.token)) {
+            let detail = format!("{} has taken the cluster over", claim.owner);
+            return Ok(Some(record.machine(MachineState::Stopped, Some(detail))));
+        }
         if claim.as_ref().is_none_or(|claim| claim.token != record.token) {
             let owner = claim.map(|claim| format!(", and is {}", claim.conflict())).unwrap_or_default();
             let detail = format!("{host} was reinstalled or released by hand{owner}");

@@ -43,9 +43,14 @@ impl SshProvider {
     /// Restores a host, and removes its record.
     pub(crate) async fn give_back(&self, mut record: Record) -> Result<(), ProviderError> {
         let (id, on_disk) = (record.id(), on_disk("destroy"));
+        let give_up = if record.is_machine() {
+            format!("down {} --give-up", self.owner.scope)
+        } else {
+            format!("sweep --give-up {}", record.target.host)
+        };
         let failed = |error: SshError| {
             let error = error.for_provider("destroy");
-            let hint = "run the command again when it is back; if it no longer exists, add `--give-up`";
+            let hint = format!("run the command again when it is back; if it no longer exists, run `muster {give_up}`");
             if error.is_temporary() { error.hint(hint) } else { error }
         };
         record.keep_files |= self.keeps_files.load(Ordering::Relaxed) || self.owner.settings.keep_files;
@@ -94,7 +99,7 @@ impl SshProvider {
         results.into_iter().filter_map(Result::err).collect()
     }
 
-    fn claim(&self, record: &Record) -> Claim {
+    pub(crate) fn claim(&self, record: &Record) -> Claim {
         let user = nix::unistd::User::from_uid(nix::unistd::getuid()).ok().flatten();
         let user = user.map_or_else(|| nix::unistd::getuid().to_string(), |user| user.name);
         let here = nix::unistd::gethostname().unwrap_or_default();
@@ -105,6 +110,8 @@ impl SshProvider {
             token: record.token.clone(),
             tags: record.tags.clone(),
             since: record.created_at,
+            id: Some(record.id()),
+            previous: Vec::new(),
         }
     }
 }

@@ -250,6 +250,10 @@ async fn end(context: &Context, record: &ClusterRecord) -> Result<Duration, Fail
         engine.release().await?;
         return Ok(over.map(|_| Duration::ZERO)?);
     }
+    if let Err(failure) = crate::remove::require_control(&opened, &engine).await {
+        engine.release().await?;
+        return Err(failure);
+    }
     let listening = async { while events.recv().await.is_some() {} };
     let (outcome, ()) = tokio::join!(remove(name, engine, CancellationToken::new(), context), listening);
     let outcome = outcome?;

@@ -5,3 +5,4 @@ mod files;
 pub(crate) mod holder;
 pub mod migration;
 pub mod restore;
+pub(crate) mod unrecovered;

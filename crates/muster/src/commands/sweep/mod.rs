@@ -1,6 +1,7 @@
 //! `muster sweep`: finds and removes machines and data that belong to no known cluster.
 
 mod account;
+mod give_up;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -43,6 +44,9 @@ pub(crate) struct Args {
     /// Only list what would be removed; exit with 2 if there is something
     #[arg(long)]
     dry_run: bool,
+    /// Only forget this host, which was offline when it left its cluster, and will not return
+    #[arg(long, value_name = "HOST", conflicts_with = "dry_run")]
+    give_up: Option<String>,
     #[command(flatten)]
     account: AccountArgs,
 }
@@ -105,6 +109,13 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 };
 
 async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
+    if let Some(host) = &args.give_up {
+        give_up::forget_host(host, context).await?;
+        if !context.printer.is_text() {
+            context.printer.json(&Document { version: VERSION, found: &[], removed: false })?;
+        }
+        return Ok(ExitStatus::DONE);
+    }
     let printer = &context.printer;
     let store = context.store()?;
     let mut strays = match &args.account.provider {

@@ -114,3 +114,11 @@ fn sweep_ends_virtual_machines_whose_state_was_deleted() {
     wait_for("the end of the supervisor", LONG, || place.processes("").is_empty().then_some(()));
     place.assert_nothing_is_left();
 }
+
+#[test]
+fn a_backup_is_restored_under_another_path() {
+    let place = Place::new(Sandbox::new(PROGRAM));
+    place.groups(ONE);
+    muster_testkit::recovery::survives_the_loss_of_its_state(&place.sandbox);
+    place.assert_nothing_is_left();
+}

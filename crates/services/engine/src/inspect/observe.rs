@@ -39,7 +39,7 @@ pub(crate) struct Observation {
 
 /// The value of a cluster's ownership tag. It is derived from the CA, which exists as long as the cluster, so that machines
 /// can be recognised after the store was lost.
-pub(crate) fn owner_tag(cluster: &ClusterName, ca_pem: &str) -> String {
+pub fn owner_tag(cluster: &ClusterName, ca_pem: &str) -> String {
     format!("{cluster}-{}", hex::encode(&Sha256::digest(ca_pem.trim())[..8]))
 }
 

@@ -1,7 +1,10 @@
 //! Rebuilds the state of a cluster from the provider's list and from what agents report.
 
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, stream};
 use muster_api::{ConfigPhase, StatusReply};
-use muster_provider::{Machine, MachineState};
+use muster_provider::{Machine, MachineState, Provider as _};
 use muster_store::NodeRecord;
 use muster_types::{ClusterName, Generation, GroupName, NodeName, Phase, Redacted, Timestamp};
 
@@ -12,6 +15,13 @@ use crate::inspect::observe::{GROUP_TAG, MADE_FROM_TAG, node_of, observe};
 use crate::lease::LeaseGuard;
 use crate::run::up::{Noted, note_cluster};
 use crate::{Engine, EngineError};
+
+/// Each attempt of a previous owner raises its generation by one, and must never reach that of the new owner.
+const ADOPTION_STEP: u64 = 1_000_000_000;
+/// Agents that are asked for their generation before a removal. One may have been off during a takeover.
+const AGENTS_ASKED: usize = 3;
+/// Agents that do not answer must not delay the removal of a broken cluster for long.
+const ASK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The result of adopting a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,7 +41,8 @@ impl Engine {
         let hold = self.hold(cluster).await?;
         let observation = observe(&self.config, cluster).await?;
         let replies = ask_agents(&self.config, &agents(&self.config, &observation)).await;
-        hold.raise(&self.config, newest(&replies)).await?;
+        hold.raise(&self.config, Generation(newest(&replies).max(hold.generation()).0.saturating_add(ADOPTION_STEP)))
+            .await?;
         let (store, was_known) = (&self.config.store, observation.cluster.is_some());
         if !was_known && !observation.machines.is_empty() {
             let record = observation.record(&self.config.providers);
@@ -42,8 +53,13 @@ impl Engine {
         for (node, assigned) in &observation.assignment.machines {
             let Some(machine) = observation.machines.get(&assigned.machine) else { continue };
             let reply = replies.get(node);
-            if !observation.records.contains_key(node) {
+            let known = observation.records.get(node);
+            // An earlier adoption has recorded it while its agent did not answer.
+            let is_incomplete =
+                |known: &NodeRecord| known.facts.is_none() && known.enrol_token.is_none() && known.document.is_none();
+            if known.is_none_or(is_incomplete) {
                 let record = recorded(cluster, machine, reply.and_then(|reply| reply.as_ref().ok()));
+                let record = NodeRecord { revision: known.map_or(0, |known| known.revision), ..record };
                 let written = store.put_node(&record, hold.check()?).await;
                 written.map_err(EngineError::store("record a node"))?;
                 adopted.nodes.push(node.clone());
@@ -85,6 +101,38 @@ impl Engine {
             written.map_err(EngineError::store("record a node"))?;
         }
         Ok(())
+    }
+
+    /// Fails if another owner has taken the cluster over. Removals need this check, because they do not go through agents.
+    pub async fn require_ownership(&self, cluster: &ClusterName) -> Result<(), EngineError> {
+        let held = self.hold(cluster).await?.generation();
+        let records = self.config.store.nodes(cluster).await.map_err(EngineError::store("read the cluster's nodes"))?;
+        // A lost state has no generation to compare.
+        if records.is_empty() {
+            return Ok(());
+        }
+        let mut newest = match self.config.providers.existing_hosts() {
+            Some(hosts) => hosts.generation().await,
+            None => Generation(0),
+        };
+        let mut requests = Vec::new();
+        for record in records.iter().filter(|record| record.facts.is_some() && record.phase != Phase::Stopped) {
+            let Some(address) = record.addresses.first() else { continue };
+            let link = self.config.links.node(&record.name, *address);
+            requests.push(async move { link.status().await });
+        }
+        let mut replies = stream::iter(requests).buffer_unordered(2 * AGENTS_ASKED);
+        let deadline = tokio::time::Instant::now() + ASK_TIMEOUT;
+        let mut answered = 0;
+        while answered < AGENTS_ASKED
+            && let Ok(Some(reply)) = tokio::time::timeout_at(deadline, replies.next()).await
+        {
+            if let Ok(reply) = reply {
+                newest = newest.max(reply.generation);
+                answered += 1;
+            }
+        }
+        if newest > held { Err(EngineError::Outlived { cluster: cluster.clone(), held, newest }) } else { Ok(()) }
     }
 
     /// Checks that no node has taken orders of a newer generation, since it would refuse ours. If this state did not know the

@@ -25,7 +25,7 @@ const CATALOG: AgentRoute<Publication, NodeStatus> = AgentRoute::post("the catal
 const STATUS: AgentRoute<Query, NodeStatus> = AgentRoute::post("the services", STATUS_PATH);
 const LOG: AgentRoute<String, String> = AgentRoute::post("the log of a service", LOG_PATH);
 /// The document with the catalog, next to the keys.
-const STORED: &str = "services.json";
+pub(crate) const STORED: &str = "services.json";
 const AT_ONCE: usize = 128;
 /// A round of requests ends when no node has answered for this long: before and after a majority of the voters has.
 const SILENCE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(1));

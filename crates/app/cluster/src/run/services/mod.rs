@@ -22,6 +22,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use client::STORED;
 pub use client::ServiceClient;
 pub(crate) use client::stored;
 pub use plan::{Preview, ServicePlan};

@@ -1,0 +1,198 @@
+//! Rebuilds the state of a cluster from its machines. Existing hosts are taken over even if the keys are lost.
+
+mod survey;
+mod takeover;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use futures_util::future::try_join_all;
+use muster_console::error::Failure;
+use muster_engine::compile::Compiled;
+use muster_engine::{Adopted, Engine, owner_tag};
+use muster_failover::Catalog;
+use muster_pki::Secrets;
+use muster_provider::{ExistingHosts, Provider as _};
+use muster_store::{Drained, NodeRecord};
+use muster_types::{NodeName, Redacted};
+
+use crate::context::Context;
+use crate::file::saved_files;
+use crate::open::{EngineOptions, Opened, number_as_recorded};
+use crate::run::services::STORED;
+use crate::state::unrecovered::Unrecovered;
+use crate::{lease, lost_keys};
+use survey::Survey;
+use takeover::Takeover;
+
+pub struct Adoption {
+    pub adopted: Adopted,
+    /// Whether hosts have got new keys.
+    pub has_new_keys: bool,
+    /// Generated secrets that nodes use, and that are unknown.
+    pub lost_secrets: BTreeSet<String>,
+}
+
+/// Adopts a cluster with the keys of this state. Looks for unrecorded hosts in the file that was last applied.
+pub async fn without_file(opened: &Opened, command: &str, context: &Context) -> Result<Adoption, Failure> {
+    let Some(tag) = own_tag(opened).await? else { return Err(lost_keys::lost(opened).await?) };
+    let engine = opened.engine(command, EngineOptions::default())?.engine;
+    lease::take(&engine, &opened.name, context).await?;
+    if let Some(hosts) = opened.provider.existing_hosts()
+        && let Some(record) = opened.store.cluster(&opened.name).await?
+        && !unrecorded_hosts(opened).await?.is_empty()
+    {
+        let survey = survey(opened, &saved_files::compile(&record, context)?, context).await?;
+        reconnect(&survey, &tag, hosts, context).await?;
+    }
+    let adopted = engine.adopt(&opened.name).await;
+    engine.release().await?;
+    Ok(Adoption {
+        adopted: with_unrecorded(adopted?, opened).await?,
+        has_new_keys: false,
+        lost_secrets: BTreeSet::new(),
+    })
+}
+
+/// Adopts the cluster that a file describes. `new_secrets`: secrets that cannot be recovered may be generated again.
+pub async fn with_file(compiled: &mut Compiled, new_secrets: bool, context: &Context) -> Result<Adoption, Failure> {
+    let mut opened = context.look_at(compiled).await?;
+    let providers = opened.providers.clone();
+    let survey = survey(&opened, compiled, context).await?;
+    let applied = survey.applied()?;
+    let tag = own_tag(&opened).await?;
+    let foreign: Vec<_> =
+        survey.claimed.iter().filter(|host| tag.is_none() || host.owner_tag() != tag.as_ref()).collect();
+    let has_new_keys = foreign.iter().any(|host| host.claim.node.is_some());
+    if let Some(hosts) =
+        providers.existing_hosts().filter(|_| has_new_keys || (tag.is_none() && !survey.unreachable.is_empty()))
+    {
+        let takeover = Takeover { context, opened: &opened, compiled, survey: &survey, foreign };
+        opened.authority = Some(Arc::new(Box::pin(takeover.run(hosts)).await?));
+    }
+    let Some(tag) = own_tag(&opened).await? else {
+        if providers.existing_hosts().is_some() && !providers.are_several() {
+            let message = format!("no host in {} belongs to a cluster named {}", compiled.path, opened.name);
+            let hint = "check `cluster` in the file; `muster up` creates a new cluster";
+            return Err(Failure::new(message, hint, muster_console::exit::ExitStatus::FAILED));
+        }
+        return Err(lost_keys::lost(&opened).await?);
+    };
+    let engine = opened.engine("adopt", EngineOptions::default())?.engine;
+    lease::take(&engine, &opened.name, context).await?;
+    let work = async {
+        if let Some(hosts) = providers.existing_hosts() {
+            reconnect(&survey, &tag, hosts, context).await?;
+        }
+        let adopted = with_unrecorded(engine.adopt(&opened.name).await?, &opened).await?;
+        if unrecorded_hosts(&opened).await?.is_empty() {
+            number_as_recorded(compiled, &providers)?;
+        }
+        keep_drained(&opened, &adopted.nodes, context).await?;
+        let lost_secrets = recover(&engine, compiled, &applied, context).await?;
+        engine.recall(compiled).await?;
+        saved_files::keep(compiled, context)?;
+        let left =
+            Unrecovered { is_under_way: false, secrets: if new_secrets { BTreeSet::new() } else { lost_secrets } };
+        left.write(&context.pki(&opened.name))?;
+        Ok(Adoption { adopted, has_new_keys, lost_secrets: left.secrets })
+    };
+    let result = Box::pin(work).await;
+    engine.release().await?;
+    result
+}
+
+/// Nodes on existing hosts that the provider has no record of, as after restoring a backup of an older version.
+pub async fn unrecorded_hosts(opened: &Opened) -> Result<Vec<NodeName>, Failure> {
+    let Some(hosts) = opened.provider.existing_hosts() else { return Ok(Vec::new()) };
+    let mut known: BTreeSet<NodeName> = hosts.recorded()?.into_iter().filter_map(|(_, node)| node).collect();
+    // An interrupted removal may have deleted the record.
+    known.extend(opened.store.open_intents(&opened.name).await?.into_iter().map(|intent| intent.node));
+    let is_on_host =
+        |node: &NodeRecord| node.machine.as_ref().is_some_and(|id| opened.providers.of(id).existing_hosts().is_some());
+    Ok(opened
+        .nodes()
+        .await?
+        .into_iter()
+        .filter(is_on_host)
+        .map(|node| node.name)
+        .filter(|node| !known.contains(node))
+        .collect())
+}
+
+async fn with_unrecorded(mut adopted: Adopted, opened: &Opened) -> Result<Adopted, Failure> {
+    let why = "its host was not reached, or no longer belongs to this state";
+    adopted.silent.extend(unrecorded_hosts(opened).await?.into_iter().map(|node| (node, why.to_owned())));
+    Ok(adopted)
+}
+
+/// The tag of the machines that accept the keys of this state; `None` without keys.
+async fn own_tag(opened: &Opened) -> Result<Option<String>, Failure> {
+    let recorded = opened.store.cluster(&opened.name).await?.map(|record| record.owner_tag);
+    Ok(opened.authority.as_ref().map(|own| recorded.unwrap_or_else(|| owner_tag(&opened.name, own.ca_pem()))))
+}
+
+async fn survey(opened: &Opened, compiled: &Compiled, context: &Context) -> Result<Survey, Failure> {
+    let (Some(hosts), Some(provider)) = (opened.hosts(&context.printer), opened.provider.existing_hosts()) else {
+        return Ok(Survey::default());
+    };
+    let machines: Vec<_> = compiled.hosts().into_iter().map(|host| host.machine).collect();
+    hosts.ask_password(&machines, &[]).await?;
+    Ok(hosts
+        .announced("reading what the hosts know about their cluster", Box::pin(Survey::take(compiled, provider)))
+        .await)
+}
+
+/// Records the hosts that have this tag, and their spares.
+async fn reconnect(survey: &Survey, tag: &str, hosts: &dyn ExistingHosts, context: &Context) -> Result<(), Failure> {
+    for error in &survey.unreachable {
+        context.printer.note(&format!("warning: cannot examine {}", error.message));
+    }
+    if hosts.recorded()?.is_empty() {
+        survey.require_distinct()?;
+    }
+    let own: Vec<_> = survey.claimed.iter().filter(|host| host.owner_tag().is_none_or(|found| found == tag)).collect();
+    if own.iter().any(|host| host.claim.node.is_some()) {
+        try_join_all(own.iter().map(|host| hosts.reconnect(&host.listed.machine))).await?;
+    }
+    Ok(())
+}
+
+/// The catalog of services knows which nodes were drained. The caller holds the lease.
+async fn keep_drained(opened: &Opened, nodes: &[NodeName], context: &Context) -> Result<(), Failure> {
+    let Some(catalog) = context.pki(&opened.name).json::<Catalog>(STORED)? else { return Ok(()) };
+    let under = opened.store.generation(&opened.name).await?;
+    for record in opened.nodes().await?.into_iter().filter(|record| record.phase == muster_types::Phase::Ready) {
+        if nodes.contains(&record.name) && catalog.nodes.get(record.name.as_str()).is_some_and(|node| node.drained) {
+            opened.store.put_node(&NodeRecord { drained: Some(Drained::Asked), ..record }, under).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Stores the secrets that the configurations contain, and returns the names of those that are still unknown.
+async fn recover(
+    engine: &Engine,
+    compiled: &mut Compiled,
+    applied: &BTreeMap<NodeName, Redacted<String>>,
+    context: &Context,
+) -> Result<BTreeSet<String>, Failure> {
+    let pki = context.pki(&compiled.spec.name.value);
+    let mut missing = Unrecovered::read(&pki)?.secrets;
+    if applied.is_empty() {
+        return Ok(missing);
+    }
+    missing = &missing & &crate::state::unrecovered::generated(compiled);
+    let mut known = Secrets::read(&pki)?;
+    known.extend(crate::file::secrets::look(compiled, context.running));
+    let recovered = engine.recover(compiled, &known, &missing, applied).await?;
+    for name in &recovered.succeeded {
+        context
+            .printer
+            .note(&format!("The CA `{name}` has a new key; the next `muster up` makes the nodes trust both."));
+    }
+    known.extend(recovered.secrets.clone());
+    Secrets::open_or_create(&pki, &BTreeMap::new(), recovered.secrets)?;
+    compiled.give_secrets(known);
+    Ok(recovered.lost)
+}

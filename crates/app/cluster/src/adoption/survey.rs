@@ -1,0 +1,96 @@
+//! Reads from the hosts of a cluster file which nodes they are, and what their agents have stored.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
+use muster_console::error::Failure;
+use muster_console::exit::ExitStatus;
+use muster_engine::CLUSTER_TAG;
+use muster_engine::compile::{Compiled, ListedHost};
+use muster_provider::{ExistingHosts, HostClaim, ProviderError};
+use muster_types::{NodeName, Redacted};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+
+// Files in the agent's folder. Their formats are released, and agents of all versions read them.
+pub(super) const BOOTSTRAP: &str = "bootstrap.json";
+pub(super) const IDENTITY: &str = "identity.json";
+pub(super) const GOSSIP: &str = "gossip.json";
+pub(super) const CATALOG: &str = "services/catalog";
+pub(super) const SERVICE_SECRETS: &str = "services/secrets.json";
+const JOURNAL: &str = "apply/journal";
+
+#[derive(Default)]
+pub(super) struct Survey {
+    /// The hosts that a cluster of this name has claimed.
+    pub(super) claimed: Vec<Host>,
+    pub(super) unreachable: Vec<ProviderError>,
+}
+
+pub(super) struct Host {
+    pub(super) listed: ListedHost,
+    pub(super) claim: HostClaim,
+}
+
+/// The first line of a journal.
+#[derive(Deserialize)]
+struct JournalHead {
+    document: Redacted<String>,
+}
+
+impl Survey {
+    pub(super) async fn take(compiled: &Compiled, hosts: &dyn ExistingHosts) -> Self {
+        let listed = compiled.hosts();
+        let files = [BOOTSTRAP, GOSSIP, CATALOG, SERVICE_SECRETS, JOURNAL];
+        let claims = join_all(listed.iter().map(|host| hosts.inspect(&host.machine, &files))).await;
+        let mut survey = Self::default();
+        for (listed, claim) in listed.into_iter().zip(claims) {
+            match claim {
+                Ok(claim) => survey.claimed.extend(claim.map(|claim| Host { listed, claim })),
+                Err(error) => survey.unreachable.push(error),
+            }
+        }
+        survey
+    }
+
+    /// The configuration that each node has applied last.
+    pub(super) fn applied(&self) -> Result<BTreeMap<NodeName, Redacted<String>>, Failure> {
+        let mut applied = BTreeMap::new();
+        for host in &self.claimed {
+            let document = host.json::<JournalHead>(JOURNAL)?.map(|head| head.document);
+            applied.extend(host.claim.node.clone().zip(document.filter(|document| !document.expose().is_empty())));
+        }
+        Ok(applied)
+    }
+
+    /// A host that was offline when its node moved still claims to be that node.
+    pub(super) fn require_distinct(&self) -> Result<(), Failure> {
+        let mut places = BTreeMap::new();
+        for Host { listed, claim } in &self.claimed {
+            if let Some(node) = &claim.node
+                && let Some(other) = places.insert(node, &listed.place)
+            {
+                let message = format!("both {other} and {} claim to be {node}", listed.place);
+                return Err(Failure::new(message, "remove the outdated one from the file", ExitStatus::FAILED));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Host {
+    /// `None` for a spare.
+    pub(super) fn owner_tag(&self) -> Option<&String> {
+        self.claim.tags.get(CLUSTER_TAG)
+    }
+
+    pub(super) fn json<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Failure> {
+        let parsed = self.claim.files.get(path).map(|text| serde_json::from_str(text.expose()));
+        parsed.transpose().map_err(|_| self.damaged(path))
+    }
+
+    pub(super) fn damaged(&self, path: &str) -> Failure {
+        let message = format!("/var/lib/muster/{path} on {} is damaged", self.listed.place);
+        Failure::new(message, "move that file away, or remove the host from the cluster file", ExitStatus::FAILED)
+    }
+}

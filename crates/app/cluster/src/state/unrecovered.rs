@@ -1,0 +1,50 @@
+//! Records what a takeover has not recovered yet, so that no command gives nodes new secrets in place of those that they use.
+
+use std::collections::BTreeSet;
+
+use muster_console::error::Failure;
+use muster_console::exit::ExitStatus;
+use muster_engine::compile::Compiled;
+use muster_store::Documents;
+use serde::{Deserialize, Serialize};
+
+/// Next to the keys.
+const NAME: &str = "unrecovered.json";
+
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Unrecovered {
+    pub(crate) is_under_way: bool,
+    pub(crate) secrets: BTreeSet<String>,
+}
+
+impl Unrecovered {
+    pub(crate) fn read(pki: &Documents) -> Result<Self, Failure> {
+        Ok(pki.json(NAME)?.unwrap_or_default())
+    }
+
+    pub(crate) fn write(&self, pki: &Documents) -> Result<(), Failure> {
+        Ok(if self.is_under_way || !self.secrets.is_empty() { pki.put_json(NAME, self) } else { pki.remove(NAME) }?)
+    }
+
+    /// Fails unless the file can be applied without them.
+    pub(crate) fn check(&self, compiled: &Compiled) -> Result<(), Failure> {
+        if self.is_under_way {
+            let message = format!("the takeover of cluster {} is not finished", compiled.spec.name.value);
+            return Err(Failure::new(message, "run `muster adopt --file FILE` again", ExitStatus::FAILED));
+        }
+        let needed: Vec<String> = generated(compiled).intersection(&self.secrets).cloned().collect();
+        if needed.is_empty() {
+            return Ok(());
+        }
+        let message = format!("the nodes use secrets that could not be recovered: {}", needed.join(", "));
+        let hint = "give their values under `secrets` in the file, or let the next `up` replace them: \
+                    `muster adopt --file FILE --new-secrets`";
+        Err(Failure::new(message, hint, ExitStatus::FAILED))
+    }
+}
+
+/// The secrets of recipes for which the file names no source.
+pub(crate) fn generated(compiled: &Compiled) -> BTreeSet<String> {
+    let is_generated = |name: &&String| compiled.brought_secrets().all(|(secret, _)| secret.name.value != **name);
+    compiled.wanted_secrets().keys().filter(is_generated).cloned().collect()
+}

@@ -1,0 +1,120 @@
+//! Clusters whose state is lost, restored or taken over, and hosts that are given up.
+
+use muster_testkit::{PATIENCE, wait_for};
+
+use crate::lab::{Lab, TRACES, assert_says};
+
+const RECIPE: &str = "
+name: ledger
+secrets: { password: { bytes: 24 }, hidden: { bytes: 24 } }
+files: { /etc/ledger.conf: { template: conf } }
+once: { tables: { command: 'echo created >>/srv/tables' } }
+";
+
+fn lab_with_recipe(hosts: u8, template: &str) -> Lab {
+    let lab = Lab::new(hosts);
+    lab.sandbox.write("recipes/ledger/recipe.yaml", RECIPE);
+    lab.sandbox.write("recipes/ledger/conf", template);
+    lab
+}
+
+#[test]
+fn a_backup_is_restored_under_another_path() {
+    let lab = Lab::new(2);
+    lab.describe("hosts: [a1], spares: [a2]");
+    muster_testkit::recovery::survives_the_loss_of_its_state(&lab.sandbox);
+    assert_eq!(["a1", "a2"].map(|host| lab.hosts.run(host, TRACES)), [""; 2]);
+}
+
+#[test]
+fn hosts_that_a_backup_lacks_are_found_and_the_old_copy_cannot_remove_them() {
+    let lab = Lab::new(1);
+    lab.describe("hosts: [a1]");
+    lab.muster("up").success();
+    // Backups of commit 9ac127e have no records of hosts.
+    let records = lab.sandbox.documents().at("clusters/lab/ssh");
+    records.clear().unwrap();
+    lab.muster("backup saved").success();
+    assert_says(&lab.muster("down --yes").exits(1), &["hosts of web-1 are not known", "--give-up"]);
+    lab.muster("adopt lab").success();
+    lab.sandbox.use_state_home("other");
+    lab.muster("restore saved").success();
+    lab.muster("plan --detailed-exitcode").success();
+    lab.sandbox.use_state_home("state");
+    lab.hosts.run("a1", "kill $(cat /run/muster-agent.pid)");
+    for _ in 0..4 {
+        assert_says(&lab.muster("down --yes").exits(5), &["taken the cluster over"]);
+    }
+    lab.muster("down --yes --give-up").success();
+    assert_ne!(lab.hosts.run("a1", TRACES), "");
+    lab.sandbox.use_state_home("other");
+    lab.muster("down --yes").success();
+    assert_eq!(lab.hosts.run("a1", TRACES), "");
+}
+
+#[test]
+fn without_a_backup_hosts_keep_their_nodes_secrets_and_services() {
+    let lab = lab_with_recipe(3, "password={{ secrets.password }} machine={{ node.machine }}\n");
+    lab.describe("hosts: [a3, a1, a2], recipe: ledger");
+    lab.muster("up").success();
+    lab.muster("service add clock -- sleep 987654").success();
+    let on_all = |script| ["a1", "a2", "a3"].map(|host| lab.hosts.run(host, script));
+    let data = || on_all("cat /etc/ledger.conf /srv/tables 2>&1; true");
+    let before = data();
+    lab.sandbox.use_state_home("other");
+    lab.describe("hosts: [a1, a2, a3], recipe: ledger");
+    assert_says(&lab.muster("up"), &["muster adopt"]);
+    assert_says(&lab.muster("adopt -f cluster.yaml").exits(64), &["take over a3 as web-1", "restart service clock"]);
+    // The takeover of one host stops between two of its files.
+    lab.replace_program("a2", "mv", r#"case "$*" in *claim*) exit 1 ;; esac; exec /bin/mv "$@""#);
+    lab.muster("adopt -f cluster.yaml --yes").exits(1);
+    assert_says(&lab.muster("up --yes").exits(1), &["is not finished"]);
+    lab.hosts.run("a2", "rm /usr/local/bin/mv");
+    lab.muster("adopt -f cluster.yaml --yes").success();
+    wait_for("the service", PATIENCE, || {
+        (on_all("pgrep -fx 'sleep 987654'; true").concat().lines().count() == 1).then_some(())
+    });
+    lab.muster("plan --detailed-exitcode").success();
+    lab.muster("up").success();
+    lab.sandbox.use_state_home("state");
+    for command in ["exec web-1 -- true", "up --yes", "down --yes"] {
+        assert_ne!(lab.muster(command).code, 0, "{command}");
+    }
+    assert_eq!(data(), before);
+    lab.sandbox.use_state_home("other");
+    lab.muster("service move clock web-2").success();
+    lab.muster("down --yes").success();
+    assert_eq!(on_all(TRACES), [""; 3]);
+}
+
+#[test]
+fn a_secret_that_cannot_be_recovered_is_replaced_only_on_request() {
+    let lab = lab_with_recipe(1, "{{ secrets.password }}\n{{ secrets.hidden | b64encode }}\n");
+    lab.describe("hosts: [a1], recipe: ledger");
+    lab.muster("up").success();
+    let lines = || lab.hosts.run("a1", "cat /etc/ledger.conf").lines().map(str::to_owned).collect::<Vec<_>>();
+    let before = lines();
+    lab.sandbox.documents().clear().unwrap();
+    assert_says(&lab.muster("adopt -f cluster.yaml --yes").exits(3), &["ledger/hidden"]);
+    assert_says(&lab.muster("up --yes").exits(1), &["ledger/hidden", "--new-secrets"]);
+    lab.muster("adopt -f cluster.yaml --new-secrets").success();
+    lab.muster("up").success();
+    assert!(lines()[0] == before[0] && lines()[1] != before[1]);
+}
+
+#[test]
+fn hosts_that_are_offline_are_forgotten_only_on_request() {
+    let lab = Lab::new(3);
+    lab.describe("hosts: [a1, a2, a3]");
+    lab.muster("up").success();
+    lab.take_offline("a3");
+    lab.muster("sweep --give-up a3").exits(64);
+    lab.describe("hosts: [a1, a2]");
+    assert_says(&lab.muster("up --yes").success(), &["sweep --give-up a3"]);
+    lab.muster("sweep --give-up a3").success();
+    lab.take_offline("a2");
+    assert_says(&lab.muster("down --yes"), &["down lab --give-up"]);
+    assert_says(&lab.muster("down --yes --give-up").success(), &["web-2 on a2"]);
+    assert_eq!(lab.hosts.run("a1", TRACES), "");
+    assert!(lab.sandbox.documents().at("clusters").is_empty().unwrap());
+}
