@@ -9,6 +9,8 @@ use muster_console::documents;
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
 use muster_console::output::{VERSION, Version};
+use muster_engine::CLUSTER_TAG;
+use muster_provider::Provider as _;
 use muster_store::ClusterRecord;
 use muster_types::{ClusterName, NodeName};
 use schemars::JsonSchema;
@@ -88,6 +90,10 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
 /// Takes control of the nodes that are still running.
 async fn take_over(record: &ClusterRecord, context: &Context) -> Result<RestoredCluster, Failure> {
     let nodes = context.store()?.nodes(&record.name).await?.len();
+    // Lets providers rebuild records that the backup lacks, before they are opened again. Failures are reported below.
+    if let Ok(providers) = context.providers_of(record).await {
+        providers.list(&[(CLUSTER_TAG.to_owned(), record.owner_tag.clone())].into()).await.ok();
+    }
     let adopt =
         async { adoption::without_file(&context.open(Some(record.name.as_str())).await?, "restore", context).await };
     let (silent, problem) = match Box::pin(adopt).await {

@@ -138,3 +138,18 @@ fn a_backup_is_restored_under_another_path() {
     muster_testkit::recovery::survives_the_loss_of_its_state(&place);
     assert_eq!(bench.left("boxes"), Vec::<String>::new());
 }
+
+#[test]
+fn the_scope_that_an_older_backup_lacks_is_read_from_the_containers() {
+    let bench = bench(Kind::Docker);
+    let place = bench.sandbox();
+    place.write("cluster.yaml", FILE);
+    place.muster(&["up"]).success();
+    place.documents().at("clusters/boxes/docker").clear().unwrap();
+    place.muster(&["backup", "saved"]).success();
+    place.use_state_home("other");
+    place.muster(&["restore", "saved"]).success();
+    place.muster(&["plan", "--detailed-exitcode"]).success();
+    place.muster(&["down", "--yes"]).success();
+    assert_eq!(bench.left("boxes"), Vec::<String>::new());
+}

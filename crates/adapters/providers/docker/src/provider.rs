@@ -127,6 +127,14 @@ impl Provider for Docker {
         labels.push(if tags.is_empty() { format!("{SCOPE}={}", self.scope().id) } else { MACHINE.to_owned() });
         let found = list(engine, &labels).await.map_err(failed("list"))?;
         let ours = found.iter().filter(|listed| listed.is_machine() && listed.carries(tags));
+        // Backups of older versions lack the record, and the id that is derived here may be another one.
+        if !tags.is_empty()
+            && let Some(id) = ours.clone().find_map(|listed| listed.label(SCOPE))
+        {
+            let failed =
+                |error| ProviderError::permanent("list", "cannot store the address of the engine").source(error);
+            self.scope().remember_as(id, engine.host()).map_err(failed)?;
+        }
         Ok(ours.filter_map(Listed::machine).collect())
     }
 

@@ -39,7 +39,12 @@ impl Scope {
     }
 
     pub(crate) fn remember(&self, engine: &Host) -> io::Result<()> {
-        let record = Record { id: self.id.clone(), engine: engine.clone() };
+        self.remember_as(&self.id, engine)
+    }
+
+    /// Does nothing if there is a record. Another id takes effect when the scope is opened again.
+    pub(crate) fn remember_as(&self, id: &str, engine: &Host) -> io::Result<()> {
+        let record = Record { id: id.to_owned(), engine: engine.clone() };
         Ok(self.documents.get_or_put(NAME, &serde_json::to_vec(&record)?).map(drop)?)
     }
 
