@@ -10,5 +10,5 @@ export type Printed = output["schemas"];
 
 export type Cluster = Api["Clusters"]["clusters"][number];
 export type Node = Api["Status"]["nodes"][number];
-export type Condition = Api["Condition"];
+export type Condition = Api["Condition"] | Printed["Condition"];
 export type Task = Api["TaskView"];

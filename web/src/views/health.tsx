@@ -4,17 +4,18 @@ import type { Api, Condition } from "../api/types";
 import { Badge, Card, Message, Table, Time, toneOf } from "../parts/basics";
 
 type Status = Api["Status"];
+type Observed = { cluster: string; conditions: Condition[] };
 
 const WORST_FIRST: Condition["state"][] = ["failed", "unknown", "warning"];
 const TABS: Record<string, string | undefined> = { service: "services", voters: "services", volume: "volumes" };
 
-export const resourceOf = ({ kind, name }: Pick<Condition, "kind" | "name">) => `${kind}/${name}`;
+export const resourceOf = ({ kind, name }: Condition) => `${kind}/${name}`;
 
 export const conditionOf = (status: Status, kind: string, name: string) =>
   status.conditions.find((condition) => condition.kind === kind && condition.name === name);
 
 /** The resources other than nodes that need attention, the worst first. */
-export const resourceProblems = ({ conditions }: Status) =>
+export const resourceProblems = ({ conditions }: Observed) =>
   WORST_FIRST.flatMap((wanted) => conditions.filter(({ kind, state }) => kind !== "node" && state === wanted));
 
 export const CauseAndRemedy = ({ condition }: { condition: Condition }) => (
@@ -28,7 +29,7 @@ export const CauseAndRemedy = ({ condition }: { condition: Condition }) => (
   </>
 );
 
-export function ResourceProblems({ status }: { status: Status }) {
+export function ResourceProblems({ status }: { status: Observed }) {
   const problems = resourceProblems(status);
   if (problems.length === 0) return null;
   return (

@@ -10,6 +10,7 @@ import { nodeSet } from "../node-set";
 import { CommandDialog, Field, Opens } from "../parts/action";
 import { Badge, Card, Choice, chosen, Heading, Loaded, Message, Table } from "../parts/basics";
 import { Editor } from "./editor";
+import { ResourceProblems } from "./health";
 import { groupBy } from "./nodes";
 
 const EXAMPLE = "cluster: demo\ngroups:\n  web: { recipe: hello, count: 3..10 }\n";
@@ -127,7 +128,8 @@ function Plan({ source, applied }: PlanProps) {
   );
 }
 
-const isEmpty = (plan: Printed["plan"]) => plan.changes.length === 0 && plan.actions.every(({ verb }) => verb === "keep");
+const isEmpty = (plan: Printed["plan"]) =>
+  plan.changes.length === 0 && plan.actions.every(({ verb }) => verb === "keep");
 
 const summary = (plan: Printed["plan"]) =>
   Object.entries(plan.summary)
@@ -264,25 +266,28 @@ function Drift({ cluster }: { cluster: string }) {
     <Card title="Drift" words={words}>
       <p class="quiet">What has changed on the nodes since the file was applied.</p>
       <Loaded live={live} waiting="Examining the nodes">
-        {({ findings, nodes }) => (
-          <Table columns={["Level", "Nodes and difference"]} empty={`No drift on ${plural(nodes, "node")}.`}>
-            {groupBy(findings, ({ what, remedy }) => what + remedy).map(([, same]) => (
-              <tr class="wraps">
-                <td>
-                  <Badge state={same[0].level} tone={same[0].level === "configuration" ? "warn" : "bad"} />
-                </td>
-                <td class="text">
-                  <Names of={same} />
-                  <p>
-                    <Message text={same[0].what} />
-                  </p>
-                  <small>
-                    <Message text={same[0].remedy} />
-                  </small>
-                </td>
-              </tr>
-            ))}
-          </Table>
+        {({ findings, nodes, conditions }) => (
+          <>
+            <ResourceProblems status={{ cluster, conditions }} />
+            <Table columns={["Level", "Nodes and difference"]} empty={`No drift on ${plural(nodes, "node")}.`}>
+              {groupBy(findings, ({ what, remedy }) => what + remedy).map(([, same]) => (
+                <tr class="wraps">
+                  <td>
+                    <Badge state={same[0].level} tone={same[0].level === "configuration" ? "warn" : "bad"} />
+                  </td>
+                  <td class="text">
+                    <Names of={same} />
+                    <p>
+                      <Message text={same[0].what} />
+                    </p>
+                    <small>
+                      <Message text={same[0].remedy} />
+                    </small>
+                  </td>
+                </tr>
+              ))}
+            </Table>
+          </>
         )}
       </Loaded>
     </Card>

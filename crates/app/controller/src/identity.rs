@@ -70,3 +70,25 @@ fn names(reach: &Reach) -> Result<BTreeSet<String>, Failure> {
     }
     Ok(names)
 }
+
+#[cfg(test)]
+mod tests {
+    use muster_pki::certificate_validity;
+    use muster_store::Documents;
+    use muster_types::Timestamp;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_running_controller_replaces_an_expired_certificate() {
+        let authority = Authority::open_or_create(&Documents::in_memory(), &"controller".parse().unwrap()).unwrap();
+        let old = authority.operator_at("old", Timestamp::now() - Duration::from_hours(400 * 24)).unwrap();
+        let old = ServerCertificate::new(&old.certificate_pem, &old.key_pem).unwrap();
+        let tls = ServerTls::open_to_all(authority.ca_pem(), old).unwrap();
+        let is_valid = || certificate_validity(&tls.certificate_der()).unwrap().1 > Timestamp::now();
+        assert!(!is_valid());
+        let reach = Reach { listen: ([127, 0, 0, 1], 0).into(), names: Vec::new(), group: None };
+        tokio::time::timeout(RENEWAL_INTERVAL * 2, renew(&authority, &reach, &tls)).await.unwrap_err();
+        assert!(is_valid());
+    }
+}

@@ -1,10 +1,10 @@
 //! `muster operator`: manages who may use the controller from other machines, with which role.
 
-use muster_api::Permission;
-use muster_api::Role;
+use muster_api::{Condition, Permission, Role};
 use muster_cluster::audit;
 use muster_cluster::context::Context;
 use muster_cluster::controller_dir::ControllerDir;
+use muster_cluster::health::deadlines;
 use muster_console::documents;
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
@@ -151,11 +151,15 @@ fn carry_out(command: Command, context: &Context) -> Result<ExitStatus, Failure>
             } else if all.is_empty() {
                 context.printer.note("There are no operators. Add one with: muster operator add NAME");
             } else {
-                let rows = all.into_iter().map(|operator| {
+                let rows = all.iter().map(|operator| {
                     let (shows, age) = (operator.shows().to_owned(), age(operator.created_at));
-                    vec![operator.name, operator.role.to_string(), shows, age]
+                    vec![operator.name.clone(), operator.role.to_string(), shows, age]
                 });
                 context.printer.line(&table(&context.printer, &["OPERATOR", "ROLE", "AUTH", "AGE"], rows));
+                let certificates = all.iter().filter_map(|operator| deadlines::of_operator(operator, Timestamp::now()));
+                for ending in certificates.filter(Condition::needs_attention) {
+                    context.printer.note(&format!("{ending}; {}", ending.remedy));
+                }
             }
         }
     }

@@ -4,7 +4,9 @@ use std::sync::mpsc;
 
 use axum::http::StatusCode;
 use axum::{Json, Router, routing};
+use muster_testkit::services::NodeProcesses;
 use muster_testkit::{PATIENCE, wait_for};
+use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use crate::{Lab, assert_says};
@@ -61,8 +63,10 @@ fn a_partition_and_a_lost_volume_are_found_although_all_nodes_are_ready() {
     lab.shell("n-2", &format!("ip route add blackhole {first}; echo {line} >>/etc/fstab")).success();
     assert!(until_health(&lab, "network", "failed")["cause"].as_str().unwrap().contains("cannot reach"));
     assert_says(&lab.muster("status").exits(3), "it is not mounted at /srv/scans");
-    muster_testkit::services::NodeProcesses::of(&lab.sandbox, "n-2")
-        .signal(nix::sys::signal::Signal::SIGKILL, |_, _| true);
+    let fill = "mkdir -p /srv/scans; mount -t tmpfs -o size=1M /dev/mapper/scans-data /srv/scans; head -c 960K /dev/zero >/srv/scans/a";
+    lab.shell("n-2", fill).success();
+    assert_eq!(until_health(&lab, "scans", "warning")["cause"], "93% of it is used");
+    NodeProcesses::of(&lab.sandbox, "n-2").signal(Signal::SIGKILL, |_, _| true);
     until_health(&lab, "volume/scans", "unknown");
     assert_eq!(lab.muster("ls --json").json()["clusters"][0]["ready"], 1);
 }

@@ -77,6 +77,7 @@ fn a_renewal_that_fails_is_a_warning_while_the_node_still_works() {
     lab.sandbox.write("shared/block", "");
     blocking.wait().success();
     assert_says(&lab.muster("status"), "about to expire on n-1, and not renewed");
+    assert_says(&lab.muster("up").success(), "its certificate was not renewed");
     lab.shell("n-1", "rmdir /var/lib/muster/identity.json").success();
     assert_says(&lab.muster("explain certificate/nodes").success(), "certificate/nodes: healthy");
 }

@@ -12,7 +12,7 @@ use crate::audit::{AuditLog, CurrentRun};
 use crate::compile::DesiredNode;
 use crate::config::EngineConfig;
 use crate::desired_state::DesiredState;
-use crate::inspect::facts::{FactInputs, Reports, agents, examine_agents, members, renewals};
+use crate::inspect::facts::{FactInputs, Reports, agents, examine_agents, members};
 use crate::inspect::health_checks::{CheckInputs, Failing, TO_DECIDE, examine};
 use crate::inspect::observe::{Observation, observe, observe_available};
 use crate::inspect::preconditions::Preconditions;
@@ -208,14 +208,12 @@ impl Engine {
         self.add_images(desired_state, &desired, &mut planned).await;
         let Planned { plan, inputs, known } = planned;
         let facts = inputs.facts;
-        let renewals = renewals(&self.config, &replies, Timestamp::now());
         Ok(Prepared {
             plan,
             cloud_orders: Vec::new(),
             desired,
             observation,
             known,
-            renewals,
             overrides,
             is_partial,
             facts,

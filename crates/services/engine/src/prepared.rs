@@ -19,7 +19,6 @@ pub(crate) struct Prepared {
     pub(crate) desired: Vec<DesiredNode>,
     pub(crate) observation: Observation,
     pub(crate) known: InitialState,
-    pub(crate) renewals: Vec<NodeName>,
     /// Of this run and earlier ones.
     pub(crate) overrides: Overrides,
     /// Whether the run selects only some nodes.

@@ -57,7 +57,11 @@ pub async fn document(context: &Context) -> Result<Document, Failure> {
         let known = record::last_known(&*store, &cluster).await?;
         let observed_at = known.as_ref().map(|known| known.at);
         let mut conditions = known.map(|known| known.conditions).unwrap_or_default();
-        if let Some(expiry) = deadlines::of_expiry(&cluster, None, context).filter(Condition::needs_attention) {
+        // Only nodes know how long they have been idle; everything else about the expiry is in the store.
+        let counts_use = cluster.term.is_some_and(|term| term.idle_ms.is_some());
+        if let Some(expiry) =
+            deadlines::of_expiry(&cluster, None, context).filter(|found| found.needs_attention() || !counts_use)
+        {
             conditions.retain(|condition| condition.kind != ResourceKind::Expiry);
             conditions.push(expiry);
         }

@@ -227,7 +227,7 @@ async fn handle(context: &Context, record: &ClusterRecord, may_be_due: bool) -> 
         Err(failure) => Some(failure.words()),
     };
     if let Some(news) = news {
-        context.printer.note(&format!("{} {}: {news}", Timestamp::now(), record.name));
+        tracing::warn!("{}: {news}", record.name);
     }
     result.unwrap_or(pause)
 }

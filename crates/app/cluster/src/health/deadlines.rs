@@ -9,6 +9,7 @@ use muster_types::{ResourceKind, SignedDuration, Timestamp};
 
 use crate::context::Context;
 use crate::controller_dir::ControllerDir;
+use crate::expiry::check;
 
 const CA_NOTICE: SignedDuration = SignedDuration::from_hours(366 * 24);
 const OPERATOR_NOTICE: SignedDuration = SignedDuration::from_hours(30 * 24);
@@ -30,7 +31,7 @@ fn of_ca(name: &str, authority: &Authority, now: Timestamp) -> Option<Condition>
 }
 
 /// The certificates of the controller that need attention. They concern each of its clusters.
-pub fn of_controller(context: &Context, now: Timestamp) -> Vec<Condition> {
+pub(super) fn of_controller(context: &Context, now: Timestamp) -> Vec<Condition> {
     let read = || -> Result<Vec<Condition>, Failure> {
         let place = ControllerDir::of(&context.paths);
         let Some(authority) = place.existing_authority()? else { return Ok(Vec::new()) };
@@ -63,8 +64,13 @@ fn certificate(name: &str, end: Timestamp, notice: SignedDuration, now: Timestam
 }
 
 /// `used_at`: the last use of the cluster, if it is known.
-pub fn of_expiry(cluster: &ClusterRecord, used_at: Option<Timestamp>, _context: &Context) -> Option<Condition> {
-    Some(expiry(cluster.name.as_str(), cluster.term?, used_at, Timestamp::now()))
+pub fn of_expiry(cluster: &ClusterRecord, used_at: Option<Timestamp>, context: &Context) -> Option<Condition> {
+    let condition = expiry(cluster.name.as_str(), cluster.term?, used_at, Timestamp::now());
+    let Some(problem) = check::problem(cluster, context) else { return Some(condition) };
+    let is_over = condition.deadline.is_some_and(|end| end < Timestamp::now());
+    let state = if is_over { HealthState::Failed } else { HealthState::Warning };
+    let cause = format!("the cluster cannot be removed automatically: {problem}");
+    Some(Condition { state, cause, remedy: check::REMEDY.to_owned(), ..condition })
 }
 
 fn expiry(cluster: &str, term: Expiry, used_at: Option<Timestamp>, now: Timestamp) -> Condition {

@@ -48,6 +48,7 @@ pub async fn observe(opened: &Opened, checks: Checks, context: &Context) -> Resu
         keep_failed_checks(&mut status.conditions, recorder.current());
     }
     add_unreported_volumes(&mut status, recorder.previous());
+    status.conditions.sort_by_key(|condition| condition.kind);
     recorder.finish(&mut status.conditions).await;
     Ok(status)
 }

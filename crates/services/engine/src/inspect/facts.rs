@@ -8,7 +8,7 @@ use muster_api::{ConfigPhase, Place, StatusReply};
 use muster_plan::{Change, DependencyChange, Facts, Health};
 use muster_provider::MachineState;
 use muster_store::NodeRecord;
-use muster_types::{GroupName, NodeName, Phase, SignedDuration, Timestamp};
+use muster_types::{GroupName, NodeName, Phase};
 
 use crate::EngineError;
 use crate::agents::link::LinkError;
@@ -21,7 +21,7 @@ use crate::inspect::observe::Observation;
 use crate::members::rings::{separated, views};
 use crate::members::seeds::is_missing;
 use crate::members::state::InitialState;
-use crate::node::config_diff::{CHANGED, between, is_due};
+use crate::node::config_diff::{CHANGED, between};
 use crate::node::earlier_rules::{Rendering, with_reason};
 
 /// What provider, store and agents report.
@@ -316,13 +316,4 @@ fn with_values(change: Change, member: Option<&Member>, node: &DesiredNode) -> C
 
 fn apply(reason: &str) -> Change {
     Change::Apply { steps: Vec::new(), reason: reason.to_owned() }
-}
-
-/// Nodes whose certificate is due for renewal.
-pub(crate) fn renewals(config: &EngineConfig, replies: &Replies, now: Timestamp) -> Vec<NodeName> {
-    let before = SignedDuration::try_from(config.limits.renew_before).unwrap_or(SignedDuration::ZERO);
-    let due = replies
-        .iter()
-        .filter(|(_, reply)| reply.as_ref().is_ok_and(|status| is_due(status.certificate_not_after, now, before)));
-    due.map(|(node, _)| node.clone()).collect()
 }

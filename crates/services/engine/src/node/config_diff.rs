@@ -3,7 +3,6 @@
 use muster_cloudinit::{Change as Difference, Document, diff, parse_document, read_document, with_past};
 use muster_doc::{SourceMap, Tree, parse};
 use muster_plan::Change;
-use muster_types::{SignedDuration, Timestamp};
 
 /// The usual reason for configuring a node again.
 pub(crate) const CHANGED: &str = "its configuration changed";
@@ -46,9 +45,4 @@ fn read(text: &str) -> Option<(Tree, Document)> {
 
 fn words(steps: &[impl ToString]) -> Vec<String> {
     steps.iter().map(ToString::to_string).collect()
-}
-
-/// Whether a certificate that expires at `not_after` should be renewed now.
-pub(crate) fn is_due(not_after: Option<Timestamp>, now: Timestamp, before: SignedDuration) -> bool {
-    not_after.is_some_and(|end| now + before >= end)
 }

@@ -36,7 +36,9 @@ pub(super) fn all<'a>(
             VolumeStatus { name: name.clone(), node: node.clone(), mount: path.clone(), used_bytes, free_bytes };
         let of_node = nodes.iter().find(|found| found.name == node.as_str()).map(|found| found.state);
         let found = match (of_node, mounts) {
-            (Some(HealthState::Changing), _) => condition(&volume, HealthState::Changing, "its node is being changed"),
+            (Some(HealthState::Changing), _) if used_bytes.is_none() => {
+                condition(&volume, HealthState::Changing, "its node is being changed")
+            }
             (_, Some(_)) => of_mount(&volume, mount.map_or(MountState::Unmounted, |mount| mount.state)),
             _ if matches!(replies.get(node), Some(Ok(_))) => {
                 condition(&volume, HealthState::Warning, "it is not monitored: its agent does not report volumes")

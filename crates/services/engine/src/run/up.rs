@@ -36,8 +36,8 @@ use crate::{Engine, EngineError, expiry};
 /// How often the event log is written during a run.
 const FLUSH_EVERY: Duration = Duration::from_secs(1);
 
-/// A task of a run; returns `None` if its result is not needed.
-type Task<'a> = Pin<Box<dyn Future<Output = Result<Option<NodeResult>, EngineError>> + Send + 'a>>;
+/// The work of a run on one node.
+type Task<'a> = Pin<Box<dyn Future<Output = Result<NodeResult, EngineError>> + Send + 'a>>;
 
 impl Engine {
     /// Brings the cluster to the state in the file. Returns when every node is ready or has failed. A cancelled token stops it
@@ -157,9 +157,7 @@ async fn execute(
     prepared: Prepared,
     token: &CancellationToken,
 ) -> Result<Parts, EngineError> {
-    let Prepared {
-        plan, cloud_orders, desired, observation, mut known, renewals, overrides, is_partial, replies, ..
-    } = prepared;
+    let Prepared { plan, cloud_orders, desired, observation, mut known, overrides, is_partial, replies, .. } = prepared;
     for event in preflight::check(context.config, desired_state, &plan, &desired).await? {
         context.emitter.emit(event).await;
     }
@@ -178,7 +176,7 @@ async fn execute(
         unlisted::finish_strays(&run, &plan, &observation.intents).await?;
     }
     let (mut result, mut outcomes) = (Parts::default(), BTreeMap::new());
-    let mut tasks: FuturesUnordered<Task<'_>> = FuturesUnordered::new();
+    let tasks: FuturesUnordered<Task<'_>> = FuturesUnordered::new();
     for part in parts(&plan, &desired, &observation) {
         let mut node = NodeRun::new(&run, part);
         if node.is_kept() {
@@ -186,10 +184,10 @@ async fn execute(
             let outcome = node.keep();
             outcomes.insert(outcome.name.clone(), outcome);
         } else {
-            tasks.push(Box::pin(async move { node.live().await.map(Some) }));
+            tasks.push(Box::pin(async move { node.live().await }));
         }
     }
-    tasks.extend(renewals.iter().filter_map(|node| renewal(&run, node, &observation)));
+    warn_of_failed_renewals(&run).await;
     result.interrupted = drive(&run, tasks, token, |lived| {
         result.leftovers.extend(lived.leftovers);
         if let Some(outcome) = lived.outcome {
@@ -206,15 +204,6 @@ async fn execute(
     result.has_moved = run.state.has_moved();
     result.nodes = in_order(&run, &plan, outcomes, result.interrupted);
     Ok(result)
-}
-
-/// Renews the certificate of a node whose machine runs.
-fn renewal<'a>(run: &'a Run<'_>, node: &'a NodeName, observation: &Observation) -> Option<Task<'a>> {
-    let address = *observation.machine(node)?.addresses.first()?;
-    Some(Box::pin(async move {
-        renew(run, node, address).await;
-        Ok(None)
-    }))
 }
 
 /// The results in the order of the plan.
@@ -249,8 +238,7 @@ async fn drive(
             // Unfinished tasks are not affected by this branch being cancelled.
             done = tasks.next() => match done {
                 None => return Ok(false),
-                Some(Ok(Some(end))) => lived(end),
-                Some(Ok(None)) => {}
+                Some(Ok(end)) => lived(end),
                 Some(Err(error)) => return Err(error),
             },
             _ = flush.tick() => run.emitter.flush_if_idle().await,
@@ -333,17 +321,13 @@ fn parts<'a>(plan: &'a Plan, desired: &'a [DesiredNode], observation: &Observati
     mains.map(part).collect()
 }
 
-async fn renew(run: &Run<'_>, node: &NodeName, address: std::net::IpAddr) {
-    let renewed = match run.hold.check() {
-        Ok(_) => tokio::time::timeout(run.config.limits.reach, run.config.links.node(node, address).renew()).await,
-        Err(_) => return,
-    };
-    let problem = match renewed {
-        Ok(Ok(())) => return,
-        Ok(Err(error)) => error.to_string(),
-        Err(_) => "no answer".to_owned(),
-    };
-    run.emitter.warn(Some(node), format!("its certificate was not renewed: {problem}")).await;
+/// Asking the nodes for the plan has renewed the certificates that were due.
+async fn warn_of_failed_renewals(run: &Run<'_>) {
+    for (node, result) in run.config.links.renewals() {
+        if let Err(problem) = result {
+            run.emitter.warn(Some(&node), format!("its certificate was not renewed: {problem}")).await;
+        }
+    }
 }
 
 fn interrupted(run: &Run<'_>, action: &Action) -> NodeOutcome {

@@ -8,7 +8,7 @@ use muster_provider::fake::Operation;
 use muster_types::Phase;
 use tokio_util::sync::CancellationToken;
 
-use crate::support::{Mortality, Process, TestBlueprint, TestGroup, Trouble, Wants, World, name};
+use crate::support::{Mortality, Process, TestBlueprint, TestGroup, Wants, World, name};
 
 fn two_groups() -> TestBlueprint {
     let db = TestGroup::new("db", 1);
@@ -130,16 +130,6 @@ async fn a_node_that_is_asked_for_is_replaced() {
     assert_eq!(process.up(&desired_state).await.unwrap().exit, Exit::Done);
     world.assert_true_to(&desired_state).await;
     assert_eq!(world.cloud.made().len(), 3);
-}
-
-#[tokio::test]
-async fn certificates_near_their_end_are_renewed() {
-    let (world, desired_state) = (World::new(), TestBlueprint::new(vec![TestGroup::new("web", 2)]));
-    world.up(&desired_state).await;
-    world.agents.trouble("web-1", Trouble::OldCertificate, 1);
-    assert_eq!(world.up(&desired_state).await.exit, Exit::Done);
-    assert_eq!(world.agents.memory_of("web-1").renewals, 1);
-    assert_eq!(world.agents.memory_of("web-2").renewals, 0);
 }
 
 #[tokio::test]

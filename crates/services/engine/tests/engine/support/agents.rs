@@ -37,8 +37,6 @@ pub(crate) enum Trouble {
     HangHook,
     /// A check fails.
     FailCheck,
-    /// Its certificate ends in a day.
-    OldCertificate,
     /// It reaches none of the nodes through which it is to join the gossip.
     CutOff,
 }
@@ -46,7 +44,6 @@ pub(crate) enum Trouble {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Memory {
     pub(crate) enrolments: u32,
-    pub(crate) renewals: u32,
     /// Documents that were really applied, by hash; the same one again changes nothing.
     pub(crate) applied: Vec<String>,
     /// The number of requests to apply a document.
@@ -257,7 +254,6 @@ impl Link {
 impl AgentLink for Link {
     async fn status(&self) -> Result<StatusReply, LinkError> {
         let (machine, bootstrap) = self.enrolled()?;
-        let old = self.agents.lock().meets(&self.node, &Trouble::OldCertificate);
         let memory = self.agents.memory(&machine.id);
         Ok(StatusReply {
             version: "test".to_owned(),
@@ -266,7 +262,7 @@ impl AgentLink for Link {
             boot_id: String::new(),
             booted_at: machine.created_at,
             enrolled: true,
-            certificate_not_after: if old { Some(Timestamp::now()) } else { memory.not_after },
+            certificate_not_after: memory.not_after,
             generation: memory.generation,
             config: memory.config.map(|(hash, phase)| ConfigState { hash, phase, steps: Vec::new() }),
             token_reuses: 0,
@@ -307,9 +303,7 @@ impl AgentLink for Link {
     }
 
     async fn renew(&self) -> Result<(), LinkError> {
-        let (machine, _) = self.enrolled()?;
-        self.agents.lock().machines.entry(machine.id).or_default().renewals += 1;
-        Ok(())
+        self.enrolled().map(drop)
     }
 
     async fn apply(&self, request: &ApplyRequest) -> Result<LinkStream<ApplyEvent>, LinkError> {
