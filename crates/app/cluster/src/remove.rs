@@ -16,6 +16,7 @@ use crate::hosts_file;
 use crate::open::{Opened, holder};
 use crate::state::migration;
 
+const REMOVAL: &str = "sudo sh /var/lib/muster-host/remove";
 const LEASE_MS: u64 = 60_000;
 /// How many times a folder is removed into which others may still write.
 const REMOVALS_MAX: u32 = 10;
@@ -44,7 +45,7 @@ pub async fn give_up(name: &ClusterName, context: &Context) -> Result<Vec<String
     for node in store.nodes(name).await? {
         let host = record.as_ref().and_then(|record| record.reading.hosts.get(&node.name));
         left.extend(node.machine.map(|machine| match host {
-            Some(host) => format!("{} on {host}: run `sudo sh /var/lib/muster-host/remove` there", node.name),
+            Some(host) => format!("{} on {host}; unless it has a new owner, run `{REMOVAL}` there", node.name),
             None => format!("machine {machine} of {}", node.name),
         }));
     }

@@ -21,6 +21,7 @@ pub fn survives_the_loss_of_its_state(sandbox: &Sandbox) {
     if has_disks {
         muster("stop --yes");
         end_supervisor(&sandbox.state().join(&disks));
+        fs_err::remove_dir_all(sandbox.runtime()).expect("its socket can be removed");
     }
     muster("backup saved");
     let lost = sandbox.state();

@@ -21,7 +21,7 @@ fn lab_with_recipe(hosts: u8, template: &str) -> Lab {
 #[test]
 fn a_backup_is_restored_under_another_path() {
     let lab = Lab::new(2);
-    lab.describe("hosts: [a1], spares: [a2]");
+    lab.describe("hosts: [a1, a2], spares: 1");
     muster_testkit::recovery::survives_the_loss_of_its_state(&lab.sandbox);
     assert_eq!(["a1", "a2"].map(|host| lab.hosts.run(host, TRACES)), [""; 2]);
 }

@@ -64,9 +64,10 @@ pub async fn with_file(compiled: &mut Compiled, new_secrets: bool, context: &Con
     let foreign: Vec<_> =
         survey.claimed.iter().filter(|host| tag.is_none() || host.owner_tag() != tag.as_ref()).collect();
     let has_new_keys = foreign.iter().any(|host| host.claim.node.is_some());
-    if let Some(hosts) =
-        providers.existing_hosts().filter(|_| has_new_keys || (tag.is_none() && !survey.unreachable.is_empty()))
-    {
+    if has_new_keys || tag.is_none() || !Unrecovered::read(&context.pki(&opened.name))?.secrets.is_empty() {
+        survey.require_reachable()?;
+    }
+    if let Some(hosts) = providers.existing_hosts().filter(|_| has_new_keys) {
         let takeover = Takeover { context, opened: &opened, compiled, survey: &survey, foreign };
         opened.authority = Some(Arc::new(Box::pin(takeover.run(hosts)).await?));
     }

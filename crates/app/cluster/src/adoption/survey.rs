@@ -63,6 +63,13 @@ impl Survey {
         Ok(applied)
     }
 
+    /// A host that is left out keeps its previous owner, and may be the only one that has a secret.
+    pub(super) fn require_reachable(&self) -> Result<(), Failure> {
+        let Some(error) = self.unreachable.first() else { return Ok(()) };
+        let hint = format!("{}; if the host no longer exists, remove it from the file", error.hint);
+        Err(Failure::new(format!("a takeover needs all hosts: {}", error.message), hint, ExitStatus::UNREACHABLE))
+    }
+
     /// A host that was offline when its node moved still claims to be that node.
     pub(super) fn require_distinct(&self) -> Result<(), Failure> {
         let mut places = BTreeMap::new();

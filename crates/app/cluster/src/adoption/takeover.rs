@@ -64,25 +64,18 @@ impl Takeover<'_> {
     }
 
     fn check(&self) -> Result<(), Failure> {
-        let refuse =
-            |why: &str, hint: &str, status| Err(Failure::new(format!("no host was taken over: {why}"), hint, status));
-        if let Some(error) = self.survey.unreachable.first() {
-            let hint = format!("{}; if the host no longer exists, remove it from the file", error.hint);
-            return refuse(&error.message, &hint, ExitStatus::UNREACHABLE);
-        }
+        let refuse = |why: &str, hint: &str| {
+            Err(Failure::new(format!("no host was taken over: {why}"), hint, ExitStatus::FAILED))
+        };
         if self.opened.providers.are_several() {
             let why = "the cluster also has machines of another provider, which need the old keys";
-            return refuse(
-                why,
-                "use `muster restore BACKUP`, or remove those groups from the file",
-                ExitStatus::FAILED,
-            );
+            return refuse(why, "use `muster restore BACKUP`, or remove those groups from the file");
         }
         let owners: BTreeMap<_, _> =
             self.foreign.iter().filter_map(|host| Some((host.owner_tag()?, host.listed.place.as_str()))).collect();
         if owners.len() > 1 {
             let why = format!("{} belong to different clusters of this name", fold_names(owners.into_values()));
-            return refuse(&why, "list only the hosts of one of them", ExitStatus::FAILED);
+            return refuse(&why, "list only the hosts of one of them");
         }
         self.survey.require_distinct()
     }

@@ -11,7 +11,7 @@ use super::common::{compiled, members};
 
 const GROUPS: [&str; 9] = [
     "db: { recipe: galera, count: 3 }",
-    "broker: { recipe: rabbitmq, count: 2 }",
+    "broker: { recipe: rabbitmq/node, count: 2 }",
     "a: { recipe: nfs/server }, b: { recipe: nfs/client }",
     "a: { recipe: cqueue/master }, b: { recipe: cqueue/worker }",
     "a: { recipe: kubernetes/control }, b: { recipe: kubernetes/worker }",
