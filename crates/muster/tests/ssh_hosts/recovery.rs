@@ -77,7 +77,7 @@ fn without_a_backup_hosts_keep_their_nodes_secrets_and_services() {
     lab.muster("plan --detailed-exitcode").success();
     lab.muster("up").success();
     lab.sandbox.use_state_home("state");
-    for command in ["exec web-1 -- true", "up --yes", "down --yes"] {
+    for command in ["exec web-1 -- true", "node reboot web-1 --yes --no-drain", "up --yes", "down --yes"] {
         assert_ne!(lab.muster(command).code, 0, "{command}");
     }
     assert_eq!(data(), before);
@@ -89,8 +89,8 @@ fn without_a_backup_hosts_keep_their_nodes_secrets_and_services() {
 
 #[test]
 fn a_secret_that_cannot_be_recovered_is_replaced_only_on_request() {
-    let lab = lab_with_recipe(1, "{{ secrets.password }}\n{{ secrets.hidden | b64encode }}\n");
-    lab.describe("hosts: [a1], recipe: ledger");
+    let lab = lab_with_recipe(2, "{{ secrets.password }}\n{{ secrets.hidden | b64encode }}\n");
+    lab.describe("hosts: [a1, a2], spares: 1, recipe: ledger");
     lab.muster("up").success();
     let lines = || lab.hosts.run("a1", "cat /etc/ledger.conf").lines().map(str::to_owned).collect::<Vec<_>>();
     let before = lines();
@@ -100,6 +100,8 @@ fn a_secret_that_cannot_be_recovered_is_replaced_only_on_request() {
     lab.muster("adopt -f cluster.yaml --new-secrets").success();
     lab.muster("up").success();
     assert!(lines()[0] == before[0] && lines()[1] != before[1]);
+    lab.muster("down --yes").success();
+    assert_eq!(lab.hosts.run("a2", TRACES), "");
 }
 
 #[test]

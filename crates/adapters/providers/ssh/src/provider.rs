@@ -66,6 +66,16 @@ pub(crate) fn on_disk(operation: &'static str) -> impl Fn(io::Error) -> Provider
     move |source| ProviderError::permanent(operation, "cannot access the cluster's list of hosts").source(source)
 }
 
+/// Fails if the host was released or taken over.
+async fn require_claim(operation: &'static str, session: &Session, record: &Record) -> Result<(), ProviderError> {
+    let found = host::look(session).await.map_err(|refusal| refusal.for_provider(operation, &record.target))?;
+    if found.claim.is_none_or(|claim| claim.token != record.token) {
+        let message = format!("{} no longer belongs to this cluster", record.target);
+        return Err(ProviderError::permanent(operation, message).hint("run `muster up` again"));
+    }
+    Ok(())
+}
+
 impl SshProvider {
     pub(crate) fn new(client: Client, records: Records, owner: Owner) -> Self {
         let dialer = Arc::new(HostDialer::new(client.clone(), records.clone()));
@@ -130,11 +140,7 @@ impl SshProvider {
         let mut record = self.known("install", id)?;
         let failed = |error: SshError| error.for_provider("install");
         let session = self.logins.root(&record.target).await.map_err(failed)?;
-        let found = host::look(&session).await.map_err(|refusal| refusal.for_provider("install", &record.target))?;
-        if found.claim.is_none_or(|claim| claim.token != record.token) {
-            let message = format!("{} no longer belongs to this cluster", record.target);
-            return Err(ProviderError::permanent("install", message).hint("run `muster up` again"));
-        }
+        require_claim("install", &session, &record).await?;
         if record.address != session.address() {
             host::forget_address(&session).await.map_err(failed)?;
         }
@@ -290,6 +296,7 @@ impl Provider for SshProvider {
         let _one = lock.lock().await;
         let failed = |error: SshError| error.for_provider("reboot").machine(id);
         let session = self.logins.root(&record.target).await.map_err(failed)?;
+        require_claim("reboot", &session, &record).await?;
         let before = install::state(&session).await.map_err(failed)?.boot_id;
         host::order_reboot(&session).await.map_err(failed)?;
         drop(session);

@@ -16,8 +16,6 @@ use crate::lease::LeaseGuard;
 use crate::run::up::{Noted, note_cluster};
 use crate::{Engine, EngineError};
 
-/// Each attempt of a previous owner raises its generation by one, and must never reach that of the new owner.
-const ADOPTION_STEP: u64 = 1_000_000_000;
 /// Agents that are asked for their generation before a removal. One may have been off during a takeover.
 const AGENTS_ASKED: usize = 3;
 /// Agents that do not answer must not delay the removal of a broken cluster for long.
@@ -41,8 +39,7 @@ impl Engine {
         let hold = self.hold(cluster).await?;
         let observation = observe(&self.config, cluster).await?;
         let replies = ask_agents(&self.config, &agents(&self.config, &observation)).await;
-        hold.raise(&self.config, Generation(newest(&replies).max(hold.generation()).0.saturating_add(ADOPTION_STEP)))
-            .await?;
+        hold.raise(&self.config, newest(&replies)).await?;
         let (store, was_known) = (&self.config.store, observation.cluster.is_some());
         if !was_known && !observation.machines.is_empty() {
             let record = observation.record(&self.config.providers);
