@@ -5,7 +5,7 @@ use muster_cluster::context::Context;
 use muster_cluster::expiry::remove_expired;
 use muster_cluster::open::{EngineOptions, Opened, Ready};
 use muster_cluster::remove::{forget, give_up, remove, require_control};
-use muster_cluster::{lease, lost_keys, orphans};
+use muster_cluster::{lost_keys, orphans};
 use muster_console::confirm::confirm;
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
@@ -124,7 +124,7 @@ async fn look(
 
 async fn remove_machines(opened: &Opened, interrupt: &Interrupt, context: &Context) -> Result<Outcome, Failure> {
     let Ready { engine, events } = opened.engine("down", EngineOptions::default())?;
-    lease::take(&engine, &opened.name, context).await?;
+    remove_expired::take_lease(&engine, &opened.name, context).await?;
     if let Err(failure) = require_control(opened, &engine).await {
         engine.release().await?;
         return Err(failure);

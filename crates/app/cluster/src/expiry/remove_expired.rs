@@ -31,7 +31,7 @@ use crate::expiry::check;
 use crate::expiry::process::{Identity, ensure, holder, lock_file, log_file, take, wake};
 use crate::lease;
 use crate::open::{EngineOptions, Ready};
-use crate::remove::remove;
+use crate::remove::{remove, require_control};
 
 /// Maximum interval for checking: timers do not run while the machine is suspended.
 const LOOK_EVERY: Duration = Duration::from_mins(1);
@@ -251,6 +251,10 @@ async fn end(context: &Context, record: &ClusterRecord) -> Result<Duration, Fail
         return Ok(over.map(|_| Duration::ZERO)?);
     }
     if let Err(failure) = crate::remove::require_control(&opened, &engine).await {
+        engine.release().await?;
+        return Err(failure);
+    }
+    if let Err(failure) = require_control(&opened, &engine).await {
         engine.release().await?;
         return Err(failure);
     }
