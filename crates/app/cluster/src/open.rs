@@ -150,8 +150,8 @@ impl Context {
         // Secrets from commands and from remote clients are only known now, and providers may need them.
         if compiled.brought_secrets().next().is_some() {
             let record = opened.store.cluster(&opened.name).await?;
-            let secrets = Secrets::read(&self.pki(&opened.name))?;
-            opened.providers = self.providers(&opened.name, wanted(compiled, record.as_ref()), &secrets).await?;
+            let secrets = compiled.given_secrets();
+            opened.providers = self.providers(&opened.name, wanted(compiled, record.as_ref()), secrets).await?;
             opened.provider = Arc::new(opened.providers.clone());
         }
         Ok(opened)
@@ -168,12 +168,17 @@ impl Context {
         let pki = self.pki(&opened.name);
         Unrecovered::read(&pki)?.check(compiled)?;
         // Secrets are read first, so that a cluster with a missing secret leaves no keys behind.
-        let brought = secrets::bring(compiled, &Secrets::read(&pki)?, self)?;
+        let stored = Secrets::read(&pki)?;
+        let brought = secrets::bring(compiled, &stored, self)?;
+        // A stored value is replaced only when a plan is approved.
+        let (known, brought): (BTreeMap<_, _>, _) =
+            brought.into_iter().partition(|(name, _)| stored.get(name).is_some());
         muster_stdx::create_private_dir(&opened.folder)?;
         if opened.authority.is_none() {
             opened.authority = Some(Arc::new(Authority::open_or_create(&pki, &opened.name)?));
         }
-        let secrets = Secrets::open_or_create(&pki, compiled.wanted_secrets(), brought)?;
+        let mut secrets = Secrets::open_or_create(&pki, compiled.wanted_secrets(), brought)?;
+        secrets.extend(known);
         opened.secrets = secrets.values().cloned().collect();
         compiled.give_secrets(secrets);
         self.give_commands(compiled, Some(self.running))?;

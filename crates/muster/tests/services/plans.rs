@@ -13,9 +13,7 @@ const FAILOVER: &str = "failover: { lease: 10s, voters: n-1 }";
 impl Lab {
     fn describe_services(&self, services: &BTreeMap<&str, usize>, rest: &str) {
         let service = |(name, version)| {
-            format!(
-                "{name}: {{ nodes: n-1, check: 'true', command: 'echo {version} >> /shared/{name}; exec sleep 9999' }}"
-            )
+            format!("{name}: {{ nodes: n-1, command: 'echo {version} >> /shared/{name}; exec sleep 9999' }}")
         };
         let services: Vec<String> = services.iter().map(service).collect();
         self.describe("count: 1..2", &format!("{FAILOVER}\nservices: {{ {} }}\n{rest}", services.join(", ")));
@@ -97,9 +95,13 @@ fn the_hash_covers_definitions_and_a_removal_needs_confirmation() {
 fn provider_and_expiry_of_up_are_remembered_and_start_ignores_edits() {
     let lab = Lab::new();
     let describe = |text: &str, rest: &str| {
-        lab.describe(&format!("count: 1..2, files: {{ /etc/text: {text} }}"), &format!("provider: qemu\n{rest}"));
+        lab.describe(
+            &format!("count: 1..2, files: {{ /etc/text: {{ content: '{text} {{{{ secrets.word | length }}}}' }} }}"),
+            &format!("provider: qemu\nsecrets: {{ word: 'file:word' }}\n{rest}"),
+        );
     };
     describe("old", "");
+    lab.sandbox.write("word", "first-word");
     lab.muster("up --provider local --expires 2h").success();
     for command in ["plan --detailed-exitcode", "up", "scale n=2"] {
         lab.muster(command).success();
@@ -109,13 +111,16 @@ fn provider_and_expiry_of_up_are_remembered_and_start_ignores_edits() {
     lab.muster("extend 7d").success();
     let extended = lab.end();
     describe("new", "expires: 1h\nhealing: false");
+    lab.sandbox.write("word", "a-longer-word");
+    assert_says(&lab.muster("up").exits(64), "the secret `word` has a new value");
     for command in ["stop", "start"] {
         lab.muster(command).success();
     }
-    assert_eq!(lab.shell("n-1", "cat /etc/text").success().stdout.trim(), "old");
+    assert_eq!(lab.shell("n-1", "cat /etc/text").success().stdout.trim(), "old 10");
     assert_says(&lab.muster("scale n=1 --yes").success(), "healing is switched off");
     assert_says(&lab.muster("up").exits(64), "update expiry: the cluster is removed in 1h (loses data)");
     assert_eq!(lab.end(), extended);
     lab.muster("up --yes").success();
     assert!(lab.end() < extended);
+    lab.muster("plan --saved --detailed-exitcode").success();
 }

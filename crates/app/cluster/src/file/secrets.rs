@@ -101,6 +101,23 @@ pub fn bring(compiled: &Compiled, kept: &Secrets, context: &Context) -> Result<U
     }
 }
 
+/// The secrets whose source has another value than the one that was last applied.
+pub(crate) fn changed(compiled: &Compiled, context: &Context) -> Result<UploadedSecrets, Failure> {
+    let stored = Secrets::read(&context.pki(&compiled.spec.name.value))?;
+    let changed = compiled.brought_secrets().filter_map(|(secret, _)| {
+        let name = &secret.name.value;
+        let value = compiled.given_secrets().get(name)?;
+        (stored.get(name)? != value).then(|| (name.clone(), value.clone()))
+    });
+    Ok(changed.collect())
+}
+
+/// Stores those values, once their plan is approved.
+pub(crate) fn store_changed(compiled: &Compiled, context: &Context) -> Result<(), Failure> {
+    Secrets::open_or_create(&context.pki(&compiled.spec.name.value), &BTreeMap::new(), changed(compiled, context)?)?;
+    Ok(())
+}
+
 fn unreadable(secret: &SecretSpec, reason: &str) -> Diagnostic {
     let name = &secret.name.value;
     let hint = match &secret.source {

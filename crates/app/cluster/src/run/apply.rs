@@ -23,7 +23,7 @@ use muster_types::{GroupName, NodeName, fold_names};
 
 use crate::context::Context;
 use crate::expiry::{check, process, remove_expired, text};
-use crate::file::{ClusterFile, saved_files};
+use crate::file::{ClusterFile, saved_files, secrets};
 use crate::lease;
 use crate::open::{EngineOptions, Opened, Ready};
 use crate::remove;
@@ -161,6 +161,7 @@ impl Work {
             printer.note("Nothing was changed.");
             return Ok(ExitStatus::FAILED);
         }
+        secrets::store_changed(compiled, context)?;
         saved_files::keep(compiled, context)?;
         interrupt.token.run_until_cancelled(services::before_plan(cluster, &plan, context)).await;
         let showing = show(events, &context.printer, &context.paths);

@@ -28,6 +28,11 @@ pub(super) fn changes(applied: Option<&Compiled>, cluster: &ClusterFile, plan: &
     changes
 }
 
+pub(super) fn of_secret(name: &str) -> ResourceChange {
+    let reason = format!("the secret `{name}` has a new value; a service gets it at its next start");
+    ResourceChange::new(ResourceVerb::Update, ResourceKind::File, "", reason)
+}
+
 fn ports(old: &[Publication], new: &[Publication], plan: &Plan) -> Vec<ResourceChange> {
     let entry = |verb, port: &Publication| {
         let group = port.tags.get(GROUP_TAG).map_or("", String::as_str);

@@ -6,7 +6,7 @@ use muster_engine::{Engine, Extent};
 use muster_plan::Plan;
 
 use crate::context::Context;
-use crate::file::{ClusterFile, saved_files};
+use crate::file::{ClusterFile, saved_files, secrets};
 use crate::hosts::{self, Hosts};
 use crate::run::file_edits;
 use crate::run::services::ServicePlan;
@@ -34,6 +34,7 @@ pub async fn plan(
     if extent != Extent::Nodes {
         let applied = opened.store.cluster(&opened.name).await?.map(|record| saved_files::compile(&record, context));
         changes.extend(file_edits::changes(applied.and_then(Result::ok).as_ref(), cluster, &nodes));
+        changes.extend(secrets::changed(compiled, context)?.keys().map(|name| file_edits::of_secret(name)));
     }
     Ok(Planned { plan: engine.add_changes(changes).await, services })
 }
