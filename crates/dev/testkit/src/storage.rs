@@ -31,6 +31,11 @@ pub fn program(name: &str) -> PathBuf {
     path
 }
 
+/// Whether the servers are those from conda-forge: in soaks, and with `MUSTER_TEST_SERVERS=conda`.
+fn uses_conda() -> bool {
+    count(std::env::var("MUSTER_TEST_SERVERS").is_ok_and(|name| name == "conda"), true)
+}
+
 /// Gives a sandbox the keys of the S3 servers.
 pub fn with_keys(sandbox: Sandbox) -> Sandbox {
     sandbox
@@ -55,9 +60,9 @@ impl StorageServer {
         Self::s3_at(&format!("127.0.0.1:{}", free_port()))
     }
 
-    /// Swift, or `MinIO` in soaks and with `MUSTER_TEST_S3=minio`.
+    /// Swift, or `MinIO` if `uses_conda`.
     pub fn s3_at(address: &str) -> Self {
-        if count(std::env::var("MUSTER_TEST_S3").is_ok_and(|name| name == "minio"), true) {
+        if uses_conda() {
             return Self::minio(address, &std::env::temp_dir());
         }
         let python = Path::new(TOOLS).join("swift/bin/python");
@@ -83,7 +88,7 @@ impl StorageServer {
 
     /// `protocol` is `webdav` or `http`. The user and the password are the keys above.
     pub fn web(protocol: &str) -> Self {
-        let rclone = Path::new(TOOLS).join("usr/bin/rclone");
+        let rclone = if uses_conda() { program("rclone") } else { Path::new(TOOLS).join("usr/bin/rclone") };
         if !rclone.exists() {
             skipped("rclone is not unpacked; `cargo xtask setup` does it");
         }

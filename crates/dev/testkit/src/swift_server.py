@@ -38,6 +38,9 @@ class KeyCheck:
         self.app = app
 
     def __call__(self, request: dict[str, Any], respond: Any) -> Any:
+        if not request["PATH_INFO"].startswith("/v1/"):
+            # The S3 interface has not translated it, since it has no signature.
+            return swob.HTTPForbidden()(request, respond)
         login = request.get("s3api.auth_details", {})
         is_known = login.get("access_key") == os.environ["ACCESS_KEY"]
         is_signed = is_known and login["check_signature"](os.environ["SECRET_KEY"])

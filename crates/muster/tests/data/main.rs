@@ -74,7 +74,11 @@ impl Lab {
 
     /// Kills the process of the background transfers, if there is one.
     fn kill_runner(&self) {
-        self.shell(r#"pkill -KILL -f "^muster transfer-runner $XDG_STATE_HOME" || true"#);
+        self.signal_runner("KILL");
+    }
+
+    fn signal_runner(&self, signal: &str) {
+        self.shell(&format!(r#"pkill -{signal} -f "^muster transfer-runner $XDG_STATE_HOME" || true"#));
     }
 }
 

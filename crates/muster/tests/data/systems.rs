@@ -9,10 +9,15 @@ use crate::{Lab, assert_says};
 
 /// Copies a tree to a folder of a system and back, changes it, and removes it.
 pub(crate) fn exercise(lab: &Lab, url: &str) {
+    exercise_with(lab, url, true);
+}
+
+/// A server that does not keep the times of files gets unchanged files again.
+fn exercise_with(lab: &Lab, url: &str, keeps_times: bool) {
     lab.write_tree();
     if url.starts_with("dav:") {
         // This server lists a line break as another character.
-        lab.shell("mv tree/line* tree/line");
+        lab.shell("mv tree/line* tree/line; find tree -exec touch -d 2021-01-01 {} +");
     }
     if url.starts_with("azblob:") {
         lab.shell("mv 'tree/ edges ' tree/edges");
@@ -23,7 +28,7 @@ pub(crate) fn exercise(lab: &Lab, url: &str) {
     };
     lab.json(&format!("data mkdir {url}"));
     assert_eq!(copy(&format!("tree {url}/")), [7, 0, 0]);
-    assert_eq!(copy(&format!("tree {url}/tree")), [0, 7, 0]);
+    assert_eq!(copy(&format!("tree {url}/tree")), if keeps_times { [0, 7, 0] } else { [7, 0, 0] });
     assert_eq!(copy(&format!("{url}/tree {url}/twin")), [7, 0, 0]);
     assert_eq!(copy(&format!("{url}/twin back")), [7, 0, 0]);
     lab.shell("diff -r tree back");
@@ -37,7 +42,7 @@ pub(crate) fn exercise(lab: &Lab, url: &str) {
     let planned = lab.muster(&format!("copy -n {mirror}")).success();
     assert_says(&planned, &format!("copy   {url}/tree/-n\n"));
     assert_says(&planned, &format!("delete {url}/tree/sub/large\n"));
-    assert_eq!(copy(&mirror)[..2], [1, 4]);
+    assert_eq!(copy(&mirror)[..2], if keeps_times { [1, 4] } else { [5, 0] });
     let listed = lab.muster(&format!("data ls -r {url}/tree")).success().stdout;
     assert!(listed.contains("empty") && !listed.contains("sub") && !listed.contains("new.o"), "{listed}");
 
@@ -76,7 +81,13 @@ fn with_netrc() -> Lab {
 #[test]
 fn webdav_stores_files() {
     let (lab, server) = (with_netrc(), StorageServer::web("webdav"));
-    exercise(&lab, &format!("dav://{}/top/lab", server.address));
+    // The rclone of Debian 12 ignores this header.
+    lab.shell(&format!(
+        "curl -fsS --noproxy '*' --netrc-file netrc -T netrc -H 'X-OC-Mtime: 1000' http://{}/probe",
+        server.address
+    ));
+    let keeps_times = lab.shell(&format!("stat -c %Y {}/probe", server.data().display())) == "1000\n";
+    exercise_with(&lab, &format!("dav://{}/top/lab", server.address), keeps_times);
     assert_says(&Lab::new().muster(&format!("data ls dav://{}/", server.address)).exits(77), ".netrc");
 }
 

@@ -63,9 +63,12 @@ fn a_transfer_in_the_background_survives_its_process_and_its_server() {
 #[test]
 fn an_upload_that_the_server_has_lost_is_repeated_and_a_failure_is_reported_once() {
     let (lab, server) = prepare();
-    lab.json(&format!("copy --background --bwlimit 8M large {}", server.s3_url("lab/")));
+    lab.json(&format!("copy --background --bwlimit 3M large {}", server.s3_url("lab/")));
     lab.wait_for_a_part();
+    // The upload must not be completed meanwhile.
+    lab.signal_runner("STOP");
     server.abort_upload("large");
+    lab.signal_runner("CONT");
     lab.muster("transfer wait").success();
     lab.json(&format!("data check large {}", server.s3_url("lab/large")));
 

@@ -4,6 +4,7 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod clusters;
+mod contract;
 #[path = "../contract_agent/mod.rs"]
 mod contract_agent;
 mod guide;
@@ -12,27 +13,3 @@ mod machines;
 mod registry;
 mod remote;
 mod support;
-
-mod docker {
-    use muster_provider::contract::Fixture;
-
-    use crate::support::{Kind, fixture_of};
-
-    async fn fixture() -> Fixture {
-        fixture_of(Kind::Docker).await
-    }
-
-    muster_provider::contract_suite!(fixture);
-}
-
-mod podman {
-    use muster_provider::contract::Fixture;
-
-    use crate::support::{Kind, fixture_of};
-
-    async fn fixture() -> Fixture {
-        fixture_of(Kind::Podman).await
-    }
-
-    muster_provider::contract_suite!(fixture);
-}

@@ -134,9 +134,8 @@ pub(crate) fn request(name: &NodeName, ca: &str) -> MachineRequest {
     }
 }
 
-pub(crate) async fn fixture_of(kind: Kind) -> Fixture {
+pub(crate) async fn fixture_of(bench: Arc<Bench>) -> Fixture {
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
-    let bench = Arc::new(bench(kind));
     let folder = Arc::new(tempfile::tempdir().unwrap());
     let ca = authority(folder.path()).ca_pem().to_owned();
     let provider = bench.open(folder.path()).await.unwrap();

@@ -39,9 +39,9 @@ struct Repetition {
 const REPETITIONS: [Repetition; 2] = [
     Repetition { profile: "nobody", area: Area::Nodes, variable: ("MUSTER_TEST_USER", "65534"), is_possible: has_root },
     Repetition {
-        profile: "minio",
+        profile: "conda",
         area: Area::Data,
-        variable: ("MUSTER_TEST_S3", "minio"),
+        variable: ("MUSTER_TEST_SERVERS", "conda"),
         is_possible: setup::has_minio,
     },
 ];
