@@ -3,6 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+/// Older libraries import `pkg_resources` without depending on it.
+const INSTALL: [&str; 5] = ["install", "--quiet", "--disable-pip-version-check", "--no-compile", "setuptools<80"];
+
 /// Returns the interpreter. `folder` is the caller's `CARGO_TARGET_TMPDIR`; `name` identifies
 /// the list of libraries, so it must change with the list.
 pub fn python(folder: &str, name: &str, libraries: &[&str]) -> PathBuf {
@@ -23,9 +26,14 @@ fn install(folder: &str, name: &str, libraries: &[&str]) -> Result<PathBuf, Stri
     }
     let prefix = format!("{name}-");
     let beside = tempfile::Builder::new().prefix(&prefix).tempdir_in(folder).map_err(|error| error.to_string())?;
-    run(Command::new("python3").args(["-m", "venv"]).arg(beside.path()))?;
-    let mut install = Command::new(beside.path().join("bin/python"));
-    run(install.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check"]).args(libraries))?;
+    let new = beside.path().join("bin/python");
+    let create = |options: &[&str]| run(Command::new("python3").args(["-m", "venv"]).args(options).arg(beside.path()));
+    // Installing pip takes longer than most libraries, so the machine's own is tried first.
+    create(&["--without-pip"])?;
+    if run(Command::new("python3").args(["-m", "pip", "--python"]).arg(&new).args(INSTALL).args(libraries)).is_err() {
+        create(&[])?;
+        run(Command::new(&new).args(["-m", "pip"]).args(INSTALL).args(libraries))?;
+    }
     fs_err::rename(beside.keep(), &made).map_err(|error| error.to_string())?;
     Ok(python)
 }

@@ -24,7 +24,7 @@ fn done(command: &mut Command) {
 /// Builds the package and extracts it.
 fn packaged(folder: &Path) -> PathBuf {
     let built: PathBuf = if count(false, true) {
-        done(Command::new("cargo").args(["build", "--release", "-p", "muster"]).current_dir(root()));
+        done(Command::new("cargo").args(["build", "--locked", "--release", "-p", "muster"]).current_dir(root()));
         let found =
             Command::new("find").arg(root().join("target")).args(["-path", "*/release/muster"]).output().unwrap();
         String::from_utf8(found.stdout).unwrap().lines().next().unwrap().into()
