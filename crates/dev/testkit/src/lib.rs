@@ -8,7 +8,6 @@ pub mod guide;
 mod http_mock;
 mod machine;
 mod network;
-mod ports;
 mod python;
 mod qemu;
 pub mod recovery;
@@ -27,9 +26,9 @@ mod wait;
 
 pub use cloud_machines::{Boot, CloudMachines};
 pub use http_mock::{HttpMock, Received};
+pub use machine::ports::free_port;
 pub use machine::{require_networks, require_nodes, require_nodes_as_plain_user, supports_nodes};
 pub use network::{Inside, Network};
-pub use ports::free_port;
 pub use python::python;
 pub use qemu::Qemu;
 pub use run::{Output, Running, copy_program};

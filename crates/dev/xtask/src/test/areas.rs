@@ -50,12 +50,9 @@ const RULES: &[Rule] = &[
     root(
         Nodes,
         "muster-agent",
-        &[
-            "exec::tests::start::a_user_is",
-            "exec::tests::start::the_terminal_of_another",
-            "apply::steps::tests::users_are_made",
-        ],
+        &["exec::tests::start::a_user_is", "exec::tests::start::the_terminal_of_another", "apply::steps::tests::"],
     ),
+    root(Nodes, "muster-provider-local", &["node::shared_folders::tests::a_folder_is_created"]),
     root(Nodes, "muster-sys", &["session::tests::a_user_has"]),
     root(Nodes, "muster-testkit", &["network::", "traces::tests::a_namespace"]),
     user(Nodes, "muster-store-sqlite", &["tests::power::"]),
@@ -80,6 +77,7 @@ const RULES: &[Rule] = &[
         &["tests::a_container", "tests::a_run_that_exceeds_its_memory", "tests::processes_of_a_killed"],
     ),
     user(Gossip, "muster::serf", ALL),
+    root(Gossip, "muster::serf", &["soak::"]),
     user(Gossip, "muster-serf::agent", ALL),
     user(Web, "muster::controller", &["web::"]),
     user(Formats, "muster-inventory::inventory", &["ansible::"]),

@@ -1,5 +1,7 @@
 //! Checks what the machine that runs the tests supports.
 
+pub(crate) mod ports;
+
 use crate::{skipped, user};
 
 /// The number of `CAP_SYS_ADMIN`, see capabilities(7).
