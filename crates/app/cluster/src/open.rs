@@ -25,7 +25,7 @@ use crate::context::{Context, Running};
 use crate::file::secrets;
 pub use crate::state::holder::holder;
 use crate::state::unrecovered::Unrecovered;
-use crate::{lost_keys, orphans, removed};
+use crate::state::{lost_keys, orphans, removed};
 
 /// Capacity of the event channel; a slow terminal slows down the run, but loses no events.
 const EVENTS_MAX: usize = 1024;

@@ -8,7 +8,7 @@ use muster_cluster::adoption::{self, Adoption};
 use muster_cluster::context::Context;
 use muster_cluster::file::read::ReadingArgs;
 use muster_cluster::open::Opened;
-use muster_cluster::orphans;
+use muster_cluster::state::orphans;
 use muster_console::documents;
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;

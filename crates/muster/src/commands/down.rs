@@ -5,7 +5,7 @@ use muster_cluster::context::Context;
 use muster_cluster::expiry::remove_expired;
 use muster_cluster::open::{EngineOptions, Opened, Ready};
 use muster_cluster::remove::{forget, give_up, remove, require_control};
-use muster_cluster::{lost_keys, orphans};
+use muster_cluster::state::{lost_keys, orphans};
 use muster_console::confirm::confirm;
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;

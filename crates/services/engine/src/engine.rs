@@ -20,9 +20,9 @@ use crate::inspect::preflight;
 use crate::lease::LeaseGuard;
 use crate::node::earlier_rules::WithExecutedCommands;
 use crate::node::image::unbaked;
-use crate::overrides::Overrides;
+use crate::planning::overrides::Overrides;
+use crate::planning::prepared::Prepared;
 use crate::planning::{self, PlanOptions, Planned};
-use crate::prepared::Prepared;
 
 /// Builds, changes and removes one cluster.
 pub struct Engine {

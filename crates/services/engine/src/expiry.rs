@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use muster_provider::{MachineState, Provider as _};
 use muster_store::{ClusterRecord, Expiry};
-use muster_types::{ClusterName, SignedDuration, Timestamp};
+use muster_types::{ClusterName, Timestamp};
 
 use crate::config::EngineConfig;
 use crate::inspect::observe::observe;
 use crate::lease::LeaseGuard;
+use crate::resources::expiry::later;
 use crate::{Engine, EngineError};
 
 /// How the expiry of a cluster is changed.
@@ -44,11 +45,6 @@ pub(crate) async fn tell_providers(
         })?;
     }
     Ok(())
-}
-
-pub(crate) fn later(from: Timestamp, by: Duration) -> Timestamp {
-    let by = SignedDuration::try_from(by).unwrap_or(SignedDuration::MAX);
-    from.checked_add(by).unwrap_or(Timestamp::MAX)
 }
 
 impl Engine {

@@ -18,10 +18,11 @@ use muster_types::{NodeName, Redacted};
 
 use crate::context::Context;
 use crate::file::saved_files;
+use crate::lease;
 use crate::open::{EngineOptions, Opened, number_as_recorded};
 use crate::run::services::STORED;
+use crate::state::lost_keys;
 use crate::state::unrecovered::Unrecovered;
-use crate::{lease, lost_keys};
 use survey::Survey;
 use takeover::Takeover;
 

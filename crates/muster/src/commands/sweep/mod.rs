@@ -185,7 +185,7 @@ async fn find(context: &Context, store: &dyn Store) -> Result<Vec<Stray>, Failur
             }
         }
     }
-    for name in muster_cluster::orphans::names(context).await? {
+    for name in muster_cluster::state::orphans::names(context).await? {
         let changed = fs_err::metadata(context.paths.cluster(&name)).and_then(|folder| folder.modified());
         let is_fresh = changed.is_ok_and(|at| SystemTime::now().duration_since(at).is_ok_and(|age| age < FRESH));
         if !is_fresh {

@@ -6,7 +6,7 @@ use muster_types::Phase;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use crate::prepared::Prepared;
+use crate::planning::prepared::Prepared;
 
 /// Maximum number of differences that are listed; the rest are only counted.
 const MOVED_SHOWN_MAX: usize = 10;

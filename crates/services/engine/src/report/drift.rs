@@ -13,7 +13,7 @@ use serde::Serialize;
 use crate::agents::link::LinkError;
 use crate::desired_state::DesiredState;
 use crate::inspect::peer_reports::testimonies;
-use crate::prepared::Prepared;
+use crate::planning::prepared::Prepared;
 use crate::{Engine, EngineError};
 
 /// Version of the JSON form.

@@ -14,7 +14,7 @@ use serde::Serialize;
 
 use super::file_diff::{Difference, compare, mark_unknown, parse_files, read_script, written};
 use crate::compile::{DesiredNode, Members};
-use crate::prepared::Prepared;
+use crate::planning::prepared::Prepared;
 use crate::{AgentLink, DesiredState, Engine, Redactor, RunEvent};
 
 /// Limits the size of one command and of its output.

@@ -17,7 +17,7 @@ use crate::inspect::facts::{Reports, agents, ask_agents, members};
 use crate::inspect::health_checks::{CheckInputs, TO_SHOW, examine, is_starting, remark, should_pass};
 use crate::inspect::observe::{Observation, node_of, observe_available};
 use crate::inspect::peer_reports::testimonies;
-use crate::overrides::Overrides;
+use crate::planning::overrides::Overrides;
 use crate::redact::Redactor;
 use crate::report::last_run::{LastRun, last_run};
 use crate::report::{conditions, volume_health};

@@ -10,10 +10,10 @@ use muster_provider::{
 };
 use muster_types::{NodeName, ResourceKind};
 
-use super::Extent;
 use crate::compile::DesiredNode;
 use crate::inspect::preflight::{add_to_batches, is_selected};
-use crate::prepared::Prepared;
+use crate::planning::extent::Extent;
+use crate::planning::prepared::Prepared;
 use crate::run::RunContext;
 use crate::{EngineConfig, EngineError};
 

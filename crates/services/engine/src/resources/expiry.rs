@@ -7,8 +7,7 @@ use muster_spec::Lifetime;
 use muster_store::Expiry;
 use muster_types::{ResourceKind, SignedDuration, Timestamp};
 
-use super::Extent;
-use crate::expiry::later;
+use crate::planning::extent::Extent;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Wanted {
@@ -63,6 +62,11 @@ pub(super) fn change(old: Option<Expiry>, new: Option<Expiry>) -> Option<Resourc
 
 pub(super) fn lifetime(expiry: Expiry) -> Lifetime {
     Lifetime { expires: length_ms(expiry).map(Duration::from_millis), idle: expiry.idle_ms.map(Duration::from_millis) }
+}
+
+pub(crate) fn later(from: Timestamp, by: Duration) -> Timestamp {
+    let by = SignedDuration::try_from(by).unwrap_or(SignedDuration::MAX);
+    from.checked_add(by).unwrap_or(Timestamp::MAX)
 }
 
 /// `None` is no limit.

@@ -13,20 +13,9 @@ use muster_spec::Lifetime;
 use muster_store::Expiry;
 use muster_types::{ResourceKind, Timestamp};
 
-use crate::prepared::Prepared;
+use crate::planning::extent::Extent;
+use crate::planning::prepared::Prepared;
 use crate::{Engine, EngineError};
-
-/// How much of the file a run applies.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Extent {
-    /// Nodes, and what they need to run. For `start`, and for runs that nobody confirms.
-    #[default]
-    Nodes,
-    /// Also the edits of other resources, unless they shorten or drop the expiry. For `scale`.
-    Edits,
-    /// For `up`.
-    Everything,
-}
 
 impl Engine {
     /// Sets how much of the file the next plan applies, and the lifetime in that file. Without this call, the extent is

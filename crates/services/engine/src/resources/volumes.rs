@@ -6,7 +6,7 @@ use muster_plan::{Action, ResourceChange, ResourceVerb, Risk, Verb};
 use muster_types::ResourceKind;
 use muster_volume::{Definition, Refusal, Report, Source, Step, Wanted, plan_growth, plan_resumption};
 
-use crate::prepared::Prepared;
+use crate::planning::prepared::Prepared;
 use crate::{EngineConfig, EngineError, VolumeNode, VolumeProgress};
 
 struct NoProgress;

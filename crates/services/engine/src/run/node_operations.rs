@@ -19,7 +19,7 @@ use crate::compile::{DesiredNode, HookKind};
 use crate::desired_state::DesiredState;
 use crate::node::drain::Reason;
 use crate::node::{NodePart, NodeRun};
-use crate::prepared::Prepared;
+use crate::planning::prepared::Prepared;
 use crate::run::fault::{Fault, Stop};
 use crate::run::outcome::{NodeOutcome, Outcome, exit_as};
 use crate::run::results::{Parts, tell_end};

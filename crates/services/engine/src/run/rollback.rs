@@ -8,8 +8,8 @@ use muster_types::{GroupName, NodeName, Phase};
 
 use crate::events::Emitter;
 use crate::inspect::observe::Observation;
-use crate::overrides::Overrides;
-use crate::prepared::Prepared;
+use crate::planning::overrides::Overrides;
+use crate::planning::prepared::Prepared;
 use crate::run::outcome::NodeOutcome;
 use crate::run::results::Parts;
 

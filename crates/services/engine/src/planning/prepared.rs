@@ -9,7 +9,7 @@ use crate::agents::link::Replies;
 use crate::compile::DesiredNode;
 use crate::inspect::observe::Observation;
 use crate::members::state::InitialState;
-use crate::overrides::Overrides;
+use crate::planning::overrides::Overrides;
 use crate::resources::cloud::CloudOrder;
 
 pub(crate) struct Prepared {

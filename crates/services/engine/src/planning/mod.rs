@@ -1,5 +1,9 @@
 //! Makes a plan from what was observed. Pure.
 
+pub(crate) mod extent;
+pub(crate) mod overrides;
+pub(crate) mod prepared;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use muster_plan::{Begun, BegunAction, Change, Desired, Facts, Health, Inputs, Plan, Policy, Verb};

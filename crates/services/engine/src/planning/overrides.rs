@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use muster_store::ClusterRecord;
 use muster_types::{GroupName, NodeName};
 
-use crate::resources::{Extent, expiry};
+use crate::planning::extent::Extent;
+use crate::resources::expiry;
 
 /// Recorded with the first step of the run that applies them, so that a later run chooses the same nodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
