@@ -133,7 +133,7 @@ fn a_newer_version_is_refused() {
     drop(place.open());
     Connection::open(place.path()).unwrap().pragma_update(None, "user_version", 7).unwrap();
     let (error, reported) = refusal(&place.path());
-    assert!(matches!(error, StoreError::Newer { found: 7, known: 2, .. }), "{error:?}");
+    assert!(matches!(error, StoreError::Newer { found: 7, known: 3, .. }), "{error:?}");
     assert!(reported.contains("newer version (7; this one knows 2)"), "{reported}");
 }
 

@@ -14,7 +14,7 @@ const GROUPS: [&str; 9] = [
     "broker: { recipe: rabbitmq/node, count: 2 }",
     "a: { recipe: nfs/server }, b: { recipe: nfs/client }",
     "a: { recipe: cqueue/master }, b: { recipe: cqueue/worker }",
-    "a: { recipe: kubernetes/control }, b: { recipe: kubernetes/worker }",
+    "a: { recipe: kubernetes/control, vars: { folder: /opt/k } }, b: { recipe: kubernetes/worker, vars: { folder: /opt/k } }",
     "a: { recipe: registry/server }, b: { recipe: registry/client }",
     "a: { recipe: spark/master }, b: { recipe: spark/worker }",
     "a: { recipe: galaxy/server }, b: { recipe: galaxy/worker }",
