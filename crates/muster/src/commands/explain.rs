@@ -23,7 +23,7 @@ use crate::declaration::{Declaration, Execution, Route, Run, Section};
 const EVENTS_SEARCHED: usize = 5_000;
 const EVENTS_SHOWN_MAX: usize = 10;
 
-/// Explain the code of a message, or the state of a node, service or volume with its cause and remedy
+/// Explain the code of a message, or the state of a node, service or volume
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  muster explain M0104      meaning, an example that causes it, remedy\n  muster explain            list every code\n  \

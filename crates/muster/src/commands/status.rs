@@ -14,7 +14,7 @@ use muster_types::{Phase, ResourceKind, fold};
 use crate::commands::upgrade;
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
 
-/// Show the nodes, services and volumes of a cluster, and everything that needs attention
+/// Show the nodes, services and volumes of a cluster, and what needs attention
 ///
 /// Runs the health checks; for clusters of more than 32 nodes, it shows their last results instead.
 #[derive(Debug, clap::Args)]
