@@ -24,7 +24,12 @@ const REMOVALS_MAX: u32 = 10;
 /// Fails unless this state owns the cluster, and knows all its hosts. Must be called under the lease, before anything is removed.
 pub async fn require_control(opened: &Opened, engine: &Engine) -> Result<(), Failure> {
     let name = &opened.name;
-    let unknown = unrecorded_hosts(opened).await?;
+    let mut unknown = unrecorded_hosts(opened).await?;
+    let members = engine.require_ownership(name).await?;
+    // Nodes that an interrupted removal has already removed may still count as members.
+    if opened.store.cluster(name).await?.is_some_and(|record| !record.removing) {
+        unknown.extend(members);
+    }
     if !unknown.is_empty() {
         let message =
             format!("the hosts of {} are not known here, and may still run their agents", muster_types::fold(&unknown));
@@ -33,7 +38,7 @@ pub async fn require_control(opened: &Opened, engine: &Engine) -> Result<(), Fai
         );
         return Err(Failure::new(message, hint, ExitStatus::FAILED));
     }
-    Ok(engine.require_ownership(name).await?)
+    Ok(())
 }
 
 /// Forgets a cluster that could not be removed, and returns what may remain of it. Calls no provider.

@@ -180,8 +180,9 @@ impl Session {
             self.lease(&engine, &opened, &token).await?;
             let ids = |node: &NodeName| node_id(id, node);
             let working = async {
+                let is_ours = muster_cluster::remove::require_control(&opened, &engine).await;
                 // From now on, no other process builds it again.
-                let result = match self.records.change(id, |record| record.destroying = true) {
+                let result = match is_ours.and_then(|()| self.records.change(id, |record| record.destroying = true)) {
                     Ok(_) => engine.down(&opened.name, token).await.map_err(Failure::from),
                     Err(failure) => Err(failure),
                 };

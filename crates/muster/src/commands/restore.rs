@@ -113,7 +113,13 @@ async fn take_over(record: &ClusterRecord, context: &Context) -> Result<Restored
         if problem.is_some() || !silent.is_empty() {
             context.printer.hint(&format!("when they can be reached, run `muster adopt {name}`"));
         }
-        if record.term.is_some() {
+        if let Some(term) = context.store()?.cluster(name).await?.and_then(|now| now.term) {
+            context.printer.note(&muster_cluster::expiry::text::sentence(name.as_str(), term.ends_at, term.idle_ms));
+        } else if record.term.is_some() && problem.is_some() {
+            context
+                .printer
+                .note(&format!("{name}: its expiry is not restored, but machines of EC2 keep theirs until then"));
+        } else if record.term.is_some() {
             context.printer.note(&format!("{name}: its expiry is not restored"));
         }
     }

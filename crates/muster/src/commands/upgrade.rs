@@ -15,7 +15,7 @@ use muster_console::exit::ExitStatus;
 use muster_console::output::DocumentType;
 use muster_engine::NodeOperation;
 use muster_plan::Batch;
-use muster_types::NodeName;
+use muster_types::{NodeName, Phase, fold_names};
 
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
 
@@ -54,17 +54,28 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
     let cluster = file::open_applied(context, args.cluster.as_deref(), args.file.as_deref()).await?;
     let opened = &cluster.opened;
-    let nodes = behind(&status(opened).await?);
+    let before = status(opened).await?;
+    let nodes = behind(&before);
+    let silent: Vec<_> = before.nodes.iter().filter(|node| node.agent.is_none()).collect();
+    if !silent.is_empty() {
+        let names = fold_names(silent.iter().map(|node| node.name.as_str()));
+        context.printer.note(&format!("warning: not upgraded, because no agent answers: {names}"));
+        context.printer.hint("`muster status` shows why; run `muster upgrade` again when they answer");
+    }
+    let at_best =
+        if silent.iter().all(|node| node.phase == Phase::Stopped) { ExitStatus::DONE } else { ExitStatus::PARTLY };
     if nodes.is_empty() && context.printer.is_text() {
-        context.printer.note(&format!("{}: all agents are up to date ({VERSION})", opened.name));
-        return Ok(ExitStatus::DONE);
+        if silent.is_empty() {
+            context.printer.note(&format!("{}: all agents are up to date ({VERSION})", opened.name));
+        }
+        return Ok(at_best);
     }
     let order = Operation { kind: NodeOperation::Upgrade, nodes, again: format!("muster upgrade {}", opened.name) };
     let rolling = OperationOptions { draining: args.draining, batch: Some(args.batch) };
     let done = node_operations::carry_out(order, rolling, &cluster, context).await?;
     let left = behind(&status(opened).await?);
     if done != ExitStatus::DONE || left.is_empty() {
-        return Ok(done);
+        return Ok(if done == ExitStatus::DONE { at_best } else { done });
     }
     let names: Vec<String> = left.iter().map(ToString::to_string).collect();
     let message = format!("agents still older than {VERSION} after a restart: {}", names.join(", "));

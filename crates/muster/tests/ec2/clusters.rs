@@ -124,7 +124,7 @@ fn expiry_and_firewall_follow_the_file_and_an_expired_machine_ends_by_itself() {
     user.muster("extend --forever").success();
     assert!(!user.instance("web-1").tags.contains_key(TAG) && user.instance("web-1").get("shutdown") == "stop");
     user.file("expires: 1h\nec2: { allow_from: 10.91.0.1/24 }\ngroups: { web:, xen: }");
-    user.muster("up").success();
+    user.muster("up --yes").success();
     let rules: String = user.cloud.model().resources.iter().flat_map(|found| found.rules.clone()).collect();
     assert!(rules.contains("10.91.0.0/24") && !rules.contains("0.0.0.0/0"), "{rules}");
 

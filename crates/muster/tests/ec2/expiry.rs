@@ -1,7 +1,7 @@
-//! No expiry fails silently because of missing credentials.
+//! No expiry fails silently because of missing credentials, and none outlasts a change of the owner.
 
 use muster_testkit::ec2::Ec2Server;
-use muster_testkit::{Output, Running};
+use muster_testkit::{Output, PATIENCE, Running, wait_for};
 
 use crate::{User, assert_says};
 
@@ -25,5 +25,38 @@ fn an_expiry_without_credentials_is_reported_and_does_not_block_down() {
         assert_says(&muster(command), "credentials");
     }
     muster("down --yes").success();
+    user.assert_nothing_left();
+}
+
+#[test]
+fn neither_the_previous_owner_nor_its_expiry_removes_a_restored_cluster_that_is_stopped() {
+    let user = User::with_image();
+    user.file("groups: { web: {} }");
+    for command in ["up", "backup saved", "up --expires 1h"] {
+        user.muster(command).success();
+    }
+    let old_state = rusqlite::Connection::open(user.sandbox.state().join("muster.db")).unwrap();
+    user.sandbox.use_state_home("other");
+    user.muster("restore saved").success();
+    assert!(!user.instance("web-1").tags.contains_key("muster.expires"));
+    for command in ["node replace web-1 --yes", "stop"] {
+        user.muster(command).success();
+    }
+    user.sandbox.use_state_home("state");
+    for command in ["down --yes", "up --yes", "stop", "extend 1m", "service add clock -- true"] {
+        assert_says(&user.muster(command).exits(5), "another owner");
+    }
+    let expire = "UPDATE clusters SET record = json_set(record, '$.term.ends_at', '2026-01-01T00:00:00Z')";
+    assert_eq!(old_state.execute(expire, []), Ok(1));
+    let reaper = fs_err::read(user.sandbox.state().join("reaper.lock")).unwrap();
+    let pid = serde_json::from_slice::<serde_json::Value>(&reaper).unwrap()["pid"].to_string();
+    assert!(std::process::Command::new("kill").args(["-USR1", &pid]).status().unwrap().success());
+    wait_for("the refusal of the expiry", PATIENCE, || {
+        user.muster("ls").to_string().contains("another owner").then_some(())
+    });
+    user.muster("down --yes --give-up").success();
+    assert_eq!(user.instance("web-1").state(), "stopped");
+    user.sandbox.use_state_home("other");
+    user.muster("down --yes").success();
     user.assert_nothing_left();
 }

@@ -52,7 +52,8 @@ fn ports_lead_to_the_nodes_of_a_group_in_turn_and_close_with_it() {
         assert_eq!(get_as_nobody(port), "");
         let open = file(port).replace(&format!("\"{port}:80\""), &format!("{{ port: \"{port}:80\", anyone: true }}"));
         place.write("cluster.yaml", &open);
-        place.muster(&["up"]).success();
+        place.muster(&["up"]).exits(64);
+        place.muster(&["up", "--yes"]).success();
         assert!(get_as_nobody(port).starts_with("web-"));
     }
     // Forwarding connects to one node, and ends with the command.

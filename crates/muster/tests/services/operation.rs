@@ -78,7 +78,7 @@ fn a_service_is_found_wherever_it_moves_and_a_bad_update_is_rolled_back() {
     assert_eq!(lab.muster("service start web --json").success().json()["services"][1]["state"], "running");
     assert_says(&lab.muster("service rm web").exits(64), "defined in the cluster file");
     lab.describe("count: 3", "");
-    lab.muster("up").success();
+    lab.muster("up --yes").success();
     lab.shell("*", "! grep -q 10.77.0.200 /proc/net/fib_trie").success();
     lab.until("n-1", &format!("! {LISTENS} && ! grep -q web.service /etc/hosts"));
 }

@@ -107,7 +107,12 @@ fn provider_and_expiry_of_up_are_remembered_and_start_ignores_edits() {
         lab.muster(command).success();
         assert!(lab.end().is_some(), "{command}");
     }
-    assert_says(&lab.muster("plan --provider file"), "on qemu: replace 2");
+    assert_says(&lab.muster("plan --provider file"), "nodes of `qemu`");
+    // As commit 9ac127e has recorded the option.
+    let state = rusqlite::Connection::open(lab.sandbox.state().join("muster.db")).unwrap();
+    assert_eq!(state.execute("UPDATE clusters SET record = json_remove(record, '$.term.given_ms')", []), Ok(1));
+    lab.muster("plan --detailed-exitcode").success();
+    lab.muster("up --expires 2h").success();
     lab.muster("extend 7d").success();
     let extended = lab.end();
     describe("new", "expires: 1h\nhealing: false");

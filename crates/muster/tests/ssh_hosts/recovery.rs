@@ -77,7 +77,7 @@ fn without_a_backup_hosts_keep_their_nodes_secrets_and_services() {
     lab.muster("plan --detailed-exitcode").success();
     lab.muster("up").success();
     lab.sandbox.use_state_home("state");
-    for command in ["exec web-1 -- true", "node reboot web-1 --yes --no-drain", "up --yes", "down --yes"] {
+    for command in ["exec web-1 -- true", "node reboot web-1 --yes --no-drain", "up --yes", "upgrade", "down --yes"] {
         assert_ne!(lab.muster(command).code, 0, "{command}");
     }
     assert_eq!(data(), before);
@@ -119,4 +119,21 @@ fn hosts_that_are_offline_are_forgotten_only_on_request() {
     assert_says(&lab.muster("down --yes --give-up").success(), &["web-2 on a2"]);
     assert_eq!(lab.hosts.run("a1", TRACES), "");
     assert!(lab.sandbox.documents().at("clusters").is_empty().unwrap());
+}
+
+#[test]
+fn a_host_that_was_added_after_the_backup_is_not_left_behind() {
+    let lab = Lab::new(2);
+    lab.describe("hosts: [a1]");
+    lab.muster("up").success();
+    lab.muster("backup saved").success();
+    lab.describe("hosts: [a1, a2]");
+    lab.muster("up").success();
+    lab.sandbox.use_state_home("other");
+    lab.muster("restore saved").success();
+    assert_says(&lab.muster("status"), &["web-2", "does not know its host"]);
+    assert_says(&lab.muster("down --yes").exits(1), &["hosts of web-2 are not known"]);
+    lab.muster("adopt -f cluster.yaml").success();
+    lab.muster("down --yes").success();
+    assert_eq!(["a1", "a2"].map(|host| lab.hosts.run(host, TRACES)), [""; 2]);
 }

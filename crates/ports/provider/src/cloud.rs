@@ -5,8 +5,9 @@
 use std::collections::BTreeSet;
 
 use async_trait::async_trait;
+use muster_types::MachineId;
 
-use crate::{MachineBatch, ProviderError, Resource};
+use crate::{MachineBatch, ProviderError, Resource, Tags};
 
 /// Allows incoming traffic.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,6 +80,9 @@ pub trait CloudResources: Send + Sync {
 
     /// Succeeds if the group does not have the rule.
     async fn remove_rule(&self, group: &str, rule: &FirewallRule) -> Result<(), ProviderError>;
+
+    /// Adds these tags to a machine, or replaces their values.
+    async fn tag(&self, machine: &MachineId, tags: &Tags) -> Result<(), ProviderError>;
 
     /// Changes nothing.
     async fn abandoned(&self) -> Result<Vec<Abandoned>, ProviderError> {

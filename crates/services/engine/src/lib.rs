@@ -45,6 +45,7 @@ pub use report::drift::{DRIFT_VERSION, DriftReport, Finding, Level};
 pub use report::explain::{EXPLANATION_VERSION, Explanation};
 pub use report::file_changes::FileChange;
 pub use report::status::FAILED_CHECK;
+pub use resources::expiry::has_unknown_length;
 pub use run::adopt::Adopted;
 pub use run::node_operations::{NodeOperation, NodeOrder};
 pub use run::outcome::{Counts, Exit, NodeOutcome, Outcome};

@@ -1,10 +1,12 @@
 //! Reports the account, the instance types and the security groups for plans, and changes the rules that a plan lists.
 
 use async_trait::async_trait;
-use muster_provider::{CloudLocation, CloudResources, FirewallRule, MachineBatch, MachineChoice, SecurityGroup};
+use muster_provider::{CloudLocation, CloudResources, FirewallRule, MachineBatch, MachineChoice, SecurityGroup, Tags};
+use muster_types::MachineId;
 
 use crate::Result;
 use crate::provider::Ec2Provider;
+use crate::query::Query;
 
 #[async_trait]
 impl CloudResources for Ec2Provider {
@@ -37,6 +39,11 @@ impl CloudResources for Ec2Provider {
             }
         }
         self.firewall.observe(&placed).await
+    }
+
+    async fn tag(&self, machine: &MachineId, tags: &Tags) -> Result<()> {
+        self.region.api.call(&Query::new("CreateTags").with("ResourceId.1", machine).tags("Tag", tags)).await?;
+        Ok(())
     }
 
     async fn add_rule(&self, group: &str, rule: &FirewallRule) -> Result<()> {

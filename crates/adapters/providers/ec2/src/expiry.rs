@@ -46,7 +46,13 @@ impl Expiry {
         let Region { api, notes, .. } = &*self.region;
         let tag = time.map(|time| format!("{:.0}", time.checked_add(GRACE).unwrap_or(time)));
         self.tag.lock().clone_from(&tag);
-        if notes.get(NOTE) == tag || !self.region.is_used()? {
+        // A note from a backup may be older than the tags.
+        let is_set = |machine: &Machine| {
+            machine.state == MachineState::Removing || machine.tags.get(EXPIRES_TAG) == tag.as_ref()
+        };
+        if (notes.get(NOTE) == tag && listing.all().iter().all(|found| is_set(&found.machine)))
+            || !self.region.is_used()?
+        {
             return Ok(());
         }
         notes.set(NOTE, "changing")?;

@@ -2,7 +2,7 @@
 
 use muster_console::error::Failure;
 use muster_engine::compile::Compiled;
-use muster_engine::{Engine, Extent};
+use muster_engine::{Engine, Extent, has_unknown_length};
 use muster_plan::Plan;
 
 use crate::context::Context;
@@ -27,13 +27,18 @@ pub async fn plan(
     context: &Context,
 ) -> Result<Planned, Failure> {
     let ClusterFile { compiled, opened } = cluster;
-    engine.apply_file(extent, compiled.spec.lifetime).await;
+    let record = opened.store.cluster(&opened.name).await?.filter(|_| extent != Extent::Nodes);
+    let applied = record.as_ref().and_then(|record| saved_files::compile(record, context).ok());
+    // Commit 9ac127e did not record `--expires`. An end that neither file has asked for comes from that option, and stays.
+    let keeps_end = record.and_then(|record| record.term).is_some_and(has_unknown_length)
+        && compiled.spec.lifetime.expires.is_none()
+        && applied.as_ref().is_some_and(|applied| applied.spec.lifetime == compiled.spec.lifetime);
+    engine.apply_file(if keeps_end { Extent::Edits } else { extent }, compiled.spec.lifetime).await;
     let nodes = Box::pin(hosts::plan(engine, compiled, hosts)).await?;
     let services = Box::pin(ServicePlan::new(opened, compiled, &nodes, extent, context)).await?;
     let mut changes = services.as_ref().map(|services| services.changes.clone()).unwrap_or_default();
     if extent != Extent::Nodes {
-        let applied = opened.store.cluster(&opened.name).await?.map(|record| saved_files::compile(&record, context));
-        changes.extend(file_edits::changes(applied.and_then(Result::ok).as_ref(), cluster, &nodes));
+        changes.extend(file_edits::changes(applied.as_ref(), cluster, &nodes));
         changes.extend(secrets::changed(compiled, context)?.keys().map(|name| file_edits::of_secret(name)));
     }
     Ok(Planned { plan: engine.add_changes(changes).await, services })

@@ -10,6 +10,7 @@ use muster_api::Permission;
 use muster_cluster::audit::Order;
 use muster_cluster::context::Context;
 use muster_cluster::file;
+use muster_cluster::open::EngineOptions;
 use muster_cluster::run::services::ServiceClient;
 use muster_cluster::select::wrong;
 use muster_console::error::Failure;
@@ -111,7 +112,10 @@ async fn run(verb: Verb, context: &Context) -> Result<ExitStatus, Failure> {
     let mut client = match &verb {
         Verb::Explain(Named { name }) => ServiceClient::look(&opened, Some(name), context).await?,
         verb if verb.order().is_none() => ServiceClient::look(&opened, None, context).await?,
-        _ => ServiceClient::change(&opened, context).await?,
+        _ => {
+            opened.engine("service", EngineOptions::default())?.engine.require_ownership(&opened.name).await?;
+            ServiceClient::change(&opened, context).await?
+        }
     };
     match verb {
         Verb::Ls => return show::list(&client, context),

@@ -28,6 +28,7 @@ pub(super) async fn run(change: &Change, context: &Context) -> Result<ExitStatus
     let engine = opened.engine(&format!("volume {verb}"), EngineOptions::default())?.engine;
     if !target.dry_run {
         lease::take(&engine, &opened.name, context).await?;
+        engine.require_ownership(&opened.name).await?;
         opened.generation = opened.store.generation(&opened.name).await?;
     }
     let notes = Notes { printer, lease: Some((&engine, &opened.name)) };

@@ -175,6 +175,13 @@ impl State {
                 self.update(&kind, &id, call.body.get(key).unwrap_or(&call.body));
                 ok(json!({ key: self.find(&kind, "id", &id) }))
             }
+            ("POST", [.., "metadata"]) => {
+                let mut all = self.find(&kind, "id", &id).unwrap()["metadata"].as_object().unwrap().clone();
+                all.extend(call.body["metadata"].as_object().unwrap().clone());
+                let metadata = json!({ "metadata": all });
+                self.update(&kind, &id, &metadata);
+                ok(metadata)
+            }
             ("POST", [.., "action"]) => self.act(id, call.body.as_object().unwrap().keys().next().unwrap()),
             ("DELETE", [_, "servers", _]) => self.act(id, "delete"),
             ("DELETE", _) => self.delete(&kind, &id),

@@ -6,6 +6,7 @@ pub(crate) mod facts;
 pub(crate) mod health;
 pub(crate) mod health_checks;
 pub(crate) mod observe;
+pub(crate) mod ownership;
 pub(crate) mod peer_reports;
 pub(crate) mod preconditions;
 pub(crate) mod preflight;

@@ -10,6 +10,7 @@ use muster_types::{MachineId, Phase, Redacted, Timestamp};
 
 use crate::EngineError;
 use crate::inspect::observe::{CLUSTER_TAG, GROUP_TAG, MADE_FROM_TAG, NODE_TAG};
+use crate::inspect::ownership::GENERATION_TAG;
 use crate::node::{NodeRun, new_token};
 use crate::providers::Providers;
 use crate::run::fault::{Fault, LOG_LINES_MAX, Stop};
@@ -147,6 +148,7 @@ impl NodeRun<'_> {
         tags.insert(NODE_TAG.to_owned(), self.name().to_string());
         tags.insert(GROUP_TAG.to_owned(), desired.group.to_string());
         tags.insert(MADE_FROM_TAG.to_owned(), desired.machine_hash.clone());
+        tags.extend(self.run.taken_over_at.map(|generation| (GENERATION_TAG.to_owned(), generation.0.to_string())));
         Ok(MachineRequest {
             name: self.name().clone(),
             token: self.record.token.clone(),

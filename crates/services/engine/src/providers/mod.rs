@@ -143,6 +143,12 @@ impl Providers {
         self.members[self.first()].provider.cloud_resources()
     }
 
+    /// The same for the provider that has this machine, with its own id of the machine.
+    pub(crate) fn cloud_of(&self, machine: &MachineId) -> Option<(&dyn CloudResources, MachineId)> {
+        let at = self.locate(machine);
+        Some((at.provider.cloud_resources()?, at.id))
+    }
+
     fn select(&self, index: usize) -> Self {
         Self { selected: Some(index), ..self.clone() }
     }

@@ -19,6 +19,16 @@ pub(super) fn of_nodes(nodes: &[NodeStatus], reports: Reports<'_>) -> Vec<Condit
     nodes.iter().map(|node| of_node(node, reports)).collect()
 }
 
+pub(super) fn of_unrecorded(node: &NodeName) -> Condition {
+    Condition::new(
+        ResourceKind::Node,
+        node.as_str(),
+        HealthState::Unknown,
+        "it is a member, but this state does not know its host",
+    )
+    .with_remedy("list its host in the file, and run `muster adopt --file FILE`")
+}
+
 fn of_node(node: &NodeStatus, reports: Reports<'_>) -> Condition {
     let recorded = reports.observation.records.get(&node.name).map(|record| record.phase);
     if reports.observation.machine(&node.name).is_some_and(|machine| machine.id.as_str() != node.id) {

@@ -16,6 +16,7 @@ use crate::desired_state::DesiredState;
 use crate::inspect::facts::{Reports, agents, ask_agents, members};
 use crate::inspect::health_checks::{CheckInputs, TO_SHOW, examine, is_starting, remark, should_pass};
 use crate::inspect::observe::{Observation, node_of, observe_available};
+use crate::inspect::ownership::unrecorded_members;
 use crate::inspect::peer_reports::testimonies;
 use crate::planning::overrides::Overrides;
 use crate::redact::Redactor;
@@ -96,6 +97,8 @@ impl Engine {
         let defined = file.into_iter().flat_map(Compiled::volumes);
         let (volumes, of_volumes): (_, Vec<_>) = volume_health::all(defined, &conditions, &replies).into_iter().unzip();
         conditions.extend(conditions::of_network(&nodes, &replies, now));
+        conditions
+            .extend(unrecorded_members(&self.config, cluster, &replies).await?.iter().map(conditions::of_unrecorded));
         conditions.extend(of_volumes);
         conditions.extend(conditions::of_certificates(&replies, &renewals, now + self.config.limits.renew_before));
         Ok(StatusDocument {

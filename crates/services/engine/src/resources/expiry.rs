@@ -78,8 +78,8 @@ fn length_ms(expiry: Expiry) -> Option<u64> {
     expiry.given_ms.or(expiry.file_ms)
 }
 
-/// Version 0.2 recorded only the end.
-fn has_unknown_length(expiry: Expiry) -> bool {
+/// Whether only its end is recorded, as by commit 9ac127e.
+pub fn has_unknown_length(expiry: Expiry) -> bool {
     expiry.ends_at.is_some() && length_ms(expiry).is_none()
 }
 

@@ -1,25 +1,16 @@
 //! Rebuilds the state of a cluster from the provider's list and from what agents report.
 
-use std::time::Duration;
-
-use futures_util::{StreamExt as _, stream};
 use muster_api::{ConfigPhase, StatusReply};
-use muster_provider::{Machine, MachineState, Provider as _};
+use muster_provider::{Machine, MachineState};
 use muster_store::NodeRecord;
-use muster_types::{ClusterName, Generation, GroupName, NodeName, Phase, Redacted, Timestamp};
+use muster_types::{ClusterName, GroupName, NodeName, Phase, Redacted, Timestamp};
 
-use crate::agents::link::Replies;
 use crate::desired_state::DesiredState;
 use crate::inspect::facts::{agents, ask_agents};
 use crate::inspect::observe::{GROUP_TAG, MADE_FROM_TAG, node_of, observe};
-use crate::lease::LeaseGuard;
+use crate::inspect::ownership::newest_generation;
 use crate::run::up::{Noted, note_cluster};
-use crate::{Engine, EngineError};
-
-/// Agents that are asked for their generation before a removal. One may have been off during a takeover.
-const AGENTS_ASKED: usize = 3;
-/// Agents that do not answer must not delay the removal of a broken cluster for long.
-const ASK_TIMEOUT: Duration = Duration::from_secs(5);
+use crate::{Engine, EngineError, expiry};
 
 /// The result of adopting a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,7 +30,8 @@ impl Engine {
         let hold = self.hold(cluster).await?;
         let observation = observe(&self.config, cluster).await?;
         let replies = ask_agents(&self.config, &agents(&self.config, &observation)).await;
-        hold.raise(&self.config, newest(&replies)).await?;
+        hold.raise(&self.config, newest_generation(&replies, observation.machines.values()).max(hold.generation()))
+            .await?;
         let (store, was_known) = (&self.config.store, observation.cluster.is_some());
         if !was_known && !observation.machines.is_empty() {
             let record = observation.record(&self.config.providers);
@@ -73,6 +65,9 @@ impl Engine {
                 _ => {}
             }
         }
+        self.tag_generation(&hold, &observation).await?;
+        // Machines that end by themselves may have an expiry that this state does not know.
+        expiry::tell_providers(&self.config, &hold, observation.cluster.and_then(|record| record.term)).await?;
         Ok(adopted)
     }
 
@@ -99,62 +94,6 @@ impl Engine {
         }
         Ok(())
     }
-
-    /// Fails if another owner has taken the cluster over. Removals need this check, because they do not go through agents.
-    pub async fn require_ownership(&self, cluster: &ClusterName) -> Result<(), EngineError> {
-        let held = self.hold(cluster).await?.generation();
-        let records = self.config.store.nodes(cluster).await.map_err(EngineError::store("read the cluster's nodes"))?;
-        // A lost state has no generation to compare.
-        if records.is_empty() {
-            return Ok(());
-        }
-        let mut newest = match self.config.providers.existing_hosts() {
-            Some(hosts) => hosts.generation().await,
-            None => Generation(0),
-        };
-        let mut requests = Vec::new();
-        for record in records.iter().filter(|record| record.facts.is_some() && record.phase != Phase::Stopped) {
-            let Some(address) = record.addresses.first() else { continue };
-            let link = self.config.links.node(&record.name, *address);
-            requests.push(async move { link.status().await });
-        }
-        let mut replies = stream::iter(requests).buffer_unordered(2 * AGENTS_ASKED);
-        let deadline = tokio::time::Instant::now() + ASK_TIMEOUT;
-        let mut answered = 0;
-        while answered < AGENTS_ASKED
-            && let Ok(Some(reply)) = tokio::time::timeout_at(deadline, replies.next()).await
-        {
-            if let Ok(reply) = reply {
-                newest = newest.max(reply.generation);
-                answered += 1;
-            }
-        }
-        if newest > held { Err(EngineError::Outlived { cluster: cluster.clone(), held, newest }) } else { Ok(()) }
-    }
-
-    /// Checks that no node has taken orders of a newer generation, since it would refuse ours. If this state did not know the
-    /// cluster before, the cluster is taken over. Otherwise another owner has taken it over, or this state is an old copy;
-    /// the user has to decide.
-    pub(crate) async fn be_newest(
-        &self,
-        hold: &LeaseGuard,
-        replies: &Replies,
-        takes_over: bool,
-    ) -> Result<(), EngineError> {
-        let (newest, held) = (newest(replies), hold.generation());
-        if newest <= held {
-            return Ok(());
-        }
-        if takes_over {
-            return hold.raise(&self.config, newest).await;
-        }
-        Err(EngineError::Outlived { cluster: hold.cluster().clone(), held, newest })
-    }
-}
-
-fn newest(replies: &Replies) -> Generation {
-    let heard = replies.values().filter_map(|reply| reply.as_ref().ok());
-    heard.map(|reply| reply.generation).max().unwrap_or(Generation(0))
 }
 
 /// Builds the record of a node from its tags and its agent's status. The applied document is not known, so the next `up`

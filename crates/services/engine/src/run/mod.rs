@@ -8,6 +8,7 @@ pub(crate) mod group_turns;
 pub(crate) mod machines;
 pub(crate) mod node_operations;
 pub(crate) mod outcome;
+mod ownership;
 pub(crate) mod results;
 pub(crate) mod retry;
 pub(crate) mod rollback;
@@ -31,6 +32,7 @@ use crate::config::EngineConfig;
 use crate::desired_state::DesiredState;
 use crate::events::Emitter;
 use crate::inspect::observe::Observation;
+use crate::inspect::ownership::tagged_generation;
 use crate::lease::LeaseGuard;
 use crate::members::seeds::SeedNodes;
 use crate::members::state::{InitialState, RunState};
@@ -62,6 +64,8 @@ pub(crate) struct Run<'a> {
     pub(crate) hold: &'a LeaseGuard,
     pub(crate) emitter: &'a Emitter,
     pub(crate) owner_tag: &'a str,
+    /// The generation of the last takeover, which new machines get as a tag.
+    pub(crate) taken_over_at: Option<Generation>,
     pub(crate) desired_state: &'a dyn DesiredState,
     /// What the plan allows besides its actions on nodes.
     pub(crate) changes: &'a [ResourceChange],
@@ -96,6 +100,7 @@ impl<'a> Run<'a> {
             hold,
             emitter,
             owner_tag: &observation.owner_tag,
+            taken_over_at: tagged_generation(observation.machines.values()),
             desired_state,
             changes: plan.map(Plan::changes).unwrap_or_default(),
             state: RunState::new(desired, known, plan.map(moving).unwrap_or_default()),

@@ -84,6 +84,7 @@ impl Engine {
         let hold = self.hold(cluster).await?;
         let emitter = self.emitter(cluster);
         let mut prepared = Box::pin(self.prepare(desired_state)).await?;
+        self.be_newest(&hold, &prepared).await?;
         let all = prepared.desired.len();
         let command = format!("{} of {} nodes", order.operation.as_str(), order.nodes.len());
         emitter.emit(EventBody::RunStarted { cluster: cluster.clone(), command }).await;

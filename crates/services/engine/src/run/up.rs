@@ -57,8 +57,7 @@ impl Engine {
         if !protected.is_empty() {
             return Err(EngineError::Protected { nodes: protected });
         }
-        let is_new = prepared.observation.cluster.is_none();
-        self.be_newest(&hold, &prepared.replies, is_new).await?;
+        self.be_newest(&hold, &prepared).await?;
         emitter.emit(EventBody::RunStarted { cluster: cluster.clone(), command: "up".to_owned() }).await;
         emitter.ordered(&self.config, prepared.plan.hash()).await;
         emitter.emit(planned(&prepared.plan)).await;

@@ -3,11 +3,13 @@
 use async_trait::async_trait;
 use muster_provider::{
     Abandoned, AbandonedPurpose, CloudLocation, CloudResources, FirewallRule, MachineBatch, MachineChoice,
-    SecurityGroup,
+    SecurityGroup, Tags,
 };
+use muster_types::MachineId;
+use serde_json::json;
 
 use super::{OpenStack, Result};
-use crate::api::Location;
+use crate::api::{Location, Service};
 use crate::resources::{Item, Kind};
 use crate::{cleanup, security_group};
 
@@ -53,6 +55,12 @@ impl CloudResources for OpenStack {
             }
         }
         Ok(Vec::new())
+    }
+
+    async fn tag(&self, machine: &MachineId, tags: &Tags) -> Result<()> {
+        let call = self.project.api.call(Service::Nova, "tag the server", &["servers", machine.as_str(), "metadata"]);
+        call.post(json!({ "metadata": tags })).send().await?;
+        Ok(())
     }
 
     async fn add_rule(&self, group: &str, rule: &FirewallRule) -> Result<()> {
