@@ -166,7 +166,7 @@ impl Context {
 
     fn with_keys(&self, compiled: &mut Compiled, mut opened: Opened) -> Result<Opened, Failure> {
         let pki = self.pki(&opened.name);
-        Unrecovered::read(&pki)?.check(compiled)?;
+        Unrecovered::of_file(&pki, compiled)?.check(compiled)?;
         // Secrets are read first, so that a cluster with a missing secret leaves no keys behind.
         let stored = Secrets::read(&pki)?;
         let brought = secrets::bring(compiled, &stored, self)?;

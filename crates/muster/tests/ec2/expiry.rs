@@ -46,7 +46,7 @@ fn neither_the_previous_owner_nor_its_expiry_removes_a_restored_cluster_that_is_
     for command in ["down --yes", "up --yes", "stop", "extend 1m", "service add clock -- true"] {
         assert_says(&user.muster(command).exits(5), "another owner");
     }
-    let expire = "UPDATE clusters SET record = json_set(record, '$.term.ends_at', '2026-01-01T00:00:00Z')";
+    let expire = "UPDATE cluster SET record = json_set(record, '$.term.ends_at', '2026-01-01T00:00:00Z')";
     assert_eq!(old_state.execute(expire, []), Ok(1));
     let reaper = fs_err::read(user.sandbox.state().join("reaper.lock")).unwrap();
     let pid = serde_json::from_slice::<serde_json::Value>(&reaper).unwrap()["pid"].to_string();

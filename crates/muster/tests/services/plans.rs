@@ -110,7 +110,7 @@ fn provider_and_expiry_of_up_are_remembered_and_start_ignores_edits() {
     assert_says(&lab.muster("plan --provider file"), "nodes of `qemu`");
     // As commit 9ac127e has recorded the option.
     let state = rusqlite::Connection::open(lab.sandbox.state().join("muster.db")).unwrap();
-    assert_eq!(state.execute("UPDATE clusters SET record = json_remove(record, '$.term.given_ms')", []), Ok(1));
+    assert_eq!(state.execute("UPDATE cluster SET record = json_remove(record, '$.term.given_ms')", []), Ok(1));
     lab.muster("plan --detailed-exitcode").success();
     lab.muster("up --expires 2h").success();
     lab.muster("extend 7d").success();

@@ -137,3 +137,26 @@ fn a_host_that_was_added_after_the_backup_is_not_left_behind() {
     lab.muster("down --yes").success();
     assert_eq!(["a1", "a2"].map(|host| lab.hosts.run(host, TRACES)), [""; 2]);
 }
+
+#[test]
+fn an_old_backup_undoes_no_later_configuration_secret_or_key() {
+    let lab = lab_with_recipe(2, "{{ secrets.password }}\n");
+    lab.describe("hosts: [a1]");
+    lab.muster("up").success();
+    lab.muster("backup saved").success();
+    lab.describe("hosts: [a1], recipe: ledger");
+    lab.muster("up").success();
+    lab.muster("keys rotate").success();
+    let password = lab.hosts.run("a1", "cat /etc/ledger.conf");
+    lab.sandbox.use_state_home("other");
+    for (command, code) in [("restore saved", 0), ("start", 1)] {
+        assert_says(&lab.muster(command).exits(code), &["may have been changed"]);
+    }
+    assert_says(&lab.muster("status"), &["may have been changed"]);
+    assert_says(&lab.muster("up --yes").exits(1), &["ledger/password"]);
+    lab.muster("adopt -f cluster.yaml").success();
+    lab.describe("hosts: [a1, a2], recipe: ledger");
+    lab.muster("up").success();
+    assert_eq!(["a1", "a2"].map(|host| lab.hosts.run(host, "cat /etc/ledger.conf")), [password.as_str(); 2]);
+    lab.muster("start").success();
+}

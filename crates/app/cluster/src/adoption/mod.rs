@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::future::try_join_all;
+use muster_api::KeysRequest;
 use muster_console::error::Failure;
 use muster_engine::compile::Compiled;
 use muster_engine::{Adopted, Engine, owner_tag};
@@ -17,12 +18,13 @@ use muster_store::{Drained, NodeRecord};
 use muster_types::{NodeName, Redacted};
 
 use crate::context::Context;
-use crate::file::saved_files;
+use crate::file::{saved_files, secrets};
+use crate::gossip::{EntryNode, GossipClient};
 use crate::lease;
 use crate::open::{EngineOptions, Opened, number_as_recorded};
 use crate::run::services::STORED;
-use crate::state::lost_keys;
 use crate::state::unrecovered::Unrecovered;
+use crate::state::{lost_keys, outdated};
 use survey::Survey;
 use takeover::Takeover;
 
@@ -48,8 +50,15 @@ pub async fn without_file(opened: &Opened, command: &str, context: &Context) -> 
     }
     let adopted = engine.adopt(&opened.name).await;
     engine.release().await?;
+    let adopted = adopted?;
+    outdated::set(&context.pki(&opened.name), adopted.may_be_newer)?;
+    if adopted.may_be_newer {
+        context.printer.note(&format!("warning: {}: {}", opened.name, outdated::CAUSE));
+        context.printer.hint(outdated::REMEDY);
+    }
+    Box::pin(recover_gossip_keys(opened, context)).await?;
     Ok(Adoption {
-        adopted: with_unrecorded(adopted?, opened).await?,
+        adopted: with_unrecorded(adopted, opened).await?,
         has_new_keys: false,
         lost_secrets: BTreeSet::new(),
     })
@@ -65,7 +74,8 @@ pub async fn with_file(compiled: &mut Compiled, new_secrets: bool, context: &Con
     let foreign: Vec<_> =
         survey.claimed.iter().filter(|host| tag.is_none() || host.owner_tag() != tag.as_ref()).collect();
     let has_new_keys = foreign.iter().any(|host| host.claim.node.is_some());
-    if has_new_keys || tag.is_none() || !Unrecovered::read(&context.pki(&opened.name))?.secrets.is_empty() {
+    if has_new_keys || tag.is_none() || !Unrecovered::of_file(&context.pki(&opened.name), compiled)?.secrets.is_empty()
+    {
         survey.require_reachable()?;
     }
     if let Some(hosts) = providers.existing_hosts().filter(|_| has_new_keys) {
@@ -97,6 +107,7 @@ pub async fn with_file(compiled: &mut Compiled, new_secrets: bool, context: &Con
         let left =
             Unrecovered { is_under_way: false, secrets: if new_secrets { BTreeSet::new() } else { lost_secrets } };
         left.write(&context.pki(&opened.name))?;
+        outdated::set(&context.pki(&opened.name), false)?;
         Ok(Adoption { adopted, has_new_keys, lost_secrets: left.secrets })
     };
     let result = Box::pin(work).await;
@@ -126,6 +137,23 @@ async fn with_unrecorded(mut adopted: Adopted, opened: &Opened) -> Result<Adopte
     let why = "its host was not reached, or no longer belongs to this state";
     adopted.silent.extend(unrecorded_hosts(opened).await?.into_iter().map(|node| (node, why.to_owned())));
     Ok(adopted)
+}
+
+/// The keys may have been rotated after the backup, and new nodes could not join with the old ones.
+async fn recover_gossip_keys(opened: &Opened, context: &Context) -> Result<(), Failure> {
+    let context = Context { cluster: Some(opened.name.to_string()), ..context.quiet() };
+    let asking = async {
+        let peers = GossipClient::open(&EntryNode::default(), &context).await?;
+        peers.ask(|agent| async move { agent.keys(&KeysRequest::List).await }).await
+    };
+    // Nodes that do not answer are reported by the adoption.
+    let used = asking.await.ok().and_then(|reply| reply.keys.into_iter().max_by_key(|key| key.primary));
+    if let Some(used) = used
+        && !opened.authority()?.gossip_keys()?.contains(&used.key)
+    {
+        opened.authority()?.store_gossip_keys(&[used.key])?;
+    }
+    Ok(())
 }
 
 /// The tag of the machines that accept the keys of this state; `None` without keys.
@@ -180,13 +208,20 @@ async fn recover(
     context: &Context,
 ) -> Result<BTreeSet<String>, Failure> {
     let pki = context.pki(&compiled.spec.name.value);
-    let mut missing = Unrecovered::read(&pki)?.secrets;
+    let mut missing = Unrecovered::of_file(&pki, compiled)?.secrets;
     if applied.is_empty() {
         return Ok(missing);
     }
     missing = &missing & &crate::state::unrecovered::generated(compiled);
     let mut known = Secrets::read(&pki)?;
-    known.extend(crate::file::secrets::look(compiled, context.running));
+    match secrets::bring(compiled, &known, context) {
+        Ok(mut brought) => {
+            brought.retain(|name, _| known.get(name).is_none());
+            known = Secrets::open_or_create(&pki, &BTreeMap::new(), brought)?;
+        }
+        Err(failure) => context.printer.note(&format!("warning: {}; the next `muster up` needs it", failure.words())),
+    }
+    known.extend(secrets::look(compiled, context.running));
     let recovered = engine.recover(compiled, &known, &missing, applied).await?;
     for name in &recovered.succeeded {
         context

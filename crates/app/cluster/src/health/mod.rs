@@ -13,6 +13,7 @@ use muster_types::{ResourceKind, Timestamp};
 use crate::context::Context;
 use crate::file::saved_files;
 use crate::open::{EngineOptions, Opened};
+use crate::state::outdated;
 use record::Recorder;
 
 /// For larger clusters, status shows the last health results: running the checks would take longer than everything else.
@@ -75,6 +76,7 @@ async fn ask(
     status.conditions.push(deadlines::of_cluster_ca(opened.authority.as_deref(), now));
     status.conditions.extend(deadlines::of_controller(context, now));
     status.conditions.extend(deadlines::of_expiry(cluster, status.used_at, context));
+    status.conditions.extend(outdated::condition(&context.pki(&opened.name))?);
     let redactor = opened.redactor();
     let causes = status.conditions.iter_mut().map(|condition| &mut condition.cause);
     let failures =

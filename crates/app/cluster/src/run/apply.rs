@@ -32,6 +32,7 @@ use crate::run::planning::{self, Planned};
 use crate::run::scale::{Wanted, resolve};
 use crate::run::services;
 use crate::select::choose;
+use crate::state::outdated;
 
 /// Options for the execution.
 #[derive(Debug, clap::Args)]
@@ -163,6 +164,7 @@ impl Work {
         }
         secrets::store_changed(compiled, context)?;
         saved_files::keep(compiled, context)?;
+        outdated::set(&context.pki(&opened.name), false)?;
         interrupt.token.run_until_cancelled(services::before_plan(cluster, &plan, context)).await;
         let showing = show(events, &context.printer, &context.paths);
         let working = async {

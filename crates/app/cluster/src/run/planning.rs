@@ -10,6 +10,7 @@ use crate::file::{ClusterFile, saved_files, secrets};
 use crate::hosts::{self, Hosts};
 use crate::run::file_edits;
 use crate::run::services::ServicePlan;
+use crate::state::outdated;
 
 /// A plan, with the orders for those of its entries that the engine does not carry out.
 pub struct Planned {
@@ -27,6 +28,9 @@ pub async fn plan(
     context: &Context,
 ) -> Result<Planned, Failure> {
     let ClusterFile { compiled, opened } = cluster;
+    if extent == Extent::Nodes {
+        outdated::refuse(&context.pki(&opened.name))?;
+    }
     let record = opened.store.cluster(&opened.name).await?.filter(|_| extent != Extent::Nodes);
     let applied = record.as_ref().and_then(|record| saved_files::compile(record, context).ok());
     // Commit 9ac127e did not record `--expires`. An end that neither file has asked for comes from that option, and stays.
@@ -46,6 +50,7 @@ pub async fn plan(
 
 /// The plan of a run that nobody confirms, for the file that was last applied.
 pub async fn plan_repair(engine: &Engine, compiled: &Compiled, context: &Context) -> Result<Plan, Failure> {
+    outdated::refuse(&context.pki(&compiled.spec.name.value))?;
     let nodes = Box::pin(engine.plan(compiled)).await?;
     let services = Box::pin(ServicePlan::for_repair(compiled, &nodes, context)).await;
     Ok(engine.add_changes(services).await)

@@ -6,6 +6,7 @@ pub(crate) mod holder;
 pub mod lost_keys;
 pub mod migration;
 pub mod orphans;
+pub mod outdated;
 pub(crate) mod removed;
 pub mod restore;
 pub(crate) mod unrecovered;

@@ -152,6 +152,8 @@ impl Backup {
         let mut writes = self.missing(|path| path.starts_with(&own.full_name("")), context)?;
         writes.push(Write::put(own.full_name(MARK), record.owner_tag.clone()));
         context.documents().commit(writes)?;
+        // Until the nodes have been compared with it.
+        super::outdated::set(&context.pki(name), true)?;
         if !is_known(record, store).await? {
             store.remove_cluster(name, under).await?;
             for node in self.store.nodes(name).await? {

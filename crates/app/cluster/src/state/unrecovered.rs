@@ -5,8 +5,11 @@ use std::collections::BTreeSet;
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
 use muster_engine::compile::Compiled;
+use muster_pki::Secrets;
 use muster_store::Documents;
 use serde::{Deserialize, Serialize};
+
+use super::outdated;
 
 /// Next to the keys.
 const NAME: &str = "unrecovered.json";
@@ -20,6 +23,16 @@ pub(crate) struct Unrecovered {
 impl Unrecovered {
     pub(crate) fn read(pki: &Documents) -> Result<Self, Failure> {
         Ok(pki.json(NAME)?.unwrap_or_default())
+    }
+
+    /// Includes the secrets of this file that may have been generated after the backup from which the state comes.
+    pub(crate) fn of_file(pki: &Documents, compiled: &Compiled) -> Result<Self, Failure> {
+        let mut unrecovered = Self::read(pki)?;
+        if outdated::is_set(pki)? {
+            let stored = Secrets::read(pki)?;
+            unrecovered.secrets.extend(generated(compiled).into_iter().filter(|name| stored.get(name).is_none()));
+        }
+        Ok(unrecovered)
     }
 
     pub(crate) fn write(&self, pki: &Documents) -> Result<(), Failure> {
@@ -36,8 +49,9 @@ impl Unrecovered {
         if needed.is_empty() {
             return Ok(());
         }
-        let message = format!("the nodes use secrets that could not be recovered: {}", needed.join(", "));
-        let hint = "give their values under `secrets` in the file, or let the next `up` replace them: \
+        let message = format!("the nodes use secrets that have not been recovered: {}", needed.join(", "));
+        let hint = "`muster adopt --file FILE` reads them from existing hosts where it can; otherwise \
+                    give their values under `secrets` in the file, or let the next `up` replace them: \
                     `muster adopt --file FILE --new-secrets`";
         Err(Failure::new(message, hint, ExitStatus::FAILED))
     }

@@ -9,6 +9,7 @@ use muster_cluster::context::Context;
 use muster_cluster::controller_dir::HOLDER;
 use muster_cluster::file::saved_files;
 use muster_cluster::open::{EngineOptions, Opened};
+use muster_cluster::state::outdated;
 use muster_console::error::Failure;
 use muster_engine::compile::Compiled;
 use muster_engine::{Drain, EngineError, HealthDecision};
@@ -79,6 +80,9 @@ impl ClusterReconciler for Healing {
         // If the file cannot be read, machines can still be started, and the log shows why nothing else was done.
         let rules = cluster.spec().map_or_else(|| Some(Rules::default()), |spec| rules(&spec.healing));
         let Some(rules) = rules else { return Ok(Next::Again) };
+        if outdated::is_set(&self.context.pki(name))? {
+            return Ok(Next::Again);
+        }
         let engine = opened.engine(COMMAND, EngineOptions::default())?.engine;
         let is_new = self.with_state(name, |state| !std::mem::replace(&mut state.known, true));
         let mut events = if is_new { opened.store.events(name, EVENTS_MAX).await? } else { Vec::new() };

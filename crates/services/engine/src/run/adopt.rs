@@ -21,6 +21,8 @@ pub struct Adopted {
     pub nodes: Vec<NodeName>,
     /// Nodes whose machine runs but whose agent does not answer this owner, with the reason.
     pub silent: Vec<(NodeName, String)>,
+    /// Whether nodes have another configuration than their records say, or cannot be asked for it.
+    pub may_be_newer: bool,
 }
 
 impl Engine {
@@ -38,11 +40,13 @@ impl Engine {
             let written = store.put_cluster(&record, hold.check()?).await;
             written.map_err(EngineError::store("record the cluster"))?;
         }
-        let mut adopted = Adopted { was_known, nodes: Vec::new(), silent: Vec::new() };
+        let mut adopted = Adopted { was_known, nodes: Vec::new(), silent: Vec::new(), may_be_newer: false };
         for (node, assigned) in &observation.assignment.machines {
             let Some(machine) = observation.machines.get(&assigned.machine) else { continue };
             let reply = replies.get(node);
             let known = observation.records.get(node);
+            let applied = reply.and_then(|reply| reply.as_ref().ok()?.config.as_ref()).map(|config| &config.hash);
+            adopted.may_be_newer |= known.map_or(was_known, |known| known.document_hash.as_ref() != applied);
             // An earlier adoption has recorded it while its agent did not answer.
             let is_incomplete =
                 |known: &NodeRecord| known.facts.is_none() && known.enrol_token.is_none() && known.document.is_none();

@@ -4,9 +4,11 @@
 
 use std::collections::BTreeMap;
 
+use muster_api::NodeFacts;
 use muster_doc::{SourceMap, Tree};
+use muster_engine::compile::{Member, NodeValues};
 
-use super::common::{compiled, rendered};
+use super::common::{compiled, members};
 
 const PLAIN: &str = "8dfa8c5effebf1354b13b8c5f49c90586faf577a80a6d903a324d9d01ccceda8";
 const WITH_SHARED_HOME: &str = "d0bd592d0babcf38ede8a0662a2e0b39abffa47a5cfade1fb1b27e2a5f3b26f4";
@@ -44,7 +46,14 @@ fn built_in_recipes_keep_the_machine_hashes_and_boot_commands_of_the_release() {
             assert_eq!(node.machine_hash, hash, "{}", node.name);
             // Commands that have run replace the machine, too, when they change. Only this recipe had one.
             if roles.starts_with("gislab") {
-                let document = rendered(&cluster, node.name.as_str()).document;
+                let mut joined = members(&cluster);
+                for (name, member) in members(&cluster).0.iter() {
+                    let values = NodeValues::placeholders("value");
+                    joined
+                        .0
+                        .insert(name.clone(), Member { facts: Some(NodeFacts::default()), values, ..member.clone() });
+                }
+                let document = cluster.render(&node.name, &joined).unwrap().document;
                 let tree = muster_doc::parse(&mut SourceMap::default(), "document", &document).0.unwrap();
                 let commands = tree.get("bootcmd").and_then(Tree::as_seq).unwrap();
                 assert_eq!(commands[0].as_str(), Some(GISLAB_BOOT));
