@@ -21,7 +21,7 @@ use crate::settings;
 pub(crate) async fn run(args: Build, context: &Context, voice: &OccopusLog) -> Result<ExitStatus, Failure> {
     let configuration = settings::configuration(args.files.config.as_deref(), voice)?;
     let auth_data = settings::check_credentials(args.auth.auth_data.as_deref(), voice)?;
-    let session = Session::open(context, voice)?;
+    let session = Session::open(context, voice);
     let id = args.infra_id.clone().unwrap_or_else(new_id);
     let mut record = described(&args, &id, &session)?;
     record.auth_data = auth_data.or(record.auth_data);

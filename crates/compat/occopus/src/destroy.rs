@@ -13,7 +13,7 @@ use crate::settings;
 pub(crate) async fn run(args: Destroy, context: &Context, voice: &OccopusLog) -> Result<ExitStatus, Failure> {
     settings::configuration(args.files.config.as_deref(), voice)?;
     settings::check_credentials(args.auth.auth_data.as_deref(), voice)?;
-    let session = Session::open(context, voice)?;
+    let session = Session::open(context, voice);
     let id = &args.infra_id;
     session.records.get(id)?;
     let interrupt = Interrupt::listen(&context.printer, format!("occopus-destroy -i {id}"))?;

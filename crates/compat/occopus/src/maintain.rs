@@ -24,7 +24,7 @@ const INTERVAL_MAX: Duration = Duration::from_hours(24);
 pub(crate) async fn run(args: Maintain, context: &Context, voice: &OccopusLog) -> Result<ExitStatus, Failure> {
     settings::configuration(args.files.config.as_deref(), voice)?;
     settings::check_credentials(args.auth.auth_data.as_deref(), voice)?;
-    let session = Session::open(context, voice)?;
+    let session = Session::open(context, voice);
     let Some(id) = &args.infra_id else {
         return if args.list { known(&session, voice) } else { no_id(voice) };
     };

@@ -71,7 +71,7 @@ async fn serve_with(served: Served, context: &Context, voice: &OccopusLog) -> Re
     let mut own = context.clone();
     // Otherwise, posted descriptions could run commands on this machine.
     own.running = Running::Refused;
-    let session = Session { auth_data, ..Session::open(&own, voice)? };
+    let session = Session { auth_data, ..Session::open(&own, voice) };
     let failed =
         |error: &dyn std::error::Error, hint: &str| Failure::new(muster_stdx::chain(error), hint, ExitStatus::FAILED);
     let (listening, address) = Listening::bind(address)

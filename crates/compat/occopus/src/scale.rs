@@ -23,7 +23,7 @@ pub(crate) fn run(args: &Scale, context: &Context, voice: &OccopusLog) -> Result
             return Ok(ExitStatus::FAILED);
         }
     };
-    let session = Session::open(context, voice)?;
+    let session = Session::open(context, voice);
     note(&session, &args.infra_id, &args.node, wishes)?;
     voice.info(&words);
     Ok(ExitStatus::DONE)

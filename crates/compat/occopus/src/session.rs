@@ -49,10 +49,10 @@ pub(crate) struct Order {
 }
 
 impl Session {
-    pub(crate) fn open(context: &Context, voice: &OccopusLog) -> Result<Self, Failure> {
+    pub(crate) fn open(context: &Context, voice: &OccopusLog) -> Self {
         let place = state_dir::Place::at(&context.paths);
         let records = Records::new(place.clone());
-        Ok(Self { context: context.clone(), place, records, voice: voice.clone(), auth_data: None })
+        Self { context: context.clone(), place, records, voice: voice.clone(), auth_data: None }
     }
 
     /// The text of the imported node definitions.

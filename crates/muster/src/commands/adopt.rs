@@ -100,7 +100,7 @@ async fn run(args: Args, context: &Context) -> Result<ExitStatus, Failure> {
             context.printer.note(&format!("warning: the secret `{secret}` cannot be read from the nodes"));
             context.printer.hint("give its value under `secrets` in the file, or run this again with `--new-secrets`");
         }
-        let Adopted { was_known, nodes, silent } = adopted;
+        let Adopted { was_known, nodes, silent, .. } = adopted;
         let silent = silent.into_iter().map(|(node, why)| SilentNode { node, why }).collect();
         clusters.push(AdoptedCluster { name, was_known, nodes, silent, has_new_keys, lost_secrets });
     };

@@ -75,7 +75,7 @@ impl<'a> Recorder<'a> {
         match self.write(conditions).await {
             Ok(()) | Err(StoreError::Conflict { .. }) => {}
             Err(error) => {
-                tracing::warn!(cluster = %self.cluster.name, "cannot record health: {}", muster_stdx::chain(&error))
+                tracing::warn!(cluster = %self.cluster.name, "cannot record health: {}", muster_stdx::chain(&error));
             }
         }
     }

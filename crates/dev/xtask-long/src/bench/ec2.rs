@@ -43,12 +43,12 @@ pub(super) fn run(args: &Args, program: &Path) -> Result<String> {
     let mut table = HEAD.to_owned();
     for case in args.nodes.iter().copied().map(plain).chain(further).filter(|case| case.nodes > 0) {
         say(&format!("{} nodes", case.nodes));
-        writeln!(table, "{}", measure(&case, program)?)?;
+        writeln!(table, "{}", measure(&case, program))?;
     }
     Ok(table + METHOD)
 }
 
-fn measure(case: &Case, program: &Path) -> Result<String> {
+fn measure(case: &Case, program: &Path) -> String {
     let cloud = Ec2Server::start(CloudMachines::new());
     let _inside = cloud.machines().enter();
     let sandbox = Sandbox::new(program);
@@ -66,9 +66,5 @@ fn measure(case: &Case, program: &Path) -> Result<String> {
     let calls: usize = ["RunInstances", "DescribeInstances"].iter().map(|action| cloud.model().calls[*action]).sum();
     cloud.model().boot = Duration::ZERO;
     let agent = if case.has_image { "in the image" } else { "over ssh" };
-    Ok(format!(
-        "| {} | {agent} | {} | {seconds:.1} s | {calls} |",
-        case.nodes,
-        if case.is_limited { "yes" } else { "no" }
-    ))
+    format!("| {} | {agent} | {} | {seconds:.1} s | {calls} |", case.nodes, if case.is_limited { "yes" } else { "no" })
 }

@@ -64,8 +64,9 @@ impl Engine {
 
     /// Writes the generation of a takeover to the machines in clouds. Some states allow no tags, and one machine is enough.
     pub(crate) async fn tag_generation(&self, hold: &LeaseGuard, observation: &Observation) -> Result<(), EngineError> {
-        let (providers, mut calls) = (&self.config.providers, Vec::new());
+        let providers = &self.config.providers;
         let tags = &Tags::from([(GENERATION_TAG.to_owned(), hold.check()?.0.to_string())]);
+        let mut calls = Vec::new();
         for machine in observation.machines.keys() {
             let Some((cloud, id)) = providers.cloud_of(machine) else { continue };
             let refused = move |error| failed(providers.of(machine).name(), "mark the machines as taken over", error);
