@@ -131,7 +131,7 @@ fn a_host_that_was_added_after_the_backup_is_not_left_behind() {
     lab.muster("up").success();
     lab.sandbox.use_state_home("other");
     lab.muster("restore saved").success();
-    assert_says(&lab.muster("status"), &["web-2", "does not know its host"]);
+    assert_says(&lab.muster("status"), &["does not know the hosts of web-2"]);
     assert_says(&lab.muster("down --yes").exits(1), &["hosts of web-2 are not known"]);
     lab.muster("adopt -f cluster.yaml").success();
     lab.muster("down --yes").success();

@@ -23,8 +23,9 @@ use crate::gossip::{EntryNode, GossipClient};
 use crate::lease;
 use crate::open::{EngineOptions, Opened, number_as_recorded};
 use crate::run::services::STORED;
+use crate::state::lost_keys;
+use crate::state::outdated::{self, Outdated};
 use crate::state::unrecovered::Unrecovered;
-use crate::state::{lost_keys, outdated};
 use survey::Survey;
 use takeover::Takeover;
 
@@ -51,11 +52,10 @@ pub async fn without_file(opened: &Opened, command: &str, context: &Context) -> 
     let adopted = engine.adopt(&opened.name).await;
     engine.release().await?;
     let adopted = adopted?;
-    outdated::set(&context.pki(&opened.name), adopted.may_be_newer)?;
-    if adopted.may_be_newer {
-        context.printer.note(&format!("warning: {}: {}", opened.name, outdated::CAUSE));
-        context.printer.hint(outdated::REMEDY);
-    }
+    let pki = context.pki(&opened.name);
+    let unchecked = adopted.has_unchecked_nodes.then_some(Outdated::Possibly);
+    outdated::set(&pki, if adopted.has_changed_nodes { Some(Outdated::Certainly) } else { unchecked })?;
+    outdated::warn(&pki, context)?;
     Box::pin(recover_gossip_keys(opened, context)).await?;
     Ok(Adoption {
         adopted: with_unrecorded(adopted, opened).await?,
@@ -107,7 +107,7 @@ pub async fn with_file(compiled: &mut Compiled, new_secrets: bool, context: &Con
         let left =
             Unrecovered { is_under_way: false, secrets: if new_secrets { BTreeSet::new() } else { lost_secrets } };
         left.write(&context.pki(&opened.name))?;
-        outdated::set(&context.pki(&opened.name), false)?;
+        outdated::set(&context.pki(&opened.name), None)?;
         Ok(Adoption { adopted, has_new_keys, lost_secrets: left.secrets })
     };
     let result = Box::pin(work).await;

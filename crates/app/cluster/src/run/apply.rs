@@ -164,7 +164,9 @@ impl Work {
         }
         secrets::store_changed(compiled, context)?;
         saved_files::keep(compiled, context)?;
-        outdated::set(&context.pki(&opened.name), false)?;
+        if order.extent != Extent::Nodes {
+            outdated::set(&context.pki(&opened.name), None)?;
+        }
         interrupt.token.run_until_cancelled(services::before_plan(cluster, &plan, context)).await;
         let showing = show(events, &context.printer, &context.paths);
         let working = async {

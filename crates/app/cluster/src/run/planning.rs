@@ -29,7 +29,7 @@ pub async fn plan(
 ) -> Result<Planned, Failure> {
     let ClusterFile { compiled, opened } = cluster;
     if extent == Extent::Nodes {
-        outdated::refuse(&context.pki(&opened.name))?;
+        outdated::refuse_if_certain(&context.pki(&opened.name), context)?;
     }
     let record = opened.store.cluster(&opened.name).await?.filter(|_| extent != Extent::Nodes);
     let applied = record.as_ref().and_then(|record| saved_files::compile(record, context).ok());

@@ -1,23 +1,48 @@
-//! Marks a cluster whose nodes may have a newer configuration than a restored state. Nothing applies the state's copy of the file
-//! unasked until a plan has been approved.
+//! Marks a cluster whose nodes may have a newer configuration than a restored state. The controller leaves it alone
+//! until a plan has been approved.
 
 use muster_api::{Condition, HealthState};
 use muster_console::error::Failure;
 use muster_console::exit::ExitStatus;
 use muster_store::Documents;
 use muster_types::ResourceKind;
+use serde::{Deserialize, Serialize};
+
+use crate::context::Context;
 
 /// Next to the keys.
 const NAME: &str = "outdated";
-pub(crate) const CAUSE: &str =
-    "the nodes may have been changed after this state was copied, so none is started or repaired";
-pub(crate) const REMEDY: &str = "review `muster plan` with the current cluster file, then run `muster up`";
+const CAUSE: &str = "the nodes may have been changed after this state was copied, so none is repaired automatically";
+const REMEDY: &str = "review `muster plan` with the current cluster file, then run `muster up`";
 
-pub(crate) fn set(pki: &Documents, is_outdated: bool) -> Result<(), Failure> {
-    if is_set(pki)? == is_outdated {
-        return Ok(());
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Outdated {
+    /// Not all nodes could be asked.
+    Possibly,
+    Certainly,
+}
+
+pub(crate) fn set(pki: &Documents, outdated: Option<Outdated>) -> Result<(), Failure> {
+    match outdated {
+        Some(outdated) => pki.put_json(NAME, &outdated)?,
+        None if is_set(pki)? => pki.remove(NAME)?,
+        None => {}
     }
-    Ok(if is_outdated { pki.put_json(NAME, &true) } else { pki.remove(NAME) }?)
+    Ok(())
+}
+
+pub(crate) fn warn(pki: &Documents, context: &Context) -> Result<(), Failure> {
+    if is_set(pki)? {
+        context.printer.note(&format!("warning: {CAUSE}"));
+        context.printer.hint(REMEDY);
+    }
+    Ok(())
+}
+
+/// For `start`, which has to work for a stopped cluster, whose nodes cannot be asked.
+pub(crate) fn refuse_if_certain(pki: &Documents, context: &Context) -> Result<(), Failure> {
+    if pki.json(NAME)? == Some(Outdated::Certainly) { refuse(pki) } else { warn(pki, context) }
 }
 
 pub fn is_set(pki: &Documents) -> Result<bool, Failure> {

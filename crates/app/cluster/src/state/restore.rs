@@ -15,6 +15,7 @@ use serde::Serialize;
 use super::backup::queue_file;
 use super::files;
 use super::holder::holder;
+use super::outdated::{self, Outdated};
 use crate::context::Context;
 use crate::controller_dir::ControllerDir;
 
@@ -153,7 +154,7 @@ impl Backup {
         writes.push(Write::put(own.full_name(MARK), record.owner_tag.clone()));
         context.documents().commit(writes)?;
         // Until the nodes have been compared with it.
-        super::outdated::set(&context.pki(name), true)?;
+        outdated::set(&context.pki(name), Some(Outdated::Possibly))?;
         if !is_known(record, store).await? {
             store.remove_cluster(name, under).await?;
             for node in self.store.nodes(name).await? {

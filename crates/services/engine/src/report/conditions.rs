@@ -19,14 +19,10 @@ pub(super) fn of_nodes(nodes: &[NodeStatus], reports: Reports<'_>) -> Vec<Condit
     nodes.iter().map(|node| of_node(node, reports)).collect()
 }
 
-pub(super) fn of_unrecorded(node: &NodeName) -> Condition {
-    Condition::new(
-        ResourceKind::Node,
-        node.as_str(),
-        HealthState::Unknown,
-        "it is a member, but this state does not know its host",
-    )
-    .with_remedy("list its host in the file, and run `muster adopt --file FILE`")
+pub(super) fn of_unrecorded(members: &BTreeSet<NodeName>) -> Option<Condition> {
+    let cause = format!("this state does not know the hosts of {}", fold_names(members.iter().map(NodeName::as_str)));
+    let condition = Condition::new(ResourceKind::Network, "members", HealthState::Unknown, cause);
+    (!members.is_empty()).then(|| condition.with_remedy("list them in the file, and run `muster adopt --file FILE`"))
 }
 
 fn of_node(node: &NodeStatus, reports: Reports<'_>) -> Condition {

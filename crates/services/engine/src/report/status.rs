@@ -97,8 +97,7 @@ impl Engine {
         let defined = file.into_iter().flat_map(Compiled::volumes);
         let (volumes, of_volumes): (_, Vec<_>) = volume_health::all(defined, &conditions, &replies).into_iter().unzip();
         conditions.extend(conditions::of_network(&nodes, &replies, now));
-        conditions
-            .extend(unrecorded_members(&self.config, cluster, &replies).await?.iter().map(conditions::of_unrecorded));
+        conditions.extend(conditions::of_unrecorded(&unrecorded_members(&self.config, cluster, &replies).await?));
         conditions.extend(of_volumes);
         conditions.extend(conditions::of_certificates(&replies, &renewals, now + self.config.limits.renew_before));
         Ok(StatusDocument {

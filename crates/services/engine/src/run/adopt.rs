@@ -21,8 +21,10 @@ pub struct Adopted {
     pub nodes: Vec<NodeName>,
     /// Nodes whose machine runs but whose agent does not answer this owner, with the reason.
     pub silent: Vec<(NodeName, String)>,
-    /// Whether nodes have another configuration than their records say, or cannot be asked for it.
-    pub may_be_newer: bool,
+    /// Whether a node has another configuration than this state has recorded.
+    pub has_changed_nodes: bool,
+    /// Whether a node could not be asked for that.
+    pub has_unchecked_nodes: bool,
 }
 
 impl Engine {
@@ -40,13 +42,23 @@ impl Engine {
             let written = store.put_cluster(&record, hold.check()?).await;
             written.map_err(EngineError::store("record the cluster"))?;
         }
-        let mut adopted = Adopted { was_known, nodes: Vec::new(), silent: Vec::new(), may_be_newer: false };
+        let mut adopted = Adopted {
+            was_known,
+            nodes: Vec::new(),
+            silent: Vec::new(),
+            has_changed_nodes: false,
+            has_unchecked_nodes: false,
+        };
         for (node, assigned) in &observation.assignment.machines {
             let Some(machine) = observation.machines.get(&assigned.machine) else { continue };
             let reply = replies.get(node);
             let known = observation.records.get(node);
-            let applied = reply.and_then(|reply| reply.as_ref().ok()?.config.as_ref()).map(|config| &config.hash);
-            adopted.may_be_newer |= known.map_or(was_known, |known| known.document_hash.as_ref() != applied);
+            if let Some(Ok(reply)) = reply {
+                let applied = reply.config.as_ref().map(|config| &config.hash);
+                adopted.has_changed_nodes |= known.map_or(was_known, |known| known.document_hash.as_ref() != applied);
+            } else {
+                adopted.has_unchecked_nodes |= was_known;
+            }
             // An earlier adoption has recorded it while its agent did not answer.
             let is_incomplete =
                 |known: &NodeRecord| known.facts.is_none() && known.enrol_token.is_none() && known.document.is_none();
