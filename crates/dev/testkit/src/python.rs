@@ -10,8 +10,7 @@ const INSTALL: [&str; 5] = ["install", "--quiet", "--disable-pip-version-check",
 /// the list of libraries, so it must change with the list.
 pub fn python(folder: &str, name: &str, libraries: &[&str]) -> PathBuf {
     crate::scale::require_more_than_basic();
-    install(folder, name, libraries)
-        .unwrap_or_else(|reason| crate::skipped(&format!("cannot install {name}: {reason}")))
+    install(folder, name, libraries).unwrap_or_else(|reason| panic!("cannot install {name}: {reason}"))
 }
 
 fn install(folder: &str, name: &str, libraries: &[&str]) -> Result<PathBuf, String> {

@@ -28,11 +28,12 @@ pub fn skipped(reason: &str) -> ! {
     panic!("cannot run here: {reason}")
 }
 
-/// Skips a test that needs nodes, root or an installation, if `cargo xtask check` has selected it.
+/// Fails a test that needs nodes, root or an installation, if `cargo xtask check` has selected it.
 pub(crate) fn require_more_than_basic() {
-    if std::env::var_os("MUSTER_TEST_BASIC").is_some() {
-        skipped("it needs more than the area `basic` has: add it to crates/dev/xtask/src/test/areas.rs");
-    }
+    assert!(
+        std::env::var_os("MUSTER_TEST_BASIC").is_none(),
+        "this test needs more than the area `basic` has: add it to crates/dev/xtask/src/test/areas.rs"
+    );
 }
 
 /// Bypasses the test harness, which hides the output of passing tests.

@@ -6,6 +6,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, bail};
 
 use super::Missing;
+use crate::out::say;
 use crate::shell::{self, command};
 use crate::test::Area::{self, Clouds, Containers, Data, Formats, Gossip, Hosts, Nodes, Tasks, Vms, Web};
 use crate::workspace;
@@ -60,6 +61,8 @@ const INSTALLED: Needs = &[
         &[
             Need { program: "git", package: "git", why: "provides earlier commits to soaks" },
             Need { program: "c++", package: "g++", why: "builds libFuzzer, which is written in C++" },
+            Need { program: "gpg", package: "gpg", why: "signs a repository of packages" },
+            Need { program: "gpg-agent", package: "gpg-agent", why: "gpg needs it" },
             Need { program: "ping", package: "iputils-ping", why: "used by nodes in Occopus' ping tutorials" },
             Need { program: "strace", package: "strace", why: "records the writes and flushes of the store" },
             Need { program: "pasta", package: "passt", why: "gives a plain user's nodes access to outside networks" },
@@ -74,6 +77,7 @@ const INSTALLED: Needs = &[
         ],
     ),
     (&[Web], &[NPM, Need { program: "chromium", package: "chromium", why: "runs the tests of the web interface" }]),
+    (&[Containers], &[Need { program: "gio", package: "libglib2.0-bin", why: "Podman needs its library" }]),
     (&[Formats], &[PYTHON]),
 ];
 
@@ -114,7 +118,7 @@ const PEERS: Needs = &[
         &[Containers, Tasks, Data],
         &[Need {
             program: "dockerd",
-            package: "docker.io containerd runc tini iptables libip4tc2 libip6tc2 libnftnl11 libxtables12",
+            package: "docker.io containerd runc tini iptables libip4tc2 libip6tc2 libnftnl11 libxtables12 libdevmapper1.02.1",
             why: "runs tasks in containers",
         }],
     ),
@@ -123,7 +127,7 @@ const PEERS: Needs = &[
         &[Need {
             program: "podman",
             package: "podman conmon golang-github-containers-common golang-github-containers-image netavark aardvark-dns \
-                  libgpgme11 libassuan0 libyajl2 libsubid4 libdevmapper1.02.1",
+                  libgpgme11 libassuan0 libyajl2 libsubid4",
             why: "runs nodes of the provider `docker`",
         }],
     ),
@@ -189,15 +193,26 @@ fn is_installed(need: &Need) -> bool {
     is_there(need.program) && (need.package != PYTHON.package || has_venv())
 }
 
-/// Without apt, the tests that need the program are reported as not run.
+/// Without apt, or on a system with other packages than Debian 12, the tests that need the program are reported as not run.
 fn to_unpack(need: &'static Need) -> Option<Missing> {
     let usr = workspace::root().join("target/tools/usr");
     let is_unpacked = UNPACKED.iter().any(|folder| usr.join(folder).join(need.program).exists());
     let description = format!("from Debian, in target/tools: {} ({})", need.program, need.why);
-    (is_there("apt-get") && !is_unpacked).then(|| Missing::new(description, || unpack(need)))
+    let install = move || {
+        if let Err(error) = unpack(need) {
+            say(&format!("warning: continuing without {}: {error:#}", need.program));
+        }
+        Ok(())
+    };
+    (is_there("apt-get") && !is_unpacked).then(|| Missing::new(description, install))
 }
 
+/// Nodes of tests see only the system's folders. Tools that only this program starts may be anywhere in `PATH`.
 pub fn is_there(program: &str) -> bool {
+    if ["micromamba", "npm"].contains(&program) {
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        return std::env::split_paths(&path).any(|folder| folder.join(program).exists());
+    }
     FOLDERS.iter().any(|folder| Path::new(folder).join(program).exists())
 }
 

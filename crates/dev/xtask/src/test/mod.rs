@@ -6,7 +6,7 @@ mod report;
 use std::ffi::OsString;
 use std::process::{Command, Stdio};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use clap::ValueEnum as _;
 use serde_json::Value;
 
@@ -45,6 +45,9 @@ const REPETITIONS: [Repetition; 2] = [
         is_possible: setup::has_minio,
     },
 ];
+
+/// Arguments of `cargo test` with which no test of an area runs.
+const RUN_NOTHING: [&str; 3] = ["--no-run", "--list", "--doc"];
 
 /// Exit codes of nextest.
 const TESTS_FAILED: i32 = 100;
@@ -93,8 +96,19 @@ fn run_chosen(arguments: &[OsString], no_skips: bool) -> Result<()> {
     }
     setup::for_tests(&[Area::Basic])?;
     let listed = list(&arguments)?;
+    if let ([all, word], Some([])) = (arguments.as_slice(), listed.as_deref())
+        && all == "--workspace"
+        && !word.as_encoded_bytes().starts_with(b"-")
+    {
+        bail!("`{}` is neither an area nor a part of the name of a test\n{}", word.display(), help());
+    }
+    let tests = match &listed {
+        Some(tests) => Some(tests.clone()),
+        None if arguments.iter().any(|argument| RUN_NOTHING.iter().any(|word| argument == word)) => Some(Vec::new()),
+        None => list(&choosing_programs(&arguments))?,
+    };
     let mut areas = Area::value_variants().to_vec();
-    if let Some(tests) = &listed {
+    if let Some(tests) = tests {
         areas.retain(|area| tests.iter().any(|(program, name)| areas::area_of(program, name) == *area));
     }
     setup::for_tests(&areas)?;
@@ -110,6 +124,22 @@ fn run_chosen(arguments: &[OsString], no_skips: bool) -> Result<()> {
     tests.args(arguments);
     record(tests, "default", &mut report)?;
     report.conclude(no_skips)
+}
+
+/// Those of the arguments that choose packages, their features and test programs.
+fn choosing_programs(arguments: &[OsString]) -> Vec<OsString> {
+    let mut chosen = Vec::new();
+    let mut rest = arguments.iter().take_while(|argument| *argument != "--");
+    while let Some(argument) = rest.next() {
+        match argument.to_str().unwrap_or_default() {
+            "-p" | "--package" | "--exclude" | "--test" | "--bin" | "--features" | "-F" => {
+                chosen.extend([argument].into_iter().chain(rest.next()).cloned());
+            }
+            "--workspace" | "--all" | "--lib" | "--bins" | "--tests" | "--release" => chosen.push(argument.clone()),
+            _ => {}
+        }
+    }
+    chosen
 }
 
 /// Builds the selected tests, and returns their programs and names. `None` if nextest does not know the arguments.
@@ -162,4 +192,15 @@ fn help() -> String {
     let areas = Area::value_variants().iter().filter_map(Area::to_possible_value);
     let lines = areas.map(|area| format!("  {:12}{}", area.get_name(), area.get_help().cloned().unwrap_or_default()));
     format!("Areas:\n{}", lines.collect::<Vec<_>>().join("\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn arguments_that_nextest_refuses_do_not_widen_the_choice_of_programs() {
+        let given = ["-q", "-p", "muster-doc", "-j", "1", "--lib", "--", "--test", "x"].map(OsString::from);
+        assert_eq!(choosing_programs(&given), ["-p", "muster-doc", "--lib"]);
+    }
 }

@@ -5,6 +5,7 @@ use syn::visit::{self, Visit};
 use syn::{Expr, ItemFn, Stmt};
 
 use super::File;
+use super::sources::SOAK_ONLY;
 
 pub(super) fn complaints(files: &[File]) -> Result<Vec<String>> {
     let mut complaints = Vec::new();
@@ -14,7 +15,21 @@ pub(super) fn complaints(files: &[File]) -> Result<Vec<String>> {
         let advice = "can pass without running; call `skipped` or `require_nodes`, or mark it for a soak";
         complaints.extend(found.0.iter().map(|name| format!("{path}: the test `{name}` {advice}")));
     }
+    complaints.extend(unknown_soaks(files));
     Ok(complaints)
+}
+
+/// A test for a soak that does not exist runs nowhere.
+fn unknown_soaks(files: &[File]) -> Vec<String> {
+    let Some(soaks) = files.iter().find(|file| file.path.ends_with("xtask-long/src/soak.rs")) else {
+        return Vec::new();
+    };
+    let unknown = files.iter().flat_map(|file| {
+        let names = file.text.lines().filter_map(|line| line.trim().strip_prefix(SOAK_ONLY)?.split('"').next());
+        let unknown = names.filter(|name| !soaks.text.contains(&format!("name: \"{name}\"")));
+        unknown.map(|name| format!("{}: there is no soak `{name}`", file.path.display()))
+    });
+    unknown.collect()
 }
 
 #[derive(Default)]
@@ -27,11 +42,25 @@ impl Visit<'_> for Offenders {
             self.0.push(function.sig.ident.to_string());
         }
     }
+
+    /// The tests that a macro defines cannot be parsed.
+    fn visit_item_macro(&mut self, item: &syn::ItemMacro) {
+        let text = item.mac.tokens.to_string();
+        let has_word =
+            |word| text.split(|letter: char| !letter.is_alphanumeric() && letter != '_').any(|found| found == word);
+        if let Some(name) = item.ident.as_ref().filter(|_| has_word("test") && has_word("return")) {
+            self.0.push(format!("{name}!"));
+        }
+    }
 }
 
 fn can_pass_early(body: &syn::Block) -> bool {
     match body.stmts.as_slice() {
-        [Stmt::Expr(Expr::If(only), _)] if only.else_branch.is_none() => true,
+        [before @ .., Stmt::Expr(Expr::If(only), _)]
+            if only.else_branch.is_none() && before.iter().all(|line| matches!(line, Stmt::Local(_))) =>
+        {
+            true
+        }
         // A search, which returns when it succeeds.
         [before @ .., Stmt::Expr(Expr::ForLoop(_), _), Stmt::Macro(last)] if last.mac.path.is_ident("panic") => {
             returns(before)
@@ -84,9 +113,11 @@ mod tests {
 
     #[test]
     fn ways_to_pass_without_running_are_reported() {
-        for body in ["if a() { return; } b();", "let Some(a) = a() else { return };", "if a() { b(); }"] {
+        for body in ["if a() { return; } b();", "let Some(a) = a() else { return };", "let a = a(); if a { b(); }"] {
             assert!(is_reported(body), "{body}");
         }
+        let text = "macro_rules! a { ($a:ident) => { #[test] fn $a() { if b() { return; } } }; }".to_owned();
+        assert_eq!(complaints(&[File { path: "a.rs".into(), text }]).unwrap().len(), 1);
     }
 
     #[test]

@@ -6,7 +6,7 @@ use super::File;
 const LINES_MAX: usize = 800;
 
 /// Marks a test that only a soak runs; the name of the soak follows.
-const SOAK_ONLY: &str = concat!("#[", "ignore = \"soak ");
+pub(super) const SOAK_ONLY: &str = concat!("#[", "ignore = \"soak ");
 
 /// Forbidden in the whole project. Each is split into two strings, so that this file passes.
 const NOWHERE: [(&str, &str); 3] = [
