@@ -33,6 +33,9 @@ pub struct NodeEntry {
     /// The operator has made sure that it is powered off. It runs nothing while this is set.
     #[serde(default)]
     pub off: bool,
+    /// The serial numbers of the certificates of its earlier machines, in hexadecimal.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub revoked: BTreeSet<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

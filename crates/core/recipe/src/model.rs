@@ -34,6 +34,8 @@ pub struct Role {
     pub health: Option<Tree>,
     /// Event handlers: event types with a command for each, whose values may be templates.
     pub on: Option<Tree>,
+    /// Certificates of named CAs, as for a group.
+    pub certificates: Option<Tree>,
     pub cloud_init: Option<Tree>,
     pub files: Vec<RecipeFile>,
     pub shared_folders: Vec<SharedFolder>,

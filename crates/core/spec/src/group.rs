@@ -33,6 +33,7 @@ pub(crate) fn read(name: GroupName, span: Span, tree: &Tree, context: &Context<'
         cloud_init: map.field("cloud_init").and_then(|field| cloud_init(&field, out)),
         health: map.get("health").filter(|tree| !tree.is_null()).cloned(),
         on: map.get("on").filter(|tree| !tree.is_null()).cloned(),
+        certificates: map.get("certificates").filter(|tree| !tree.is_null()).cloned(),
         // A group that scales with the queue consists of workers.
         worker: work::worker(&mut map, out).or_else(|| scale.map(|_| WorkerSpec::default())),
         scale,
@@ -88,6 +89,7 @@ fn empty(name: GroupName, span: Span) -> GroupSpec {
         cloud_init: None,
         health: None,
         on: None,
+        certificates: None,
         worker: None,
         scale: None,
         ports: Vec::new(),

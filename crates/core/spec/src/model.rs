@@ -112,6 +112,8 @@ pub struct GroupSpec {
     pub health: Option<Tree>,
     /// Event handlers, as written.
     pub on: Option<Tree>,
+    /// Certificates of named CAs, as written, since their values may be templates.
+    pub certificates: Option<Tree>,
     /// Set if its nodes run tasks from the controller's queue.
     pub worker: Option<WorkerSpec>,
     /// Set if the number of nodes follows the queue.

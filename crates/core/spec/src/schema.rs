@@ -345,6 +345,7 @@ fn group(context: &SchemaContext<'_>) -> Entries {
         ("ports", ports("Ports on which the nodes listen, available in templates as `groups.NAME.ports`")),
         ("publish", publish()),
         ("mounts", mounts()),
+        ("certificates", certificates()),
         ("on_failure", on_failure()),
         (
             "keep",
@@ -455,6 +456,30 @@ fn mounts() -> Value {
         "additionalProperties": {"anyOf": [text("The folder, mounted read-only"), object("", settings)]},
     })
     .example(json!({"/srv/site": "./site"}))
+}
+
+fn certificates() -> Value {
+    let choice = |description, known: [&str; 3]| described(description, json!({"enum": known})).defaults_to(known[0]);
+    let names = one_or_many("Host names and addresses; by default those of the node", json!({"type": "string"}));
+    let settings = entries([
+        ("ca", text("Required. The name of a CA of `muster ca`").example("lab")),
+        ("path", text("Required. The folder on the nodes").example("/etc/ssl/www")),
+        (
+            "type",
+            choice("For TLS, for sshd, or only the CA and its revocation list", ["tls", "ssh", "trust"]).example("tls"),
+        ),
+        ("names", names.example(json!(["www.lab.example", "{{ node.address }}"]))),
+        ("key", choice("The type of the key, which the node creates", ["p256", "rsa", "rsa4096"]).example("p256")),
+        ("owner", text("The user, or the user and the group, that may read the key").example("www-data")),
+        ("reload", text("A command that runs when the files have changed").example("systemctl reload nginx")),
+        ("lifetime", time("By default 90 days if a controller renews it, otherwise a year").example("30d")),
+    ]);
+    json!({
+        "description": "Certificates of named CAs, which each node gets for a key of its own, by name",
+        "type": ["object", "null"],
+        "additionalProperties": object("", settings),
+    })
+    .example(json!({"www": {"ca": "lab", "path": "/etc/ssl/www"}}))
 }
 
 fn on_failure() -> Value {

@@ -134,7 +134,7 @@ impl World {
             unaware_until: 0,
         };
         let nodes: Vec<Node> = (0..nodes).map(node).collect();
-        let entry = NodeEntry { address: [10, 0, 0, 1].into(), drained: false, off: false };
+        let entry = NodeEntry { address: [10, 0, 0, 1].into(), drained: false, off: false, revoked: BTreeSet::new() };
         let catalog = Catalog {
             serial: 0,
             port: PORT,

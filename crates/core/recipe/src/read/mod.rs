@@ -129,6 +129,7 @@ fn role(map: &mut MapReader<'_>, texts: &mut Texts<'_>, out: &mut Findings) -> R
         ports: map.list("ports", true, out),
         health: map.get("health").filter(|tree| !tree.is_null()).cloned(),
         on: map.get("on").filter(|tree| !tree.is_null()).cloned(),
+        certificates: map.get("certificates").filter(|tree| !tree.is_null()).cloned(),
         cloud_init: cloud_init.map(|field| field.tree.clone()),
         files: files(map, texts, out),
         shared_folders: parts::shared_folders(map, out),

@@ -103,7 +103,10 @@ impl ServiceClient<'_> {
             let (name, address) = (record.name.to_string(), *record.addresses.first()?);
             let was_off = self.catalog.as_ref().and_then(|catalog| catalog.nodes.get(&name)).is_some_and(|it| it.off);
             let off = was_off && !self.answers.contains_key(&name);
-            Some((name, NodeEntry { address, drained: record.drained == Some(Drained::Asked), off }))
+            Some((
+                name,
+                NodeEntry { address, drained: record.drained == Some(Drained::Asked), off, revoked: BTreeSet::new() },
+            ))
         };
         self.records.iter().filter_map(entry).collect()
     }
