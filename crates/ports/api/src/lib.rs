@@ -2,6 +2,7 @@
 
 mod agent;
 mod bootstrap;
+pub mod certificates;
 mod condition;
 mod controller;
 mod event;
