@@ -19,6 +19,14 @@ pub enum Trust {
     Files(Vec<PathBuf>),
     /// Every server, so that anybody on the way can read and change what is sent.
     Anyone,
+    /// A server that has the key of a certificate which this accepts. Names, dates and issuers are not checked.
+    Pinned(Arc<dyn CertificatePin>),
+}
+
+/// Recognises a server by its own certificate.
+pub trait CertificatePin: std::fmt::Debug + Send + Sync {
+    /// The certificate is in DER.
+    fn accepts(&self, certificate: &[u8]) -> bool;
 }
 
 /// Files of PEM; one file may be both.
@@ -42,8 +50,10 @@ fn make(trust: &Trust, certificate: Option<&ClientCertificate>) -> Result<Client
     let provider = Arc::new(aws_lc_rs::default_provider());
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
     let builder = builder.with_safe_default_protocol_versions().map_err(failed)?;
+    let verifier = |pin| Arc::new(WithoutAuthority { provider, pin });
     let builder = match trust {
-        Trust::Anyone => builder.dangerous().with_custom_certificate_verifier(Arc::new(TrustAnyone(provider))),
+        Trust::Anyone => builder.dangerous().with_custom_certificate_verifier(verifier(None)),
+        Trust::Pinned(pin) => builder.dangerous().with_custom_certificate_verifier(verifier(Some(Arc::clone(pin)))),
         Trust::System => {
             let mut roots = RootCertStore::empty();
             roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
@@ -81,17 +91,23 @@ fn unusable(path: &Path, source: impl Into<Box<dyn std::error::Error + Send + Sy
 }
 
 #[derive(Debug)]
-struct TrustAnyone(Arc<CryptoProvider>);
+struct WithoutAuthority {
+    provider: Arc<CryptoProvider>,
+    pin: Option<Arc<dyn CertificatePin>>,
+}
 
-impl ServerCertVerifier for TrustAnyone {
+impl ServerCertVerifier for WithoutAuthority {
     fn verify_server_cert(
         &self,
-        _end_entity: &CertificateDer<'_>,
+        end_entity: &CertificateDer<'_>,
         _intermediates: &[CertificateDer<'_>],
         _server_name: &ServerName<'_>,
         _ocsp_response: &[u8],
         _now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        if self.pin.as_ref().is_some_and(|pin| !pin.accepts(end_entity)) {
+            return Err(rustls::CertificateError::ApplicationVerificationFailure.into());
+        }
         Ok(ServerCertVerified::assertion())
     }
 
@@ -101,7 +117,7 @@ impl ServerCertVerifier for TrustAnyone {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signed, &self.0.signature_verification_algorithms)
+        verify_tls12_signature(message, certificate, signed, &self.provider.signature_verification_algorithms)
     }
 
     fn verify_tls13_signature(
@@ -110,10 +126,10 @@ impl ServerCertVerifier for TrustAnyone {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signed, &self.0.signature_verification_algorithms)
+        verify_tls13_signature(message, certificate, signed, &self.provider.signature_verification_algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
+        self.provider.signature_verification_algorithms.supported_schemes()
     }
 }
