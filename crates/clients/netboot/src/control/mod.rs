@@ -1,0 +1,135 @@
+//! The routes by which the owner controls a boot service. Whoever serves them must authenticate the caller. All use GET or POST,
+//! and the handlers are public, so that they can also be added one by one.
+
+mod client;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::{Query, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use muster_api::ApiError;
+use muster_stdx::chain;
+use serde::Deserialize;
+
+pub use self::client::BootClient;
+use crate::folder::blocking;
+use crate::{BootConfig, BootError, BootService, BootStatus, Mac, StoredFile, is_plain_name};
+
+/// POST, with a `BootConfig` or `null`.
+pub const CONFIG: &str = "/v1/boot/config";
+/// POST, with `?name=&sha256=` and the content.
+pub const FILE: &str = "/v1/boot/file";
+/// GET.
+pub const FILES: &str = "/v1/boot/files";
+/// POST.
+pub const REMOVE_UNUSED: &str = "/v1/boot/remove-unused-files";
+/// GET; with `?after=COUNTER&wait_ms=` it waits for a change.
+pub const STATUS: &str = "/v1/boot/status";
+/// GET, with `?mac=&lines=`.
+pub const CONSOLE: &str = "/v1/boot/console";
+
+const CONFIG_BYTES_MAX: usize = 64 << 20;
+const FILE_BYTES_MAX: u64 = 64 << 30;
+const WAIT_MAX: Duration = Duration::from_mins(1);
+
+#[derive(Debug, Deserialize)]
+pub struct FileQuery {
+    name: String,
+    sha256: String,
+}
+
+#[derive(Debug, Deserialize)]
+pub struct StatusQuery {
+    after: Option<u64>,
+    wait_ms: Option<u64>,
+}
+
+#[derive(Debug, Deserialize)]
+pub struct ConsoleQuery {
+    mac: Mac,
+    lines: usize,
+}
+
+pub fn control_routes(service: BootService) -> Router {
+    Router::new()
+        .route(CONFIG, post(put_config))
+        .route(FILE, post(put_file))
+        .route(FILES, get(list_files))
+        .route(REMOVE_UNUSED, post(remove_unused_files))
+        .route(STATUS, get(get_status))
+        .route(CONSOLE, get(get_console))
+        .with_state(service)
+}
+
+pub async fn put_config(State(service): State<BootService>, body: Body) -> Result<Json<()>, BootError> {
+    let bytes = axum::body::to_bytes(body, CONFIG_BYTES_MAX).await;
+    let bytes = bytes.map_err(|_| BootError::request("the configuration is incomplete, or longer than 64 MiB"))?;
+    // The parser's message could quote a secret.
+    let config: Option<BootConfig> = serde_json::from_slice(&bytes).map_err(|error| {
+        BootError::request(format!("it is no configuration of this version, at column {}", error.column()))
+    })?;
+    match config {
+        Some(config) => service.apply(config).await.map(Json),
+        None => service.clear().await.map(Json),
+    }
+}
+
+/// Transfers of the file's previous content are not disturbed.
+pub async fn put_file(
+    State(service): State<BootService>,
+    Query(query): Query<FileQuery>,
+    body: Body,
+) -> Result<Json<()>, BootError> {
+    let FileQuery { name, sha256: expected } = query;
+    if !is_plain_name(&name) {
+        return Err(BootError::request("the name of a file has up to 100 letters, digits and `._+-`"));
+    }
+    let upload = service.shared.folder.receive(body, FILE_BYTES_MAX).await?;
+    let upload = upload.ok_or_else(|| BootError::request("the file is longer than 64 GiB"))?;
+    if !upload.sha256.eq_ignore_ascii_case(&expected) {
+        return Err(BootError::Checksum { name, expected, found: upload.sha256 });
+    }
+    let shared = Arc::clone(&service.shared);
+    Ok(Json(blocking(move || shared.folder.store_file(&name, upload)).await?))
+}
+
+pub async fn list_files(State(service): State<BootService>) -> Result<Json<Vec<StoredFile>>, BootError> {
+    service.files().await.map(Json)
+}
+
+pub async fn remove_unused_files(State(service): State<BootService>) -> Result<Json<Vec<String>>, BootError> {
+    service.remove_unused_files().await.map(Json)
+}
+
+pub async fn get_status(State(service): State<BootService>, Query(query): Query<StatusQuery>) -> Json<BootStatus> {
+    let limit = query.wait_ms.map_or(WAIT_MAX, Duration::from_millis).min(WAIT_MAX);
+    Json(match query.after {
+        Some(counter) => service.status_after(counter, limit).await,
+        None => service.status(),
+    })
+}
+
+pub async fn get_console(
+    State(service): State<BootService>,
+    Query(query): Query<ConsoleQuery>,
+) -> Result<Json<String>, BootError> {
+    service.console(query.mac, query.lines).map(Json)
+}
+
+impl IntoResponse for BootError {
+    fn into_response(self) -> Response {
+        let status = match self.code() {
+            "bad_request" => StatusCode::BAD_REQUEST,
+            "internal" => StatusCode::INTERNAL_SERVER_ERROR,
+            _ => StatusCode::CONFLICT,
+        };
+        let error =
+            ApiError { code: self.code().to_owned(), message: chain(&self), hint: self.hint().unwrap_or_default() };
+        (status, Json(error)).into_response()
+    }
+}
