@@ -325,12 +325,24 @@ impl AgentClient {
         group: &GroupName,
         queues: &[QueueName],
     ) -> Result<Option<WorkerStream>, TransportError> {
-        let node = &self.endpoint.node;
         let queues: Vec<&str> = queues.iter().map(QueueName::as_str).collect();
         // None of these characters needs escaping in a URL.
         let path = format!("/v1/worker?group={group}&queues={}", queues.join(","));
-        let call = Call { method: Method::POST, upgrade: Some("muster-worker"), ..Call::get("its worker", path) };
-        let call = call.under(&self.shared);
+        self.upgraded(Call { upgrade: Some("muster-worker"), ..Call::get("its worker", path) }).await
+    }
+
+    /// Has the agent connect to an address in the cluster's VPN, and returns that connection.
+    pub async fn relay(&self, address: SocketAddr) -> Result<WorkerStream, TransportError> {
+        let (operation, path) = ("a connection in the VPN", format!("/v1/vpn/relay?to={address}"));
+        let stream = self.upgraded(Call { upgrade: Some("muster-relay"), ..Call::get(operation, path) }).await?;
+        let detail = "it has not switched protocols".to_owned();
+        stream.ok_or_else(|| TransportError::Protocol { node: self.endpoint.node.clone(), operation, detail })
+    }
+
+    /// `None` if the agent answers without switching protocols.
+    async fn upgraded(&self, call: Call) -> Result<Option<WorkerStream>, TransportError> {
+        let node = &self.endpoint.node;
+        let call = Call { method: Method::POST, ..call }.under(&self.shared);
         let mut connection = match self.pool.take() {
             Some(connection) => connection,
             None => self.open().await?,

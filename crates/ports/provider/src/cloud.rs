@@ -14,8 +14,30 @@ use crate::{MachineBatch, ProviderError, Resource, Tags};
 pub struct FirewallRule {
     /// A network; `None`: the machines of the same security group.
     pub from: Option<String>,
-    /// Of TCP; `None`: all traffic.
+    /// `None`: all traffic.
     pub port: Option<u16>,
+    /// Whether the port is one of UDP instead of TCP.
+    pub is_udp: bool,
+}
+
+impl FirewallRule {
+    pub fn all_traffic(from: Option<String>) -> Self {
+        Self { from, port: None, is_udp: false }
+    }
+
+    pub fn tcp(from: &str, port: u16) -> Self {
+        Self { from: Some(from.to_owned()), port: Some(port), is_udp: false }
+    }
+
+    /// What a hub of the VPN needs from all IPv4 addresses: UDP for tunnels, and TCP for invited machines that fetch the program.
+    pub fn of_hub(port: u16) -> [Self; 2] {
+        [true, false].map(|is_udp| Self { is_udp, ..Self::tcp("0.0.0.0/0", port) })
+    }
+
+    /// `tcp` or `udp`.
+    pub fn protocol(&self) -> &'static str {
+        if self.is_udp { "udp" } else { "tcp" }
+    }
 }
 
 /// A security group of the cluster.
@@ -66,6 +88,9 @@ pub trait CloudResources: Send + Sync {
     async fn location(&self) -> Result<CloudLocation, ProviderError>;
 
     async fn choice_for(&self, batch: &MachineBatch) -> Result<MachineChoice, ProviderError>;
+
+    /// From now on, the group of all machines is to have the rules `FirewallRule::of_hub` for this port.
+    fn set_hub_port(&self, _port: Option<u16>) {}
 
     /// The groups that exist, and those that the `new` machines need. `all` are the machines that the cluster is to have.
     /// From now on, `create` does not change the rules of the groups that exist.

@@ -27,6 +27,9 @@ pub trait ExistingHosts: Send + Sync {
     /// From now on, `destroy` succeeds for a host that is offline, and leaves its restoration to `restore_abandoned`.
     fn abandon_offline(&self);
 
+    /// From now on, several hosts may have the same address, because a VPN connects their sites.
+    fn allow_equal_addresses(&self) {}
+
     /// From now on, `destroy` leaves the files that the configuration of nodes has written.
     fn keep_files(&self);
 

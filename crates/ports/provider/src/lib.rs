@@ -212,6 +212,11 @@ pub trait Dialer: Send + Sync {
 
     async fn connect(&self, address: SocketAddr) -> std::io::Result<TcpStream>;
 
+    /// The same for one machine, whose address a machine at another site may have as well.
+    async fn connect_to(&self, _machine: &MachineId, address: SocketAddr) -> std::io::Result<TcpStream> {
+        self.connect(address).await
+    }
+
     /// How much longer than a direct connection `connect` may take, if it has to start a program that forwards the connection.
     fn connect_overhead(&self, _address: IpAddr) -> std::time::Duration {
         std::time::Duration::ZERO

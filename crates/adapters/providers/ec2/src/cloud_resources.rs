@@ -43,6 +43,10 @@ impl CloudResources for Ec2Provider {
         self.firewall.observe(&placed).await
     }
 
+    fn set_hub_port(&self, port: Option<u16>) {
+        *self.firewall.hub_port.lock() = port;
+    }
+
     async fn tag(&self, machine: &MachineId, tags: &Tags) -> Result<()> {
         self.region.api.call(&Query::new("CreateTags").with("ResourceId.1", machine).tags("Tag", tags)).await?;
         Ok(())

@@ -28,11 +28,13 @@ pub(crate) struct Firewall {
     region: Arc<Region>,
     /// The ids of groups that have their rules, or whose rules are up to a plan, by network and name.
     ready: Mutex<HashMap<String, String>>,
+    /// Set by `CloudResources::set_hub_port`.
+    pub(crate) hub_port: parking_lot::Mutex<Option<u16>>,
 }
 
 impl Firewall {
     pub(crate) fn new(region: Arc<Region>) -> Self {
-        Self { region, ready: Mutex::default() }
+        Self { region, ready: Mutex::default(), hub_port: parking_lot::Mutex::default() }
     }
 
     /// The ids of the groups for a new machine.
@@ -134,13 +136,14 @@ impl Firewall {
 
     fn new_group(&self, purpose: &str) -> SecurityGroup {
         let settings = &self.region.settings;
-        let access =
-            |from: &str| [22, AGENT_PORT].map(|port| FirewallRule { from: Some(from.to_owned()), port: Some(port) });
+        let access = |from: &str| [22, AGENT_PORT].map(|port| FirewallRule::tcp(from, port));
         let wanted = if purpose == ACCESS {
             access(ANYWHERE).into_iter().filter(|_| settings.allow_from.is_none()).collect()
         } else {
             let trusted = settings.trust.iter().cloned().map(Some).chain([None]);
-            let trusted = trusted.map(|from| FirewallRule { from, port: None });
+            let trusted = trusted
+                .map(FirewallRule::all_traffic)
+                .chain(self.hub_port.lock().into_iter().flat_map(FirewallRule::of_hub));
             trusted.chain(settings.allow_from.iter().flatten().map(String::as_str).flat_map(access)).collect()
         };
         SecurityGroup { name: purpose.to_owned(), id: None, present: BTreeSet::new(), wanted }
@@ -152,15 +155,16 @@ impl Firewall {
         group.id = Some(id.to_owned());
         for permission in listed.items("ipPermissions") {
             let first = permission.text("fromPort");
-            let port = match (permission.text("ipProtocol"), first.parse()) {
+            let protocol = permission.text("ipProtocol");
+            let port = match (protocol, first.parse()) {
                 ("-1", _) => None,
-                ("tcp", Ok(port)) if first == permission.text("toPort") => Some(port),
+                ("tcp" | "udp", Ok(port)) if first == permission.text("toPort") => Some(port),
                 _ => continue,
             };
             let networks = permission.items("ipRanges").iter().map(|source| (source, Some(source.text("cidrIp"))));
             let members = permission.items("groups").iter().filter(|source| source.text("groupId") == id);
             for (source, from) in networks.chain(members.map(|source| (source, None))) {
-                let rule = FirewallRule { from: from.map(str::to_owned), port };
+                let rule = FirewallRule { from: from.map(str::to_owned), port, is_udp: protocol == "udp" };
                 if source.text("description") == MARK || group.wanted.contains(&rule) {
                     group.present.insert(rule);
                 }
@@ -173,7 +177,7 @@ impl Firewall {
         let (source, field) = if rule.from.is_some() { ("IpRanges", "CidrIp") } else { ("Groups", "GroupId") };
         let query = Query::new(action)
             .with("GroupId", group)
-            .with("IpPermissions.1.IpProtocol", if rule.port.is_some() { "tcp" } else { "-1" })
+            .with("IpPermissions.1.IpProtocol", if rule.port.is_some() { rule.protocol() } else { "-1" })
             .with_some("IpPermissions.1.FromPort", rule.port)
             .with_some("IpPermissions.1.ToPort", rule.port)
             .with(format!("IpPermissions.1.{source}.1.{field}"), rule.from.as_deref().unwrap_or(group))

@@ -56,6 +56,8 @@ struct OpenStack {
     templates: AsyncMutex<Vec<CachedTemplate>>,
     /// The id of the security group, if its rules are up to a plan. Locked while the group is created.
     planned_group: AsyncMutex<Option<String>>,
+    /// Set by `CloudResources::set_hub_port`.
+    hub_port: parking_lot::Mutex<Option<u16>>,
     /// A lock for each token whose server is being created.
     creating: Mutex<BTreeMap<ClientToken, Weak<AsyncMutex<()>>>>,
 }
@@ -89,8 +91,19 @@ impl Config {
         let source = ServersOfScope { project: Arc::clone(&project), scope: scope.id().to_owned() };
         let listing = Listing::new(Arc::new(source), VISIBLE_WITHIN);
         let access = access(Arc::clone(&listing))?;
-        let (templates, planned_group, creating) = Default::default();
-        Ok(Arc::new(OpenStack { scope, block, settings, project, listing, access, templates, planned_group, creating }))
+        let (templates, planned_group, hub_port, creating) = Default::default();
+        Ok(Arc::new(OpenStack {
+            scope,
+            block,
+            settings,
+            project,
+            listing,
+            access,
+            templates,
+            planned_group,
+            hub_port,
+            creating,
+        }))
     }
 }
 
@@ -163,7 +176,8 @@ impl OpenStack {
             groups.push(match &*planned {
                 Some(id) => id.clone(),
                 None => {
-                    security_group::ensure(&self.project, self.scope.id(), &self.allow_from(&template.settings)).await?
+                    let wanted = security_group::rules(&self.allow_from(&template.settings), *self.hub_port.lock());
+                    security_group::ensure(&self.project, self.scope.id(), &wanted).await?
                 }
             });
         }

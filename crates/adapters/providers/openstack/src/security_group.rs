@@ -14,6 +14,8 @@ use crate::resources::{self, Item, Kind, Label};
 const OURS: &str = "muster";
 const POSTS_MAX: u32 = 3;
 
+type Rules = BTreeSet<FirewallRule>;
+
 async fn find(api: &Api, scope: &str) -> Result<Option<Item>, ApiError> {
     let groups = resources::list(api, &[Kind::SecurityGroup], Some(&label(scope))).await?;
     // A very late request may have created a second group, which never gets rules.
@@ -21,31 +23,34 @@ async fn find(api: &Api, scope: &str) -> Result<Option<Item>, ApiError> {
 }
 
 /// Creates the group and its rules as far as they are missing. Returns its id.
-pub(crate) async fn ensure(project: &Project, scope: &str, allow_from: &[String]) -> Result<String, ApiError> {
+pub(crate) async fn ensure(project: &Project, scope: &str, wanted: &Rules) -> Result<String, ApiError> {
     let api = &project.api;
     project.await_request(&label(scope)).await?;
     let group = match find(api, scope).await? {
         Some(group) => group,
         None => project.create(Kind::SecurityGroup, &label(scope), json!({})).await?,
     };
-    for rule in rules(allow_from).iter().filter(|rule| !has_rule(&group, rule)) {
+    for rule in wanted.iter().filter(|rule| !has_rule(&group, rule)) {
         add_rule(api, &group.id, rule).await?;
     }
     Ok(group.id)
 }
 
 /// The group as it is before it was created.
-pub(crate) fn missing(allow_from: &[String]) -> SecurityGroup {
-    SecurityGroup { name: "nodes".to_owned(), id: None, present: BTreeSet::new(), wanted: rules(allow_from) }
+pub(crate) fn missing(wanted: Rules) -> SecurityGroup {
+    SecurityGroup { name: "nodes".to_owned(), id: None, present: BTreeSet::new(), wanted }
 }
 
-/// Compares the existing group with one that accepts exactly these networks.
-pub(crate) async fn observe(api: &Api, scope: &str, allow_from: &[String]) -> Result<Option<SecurityGroup>, ApiError> {
+/// Compares the existing group with one that has exactly these rules.
+pub(crate) async fn observe(api: &Api, scope: &str, wanted: &Rules) -> Result<Option<SecurityGroup>, ApiError> {
     let Some(found) = find(api, scope).await? else { return Ok(None) };
-    let group = missing(allow_from);
+    let group = missing(wanted.clone());
     let own = found.security_group_rules.iter().filter(|rule| rule["description"] == OURS).filter_map(|rule| {
         let port = rule["port_range_min"].as_u64()?.try_into().ok()?;
-        Some(FirewallRule { from: Some(rule["remote_ip_prefix"].as_str()?.to_owned()), port: Some(port) })
+        Some(FirewallRule {
+            is_udp: rule["protocol"] == "udp",
+            ..FirewallRule::tcp(rule["remote_ip_prefix"].as_str()?, port)
+        })
     });
     let present = own.chain(group.wanted.iter().cloned()).filter(|rule| has_rule(&found, rule)).collect();
     Ok(Some(SecurityGroup { id: Some(found.id), present, ..group }))
@@ -67,10 +72,10 @@ fn label(scope: &str) -> Label {
     Label { scope: scope.to_owned(), ..Label::default() }
 }
 
-fn rules(allow_from: &[String]) -> BTreeSet<FirewallRule> {
-    let access =
-        |from: &String| [22, AGENT_PORT].map(|port| FirewallRule { from: Some(from.clone()), port: Some(port) });
-    allow_from.iter().flat_map(access).chain([FirewallRule { from: None, port: None }]).collect()
+pub(crate) fn rules(allow_from: &[String], hub_port: Option<u16>) -> Rules {
+    let access = |from: &String| [22, AGENT_PORT].map(|port| FirewallRule::tcp(from, port));
+    let others = hub_port.into_iter().flat_map(FirewallRule::of_hub).chain([FirewallRule::all_traffic(None)]);
+    allow_from.iter().flat_map(access).chain(others).collect()
 }
 
 /// Neutron needs one rule for each address family.
@@ -81,7 +86,7 @@ fn neutron_rules(group: &str, rule: &FirewallRule) -> Vec<Value> {
     vec![json!({
         "ethertype": if network.contains(':') { "IPv6" } else { "IPv4" },
         "remote_ip_prefix": network,
-        "protocol": "tcp",
+        "protocol": rule.protocol(),
         "port_range_min": rule.port,
         "port_range_max": rule.port,
     })]

@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use muster_api::AGENT_PORT;
 use muster_provider::Dialer;
 use muster_ssh::{Client, Resolved, Session, SshDialer, SshError};
+use muster_types::{ClientToken, MachineId};
 use parking_lot::Mutex;
 use tokio::net::{TcpStream, ToSocketAddrs, lookup_host};
 use tokio::time::timeout;
@@ -21,11 +22,11 @@ const TRIAL_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct HostDialer {
     client: Client,
     records: Records,
-    /// All by the addresses in the cluster.
+    /// By their addresses, which are ambiguous if a VPN connects several sites.
     hosts: Mutex<HashMap<IpAddr, Record>>,
-    ways: Mutex<HashMap<IpAddr, HostRoute>>,
+    ways: Mutex<HashMap<ClientToken, HostRoute>>,
     /// Keeps the sessions open that carry connections to other ports than the agent's.
-    tunnels: Mutex<HashMap<IpAddr, Session>>,
+    tunnels: Mutex<HashMap<ClientToken, Session>>,
 }
 
 /// How a host is reached.
@@ -53,14 +54,9 @@ impl HostDialer {
 
     /// Must be called when a host has left or changed.
     pub(crate) fn forget(&self, record: &Record) {
-        let mut hosts = self.hosts.lock();
-        if let Some(address) = &record.address
-            && hosts.get(address).is_none_or(|known| known.token == record.token)
-        {
-            hosts.remove(address);
-            self.ways.lock().remove(address);
-            self.tunnels.lock().remove(address);
-        }
+        self.hosts.lock().retain(|_, known| known.token != record.token);
+        self.ways.lock().remove(&record.token);
+        self.tunnels.lock().remove(&record.token);
     }
 
     /// Another record may still have this address, which its host has lost.
@@ -77,22 +73,27 @@ impl HostDialer {
     /// Whether the agent accepts connections by any way.
     pub(crate) async fn finds_agent(&self, record: &Record) -> bool {
         let Some(ip) = record.address else { return false };
-        self.connect(SocketAddr::new(ip, AGENT_PORT)).await.is_ok()
+        self.connect_host(record, SocketAddr::new(ip, AGENT_PORT)).await.is_ok()
     }
 
     /// Connects to the agent by the best way. `None`: only through the host's own `sshd`.
-    pub(crate) async fn find_route(&self, session: &Session, ip: IpAddr) -> io::Result<Option<Route>> {
-        self.discover_route(session, SocketAddr::new(ip, AGENT_PORT)).await?;
-        Ok(match self.known(ip) {
+    pub(crate) async fn find_route(
+        &self,
+        session: &Session,
+        host: &ClientToken,
+        ip: IpAddr,
+    ) -> io::Result<Option<Route>> {
+        self.discover_route(session, host, SocketAddr::new(ip, AGENT_PORT)).await?;
+        Ok(match self.known(host) {
             Some(HostRoute::Direct(ip)) => Some(Route::Direct(ip)),
             Some(HostRoute::Through(jump, _)) if !jump.is_same(session) => Some(Route::Jump(jump.target().clone())),
             _ => None,
         })
     }
 
-    fn known(&self, address: IpAddr) -> Option<HostRoute> {
+    fn known(&self, host: &ClientToken) -> Option<HostRoute> {
         let ways = self.ways.lock();
-        ways.get(&address).filter(|way| !matches!(way, HostRoute::Through(session, _) if !session.is_alive())).cloned()
+        ways.get(host).filter(|way| !matches!(way, HostRoute::Through(session, _) if !session.is_alive())).cloned()
     }
 
     fn record(&self, address: IpAddr) -> io::Result<Record> {
@@ -113,28 +114,37 @@ impl HostDialer {
                 record.login_address.unwrap_or(address.ip()),
             ),
         };
-        timeout(TRIAL_TIMEOUT, self.try_route(way, address)).await?
+        timeout(TRIAL_TIMEOUT, self.try_route(&record.token, way, address)).await?
     }
 
     /// Remembers the way if it works.
-    async fn try_route(&self, way: HostRoute, address: SocketAddr) -> io::Result<TcpStream> {
+    async fn try_route(&self, host: &ClientToken, way: HostRoute, address: SocketAddr) -> io::Result<TcpStream> {
         let stream = way.connect(address).await?;
-        self.ways.lock().insert(address.ip(), way);
+        self.ways.lock().insert(host.clone(), way);
         Ok(stream)
     }
 
-    async fn discover_route(&self, session: &Session, address: SocketAddr) -> io::Result<TcpStream> {
+    async fn discover_route(
+        &self,
+        session: &Session,
+        host: &ClientToken,
+        address: SocketAddr,
+    ) -> io::Result<TcpStream> {
         // The last resort is tried first: otherwise it would be chosen for an agent that starts between two attempts.
-        let tunnel = self.try_route(HostRoute::Through(session.clone(), address.ip()), address).await;
+        let tunnel = self.try_route(host, HostRoute::Through(session.clone(), address.ip()), address).await;
         let better = async {
             if let Some(jump) = session.jump() {
                 // Hosts behind the same jump host share its connection.
                 return self
-                    .try_route(HostRoute::Through(jump.clone(), session.address().unwrap_or(address.ip())), address)
+                    .try_route(
+                        host,
+                        HostRoute::Through(jump.clone(), session.address().unwrap_or(address.ip())),
+                        address,
+                    )
                     .await;
             }
             let stream = direct((session.resolved().host.as_str(), address.port())).await?;
-            self.ways.lock().insert(address.ip(), HostRoute::Direct(stream.peer_addr()?.ip()));
+            self.ways.lock().insert(host.clone(), HostRoute::Direct(stream.peer_addr()?.ip()));
             Ok(stream)
         };
         // If only the port of `sshd` is forwarded to the host, other ports of that address belong to another machine.
@@ -142,6 +152,25 @@ impl HostDialer {
             return tunnel;
         }
         timeout(TRIAL_TIMEOUT, better).await.map_err(io::Error::from).and_then(|stream| stream).or(tunnel)
+    }
+
+    async fn connect_host(&self, record: &Record, address: SocketAddr) -> io::Result<TcpStream> {
+        if address.port() != AGENT_PORT && record.login_address.is_some_and(|login| login != address.ip()) {
+            // Other programs may listen only on the cluster's address, to which this machine needs no route.
+            let session = self.client.connect(&record.target).await.map_err(unreachable)?;
+            self.tunnels.lock().insert(record.token.clone(), session.clone());
+            return SshDialer::new(session).connect(address).await;
+        }
+        if let Some(way) = self.known(&record.token) {
+            return way.connect(address).await;
+        }
+        if let Some(route) = &record.route
+            && let Ok(stream) = self.follow(record, route, address).await
+        {
+            return Ok(stream);
+        }
+        let session = self.client.connect(&record.target).await.map_err(unreachable)?;
+        self.discover_route(&session, &record.token, address).await
     }
 }
 
@@ -165,25 +194,13 @@ fn unreachable(error: SshError) -> io::Error {
 #[async_trait]
 impl Dialer for HostDialer {
     async fn connect(&self, address: SocketAddr) -> io::Result<TcpStream> {
-        if address.port() != AGENT_PORT
-            && let Ok(record) = self.record(address.ip())
-            && record.login_address.is_some_and(|login| login != address.ip())
-        {
-            // Other programs may listen only on the cluster's address, to which this machine needs no route.
-            let session = self.client.connect(&record.target).await.map_err(unreachable)?;
-            self.tunnels.lock().insert(address.ip(), session.clone());
-            return SshDialer::new(session).connect(address).await;
-        }
-        if let Some(way) = self.known(address.ip()) {
-            return way.connect(address).await;
-        }
-        let record = self.record(address.ip())?;
-        if let Some(route) = &record.route
-            && let Ok(stream) = self.follow(&record, route, address).await
-        {
-            return Ok(stream);
-        }
-        self.discover_route(&self.client.connect(&record.target).await.map_err(unreachable)?, address).await
+        self.connect_host(&self.record(address.ip())?, address).await
+    }
+
+    async fn connect_to(&self, machine: &MachineId, address: SocketAddr) -> io::Result<TcpStream> {
+        let unknown =
+            || io::Error::new(io::ErrorKind::HostUnreachable, format!("{machine} is no host of this cluster"));
+        self.connect_host(&self.records.read(machine)?.ok_or_else(unknown)?, address).await
     }
 
     /// A command on the host is the test, because ICMP does not pass jump hosts.

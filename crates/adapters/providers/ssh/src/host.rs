@@ -20,11 +20,17 @@ pub(crate) async fn take(
     spare: Option<&ClientToken>,
     user_data: &str,
 ) -> Result<(), Refusal> {
-    let text = serde_json::to_string(claim).map_err(|error| Refusal::Unreadable(error.to_string()))?;
-    let (token, spare) = (json!(claim.token).to_string(), json!(spare).to_string());
+    require_own(inspect_with(session, &taking(claim, spare, user_data)).await?, claim)
+}
+
+/// The command for `take`.
+pub(crate) fn taking(claim: &Claim, spare: Option<&ClientToken>, user_data: &str) -> String {
+    let [text, token, spare] = [json!(claim), json!(claim.token), json!(spare)].map(|value| value.to_string());
     let removal = removal(&claim.token, Undo::Own);
-    let arguments = [text.as_str(), &token, &spare, user_data, &removal].map(quote).join(" ");
-    let found = inspect_with(session, &format!("take {arguments} || exit 1")).await?;
+    format!("take {} || exit 1", [text.as_str(), &token, &spare, user_data, &removal].map(quote).join(" "))
+}
+
+pub(crate) fn require_own(found: Found, claim: &Claim) -> Result<(), Refusal> {
     match found.claim {
         Some(found) if found.token == claim.token => Ok(()),
         Some(other) => Err(Refusal::Taken(Box::new(other))),
@@ -79,7 +85,7 @@ impl Refusal {
             ),
             Self::SharedAddress(address, other) => (
                 format!("{host}: has the address {address}, like {other}"),
-                "list each machine once; behind NAT, give them addresses in a common network, and name it as `network` in `ssh`"
+                "list each machine once; connect sites behind NAT with `vpn`, or name a common network as `network` in `ssh`"
                     .to_owned(),
             ),
         }

@@ -19,5 +19,7 @@ mod recognition;
 mod record;
 mod recovery;
 mod settings;
+mod this_host;
 
 pub use factory::SshFactory;
+pub use this_host::ThisHost;

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -68,6 +69,7 @@ impl SshProvider {
         let (mut refused, mut by_address) = (Vec::new(), HashMap::new());
         for (target, checked) in join_all(checks).await.into_iter().flatten() {
             match checked {
+                Ok(_) if self.allows_equal_addresses.load(Ordering::Relaxed) => {}
                 Ok(address) if let Some(other) = by_address.insert(address, target.to_string()) => {
                     refused.push(Refused { target, refusal: Refusal::SharedAddress(address, other) });
                 }
@@ -97,6 +99,7 @@ impl SshProvider {
                 return Err(Refusal::Taken(Box::new(claim)));
             }
             Some(_) => return Ok(address),
+            None if self.allows_equal_addresses.load(Ordering::Relaxed) => return Ok(address),
             None => {}
         }
         let is_other = |record: &&Record| record.address == Some(address) && !new.iter().any(|new| record.is_at(new));

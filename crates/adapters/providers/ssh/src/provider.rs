@@ -60,6 +60,8 @@ pub(crate) struct SshProvider {
     pub(crate) keeps_files: AtomicBool,
     /// Set by `ExistingHosts::check_logins`.
     pub(crate) checks_logins: AtomicBool,
+    /// Set by `ExistingHosts::allow_equal_addresses`.
+    pub(crate) allows_equal_addresses: AtomicBool,
     /// Set by `ExistingHosts::abandon_offline`.
     pub(crate) abandons: AtomicBool,
     /// Set by `ExistingHosts::restore_shared_files`.
@@ -103,6 +105,7 @@ impl SshProvider {
             busy: parking_lot::Mutex::default(),
             remains: parking_lot::Mutex::default(),
             checks_logins: AtomicBool::new(false),
+            allows_equal_addresses: AtomicBool::new(false),
             abandons: AtomicBool::new(false),
             restores_shared: AtomicBool::new(false),
             shared_files: Mutex::default(),
@@ -197,7 +200,7 @@ impl SshProvider {
     pub(crate) async fn wait_route(&self, session: &Session, record: &Record) -> Option<Route> {
         let mut backoff = Backoff::from_millis(20, 1000);
         loop {
-            if let Ok(route) = self.dialer.find_route(session, record.address?).await {
+            if let Ok(route) = self.dialer.find_route(session, &record.token, record.address?).await {
                 return route;
             }
             backoff.wait().await;

@@ -45,10 +45,20 @@ pub async fn install(
     bootstrap: Option<&Redacted<String>>,
 ) -> Result<(), SshError> {
     let sent = programs.deliver(session).await?;
+    let output = session.run(&script(sent, bootstrap.map_or("", |text| text.expose()))).await?;
+    // The exit code of shells for a file that is not executable.
+    if output.code == 126 {
+        return Err(SshError::new(session.target(), Problem::NoExecute, PROGRAM));
+    }
+    output.text().map(drop)
+}
+
+/// The script that installs the agent once its program is on the host. An empty `bootstrap` keeps the existing document.
+pub fn script(is_new_program: bool, bootstrap: &str) -> String {
     let unit = AgentUnit::on_host(&format!("{PROGRAM} machine-agent")).text();
     let variables = [
-        ("changed", if sent { "yes" } else { "no" }),
-        ("bootstrap", bootstrap.map_or("", |text| text.expose())),
+        ("changed", if is_new_program { "yes" } else { "no" }),
+        ("bootstrap", bootstrap),
         ("unit", &unit),
         ("openrc", OPENRC),
         ("supervise", SUPERVISE),
@@ -56,12 +66,7 @@ pub async fn install(
     let variables =
         variables.iter().flat_map(|(name, value)| [(*name).to_owned(), "=".to_owned(), quote(value), "\n".to_owned()]);
     let variables: String = variables.collect();
-    let output = session.run(&format!("{FUNCTIONS}{variables}{INSTALL}")).await?;
-    // The exit code of shells for a file that is not executable.
-    if output.code == 126 {
-        return Err(SshError::new(session.target(), Problem::NoExecute, PROGRAM));
-    }
-    output.text().map(drop)
+    format!("{FUNCTIONS}{variables}{INSTALL}")
 }
 
 /// Starts an installed agent that does not run, for example after the boot of a host without a service manager.

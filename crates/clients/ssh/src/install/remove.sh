@@ -20,6 +20,7 @@ if grep -qs '^# muster-services: begin' /etc/hosts; then
     others=$(sed '/^# muster-services: begin/,/^# muster-services: end/d' /etc/hosts) && printf '%s\n' "$others" >/etc/hosts
 fi
 before_deletion || exit $?
+if [ -d "$data/vpn" ] && [ -x "$program" ]; then "$program" vpn-tunnel --stop "$data/vpn" 9<&- || exit 1; fi
 rm -rf "$data" "${program%/*}" /run/muster-services /run/systemd/system/*.d/muster-service.conf
 # An agent that was not running has left these, with which systemd would skip each start of the unit.
 for path in /etc/systemd/system/*.d/muster-service-*.conf /run/systemd/system/*.d/muster-service-*.conf; do

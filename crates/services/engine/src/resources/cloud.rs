@@ -236,7 +236,8 @@ fn batches(provider: &str, prepared: &Prepared) -> (Vec<MachineBatch>, Vec<Machi
 fn by_source(rules: &BTreeSet<FirewallRule>) -> BTreeMap<Option<&str>, String> {
     let mut ports: BTreeMap<Option<&str>, Vec<String>> = BTreeMap::new();
     for rule in rules {
-        let port = rule.port.map_or_else(|| "all traffic".to_owned(), |port| format!("TCP {port}"));
+        let protocol = rule.protocol().to_uppercase();
+        let port = rule.port.map_or_else(|| "all traffic".to_owned(), |port| format!("{protocol} {port}"));
         ports.entry(rule.from.as_deref()).or_default().push(port);
     }
     let described = ports.into_iter();

@@ -68,13 +68,14 @@ pub(crate) fn share_of(memory: Option<u64>, percent: u64) -> String {
 
 fn devices(dev: &Path, memory: Option<u64>) -> Result<(), NodeError> {
     mount::pseudo("tmpfs", dev, MsFlags::MS_NOSUID, "mode=755,size=64k")?;
-    let fuse = Path::new("/dev/fuse").exists().then_some("fuse");
-    for name in ["null", "zero", "full", "random", "urandom", "tty"].into_iter().chain(fuse) {
+    let optional = ["fuse", "net/tun"].into_iter().filter(|name| Path::new("/dev").join(name).exists());
+    let make = |name: &str| fs_err::create_dir(dev.join(name)).map_err(system("create a folder in /dev"));
+    make("net")?;
+    for name in ["null", "zero", "full", "random", "urandom", "tty"].into_iter().chain(optional) {
         let target = dev.join(name);
         fs_err::write(&target, "").map_err(system("make a device"))?;
         mount::bind(&Path::new("/dev").join(name), &target)?;
     }
-    let make = |name: &str| fs_err::create_dir(dev.join(name)).map_err(system("create a folder in /dev"));
     make("pts")?;
     make("shm")?;
     mount::terminals(&dev.join("pts"))?;

@@ -37,8 +37,9 @@ impl CloudResources for OpenStack {
     async fn security_groups(&self, all: &[MachineBatch], new: &[MachineBatch]) -> Result<Vec<SecurityGroup>> {
         let groups = all.iter().map(|batch| batch.settings.as_ref()).chain(all.is_empty().then_some(None));
         let allow_from: Vec<String> = groups.flat_map(|group| self.allow_from(&self.server_settings(group))).collect();
+        let wanted = security_group::rules(&allow_from, *self.hub_port.lock());
         if self.is_used()? {
-            let existing = security_group::observe(&self.project.api, self.scope.id(), &allow_from).await?;
+            let existing = security_group::observe(&self.project.api, self.scope.id(), &wanted).await?;
             *self.planned_group.lock().await = existing.as_ref().and_then(|group| group.id.clone());
             if let Some(group) = existing {
                 return Ok(vec![group]);
@@ -51,10 +52,14 @@ impl CloudResources for OpenStack {
         for batch in new {
             match self.template(batch.settings.as_ref(), batch.image.as_ref(), &batch.size).await {
                 Ok(template) if !template.networks[0].has_port_security() => {}
-                _ => return Ok(vec![security_group::missing(&allow_from)]),
+                _ => return Ok(vec![security_group::missing(wanted)]),
             }
         }
         Ok(Vec::new())
+    }
+
+    fn set_hub_port(&self, port: Option<u16>) {
+        *self.hub_port.lock() = port;
     }
 
     async fn tag(&self, machine: &MachineId, tags: &Tags) -> Result<()> {
