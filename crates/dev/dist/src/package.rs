@@ -79,7 +79,7 @@ impl Package<'_> {
         let (relations, scripts) =
             if self.architecture.is_some() { ("Recommends: openssh-clients\n", RPM_SCRIPTS) } else { ("", "") };
         let mut spec = format!(
-            "Name: {name}\nVersion: {version}\nRelease: 1\nSummary: {summary}\nLicense: MIT OR Apache-2.0\nAutoReqProv: no\n\
+            "Name: {name}\nVersion: {version}\nRelease: 1\nSummary: {summary}\nLicense: (MIT OR Apache-2.0) AND MPL-2.0\nAutoReqProv: no\n\
              {relations}%description\n{description}\n%install\ncp -a \"$MUSTER_STAGED/.\" \"$RPM_BUILD_ROOT\"\n{scripts}\
              %files\n%defattr(-,root,root)\n"
         );

@@ -34,7 +34,8 @@ pub(crate) fn stage(release: &Release<'_>, folder: &Path) -> Result<()> {
     manual(release, &folder.join("usr/share/man/man1"))?;
     let read = |name: &str| fs_err::read(release.root.join(name));
     let licences = [b"Muster is under either of these licences, as you like.\n\n".to_vec(), read("LICENSE-APACHE")?];
-    let copyright = [licences.concat(), b"\n\n".to_vec(), read("LICENSE-MIT")?].concat();
+    let copyright =
+        [licences.concat(), b"\n\n".to_vec(), read("LICENSE-MIT")?, b"\n\n".to_vec(), read("NOTICE")?].concat();
     write(&folder.join(DOCUMENTS).join("copyright"), &copyright, 0o644)?;
     write(&folder.join(DOCUMENTS).join("README.md"), &read("README.md")?, 0o644)?;
     write_packed(&folder.join(DOCUMENTS).join("changelog.gz"), &read("CHANGELOG.md")?)?;

@@ -1,0 +1,121 @@
+//! Runs WireGuard in this process, with gotatun on a TUN device. A hub forwards packets here, so its kernel never sees them.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::{io, iter};
+
+use gotatun::device::{self, Device, Peer};
+use gotatun::packet::{Ip, Packet, PacketBufPool};
+use gotatun::tun::tun_async_device::TunDevice;
+use gotatun::tun::{IpRecv, IpSend, MtuWatcher};
+use gotatun::udp::socket::UdpSocketFactory;
+use tokio::sync::mpsc;
+
+use super::{Change, KEEPALIVE_SECONDS, PeerState};
+use crate::{INTERFACE, Interface, PrivateKey, PublicKey, TunnelError};
+
+/// The kernel grants at most `net.core.rmem_max`.
+const SOCKET_BUFFER_BYTES: usize = 4 << 20;
+const FORWARDED_PACKETS_MAX: usize = 1024;
+
+pub(super) struct Userspace(Device<(UdpSocketFactory, Incoming, Outgoing)>);
+
+/// Takes the packets that peers have sent.
+struct Incoming {
+    tun: TunDevice,
+    interface: Interface,
+    forwarded: mpsc::Sender<Packet<Ip>>,
+}
+
+/// Provides the packets for peers.
+struct Outgoing {
+    tun: TunDevice,
+    mtu: u16,
+    forwarded: mpsc::Receiver<Packet<Ip>>,
+}
+
+impl Userspace {
+    pub(super) async fn open(interface: Interface, key: &PrivateKey) -> Result<Self, TunnelError> {
+        let tun = TunDevice::from_name(INTERFACE).map_err(TunnelError::Tun)?;
+        let (sender, forwarded) = mpsc::channel(FORWARDED_PACKETS_MAX);
+        let incoming = Incoming { tun: tun.clone(), interface, forwarded: sender };
+        let udp = device::build().with_default_udp();
+        let udp = udp.udp_recv_buffer_size(SOCKET_BUFFER_BYTES).udp_send_buffer_size(SOCKET_BUFFER_BYTES);
+        let builder = udp.with_ip_pair(incoming, Outgoing { tun, mtu: interface.mtu, forwarded });
+        let refused = |source: device::Error| TunnelError::Port { port: interface.port, source: source.into() };
+        let device = builder.with_private_key(key.secret()).with_listen_port(interface.port).build().await;
+        let device = device.map_err(refused)?;
+        // Opens the socket, which a device without peers has not done yet.
+        device.clear_peers().await.map_err(refused)?;
+        Ok(Self(device))
+    }
+
+    pub(super) async fn change(&self, key: PublicKey, change: Change<'_>) -> Result<(), device::Error> {
+        let key = key.0.into();
+        let (Change::Add(setting) | Change::Allow(setting)) = change else {
+            return self.0.remove_peer(&key).await.map(drop);
+        };
+        let allowed = setting.allowed.iter().filter_map(|network| network.to_string().parse().ok());
+        let mut peer = Peer::new(key).with_allowed_ips(allowed);
+        if matches!(change, Change::Add(_)) {
+            (peer.endpoint, peer.keepalive) = (setting.endpoint, setting.endpoint.map(|_| KEEPALIVE_SECONDS));
+            return self.0.add_peer(peer).await.map(drop);
+        }
+        let changed = self.0.write(async |device| {
+            let modified = device.modify_peer(&key, |existing| {
+                existing.clear_allowed_ips();
+                existing.add_allowed_ips(peer.allowed_ips);
+            });
+            modified.await
+        });
+        changed.await.map(drop)
+    }
+
+    pub(super) async fn peers(&self) -> BTreeMap<PublicKey, PeerState> {
+        let peers = self.0.peers().await.into_iter().map(|found| {
+            let state = PeerState { endpoint: found.peer.endpoint, handshake_age: found.stats.last_handshake };
+            (PublicKey(found.peer.public_key.to_bytes()), state)
+        });
+        peers.collect()
+    }
+
+    pub(super) async fn stop(self) {
+        self.0.stop().await;
+    }
+}
+
+impl IpSend for Incoming {
+    async fn send(&mut self, packet: Packet<Ip>) -> io::Result<()> {
+        let Interface { range, address, is_hub, .. } = self.interface;
+        match (packet.source(), packet.destination()) {
+            // It has come back from the other hub.
+            (Some(source), _) if source == address => {}
+            (_, Some(destination)) if destination == address => return self.tun.send(packet).await,
+            // A full queue drops the packet, as in any router.
+            (_, Some(IpAddr::V4(destination))) if is_hub && range.contains(destination) => {
+                self.forwarded.try_send(packet).ok();
+            }
+            // The VPN does not lead into the networks of its nodes.
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+impl IpRecv for Outgoing {
+    async fn recv<'a>(
+        &'a mut self,
+        pool: &mut PacketBufPool,
+    ) -> io::Result<impl Iterator<Item = Packet<Ip>> + Send + 'a> {
+        let packet = tokio::select! {
+            // Neither loses a packet when the other is first.
+            Some(packet) = self.forwarded.recv() => Some(packet),
+            own = self.tun.recv(pool) => own?.next(),
+        };
+        Ok(packet.into_iter().chain(iter::from_fn(|| self.forwarded.try_recv().ok()).take(FORWARDED_PACKETS_MAX)))
+    }
+
+    fn mtu(&self) -> MtuWatcher {
+        MtuWatcher::new(self.mtu)
+    }
+}
