@@ -35,6 +35,7 @@ fn factories(paths: &Paths) -> Result<Vec<Arc<dyn Factory>>, Failure> {
             environment: muster_aws::Environment::of_process(),
         }),
         Arc::new(muster_provider_openstack::OpenStackFactory { program, ssh_config }),
+        Arc::new(muster_cluster::invited::InvitedFactory),
     ])
 }
 
@@ -71,7 +72,7 @@ mod tests {
             let keys = factory.setting_keys();
             let mut entries: Vec<String> =
                 keys.documented.iter().map(|one| format!("{}: {}", one.key, one.example)).collect();
-            assert_ne!(entries, [""; 0], "{}", factory.name());
+            assert_eq!(entries.is_empty(), factory.name() == muster_engine::vpn::INVITED, "{}", factory.name());
             assert_eq!(check(factory.as_ref(), &entries), [], "{}", factory.name());
 
             // The hint for an unknown key names known ones that are not set.

@@ -10,6 +10,7 @@ use muster_app::exit::ExitStatus;
 use muster_app::paths;
 use muster_doc::Tree;
 use muster_engine::compile::Compiled;
+use muster_engine::vpn::Vpn;
 use muster_engine::{
     AgentLinks, Drain, Engine, EngineConfig, Limits, Providers, Redactor, SystemClock, TransportLinks,
 };
@@ -23,6 +24,7 @@ use tokio::sync::mpsc;
 use crate::agents::no_agents::NoAgents;
 use crate::context::{Context, LocalCommands};
 use crate::file::secrets;
+use crate::invited;
 pub use crate::state::holder::holder;
 use crate::state::unrecovered::Unrecovered;
 use crate::state::{lost_keys, orphans, removed};
@@ -214,6 +216,8 @@ impl Context {
                 None => Providers::new(name, provider),
             });
         }
+        let vpn = Vpn::new(cluster.clone(), self.documents_of(cluster), self.pki(cluster));
+        let opened = opened.map(|opened| invited::connect(opened.with_vpn(vpn), cluster, self));
         opened.ok_or_else(|| Failure::new("the cluster has no provider", "report this as a bug", ExitStatus::FAILED))
     }
 

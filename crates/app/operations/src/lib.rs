@@ -17,4 +17,5 @@ pub mod sweep;
 pub mod upgrade;
 pub mod usage;
 pub mod volumes;
+pub mod vpn;
 pub mod worker;

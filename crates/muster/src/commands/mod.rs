@@ -63,6 +63,7 @@ pub(crate) mod up;
 pub(crate) mod upgrade;
 pub(crate) mod validate;
 pub(crate) mod volume;
+pub(crate) mod vpn;
 pub(crate) mod worker;
 
 use std::future::ready;
@@ -145,6 +146,7 @@ commands! {
     Task(task),
     Service(service),
     Volume(volume),
+    Vpn(vpn),
     Status(status),
     Top(top),
     Ls(ls),

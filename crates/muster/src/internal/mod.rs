@@ -3,6 +3,7 @@
 mod agent;
 mod restore_host;
 mod supervisor;
+mod tunnel;
 
 use std::process::ExitCode;
 
@@ -38,6 +39,9 @@ pub(crate) enum Command {
     /// Runs one service of a node under its lease; started by the agent
     #[command(hide = true)]
     ServiceWatchdog,
+    /// Runs the tunnel of a node in a VPN; started by the agent
+    #[command(hide = true)]
+    VpnTunnel(tunnel::Args),
     /// Receives a copy on a node and passes it on, or sends files of the node; started by `copy`
     #[command(hide = true)]
     CopyHelper {
@@ -79,6 +83,7 @@ impl Command {
                 muster_ssh::install::serve_program(address, &sha256).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
             }
             Self::ServiceWatchdog => ExitCode::from(muster_agent::run_watchdog()),
+            Self::VpnTunnel(args) => tunnel::run(args).into(),
             Self::CopyHelper { send } => {
                 muster_sys::limits::raise_open_files().ok();
                 let result = if send { muster_storage::serve_files() } else { muster_distribution::receive() };

@@ -16,10 +16,10 @@ use crate::parts::Parts;
 use crate::resources::addresses::Assigned;
 use crate::resources::facts::Facts;
 use crate::resources::memory_kills::{self, MemoryKills};
-use crate::resources::{load, mounts};
+use crate::resources::{boot, load, mounts};
 use crate::serve::Service;
 use crate::status::Status;
-use crate::{AgentConfig, AgentError, apply, boot, checks, exec, membership, routes, serve, services, status, worker};
+use crate::{AgentConfig, AgentError, apply, checks, exec, membership, routes, serve, services, status, worker};
 
 /// An agent that is set up and listening, but does not answer requests yet.
 pub struct Agent {
@@ -42,6 +42,7 @@ fn add_parts(parts: &mut Parts, tickets: &Arc<TicketIssuer>) -> Result<(), Agent
     membership::routes::add(parts, &applier);
     worker::add(parts, &applier);
     services::add(parts);
+    crate::vpn::add(parts, &applier);
     Ok(())
 }
 
@@ -68,6 +69,7 @@ impl Agent {
             name: bootstrap.node.clone(),
             ca: bootstrap.ca.clone(),
             address: assigned.address,
+            tunnel_address: parking_lot::Mutex::default(),
             boot,
             rebooted_from_inside,
             facts,

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use muster_types::Timestamp;
 use parking_lot::Mutex;
 
-use crate::boot::ticks_per_second;
+use crate::resources::boot::ticks_per_second;
 
 /// Minimum time between two measurements; shorter intervals would mostly measure their own work.
 const SAMPLE_INTERVAL_MIN: Duration = Duration::from_secs(1);

@@ -2,7 +2,6 @@
 
 mod agent;
 pub mod apply;
-mod boot;
 mod checks;
 mod config;
 mod error;
@@ -19,6 +18,7 @@ mod routes;
 mod serve;
 mod services;
 mod status;
+mod vpn;
 mod worker;
 
 #[cfg(test)]

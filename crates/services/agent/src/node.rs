@@ -6,9 +6,9 @@ use muster_stdx::Supervisor;
 use muster_types::{ClusterName, NodeName};
 
 use crate::AgentLimits;
-use crate::boot::Boot;
 use crate::identity::Identity;
 use crate::idle::Usage;
+use crate::resources::boot::Boot;
 use crate::resources::facts::Facts;
 use crate::resources::memory_kills::MemoryKills;
 
@@ -17,6 +17,8 @@ pub(crate) struct Node {
     pub(crate) name: NodeName,
     /// Its address in the cluster; `None`: the one at which the owner reaches it.
     pub(crate) address: Option<std::net::IpAddr>,
+    /// Takes the place of `address` while the node is in a VPN.
+    pub(crate) tunnel_address: parking_lot::Mutex<Option<std::net::IpAddr>>,
     /// The CA certificate of the cluster.
     pub(crate) ca: String,
     pub(crate) boot: Boot,

@@ -127,7 +127,8 @@ async fn connection(
     let limits = &service.node.limits;
     watch_connection(&tcp).map_err(ConnectionError::Socket)?;
     let local = tcp.local_addr().map_err(ConnectionError::Socket)?;
-    let local = SocketAddr::new(service.node.address.unwrap_or(local.ip()), local.port());
+    let assigned = service.node.tunnel_address.lock().or(service.node.address);
+    let local = SocketAddr::new(assigned.unwrap_or(local.ip()), local.port());
     // Frees the place however the handshake ends.
     let place = handshake.clone().drop_guard();
     let tls = tokio::select! {

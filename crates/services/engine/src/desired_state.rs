@@ -8,6 +8,7 @@ use muster_store::Reading;
 use muster_types::{ClusterName, GroupName, NodeName};
 
 use crate::compile::{Compiled, DesiredNode, Hook, HookKind, Members, RenderFault, Rendered};
+use crate::members::vpn::{self, VpnSection};
 
 /// The nodes that should exist, with the configuration of each. Implemented by compiled files, and by simpler types in tests.
 pub trait DesiredState: Send + Sync {
@@ -35,6 +36,11 @@ pub trait DesiredState: Send + Sync {
     /// Ports of this machine that are forwarded to nodes.
     fn publications(&self) -> Vec<Publication> {
         Vec::new()
+    }
+
+    /// `None` if the cluster is to have no VPN.
+    fn vpn(&self) -> Option<vpn::Settings> {
+        None
     }
 
     /// Renders the configuration of a node. Deterministic: the same members give the same result.
@@ -78,6 +84,10 @@ impl DesiredState for Compiled {
 
     fn publications(&self) -> Vec<Publication> {
         Compiled::publications(self)
+    }
+
+    fn vpn(&self) -> Option<vpn::Settings> {
+        self.spec.section::<VpnSection>().0.map(|(settings, _)| settings)
     }
 
     fn render(&self, node: &NodeName, members: &Members) -> Result<Rendered, RenderFault> {

@@ -12,12 +12,13 @@ use crate::audit::{AuditLog, CurrentRun};
 use crate::compile::DesiredNode;
 use crate::config::EngineConfig;
 use crate::desired_state::DesiredState;
-use crate::inspect::facts::{FactInputs, Reports, agents, members, query_agents};
+use crate::inspect::facts::{FactInputs, Reports, members};
 use crate::inspect::health_checks::{CheckInputs, FOR_DECISIONS, Failing, diagnose};
 use crate::inspect::observe::{Observation, observe, observe_available};
 use crate::inspect::preconditions::Preconditions;
 use crate::inspect::preflight;
 use crate::lease::LeaseGuard;
+use crate::members::vpn::plan::VpnPlan;
 use crate::node::earlier_rules::WithExecutedCommands;
 use crate::planning::overrides::Overrides;
 use crate::planning::prepared::Prepared;
@@ -73,8 +74,10 @@ impl Engine {
     /// Why the machines of the last plan cannot be created, if so. Read-only.
     pub async fn obstacle(&self) -> Option<EngineError> {
         let prepared = self.prepared.lock().await;
-        let Prepared { plan, desired, .. } = prepared.as_ref()?;
-        preflight::check_capacity(&self.config, plan, desired).await.err()
+        let Prepared { plan, desired, vpn, .. } = prepared.as_ref()?;
+        preflight::check_capacity(&self.config, plan, desired, vpn.wanted.as_ref().map(|vpn| &vpn.settings.hub))
+            .await
+            .err()
     }
 
     /// The state from which the last plan was made; `None` before the first plan and after its execution.
@@ -187,7 +190,7 @@ impl Engine {
     ) -> Result<Prepared, EngineError> {
         let PlanOptions { policy, undone, asks_health } = options;
         let generation = self.hold.lock().await.as_ref().map(|hold| hold.generation());
-        let observation = self.observe_for(desired_state, &policy).await?;
+        let mut observation = self.observe_for(desired_state, &policy).await?;
         let mut overrides = Overrides::of(observation.cluster.as_ref(), &*self.overrides.lock().await);
         if let Some(undone) = undone {
             undone.restore_sizes(&mut overrides);
@@ -195,20 +198,25 @@ impl Engine {
         let mut desired = desired_state.desired(&overrides.staying(observation.existing()), &overrides.scaled);
         desired.retain(|node| undone.is_none_or(|undone| undone.leaves(&node.name, &observation)));
         overrides.settle(|node| observation.is_known(node), &desired.iter().map(|node| &node.name).collect());
-        let agents = agents(&self.config, &observation);
-        let replies = query_agents(&self.config, &agents).await;
+        let settings = desired_state.vpn();
+        let (vpn, agents, replies) =
+            VpnPlan::with_replies(&self.config, settings.as_ref(), &desired, &mut observation).await?;
         let reports = Reports { observation: &observation, replies: &replies };
         let failing = if asks_health {
             let members = members(&desired, reports, &BTreeSet::new());
             let ground = CheckInputs { desired_state, members: &members, reports, agents: &agents };
-            let nodes: Vec<_> = desired.iter().map(|node| &node.name).filter(|node| policy.asks_for(node)).collect();
+            // Checks would ask for an address that the node does not have yet.
+            let is_checked = |node: &&NodeName| policy.asks_for(node) && !vpn.moves(&observation, node);
+            let nodes: Vec<_> = desired.iter().map(|node| &node.name).filter(is_checked).collect();
             diagnose(&self.config, &ground, &nodes, FOR_DECISIONS).await
         } else {
             Failing::new()
         };
         let is_partial = policy.only.is_some();
         let seen = WithExecutedCommands { desired_state, records: &observation.records };
-        let basis = FactInputs { desired_state: &seen, desired: &desired, reports, failing: &failing };
+        let reasons = vpn.reasons(&observation, &replies);
+        let basis =
+            FactInputs { desired_state: &seen, desired: &desired, reports, failing: &failing, reasons: &reasons };
         let inputs = planning::inputs(self.config.providers.name(), &desired, &observation, policy);
         let mut planned = planning::decide(&basis, inputs)?;
         self.add_images(desired_state, &desired, &mut planned).await;
@@ -219,6 +227,7 @@ impl Engine {
             warnings: Vec::new(),
             plan,
             cloud_orders: Vec::new(),
+            vpn,
             desired,
             observation,
             known,

@@ -35,7 +35,7 @@ pub use inspect::observe::{CLUSTER_TAG, GROUP_TAG, NODE_TAG, owner_tag, volumes_
 pub use inspect::preconditions::{Preconditions, sources_hash};
 pub use lease::{Clock, SystemClock};
 pub use limits::Limits;
-pub use members::services;
+pub use members::{services, vpn};
 pub use node::volumes::driver::{VolumeError, VolumeNode, VolumeProgress};
 pub use planning::extent::Extent;
 pub use providers::{Providers, SelectedProvider};

@@ -33,7 +33,7 @@ In the headings below, `*` stands for any name and `[]` for each item of a list.
 ";
 
 /// Pages that describe a key of the file or of a group further.
-const PAGES: [(&str, &str); 22] = [
+const PAGES: [(&str, &str); 23] = [
     ("cloud_init", "cloud-config.md"),
     ("expires", "../guides/trouble.md#a-cluster-that-nobody-uses"),
     ("failover", "../guides/services.md#voters"),
@@ -55,17 +55,23 @@ const PAGES: [(&str, &str); 22] = [
     ("services", "../guides/services.md"),
     ("vars", "../concepts/templates.md"),
     ("volumes", "../guides/volumes.md"),
+    ("vpn", "../guides/private-network.md"),
     ("worker", "../guides/tasks.md#start"),
 ];
 
 /// Settings that each provider reads itself, with the page that lists them.
-const PROVIDERS: [Provider; 6] = [
+const PROVIDERS: [Provider; 7] = [
     Provider { name: "local", page: "../guides/local.md", example: "local: { uplink: true }" },
     Provider { name: "docker", page: "../guides/docker.md#settings", example: "docker: { init: agent }" },
     Provider { name: "qemu", page: "../guides/qemu.md#settings", example: "qemu: { disks: [20G, 100G] }" },
     Provider { name: "ec2", page: "ec2.md#settings", example: "ec2: { spot: true }" },
     Provider { name: "ssh", page: "../guides/existing-machines.md#settings", example: "ssh: { user: ops }" },
     Provider { name: "openstack", page: "../guides/openstack.md#settings", example: "openstack: { cloud: campus }" },
+    Provider {
+        name: "invited",
+        page: "../guides/private-network.md#machines-that-you-cannot-reach",
+        example: "invited: {}",
+    },
 ];
 
 struct Provider {

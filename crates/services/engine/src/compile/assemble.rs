@@ -22,6 +22,7 @@ use crate::compile::render::early::EarlyRender;
 use crate::members::networks::Networks;
 use crate::members::services::{Definitions, FailoverSettings};
 use crate::members::settings::GossipSettings;
+use crate::members::vpn::VpnSection;
 
 /// The sections of cluster files that are read by the code that implements them.
 pub const SECTIONS: &[KnownSection] = &[
@@ -30,6 +31,7 @@ pub const SECTIONS: &[KnownSection] = &[
     KnownSection::of::<FailoverSettings>(),
     KnownSection::of::<Volumes>(),
     KnownSection::of::<Networks>(),
+    KnownSection::of::<VpnSection>(),
 ];
 
 /// Reads a cluster file with the recipes and files that it refers to.
@@ -89,6 +91,7 @@ fn assemble(source: Source, options: &Options<'_>) -> Result<Compiled, Rejected>
         groups.insert(group.name.clone(), ready);
     }
     diagnostics.extend(role_needs(&mut spec, &groups));
+    diagnostics.extend(VpnSection::check(&spec, |name| Some(&groups.get(name)?.choice(1).provider)));
     diagnostics.extend(unused_vars(&spec, &groups));
     let wanted_secrets = loader.loaded().flat_map(secrets::wanted).collect();
     diagnostics.extend(secrets::unknown(&spec.secrets, &wanted_secrets));

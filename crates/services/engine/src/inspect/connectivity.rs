@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use muster_provider::PrivateNetwork;
+use muster_types::GroupName;
 
 use crate::EngineError;
 use crate::compile::DesiredNode;
@@ -15,8 +16,12 @@ struct Side<'a> {
     network: Option<PrivateNetwork>,
 }
 
-/// All nodes of a cluster are members of its gossip, so each of them has to reach the others.
-pub(crate) fn check(providers: &Providers, desired: &[DesiredNode]) -> Result<(), EngineError> {
+/// All nodes of a cluster are members of its gossip, so each of them has to reach the others, or the `hubs` of a VPN.
+pub(crate) fn check(
+    providers: &Providers,
+    desired: &[DesiredNode],
+    hubs: Option<&GroupName>,
+) -> Result<(), EngineError> {
     check_folders(desired)?;
     let mut sides: BTreeMap<&str, Side<'_>> = BTreeMap::new();
     for node in desired {
@@ -29,11 +34,13 @@ pub(crate) fn check(providers: &Providers, desired: &[DesiredNode]) -> Result<()
     for (at, side) in sides.iter().enumerate() {
         for other in &sides[at + 1..] {
             let id = |side: &Side<'_>| side.network.as_ref().map(|network| network.id.clone());
-            let network = side.network.as_ref().map(|network| (side, network));
-            let network = network.or_else(|| Some((other, other.network.as_ref()?)));
+            let is_needed = |side: &&Side<'_>| {
+                hubs.is_none_or(|hubs| desired.iter().any(|it| it.group == *hubs && it.provider == side.node.provider))
+            };
+            let network = [side, other].into_iter().filter(is_needed).find_map(|it| Some((it, it.network.as_ref()?)));
             if let Some((inside, network)) = network.filter(|_| id(side) != id(other)) {
                 let reason = format!("machines of {} are in {}", inside.node.provider, network.description);
-                let hint = "put all groups on one provider, or on providers whose machines can reach each other";
+                let hint = "put all groups on one provider, or on providers whose machines can reach each other, or connect them with `vpn` and a hub that all reach";
                 return Err(unconnected(side.node, other.node, reason, hint));
             }
         }

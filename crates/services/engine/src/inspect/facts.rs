@@ -38,6 +38,8 @@ pub(crate) struct FactInputs<'a> {
     pub(crate) desired: &'a [DesiredNode],
     pub(crate) reports: Reports<'a>,
     pub(crate) failing: &'a Failing,
+    /// Why nodes are configured although their documents may be the same.
+    pub(crate) reasons: &'a BTreeMap<NodeName, &'static str>,
 }
 
 /// The agents of all nodes whose machine runs.
@@ -169,7 +171,7 @@ pub(crate) fn facts(
     inputs: &FactInputs<'_>,
     known: &mut InitialState,
 ) -> Result<BTreeMap<NodeName, Facts>, EngineError> {
-    let FactInputs { desired_state, desired, reports: Reports { observation, replies }, failing } = *inputs;
+    let FactInputs { desired_state, desired, reports: Reports { observation, replies }, failing, reasons } = *inputs;
     let separated = separated(&views(replies));
     let mut facts = BTreeMap::new();
     for node in desired {
@@ -197,6 +199,10 @@ pub(crate) fn facts(
         let change = with_place(with_drift(change, status), status, &node.place, separated.contains(&node.name));
         let change = with_values(change, known.members.0.get(&node.name), node);
         let change = with_volumes(change, record, node);
+        let change = match (reasons.get(&node.name), change) {
+            (Some(reason), Change::None | Change::Later { .. }) => apply(reason),
+            (_, change) => change,
+        };
         let health = match reply {
             None => Health::Unasked,
             Some(Ok(_)) => Health::Answers,

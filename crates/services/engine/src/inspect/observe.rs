@@ -12,6 +12,8 @@ use sha2::{Digest as _, Sha256};
 
 use crate::EngineError;
 use crate::config::EngineConfig;
+pub use crate::providers::node_tag::NODE_TAG;
+pub(crate) use crate::providers::node_tag::node_of;
 use crate::providers::{Providers, SelectedProvider};
 
 /// The ownership tag; its value is the cluster record's `owner_tag`.
@@ -22,9 +24,7 @@ pub fn volumes_of(record: &NodeRecord) -> BTreeMap<String, muster_types::VolumeI
     record.data.volumes.clone().or_else(configured).unwrap_or_default()
 }
 
-/// The node that a machine was created for.
-pub const NODE_TAG: &str = "muster.node";
-/// The group of that node.
+/// The group of a machine's node.
 pub const GROUP_TAG: &str = "muster.group";
 
 /// The hash of the machine's definition, so that a lost state can be rebuilt completely.
@@ -286,12 +286,6 @@ impl Observation {
         };
         self.records.values().map(recorded).collect()
     }
-}
-
-/// The node that a machine was created for: from its tag, or else from its name.
-pub(crate) fn node_of(machine: &Machine) -> NodeName {
-    let tagged = machine.tags.get(NODE_TAG).and_then(|name| NodeName::new(name.clone()).ok());
-    tagged.unwrap_or_else(|| machine.name.clone())
 }
 
 fn group_of(machine: &Machine) -> Option<GroupName> {

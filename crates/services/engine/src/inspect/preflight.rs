@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use muster_api::EventBody;
 use muster_plan::{Plan, Verb};
 use muster_provider::{Finding, MachineBatch, Publication, Verdict};
-use muster_types::NodeName;
+use muster_types::{GroupName, NodeName};
 
 use crate::EngineError;
 use crate::compile::DesiredNode;
@@ -27,7 +27,7 @@ pub(crate) async fn check(
     plan: &Plan,
     desired: &[DesiredNode],
 ) -> Result<Vec<EventBody>, EngineError> {
-    let report = check_capacity(config, plan, desired).await?;
+    let report = check_capacity(config, plan, desired, desired_state.vpn().map(|vpn| vpn.hub).as_ref()).await?;
     publish(config, &desired_state.publications(), desired).await?;
     Ok(report)
 }
@@ -38,6 +38,7 @@ pub(crate) async fn check_capacity(
     config: &EngineConfig,
     plan: &Plan,
     desired: &[DesiredNode],
+    hubs: Option<&GroupName>,
 ) -> Result<Vec<EventBody>, EngineError> {
     let batches = batches(&config.providers, plan, desired);
     let mut report = Vec::new();
@@ -48,7 +49,7 @@ pub(crate) async fn check_capacity(
     if now.as_second() < CLOCK_AT_LEAST {
         return Err(EngineError::Clock { now });
     }
-    connectivity::check(&config.providers, desired)?;
+    connectivity::check(&config.providers, desired, hubs)?;
     for (name, batches) in batches {
         let provider = config.providers.named(name)?;
         // A provider that does not answer in time reports the problem at the first machine. A slow cloud is waited for, since it

@@ -7,3 +7,4 @@ pub mod services;
 pub(crate) mod settings;
 pub(crate) mod state;
 pub(crate) mod versions;
+pub mod vpn;

@@ -12,6 +12,7 @@ use crate::compile::{DeclaredData, HookKind};
 use crate::inspect::foreign_data::{Access, find, host_of, places, unclaimed};
 use crate::inspect::held_data::claims_of;
 use crate::inspect::observe::volumes_of;
+use crate::members::vpn::INVITED;
 use crate::node::context::NodeRun;
 use crate::node::{drain, turns};
 use crate::run::fault::{Fault, Stop};
@@ -137,7 +138,8 @@ pub(crate) async fn complete_claims(node: &mut NodeRun<'_>) -> Result<(), Stop> 
 async fn refuse_foreign_data(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     let name = node.name();
     // A new machine has only what its image has.
-    let is_unused = node.record.document_hash.is_none() && node.desired.and_then(host_of).is_none();
+    let has_existed = node.desired.is_some_and(|desired| host_of(desired).is_some() || desired.provider == INVITED);
+    let is_unused = node.record.document_hash.is_none() && !has_existed;
     if is_unused {
         return Ok(());
     }

@@ -11,6 +11,7 @@ use crate::agents::link::{AgentLink, Invitation, LinkError};
 use crate::inspect::health_checks::is_starting;
 use crate::members::networks::{CHOOSE_NETWORK, mismatch};
 use crate::members::seeds::is_missing;
+use crate::members::vpn::{self, INVITED};
 use crate::node::context::NodeRun;
 use crate::node::owner_tasks;
 use crate::run::fault::{Fault, Stop};
@@ -37,13 +38,29 @@ enum Part {
 
 /// Returns when the agent answers with its certificate, other nodes see it, and it has reported the node's facts.
 pub(crate) async fn join(node: &mut NodeRun<'_>) -> Result<(), Stop> {
+    let first = if node.creation.is_new { Ask::Enrol } else { Ask::Status };
+    if !Box::pin(vpn::run::prepare(node)).await? {
+        return reach(node, first, Goal::Member).await;
+    }
+    Box::pin(reach(node, first, Goal::Enrolled)).await?;
+    Box::pin(vpn::run::connect(node)).await?;
+    // Its gossip may have another address now.
+    Box::pin(reach(node, Ask::Join, Goal::Member)).await
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Goal {
+    Enrolled,
+    Member,
+}
+
+async fn reach(node: &mut NodeRun<'_>, mut ask: Ask, goal: Goal) -> Result<(), Stop> {
     let _slot = node.run.agent_slots.acquire().await;
     node.enter(Phase::Joining, "").await;
     let link = node.link()?;
     let limits = &node.run.config.limits;
     let deadline = Instant::now() + limits.reach;
     let mut backoff = Backoff::new(limits.pause_first.min(FIRST_PAUSE), limits.pause_longest).until(deadline);
-    let mut ask = if node.creation.is_new { Ask::Enrol } else { Ask::Status };
     let mut refusal: Option<LinkError> = None;
     let mut reported = String::new();
     loop {
@@ -55,6 +72,7 @@ pub(crate) async fn join(node: &mut NodeRun<'_>) -> Result<(), Stop> {
             node.run.seeds.unanswered(node.name());
         }
         let error = match asked {
+            Ok(Ok(_)) if goal == Goal::Enrolled => return Ok(()),
             Ok(Ok(Some(status))) => match gossip_state(node, invitation.as_ref(), &status, node.address()?) {
                 Part::Taken => return joined(node, status).await,
                 Part::Wanted => {
@@ -203,6 +221,9 @@ fn timed_out(node: &NodeRun<'_>, asked: Ask, error: &LinkError) -> Fault {
         return Fault::timeout(format!("other nodes did not see it within {seconds} s: {reason}"), hint);
     }
     let message = format!("its agent did not answer within {seconds} s: {error}");
+    if node.desired.is_some_and(|desired| desired.provider == INVITED) {
+        return Fault::timeout(message, "run the command of its invitation on its machine, then `muster up` again");
+    }
     Fault::timeout(message, "check the machine's console, then run `muster up` again")
 }
 

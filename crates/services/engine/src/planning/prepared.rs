@@ -10,6 +10,7 @@ use crate::agents::link::Replies;
 use crate::compile::DesiredNode;
 use crate::inspect::observe::Observation;
 use crate::members::state::InitialState;
+use crate::members::vpn::plan::VpnPlan;
 use crate::planning::overrides::Overrides;
 use crate::resources::cloud::CloudOrder;
 
@@ -17,6 +18,7 @@ pub(crate) struct Prepared {
     pub(crate) plan: Plan,
     /// The calls for its changes of firewall rules and other resources of clouds.
     pub(crate) cloud_orders: Vec<CloudOrder>,
+    pub(crate) vpn: VpnPlan,
     pub(crate) desired: Vec<DesiredNode>,
     pub(crate) observation: Observation,
     pub(crate) known: InitialState,

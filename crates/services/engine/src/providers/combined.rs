@@ -12,6 +12,7 @@ use muster_types::MachineId;
 
 use super::dialer::ClusterDialer;
 use super::{Providers, SelectedProvider};
+use crate::members::vpn::dialer::VpnDialer;
 
 impl Providers {
     pub async fn list(&self, tags: &Tags) -> Result<Vec<Machine>, ProviderError> {
@@ -30,7 +31,18 @@ impl Providers {
     }
 
     pub fn dialer(&self) -> Arc<dyn Dialer> {
-        if self.are_several() { Arc::new(ClusterDialer(self.clone())) } else { self.first().dialer() }
+        self.through_vpn(if self.are_several() {
+            Arc::new(ClusterDialer(self.clone()))
+        } else {
+            self.first().own_dialer()
+        })
+    }
+
+    pub(super) fn through_vpn(&self, plain: Arc<dyn Dialer>) -> Arc<dyn Dialer> {
+        match self.vpn() {
+            Some(vpn) => Arc::new(VpnDialer::new(vpn.clone(), self.clone(), plain)),
+            None => plain,
+        }
     }
 
     /// A cluster has at most one provider of existing hosts.

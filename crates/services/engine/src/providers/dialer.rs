@@ -32,7 +32,7 @@ impl ClusterDialer {
     }
 
     fn of_known(&self, address: IpAddr) -> Arc<dyn Dialer> {
-        self.0.select(self.known(address).unwrap_or(0)).dialer()
+        self.0.select(self.known(address).unwrap_or(0)).own_dialer()
     }
 }
 
@@ -55,7 +55,7 @@ impl Dialer for ClusterDialer {
     }
 
     async fn connects_max(&self) -> Option<usize> {
-        let limits = self.0.each().map(async |provider: SelectedProvider| provider.dialer().connects_max().await);
+        let limits = self.0.each().map(async |provider: SelectedProvider| provider.own_dialer().connects_max().await);
         join_all(limits).await.into_iter().flatten().min()
     }
 }

@@ -5,6 +5,7 @@
 
 mod combined;
 mod dialer;
+pub(crate) mod node_tag;
 mod selected;
 
 pub use selected::SelectedProvider;
@@ -20,6 +21,7 @@ use muster_types::MachineId;
 use parking_lot::Mutex;
 
 use crate::EngineError;
+use crate::members::vpn::Vpn;
 
 /// Separates the name of a provider from its own id of a machine.
 const SEPARATOR: &str = "://";
@@ -34,6 +36,7 @@ pub struct Providers {
     /// What each provider last returned for `Changes::changed`.
     changes: Arc<Mutex<Vec<u64>>>,
     log: Option<Arc<dyn CallLog>>,
+    vpn: Option<Vpn>,
 }
 
 #[derive(Clone)]
@@ -76,6 +79,7 @@ impl Providers {
             addresses: Arc::default(),
             changes: Arc::default(),
             log: None,
+            vpn: None,
         }
     }
 
@@ -83,6 +87,23 @@ impl Providers {
     pub fn and(mut self, name: impl Into<String>, provider: Arc<dyn Provider>) -> Self {
         Arc::make_mut(&mut self.members).push(Member { name: name.into(), provider });
         self
+    }
+
+    /// Puts another provider in the place of the one with this name, if there is one.
+    pub fn replacing(mut self, name: &str, provider: Arc<dyn Provider>) -> Self {
+        if let Some(index) = self.members.iter().position(|member| member.name == name) {
+            Arc::make_mut(&mut self.members)[index].provider = provider;
+        }
+        self
+    }
+
+    /// From now on, machines have the addresses of their nodes in this VPN, while the cluster has one.
+    pub fn with_vpn(self, vpn: Vpn) -> Self {
+        Self { vpn: Some(vpn), ..self }
+    }
+
+    pub fn vpn(&self) -> Option<&Vpn> {
+        self.vpn.as_ref()
     }
 
     pub(crate) fn logged(self, log: Arc<dyn CallLog>) -> Self {
@@ -169,12 +190,16 @@ impl Providers {
         if index == 0 { own } else { MachineId::new(format!("{}{SEPARATOR}{own}", self.members[index].name)) }
     }
 
-    /// Gives a machine of this provider its id in the cluster, and remembers its addresses.
-    fn found(&self, index: usize, machine: Machine) -> Machine {
-        let machine = Machine { id: self.id_in_cluster(index, machine.id), ..machine };
+    /// Gives a machine of this provider its id and address in the cluster, and remembers its own addresses. `is_current`: whether it
+    /// is known to be the machine of its node.
+    fn found(&self, index: usize, machine: Machine, is_current: bool) -> Machine {
+        let mut machine = Machine { id: self.id_in_cluster(index, machine.id), ..machine };
         if self.are_several() {
             let mut addresses = self.addresses.lock();
             addresses.extend(machine.addresses.iter().map(|address| (*address, index)));
+        }
+        if let Some(vpn) = &self.vpn {
+            vpn.place(vpn.known().as_deref(), &mut machine, is_current);
         }
         if let Some(log) = &self.log {
             log.seen(&machine);

@@ -10,6 +10,7 @@ use muster_provider::{
 use muster_types::{ClientToken, MachineId};
 
 use super::{Call, Providers};
+use crate::members::vpn::Vpn;
 
 type Answer<T> = Result<T, ProviderError>;
 
@@ -50,13 +51,20 @@ impl SelectedProvider {
         at.id
     }
 
+    /// Also reaches addresses in the VPN.
     pub fn dialer(&self) -> Arc<dyn Dialer> {
+        self.all.through_vpn(self.own_dialer())
+    }
+
+    pub(crate) fn own_dialer(&self) -> Arc<dyn Dialer> {
         self.provider().dialer()
     }
 
     pub async fn list(&self, tags: &Tags) -> Answer<Vec<Machine>> {
         let machines = self.provider().list(tags).await?;
-        Ok(machines.into_iter().map(|machine| self.all.found(self.index, machine)).collect())
+        let unreadable = |source| ProviderError::permanent("list", "cannot read the cluster's VPN").source(source);
+        self.all.vpn().map(Vpn::read).transpose().map_err(unreadable)?;
+        Ok(machines.into_iter().map(|machine| self.all.found(self.index, machine, false)).collect())
     }
 
     pub(crate) async fn preflight(&self, wanted: &[MachineBatch]) -> Answer<Vec<Finding>> {
@@ -65,7 +73,7 @@ impl SelectedProvider {
 
     pub(crate) async fn create(&self, request: &MachineRequest) -> Answer<Machine> {
         let order = format!("create {} ({}){}", request.name, request.token, self.on());
-        let create = async { Ok(self.all.found(self.index, self.provider().create(request).await?)) };
+        let create = async { Ok(self.all.found(self.index, self.provider().create(request).await?, true)) };
         self.logged(&order, None, create).await
     }
 
@@ -75,7 +83,7 @@ impl SelectedProvider {
 
     pub(crate) async fn wait_running(&self, id: &MachineId) -> Answer<Machine> {
         let machine = self.provider().wait_running(&self.own_id(id)).await.map_err(|error| named(error, id))?;
-        Ok(self.all.found(self.index, machine))
+        Ok(self.all.found(self.index, machine, true))
     }
 
     pub(crate) fn booting(&self, id: &MachineId) -> Option<String> {

@@ -18,6 +18,7 @@ use crate::inspect::health_checks::{CheckInputs, FOR_DISPLAY, diagnose, is_start
 use crate::inspect::observe::{Observation, node_of, observe_available};
 use crate::inspect::ownership::unrecorded_members;
 use crate::inspect::peer_reports::peer_reports;
+use crate::members::vpn;
 use crate::planning::overrides::Overrides;
 use crate::redact::Redactor;
 use crate::report::last_run::{LastRun, last_run};
@@ -97,6 +98,8 @@ impl Engine {
         let defined = file.into_iter().flat_map(Compiled::volumes);
         let (volumes, of_volumes): (_, Vec<_>) = volume_health::all(defined, &conditions, &replies).into_iter().unzip();
         conditions.extend(conditions::of_network(&nodes, &replies, now));
+        let network = self.config.providers.vpn().and_then(vpn::Vpn::known);
+        conditions.extend(network.map(|network| vpn::condition(&network, &replies)));
         conditions.extend(conditions::of_unrecorded(&unrecorded_members(&self.config, cluster, &replies).await?));
         conditions.extend(of_volumes);
         conditions.extend(conditions::of_certificates(&replies, &renewals, now + self.config.limits.renew_before));

@@ -68,6 +68,7 @@ pub(super) async fn plan(config: &EngineConfig, prepared: &Prepared) -> Result<C
             continue;
         };
         let provider = selected.name();
+        cloud.set_hub_port(prepared.vpn.hub_port(provider, &prepared.desired));
         let has_machines = prepared.observation.machines.keys().any(|id| config.providers.of(id).name() == provider);
         let target = Target { provider, cloud, has_machines, extent: prepared.overrides.extent };
         let planned = within(config.limits.provider_call, Box::pin(plan.add(target, prepared))).await;

@@ -12,6 +12,7 @@ use crate::compile::{DeclaredData, DesiredNode, HookKind};
 use crate::inspect::foreign_data::{Access, find, host_of, unclaimed};
 use crate::inspect::held_data::{claims_of, is_lost, only_copies, replicas};
 use crate::inspect::observe::Observation;
+use crate::members::vpn::INVITED;
 use crate::planning::prepared::Prepared;
 use crate::{DesiredState, EngineConfig, EngineError};
 
@@ -91,7 +92,7 @@ async fn foreign(
         |record: &&NodeRecord| !is_new || record.machine_hash == node.machine_hash && !is_lost(record, observation);
     let record = observation.records.get(&node.name).filter(stays);
     let claims = record.map(|record| claims_of(record, &node.recipes.data)).unwrap_or_default();
-    let is_used = !is_new && record.is_some_and(|record| record.document_hash.is_some());
+    let is_used = !is_new && record.is_some_and(|record| record.document_hash.is_some() || node.provider == INVITED);
     let address = observation.machine(&node.name).and_then(|machine| machine.addresses.first());
     let address = address.filter(|_| is_used && matches!(replies.get(&node.name), Some(Ok(_))));
     let link = address.map(|address| config.links.node(&node.name, *address));

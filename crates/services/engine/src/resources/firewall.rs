@@ -57,6 +57,11 @@ pub(super) async fn plan(config: &EngineConfig, prepared: &Prepared) -> Firewall
         if let Ok(firewall) = answer {
             plan.remove(node, host, firewall, &peers);
         }
+        let hub = prepared.vpn.wanted.as_ref().filter(|vpn| is_new && vpn.is_hub(&node.name));
+        if let (Some(vpn), Ok(HostFirewall { program: Some(program), .. })) = (hub, answer) {
+            let warning = format!("{program} is active, and must admit UDP {} from all sites", vpn.settings.port);
+            warned.entry(warning).or_default().push(node.name.as_str());
+        }
         let warning = match answer {
             Ok(firewall @ HostFirewall { program: Some(program), .. }) if hosts.opens_firewall(host) => {
                 plan.add(node, host, firewall, &peers, is_new);
@@ -69,7 +74,7 @@ pub(super) async fn plan(config: &EngineConfig, prepared: &Prepared) -> Firewall
             Ok(HostFirewall { program: Some(program), .. }) if is_new && prepared.desired.len() > 1 => format!(
                 "{program} is active, and must admit {} from the other nodes; to let Muster open them, set \
                  `open_firewall: true` under `ssh`",
-                describe(ports(node))
+                describe(ports(node, peers.has_vpn))
             ),
             // A host that cannot be reached is reported by its own check.
             Err(reason) if hosts.opens_firewall(host) || reason == LATE => {
@@ -88,11 +93,17 @@ struct Peers<'a> {
     names: BTreeMap<IpAddr, &'a NodeName>,
     /// False if one is unknown, so that no rule can be called unused.
     is_complete: bool,
+    /// Whether they are those of a VPN.
+    has_vpn: bool,
 }
 
 impl<'a> Peers<'a> {
     fn new(prepared: &'a Prepared, new: &BTreeSet<&NodeName>, read: &BTreeMap<&NodeName, IpAddr>) -> Self {
-        let mut peers = Self { names: BTreeMap::new(), is_complete: true };
+        let mut peers = Self { names: BTreeMap::new(), is_complete: true, has_vpn: false };
+        if let Some(vpn) = &prepared.vpn.wanted {
+            let names = vpn.members.iter().map(|(name, member)| (member.address.into(), name)).collect();
+            return Self { names, has_vpn: true, ..peers };
+        }
         for DesiredNode { name, .. } in &prepared.desired {
             let machine = prepared.observation.machine(name).filter(|_| !new.contains(name));
             match read.get(name).or_else(|| machine?.addresses.first()) {
@@ -112,8 +123,9 @@ impl<'a> Peers<'a> {
 
     /// The rules that a node needs.
     fn rules(&self, node: &DesiredNode, firewall: &HostFirewall) -> BTreeSet<HostRule> {
-        let sources = self.names.keys().filter(|address| **address != firewall.address);
-        sources.flat_map(|&from| ports(node).map(move |(protocol, port)| HostRule { from, protocol, port })).collect()
+        let sources = self.names.iter().filter(|(address, name)| **address != firewall.address && **name != &node.name);
+        let ports = || ports(node, self.has_vpn);
+        sources.flat_map(|(&from, _)| ports().map(move |(protocol, port)| HostRule { from, protocol, port })).collect()
     }
 
     fn traffic(&self, rules: &BTreeSet<HostRule>) -> String {
@@ -160,10 +172,11 @@ fn listed(verb: ResourceVerb, node: &DesiredNode, firewall: &HostFirewall, reaso
 }
 
 /// Recipes and groups do not say which protocol their ports have.
-fn ports(node: &DesiredNode) -> impl Iterator<Item = (&'static str, u16)> {
+fn ports(node: &DesiredNode, has_vpn: bool) -> impl Iterator<Item = (&'static str, u16)> {
     let both = node.recipes.ports.iter().copied().chain([GOSSIP_PORT]);
     let both = both.flat_map(|port| HostRule::PROTOCOLS.map(|protocol| (protocol, port)));
     both.chain([("tcp", AGENT_PORT), ("tcp", muster_failover::PORT)])
+        .chain(has_vpn.then_some(("udp", muster_wireguard::PROBE_PORT)))
 }
 
 /// `TCP 7374, 7376 and UDP 7376`

@@ -16,6 +16,7 @@ use muster_store::Expiry;
 use muster_types::{ResourceKind, Timestamp};
 
 use crate::inspect::systems;
+use crate::members::vpn;
 use crate::planning::extent::Extent;
 use crate::planning::prepared::Prepared;
 use crate::{DesiredState, Engine, EngineError};
@@ -64,9 +65,10 @@ impl Engine {
     ) -> Result<Prepared, EngineError> {
         prepared.systems = systems::observe(&self.config, &prepared).await;
         prepared.warnings = systems::check_plan(&prepared)?;
+        let of_vpn = Box::pin(vpn::plan::changes(&self.config, desired_state, &mut prepared)).await?;
         let cloud::CloudPlan { mut changes, summaries, mut orders } = cloud::plan(&self.config, &prepared).await?;
         let of_hosts = Box::pin(firewall::plan(&self.config, &prepared)).await;
-        changes.extend(of_hosts.changes);
+        changes.extend(of_vpn.into_iter().chain(of_hosts.changes));
         orders.extend(of_hosts.orders.into_iter().map(cloud::CloudOrder::of_host));
         prepared.warnings.extend(of_hosts.warnings);
         changes.extend(volumes::plan(&self.config, &prepared).await?);

@@ -18,6 +18,7 @@ use crate::config::EngineConfig;
 use crate::events::Emitter;
 use crate::inspect::observe::{Observation, node_of, observe};
 use crate::lease::LeaseGuard;
+use crate::members::vpn::INVITED;
 use crate::node::context::{new_token, word};
 use crate::node::removal::{open_removal, still_listed};
 use crate::providers::SelectedProvider;
@@ -208,7 +209,9 @@ impl Removal<'_> {
         let seen_by = tokio::time::Instant::now() + self.visible_within()?;
         let mut looks = 0;
         loop {
-            self.destroy_all().await?;
+            // Invited machines are reached only while the hubs exist.
+            self.destroy_on(|provider| provider == INVITED).await?;
+            self.destroy_on(|provider| provider != INVITED).await?;
             // The machine of an unfinished create may appear in the list late.
             let may_appear = self.unseen_creates().next().is_some() || !self.late.is_empty();
             let unseen = may_appear && tokio::time::Instant::now() < seen_by;
@@ -253,13 +256,16 @@ impl Removal<'_> {
         Ok(delays.collect::<Result<Vec<_>, EngineError>>()?.into_iter().max().unwrap_or_default())
     }
 
-    async fn destroy_all(&mut self) -> Result<(), EngineError> {
+    async fn destroy_on(&mut self, is_meant: fn(&str) -> bool) -> Result<(), EngineError> {
         let (config, hold) = (self.config, self.hold);
         let call = ProviderCall { operation: "remove the machine", limit: config.limits.provider_call };
         let hopeful = self.left.iter().filter(|(_, leaving)| leaving.fault.is_none());
         let machines: Vec<MachineId> = hopeful.map(|(machine, _)| machine.clone()).collect();
         let mut calls = SelectAll::new();
         for provider in config.providers.each() {
+            if !is_meant(provider.name()) {
+                continue;
+            }
             let is_own = |machine: &&MachineId| provider.has(machine);
             let own: Vec<MachineId> = machines.iter().filter(is_own).cloned().collect();
             hold.check()?;

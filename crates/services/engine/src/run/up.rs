@@ -21,6 +21,7 @@ use crate::events::Emitter;
 use crate::inspect::observe::Observation;
 use crate::inspect::preflight;
 use crate::lease::LeaseGuard;
+use crate::members::vpn;
 use crate::node::context::{NodePart, NodeRun};
 use crate::node::unlisted;
 use crate::node::{self, NodeResult};
@@ -181,7 +182,8 @@ async fn execute(
     prepared: Prepared,
     token: &CancellationToken,
 ) -> Result<Parts, EngineError> {
-    let Prepared { plan, cloud_orders, desired, observation, mut known, overrides, is_partial, replies, .. } = prepared;
+    let Prepared { plan, cloud_orders, desired, observation, mut known, overrides, is_partial, replies, vpn, .. } =
+        prepared;
     for event in preflight::check(context.config, desired_state, &plan, &desired).await? {
         context.emitter.emit(event).await;
     }
@@ -195,6 +197,7 @@ async fn execute(
     let (last, first) = cloud_orders.into_iter().partition(|order| order.closes_access() && plan.is_destructive());
     Box::pin(cloud::carry_out(context, first)).await?;
     let start = Start { desired: &desired, observation: &observation, replies: &replies, known };
+    Box::pin(vpn::run::begin(context, &vpn, &start)).await?;
     let run = Run::new(context, desired_state, start, Some(&plan));
     if !is_partial {
         unlisted::finish_strays(&run, &plan, &observation.intents).await?;
@@ -222,6 +225,7 @@ async fn execute(
     })
     .await?;
     if !result.interrupted {
+        Box::pin(vpn::run::finish(context, &vpn, &replies)).await?;
         Box::pin(cloud::carry_out(context, last)).await?;
     }
     result.removed.sort_by(|a, b| (a.index(), a).cmp(&(b.index(), b)));

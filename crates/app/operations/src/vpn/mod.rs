@@ -1,0 +1,71 @@
+//! Shows the VPN of a cluster, and lets people and machines into it.
+
+pub mod invitations;
+pub mod people;
+pub mod status;
+
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use muster_app::error::Failure;
+use muster_app::exit::ExitStatus;
+use muster_cluster::context::Context;
+use muster_cluster::open::Opened;
+use muster_engine::vpn::{Network, Vpn};
+use muster_engine::{LinkError, TransportLinks};
+use muster_types::NodeName;
+
+/// A cluster that has a VPN.
+struct OpenVpn {
+    opened: Opened,
+    vpn: Vpn,
+    links: TransportLinks,
+    /// As it was when the cluster was opened.
+    network: Arc<Network>,
+}
+
+impl OpenVpn {
+    /// `None` if the cluster has no VPN.
+    async fn find(context: &Context) -> Result<Option<Self>, Failure> {
+        let opened = context.open(None).await?;
+        let Some(vpn) = opened.providers.vpn().cloned() else { return Ok(None) };
+        let Some(network) = vpn.read()?.filter(|network| !network.is_ending) else { return Ok(None) };
+        Ok(Some(Self { links: opened.links()?, opened, vpn, network }))
+    }
+
+    async fn open(context: &Context) -> Result<Self, Failure> {
+        Self::find(context).await?.ok_or_else(no_vpn)
+    }
+
+    /// Changes the record, unless `change` fails.
+    fn update<R>(&self, mut change: impl FnMut(&mut Network) -> Result<R, Failure>) -> Result<R, Failure> {
+        let updated = self.vpn.update(|network| {
+            let mut changed = network.clone();
+            change(&mut changed).inspect(|_| *network = changed)
+        });
+        updated?.ok_or_else(no_vpn)?
+    }
+
+    /// Sends all hubs their settings, and returns those that have not confirmed them.
+    async fn send_to_hubs(&self) -> Vec<(&NodeName, LinkError)> {
+        let sent = self.network.hubs().map(async |(hub, _)| Some((hub, self.vpn.send(&self.links, hub).await.err()?)));
+        join_all(sent).await.into_iter().flatten().collect()
+    }
+}
+
+pub fn no_vpn() -> Failure {
+    Failure::new(
+        "the cluster has no VPN",
+        "add `vpn: { hub: GROUP }` to its file, and run `muster up`",
+        ExitStatus::FAILED,
+    )
+}
+
+fn no_address() -> Failure {
+    let hint = "remove unused profiles, or choose a larger `range` under `vpn`";
+    Failure::new("the range of the VPN has no free address", hint, ExitStatus::FAILED)
+}
+
+fn silent_hub(hub: &NodeName, error: &LinkError, hint: impl Into<String>) -> Failure {
+    Failure::new(format!("the hub {hub} does not answer: {error}"), hint, ExitStatus::UNREACHABLE)
+}

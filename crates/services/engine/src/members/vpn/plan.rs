@@ -1,0 +1,280 @@
+//! Plans the VPN: the addresses of nodes, what changes, and what would cut nodes off.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use muster_doc::SourceMap;
+use muster_plan::{ResourceChange, ResourceVerb, Risk, Verb};
+use muster_types::{NodeName, ResourceKind, fold_names, parse_network};
+use muster_wireguard::{INTERFACE, NETWORKS_SCRIPT, Report, Status, networks_in};
+
+use super::network::Candidate;
+use super::{INVITED, Network, Settings, site_address};
+use crate::agents::link::{Agents, Replies};
+use crate::compile::DesiredNode;
+use crate::inspect::facts::{agents, query_agents};
+use crate::inspect::foreign_data::host_of;
+use crate::inspect::observe::Observation;
+use crate::planning::prepared::Prepared;
+use crate::{DesiredState, EngineConfig, EngineError};
+
+/// The VPN before and after a run.
+#[derive(Default)]
+pub(crate) struct VpnPlan {
+    pub(crate) stored: Option<Arc<Network>>,
+    pub(crate) wanted: Option<Network>,
+    /// With their planned addresses.
+    pub(super) nodes: Vec<Candidate>,
+}
+
+fn refused(message: String, hint: &str) -> EngineError {
+    EngineError::Unsupported { message, hint: hint.to_owned() }
+}
+
+pub(super) fn too_small(settings: &Settings) -> EngineError {
+    refused(
+        format!("the range {} of the VPN has too few addresses", settings.range),
+        "choose a larger `range` under `vpn`",
+    )
+}
+
+pub(super) fn tunnel_of(replies: &Replies, node: &NodeName) -> Option<Status> {
+    Report::of(replies.get(node)?.as_ref().ok()?)?.tunnel
+}
+
+fn names<'a>(nodes: impl IntoIterator<Item = &'a NodeName>) -> String {
+    fold_names(nodes.into_iter().map(NodeName::as_str))
+}
+
+impl VpnPlan {
+    /// Gives the machines of the observation the addresses that they are to have. A node that the state does not know keeps the
+    /// address that it reports.
+    fn new(
+        config: &EngineConfig,
+        settings: Option<&Settings>,
+        desired: &[DesiredNode],
+        (observation, replies): (&mut Observation, &Replies),
+    ) -> Result<Self, EngineError> {
+        let Some(vpn) = config.providers.vpn() else { return Ok(Self::default()) };
+        let mut plan = Self { stored: vpn.known(), ..Self::default() };
+        if let Some(settings) = settings {
+            let candidate = |node: &DesiredNode| Candidate {
+                name: node.name.clone(),
+                is_invited: node.provider == INVITED,
+                preferred: tunnel_of(replies, &node.name).map(|tunnel| tunnel.address),
+            };
+            plan.nodes = desired.iter().map(candidate).collect();
+            let mut wanted = plan.stored.as_deref().cloned().unwrap_or_else(|| Network::new(settings.clone()));
+            if !wanted.admit(settings, &plan.nodes) {
+                return Err(too_small(settings));
+            }
+            plan.nodes.iter_mut().for_each(|node| node.preferred = Some(wanted.members[&node.name].address));
+            plan.wanted = Some(wanted);
+            config.providers.existing_hosts().inspect(|hosts| hosts.allow_equal_addresses());
+        }
+        let current: BTreeSet<_> = observation.assignment.machines.values().map(|it| it.machine.clone()).collect();
+        for (id, machine) in &mut observation.machines {
+            vpn.place(plan.wanted.as_ref(), machine, current.contains(id));
+        }
+        Ok(plan)
+    }
+
+    /// Queries the agents at their planned addresses.
+    pub(crate) async fn with_replies(
+        config: &EngineConfig,
+        settings: Option<&Settings>,
+        desired: &[DesiredNode],
+        observation: &mut Observation,
+    ) -> Result<(Self, Agents, Replies), EngineError> {
+        let mut replies = Replies::new();
+        let mut plan = Self::new(config, settings, desired, (observation, &replies))?;
+        let mut links = agents(config, observation);
+        replies = query_agents(config, &links).await;
+        if plan.wanted.is_some() {
+            let informed = Self::new(config, settings, desired, (observation, &replies))?;
+            if informed.wanted != plan.wanted {
+                (plan, links) = (informed, agents(config, observation));
+            }
+        }
+        Ok((plan, links, replies))
+    }
+
+    /// The port of the hubs, if one of them is on this provider.
+    pub(crate) fn hub_port(&self, provider: &str, desired: &[DesiredNode]) -> Option<u16> {
+        let Settings { hub, port, .. } = &self.wanted.as_ref()?.settings;
+        desired.iter().any(|node| node.group == *hub && node.provider == provider).then_some(*port)
+    }
+
+    pub(crate) fn is_used(&self) -> bool {
+        self.stored.is_some() || self.wanted.is_some()
+    }
+
+    /// Whether the run gives a node another address than it has.
+    pub(crate) fn moves(&self, observation: &Observation, node: &NodeName) -> bool {
+        let addresses = observation.records.get(node).zip(observation.machine(node));
+        self.is_used() && addresses.is_some_and(|(record, machine)| record.addresses != machine.addresses)
+    }
+
+    /// Nodes whose tunnel is missing or has to go are configured, for these reasons.
+    pub(crate) fn reasons(&self, observation: &Observation, replies: &Replies) -> BTreeMap<NodeName, &'static str> {
+        let mut reasons = BTreeMap::new();
+        for (node, reply) in replies.iter().filter(|_| self.is_used()) {
+            let Ok(status) = reply else { continue };
+            let (report, member) = (Report::of(status), self.wanted.as_ref().and_then(|it| it.members.get(node)));
+            let tunnel = report.as_ref().and_then(|report| report.tunnel.as_ref());
+            let running = tunnel.map(|tunnel| (tunnel.key, tunnel.address));
+            let reason = match member {
+                Some(_) if self.moves(observation, node) => "it gets an address in the VPN",
+                Some(member)
+                    if running.is_none() || running != member.tunnel.as_ref().map(|it| (it.key, member.address)) =>
+                {
+                    "its tunnel is not set up"
+                }
+                None if report.is_some() || self.moves(observation, node) => "it leaves the VPN",
+                _ => continue,
+            };
+            reasons.insert(node.clone(), reason);
+        }
+        reasons
+    }
+}
+
+fn entry(verb: ResourceVerb, reason: String) -> ResourceChange {
+    ResourceChange::new(verb, ResourceKind::Network, "vpn", reason)
+}
+
+/// Changes nothing. Adds warnings to `prepared`.
+pub(crate) async fn changes(
+    config: &EngineConfig,
+    desired_state: &dyn DesiredState,
+    prepared: &mut Prepared,
+) -> Result<Vec<ResourceChange>, EngineError> {
+    let VpnPlan { stored, wanted, .. } = &prepared.vpn;
+    let stored = stored.as_deref().filter(|stored| !stored.is_ending);
+    let moves = Risk::INTERRUPTS_WORK.only_if(!prepared.observation.machines.is_empty());
+    let place = |network: &Network| (network.settings.range, network.settings.hub.clone(), network.settings.port);
+    if stored.map(place) != wanted.as_ref().map(place) {
+        require_all_nodes(config, stored)?;
+    }
+    let Some(wanted) = wanted else {
+        let reason = "nodes return to the addresses of their sites, and profiles stop working".to_owned();
+        return Ok(prepared
+            .vpn
+            .is_used()
+            .then(|| entry(ResourceVerb::Remove, reason).with_risk(moves))
+            .into_iter()
+            .collect());
+    };
+    check_overlaps(config, desired_state, prepared, wanted).await?;
+    let Settings { hub, range, port, mtu, .. } = &wanted.settings;
+    let what = format!("addresses from {range}, MTU {mtu}, through the group {hub} at UDP port {port}");
+    let mut changes = Vec::new();
+    match stored {
+        None => changes.push(entry(ResourceVerb::Add, what).with_risk(moves)),
+        Some(stored) if stored.settings != wanted.settings => {
+            let is_lost = |name: &&String| place(stored) != place(wanted) && !stored.people[*name].is_removed;
+            let lost: Vec<&str> = stored.people.keys().filter(is_lost).map(String::as_str).collect();
+            let lost = if lost.is_empty() { String::new() } else { format!("; {} need new profiles", lost.join(", ")) };
+            let change = entry(ResourceVerb::Update, what + &lost).with_digest_of(&wanted.settings);
+            changes.push(change.with_risk(moves));
+        }
+        Some(stored) => changes.extend(outdated(stored, &prepared.replies)),
+    }
+    let warnings = check_hubs(prepared, wanted)?;
+    prepared.warnings.extend(warnings);
+    Ok(changes)
+}
+
+/// For changes that no node survives without new settings.
+fn require_all_nodes(config: &EngineConfig, stored: Option<&Network>) -> Result<(), EngineError> {
+    if config.policy.only.is_some() {
+        return Err(refused("the change of `vpn` concerns all nodes".to_owned(), "run `muster up` without `--only`"));
+    }
+    let members = stored.into_iter().flat_map(|stored| &stored.members);
+    let invited: Vec<_> = members.filter(|(_, it)| it.is_invited && it.tunnel.is_some()).map(|it| it.0).collect();
+    if invited.is_empty() {
+        return Ok(());
+    }
+    let message = format!("this change of `vpn` would cut off {}, which only the hubs reach", names(invited));
+    Err(refused(message, "remove these nodes first, and invite them again afterwards"))
+}
+
+/// Nodes that have missed a change, or that have one which this state lacks.
+fn outdated(stored: &Network, replies: &Replies) -> Option<ResourceChange> {
+    let tunnels = stored.members.keys().filter_map(|node| Some((node, tunnel_of(replies, node)?)));
+    let differs =
+        |(node, tunnel): &(&NodeName, Status)| stored.config_for(node).is_some_and(|it| it.digest() != tunnel.digest);
+    let tunnels: Vec<_> = tunnels.filter(differs).collect();
+    let nodes = names(tunnels.iter().map(|(node, _)| *node));
+    if tunnels.iter().any(|(_, tunnel)| tunnel.serial > stored.serial) {
+        let reason = format!("{nodes} get the older peers of this state; check them with `muster vpn peer ls`");
+        return Some(entry(ResourceVerb::Update, reason).with_risk(Risk::OPENS_ACCESS));
+    }
+    (!tunnels.is_empty()).then(|| entry(ResourceVerb::Update, format!("sends the current peers to {nodes}")))
+}
+
+/// A new machine for a hub has a new key, which invited nodes learn only through another hub.
+fn check_hubs(prepared: &Prepared, wanted: &Network) -> Result<Vec<String>, EngineError> {
+    let verb =
+        |node: &NodeName| prepared.plan.actions().iter().find(|it| it.node == *node && !it.extra).map(|it| it.verb);
+    let is_lost = |node: &NodeName| matches!(verb(node), Some(Verb::Create | Verb::Replace | Verb::Remove));
+    let mut warnings = Vec::new();
+    let people = wanted.people.iter().filter(|(_, person)| is_lost(&person.hub) && !person.is_removed);
+    let people: Vec<&str> = people.map(|(name, _)| name.as_str()).collect();
+    if !people.is_empty() {
+        warnings.push(format!("the profiles of {} stop working with the machine of their hub", people.join(", ")));
+    }
+    let invited = wanted.members.iter().filter(|(_, member)| member.is_invited && member.tunnel.is_some());
+    let invited = names(invited.map(|(node, _)| node));
+    if invited.is_empty() || !wanted.hubs().all(|(node, _)| is_lost(node)) {
+        return Ok(warnings);
+    }
+    if wanted.hubs().any(|(node, _)| matches!(prepared.replies.get(node), Some(Ok(_)))) {
+        let message = format!("the plan removes the machines of all hubs, which would cut off {invited}");
+        return Err(refused(message, "add a second hub, and replace one after the other"));
+    }
+    warnings.push(format!("no hub that {invited} knows is left; `muster vpn invite` connects such a node again"));
+    Ok(warnings)
+}
+
+/// Compares the range with what is known of the sites. Each agent checks its routes again before it creates its tunnel.
+async fn check_overlaps(
+    config: &EngineConfig,
+    desired_state: &dyn DesiredState,
+    prepared: &Prepared,
+    wanted: &Network,
+) -> Result<(), EngineError> {
+    let range = wanted.settings.range;
+    let is_new = |node: &&DesiredNode| wanted.members.get(&node.name).is_some_and(|member| member.tunnel.is_none());
+    let new: Vec<&DesiredNode> = prepared.desired.iter().filter(is_new).collect();
+    let of_providers: BTreeSet<&str> = new.iter().map(|node| node.provider.as_str()).collect();
+    let of_providers = of_providers.into_iter().filter_map(|provider| {
+        let settings = muster_doc::parse(&mut SourceMap::default(), provider, &desired_state.settings(provider)?).0?;
+        Some((format!("the provider `{provider}`"), vec![parse_network(settings.get("subnet")?.as_str()?)?]))
+    });
+    let mut used: Vec<_> = of_providers.collect();
+    let of_nodes = new.iter().map(async |node| {
+        let facts = prepared.known.members.0.get(&node.name).and_then(|member| member.facts.as_ref());
+        let interfaces = facts.into_iter().flat_map(|facts| &facts.interfaces).filter(|it| it.interface != INTERFACE);
+        let mut networks: Vec<_> = interfaces.map(muster_types::InterfaceAddress::subnet).collect();
+        let own = prepared.observation.machine(&node.name).filter(|_| node.provider != INVITED).and_then(site_address);
+        networks.extend(own.filter(IpAddr::is_ipv4).and_then(|address| parse_network(&address.to_string())));
+        // A host that does not answer is reported by its own check.
+        if let Some((hosts, host)) = config.providers.existing_hosts().zip(host_of(node))
+            && let Ok(Ok(text)) = tokio::time::timeout(config.limits.list, hosts.run(host, NETWORKS_SCRIPT)).await
+        {
+            networks.extend(networks_in(&text).into_iter().map(ipnet::IpNet::V4));
+        }
+        (node.name.to_string(), networks)
+    });
+    used.extend(join_all(of_nodes).await);
+    for (user, networks) in used {
+        if let Some(network) = networks.iter().find(|it| matches!(it, ipnet::IpNet::V4(it) if range.overlaps(*it))) {
+            let message = format!("the range {range} of the VPN overlaps {network}, which {user} uses");
+            return Err(refused(message, "choose a `range` under `vpn` that no site uses"));
+        }
+    }
+    Ok(())
+}
