@@ -28,6 +28,7 @@ pub use cloud_machines::{Boot, CloudMachines};
 pub use http_mock::{HttpMock, Received};
 pub use machine::ports::free_port;
 pub use machine::{require_networks, require_nodes, require_nodes_as_plain_user, supports_nodes};
+pub use network::nat_sites::NatSites;
 pub use network::{Inside, Network};
 pub use python::python;
 pub use qemu::Qemu;

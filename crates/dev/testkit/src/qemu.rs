@@ -11,6 +11,12 @@ use crate::{Running, skipped};
 
 const BUILD: &str = include_str!("qemu.sh");
 const MOUNT_SEED: &str = include_str!("../../../adapters/images/src/worker/mount-seed.sh");
+const MODULES: &str = r#"list() (
+    file=$(find "$PWD/$(ls | tail -n 1)" -name "$1.ko")
+    for needed in $(strings "$file" | sed -n 's/^depends=//p' | tr , ' '); do list "$needed"; done
+    echo "$file"
+)
+list "$1" | awk '!seen[$0]++'"#;
 /// Leaves out what takes long without KVM.
 const KERNEL_ARGUMENTS: &str = "quiet no_timer_check mitigations=off noreplace-smp rodata=off cryptomgr.notests \
     norandmaps ipv6.disable=1 lsm=capability initcall_blacklist=trace_eval_init,ftrace_check_for_weak_functions,tracer_init_tracefs,\
@@ -57,6 +63,13 @@ impl Qemu {
     /// The guest's disk, which has no boot loader.
     pub fn disk(&self) -> PathBuf {
         self.folder.join("disk.qcow2")
+    }
+
+    /// The files of a module of the guest's kernel and of those that it needs, in the order for `insmod`.
+    pub fn modules(&self, name: &str) -> Vec<PathBuf> {
+        let mut command = Command::new("sh");
+        command.args(["-ec", MODULES, "sh", name]).current_dir(self.folder.join("../lib/modules"));
+        Running::start(command).wait().success().stdout.lines().map(PathBuf::from).collect()
     }
 
     /// The value of the setting `kernel` that boots it. With the argument `agent=yes` it runs an agent, otherwise only a shell on

@@ -45,7 +45,7 @@ enum Work {
     Upgrade,
 }
 
-const SOAKS: [Soak; 26] = [
+const SOAKS: [Soak; 27] = [
     Soak {
         name: "kills",
         what: "Kills `up`, `scale`, `up --replace` and `down` of the real program on sandbox nodes (SIGKILL) at a \
@@ -149,6 +149,14 @@ const SOAKS: [Soak; 26] = [
                offline host to a spare, and reboots a host whose agent hangs. A QEMU machine with Debian becomes a node, \
                is rebooted, and is restored. Another one runs jobs of Slurm, and is removed meanwhile.",
         work: Work::Tests(&["--workspace", "--test", "ssh_hosts", "--", "kills::", "spares::", "virtual_machine"]),
+    },
+    Soak {
+        name: "vpn",
+        what: "Connects two sites behind NAT, one of them symmetric, with equal inner addresses and a path MTU of 1,400. Commands, a \
+               copy of 100 MB and the failover of a service must work across them, also after a site has changed its address, and \
+               with one of two hubs off. An invited node is upgraded, follows the name of its hub, and joins again. A virtual \
+               machine uses the WireGuard of its kernel. No interface, route or rule may remain.",
+        work: Work::Tests(&["--workspace", "--test", "vpn", "--", "--test-threads=1"]),
     },
     Soak {
         name: "store",

@@ -10,6 +10,17 @@ use muster_testkit::wait_for;
 use crate::{User, assert_says, new_sandbox};
 
 #[test]
+fn the_security_group_admits_a_hub_only_while_there_is_one() {
+    let user = User::with_image();
+    user.file("vpn: { hub: gate }\ngroups:\n  gate:\n  inner:\n    ec2: { public_ip: false }");
+    assert_says(&user.muster("up").success(), "allow TCP 7380, UDP 7380 from 0.0.0.0/0");
+    user.muster("plan --detailed-exitcode").success();
+    assert_says(&user.muster("vpn status").success(), "inner-1 172.28.240.2 through gate-1");
+    user.file("groups:\n  gate:\n  inner:\n    ec2: { public_ip: false }");
+    assert_says(&user.muster("up --yes").success(), "no longer allow TCP 7380, UDP 7380");
+}
+
+#[test]
 fn private_nodes_get_their_agent_through_a_public_one_and_no_secret_leaks() {
     const PASSWORD: &str = "a-password-of-the-cluster";
     let user = User::new();

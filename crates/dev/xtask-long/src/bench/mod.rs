@@ -16,6 +16,7 @@ mod slurm;
 mod ssh;
 mod tasks;
 mod vms;
+mod vpn;
 mod web;
 
 use std::path::PathBuf;
@@ -67,6 +68,8 @@ enum Name {
     Data(data::Args),
     /// The web interface with 500 nodes and a million tasks: time to the first view, size, and processor use
     Web(web::Args),
+    /// Throughput of the VPN within and between sites, compared with wireguard-go and Nebula; the pause after a new address
+    Vpn(vpn::Args),
     /// Read SSH banners; the other benchmarks start it inside a network
     #[command(hide = true)]
     Banners(banners::Args),
@@ -99,6 +102,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         Name::Services(services) => ("services", services::run(services, &program)?),
         Name::Data(data) => ("data", data::run(data, &program)?),
         Name::Web(web) => ("web", web::run(web, &program)?),
+        Name::Vpn(vpn) => ("vpn", vpn::run(vpn, &program)?),
         Name::Banners(_) => return Ok(()),
     };
     let body = format!("{}\n\n{figures}", occasion()?);

@@ -80,6 +80,7 @@ const INSTALLED: Needs = &[
     (&[Web], &[NPM, Need { program: "chromium", package: "chromium", why: "runs the tests of the web interface" }]),
     (&[Containers], &[Need { program: "gio", package: "libglib2.0-bin", why: "Podman needs its library" }]),
     (&[Hosts], &[Need { program: "bzip2", package: "bzip2", why: "packs an archive for sirikata-cluster" }]),
+    (&[Hosts], &[Need { program: "ping", package: "iputils-ping", why: "tests the paths of the VPN" }]),
     (&[Formats], &[PYTHON]),
 ];
 
@@ -88,6 +89,13 @@ const PEERS: Needs = &[
     (
         WITH_NODES,
         &[Need { program: "busybox", package: "busybox-static", why: "provides the content of container images" }],
+    ),
+    (
+        &[Hosts],
+        &[
+            Need { program: "wireguard-go", package: "wireguard-go wireguard-tools", why: "connects with a profile" },
+            Need { program: "nebula", package: "nebula", why: "is compared with the VPN" },
+        ],
     ),
     (&[Gossip], &[Need { program: "serf", package: "serf", why: "tests our gossip against Serf's own agent" }]),
     (

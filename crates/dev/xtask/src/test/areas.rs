@@ -61,6 +61,7 @@ const RULES: &[Rule] = &[
     user(Vms, "muster::local", &["qemu::"]),
     user(Vms, "muster-provider-qemu", &["kvm::tests::the_test_guest"]),
     root(Hosts, "muster::ssh_hosts", ALL),
+    root(Hosts, "muster::vpn", ALL),
     root(
         Nodes,
         "muster::services",

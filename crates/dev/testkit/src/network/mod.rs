@@ -1,5 +1,7 @@
 //! Separate networks for tests, with only a loopback device, so that all addresses and ports are free.
 
+pub(crate) mod nat_sites;
+
 use std::fs::File;
 use std::process::Command;
 
