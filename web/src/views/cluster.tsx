@@ -12,6 +12,7 @@ import { ClusterBadge, ClusterSummary, filtered, Nodes } from "./nodes";
 import { PlanAndDrift } from "./plan";
 import { Services } from "./services";
 import { Volumes } from "./volumes";
+import { Vpn } from "./vpn";
 
 const ABOVE = { "#/clusters": "Clusters" };
 const RESOURCE_VIEWS = new Map(Object.entries({ services: Services, volumes: Volumes, health: Health }));
@@ -24,6 +25,7 @@ export function ClusterView({ name, tab = "nodes" }: { name: string; tab?: strin
     nodes: "Nodes",
     services: "Services",
     volumes: "Volumes",
+    vpn: live.data?.status.conditions.some(({ kind, name }) => kind === "network" && name === "vpn") === true && "VPN",
     health: "Health",
     plan: mayOperate && "Plan and drift",
     charts: "Charts",
@@ -98,6 +100,7 @@ export function ClusterView({ name, tab = "nodes" }: { name: string; tab?: strin
           {({ status }) => <Resources status={status} />}
         </Loaded>
       )}
+      {tab === "vpn" && <Vpn cluster={name} />}
       {tab === "plan" && <PlanAndDrift cluster={name} />}
       {tab === "charts" && <Charts path={`clusters/${name}/history`} charts={loadCharts("Fullest node")} />}
       {tab === "events" && <Events cluster={name} />}
