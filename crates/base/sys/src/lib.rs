@@ -13,6 +13,7 @@ pub mod memory;
 pub mod mount;
 pub mod nss;
 pub mod peer;
+pub mod ping;
 pub mod process;
 pub mod pty;
 pub mod session;

@@ -1,6 +1,7 @@
 //! Identifiers, names and quantities that all crates share. No I/O, few dependencies.
 
 mod ids;
+mod mac;
 mod names;
 mod natural;
 mod network;
@@ -15,6 +16,7 @@ mod size;
 
 pub use ids::{ClientToken, Generation, MachineId, RunId};
 pub use jiff::{SignedDuration, Timestamp};
+pub use mac::{Mac, MacError};
 pub use names::{ClusterName, GroupName, NameError, NodeName};
 pub use natural::natural_order;
 pub use network::{InterfaceAddress, NetworkError, NetworkSelector, is_announceable, parse_network};

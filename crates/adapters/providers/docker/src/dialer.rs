@@ -13,6 +13,7 @@ use hyper_util::rt::TokioIo;
 use muster_containers::Engine;
 use muster_provider::Dialer;
 use muster_stdx::{OnError, Supervisor};
+use muster_sys::ping::ping;
 use nix::ifaddrs::getifaddrs;
 use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
@@ -21,7 +22,6 @@ use crate::connection::Connection;
 use crate::inside::{DIAL, PING};
 use crate::machine::{ADDRESS, Listed, SCOPE, list};
 use crate::network::{self, Network, Subnet};
-use crate::ping::ping;
 use crate::program::PROGRAM;
 use crate::relay::Relay;
 

@@ -14,12 +14,12 @@ use std::time::Duration;
 use muster_provider::{AgentStart, Size};
 use muster_stdx::AgentUnit;
 use muster_sys::mount;
+use muster_sys::ping::ping;
 use muster_types::{ByteSize, Redacted};
 use nix::mount::{MntFlags, MsFlags, umount2};
 use serde::{Deserialize, Serialize};
 
 use crate::images::command::ImageCommand;
-use crate::ping::ping;
 use crate::program::PROGRAM;
 use crate::settings::Init;
 

@@ -16,7 +16,6 @@ mod images;
 mod inside;
 mod machine;
 mod network;
-mod ping;
 mod preflight;
 mod program;
 mod provider;

@@ -3,8 +3,9 @@
 use std::fmt;
 use std::str::FromStr;
 
-use muster_types::OneLine;
 use serde::{Deserialize, Serialize};
+
+use crate::OneLine;
 
 /// The address of one card: neither zero nor multicast. Printed in lower case with colons.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -13,7 +14,7 @@ pub struct Mac([u8; 6]);
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MacError {
-    #[error("`{}` is not a MAC address: expected 12 hexadecimal digits, as in 52:54:00:12:34:56", OneLine(text))]
+    #[error("`{}` is not a MAC address", OneLine(text))]
     Spelling { text: String },
     #[error("a MAC address of zeros belongs to no network card")]
     Zero,
@@ -22,6 +23,8 @@ pub enum MacError {
 }
 
 impl Mac {
+    pub const HINT: &str = "write six pairs of hexadecimal digits, as in \"52:54:00:12:34:56\"";
+
     pub fn new(bytes: [u8; 6]) -> Result<Self, MacError> {
         if bytes == [0; 6] {
             Err(MacError::Zero)

@@ -1,4 +1,4 @@
-//! Sends ICMP echo requests, from this machine or from a container.
+//! Sends ICMP echo requests.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{IpAddr, SocketAddr};
@@ -10,7 +10,7 @@ const ECHO_REPLY: u8 = 0;
 const ECHO_REQUEST: u8 = 8;
 
 /// Sends a request, and waits for the reply. Blocks for up to `limit`.
-pub(crate) fn ping(address: IpAddr, limit: Duration) -> io::Result<()> {
+pub fn ping(address: IpAddr, limit: Duration) -> io::Result<()> {
     let (mut socket, kind) = open()?;
     socket.connect(&SocketAddr::new(address, 0).into())?;
     let identifier = u16::try_from(std::process::id() & 0xffff).unwrap_or_default();
