@@ -1,4 +1,4 @@
-//! Reads lists of machines from other tools: Ansible inventories, and node lists of sirikata-cluster.
+//! Reads lists of machines from other tools: Ansible inventories, tables of spreadsheets, and node lists of sirikata-cluster.
 //!
 //! Pure: the caller of [`read`] provides the files. The result is the same as Ansible's, which tests compare. Inventory scripts are
 //! not run; their saved output can be read as a file.
@@ -14,6 +14,7 @@ mod patterns;
 mod ranges;
 mod sirikata;
 mod structured;
+mod table;
 mod template;
 mod variables;
 mod words;
@@ -23,4 +24,5 @@ pub use connect::Host;
 pub use discovery::{Files, read, read_listing};
 pub use error::InventoryError;
 pub use model::Inventory;
+pub use table::{is_table, read_table};
 pub use template::Surroundings;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use muster_doc::read::{Field, Findings, MapReader};
 use muster_doc::{Diagnostic, Key, Node, Span, Tree, codes};
-use muster_types::NodeSet;
+use muster_types::{Mac, MacError, NodeSet};
 
 use crate::model::{HostSpec, Population};
 use crate::values;
@@ -101,7 +101,8 @@ fn split_port(place: &str) -> (&str, Option<&str>) {
 
 fn read_host(field: &Field<'_>, out: &mut Findings) -> Option<HostSpec> {
     let mut map = MapReader::new(field.tree, "a host", out)?;
-    let address: Option<String> = map.required("address", HINT, out);
+    let is_optional = map.get("mac").is_some() && map.get("address").is_none();
+    let address: Option<String> = if is_optional { None } else { map.required("address", HINT, out) };
     let host = HostSpec {
         user: map.optional("user", out),
         port: map.field("port").and_then(|field| values::port(&field, out)),
@@ -109,19 +110,36 @@ fn read_host(field: &Field<'_>, out: &mut Findings) -> Option<HostSpec> {
         jump: map.optional("jump", out),
         mac: map.field("mac").and_then(|field| mac(&field, out)),
         bmc: map.get("bmc").cloned(),
+        disk: map.optional("disk", out),
+        loader: map.optional("loader", out),
         vars: values::vars(&mut map, out),
         capabilities: map.list("capabilities", true, out),
         ..without_settings(field.tree.span)
     };
     map.finish(out);
+    if is_optional {
+        return host.mac.is_some().then_some(host);
+    }
     let address = check(&address?, field, out)?;
     Some(HostSpec { address, ..host })
 }
 
 fn without_settings(span: Span) -> HostSpec {
-    let (user, port, key, jump, mac, bmc) = (None, None, None, None, None, None);
-    let vars = values::empty(span);
-    HostSpec { span, address: String::new(), user, port, key, jump, mac, bmc, vars, capabilities: Vec::new() }
+    HostSpec {
+        span,
+        address: String::new(),
+        user: None,
+        port: None,
+        key: None,
+        jump: None,
+        mac: None,
+        bmc: None,
+        disk: None,
+        loader: None,
+        boots_from_network: false,
+        vars: values::empty(span),
+        capabilities: Vec::new(),
+    }
 }
 
 fn check(address: &str, field: &Field<'_>, out: &mut Findings) -> Option<String> {
@@ -136,16 +154,17 @@ fn check(address: &str, field: &Field<'_>, out: &mut Findings) -> Option<String>
 }
 
 fn mac(field: &Field<'_>, out: &mut Findings) -> Option<String> {
-    const HINT: &str = "write six pairs of hexadecimal digits, as in \"52:54:00:12:34:56\"";
-    let scalar = field.scalar("a hardware address", HINT, out)?;
-    let parts: Vec<&str> = scalar.text.split([':', '-']).collect();
-    let pair = |part: &&str| part.len() == 2 && part.chars().all(|c| c.is_ascii_hexdigit());
-    if parts.len() == 6 && parts.iter().all(pair) {
-        return Some(parts.join(":").to_ascii_lowercase());
+    let text = &field.scalar("a hardware address", Mac::HINT, out)?.text;
+    match text.parse::<Mac>() {
+        Ok(mac) => Some(mac.to_string()),
+        // Existing hosts may have a placeholder. A provider that uses the address refuses it.
+        Err(MacError::Zero | MacError::Multicast { .. }) => Some(text.clone()),
+        Err(error) => {
+            let found = Diagnostic::error(codes::HOST, error.to_string(), Mac::HINT);
+            out.push(found.at(field.tree.span, "not a hardware address"));
+            None
+        }
     }
-    let message = format!("`{}` is not a hardware address", scalar.text);
-    out.push(Diagnostic::error(codes::HOST, message, HINT).at(field.tree.span, "not a hardware address"));
-    None
 }
 
 #[cfg(test)]

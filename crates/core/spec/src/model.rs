@@ -218,7 +218,7 @@ pub struct Count {
 #[derive(Debug, Clone, PartialEq)]
 pub struct HostSpec {
     pub span: Span,
-    /// A host name or an IP address.
+    /// A host name or an IP address. Empty if only `mac` is given.
     pub address: String,
     pub user: Option<String>,
     pub port: Option<u16>,
@@ -228,6 +228,11 @@ pub struct HostSpec {
     pub jump: Option<String>,
     pub mac: Option<String>,
     pub bmc: Option<Tree>,
+    /// The serial number of the disk for its system.
+    pub disk: Option<String>,
+    pub loader: Option<String>,
+    /// Its provider boots it, and knows it by `mac`.
+    pub boots_from_network: bool,
     pub vars: Tree,
     pub capabilities: Vec<String>,
 }
@@ -235,6 +240,9 @@ pub struct HostSpec {
 impl HostSpec {
     /// Identifies the host: several hosts may have the same address with different ports.
     pub fn place(&self) -> String {
+        if let Some(mac) = self.mac.as_ref().filter(|_| self.boots_from_network || self.address.is_empty()) {
+            return mac.clone();
+        }
         self.port.map_or_else(|| self.address.clone(), |port| format!("{}:{port}", self.address))
     }
 

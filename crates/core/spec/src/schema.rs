@@ -513,17 +513,29 @@ fn variant(context: &SchemaContext<'_>) -> Entries {
 
 fn host() -> Entries {
     entries([
-        ("address", text("Required. An IP address or a host name").example("10.0.0.9")),
+        (
+            "address",
+            text("An IP address or a host name. Required, except with the provider `metal`").example("10.0.0.9"),
+        ),
         ("user", text("The user to log in as; by default, the settings of `ssh` decide").example("admin")),
         ("port", described("The port of the host's SSH server", port()).example(2222)),
         ("key", text("A file with the private key for the log-in").example("~/.ssh/lab")),
         ("jump", text("Jump hosts, as in `ProxyJump` of ssh").example("gate.example.org")),
-        ("mac", text("The MAC address of its network card; not used yet").example("52:54:00:12:34:56")),
+        (
+            "mac",
+            text("For the provider `metal`: the MAC address of the card that it boots from")
+                .example("52:54:00:12:34:56"),
+        ),
         (
             "bmc",
-            json!({"description": "The management controller that switches it on and off; not used yet"})
-                .example("10.0.1.9"),
+            json!({"description": "For the provider `metal`: the management controller that switches it on and off"})
+                .example("redfish://10.0.1.9"),
         ),
+        (
+            "disk",
+            text("For the provider `metal`: the serial number or WWN of the disk for its system").example("S4EVNX0N"),
+        ),
+        ("loader", text("For the provider `metal`: replaces `loader` of its group").example("ipxe")),
         ("vars", reference("vars")),
         (
             "capabilities",
@@ -545,8 +557,10 @@ fn inventory() -> Entries {
     entries([
         (
             "inventory",
-            text("Required. A file or folder with an Ansible inventory, or a node list of sirikata-cluster")
-                .example("hosts.ini"),
+            text(
+                "Required. A file or folder with an Ansible inventory, a CSV file, or a node list of sirikata-cluster",
+            )
+            .example("hosts.ini"),
         ),
         (
             "group",
