@@ -53,6 +53,16 @@ pub(crate) enum JobKind {
         packages: ImageContent,
         qemu_img: PathBuf,
     },
+    /// The layer with the kernel and the loaders of physical machines.
+    NetworkLayer {
+        base: PathBuf,
+        packages: ImageContent,
+    },
+    /// The boot files of physical machines with these layers, top first, and these packages.
+    NetworkImage {
+        lower: Vec<PathBuf>,
+        packages: ImageContent,
+    },
     ImportDisk {
         name: String,
         file: PathBuf,

@@ -1,5 +1,5 @@
 //! Builds and stores images on this machine: a Debian base, layers of software on top, which sandbox nodes stack read-only, and
-//! bootable disks for virtual machines. `debian` describes the base for all providers.
+//! bootable disks for virtual machines, and boot files for physical ones. `debian` describes the base for all providers.
 //!
 //! `builder` decides what to build, in the process of the command; `worker` builds one image, in its own process.
 
@@ -16,6 +16,7 @@ pub use builder::LocalImageBuilder;
 pub use debian::{Release, container_packages};
 pub use root::{folder_in, make_manual_folders};
 pub use store::disks::{DISKS_FOLDER, DiskImage};
+pub use store::network_images::NetworkImage;
 pub use store::refs::MachineRef;
 pub use store::removal::sweep_refs_if_idle;
 pub use store::{Layers, Store, StoreError, imported};

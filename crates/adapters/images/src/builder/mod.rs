@@ -44,8 +44,10 @@ pub struct LocalImageBuilder {
     /// The program that has the hidden command `image-worker`.
     program: PathBuf,
     pub store: Store,
-    /// If this builds disks for virtual machines: the builder of the layers that they are made of.
+    /// If this builds images for machines with a kernel of their own: the builder of the layers that they are made of.
     layers: Option<Box<LocalImageBuilder>>,
+    /// These images are boot files, not disks.
+    boots_from_network: bool,
     /// Used unless a request names another.
     mirror: Option<String>,
     slots: Semaphore,
@@ -59,6 +61,7 @@ impl LocalImageBuilder {
             program: program.to_owned(),
             store: Store::new(context),
             layers: None,
+            boots_from_network: false,
             mirror,
             slots: Semaphore::new(BUILDS_MAX),
             opened_at: Timestamp::now(),
@@ -71,6 +74,9 @@ impl LocalImageBuilder {
         progress: Progress<'_>,
     ) -> Result<Option<BuiltImage>, ImageBuildError> {
         if let Some(layers) = &self.layers {
+            if self.boots_from_network {
+                return Box::pin(self.make_network_image(layers, request, progress)).await.map(Some);
+            }
             return Box::pin(self.make_disk(layers, request, progress)).await.map(Some);
         }
         let Some(image) = named(request) else { return Ok(None) };
@@ -283,6 +289,12 @@ impl LocalImageBuilder {
             Product::Disk(lower, packages) => {
                 JobKind::Disk { lower: lower.to_vec(), packages: packages.clone(), qemu_img: qemu_img()? }
             }
+            Product::NetworkLayer(base, packages) => {
+                JobKind::NetworkLayer { base: self.store.root(base), packages: packages.clone() }
+            }
+            Product::NetworkImage(lower, packages) => {
+                JobKind::NetworkImage { lower: lower.to_vec(), packages: packages.clone() }
+            }
             Product::Import(file) if self.layers.is_some() => {
                 JobKind::ImportDisk { name: requested.image.to_owned(), file: file.to_owned(), qemu_img: qemu_img()? }
             }
@@ -334,6 +346,10 @@ enum Product<'a> {
     BootLayer(&'a ImageId),
     /// A bootable disk of these layers and packages.
     Disk(&'a [PathBuf], &'a ImageContent),
+    /// The kernel and the loaders of physical machines, on this base.
+    NetworkLayer(&'a ImageId, &'a ImageContent),
+    /// Boot files of these layers and packages.
+    NetworkImage(&'a [PathBuf], &'a ImageContent),
     /// No image, only the packages that a machine with this dpkg status file lacks.
     Packages(&'a Path, &'a ImageContent),
 }
@@ -344,7 +360,10 @@ impl Product<'_> {
             Self::Base | Self::Packages(..) => LayerRecord::new(image, None, None, bytes),
             Self::LayerOnBase(over) => LayerRecord::new(image, Some(over.base), Some(over.content), bytes),
             Self::BootLayer(base) => LayerRecord::new(image, Some(base), Some(&disk::boot_packages()), bytes),
-            Self::Disk(_, packages) => LayerRecord::new(image, None, Some(packages), bytes),
+            Self::NetworkLayer(base, packages) => LayerRecord::new(image, Some(base), Some(packages), bytes),
+            Self::Disk(_, packages) | Self::NetworkImage(_, packages) => {
+                LayerRecord::new(image, None, Some(packages), bytes)
+            }
             Self::Import(_) => LayerRecord { imported: true, ..LayerRecord::new(image, None, None, bytes) },
         }
     }
@@ -402,11 +421,14 @@ fn memory_to_use(meminfo: &str) -> Option<u64> {
 #[async_trait]
 impl ImageBuilder for LocalImageBuilder {
     fn runs_setup_scripts(&self) -> bool {
-        self.layers.is_none()
+        self.layers.is_none() || self.boots_from_network
     }
 
     async fn is_built(&self, request: &ImageRequest) -> Result<bool, ProviderError> {
         let look = || -> Result<bool, ImageBuildError> {
+            if self.boots_from_network {
+                return Ok(!request.refresh && self.store.network_image(request)?.is_some());
+            }
             if self.layers.is_some() {
                 return Ok(!request.refresh && self.store.disk(disks::named(request), &request.content)?.is_some());
             }
@@ -440,6 +462,12 @@ impl ImageBuilder for LocalImageBuilder {
         file: &Path,
         progress: &(dyn Fn(BuildProgress) + Send + Sync),
     ) -> Result<BuiltImage, ProviderError> {
+        if self.boots_from_network {
+            return Err(ProviderError::permanent(
+                "import the image",
+                "images of physical machines are built from packages",
+            ));
+        }
         let importing = async {
             if self.layers.is_none() && !user::can_map_accounts() {
                 return Err(ImageBuildError::OneAccount);

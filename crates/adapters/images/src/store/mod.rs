@@ -13,6 +13,7 @@
 
 pub(crate) mod disks;
 pub(crate) mod lock;
+pub(crate) mod network_images;
 pub(crate) mod refs;
 pub(crate) mod removal;
 

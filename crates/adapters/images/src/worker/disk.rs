@@ -47,28 +47,57 @@ pub(crate) fn boot_layer(job: &Job, runner: &Runner<'_>, plan: &LayerPlan<'_>) -
 
 /// Returns a raw disk in the work folder, and a description of its content.
 pub(crate) fn build(job: &Job, runner: &Runner<'_>, plan: &LayerPlan<'_>) -> Result<(PathBuf, String), WorkError> {
-    let mut lower = plan.lower.to_vec();
-    if !plan.content.is_empty() {
-        lower.insert(0, layer::build(job, runner, plan)?.0);
-        let unmounted = umount2(&job.work.join("root"), MntFlags::MNT_DETACH);
-        unmounted.map_err(|error| system("unmount the layer")(error.into()))?;
-    }
-    report_progress("writing the disk", "");
-    let folder = |name: &str| {
-        let path = job.work.join("disk").join(name);
-        fs_err::create_dir_all(&path).map(|()| path).map_err(system("create a folder"))
-    };
-    let (tree, tools, output) = (folder("tree")?, folder("tools")?, folder("output")?);
-    let lower: Vec<&Path> = lower.iter().map(PathBuf::as_path).collect();
-    mount::overlay_for_layer(&lower, &folder("upper")?, &folder("work")?, &tree)?;
-    // The image's own tools write the disk, from a second view of its files in which nothing else is mounted.
-    mount::bind(&tree, &tools)?;
-    layer::kernel_file_systems(&tools)?;
-    mount::bind(&tree, &folder("tools/run/tree")?)?;
-    mount::bind(&output, &folder("tools/run/output")?)?;
+    let assembly = Assembly::new(job, runner, plan)?;
     let bytes = BYTES.0.to_string();
     let environment = [("MOUNT_SEED", OsStr::new(MOUNT_SEED)), ("DISK_BYTES", bytes.as_ref())];
-    let arguments = [tools.as_os_str(), "sh".as_ref(), "-c".as_ref(), ASSEMBLE.as_ref()];
-    runner.run("chroot", "writing the disk", &arguments, &environment)?;
-    Ok((output.join("disk"), format!("{}\n{}", procedure(), installed(&tree)?)))
+    assembly.run(runner, "writing the disk", ASSEMBLE, &environment)?;
+    Ok((assembly.output.join("disk"), format!("{}\n{}", procedure(), installed(&assembly.tree)?)))
+}
+
+/// A complete system whose own tools write an image of it, from a second view of its files in which nothing else is mounted.
+pub(super) struct Assembly {
+    folder: PathBuf,
+    /// `/run/tree` for the tools.
+    pub(super) tree: PathBuf,
+    /// `/run/output` for the tools.
+    pub(super) output: PathBuf,
+}
+
+impl Assembly {
+    /// Installs the packages of the plan first.
+    pub(super) fn new(job: &Job, runner: &Runner<'_>, plan: &LayerPlan<'_>) -> Result<Self, WorkError> {
+        let mut lower = plan.lower.to_vec();
+        if !plan.content.is_empty() {
+            lower.insert(0, layer::build(job, runner, plan)?.0);
+            let unmounted = umount2(&job.work.join("root"), MntFlags::MNT_DETACH);
+            unmounted.map_err(|error| system("unmount the layer")(error.into()))?;
+        }
+        let folder = job.work.join("disk");
+        let assembly = Self { tree: folder.join("tree"), output: folder.join("output"), folder };
+        let (tree, tools) = (assembly.folder("tree")?, assembly.folder("tools")?);
+        let lower: Vec<&Path> = lower.iter().map(PathBuf::as_path).collect();
+        mount::overlay_for_layer(&lower, &assembly.folder("upper")?, &assembly.folder("work")?, &tree)?;
+        mount::bind(&tree, &tools)?;
+        layer::kernel_file_systems(&tools)?;
+        mount::bind(&tree, &assembly.folder("tools/run/tree")?)?;
+        mount::bind(&assembly.folder("output")?, &assembly.folder("tools/run/output")?)?;
+        Ok(assembly)
+    }
+
+    pub(super) fn folder(&self, name: &str) -> Result<PathBuf, WorkError> {
+        let path = self.folder.join(name);
+        fs_err::create_dir_all(&path).map(|()| path).map_err(system("create a folder"))
+    }
+
+    pub(super) fn run(
+        &self,
+        runner: &Runner<'_>,
+        step: &'static str,
+        script: &str,
+        environment: &[(&str, &OsStr)],
+    ) -> Result<(), WorkError> {
+        report_progress(step, "");
+        let tools = self.folder.join("tools");
+        runner.run("chroot", step, &[tools.as_os_str(), "sh".as_ref(), "-c".as_ref(), script.as_ref()], environment)
+    }
 }

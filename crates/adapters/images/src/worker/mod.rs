@@ -7,6 +7,7 @@ mod fetch;
 mod import;
 mod layer;
 mod lists;
+pub(crate) mod network_image;
 mod output;
 mod prepare;
 mod report;
@@ -75,6 +76,14 @@ fn work(job: &Job) -> Result<WorkerLine, WorkError> {
             let (raw, content) =
                 disk::build(job, &runner, &layer::LayerPlan { lower, content: packages, fetched, recommended: true })?;
             return Ok(WorkerLine::Done { bytes: disk_import::store(job, &runner, qemu_img, &raw)?, content });
+        }
+        JobKind::NetworkLayer { base, packages: content } => {
+            let (fetched, lower) = (lists::update(job, &runner, job.refresh)?, std::slice::from_ref(base));
+            network_image::boot_layer(job, &runner, &layer::LayerPlan { lower, content, fetched, recommended: false })?
+        }
+        JobKind::NetworkImage { lower, packages: content } => {
+            let fetched = !content.is_empty() && lists::update(job, &runner, job.refresh)?;
+            network_image::build(job, &runner, &layer::LayerPlan { lower, content, fetched, recommended: true })?
         }
         JobKind::ImportDisk { name, file, qemu_img } => {
             let content = format!("{name} {}", disk_import::check(qemu_img, file)?);

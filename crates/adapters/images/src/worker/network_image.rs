@@ -1,0 +1,67 @@
+//! Builds the boot files of physical machines: loaders, kernel, initramfs, and the root file system as a squashfs.
+
+use std::collections::BTreeSet;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::PathBuf;
+
+use muster_provider::ImageContent;
+use muster_sys::mount;
+
+use crate::job::Job;
+use crate::worker::base::installed;
+use crate::worker::disk::Assembly;
+use crate::worker::layer::{self, LayerPlan};
+use crate::worker::report::{WorkError, system};
+use crate::worker::runner::Runner;
+
+/// The kernel with all drivers, the loaders, and the tools of the first stage and of a node that switches others.
+const PACKAGES: &str = "linux-image-amd64 firmware-linux-free initramfs-tools busybox zstd udev grub-cloud-amd64 ipxe fdisk \
+                        e2fsprogs dosfstools squashfs-tools systemd-timesyncd ipmitool tpm2-tools";
+/// The files below `/etc/initramfs-tools`. The same initramfs boots from the network and from the disk.
+const INITRAMFS: [(&str, &str); 3] = [
+    ("conf.d/muster", "MODULES=most\nBUSYBOX=y\nRESUME=none\nFSTYPE=ext4\n"),
+    (
+        "hooks/muster",
+        "#!/bin/sh\n[ \"$1\" != prereqs ] || exit 0\n. /usr/share/initramfs-tools/hook-functions\n\
+         for program in lsblk wipefs; do copy_exec \"$(command -v $program)\"; done\n\
+         manual_add_modules squashfs overlay loop efivarfs vfat nls_cp437 nls_ascii nls_utf8 tpm_tis tpm_crb\n",
+    ),
+    ("scripts/muster", include_str!("initramfs.sh")),
+];
+const ASSEMBLE: &str = include_str!("network_image.sh");
+
+/// `drivers`: more packages, such as the firmware of a network card.
+pub(crate) fn boot_packages(drivers: &BTreeSet<String>) -> ImageContent {
+    ImageContent::of_packages(PACKAGES.split_whitespace().map(str::to_owned).chain(drivers.iter().cloned()).collect())
+}
+
+/// What the layer with the kernel depends on besides its packages.
+pub(crate) fn layer_procedure() -> String {
+    format!("{INITRAMFS:?}")
+}
+
+/// See `base::procedure`.
+pub(crate) fn procedure() -> String {
+    format!("{PACKAGES} {} {ASSEMBLE}", layer_procedure())
+}
+
+/// Builds the layer with the kernel, which all images share.
+pub(crate) fn boot_layer(job: &Job, runner: &Runner<'_>, plan: &LayerPlan<'_>) -> Result<(PathBuf, String), WorkError> {
+    for (name, text) in INITRAMFS {
+        let path = job.work.join("upper/etc/initramfs-tools").join(name);
+        let written = fs_err::create_dir_all(path.parent().unwrap_or(&path))
+            .and_then(|()| fs_err::write(&path, text))
+            .and_then(|()| fs_err::set_permissions(&path, std::fs::Permissions::from_mode(0o755)));
+        written.map_err(system("configure the initramfs"))?;
+    }
+    let (tree, content) = layer::build(job, runner, plan)?;
+    Ok((tree, format!("{}\n{content}", layer_procedure())))
+}
+
+/// Returns the folder with the files, and a description of their content. The first layer of the plan has the kernel.
+pub(crate) fn build(job: &Job, runner: &Runner<'_>, plan: &LayerPlan<'_>) -> Result<(PathBuf, String), WorkError> {
+    let assembly = Assembly::new(job, runner, plan)?;
+    mount::bind(&plan.lower[0], &assembly.folder("tools/run/boot")?)?;
+    assembly.run(runner, "writing the boot files", ASSEMBLE, &[])?;
+    Ok((assembly.output.clone(), format!("{}\n{}", procedure(), installed(&assembly.tree)?)))
+}
