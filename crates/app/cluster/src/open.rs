@@ -21,6 +21,7 @@ use muster_store::{ClusterRecord, NodeRecord, ProviderRecord, Store};
 use muster_types::{ClusterName, Generation, Redacted, natural_order};
 use tokio::sync::mpsc;
 
+use crate::agents::for_providers::ClusterAgents;
 use crate::agents::no_agents::NoAgents;
 use crate::context::{Context, LocalCommands};
 use crate::file::secrets;
@@ -218,7 +219,13 @@ impl Context {
         }
         let vpn = Vpn::new(cluster.clone(), self.documents_of(cluster), self.pki(cluster));
         let opened = opened.map(|opened| invited::connect(opened.with_vpn(vpn), cluster, self));
-        opened.ok_or_else(|| Failure::new("the cluster has no provider", "report this as a bug", ExitStatus::FAILED))
+        let missing = || Failure::new("the cluster has no provider", "report this as a bug", ExitStatus::FAILED);
+        let opened = opened.ok_or_else(missing)?;
+        if let Some((_, boot)) = opened.network_boot() {
+            let (context, cluster) = (self.clone(), cluster.clone());
+            boot.use_agents(Arc::new(ClusterAgents { context, cluster, providers: opened.downgrade() }));
+        }
+        Ok(opened)
     }
 
     pub async fn provider(

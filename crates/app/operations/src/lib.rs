@@ -11,6 +11,7 @@ pub mod extend;
 pub mod forward;
 pub mod gossip;
 pub mod images;
+pub mod roll_back;
 pub mod services;
 pub mod snapshots;
 pub mod sweep;

@@ -79,6 +79,9 @@ pub struct BootMachine {
     /// Once the machine has reported `Stage::Committed` for this order, it boots its disk.
     #[serde(default)]
     pub once: bool,
+    /// Sending the document of this name counts as that report, for an installer, which sends none.
+    #[serde(default)]
+    pub committing_document: Option<String>,
     #[serde(default)]
     pub documents: BTreeMap<String, Document>,
     pub wake: Option<Wake>,
@@ -163,6 +166,7 @@ impl BootMachine {
             boot,
             order: String::new(),
             once: false,
+            committing_document: None,
             documents: BTreeMap::new(),
             wake: None,
             console: None,

@@ -132,7 +132,7 @@ impl Server {
             (Method::GET, ["machines", _, "boot.ipxe"]) => self.script(&target),
             (Method::POST, ["machines", _, "report"]) => self.report(&target, request.into_body()).await?,
             (_, ["machines", ..]) if !is_listed => return forbidden(),
-            (Method::GET, ["machines", _, "documents", name]) => self.document(&target, name),
+            (Method::GET, ["machines", _, "documents", name]) => self.document(&target, name).await?,
             (Method::GET, ["machines", _, "sealed"]) => match open_with_length(&self.shared.folder.sealed(target.mac))?
             {
                 Some((file, length)) => return Ok(download(file, length, &request, None)),
@@ -160,19 +160,31 @@ impl Server {
         target.ipxe_script(self.address).into_response()
     }
 
-    fn document(&self, target: &Target, name: &str) -> Response {
-        let found = self.shared.with(|state| state.machine(target.mac)?.documents.get(name).cloned());
-        let Some(document) = found else { return text(StatusCode::NOT_FOUND, "there is no such document") };
+    async fn document(&self, target: &Target, name: &str) -> io::Result<Response> {
+        let found = self.shared.with(|state| {
+            let machine = state.machine(target.mac)?;
+            Some((machine.documents.get(name)?.clone(), machine.committing_document.as_deref() == Some(name)))
+        });
+        let Some((document, commits)) = found else {
+            return Ok(text(StatusCode::NOT_FOUND, "there is no such document"));
+        };
         if document.until.is_some_and(|until| until < Timestamp::now()) {
             self.shared.note(target.mac, |status, _| status.observed.expired_document = Some(name.to_owned()));
-            return text(StatusCode::GONE, "the document has expired");
+            return Ok(text(StatusCode::GONE, "the document has expired"));
+        }
+        if commits {
+            let (shared, mac, detail) = (Arc::clone(&self.shared), target.mac, "its installer runs".to_owned());
+            let report = Report { boot_id: "installer".to_owned(), stage: Stage::Committed, detail, facts: None };
+            let copy = report.clone();
+            blocking(move || shared.record(mac, &copy)).await?;
+            self.shared.note(mac, |status, now| status.report(report, now));
         }
         self.shared.note(target.mac, |status, _| {
             let count = status.documents_sent.entry(name.to_owned()).or_default();
             *count = count.saturating_add(1);
             status.observed.expired_document.take_if(|expired| expired == name);
         });
-        document.text.replace("{server}", &self.address.to_string()).into_response()
+        Ok(document.text.replace("{server}", &self.address.to_string()).into_response())
     }
 
     async fn report(&self, target: &Target, body: Incoming) -> io::Result<Response> {

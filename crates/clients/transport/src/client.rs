@@ -16,7 +16,7 @@ use muster_api::{
     KeysReply, KeysRequest, LogLine, MembersReply, MonitorEvent, OrderRequest, QueryEvent, RenewOffer, StatusReply,
     TagsRequest, Ticket, WORDS_BYTES_MAX,
 };
-use muster_http_api::{Connection, Pool};
+use muster_http_api::{Connection, Duplex, Pool};
 use muster_provider::Dialer;
 use muster_stdx::{Supervisor, percent_encode};
 use muster_task::QueueName;
@@ -25,11 +25,11 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
-use crate::connection::{Call, Shared, call_error, pool};
+use crate::connection::{Call, Shared, call_error, handshake, pool};
 use crate::exec::request_frames;
 use crate::renewal::{self, Issuer, Renewals, Renewer};
 use crate::ticket::Tickets;
-use crate::tls::ClientTls;
+use crate::tls::{ClientTls, Trust};
 use crate::{EventStream, ExecStream, Limits, TransportError, enrol, ticket};
 
 /// The address of an agent, and the node that it must belong to.
@@ -117,6 +117,13 @@ impl AgentClient {
         R: DeserializeOwned,
     {
         self.answer(Call::of(route, request).under(&self.shared)).await
+    }
+
+    /// A connection for a caller that speaks HTTP itself.
+    pub async fn authenticated(&self) -> Result<impl Duplex + use<>, TransportError> {
+        // Renews a certificate that has expired.
+        self.status().await?;
+        Ok(handshake(&self.shared, &self.endpoint, Trust::Verified).await?.0)
     }
 
     /// Like `ask`, for routes that respond with a stream of events.

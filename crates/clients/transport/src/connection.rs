@@ -22,6 +22,7 @@ use serde::de::DeserializeOwned;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
 
 use crate::client::AgentEndpoint;
 use crate::error::HandshakeFailure;
@@ -181,6 +182,15 @@ pub(crate) async fn open(
     endpoint: &AgentEndpoint,
     trust: Trust,
 ) -> Result<(Connection, CertificateDer<'static>), TransportError> {
+    let (tls, certificate) = handshake(shared, endpoint, trust).await?;
+    Ok((start_http(tls, &endpoint.node, &shared.supervisor).await?, certificate))
+}
+
+pub(crate) async fn handshake(
+    shared: &Shared,
+    endpoint: &AgentEndpoint,
+    trust: Trust,
+) -> Result<(TlsStream<TcpStream>, CertificateDer<'static>), TransportError> {
     let node = &endpoint.node;
     let limits = &shared.limits;
     let tcp = shared.dial(endpoint).await?;
@@ -197,7 +207,7 @@ pub(crate) async fn open(
         operation,
         detail: "it showed no certificate".to_owned(),
     })?;
-    Ok((start_http(tls, node, &shared.supervisor).await?, certificate))
+    Ok((tls, certificate))
 }
 
 pub(crate) async fn start_http(

@@ -77,6 +77,8 @@ pub struct NodeReports {
     pub peers: ReachabilityReport,
     /// The strongest repair that the provider allows.
     pub help_max: RepairAction,
+    /// How long its machine may be silent during an ordinary restart, if that is longer than the rules allow for.
+    pub restart_time: Duration,
 }
 
 /// Ordered by how much it interferes.
@@ -235,7 +237,8 @@ impl NodeHistory {
             matches!(said.agent, ReachabilityReport::Misses(_)) || matches!(said.peers, ReachabilityReport::Misses(_));
         let needed = match (runs, &said.peers) {
             (false, _) if agree => Duration::ZERO,
-            (true, ReachabilityReport::Misses(_)) => rules.patience,
+            (true, ReachabilityReport::Misses(_)) => rules.patience.max(said.restart_time),
+            (true, _) => rules.quarantine.max(said.restart_time),
             _ => rules.quarantine,
         };
         if now < since + needed {

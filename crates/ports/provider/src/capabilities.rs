@@ -8,7 +8,8 @@ use async_trait::async_trait;
 use muster_types::{ClientToken, MachineId, Timestamp};
 
 use crate::{
-    Account, CloudResources, Disks, ExistingHosts, ImageBuilder, ProviderError, Publication, Size, Snapshots, Tags,
+    Account, CloudResources, Disks, ExistingHosts, ImageBuilder, NetworkBoot, ProviderError, Publication, Size,
+    Snapshots, Tags,
 };
 
 /// The optional interfaces that a provider implements. The default has none.
@@ -31,6 +32,7 @@ pub struct Capabilities<'a> {
     /// Without it, images are used unchanged, and nodes install their packages themselves.
     pub image_builder: Option<Arc<dyn ImageBuilder>>,
     pub existing_hosts: Option<&'a dyn ExistingHosts>,
+    pub network_boot: Option<&'a dyn NetworkBoot>,
     pub account: Option<&'a dyn Account>,
     pub cloud_resources: Option<&'a dyn CloudResources>,
     pub faults: Option<&'a dyn Faults>,

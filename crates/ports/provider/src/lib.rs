@@ -18,6 +18,7 @@ pub mod fake;
 mod helper;
 mod hosts;
 mod image_builder;
+mod network_boot;
 mod program;
 mod settings;
 mod snapshots;
@@ -44,6 +45,10 @@ pub use image_builder::{
     BuildProgress, BuiltImage, ImageBuilder, ImageContent, ImageContext, ImageId, ImageRequest, SetupScript,
 };
 pub use muster_store::Documents;
+pub use network_boot::{
+    AgentStream, Agents, BootChange, BootChangeKind, BootPlan, ListedMachine, ListedMachines, MACHINE_KEY, NetworkBoot,
+    WantedMachine,
+};
 pub use program::{PROGRAM_HINT, program_for, require_static};
 pub use settings::{Setting, SettingKeys, SettingKind};
 pub use snapshots::{Snapshot, SnapshotAction, Snapshots};
@@ -97,6 +102,11 @@ pub trait Factory: Send + Sync {
 
     fn machine_kind(&self) -> MachineKind {
         MachineKind::default()
+    }
+
+    /// `Some` if it boots the `hosts` of a group from the network.
+    fn listed_machines(&self) -> Option<&dyn ListedMachines> {
+        None
     }
 
     /// Whether this process may create machines here; called before anything is created.

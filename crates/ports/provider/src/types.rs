@@ -145,6 +145,8 @@ pub struct Properties {
     /// Machines boot without using this host. Then any number may boot at once, and only requests are limited.
     pub boots_remotely: bool,
     pub repair_max: Repair,
+    /// Healing leaves a running machine alone for at least this long, since it may be in its self-test.
+    pub restart_time: Duration,
     /// Machines can share folders (`MachineRequest::shared_folders`); otherwise such requests are rejected.
     pub shared_folders: bool,
     /// Set if machines of other providers can neither be reached from it nor reach it: a cluster with nodes on both sides is
@@ -162,6 +164,7 @@ impl Properties {
             boot_timeout: Duration::from_mins(15),
             boots_remotely: false,
             repair_max: Repair::Replace,
+            restart_time: Duration::ZERO,
             shared_folders: false,
             private_network: None,
         }

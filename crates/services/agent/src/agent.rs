@@ -43,6 +43,7 @@ fn add_parts(parts: &mut Parts, tickets: &Arc<TicketIssuer>) -> Result<(), Agent
     worker::add(parts, &applier);
     services::add(parts);
     crate::vpn::add(parts, &applier);
+    crate::boot_service::add(parts);
     Ok(())
 }
 

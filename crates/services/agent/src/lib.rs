@@ -2,6 +2,7 @@
 
 mod agent;
 pub mod apply;
+mod boot_service;
 mod checks;
 mod config;
 mod error;

@@ -228,6 +228,7 @@ impl Engine {
             plan,
             cloud_orders: Vec::new(),
             vpn,
+            boot_orders: None,
             desired,
             observation,
             known,

@@ -38,7 +38,7 @@ pub use limits::Limits;
 pub use members::{services, vpn};
 pub use node::volumes::driver::{VolumeError, VolumeNode, VolumeProgress};
 pub use planning::extent::Extent;
-pub use providers::{Providers, SelectedProvider};
+pub use providers::{Providers, SelectedProvider, WeakProviders};
 pub use recovery::{Recovered, recover_values};
 pub use redact::Redactor;
 pub use report::drift::{DRIFT_VERSION, DriftReport, Finding, Level};

@@ -14,7 +14,7 @@ fn name(index: usize) -> NodeName {
 }
 
 fn said(machine: MachineReport, agent: ReachabilityReport, peers: ReachabilityReport) -> NodeReports {
-    NodeReports { machine, agent, peers, help_max: RepairAction::Replace }
+    NodeReports { machine, agent, peers, help_max: RepairAction::Replace, restart_time: Duration::ZERO }
 }
 
 fn well() -> NodeReports {

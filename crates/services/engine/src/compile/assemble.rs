@@ -16,7 +16,7 @@ use super::desired::volumes;
 use super::from_recipe::list::role_needs;
 use super::group::{Group, GroupBuilder};
 use super::load::{Loader, files_of, with_inventories};
-use super::{Compiled, Options, Rejected, Source, functions, layers, secrets};
+use super::{Compiled, Options, Rejected, Source, functions, layers, listed_machines, secrets};
 use crate::compile::placement::{Placement, choose};
 use crate::compile::render::early::EarlyRender;
 use crate::members::networks::Networks;
@@ -67,15 +67,12 @@ fn assemble(source: Source, options: &Options<'_>) -> Result<Compiled, Rejected>
     let reading = reading(options);
     check_blocks(&spec.blocks, options, &mut diagnostics);
     let volumes = volumes::read(&mut spec, &mut diagnostics);
+    mark_listed_machines(&mut spec, (options, wanted), &folders, &mut diagnostics);
     let mut loader = Loader::new(&folders);
-    let mut groups = BTreeMap::new();
+    let (mut groups, mut servers) = (BTreeMap::new(), BTreeMap::new());
     for group in &spec.groups {
         let choice = with_options(choose(&spec, group, wanted, &known, &mut diagnostics), options);
-        diagnostics.extend(unknown_image(group, &choice, options));
-        diagnostics.extend(unreachable(group, &choice, options));
-        diagnostics.extend(without_type(group, &choice, options));
-        diagnostics.extend(without_limits(group, &choice));
-        diagnostics.extend(without_agent(group, &choice, options));
+        check_placement(group, &choice, options, &mut diagnostics);
         let factory = factory(options, &choice.provider);
         diagnostics.extend(factory.and_then(|factory| volumes::unsupported(&volumes, &group.name, factory)));
         let mut bench = GroupBuilder {
@@ -86,9 +83,17 @@ fn assemble(source: Source, options: &Options<'_>) -> Result<Compiled, Rejected>
             sources: &mut sources,
             diagnostics: &mut diagnostics,
         };
-        let ready = bench.group(group, choice);
+        let mut ready = bench.group(group, choice);
+        if let Some(listed) = factory.and_then(Factory::listed_machines) {
+            let server = listed_machines::describe(&mut ready, (&spec, group), listed, &mut diagnostics);
+            servers.extend(server.map(|server| (group.name.clone(), server)));
+        }
         check_settings(&ready, options, &mut diagnostics);
         groups.insert(group.name.clone(), ready);
+    }
+    for group in &mut spec.groups {
+        let server = servers.remove(&group.name).filter(|new| group.needs.iter().all(|need| need.value != new.value));
+        group.needs.extend(server);
     }
     diagnostics.extend(role_needs(&mut spec, &groups));
     diagnostics.extend(VpnSection::check(&spec, |name| Some(&groups.get(name)?.choice(1).provider)));
@@ -112,6 +117,28 @@ fn assemble(source: Source, options: &Options<'_>) -> Result<Compiled, Rejected>
         renderer: None,
     };
     finish(compiled, diagnostics)
+}
+
+fn mark_listed_machines(
+    spec: &mut ClusterSpec,
+    (options, wanted): (&Options<'_>, Option<&str>),
+    folders: &layers::Folders,
+    out: &mut Vec<Diagnostic>,
+) {
+    let known = known(options);
+    let provider = |group| choose(spec, group, wanted, &known, &mut Vec::new()).provider;
+    let providers: Vec<String> = spec.groups.iter().map(provider).collect();
+    for (group, provider) in spec.groups.iter_mut().zip(providers) {
+        factory(options, &provider).inspect(|factory| listed_machines::mark(group, *factory, folders, out));
+    }
+}
+
+fn check_placement(group: &GroupSpec, choice: &Placement, options: &Options<'_>, out: &mut Vec<Diagnostic>) {
+    out.extend(unknown_image(group, choice, options));
+    out.extend(unreachable(group, choice, options));
+    out.extend(without_type(group, choice, options));
+    out.extend(without_limits(group, choice));
+    out.extend(without_agent(group, choice, options));
 }
 
 /// The options that are not in the file but are recorded with it.

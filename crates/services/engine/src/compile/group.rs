@@ -24,7 +24,7 @@ use crate::compile::placement::Placement;
 #[derive(Debug)]
 pub(super) struct Group {
     /// Placements of its nodes, which are used in rotation; at least one.
-    choices: Vec<Placement>,
+    pub(super) choices: Vec<Placement>,
     pub(super) provider: Value,
     pub(super) ports: Arc<[u16]>,
     /// Its recipes; one without an origin if it has none. Empty if its configuration is rendered elsewhere.
@@ -47,6 +47,8 @@ pub(super) struct Group {
     hosts: Vec<Tree>,
     /// The node numbers of `hosts`, in the same order; `None` for spares.
     pub(super) numbers: Vec<Option<u32>>,
+    /// For each host that boots from the network, see `ListedMachine::definition`.
+    pub(super) definitions: Vec<String>,
 }
 
 /// The variables and the health checks of one recipe of a group.
@@ -107,6 +109,7 @@ impl Group {
             known_vars: None,
             hosts: Vec::new(),
             numbers: Vec::new(),
+            definitions: Vec::new(),
         }
     }
 
@@ -115,7 +118,7 @@ impl Group {
         &self.choices[index.saturating_sub(1) as usize % self.choices.len()]
     }
 
-    /// Whether its nodes are existing machines, which have their own host names.
+    /// Whether its nodes are listed machines.
     pub(super) fn has_hosts(&self) -> bool {
         !self.hosts.is_empty()
     }
@@ -164,6 +167,11 @@ impl Group {
     /// The settings of the existing machine that is this node, if it is one.
     pub(super) fn host(&self, index: u32) -> Option<&Tree> {
         self.hosts.get(self.position(index))?.get("host")
+    }
+
+    /// The definition of the node's machine, if it boots from the network.
+    pub(super) fn definition(&self, index: u32) -> Option<&str> {
+        self.definitions.get(self.position(index)).map(String::as_str)
     }
 
     /// The group's provider settings; for existing machines with their own settings under `host`.
@@ -257,6 +265,7 @@ impl GroupBuilder<'_, '_> {
                 .chain(spec.spares.iter().map(|_| None))
                 .collect(),
             hosts: hosts.into_iter().map(host_tree).collect(),
+            definitions: Vec::new(),
             choices: vec![choice],
         }
     }
@@ -407,17 +416,20 @@ fn without_logins(health: Tree) -> (Tree, Option<Tree>) {
 fn host_tree(host: &HostSpec) -> Tree {
     let span = host.span;
     let text = |text: &String| Tree::text(text.clone(), span);
-    let mut entries = vec![("address", text(&host.address))];
+    let mut entries = Vec::from_iter((!host.address.is_empty()).then(|| ("address", text(&host.address))));
     entries.extend(host.user.as_ref().map(|user| ("user", text(user))));
     entries.extend(host.port.map(|port| ("port", Tree::plain(port.to_string(), span))));
     entries.extend(host.key.as_ref().map(|key| ("key", text(key))));
     entries.extend(host.jump.as_ref().map(|jump| ("jump", text(jump))));
     entries.extend(host.mac.as_ref().map(|mac| ("mac", text(mac))));
     entries.extend(host.bmc.as_ref().map(|bmc| ("bmc", bmc.clone())));
+    entries.extend(host.disk.as_ref().map(|disk| ("disk", text(disk))));
+    entries.extend(host.loader.as_ref().map(|loader| ("loader", text(loader))));
     let capabilities: Vec<Tree> = host.capabilities.iter().map(text).collect();
     if !capabilities.is_empty() {
         entries.push(("capabilities", Tree::seq(capabilities, span)));
     }
-    let key = Key { text: "host".to_owned(), span };
+    let key =
+        Key { text: if host.boots_from_network { muster_provider::MACHINE_KEY } else { "host" }.to_owned(), span };
     Tree { node: Node::Map(vec![(key, Tree::map(entries, span))]), span }
 }

@@ -23,6 +23,8 @@ use crate::{Engine, EngineError};
 /// Timeout for an agent whose machine does not run, so that no answer is expected.
 const STOPPED_TIMEOUT: Duration = Duration::from_secs(1);
 
+const NO_LIMITS: (RepairAction, Duration) = (RepairAction::Replace, Duration::ZERO);
+
 /// The reports about a cluster's nodes at one time.
 #[derive(Debug, Clone, Default)]
 pub struct ClusterHealth {
@@ -68,7 +70,7 @@ impl Engine {
             let at_work = record.phase == Phase::Ready || (also.contains(&record.name) && is_wanted);
             if at_work && record.drained.is_none() {
                 let machine = machine(&record, &available, &self.config.providers);
-                help_max.insert(record.name.clone(), repair_max(&record, &self.config.providers));
+                help_max.insert(record.name.clone(), repair_limits(&record, &self.config.providers));
                 asked.push((record, machine));
             } else if is_under_way(record.phase) {
                 cluster_health.unfinished.insert(record.name);
@@ -88,8 +90,8 @@ impl Engine {
         let peers = peer_reports(&replies, machines.keys());
         let statements = machines.into_iter().map(|(node, machine)| {
             let (agent, peers) = (agent(replies.get(&node)), summary(peers.get(&node)));
-            let help_max = help_max.get(&node).copied().unwrap_or(RepairAction::Replace);
-            (node, NodeReports { machine, agent, peers, help_max })
+            let (help_max, restart_time) = help_max.get(&node).copied().unwrap_or(NO_LIMITS);
+            (node, NodeReports { machine, agent, peers, help_max, restart_time })
         });
         cluster_health.statements = statements.collect();
         Ok(cluster_health)
@@ -143,14 +145,16 @@ fn is_under_way(phase: Phase) -> bool {
     matches!(phase, Phase::Creating | Phase::Booting | Phase::Joining | Phase::Configuring | Phase::Checking)
 }
 
-/// What the provider of the node's machine allows.
-fn repair_max(record: &NodeRecord, providers: &Providers) -> RepairAction {
-    let Some(machine) = &record.machine else { return RepairAction::Replace };
-    match providers.of(machine).properties().repair_max {
+/// What the provider of the node's machine allows, and how long a restart of the machine takes.
+fn repair_limits(record: &NodeRecord, providers: &Providers) -> (RepairAction, Duration) {
+    let Some(machine) = &record.machine else { return NO_LIMITS };
+    let properties = providers.of(machine).properties();
+    let action = match properties.repair_max {
         Repair::Start => RepairAction::StartOrCreate,
         Repair::Reboot => RepairAction::Reboot,
         Repair::Replace => RepairAction::Replace,
-    }
+    };
+    (action, properties.restart_time)
 }
 
 fn machine(record: &NodeRecord, available: &Available, providers: &Providers) -> MachineReport {

@@ -55,6 +55,19 @@ struct Progress {
     reloads: bool,
 }
 
+/// For a node that has booted with a new root: applies its recorded configuration, whatever the file says now, and runs the checks.
+pub(crate) async fn restore(node: &mut NodeRun<'_>) -> Result<(), Stop> {
+    let (_, mut rendered) = render(node).await?;
+    if let (Some(document), Some(hash)) = (&node.record.document, &node.record.document_hash) {
+        rendered.document.clone_from(document.expose());
+        rendered.hash.clone_from(hash);
+    }
+    node.enter(Phase::Configuring, "").await;
+    let link = node.link()?;
+    apply(node, &link, &rendered, Reloads::IfChanged).await?;
+    become_healthy(node, &link, &rendered).await
+}
+
 /// Applies the configuration and runs the checks.
 pub(crate) async fn configure(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     check_system(node).await?;

@@ -54,11 +54,7 @@ fn provider_of(node: &NodeRun<'_>) -> Result<SelectedProvider, EngineError> {
 
 /// Writes the record and the intent to disk together, before the provider is called.
 async fn begin_create(node: &mut NodeRun<'_>, provider: &SelectedProvider) -> Result<Intent, EngineError> {
-    if node.record.enrol_token.is_none() {
-        let token = muster_pki::new_token();
-        node.record.enrol_token =
-            Some(token.map_err(|source| EngineError::Token { node: node.name().clone(), source: Box::new(source) })?);
-    }
+    ensure_enrol_token(node)?;
     data::reset_data(node);
     if let Some(desired) = node.desired {
         node.record.machine_hash.clone_from(&desired.machine_hash);
@@ -127,10 +123,17 @@ pub(crate) fn reset_record(node: &mut NodeRun<'_>) {
     node.creation.has_token = true;
 }
 
-fn machine_request(node: &NodeRun<'_>) -> Result<MachineRequest, Stop> {
-    let (Some(desired), Some(token)) = (node.desired, &node.record.enrol_token) else {
-        return Err(Fault::new("it is not in the file, so no machine is created for it", "report this as a bug").into());
-    };
+fn ensure_enrol_token(node: &mut NodeRun<'_>) -> Result<(), EngineError> {
+    if node.record.enrol_token.is_none() {
+        let token = muster_pki::new_token();
+        node.record.enrol_token =
+            Some(token.map_err(|source| EngineError::Token { node: node.name().clone(), source: Box::new(source) })?);
+    }
+    Ok(())
+}
+
+/// The bootstrap document for the token of the record.
+fn user_data(node: &NodeRun<'_>, token: &Redacted<String>) -> Result<Redacted<String>, EngineError> {
     let bootstrap = Bootstrap {
         version: BOOTSTRAP_VERSION,
         cluster: node.record.cluster.clone(),
@@ -139,8 +142,24 @@ fn machine_request(node: &NodeRun<'_>) -> Result<MachineRequest, Stop> {
         token_sha256: muster_pki::token_hash(token.expose()),
         port: AGENT_PORT,
     };
-    let user_data = serde_json::to_string(&bootstrap)
-        .map_err(|source| EngineError::Bootstrap { node: node.name().clone(), source })?;
+    let text = serde_json::to_string(&bootstrap);
+    Ok(Redacted::new(text.map_err(|source| EngineError::Bootstrap { node: node.name().clone(), source })?))
+}
+
+/// A diskless machine may come back from a boot without its identity, so it gets a token for that case. Returns whether it is one.
+pub(crate) async fn prepare_diskless_boot(node: &mut NodeRun<'_>, machine: &MachineId) -> Result<bool, Stop> {
+    let Some((boot, id)) = node.run.config.providers.diskless(machine) else { return Ok(false) };
+    ensure_enrol_token(node)?;
+    node.save().await?;
+    let user_data = user_data(node, node.record.enrol_token.as_ref().expect("it was set above"))?;
+    node.run.ask("prepare the boot", || std::future::ready(boot.renew_user_data(&id, user_data.clone()))).await?;
+    Ok(true)
+}
+
+fn machine_request(node: &NodeRun<'_>) -> Result<MachineRequest, Stop> {
+    let (Some(desired), Some(token)) = (node.desired, &node.record.enrol_token) else {
+        return Err(Fault::new("it is not in the file, so no machine is created for it", "report this as a bug").into());
+    };
     let mut tags = desired.tags.clone();
     tags.insert(CLUSTER_TAG.to_owned(), node.run.owner_tag.to_owned());
     tags.insert(NODE_TAG.to_owned(), node.name().to_string());
@@ -157,7 +176,7 @@ fn machine_request(node: &NodeRun<'_>) -> Result<MachineRequest, Stop> {
         host_folders: desired.host_folders.clone(),
         size: desired.size.clone(),
         settings: desired.settings.clone(),
-        user_data: Redacted::new(user_data),
+        user_data: user_data(node, token)?,
     })
 }
 
@@ -170,6 +189,7 @@ pub(crate) async fn start(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     let intent = node.begin(IntentAction::Start, Some(machine.clone())).await?;
     node.intent = Some(intent.clone());
     resize::resize(node).await?;
+    prepare_diskless_boot(node, &machine).await?;
     node.enter(Phase::Booting, "").await;
     let is_paused = node.machine.as_ref().is_some_and(|machine| machine.state == MachineState::Paused);
     match node.run.config.providers.faults_of(&machine).filter(|_| is_paused) {
@@ -193,6 +213,7 @@ pub(crate) async fn use_existing(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     let machine = if let Some(running) = running {
         running
     } else {
+        prepare_diskless_boot(node, &machine).await?;
         node.enter(Phase::Booting, "").await;
         let booted = wait_running(node, &machine).await?;
         // The boot that an earlier run began may have been ending when the plan was made.
@@ -213,7 +234,7 @@ fn machine_id(node: &NodeRun<'_>) -> Result<MachineId, Stop> {
     machine.ok_or_else(|| Fault::new("it has no machine", "run `muster up` again to create one").into())
 }
 
-async fn wait_running(node: &NodeRun<'_>, id: &MachineId) -> Result<Machine, Stop> {
+pub(crate) async fn wait_running(node: &NodeRun<'_>, id: &MachineId) -> Result<Machine, Stop> {
     let provider = node.run.config.providers.of(id);
     let call = ProviderCall { operation: "wait for the machine", limit: provider.properties().boot_timeout };
     let running = Box::pin(ask(node.run.config, node.run.hold, call, || provider.wait_running(id)));

@@ -13,12 +13,15 @@ use crate::members::state::InitialState;
 use crate::members::vpn::plan::VpnPlan;
 use crate::planning::overrides::Overrides;
 use crate::resources::cloud::CloudOrder;
+use crate::resources::network_boot::BootOrders;
 
 pub(crate) struct Prepared {
     pub(crate) plan: Plan,
     /// The calls for its changes of firewall rules and other resources of clouds.
     pub(crate) cloud_orders: Vec<CloudOrder>,
     pub(crate) vpn: VpnPlan,
+    /// `None` without a provider that boots machines from the network.
+    pub(crate) boot_orders: Option<BootOrders>,
     pub(crate) desired: Vec<DesiredNode>,
     pub(crate) observation: Observation,
     pub(crate) known: InitialState,

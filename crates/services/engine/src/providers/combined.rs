@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures_util::StreamExt as _;
 use futures_util::future::try_join_all;
 use futures_util::stream::FuturesUnordered;
-use muster_provider::{Dialer, ExistingHosts, Machine, ProviderError, Tags};
+use muster_provider::{Dialer, ExistingHosts, Machine, NetworkBoot, ProviderError, Tags};
 use muster_types::MachineId;
 
 use super::dialer::ClusterDialer;
@@ -48,6 +48,13 @@ impl Providers {
     /// A cluster has at most one provider of existing hosts.
     pub fn existing_hosts(&self) -> Option<&dyn ExistingHosts> {
         self.capabilities().find_map(|capabilities| capabilities.existing_hosts)
+    }
+
+    /// A cluster has at most one provider that boots machines from the network; returned with its name.
+    pub fn network_boot(&self) -> Option<(&str, &dyn NetworkBoot)> {
+        self.members
+            .iter()
+            .find_map(|member| Some((member.name.as_str(), member.provider.capabilities().network_boot?)))
     }
 
     pub(crate) fn reserve_addresses(&self, addresses: &BTreeSet<Ipv4Addr>) {

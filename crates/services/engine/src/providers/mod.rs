@@ -12,11 +12,13 @@ pub use selected::SelectedProvider;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use muster_provider::{Capabilities, CloudResources, Disks, Faults, Machine, Provider, ProviderError, Snapshots};
+use muster_provider::{
+    Capabilities, CloudResources, Disks, Faults, Machine, NetworkBoot, Provider, ProviderError, Snapshots,
+};
 use muster_types::MachineId;
 use parking_lot::Mutex;
 
@@ -37,6 +39,20 @@ pub struct Providers {
     changes: Arc<Mutex<Vec<u64>>>,
     log: Option<Arc<dyn CallLog>>,
     vpn: Option<Vpn>,
+}
+
+/// For a provider that needs the others, and must not keep itself alive.
+pub struct WeakProviders {
+    members: Weak<Vec<Member>>,
+    addresses: Arc<Mutex<BTreeMap<IpAddr, usize>>>,
+    vpn: Option<Vpn>,
+}
+
+impl WeakProviders {
+    pub fn upgrade(&self) -> Option<Providers> {
+        let addresses = Arc::clone(&self.addresses);
+        Some(Providers { members: self.members.upgrade()?, addresses, changes: Arc::default(), log: None, vpn: self.vpn.clone() })
+    }
 }
 
 #[derive(Clone)]
@@ -106,6 +122,10 @@ impl Providers {
         self.vpn.as_ref()
     }
 
+    pub fn downgrade(&self) -> WeakProviders {
+        WeakProviders { members: Arc::downgrade(&self.members), addresses: Arc::clone(&self.addresses), vpn: self.vpn.clone() }
+    }
+
     pub(crate) fn logged(self, log: Arc<dyn CallLog>) -> Self {
         Self { log: Some(log), ..self }
     }
@@ -155,6 +175,12 @@ impl Providers {
     pub(crate) fn disks_of(&self, machine: &MachineId) -> Option<(&dyn Disks, MachineId)> {
         let at = self.locate(machine);
         Some((at.provider.capabilities().disks?, at.id))
+    }
+
+    /// The same for a machine that boots from the network, and has no disk.
+    pub fn diskless(&self, machine: &MachineId) -> Option<(&dyn NetworkBoot, MachineId)> {
+        let at = self.locate(machine);
+        Some((at.provider.capabilities().network_boot.filter(|boot| boot.is_diskless(&at.id))?, at.id))
     }
 
     /// The same for fault injection.

@@ -6,6 +6,7 @@ pub(crate) mod cloud;
 mod data;
 pub(crate) mod expiry;
 mod firewall;
+pub(crate) mod network_boot;
 mod volumes;
 
 use std::time::Duration;
@@ -71,6 +72,7 @@ impl Engine {
         changes.extend(of_vpn.into_iter().chain(of_hosts.changes));
         orders.extend(of_hosts.orders.into_iter().map(cloud::CloudOrder::of_host));
         prepared.warnings.extend(of_hosts.warnings);
+        changes.extend(Box::pin(network_boot::plan(&self.config, &mut prepared)).await?);
         changes.extend(volumes::plan(&self.config, &prepared).await?);
         changes.extend(data::plan(&self.config, desired_state, &prepared).await?);
         changes.extend(expiry_change(&prepared));

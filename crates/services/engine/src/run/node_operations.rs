@@ -19,7 +19,7 @@ use crate::compile::{DesiredNode, HookKind};
 use crate::desired_state::DesiredState;
 use crate::node::context::{NodePart, NodeRun};
 use crate::node::drain::Reason;
-use crate::node::{checks, configure, drain};
+use crate::node::{checks, configure, drain, join, machine};
 use crate::planning::prepared::Prepared;
 use crate::run::fault::{Fault, Stop};
 use crate::run::outcome::{NodeOutcome, Outcome, exit_as};
@@ -373,16 +373,24 @@ async fn reboot(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     let machine = node.machine.as_ref().map(|machine| machine.id.clone());
     let intent = node.begin(IntentAction::Reboot, machine.clone()).await?;
     node.enter(Phase::Booting, "").await;
-    if let Some(machine) = machine {
-        let provider = node.run.config.providers.of(&machine);
+    let mut is_diskless = false;
+    if let Some(id) = machine {
+        let provider = node.run.config.providers.of(&id);
         let _slot = node.run.machine_slots.take(&provider).await;
-        node.run.ask("reboot the machine", || provider.reboot(&machine)).await?;
-        node.run.ask("wait for the machine", || provider.wait_running(&machine)).await?;
+        is_diskless = machine::prepare_diskless_boot(node, &id).await?;
+        node.run.ask("reboot the machine", || provider.reboot(&id)).await?;
+        machine::wait_running(node, &id).await?;
     }
-    wait_until_back(node, boot).await?;
-    let (_, rendered) = configure::render(node).await?;
-    let link = node.link()?;
-    checks::run_checks(node, &link, &rendered).await?;
+    if is_diskless {
+        Box::pin(join::join(node)).await?;
+        Box::pin(configure::restore(node)).await?;
+        node.record.enrol_token = None;
+    } else {
+        wait_until_back(node, boot).await?;
+        let (_, rendered) = configure::render(node).await?;
+        let link = node.link()?;
+        checks::run_checks(node, &link, &rendered).await?;
+    }
     node.leaving = node.record.drained == Some(Drained::Stopped);
     drain::resume(node).await?;
     Ok(finish_as(node, &intent, if before == Phase::Failed { before } else { Phase::Ready }).await?)

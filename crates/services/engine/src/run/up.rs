@@ -28,7 +28,7 @@ use crate::node::{self, NodeResult};
 use crate::planning::PlanOptions;
 use crate::planning::overrides::Overrides;
 use crate::planning::prepared::Prepared;
-use crate::resources::{self, cloud};
+use crate::resources::{self, cloud, network_boot};
 use crate::run::outcome::{NodeOutcome, Outcome};
 use crate::run::results::{Parts, emit_end};
 use crate::run::rollback::Added;
@@ -184,6 +184,7 @@ async fn execute(
 ) -> Result<Parts, EngineError> {
     let Prepared { plan, cloud_orders, desired, observation, mut known, overrides, is_partial, replies, vpn, .. } =
         prepared;
+    let boot_orders = prepared.boot_orders;
     for event in preflight::check(context.config, desired_state, &plan, &desired).await? {
         context.emitter.emit(event).await;
     }
@@ -201,6 +202,9 @@ async fn execute(
     let run = Run::new(context, desired_state, start, Some(&plan));
     if !is_partial {
         unlisted::finish_strays(&run, &plan, &observation.intents).await?;
+    }
+    if let Some(orders) = boot_orders {
+        token.run_until_cancelled(Box::pin(network_boot::begin(&run, &desired, orders))).await.transpose()?;
     }
     let (mut result, mut outcomes) = (Parts::default(), BTreeMap::new());
     let tasks: FuturesUnordered<Task<'_>> = FuturesUnordered::new();
@@ -227,6 +231,7 @@ async fn execute(
     if !result.interrupted {
         Box::pin(vpn::run::finish(context, &vpn, &replies)).await?;
         Box::pin(cloud::carry_out(context, last)).await?;
+        token.run_until_cancelled(Box::pin(network_boot::finish(&run))).await.transpose()?;
     }
     result.removed.sort_by(|a, b| (a.index(), a).cmp(&(b.index(), b)));
     result.has_moved = run.state.has_moved();

@@ -11,6 +11,8 @@ pub struct MachineParts {
     pub(in crate::compile) after_size: String,
     /// The text in the file if the size is only an amount of memory, as in `size: 64M`.
     pub(in crate::compile) size_text: Option<String>,
+    /// `size` has no effect.
+    pub(in crate::compile) has_fixed_size: bool,
 }
 
 impl MachineParts {
@@ -24,8 +26,18 @@ impl MachineParts {
         parts
     }
 
+    /// The definition of a machine that boots from the network.
+    pub(in crate::compile) fn of_listed(provider: &str, definition: &str) -> Self {
+        let mut parts = Self::default();
+        part(&mut parts.before_size, "provider", Some(provider.to_owned()));
+        part(&mut parts.before_size, "definition", Some(definition.to_owned()));
+        parts.has_fixed_size = true;
+        parts
+    }
+
     /// SHA-256 over the definition of a machine with this size.
     pub fn hash(&self, size: &Size) -> String {
+        let size = if self.has_fixed_size { &Size::default() } else { size };
         let mut text = self.before_size.clone();
         part(&mut text, "size", size.name.clone());
         part(&mut text, "memory", size.memory.map(|memory| memory.0.to_string()));

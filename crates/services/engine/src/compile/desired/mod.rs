@@ -58,6 +58,7 @@ impl Compiled {
         let shared_folders = group.shared_folders(index);
         let parts = match group.host(index) {
             Some(host) => MachineParts::of_host(&choice.provider, host),
+            None if let Some(text) = group.definition(index) => MachineParts::of_listed(&choice.provider, text),
             None => self.machine_parts(&Machine {
                 choice,
                 settings: settings.as_ref(),

@@ -84,14 +84,26 @@ fn listed(item: &Tree, folders: &Folders, lists: &mut HostLists, out: &mut Findi
     map.finish(out);
     let Some(file) = file else { return stand_in(item.span) };
     let span = item.get("inventory").map_or(item.span, |tree| tree.span);
-    let hint = format!("`ansible-inventory -i {file} --list` shows how Ansible reads it");
-    match (Reference { file, pattern, ignore, span }).read(folders.of(span), lists, out) {
+    let (hosts, hint) = if muster_inventory::is_table(&file) {
+        (table(&file, &pattern, folders.of(span)), "correct the table, and save it as CSV".to_owned())
+    } else {
+        let hint = format!("`ansible-inventory -i {file} --list` shows how Ansible reads it");
+        (Reference { file, pattern, ignore, span }.read(folders.of(span), lists, out), hint)
+    };
+    match hosts {
         Ok(hosts) => hosts.iter().map(|host| host_tree(host, span)).collect(),
         Err(message) => {
             out.push(Diagnostic::error(codes::HOST, message, hint).at(span, "this inventory"));
             stand_in(span)
         }
     }
+}
+
+fn table(file: &str, group: &str, folder: &Path) -> Result<Vec<Settings>, String> {
+    let bytes = read_bounded(&folder.join(file)).and_then(|found| found.ok_or_else(|| "it is too large".to_owned()));
+    let bytes = bytes.map_err(|reason| format!("{file} cannot be read: {reason}"))?;
+    muster_inventory::read_table(file, &bytes, Some(group).filter(|group| *group != ALL))
+        .map_err(|error| error.to_string())
 }
 
 impl Reference {

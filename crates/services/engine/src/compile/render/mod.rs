@@ -151,9 +151,10 @@ impl Compiled {
         reloads::forget(&mut merged, &group.left_out(index));
         if let Node::Map(entries) = &mut merged.node {
             let is_named = entries.iter().any(|(key, _)| key.text == "hostname" || key.text == "fqdn");
-            if !group.has_hosts() && !is_named {
+            let is_existing = group.host(index).is_some();
+            if !is_existing && !is_named {
                 entries.insert(0, (Key { text: "hostname".to_owned(), span }, Tree::text(name.as_str(), span)));
-            } else if group.has_hosts() && is_named {
+            } else if is_existing && is_named {
                 // Existing machines keep their host names.
                 entries.retain(|(key, _)| key.text != "preserve_hostname");
                 entries.push((Key { text: "preserve_hostname".to_owned(), span }, Tree::plain("true", span)));

@@ -1,0 +1,25 @@
+//! Returns diskless nodes to their previous image.
+
+use muster_app::error::Failure;
+use muster_cluster::context::Context;
+use muster_cluster::lease;
+use muster_cluster::open::EngineOptions;
+use muster_cluster::select::select;
+use muster_types::NodeName;
+
+/// Returns for each node the image that it boots from now on, or why that is unchanged.
+pub async fn roll_back(nodes: &str, context: &Context) -> Result<Vec<(NodeName, Result<String, String>)>, Failure> {
+    let (opened, records) = select(nodes, context).await?;
+    let engine = opened.engine("metal rollback", EngineOptions::default())?.engine;
+    lease::take(&engine, &opened.name, context).await?;
+    let mut results = Vec::new();
+    for record in records {
+        let result = match record.machine.as_ref().and_then(|machine| opened.providers.diskless(machine)) {
+            Some((boot, id)) => boot.roll_back(&id).await.map_err(|error| format!("{}; {}", error.message, error.hint)),
+            None => Err("it is not diskless".to_owned()),
+        };
+        results.push((record.name, result));
+    }
+    engine.release().await?;
+    Ok(results)
+}
