@@ -29,6 +29,7 @@ fn factories(paths: &Paths) -> Result<Vec<Arc<dyn Factory>>, Failure> {
         Arc::new(muster_provider_docker::DockerFactory::new(program.clone())),
         Arc::new(muster_provider_qemu::QemuFactory { program: program.clone(), images }),
         Arc::new(muster_provider_ssh::SshFactory { program: program.clone(), config: ssh_config.clone() }),
+        Arc::new(muster_provider_metal::MetalFactory { program: program.clone() }),
         Arc::new(muster_provider_ec2::Ec2Factory {
             program: program.clone(),
             ssh_config: ssh_config.clone(),

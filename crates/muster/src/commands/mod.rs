@@ -27,6 +27,7 @@ pub(crate) mod logs;
 pub(crate) mod ls;
 pub(crate) mod manual;
 pub(crate) mod members;
+pub(crate) mod metal;
 pub(crate) mod monitor;
 pub(crate) mod node;
 pub(crate) mod nodes;
@@ -177,6 +178,7 @@ commands! {
     Sweep(sweep),
     Nodes(nodes),
     Image(image),
+    Metal(metal),
     Recipe(recipe),
     Doctor(doctor),
     Import(import),

@@ -2,7 +2,7 @@
 
 mod build;
 mod import;
-mod progress;
+pub(super) mod progress;
 
 use clap::Subcommand;
 use muster_app::document::{DocumentType, VERSION, Version};

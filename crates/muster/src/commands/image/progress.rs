@@ -11,7 +11,7 @@ use muster_console::output::{Format, Printer};
 use muster_provider::BuildProgress;
 use parking_lot::Mutex;
 
-pub(super) struct Progress {
+pub(crate) struct Progress {
     printer: Printer,
     start: Instant,
     bar: Option<ProgressBar>,
@@ -27,7 +27,7 @@ struct Seen {
 }
 
 impl Progress {
-    pub(super) fn new(printer: &Printer) -> Self {
+    pub(crate) fn new(printer: &Printer) -> Self {
         let bar = printer.live.then(|| {
             let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr());
             // The template is constant and valid; if it were not, the default style would apply.
@@ -39,7 +39,7 @@ impl Progress {
         Self { printer: printer.clone(), start: Instant::now(), bar, seen: Mutex::default() }
     }
 
-    pub(super) fn show(&self, image: &str, now: &BuildProgress) {
+    pub(crate) fn show(&self, image: &str, now: &BuildProgress) {
         let mut seen = self.seen.lock();
         seen.now.insert(image.to_owned(), now.clone());
         let elapsed = duration(self.start.elapsed().as_millis());
@@ -57,7 +57,7 @@ impl Progress {
         }
     }
 
-    pub(super) fn finish(&self) {
+    pub(crate) fn finish(&self) {
         if let Some(bar) = &self.bar {
             bar.finish_and_clear();
         }

@@ -1,0 +1,136 @@
+//! The definition of one machine: what it is, and how it is booted and switched.
+
+use std::net::Ipv4Addr;
+
+use muster_bmc::BmcAddress;
+use muster_doc::Tree;
+use muster_provider::{ListedMachine, ListedMachines, ProviderError};
+use muster_types::Mac;
+use serde::{Deserialize, Serialize};
+
+use crate::file::settings::{FILE_KEYS, Settings};
+
+/// The image of machines that an installer sets up. It provides only the loaders.
+pub(crate) const INSTALLER_IMAGE: &str = "installer";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Mode {
+    Disk,
+    Diskless,
+    Installer,
+}
+
+/// What can change without a new installation.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct BootSettings {
+    pub(crate) bmc: Option<BmcAddress>,
+    pub(crate) bmc_user: Option<String>,
+    /// As the file names it.
+    pub(crate) disk: Option<String>,
+    pub(crate) loader: String,
+    pub(crate) console: String,
+    pub(crate) verify_console: bool,
+    pub(crate) arguments: String,
+    pub(crate) boot_from: Option<String>,
+    pub(crate) boot_interface: Option<String>,
+    pub(crate) power_from_head: bool,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct Definition {
+    pub(crate) mac: Mac,
+    pub(crate) address: Option<Ipv4Addr>,
+    pub(crate) mode: Mode,
+    pub(crate) boot: BootSettings,
+    pub(crate) settings: Settings,
+}
+
+impl Mode {
+    fn of(settings: &Settings) -> Self {
+        if settings.preseed.is_some() || settings.kickstart.is_some() {
+            Self::Installer
+        } else if settings.diskless {
+            Self::Diskless
+        } else {
+            Self::Disk
+        }
+    }
+}
+
+impl Definition {
+    pub(crate) fn new(cluster: Option<&Tree>, own: Option<&Tree>) -> Result<Self, ProviderError> {
+        let settings = Settings::merged(cluster, own);
+        let Some(entry) = settings.machine.clone() else {
+            return Err(ProviderError::permanent("create", "it is not one of the `hosts` of its group")
+                .hint("list the machines with their MAC addresses"));
+        };
+        let boot = BootSettings {
+            bmc: entry.bmc,
+            bmc_user: settings.bmc_user.clone(),
+            disk: entry.disk,
+            loader: entry.loader.or_else(|| settings.loader.clone()).unwrap_or_else(|| "auto".to_owned()),
+            console: settings.console.clone().unwrap_or_else(|| "ttyS0,115200".to_owned()),
+            verify_console: settings.verify_console,
+            arguments: settings.arguments.clone().unwrap_or_default(),
+            boot_from: settings.boot_from.as_ref().and_then(Tree::as_str).map(str::to_owned),
+            boot_interface: settings.boot_interface.clone(),
+            power_from_head: settings.power_from_head,
+        };
+        Ok(Self { mac: entry.mac, address: entry.address, mode: Mode::of(&settings), boot, settings })
+    }
+}
+
+impl BootSettings {
+    /// The keys in which they differ.
+    pub(crate) fn differences(&self, other: &Self) -> Vec<String> {
+        let [own, other] = [self, other].map(|settings| serde_json::json!(settings));
+        let entries = own.as_object().into_iter().flatten();
+        entries.filter(|(key, value)| other[key.as_str()] != **value).map(|(key, _)| format!("`{key}`")).collect()
+    }
+}
+
+pub(crate) struct Listed;
+
+impl ListedMachines for Listed {
+    fn describe(&self, cluster: Option<&Tree>, settings: Option<&Tree>, image: Option<&str>) -> ListedMachine {
+        let settings = Settings::merged(cluster, settings);
+        let (mode, entry) = (Mode::of(&settings), settings.machine.as_ref());
+        // A diskless machine takes these at its next boot.
+        let written = (mode == Mode::Disk).then_some(image.unwrap_or(muster_images::DEBIAN_12));
+        let routing = (mode != Mode::Diskless).then_some((settings.gateway, &settings.dns));
+        let network = (settings.subnet.map(|subnet| subnet.to_string()), settings.proxy, routing);
+        let definition = serde_json::json!([entry.map(|entry| (entry.mac, entry.address)), mode, written, network]);
+        ListedMachine {
+            definition: definition.to_string(),
+            has_disk: mode != Mode::Diskless,
+            image: (mode == Mode::Installer).then(|| INSTALLER_IMAGE.to_owned()),
+            served_by: settings.boot_from,
+        }
+    }
+
+    fn file_keys(&self) -> &'static [&'static str] {
+        FILE_KEYS
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::file::settings::tree;
+
+    fn definition(group: &str, host: &str, image: Option<&str>) -> String {
+        let own = tree(&format!("{{ machine: {{ mac: '52:54:00:00:00:01', {host} }}, {group} }}"));
+        Listed.describe(Some(&tree("{ subnet: 10.1.1.0/24 }")), Some(&own), image).definition
+    }
+
+    #[test]
+    fn only_what_is_written_to_the_disk_needs_a_new_installation() {
+        let plain = definition("", "", None);
+        assert_eq!(plain, r#"[["52:54:00:00:00:01",null],"disk","debian-12",["10.1.1.0/24",false,[null,[]]]]"#);
+        assert_eq!(plain, definition("loader: ipxe, arguments: quiet", "bmc: 'ipmi://b', disk: S1", Some("debian-12")));
+        assert_ne!(plain, definition("", "", Some("debian-13")));
+        assert_ne!(plain, definition("", "address: 10.1.1.7", None));
+        assert_eq!(definition("diskless: true", "", None), definition("diskless: true", "", Some("debian-13")));
+    }
+}

@@ -1,0 +1,5 @@
+//! What a cluster file says about physical machines.
+
+pub(crate) mod definition;
+pub(crate) mod installer;
+pub(crate) mod settings;

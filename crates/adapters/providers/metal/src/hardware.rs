@@ -1,0 +1,152 @@
+//! What the first stage finds in a machine, and the choice of the disk for its system.
+
+use std::fmt;
+
+use muster_types::{ByteSize, ClientToken, Mac, OneLine};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// Smaller disks are not candidates.
+pub(crate) const DISK_BYTES_MIN: u64 = 4 << 30;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+pub struct Hardware {
+    /// The maker and the model.
+    pub product: String,
+    /// Not unique: some makers give all machines the same.
+    pub serial: String,
+    pub processor: String,
+    /// Hardware threads.
+    pub cpus: usize,
+    pub memory_bytes: u64,
+    pub disks: Vec<DiskFacts>,
+    pub cards: Vec<Card>,
+    /// `TPM` or `UEFI variable`: where it can keep a key without a disk.
+    pub key_store: Option<String>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+pub struct DiskFacts {
+    /// Changes between boots.
+    pub device: String,
+    pub serial: String,
+    pub wwn: String,
+    pub model: String,
+    pub bytes: u64,
+    /// A memory stick, a card, or a virtual drive of the BMC.
+    pub is_removable: bool,
+    /// What is on it, with the ids of its file systems. Empty if it is blank.
+    pub content: String,
+    /// The name of the partition that Muster has written.
+    pub mark: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+pub struct Card {
+    pub name: String,
+    #[schemars(with = "String")]
+    pub mac: Mac,
+    pub driver: String,
+}
+
+/// The names of the root partition during and after the installation of a machine.
+pub(crate) struct Marks {
+    pub(crate) unfinished: String,
+    pub(crate) finished: String,
+}
+
+impl Marks {
+    pub(crate) const PREFIX: &str = "muster-";
+
+    pub(crate) fn of(token: &ClientToken) -> Self {
+        // The name of a partition has at most 36 letters.
+        let token: String = token.as_str().chars().take(24).collect();
+        Self { unfinished: format!("{}new-{token}", Self::PREFIX), finished: format!("{}{token}", Self::PREFIX) }
+    }
+}
+
+impl DiskFacts {
+    /// Its serial number, or else its WWN.
+    pub fn id(&self) -> &str {
+        if self.serial.is_empty() { &self.wwn } else { &self.serial }
+    }
+
+    pub(crate) fn is_named(&self, name: &str) -> bool {
+        let plain = |text: &str| text.trim().to_ascii_lowercase().trim_start_matches("0x").to_owned();
+        [&self.serial, &self.wwn].into_iter().any(|own| !own.is_empty() && plain(own) == plain(name))
+    }
+}
+
+impl fmt::Display for DiskFacts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let id = if self.id().is_empty() { "without a serial number" } else { self.id() };
+        let content = if self.content.is_empty() { "blank" } else { &self.content };
+        let text = format!("{id} ({}, {}, {content})", self.model, ByteSize(self.bytes >> 20 << 20));
+        write!(f, "{}", OneLine(&text))
+    }
+}
+
+impl Hardware {
+    /// The disk of this name, or the only one that can hold a system. The error is a sentence with all disks.
+    pub(crate) fn choose(&self, name: Option<&str>) -> Result<&DiskFacts, String> {
+        let is_candidate = |disk: &&DiskFacts| match name {
+            Some(name) => disk.is_named(name),
+            None => disk.bytes >= DISK_BYTES_MIN && !disk.is_removable,
+        };
+        let candidates: Vec<&DiskFacts> = self.disks.iter().filter(is_candidate).collect();
+        let problem = match (candidates.as_slice(), name) {
+            ([disk], _) if disk.bytes < DISK_BYTES_MIN => format!("the disk {} is smaller than 4 GiB", disk.id()),
+            ([disk], _) if disk.id().is_empty() => "its disk has neither a serial number nor a WWN".to_owned(),
+            ([disk], _) => return Ok(disk),
+            ([], Some(name)) => format!("it has no disk `{name}`"),
+            ([], None) => "it has no fixed disk of at least 4 GiB".to_owned(),
+            (_, Some(name)) => format!("several of its disks are named `{name}`"),
+            (_, None) => "several of its disks could hold the system".to_owned(),
+        };
+        let disks: Vec<String> = self.disks.iter().map(ToString::to_string).collect();
+        Err(format!("{problem}; its disks: {}", if disks.is_empty() { "none".to_owned() } else { disks.join(", ") }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn disk(serial: &str, gib: u64, content: &str) -> DiskFacts {
+        let (serial, content) = (serial.to_owned(), content.to_owned());
+        DiskFacts { wwn: format!("0x50{gib}"), serial, content, bytes: gib << 30, ..DiskFacts::default() }
+    }
+
+    fn chosen(disks: &[DiskFacts], name: Option<&str>) -> Result<String, String> {
+        Hardware { disks: disks.to_vec(), ..Hardware::default() }.choose(name).map(|disk| disk.id().to_owned())
+    }
+
+    #[test]
+    fn a_disk_is_chosen_by_its_serial_number_or_wwn_in_any_order() {
+        let mut disks = [disk("S1", 10, ""), disk("D1", 20, "ext4")];
+        for _ in 0..2 {
+            assert_eq!(chosen(&disks, Some(" s1")).unwrap(), "S1");
+            assert_eq!(chosen(&disks, Some("5020")).unwrap(), "D1");
+            disks.reverse();
+        }
+    }
+
+    #[test]
+    fn a_mistyped_or_ambiguous_choice_is_refused_with_the_list() {
+        let disks = [disk("S1", 10, ""), disk("D1", 20, "ext4")];
+        for (name, problem) in
+            [(Some("S"), "no disk `S`"), (Some(""), "no disk ``"), (Some("sda"), "no disk"), (None, "several")]
+        {
+            let message = chosen(&disks, name).unwrap_err();
+            assert!(message.contains(problem) && message.contains("S1 (") && message.contains("ext4"), "{message}");
+        }
+        assert!(chosen(&[disk("S1", 10, ""), disk("S1", 20, "")], Some("S1")).unwrap_err().contains("several"));
+        assert!(chosen(&[disk("S1", 1, "")], Some("S1")).unwrap_err().contains("smaller"));
+    }
+
+    #[test]
+    fn small_and_removable_disks_are_no_candidates() {
+        let stick = DiskFacts { is_removable: true, ..disk("U1", 64, "") };
+        assert_eq!(chosen(&[stick, disk("D1", 1, "ext4"), disk("S1", 10, "")], None).unwrap(), "S1");
+    }
+}

@@ -1,0 +1,114 @@
+//! Finds the state of a recorded machine from its agent's port, its BMC and its boot service. A silent source proves nothing.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use muster_bmc::Power;
+use muster_netboot::{BootStatus, Explanation, MachineStatus, Stage};
+use muster_provider::{Machine, MachineState};
+
+use crate::boot::link::Server;
+use crate::boot::services;
+use crate::file::definition::Mode;
+use crate::metal::Metal;
+use crate::network::has_agent;
+use crate::record::{Progress, Record};
+
+const BMC_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(crate) async fn observe(metal: &Metal, record: &Record) -> Machine {
+    let is_up = record.attempt.is_done || !record.is_served();
+    if is_up && has_agent(record.address).await {
+        return record.machine(MachineState::Running, Box::pin(remark(metal, record)).await);
+    }
+    if record.progress == Progress::Claimed {
+        return record.machine(MachineState::Creating, Some("it has not been told to boot yet".to_owned()));
+    }
+    let (power, status) = tokio::join!(Box::pin(power(metal, record)), Box::pin(status(metal, record)));
+    if power == Ok(Power::Off) || record.is_stopped && power != Ok(Power::On) {
+        return record
+            .machine(MachineState::Stopped, (!record.is_stopped).then(|| "its BMC reports that it is off".to_owned()));
+    }
+    let state = if is_up { MachineState::Running } else { MachineState::Creating };
+    let status = match status {
+        None => return record.machine(state, power.err().filter(|_| record.boot.bmc.is_some())),
+        Some(Err(cause)) => return record.machine(state, Some(cause)),
+        Some(Ok(status)) => status,
+    };
+    let own = own_status(&status, record);
+    let (stage, is_twice) = own.map_or((None, false), |own| (own.stage, own.second_boot_id.is_some()));
+    let detail = describe(&services::explanation(metal, &status, record));
+    let is_late = !is_up && record.attempt.age() > metal.boot_timeout(record.mode);
+    let is_interrupted =
+        stage == Some(Stage::SentToDisk) && own.is_some_and(|own| own.is_committed && !own.is_installed);
+    let is_installed = record.mode != Mode::Diskless && own.is_some_and(|own| own.is_installed);
+    match stage {
+        _ if is_installed => record.machine(state, Some(detail)),
+        Some(Stage::WaitingForOrder) if is_up => {
+            let detail = "it has booted without its identity, and waits to be enrolled again; run `muster up`";
+            record.machine(MachineState::Failed, Some(detail.to_owned()))
+        }
+        Some(Stage::WaitingForOrder) if !is_twice => record.machine(state, Some(detail)),
+        Some(Stage::Running) if is_up => record.machine(state, None),
+        _ if stage == Some(Stage::Failed) || is_twice || is_late || is_interrupted => {
+            record.machine(MachineState::Failed, Some(detail))
+        }
+        _ => record.machine(state, Some(detail)),
+    }
+}
+
+async fn power(metal: &Metal, record: &Record) -> Result<Power, String> {
+    let bmc = metal.bmcs.for_observing(&record.boot).ok_or("its BMC has refused the password, or that is not known")?;
+    let power = tokio::time::timeout(BMC_TIMEOUT, bmc.power()).await.map_err(|_| "its BMC does not answer")?;
+    metal.bmcs.noted(&bmc, power).map_err(|error| error.message)
+}
+
+/// `None` if no boot service lists it.
+pub(crate) async fn status(metal: &Metal, record: &Record) -> Option<Result<Arc<BootStatus>, String>> {
+    let server =
+        services::server_of(metal, record.boot.boot_from.as_deref()).await.ok()?.filter(|_| record.is_served())?;
+    Some(services::status(metal, &server).await)
+}
+
+/// What a running diskless machine would do at its next boot, if that is news.
+async fn remark(metal: &Metal, record: &Record) -> Option<String> {
+    if record.mode != Mode::Diskless {
+        return None;
+    }
+    if record.boot.boot_from.is_none()
+        && !services::status(metal, &Server::Own).await.is_ok_and(|status| status.serving.is_some())
+    {
+        return Some(
+            "it could not boot now, since the boot service on this machine does not run; run `muster up`".to_owned(),
+        );
+    }
+    let wanted = &record.image.root.name;
+    if record.booted_root == *wanted {
+        return None;
+    }
+    // It may have rebooted by itself.
+    let status = status(metal, record).await.and_then(Result::ok);
+    let reported =
+        status.as_ref().and_then(|status| status.machines.get(&record.mac)?.facts.as_ref()?.get("root")?.as_str());
+    (reported != Some(wanted)).then(|| format!("it takes the image {} at its next reboot", record.image.id))
+}
+
+/// `None` if the service has not got the current attempt.
+pub(crate) fn own_status<'a>(status: &'a BootStatus, record: &Record) -> Option<&'a MachineStatus> {
+    status.machines.get(&record.mac).filter(|own| own.order == record.attempt.id)
+}
+
+pub(crate) fn describe(Explanation { stage, cause, remedy }: &Explanation) -> String {
+    match (stage, remedy) {
+        (_, None) => cause.clone(),
+        (None, Some(remedy)) => format!("{cause}. Remedy: {remedy}"),
+        (Some(stage), Some(remedy)) => format!("last stage: {stage}; {cause}. Remedy: {remedy}"),
+    }
+}
+
+pub(crate) fn without_key(record: &Record) -> Option<&'static str> {
+    let has_none = record.mode == Mode::Diskless && record.hardware.as_ref()?.key_store.is_none();
+    has_none.then_some(
+        "it has neither a TPM nor UEFI variables to keep a key in, so after each boot it waits for `muster up` or `muster serve`",
+    )
+}

@@ -1,0 +1,112 @@
+//! Opens the BMCs of machines, and remembers what was learned about them.
+
+use std::collections::BTreeMap;
+
+use muster_bmc::{Bmc, BmcAddress, BmcError, Credentials, Learned};
+use muster_provider::{Documents, ProviderError};
+use muster_stdx::chain;
+use muster_types::{Mac, SignedDuration, Timestamp};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use crate::file::definition::BootSettings;
+use crate::file::settings::Settings;
+
+/// After a refused password, only orders try again within this time: BMCs lock accounts.
+const REFUSAL_PAUSE: SignedDuration = SignedDuration::from_hours(1);
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+struct Known {
+    learned: Learned,
+    refused_at: Option<Timestamp>,
+}
+
+pub(crate) struct Bmcs {
+    settings: Settings,
+    secrets: muster_provider::Credentials,
+    /// By the address of the BMC.
+    documents: Documents,
+    open: Mutex<BTreeMap<(BmcAddress, String), Bmc>>,
+}
+
+impl Bmcs {
+    pub(crate) fn new(settings: Settings, secrets: muster_provider::Credentials, documents: &Documents) -> Self {
+        Self { settings, secrets, documents: documents.at("bmcs"), open: Mutex::default() }
+    }
+
+    pub(crate) fn credentials(&self, address: &BmcAddress, boot: &BootSettings) -> Result<Credentials, ProviderError> {
+        let name = self.settings.secret_of(address);
+        let password = self.secrets.get(name).cloned().ok_or_else(|| {
+            ProviderError::permanent("use the BMC", format!("the password of {address} is not known")).hint(format!(
+                "add `secrets: {{ {name}: {{ env: BMC_PASSWORD }} }}` to the file, and set that variable"
+            ))
+        })?;
+        Ok(Credentials { user: boot.bmc_user.clone().unwrap_or_else(|| "admin".to_owned()), password })
+    }
+
+    /// `None` for a machine without one.
+    pub(crate) fn of(&self, boot: &BootSettings) -> Result<Option<Bmc>, ProviderError> {
+        let Some(address) = &boot.bmc else { return Ok(None) };
+        let (credentials, learned) = (self.credentials(address, boot)?, self.known(address)?.learned);
+        let mut open = self.open.lock();
+        let entry = open.entry((address.clone(), credentials.user.clone()));
+        Ok(Some(entry.or_insert_with(|| Bmc::new(address.clone(), credentials, learned)).clone()))
+    }
+
+    /// For calls that are repeated without anybody's request.
+    pub(crate) fn for_observing(&self, boot: &BootSettings) -> Option<Bmc> {
+        let refused_at = self.known(boot.bmc.as_ref()?).ok()?.refused_at;
+        self.of(boot).ok()?.filter(|_| refused_at.is_none_or(|time| time + REFUSAL_PAUSE < Timestamp::now()))
+    }
+
+    /// Stores what a call to the BMC of a recorded machine has shown.
+    pub(crate) fn noted<T>(&self, bmc: &Bmc, result: Result<T, BmcError>) -> Result<T, ProviderError> {
+        let stored = self.documents.update_json(&name(bmc.address()), |known: &mut Known| match &result {
+            Ok(_) => {
+                let learned = Learned { is_uefi: known.learned.is_uefi, ..bmc.learned() };
+                *known = Known { learned, refused_at: None };
+            }
+            Err(BmcError::PasswordRefused { .. }) => known.refused_at = Some(Timestamp::now()),
+            Err(_) => {}
+        });
+        if let Err(error) = stored {
+            tracing::debug!(%error, "cannot store what is known about a BMC");
+        }
+        result.map_err(|error| failed(&error))
+    }
+
+    pub(crate) fn learned(&self, address: &BmcAddress) -> Result<Learned, ProviderError> {
+        Ok(self.known(address)?.learned)
+    }
+
+    /// Takes effect when the BMC is next opened.
+    pub(crate) fn change(&self, address: &BmcAddress, change: impl Fn(&mut Learned)) -> Result<(), ProviderError> {
+        self.open.lock().retain(|(other, _), _| other != address);
+        Ok(self.documents.update_json(&name(address), |known: &mut Known| change(&mut known.learned))?)
+    }
+
+    pub(crate) fn forget(&self, address: &BmcAddress) -> Result<(), ProviderError> {
+        Ok(self.documents.remove(&name(address))?)
+    }
+
+    fn known(&self, address: &BmcAddress) -> Result<Known, ProviderError> {
+        Ok(self.documents.json(&name(address))?.unwrap_or_default())
+    }
+}
+
+fn name(address: &BmcAddress) -> String {
+    muster_stdx::percent_encode(&address.to_string())
+}
+
+pub(crate) fn failed(error: &BmcError) -> ProviderError {
+    let new = if error.is_temporary() { ProviderError::temporary } else { ProviderError::permanent };
+    let accept = matches!(error, BmcError::CertificateChanged { .. }).then_some("; `muster up` asks for that");
+    new("use the BMC", chain(error)).hint(format!("{}{}", error.hint(), accept.unwrap_or_default()))
+}
+
+/// Tries Wake-on-LAN, which nothing confirms.
+pub(crate) fn wake(interface: Option<&str>, mac: Mac) {
+    if let Some(Err(error)) = interface.map(|interface| muster_bmc::wake_on_lan(interface, mac.bytes())) {
+        tracing::debug!(error = chain(&error), "cannot wake a machine");
+    }
+}

@@ -1,0 +1,201 @@
+//! `muster metal`: finds physical machines, and returns diskless ones to their previous image.
+
+use std::time::{Duration, Instant};
+
+use muster_api::Permission;
+use muster_app::document::{VERSION, Version};
+use muster_app::documents;
+use muster_app::error::Failure;
+use muster_app::exit::ExitStatus;
+use muster_app::units::bytes;
+use muster_console::context::CommandContext;
+use muster_console::output::printer::one_line;
+use muster_console::values::parse_duration;
+use muster_operations::roll_back::roll_back;
+use muster_provider_metal::{Discovered, Discovery, DiscoveryRequest, Hardware};
+use muster_types::{NodeName, fold_names};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::image::progress::Progress;
+use crate::declaration::{Declaration, Execution, Route, Run, Section};
+
+/// Find physical machines, and roll back the image of diskless ones
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  muster metal discover --interface eno2\n  muster metal rollback @compute")]
+pub(crate) struct Args {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Action {
+    /// List machines that ask to boot from the network, as entries for `hosts`
+    ///
+    /// Turn the machines on one after the other: they are listed in that order. Without `--hardware`, they get no answer.
+    /// Needs the right to use the ports 67 and 69.
+    #[command(
+        after_help = "Examples:\n  muster metal discover --interface eno2                        until Ctrl-C\n  \
+                            muster metal discover --interface eno2 --hardware --count 8   with processors, memory, disks and cards"
+    )]
+    Discover(Discover),
+    /// Make diskless nodes take their previous image at their next reboot
+    ///
+    /// `muster up` then leaves out the image that was rolled back, until the file or a new build gives another one.
+    #[command(after_help = "Examples:\n  muster metal rollback @compute && muster node reboot @compute --batch 1")]
+    Rollback {
+        /// The nodes, as in `compute-[1-4]` or `@compute`
+        nodes: String,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+struct Discover {
+    /// The network card of this machine that is on the boot network
+    #[arg(long, value_name = "NAME")]
+    interface: String,
+    /// Boot each machine into memory, read its hardware, and turn it off; no disk is written
+    #[arg(long)]
+    hardware: bool,
+    /// The site's DHCP server gives the addresses
+    #[arg(long, requires = "hardware")]
+    proxy: bool,
+    /// More arguments of the kernel
+    #[arg(long, value_name = "TEXT", requires = "hardware", default_value = "", hide_default_value = true)]
+    arguments: String,
+    /// End when this many machines are known
+    #[arg(long, value_name = "N")]
+    count: Option<usize>,
+    /// End after this time
+    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = parse_duration)]
+    timeout: Duration,
+}
+
+/// The machines that have asked to boot, in the order of their first requests.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct DiscoveredMachines<'a> {
+    version: Version,
+    machines: &'a [Discovered],
+}
+
+/// The result for each node.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct RolledBack<'a> {
+    version: Version,
+    nodes: &'a [RolledBackNode],
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+struct RolledBackNode {
+    name: NodeName,
+    /// The image that it boots from now on.
+    image: Option<String>,
+    /// Why its image is unchanged.
+    error: Option<String>,
+}
+
+documents! {
+    const DOCUMENTS:
+    "metal-discover" => DiscoveredMachines<'_>,
+    "metal-rollback" => RolledBack<'_>,
+}
+
+pub(crate) const COMMAND: Declaration<Args> = Declaration {
+    section: Some(Section::Files(7)),
+    documents: &[DOCUMENTS],
+    execution: |args| match args.action {
+        Action::Discover(_) => Execution::new(Route::Here),
+        Action::Rollback { .. } => Execution::new(Route::Change(Permission::Operate)),
+    },
+    run: Run::Command(|args, context| Box::pin(run(args, context))),
+};
+
+async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
+    match args.action {
+        Action::Discover(args) => Box::pin(discover(args, context)).await,
+        Action::Rollback { nodes } => Box::pin(rollback(&nodes, context)).await,
+    }
+}
+
+async fn discover(args: Discover, context: &CommandContext) -> Result<ExitStatus, Failure> {
+    let (printer, interface) = (&context.printer, &args.interface);
+    let question = format!("Boot every machine that asks on {interface}, also those of others, and then turn it off?");
+    if args.hardware && !context.confirm(&question)? {
+        printer.note("Nothing was changed.");
+        return Ok(ExitStatus::FAILED);
+    }
+    let (program, progress) = (std::env::current_exe()?, Progress::new(printer));
+    let hardware = args.hardware.then(|| (program.as_path(), context.paths.images(), args.arguments.clone()));
+    let request = DiscoveryRequest { interface: interface.clone(), hardware, proxy: args.proxy };
+    let started = Discovery::start(request, &|now| progress.show("debian-12", &now)).await;
+    progress.finish();
+    let mut discovery = started?;
+    let interrupt = context.reporter.interrupt("Ending the discovery.".to_owned())?;
+    printer
+        .note(&format!("Waiting for machines on {interface}. Turn them on in the order that you want; Ctrl-C ends."));
+    let (begun, mut machines) = (Instant::now(), Vec::<Discovered>::new());
+    let is_known = |machine: &&Discovered| !args.hardware || machine.hardware.is_some();
+    let is_complete =
+        |machines: &[Discovered]| args.count.map(|count| machines.iter().filter(is_known).count() >= count);
+    while let Some(left) = args.timeout.checked_sub(begun.elapsed()).filter(|_| is_complete(&machines) != Some(true)) {
+        let Some(now) = interrupt.token.run_until_cancelled(discovery.next(left)).await else { break };
+        for (number, machine) in (1..).zip(&now).filter(|(_, machine)| !machines.contains(machine)) {
+            let stage = if machine.hardware.is_some() { Some("hardware read") } else { machine.stage.as_deref() };
+            printer.note(&format!("{number:>3}  {}  {}", machine.mac, stage.unwrap_or("asks to boot")));
+        }
+        machines = now;
+    }
+    discovery.stop().await;
+    if !printer.is_text() {
+        printer.json(&DiscoveredMachines { version: VERSION, machines: &machines })?;
+    } else if !machines.is_empty() {
+        printer.line("hosts:");
+        machines.iter().flat_map(entry).for_each(|line| printer.line(&line));
+    }
+    if machines.is_empty() {
+        printer.hint("no machine has asked to boot: check the cable, the VLAN, and that the firmware boots from this card by PXE");
+    }
+    Ok(if machines.is_empty() || is_complete(&machines) == Some(false) { ExitStatus::PARTLY } else { ExitStatus::DONE })
+}
+
+/// The lines for a cluster file. The choice of a disk is left to the user.
+fn entry(machine: &Discovered) -> Vec<String> {
+    let mut comments = Vec::from_iter(machine.firmware.clone());
+    let mut details = Vec::new();
+    if let Some(Hardware { product, serial, processor, cpus, memory_bytes, disks, cards, .. }) = &machine.hardware {
+        comments.extend([product.clone(), format!("serial number {serial}")]);
+        details.push(format!("{cpus} x {processor}, {} of memory", bytes(*memory_bytes)));
+        details.extend(disks.iter().map(|disk| format!("disk {disk}")));
+        details.extend(cards.iter().map(|card| format!("card {} ({})", card.mac, card.driver)));
+    }
+    let first = format!("  - {{ mac: \"{}\" }}  # {}", machine.mac, one_line(&comments.join(", ")));
+    [first].into_iter().chain(details.iter().map(|detail| format!("    # {}", one_line(detail)))).collect()
+}
+
+async fn rollback(nodes: &str, context: &CommandContext) -> Result<ExitStatus, Failure> {
+    let results = roll_back(nodes, context).await?.into_iter();
+    let nodes: Vec<_> = results
+        .map(|(name, result)| RolledBackNode { name, image: result.clone().ok(), error: result.err() })
+        .collect();
+    let done: Vec<&str> = nodes.iter().filter(|node| node.image.is_some()).map(|node| node.name.as_str()).collect();
+    let printer = &context.printer;
+    if printer.is_text() {
+        for RolledBackNode { name, image, error } in &nodes {
+            let boots = image.as_ref().map(|image| format!("takes the image {image} at its next reboot"));
+            printer.note(&format!("{name}: {}", boots.as_ref().or(error.as_ref()).map_or("", String::as_str)));
+        }
+        if !done.is_empty() {
+            printer.hint(&format!(
+                "reboot those that run the other image: muster node reboot '{}' --batch 1",
+                fold_names(done.iter().copied())
+            ));
+        }
+    } else {
+        printer.json(&RolledBack { version: VERSION, nodes: &nodes })?;
+    }
+    Ok(match done.len() {
+        0 => ExitStatus::FAILED,
+        count if count < nodes.len() => ExitStatus::PARTLY,
+        _ => ExitStatus::DONE,
+    })
+}
