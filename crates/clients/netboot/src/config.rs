@@ -132,7 +132,7 @@ pub struct Wake {
     pub credentials: Credentials,
     #[serde(default)]
     pub learned: Learned,
-    /// A machine that accepts or refuses a TCP connection to this port is running, and is left alone.
+    /// A machine that accepts or refuses a TCP connection to this port, or answers ARP, is running, and is left alone.
     pub port: u16,
     /// How long the machine must be silent before each attempt.
     pub after: Duration,

@@ -97,7 +97,9 @@ async fn stays_silent(shared: &Shared, mac: Mac, address: Ipv4Addr, wake: &Wake)
                     shared.with(|state| state.seen.insert(mac));
                     true
                 }
-                Ok(Err(io::ErrorKind::HostUnreachable | io::ErrorKind::TimedOut)) | Err(_) => is_listening(),
+                Ok(Err(io::ErrorKind::HostUnreachable | io::ErrorKind::TimedOut)) | Err(_) => {
+                    is_listening() && !is_neighbour(address)
+                }
                 Ok(Err(_)) => false,
             };
         if shared.with(|state| state.seen.contains(&mac)) {
@@ -110,6 +112,13 @@ async fn stays_silent(shared: &Shared, mac: Mac, address: Ipv4Addr, wake: &Wake)
         }
         sleep(CHECK_INTERVAL.min(wake.after).max(Duration::from_millis(100))).await;
     }
+}
+
+/// Whether the address answers ARP, as that of a running machine does whose firewall blocks the port. True if that is unknown.
+fn is_neighbour(address: Ipv4Addr) -> bool {
+    let Ok(table) = fs_err::read_to_string("/proc/thread-self/net/arp") else { return true };
+    let address = address.to_string();
+    table.lines().any(|line| matches!(line.split_whitespace().collect::<Vec<_>>()[..], [ip, _, flags, ..] if ip == address && flags != "0x0"))
 }
 
 async fn record(shared: Arc<Shared>, mac: Mac, source: ConsoleSource) -> Result<(), Infallible> {

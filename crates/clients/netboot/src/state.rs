@@ -72,18 +72,23 @@ impl Shared {
     }
 
     pub(crate) fn note_sent(&self, target: &Target, name: &str) {
-        let stage = match &target.linux {
-            Some(linux) if linux.files().last() == Some(name) => Some(Stage::InitramfsSent),
-            Some(linux) if linux.kernel == name => Some(Stage::KernelSent),
-            Some(_) if name == GRUB => Some(Stage::LoaderStarted),
-            Some(_) if target.is_loader(name) => Some(Stage::LoaderSent),
-            _ => None,
-        };
         self.note(target.mac, |status, now| {
             status.observed.missing_files.remove(name);
-            if let Some(stage) = stage {
-                status.reach(stage, now);
-            }
+            let Some(linux) = &target.linux else { return };
+            let sent = &mut status.observed.sent_files;
+            let stage = if linux.files().any(|own| own == name) {
+                sent.insert(name.to_owned());
+                // GRUB may finish a short initrd before a long one.
+                let is_complete = linux.files().all(|own| sent.contains(own));
+                if is_complete { Stage::InitramfsSent } else { Stage::KernelSent }
+            } else if name == GRUB {
+                Stage::LoaderStarted
+            } else if target.is_loader(name) {
+                Stage::LoaderSent
+            } else {
+                return;
+            };
+            status.reach(stage, now);
         });
     }
 

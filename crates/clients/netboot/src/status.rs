@@ -106,6 +106,8 @@ pub struct Observations {
     pub has_tried_http_boot: bool,
     /// Files that it needs and the service does not have.
     pub missing_files: BTreeSet<String>,
+    /// Its kernel and initrds, as far as they were sent in this boot.
+    pub sent_files: BTreeSet<String>,
     pub failed_transfer: Option<String>,
     /// A document that it has asked for too late.
     pub expired_document: Option<String>,
@@ -225,6 +227,9 @@ impl MachineStatus {
         if self.stage < Some(stage) {
             (self.stage, self.stage_at) = (Some(stage), Some(now));
             self.observed.failed_transfer = None;
+            if stage >= Stage::LoaderRequested {
+                (self.observed.has_declined, self.observed.has_tried_http_boot) = (false, false);
+            }
         }
     }
 
@@ -242,6 +247,7 @@ impl MachineStatus {
         };
         self.boots = self.boots.saturating_add(1);
         (self.previous, self.stage, self.stage_at) = (self.stage, Some(stage), Some(now));
+        self.observed.sent_files.clear();
         if self.previous >= Some(Stage::InitramfsSent) {
             self.observed = Observations::default();
         }

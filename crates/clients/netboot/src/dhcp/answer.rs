@@ -13,6 +13,8 @@ use crate::{Addressing, Firmware, MachineStatus, Stage, routes};
 const PXE: &[u8] = b"PXEClient";
 /// Sub-option 6, discovery control: load the boot file without searching for boot servers.
 const LOAD_AT_ONCE: [u8; 4] = [6, 1, 8, 255];
+/// Sub-option 176 of iPXE: do not wait for a proxy's offer, which takes two seconds.
+const NO_PROXY: [u8; 3] = [176, 1, 1];
 /// Addresses are fixed, and machines must keep them while no service runs.
 const INFINITE: [u8; 4] = [255; 4];
 
@@ -80,6 +82,9 @@ pub(super) fn answer(state: &mut State, context: Context, request: &Packet) -> O
     let mut reply = reply?;
     if let Some(file) = file.filter(|_| reply.kind != Kind::Nak) {
         (reply.next_server, reply.file) = (*context.server.ip(), file.into_bytes());
+    }
+    if !is_proxy && matches!(client, Client::Ipxe(_)) {
+        reply.set(option::IPXE, NO_PROXY);
     }
     Some(reply)
 }

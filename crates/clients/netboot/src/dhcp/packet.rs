@@ -24,6 +24,7 @@ pub mod option {
     pub const ARCHITECTURE: u8 = 93;
     pub const INTERFACE_VERSION: u8 = 94;
     pub const MACHINE_ID: u8 = 97;
+    pub const IPXE: u8 = 175;
     /// From the range for private use: marks Muster's packets.
     pub const MARK: u8 = 224;
 }
