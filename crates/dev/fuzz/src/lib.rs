@@ -8,13 +8,23 @@ mod properties;
 #[path = "../../../core/occopus/src/scalar.rs"]
 mod scalar;
 
-// The properties checked by the tests of `muster_cloudinit`, `muster_gossip`, `muster_types` and `muster_doc`.
+// The same for the parsers of the boot service, whose crate would bring in a runtime and TLS.
+#[expect(dead_code, unreachable_pub, reason = "only the parser is used")]
+#[path = "../../../clients/netboot/src/dhcp/packet.rs"]
+mod dhcp;
+#[expect(dead_code, unreachable_pub, reason = "only the parser is used")]
+#[path = "../../../clients/netboot/src/tftp/packet.rs"]
+mod tftp;
+
+// The properties checked by the tests of `muster_cloudinit`, `muster_gossip`, `muster_netboot`, `muster_types` and `muster_doc`.
 #[path = "../../../core/cloudinit/tests/common/read.rs"]
 mod cloud_config;
 #[path = "../../../core/gossip/tests/common/bytes.rs"]
 mod gossip;
 #[path = "../../../base/types/tests/common/text.rs"]
 mod names;
+#[path = "../../../clients/netboot/tests/common/packets.rs"]
+mod netboot;
 #[path = "../../../base/doc/tests/common/render.rs"]
 mod template;
 #[path = "../../../base/doc/tests/common/text.rs"]
@@ -40,7 +50,7 @@ macro_rules! text {
 }
 
 /// `cargo xtask soak fuzz` uses the same names.
-const TARGETS: [(&str, Check); 8] = [
+const TARGETS: [(&str, Check); 10] = [
     ("yaml", text!(yaml::check_yaml)),
     ("node-sets", text!(node_set)),
     ("templates", |bytes| {
@@ -56,6 +66,8 @@ const TARGETS: [(&str, Check); 8] = [
     ("occopus", text!(occopus_scalar)),
     ("sizes", text!(names::check_size)),
     ("durations", text!(yaml::check_duration)),
+    ("dhcp", netboot::check_dhcp),
+    ("tftp", netboot::check_tftp),
 ];
 
 fn node_set(text: &str) {

@@ -29,7 +29,7 @@ pub use http_mock::{HttpMock, Received};
 pub use machine::ports::free_port;
 pub use machine::{require_networks, require_nodes, require_nodes_as_plain_user, supports_nodes};
 pub use network::nat_sites::NatSites;
-pub use network::{Inside, Network};
+pub use network::{Inside, Network, Rack, pxe};
 pub use python::python;
 pub use qemu::Qemu;
 pub use run::{Output, Running, copy_program};

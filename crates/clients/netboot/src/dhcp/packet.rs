@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-use crate::Mac;
+use muster_types::Mac;
 
 /// Codes of options (RFC 2132, RFC 3004, RFC 4578).
 pub mod option {

@@ -1,11 +1,15 @@
 //! Separate networks for tests, with only a loopback device, so that all addresses and ports are free.
 
 pub(crate) mod nat_sites;
+pub mod pxe;
+mod rack;
 
 use std::fs::File;
 use std::process::Command;
 
 use nix::sched::{CloneFlags, setns, unshare};
+
+pub use self::rack::Rack;
 
 /// Removed when this is dropped and no process uses it any more.
 pub struct Network(File);

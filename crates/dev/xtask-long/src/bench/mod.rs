@@ -10,6 +10,7 @@ mod growth;
 mod hosts;
 mod http;
 mod measure;
+mod metal;
 mod nodes;
 mod services;
 mod slurm;
@@ -50,6 +51,8 @@ enum Name {
     Slurm(slurm::Args),
     /// Time until a virtual machine is ready, compared with the login prompt of the same image without an agent
     Vms(vms::Args),
+    /// 200 machines that boot from the network at once: time and memory, compared with dnsmasq and nginx
+    Metal(metal::Args),
     /// `--help`, `status` of 100 nodes and `nodes fold` of 10,000 names, compared with `nodeset`
     Cli(cli::Args),
     /// A command on 20 and 200 hosts, with and without agents; compared with pssh, pdsh, clush and Ansible
@@ -97,6 +100,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         Name::Ec2(ec2) => ("ec2", ec2::run(ec2, &program)?),
         Name::Slurm(slurm) => ("slurm", slurm::run(slurm, &program)?),
         Name::Vms(vms) => ("vms", vms::run(vms, &program)?),
+        Name::Metal(metal) => ("metal", metal::run(metal, &program)?),
         Name::Gossip(gossip) => ("gossip", gossip::run(gossip, &program)?),
         Name::Tasks(tasks) => ("tasks", tasks::run(tasks, &program)?),
         Name::Services(services) => ("services", services::run(services, &program)?),

@@ -17,7 +17,7 @@ struct Target {
     seeds: &'static [&'static str],
 }
 
-const TARGETS: [Target; 8] = [
+const TARGETS: [Target; 10] = [
     Target { name: "yaml", seeds: &["examples", "recipes", "crates/base/doc/tests/yaml.rs"] },
     Target { name: "node-sets", seeds: &["crates/base/types/src/nodeset/tests.rs"] },
     Target {
@@ -29,6 +29,8 @@ const TARGETS: [Target; 8] = [
     Target { name: "occopus", seeds: &["crates/core/occopus/src/dump.rs", "crates/core/occopus/src/scalar.rs"] },
     Target { name: "sizes", seeds: &["crates/base/types/src/size.rs"] },
     Target { name: "durations", seeds: &["crates/base/doc/src/scalar.rs"] },
+    Target { name: "dhcp", seeds: &["crates/clients/netboot/tests/common/dhcp.txt"] },
+    Target { name: "tftp", seeds: &["crates/clients/netboot/tests/common/tftp.txt"] },
 ];
 
 /// Each uses one CPU.

@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, bail};
 use super::Missing;
 use crate::out::say;
 use crate::shell::{self, command};
-use crate::test::Area::{self, Clouds, Containers, Data, Formats, Gossip, Hosts, Nodes, Tasks, Vms, Web};
+use crate::test::Area::{self, Clouds, Containers, Data, Formats, Gossip, Hosts, Metal, Nodes, Tasks, Vms, Web};
 use crate::workspace;
 
 struct Need {
@@ -23,7 +23,7 @@ struct Need {
 /// Packages, with the areas whose tests need them. Remove an entry with the last test that needs it.
 type Needs = &'static [(&'static [Area], &'static [Need])];
 
-const WITH_NODES: &[Area] = &[Nodes, Containers, Vms, Hosts, Clouds, Data, Tasks, Gossip, Web];
+const WITH_NODES: &[Area] = &[Nodes, Containers, Vms, Metal, Hosts, Clouds, Data, Tasks, Gossip, Web];
 
 const PYTHON: Need = Need { program: "python3", package: "python3-venv", why: "runs test peers and linters" };
 const NPM: Need = Need { program: "npm", package: "npm", why: "builds the web interface, with Node.js" };
@@ -75,6 +75,17 @@ const INSTALLED: Needs = &[
             Need { program: "qemu-img", package: "qemu-utils", why: "creates disks of virtual machines" },
             Need { program: "lz4", package: "lz4", why: "unpacks the kernel of the small guest" },
             Need { program: "mke2fs", package: "e2fsprogs", why: "creates the disk of the small guest" },
+        ],
+    ),
+    (
+        &[Metal],
+        &[
+            Need { program: "ipmitool", package: "ipmitool", why: "speaks IPMI" },
+            Need { program: "dnsmasq", package: "dnsmasq-base", why: "is the site's DHCP server" },
+            Need { program: "tftp", package: "tftp-hpa", why: "is a TFTP client" },
+            Need { program: "swtpm", package: "swtpm", why: "is the TPM of machines in the rack" },
+            Need { program: "mke2fs", package: "e2fsprogs", why: "creates their disks with data" },
+            Need { program: "openssl", package: "openssl", why: "creates the certificate of their BMCs" },
         ],
     ),
     (&[Web], &[NPM, Need { program: "chromium", package: "chromium", why: "runs the tests of the web interface" }]),
@@ -142,7 +153,19 @@ const PEERS: Needs = &[
         }],
     ),
     (
-        &[Vms],
+        &[Metal],
+        &[
+            Need {
+                program: "ipmi_sim",
+                package: "openipmi libopenipmi0 libpopt0",
+                why: "is the BMC of machines in the rack",
+            },
+            Need { program: "../lib/ipxe/qemu/pxe-e1000.rom", package: "ipxe-qemu", why: "boots machines with BIOS" },
+            Need { program: "nginx", package: "nginx", why: "is the HTTP server that `bench metal` compares with" },
+        ],
+    ),
+    (
+        &[Vms, Metal],
         &[Need {
             program: "qemu-system-x86_64",
             package: "qemu-system-x86 qemu-system-common qemu-system-data seabios ovmf libbpf1 libcapstone4 libdaxctl1 \

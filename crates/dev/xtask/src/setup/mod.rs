@@ -41,6 +41,9 @@ pub(crate) fn for_tests(areas: &[Area]) -> Result<()> {
     if areas.contains(&Area::Data) {
         missing.extend(tools::SWIFT.missing().into_iter().chain(tools::missing_minio()));
     }
+    if areas.contains(&Area::Metal) {
+        missing.extend(tools::SUSHY.missing());
+    }
     if areas.iter().any(|area| *area != Area::Basic) {
         say(
             "At first use, tests download images of Debian to target/test-images and Python libraries to target/*/tmp.",

@@ -16,6 +16,8 @@ pub(crate) const DENY: CargoPlugin = CargoPlugin { name: "deny", version: "0.19.
 pub(crate) const LINTERS: PythonTools = PythonTools { name: "linters", packages: &["ruff==0.17.5", "mypy==2.4.1"] };
 /// The S3 server of the tests.
 pub(super) const SWIFT: PythonTools = PythonTools { name: "swift", packages: &["swift==2.38.3"] };
+/// The Redfish server of the rack.
+pub(super) const SUSHY: PythonTools = PythonTools { name: "sushy", packages: &["sushy-tools==2.2.0"] };
 
 /// A subcommand of cargo.
 #[derive(Clone, Copy)]

@@ -1,6 +1,6 @@
 //! Assigns each test to an area, which decides what is installed for it.
 
-use Area::{Basic, Clouds, Containers, Data, Formats, Gossip, Hosts, Nodes, Tasks, Vms, Web};
+use Area::{Basic, Clouds, Containers, Data, Formats, Gossip, Hosts, Metal, Nodes, Tasks, Vms, Web};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Area {
@@ -12,6 +12,8 @@ pub(crate) enum Area {
     Containers,
     /// QEMU
     Vms,
+    /// Network boot and BMCs
+    Metal,
     /// Existing hosts with sshd
     Hosts,
     /// Test servers of clouds, with machines
@@ -60,6 +62,8 @@ const RULES: &[Rule] = &[
     root(Containers, "muster::docker", ALL),
     user(Vms, "muster::local", &["qemu::"]),
     user(Vms, "muster-provider-qemu", &["kvm::tests::the_test_guest"]),
+    root(Metal, "muster-bmc::bmc", &["rack::"]),
+    root(Metal, "muster-netboot::netboot", &["served::"]),
     root(Hosts, "muster::ssh_hosts", ALL),
     root(Hosts, "muster::vpn", ALL),
     root(
