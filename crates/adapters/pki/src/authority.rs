@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use jiff::{SignedDuration, Timestamp};
 use muster_store::{Documents, Write};
 use muster_types::{ClusterName, NodeName, Redacted};
-use rcgen::{CertificateParams, Issuer, KeyPair, PublicKeyData as _, SubjectPublicKeyInfo};
+use rcgen::{KeyPair, PublicKeyData as _, SubjectPublicKeyInfo};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, CertificateSigningRequestDer};
 use x509_parser::certificate::X509Certificate;
@@ -15,9 +15,11 @@ use x509_parser::prelude::FromDer as _;
 use x509_parser::x509::AlgorithmIdentifier;
 
 use crate::certificate::{self, CA_DAYS, NODE_DAYS, OPERATOR_DAYS};
+use crate::issuer::{Issuer, Profile, Template};
 use crate::node::one_certificate;
 use crate::peer::{Peer, identity_of, is_operator_name};
-use crate::{PkiError, Validity, certificate_validity, keyring};
+use crate::subject::Subject;
+use crate::{PkiError, Validity, certificate_validity, issued_nodes, keyring};
 
 const CA_KEY: &str = "ca.key";
 const CA_CERTIFICATE: &str = "ca.crt";
@@ -33,7 +35,7 @@ pub struct Authority {
     ca_pem: String,
     ca_der: CertificateDer<'static>,
     not_after: Timestamp,
-    issuer: Issuer<'static, KeyPair>,
+    issuer: Issuer,
 }
 
 /// A certificate and its key, PEM.
@@ -80,8 +82,9 @@ impl Authority {
             if let Some(found) = found {
                 return Ok((Vec::new(), (String::from_utf8_lossy(&found.content).into_owned(), pair)));
             }
-            let signed = certificate::ca(cluster, Validity::days(Timestamp::now(), CA_DAYS))?.self_signed(&pair);
-            let pem = signed.map_err(|source| PkiError::Sign { subject: "the CA".to_owned(), source })?.pem();
+            let subject = Subject::organization(cluster.as_str()).named("muster CA");
+            let template = Template::new(Profile::Authority, subject, Validity::days(Timestamp::now(), CA_DAYS))?;
+            let pem = template.self_signed(&pair)?;
             Ok((vec![Write::put(CA_KEY, pair.serialize_pem()), Write::put(CA_CERTIFICATE, pem.clone())], (pem, pair)))
         })?;
         Self::assemble(documents, cluster, ca_pem, pair)
@@ -107,7 +110,7 @@ impl Authority {
         if not_after <= Timestamp::now() {
             return Err(PkiError::CaExpired { path });
         }
-        let issuer = Issuer::from_ca_cert_der(&ca_der, pair).map_err(|error| damaged(&error.to_string()))?;
+        let issuer = Issuer::new(&parsed, pair);
         Ok(Self { documents: documents.clone(), cluster: cluster.clone(), ca_pem, ca_der, not_after, issuer })
     }
 
@@ -156,31 +159,34 @@ impl Authority {
                 matches!(identity_of(found), Some(Peer::Operator { cluster, .. }) if cluster == self.cluster);
             is_operator && is_ecdsa_p256(&found.public_key().algorithm)
         };
-        self.kept("operator", now, is_ours, |validity| certificate::leaf(&peer, validity))
+        self.kept("operator", now, is_ours, |validity| self.template(Profile::Peer(&peer), name, validity))
     }
 
     /// The certificate of the owner's server for other programs, valid for these names and addresses. Stored like that of the
     /// operator, and renewed if a name is missing.
     pub fn server(&self, names: &BTreeSet<String>) -> Result<Identity, PkiError> {
         let is_good = |found: &X509Certificate<'_>| certificate::names(found).is_superset(names);
-        self.kept("server", Timestamp::now(), is_good, |validity| certificate::server(&self.cluster, names, validity))
+        let listed = Vec::from_iter(names.iter().cloned());
+        let make = |validity| self.template(Profile::Server(&listed), "muster server", validity);
+        self.kept("server", Timestamp::now(), is_good, make)
     }
 
     /// Creates a certificate for another operator, whose key is not stored here.
     pub fn invite(&self, name: &str) -> Result<Identity, PkiError> {
         let pair = certificate::new_key()?;
         let peer = Peer::Operator { cluster: self.cluster.clone(), name: name.to_owned() };
-        let certificate_pem = self.sign(&peer, Validity::days(Timestamp::now(), OPERATOR_DAYS), &pair)?;
+        let template = self.template(Profile::Peer(&peer), name, Validity::days(Timestamp::now(), OPERATOR_DAYS))?;
+        let certificate_pem = self.issuer.sign(&template, &pair)?;
         Ok(Identity { certificate_pem, key_pem: Redacted::new(pair.serialize_pem()) })
     }
 
     /// The stored certificate and key, unless they are about to expire, do not match, or `is_good` rejects them.
-    fn kept(
+    fn kept<'t>(
         &self,
         stem: &str,
         now: Timestamp,
         is_good: impl Fn(&X509Certificate<'_>) -> bool,
-        make: impl Fn(Validity) -> Result<CertificateParams, PkiError>,
+        make: impl Fn(Validity) -> Result<Template<'t>, PkiError>,
     ) -> Result<Identity, PkiError> {
         let [key_name, certificate_name] = ["key", "crt"].map(|ending| format!("{stem}.{ending}"));
         self.documents.update(&key_name, |key| {
@@ -192,9 +198,7 @@ impl Authority {
             }
             self.require_stored()?;
             let pair = certificate::new_key()?;
-            let params = make(Validity::days(now, OPERATOR_DAYS).until(self.not_after))?;
-            let signed = params.signed_by(&pair, &self.issuer);
-            let certificate = signed.map_err(|source| PkiError::Sign { subject: stem.to_owned(), source })?.pem();
+            let certificate = self.issuer.sign(&make(Validity::days(now, OPERATOR_DAYS))?, &pair)?;
             let key = pair.serialize_pem();
             let writes = vec![Write::put(&key_name, key.clone()), Write::put(&certificate_name, certificate.clone())];
             Ok((writes, Identity { certificate_pem: certificate, key_pem: Redacted::new(key) }))
@@ -212,8 +216,18 @@ impl Authority {
         self.sign_node_for(request_pem, node, Validity::days(Timestamp::now(), NODE_DAYS))
     }
 
+    /// `sign_node` for the first certificate of a machine. Revokes those of earlier machines of this node.
+    pub fn enrol_node(&self, request_pem: &str, node: &NodeName) -> Result<String, PkiError> {
+        let key = Self::requested_key(request_pem, node)?;
+        self.sign(node, Validity::days(Timestamp::now(), NODE_DAYS), &key, Some(&hex::encode(key.der_bytes())))
+    }
+
     /// `sign_node` with a given validity, which is limited to that of the CA.
     pub fn sign_node_for(&self, request_pem: &str, node: &NodeName, validity: Validity) -> Result<String, PkiError> {
+        self.sign(node, validity, &Self::requested_key(request_pem, node)?, None)
+    }
+
+    fn requested_key(request_pem: &str, node: &NodeName) -> Result<SubjectPublicKeyInfo, PkiError> {
         let refused = |detail: &str| PkiError::Request { node: node.clone(), detail: detail.to_owned() };
         if request_pem.len() > REQUEST_BYTES_MAX {
             return Err(refused("the request is too long"));
@@ -227,14 +241,26 @@ impl Authority {
         if !is_ecdsa_p256(&request.certification_request_info.subject_pki.algorithm) {
             return Err(refused("its key is not an ECDSA key on P-256"));
         }
-        let peer = Peer::Node { cluster: self.cluster.clone(), name: node.clone() };
-        self.sign(&peer, validity, &key)
+        Ok(key)
     }
 
-    fn sign(&self, peer: &Peer, validity: Validity, key: &impl rcgen::PublicKeyData) -> Result<String, PkiError> {
-        let params = certificate::leaf(peer, validity.until(self.not_after))?;
-        let signed = params.signed_by(key, &self.issuer);
-        Ok(signed.map_err(|source| PkiError::Sign { subject: peer.uri(), source })?.pem())
+    fn sign(
+        &self,
+        node: &NodeName,
+        validity: Validity,
+        key: &SubjectPublicKeyInfo,
+        enrolled_key: Option<&str>,
+    ) -> Result<String, PkiError> {
+        let peer = Peer::Node { cluster: self.cluster.clone(), name: node.clone() };
+        let template = self.template(Profile::Peer(&peer), node.as_str(), validity)?;
+        let serial = certificate::serial_text(template.serial.as_deref().unwrap_or_default());
+        self.require_stored()?;
+        issued_nodes::record(&self.documents, node, &serial, enrolled_key)?;
+        self.issuer.sign(&template, key)
+    }
+
+    fn template<'t>(&self, profile: Profile<'t>, name: &str, validity: Validity) -> Result<Template<'t>, PkiError> {
+        Template::new(profile, Subject::organization(self.cluster.as_str()).named(name), validity.until(self.not_after))
     }
 
     fn is_still_valid(

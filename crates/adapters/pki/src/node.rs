@@ -1,13 +1,15 @@
 //! The node's part: creates a key and a certificate request, and checks the certificate that it receives.
 
-use muster_types::{ClusterName, NodeName, Redacted};
+use muster_types::{ClusterName, NodeName, Redacted, Timestamp};
 use rcgen::{CertificateParams, KeyPair, PublicKeyData as _};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer as _;
 
+use crate::issuer::{Profile, Template};
 use crate::peer::{Peer, identity_of};
+use crate::subject::Subject;
 use crate::{PkiError, Validity, certificate, certificate_validity};
 
 /// A key that never leaves the machine where it was created.
@@ -41,9 +43,10 @@ impl NodeKey {
 
     /// The certificate that the node uses until it is enrolled, PEM.
     pub fn self_signed(&self, cluster: &ClusterName, node: &NodeName) -> Result<String, PkiError> {
-        let params = certificate::self_signed(node.as_str(), cluster)?;
-        let signed = params.self_signed(&self.pair);
-        Ok(signed.map_err(|source| PkiError::Sign { subject: node.to_string(), source })?.pem())
+        // Its validity is not checked: trust comes from the proof over the certificate, and the node's clock may be wrong.
+        let validity = Validity::days(Timestamp::now(), certificate::CA_DAYS);
+        let subject = Subject::organization(cluster.as_str()).named(node.as_str());
+        Template::new(Profile::Unenrolled, subject, validity)?.self_signed(&self.pair)
     }
 
     /// Checks that a certificate is for this key and this node, and signed by this CA. Its validity period is not checked: the

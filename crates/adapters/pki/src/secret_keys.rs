@@ -7,26 +7,30 @@ use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
 use aws_lc_rs::{digest, hmac};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, PKCS_ED25519,
-};
+use jiff::Timestamp;
+use rcgen::{KeyPair, PKCS_ED25519};
 use rustls_pki_types::PrivatePkcs8KeyDer;
 
-use crate::PkiError;
+use crate::der::{self, block, pem_blocks};
+use crate::issuer::{Issuer, Profile, Template};
 use crate::predecessor::Predecessor;
+use crate::subject::Subject;
+use crate::{PkiError, Validity};
 
 /// What precedes the seed in a PKCS #8 document (RFC 8410, section 7).
 const PKCS8_PREFIX: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
 /// The start of an unencrypted file with one key (PROTOCOL.key of OpenSSH): no cipher, no key derivation, no options.
 const SSH_HEADER: &[u8] = b"openssh-key-v1\0\0\0\0\x04none\0\0\0\x04none\0\0\0\0\0\0\0\x01";
 const SSH_LABEL: &str = "OPENSSH PRIVATE KEY";
-const SSH_TYPE: &[u8] = b"ssh-ed25519";
+pub(crate) const SSH_TYPE: &[u8] = b"ssh-ed25519";
+/// From 2020 to 2120.
+const VALIDITY: Validity =
+    Validity { not_before: Timestamp::constant(1_577_836_800, 0), not_after: Timestamp::constant(4_733_510_400, 0) };
 
 /// A certificate authority that is a secret of a recipe. Its certificates are valid as long as the cluster exists.
 pub struct RecipeAuthority {
     certificate: String,
-    issuer: Issuer<'static, KeyPair>,
+    issuer: Issuer,
     /// Derives the keys of certificates.
     derivation: hmac::Key,
     predecessor: Predecessor,
@@ -40,7 +44,8 @@ impl RecipeAuthority {
         let key =
             KeyPair::from_pem(block(secret, "PRIVATE KEY")?).ok().filter(|key| key.is_compatible(&PKCS_ED25519))?;
         let derivation = hmac::Key::new(hmac::HMAC_SHA256, key.serialized_der());
-        let issuer = Issuer::from_ca_cert_pem(&certificate, key).ok()?;
+        let own = der::from_pem(&certificate, "CERTIFICATE").into_iter().next()?;
+        let issuer = Issuer::new(&x509_parser::parse_x509_certificate(&own).ok()?.1, key);
         certificate.extend(predecessor.authorities.iter().flat_map(|earlier| ["\n", earlier]));
         Some(Self { certificate, issuer, derivation, predecessor })
     }
@@ -71,15 +76,8 @@ impl RecipeAuthority {
         if let Some(issued) = self.predecessor.issued_for(names) {
             return Ok(issued.certificate.clone());
         }
-        let failed = |source| PkiError::Sign { subject: names.join(", "), source };
-        let mut params = params(names.first().map_or("", String::as_str));
-        params.subject_alt_names = CertificateParams::new(names.to_vec()).map_err(failed)?.subject_alt_names;
-        params.is_ca = IsCa::ExplicitNoCa;
-        params.use_authority_key_identifier_extension = true;
-        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        let certificate = params.signed_by(&self.pair_for(names)?, &self.issuer).map_err(failed)?;
-        Ok(certificate.pem().trim_end().to_owned())
+        let template = template(Profile::Host(names), names.first().map_or("", String::as_str));
+        Ok(self.issuer.sign(&template, &self.pair_for(names)?)?.trim_end().to_owned())
     }
 
     fn pair_for(&self, names: &[String]) -> Result<KeyPair, PkiError> {
@@ -92,11 +90,8 @@ pub(crate) fn authority(seed: &[u8]) -> Result<String, PkiError> {
     let key = pair(seed)?;
     // Trust stores find authorities by name, so each has its own.
     let id = hex::encode(&digest::digest(&digest::SHA256, seed).as_ref()[..4]);
-    let mut params = params(&format!("muster recipe CA {id}"));
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    let signed = params.self_signed(&key).map_err(|source| PkiError::Sign { subject: "a CA".to_owned(), source })?;
-    Ok(key.serialize_pem() + signed.pem().trim_end())
+    let signed = template(Profile::Authority, &format!("muster recipe CA {id}")).self_signed(&key)?;
+    Ok(key.serialize_pem() + signed.trim_end())
 }
 
 fn pair(seed: &[u8]) -> Result<KeyPair, PkiError> {
@@ -104,25 +99,8 @@ fn pair(seed: &[u8]) -> Result<KeyPair, PkiError> {
     KeyPair::from_pkcs8_der_and_sign_algo(&document, &PKCS_ED25519).map_err(|source| PkiError::Generate { source })
 }
 
-fn params(common_name: &str) -> CertificateParams {
-    let mut params = CertificateParams::default();
-    params.distinguished_name = DistinguishedName::new();
-    params.distinguished_name.push(DnType::CommonName, common_name);
-    params.not_before = rcgen::date_time_ymd(2020, 1, 1);
-    params.not_after = rcgen::date_time_ymd(2120, 1, 1);
-    params
-}
-
-/// All PEM blocks with this label.
-pub fn pem_blocks<'t>(text: &'t str, label: &str) -> Vec<&'t str> {
-    text.match_indices(&format!("-----BEGIN {label}-----")).filter_map(|(at, _)| block(&text[at..], label)).collect()
-}
-
-/// The first PEM block with this label, including its first and last line.
-fn block<'t>(text: &'t str, label: &str) -> Option<&'t str> {
-    let (begin, end) = (format!("-----BEGIN {label}-----"), format!("-----END {label}-----"));
-    let rest = &text[text.find(&begin)?..];
-    Some(&rest[..rest.find(&end)? + end.len()])
+fn template<'t>(profile: Profile<'t>, common_name: &str) -> Template<'t> {
+    Template { profile, subject: Subject::empty().named(common_name), validity: VALIDITY, serial: None }
 }
 
 /// A private key in the format of OpenSSH, from 32 bytes.
@@ -130,10 +108,10 @@ pub(crate) fn ssh_key(seed: &[u8]) -> Option<String> {
     let pair = Ed25519KeyPair::from_seed_unchecked(seed).ok()?;
     let public = pair.public_key().as_ref();
     // Two equal check numbers, the key, an empty comment, and padding to a multiple of 8.
-    let mut private = [vec![0; 8], strings(&[SSH_TYPE, public, &[seed, public].concat(), b""])?].concat();
+    let mut private = [vec![0; 8], strings(&[SSH_TYPE, public, &[seed, public].concat(), b""])].concat();
     let padding = private.len().next_multiple_of(8) - private.len();
     private.extend((1u8..8).take(padding));
-    let text = STANDARD.encode([SSH_HEADER, &strings(&[&strings(&[SSH_TYPE, public])?, &private])?].concat());
+    let text = STANDARD.encode([SSH_HEADER, &strings(&[&strings(&[SSH_TYPE, public]), &private])].concat());
     let lines: Vec<_> = text.as_bytes().chunks(70).map(String::from_utf8_lossy).collect();
     Some(format!("-----BEGIN {SSH_LABEL}-----\n{}\n-----END {SSH_LABEL}-----", lines.join("\n")))
 }
@@ -147,16 +125,41 @@ pub fn ssh_public_key(private: &str) -> Option<String> {
 }
 
 /// Each value after its length (RFC 4251, section 5).
-fn strings(values: &[&[u8]]) -> Option<Vec<u8>> {
+pub(crate) fn strings(values: &[&[u8]]) -> Vec<u8> {
     let mut bytes = Vec::new();
     for value in values {
-        bytes.extend(u32::try_from(value.len()).ok()?.to_be_bytes());
+        bytes.extend(u32::try_from(value.len()).expect("keys and lists are small").to_be_bytes());
         bytes.extend(*value);
     }
-    Some(bytes)
+    bytes
 }
 
-fn first_string(bytes: &[u8]) -> Option<&[u8]> {
+pub(crate) fn first_string(bytes: &[u8]) -> Option<&[u8]> {
     let (length, rest) = bytes.split_first_chunk::<4>()?;
     rest.get(..usize::try_from(u32::from_be_bytes(*length)).ok()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+    use rcgen::{CertificateParams, DistinguishedName, DnType, IsCa, KeyUsagePurpose};
+
+    use super::*;
+
+    /// They are part of the configuration of nodes, so another byte would restart their services.
+    #[test]
+    fn certificates_of_recipes_are_those_that_9ac127e_made() {
+        let (secret, names) = (authority(&[7; 32]).unwrap(), ["web-1", "10.0.0.1"].map(str::to_owned));
+        let ca = RecipeAuthority::parse(&secret).unwrap();
+        let mut params = CertificateParams::new(names.to_vec()).unwrap();
+        params.distinguished_name = DistinguishedName::new();
+        params.distinguished_name.push(DnType::CommonName, "web-1");
+        (params.not_before, params.not_after) = (rcgen::date_time_ymd(2020, 1, 1), rcgen::date_time_ymd(2120, 1, 1));
+        (params.is_ca, params.use_authority_key_identifier_extension) = (IsCa::ExplicitNoCa, true);
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = vec![ServerAuth, ClientAuth];
+        let issuer = rcgen::Issuer::from_ca_cert_pem(ca.certificate(), pair(&[7; 32]).unwrap()).unwrap();
+        let released = params.signed_by(&ca.pair_for(&names).unwrap(), &issuer).unwrap().pem();
+        assert_eq!(ca.certificate_for(&names).unwrap(), released.trim_end());
+    }
 }
