@@ -6,6 +6,7 @@ use muster_app::env::{CALLER, UPLOAD_ROOT};
 use muster_app::error::Failure;
 use muster_app::paths::Paths;
 use muster_app::report::Reporter;
+use muster_engine::certificates::NodeCertificates;
 use muster_engine::compile::Reach;
 use muster_store::{Documents, Store};
 use muster_store_sqlite::SqliteStore;
@@ -89,6 +90,11 @@ impl Context {
     /// The keys and secrets of a cluster.
     pub fn pki(&self, cluster: &ClusterName) -> Documents {
         self.documents_of(cluster).at("pki")
+    }
+
+    /// The certificates of named CAs in a cluster.
+    pub fn certificates(&self, cluster: &ClusterName) -> NodeCertificates {
+        NodeCertificates::new(&self.documents, cluster)
     }
 
     /// Whether a provider has documents or files of a cluster.

@@ -9,11 +9,13 @@ use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::paths;
 use muster_doc::Tree;
+use muster_engine::certificates::NodeCertificates;
 use muster_engine::compile::Compiled;
 use muster_engine::vpn::Vpn;
 use muster_engine::{
     AgentLinks, Drain, Engine, EngineConfig, Limits, Providers, Redactor, SystemClock, TransportLinks,
 };
+use muster_pki::named::Authorities;
 use muster_pki::{Authority, Secrets};
 use muster_plan::Policy;
 use muster_provider::{OpenContext, Provider};
@@ -42,6 +44,8 @@ pub struct Opened {
     pub providers: Providers,
     /// `None` before the first `up`, and where the keys were lost.
     pub authority: Option<Arc<Authority>>,
+    /// Those of named CAs.
+    pub certificates: NodeCertificates,
     /// The generation of the last lease; agents refuse orders with an older one.
     pub generation: Generation,
     /// Secret values, which must not appear in any output.
@@ -90,7 +94,16 @@ impl Context {
         {
             tracing::warn!(%error, "cannot start the process that removes expired clusters");
         }
-        Ok(Opened { folder: self.paths.cluster(&name), name, store, providers, authority, generation, secrets })
+        Ok(Opened {
+            certificates: self.certificates(&name),
+            folder: self.paths.cluster(&name),
+            name,
+            store,
+            providers,
+            authority,
+            generation,
+            secrets,
+        })
     }
 
     /// Opens the cluster that a file describes, whether or not it exists. Creates nothing: templates see existing secrets only.
@@ -112,6 +125,7 @@ impl Context {
         self.set_commands(compiled, None)?;
         let generation = store.generation(&name).await?;
         let opened = Opened {
+            certificates: self.certificates(&name),
             folder: self.paths.cluster(&name),
             name,
             store,
@@ -135,6 +149,8 @@ impl Context {
         }
         let opened = self.look_at(compiled).await?;
         if opened.authority.is_none() {
+            // Before keys are made for a cluster that the plan would refuse.
+            compiled.named_cas().iter().try_for_each(|name| Authorities::new(&self.documents).open(name).map(drop))?;
             lost_keys::refuse(&opened).await?;
         }
         let mut opened = self.with_keys(compiled, opened)?;
@@ -259,7 +275,7 @@ impl Opened {
             Some(self.folder.join("tickets")),
         )?;
         links.under(self.generation);
-        Ok(links.redacting(self.redactor()))
+        Ok(links.redacting(self.redactor()).with_certificates(self.certificates.clone()))
     }
 
     /// The cluster's CA, which signs certificates and orders.

@@ -84,6 +84,7 @@ pub async fn remove(
 
 /// Deletes the files of a cluster of which no machine is left, and the records that other programs' commands have of it.
 pub fn forget(context: &Context, name: &ClusterName) -> Result<(), Failure> {
+    crate::certificates::revoke_all(name, context);
     finish(context, name)?;
     context.registry.formats.iter().try_for_each(|format| format.removed(&context.paths, name))
 }

@@ -88,6 +88,18 @@ impl From<muster_provider::ProviderError> for Failure {
     }
 }
 
+impl From<muster_pki::named::CaError> for Failure {
+    fn from(error: muster_pki::named::CaError) -> Self {
+        use muster_pki::named::CaError;
+        let status = match error {
+            CaError::Store(error) => return error.into(),
+            CaError::Invalid { .. } | CaError::PasswordNeeded => ExitStatus::USAGE,
+            _ => ExitStatus::FAILED,
+        };
+        Self::Error { hint: error.hint(), error: error.into(), status }
+    }
+}
+
 impl From<muster_pki::PkiError> for Failure {
     fn from(error: muster_pki::PkiError) -> Self {
         let hint = "the cluster's keys are in `clusters/NAME/pki` of the state folder";

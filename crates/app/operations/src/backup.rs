@@ -29,6 +29,8 @@ pub struct BackupResult {
     pub bytes: u64,
     /// Whether it contains tasks or schedules.
     pub has_queue: bool,
+    /// The named CAs that it contains.
+    pub authorities: Vec<String>,
 }
 
 /// The clusters that were restored.
@@ -37,6 +39,8 @@ pub struct RestoreResult {
     pub version: Version,
     pub clusters: Vec<RestoredCluster>,
     pub queue: Queue,
+    /// The named CAs.
+    pub authorities: Vec<String>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -59,23 +63,29 @@ pub async fn back_up(file: Option<PathBuf>, transfers: &Transfers, context: &Con
     if file.exists() {
         return Err(Failure::usage(format!("{} already exists", file.display()), "choose another file"));
     }
+    let authorities = crate::ca::authorities(context).names()?;
     let Written { clusters, has_queue } = backup::write(&file, context).await?;
     let unfinished = transfers.list().iter().filter(|found| !found.state.has_ended()).count();
     if unfinished > 0 {
         context.reporter.warning(&format!("unfinished transfers are not in the backup: {unfinished}"));
     }
     let bytes = fs_err::metadata(&file)?.len();
-    Ok(BackupResult { version: VERSION, file, clusters, bytes, has_queue })
+    Ok(BackupResult { version: VERSION, file, clusters, bytes, has_queue, authorities })
 }
 
-/// Restores the clusters in `only`, or everything if it is empty.
-pub async fn restore(file: &Path, only: &[ClusterName], context: &Context) -> Result<RestoreResult, Failure> {
-    let Restored { clusters: chosen, queue } = state::restore::restore(file, only, context).await?;
+/// Restores the clusters in `only` and the named CAs in `cas`, or everything if both are empty.
+pub async fn restore(
+    file: &Path,
+    only: &[ClusterName],
+    cas: &[String],
+    context: &Context,
+) -> Result<RestoreResult, Failure> {
+    let Restored { clusters: chosen, queue, authorities } = state::restore::restore(file, only, cas, context).await?;
     match queue {
         Queue::Restored => context.reporter.detail(
             "Tasks and schedules restored. Tasks that were unfinished at the backup run when `muster serve` starts.",
         ),
-        Queue::Skipped if only.is_empty() => {
+        Queue::Skipped if only.is_empty() && cas.is_empty() => {
             context.reporter.warning("tasks and schedules were not restored, because this state has its own");
         }
         _ => {}
@@ -84,7 +94,7 @@ pub async fn restore(file: &Path, only: &[ClusterName], context: &Context) -> Re
     for record in &chosen {
         clusters.push(take_over(record, context).await?);
     }
-    Ok(RestoreResult { version: VERSION, clusters, queue })
+    Ok(RestoreResult { version: VERSION, clusters, queue, authorities })
 }
 
 /// Takes control of the nodes that are still running.

@@ -3,6 +3,7 @@
 pub mod adopt;
 pub mod audit;
 pub mod backup;
+pub mod ca;
 pub mod chaos;
 pub mod console;
 pub mod down;

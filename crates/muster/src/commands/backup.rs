@@ -12,7 +12,7 @@ use crate::declaration::{Declaration, Execution, Route, Run, Section};
 
 /// Write the state of all clusters, with their keys and secrets, into one file
 ///
-/// Also contains hosts, services, tasks, schedules, operators, the controller's keys and the audit log. Commands may run
+/// Also contains named CAs, hosts, services, tasks, schedules, operators, the controller's keys and the audit log. Commands may run
 /// meanwhile: the backup is consistent. It contains keys that give full control over every node, so only its owner can read
 /// it (0600): store it like passwords. It does not contain the data of nodes.
 #[derive(Debug, clap::Args)]
@@ -36,10 +36,11 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
         context.printer.json(&written)?;
         return Ok(ExitStatus::DONE);
     }
-    let BackupResult { file, clusters, bytes, has_queue, .. } = written;
+    let BackupResult { file, clusters, bytes, has_queue, authorities, .. } = written;
     let size = muster_app::units::bytes(bytes);
     let noun = if clusters == 1 { "cluster with its" } else { "clusters with their" };
     let queue = if has_queue { ", tasks and schedules" } else { "" };
-    context.printer.note(&format!("{}: {clusters} {noun} keys{queue}, {size}", file.display()));
+    let cas = if authorities.is_empty() { String::new() } else { format!(", CAs ({})", authorities.join(", ")) };
+    context.printer.note(&format!("{}: {clusters} {noun} keys{queue}{cas}, {size}", file.display()));
     Ok(ExitStatus::DONE)
 }

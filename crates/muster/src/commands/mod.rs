@@ -3,6 +3,7 @@
 pub(crate) mod adopt;
 pub(crate) mod audit;
 pub(crate) mod backup;
+pub(crate) mod ca;
 pub(crate) mod chaos;
 pub(crate) mod context;
 pub(crate) mod copy;
@@ -188,6 +189,7 @@ commands! {
     Open(open),
     Operator(operator),
     Context(context),
+    Ca(ca),
     Worker(worker),
     SetupLinks(setup_links),
     Occopus(occopus),

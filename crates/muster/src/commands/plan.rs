@@ -112,7 +112,7 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
     let cluster = ClusterFile { compiled, opened };
     let ClusterFile { compiled, opened } = &cluster;
     let hosts = opened.hosts(context);
-    let Planned { plan, services } =
+    let Planned { plan, services, .. } =
         planning::plan(&engine, &cluster, Extent::Everything, hosts.as_ref(), context).await?;
     let files = if args.diff { Some(engine.file_changes(compiled).await) } else { None };
     if let Some(path) = &args.output {

@@ -25,6 +25,9 @@ pub(crate) struct Args {
     file: PathBuf,
     /// Restore only these clusters, and no tasks or schedules
     clusters: Vec<ClusterName>,
+    /// Restore only this CA of `muster ca`, and only the clusters that are named
+    #[arg(long, value_name = "NAME")]
+    ca: Vec<String>,
 }
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
@@ -35,8 +38,8 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 };
 
 async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    let restored = restore(&args.file, &args.clusters, context).await?;
-    if context.printer.is_text() && restored.clusters.is_empty() {
+    let restored = restore(&args.file, &args.clusters, &args.ca, context).await?;
+    if context.printer.is_text() && restored.clusters.is_empty() && args.ca.is_empty() {
         context.printer.note("The backup contains no clusters.");
     } else if !context.printer.is_text() {
         context.printer.json(&restored)?;

@@ -37,6 +37,7 @@ fn add_parts(parts: &mut Parts, tickets: &Arc<TicketIssuer>) -> Result<(), Agent
     mounts::add(parts);
     routes::identity::add(parts, tickets);
     let applier = apply::routes::add(parts)?;
+    crate::certificates::add(parts, &applier);
     checks::routes::add(parts, &applier);
     exec::routes::add(parts, &applier);
     membership::routes::add(parts, &applier);

@@ -3,6 +3,7 @@
 mod agent;
 pub mod apply;
 mod boot_service;
+mod certificates;
 mod checks;
 mod config;
 mod error;

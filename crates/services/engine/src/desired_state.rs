@@ -1,8 +1,10 @@
 //! Defines the trait by which the engine reads the desired state from a compiled cluster file.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
-use muster_doc::Tree;
+use muster_api::certificates::CertificateDefinition;
+use muster_doc::{Diagnostic, Tree};
 use muster_provider::Publication;
 use muster_store::Reading;
 use muster_types::{ClusterName, GroupName, NodeName};
@@ -51,6 +53,15 @@ pub trait DesiredState: Send + Sync {
         None
     }
 
+    /// The certificates of named CAs for a node with these addresses.
+    fn certificates(
+        &self,
+        _node: &NodeName,
+        _addresses: &[IpAddr],
+    ) -> Result<Vec<CertificateDefinition>, Vec<Diagnostic>> {
+        Ok(Vec::new())
+    }
+
     /// Hooks of a node, which may also be one that is to be removed, if its group is in the file.
     fn hooks(&self, _node: &NodeName, _kind: HookKind, _members: &Members) -> Result<Vec<Hook>, RenderFault> {
         Ok(Vec::new())
@@ -96,6 +107,14 @@ impl DesiredState for Compiled {
 
     fn render_as_before(&self, node: &NodeName, members: &Members) -> Option<Tree> {
         Compiled::render_as_before(self, node, members)
+    }
+
+    fn certificates(
+        &self,
+        node: &NodeName,
+        addresses: &[IpAddr],
+    ) -> Result<Vec<CertificateDefinition>, Vec<Diagnostic>> {
+        Compiled::certificates(self, node, addresses)
     }
 
     fn hooks(&self, node: &NodeName, kind: HookKind, members: &Members) -> Result<Vec<Hook>, RenderFault> {

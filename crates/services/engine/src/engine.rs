@@ -85,6 +85,11 @@ impl Engine {
         self.prepared.lock().await.as_ref().map(Preconditions::of)
     }
 
+    /// Whether its runs are meant for this node, and not only for others.
+    pub fn selects(&self, node: &NodeName) -> bool {
+        self.config.policy.asks_for(node)
+    }
+
     /// How many nodes each group of the file should have now.
     pub async fn numbers(&self, desired_state: &dyn DesiredState) -> Result<BTreeMap<GroupName, u32>, EngineError> {
         let observation = observe(&self.config, desired_state.cluster()).await?;

@@ -2,6 +2,7 @@
 
 mod agents;
 mod audit;
+pub mod certificates;
 pub mod compile;
 mod config;
 mod desired_state;

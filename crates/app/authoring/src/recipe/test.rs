@@ -2,6 +2,7 @@
 //!
 //! Every step is a command that a user would type, in a process of its own, so that it can be killed and repeated by hand.
 
+mod cas;
 mod data_scenarios;
 
 use std::cell::{Cell, RefCell};
@@ -152,7 +153,7 @@ pub async fn run(request: &RecipeTest, context: &Context) -> Result<RecipeTestRe
         started: Rc::default(),
     };
     let interrupt = context.reporter.interrupt("Stopping the test.".to_owned())?;
-    let mut results = Vec::new();
+    let (mut results, cas) = (Vec::new(), cas::create_missing(&compiled, context)?);
     let is_selected = |scenario: &&Scenario| match scenario {
         Scenario::Create => true,
         Scenario::Stopped if with_data.iter().all(|node| !node.keep) => false,
@@ -171,13 +172,7 @@ pub async fn run(request: &RecipeTest, context: &Context) -> Result<RecipeTestRe
             break;
         }
     }
-    trial.wait_for_commands().await;
-    trial.remove_foreign_cluster().await;
-    if request.keep {
-        context.reporter.notice(&format!("The cluster is kept; remove it with: muster down {}", trial.cluster));
-    } else if let Err(reason) = trial.muster(&["down"]).await {
-        context.reporter.warning(&reason);
-    }
+    trial.clean_up(request.keep, &cas).await;
     let passed = interrupt.status().is_none() && results.iter().all(|result| result.failure.is_none());
     let status = interrupt.status().unwrap_or(if passed { ExitStatus::DONE } else { ExitStatus::FAILED });
     Ok(RecipeTestResult {
@@ -191,6 +186,20 @@ pub async fn run(request: &RecipeTest, context: &Context) -> Result<RecipeTestRe
 }
 
 impl Trial<'_> {
+    /// `cas`: those that were created for the test.
+    async fn clean_up(&self, keep: bool, cas: &[String]) {
+        self.wait_for_commands().await;
+        self.remove_foreign_cluster().await;
+        let reporter = &self.context.reporter;
+        if keep {
+            reporter.notice(&format!("The cluster is kept; remove it with: muster down {}", self.cluster));
+        } else if let Err(reason) = self.muster(&["down"]).await {
+            reporter.warning(&reason);
+        } else if let Err(failure) = cas::remove_unused(cas, self.context).await {
+            reporter.warning(&failure.message());
+        }
+    }
+
     async fn play(&self, scenario: Scenario) -> Step {
         match scenario {
             Scenario::Create => self.create().await,

@@ -1,5 +1,6 @@
 //! Observes the health of all resources of a cluster. Everything that shows health gets it from here.
 
+pub mod certificates;
 pub mod deadlines;
 pub mod record;
 pub mod services;
@@ -72,6 +73,8 @@ async fn ask(
         None => engine.status(&opened.name).await?,
     };
     services::add(&mut status, opened, context).await;
+    let of_certificates = certificates::conditions(&status, opened, context).await;
+    status.conditions.extend(of_certificates);
     let now = Timestamp::now();
     status.conditions.push(deadlines::of_cluster_ca(opened.authority.as_deref(), now));
     status.conditions.extend(deadlines::of_controller(context, now));

@@ -26,7 +26,7 @@ use crate::run::scale::{Wanted, resolve};
 use crate::run::services;
 use crate::select::choose_with_hosts;
 use crate::state::outdated;
-use crate::{lease, remove};
+use crate::{certificates, lease, remove};
 
 /// How a plan is carried out.
 #[derive(Debug)]
@@ -102,7 +102,7 @@ pub async fn apply(mut request: ApplyRequest, cluster: &ClusterFile, context: &C
     scale(&engine, compiled, &request.scale, request.victims).await?;
     let hosts = opened.hosts(context);
     hosts.iter().try_for_each(|hosts| hosts.begin(compiled))?;
-    let Planned { plan: of_file, services } =
+    let Planned { plan: of_file, certificates, services } =
         planning::plan(&engine, cluster, request.extent, hosts.as_ref(), context).await?;
     // `muster plan` has no `--expires`, so a reviewed plan is compared without it.
     let plan = match options.expires {
@@ -156,10 +156,11 @@ pub async fn apply(mut request: ApplyRequest, cluster: &ClusterFile, context: &C
     let (outcome, shown) = tokio::join!(working, showing);
     shown?;
     let outcome = outcome?;
+    let are_installed = certificates::after_plan(cluster, certificates, &interrupt.token, context).await;
     let are_running = services::after_plan(cluster, services, &interrupt.token, context).await;
     reporter.report(Report::RunEnded { outcome: &outcome, operation: None });
     report_expiry(opened, context).await?;
-    let is_partly = outcome.exit == Exit::Done && !are_running;
+    let is_partly = outcome.exit == Exit::Done && !(are_running && are_installed);
     let status = if is_partly { ExitStatus::PARTLY } else { ExitStatus(outcome.exit.code()) };
     Ok(interrupt.status().filter(|_| status != ExitStatus::DONE).unwrap_or(status))
 }

@@ -5,6 +5,7 @@ use muster_engine::compile::Compiled;
 use muster_engine::{Engine, Extent, has_unknown_length};
 use muster_plan::Plan;
 
+use crate::certificates::CertificatePlan;
 use crate::context::Context;
 use crate::file::{ClusterFile, saved_files, secrets};
 use crate::hosts::{self, Hosts};
@@ -17,6 +18,8 @@ pub struct Planned {
     pub plan: Plan,
     /// `None`: the cluster has no services.
     pub services: Option<ServicePlan>,
+    /// `None`: the cluster has no certificates of named CAs.
+    pub certificates: Option<CertificatePlan>,
 }
 
 /// Changes nothing.
@@ -44,12 +47,14 @@ pub async fn plan(
     }
     let services = Box::pin(ServicePlan::new(opened, compiled, &nodes, extent, context)).await?;
     let mut changes = services.as_ref().map(|services| services.changes.clone()).unwrap_or_default();
+    let certificates = Box::pin(CertificatePlan::new(engine, cluster, &nodes, context)).await?;
+    changes.extend(certificates.iter().flat_map(|certificates| certificates.changes.clone()));
     if extent != Extent::Nodes {
         changes.extend(Box::pin(hosts::recognition::changes(cluster, &nodes)).await?);
         changes.extend(file_edits::changes(applied.as_ref(), cluster, &nodes));
         changes.extend(secrets::changed(compiled, context)?.keys().map(|name| file_edits::of_secret(name)));
     }
-    Ok(Planned { plan: engine.add_changes(changes).await, services })
+    Ok(Planned { plan: engine.add_changes(changes).await, certificates, services })
 }
 
 /// The plan of a run that nobody confirms, for the file that was last applied.

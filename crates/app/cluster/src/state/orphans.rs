@@ -29,6 +29,7 @@ pub async fn open(context: &Context, name: &ClusterName) -> Result<Option<Opened
     let providers = context.providers(name, wanted, &secrets).await?;
     Ok(Some(Opened {
         name: name.clone(),
+        certificates: context.certificates(name),
         folder: context.paths.cluster(name),
         generation: store.generation(name).await?,
         store,

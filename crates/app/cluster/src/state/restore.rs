@@ -1,11 +1,12 @@
 //! Copies the content of a backup into the state. Overwrites nothing that is in use.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_pki::Authority;
+use muster_pki::named::{self, AUTHORITIES, Authorities};
 use muster_store::{CLUSTERS, ClusterRecord, NodeRecord, Store, Write};
 use muster_store_sqlite::{KeptFile, SqliteStore};
 use muster_types::ClusterName;
@@ -29,6 +30,8 @@ const EVENTS_MAX: usize = 100_000;
 pub struct Restored {
     pub clusters: Vec<ClusterRecord>,
     pub queue: Queue,
+    /// The named CAs.
+    pub authorities: Vec<String>,
 }
 
 /// What happened to the tasks and schedules of a backup.
@@ -48,16 +51,30 @@ struct Backup {
     entries: Vec<KeptFile>,
 }
 
-/// Restores the clusters in `wanted`, or everything if it is empty.
-pub async fn restore(file: &Path, wanted: &[ClusterName], context: &Context) -> Result<Restored, Failure> {
+/// Restores the clusters in `wanted` and the named CAs in `cas`, or everything if both are empty.
+pub async fn restore(
+    file: &Path,
+    wanted: &[ClusterName],
+    cas: &[String],
+    context: &Context,
+) -> Result<Restored, Failure> {
     let store = context.store()?;
     // Opens a copy, because opening a database upgrades it to the current version.
     let temporary = tempfile::Builder::new().prefix(".restore-").tempdir_in(&context.paths.state)?;
     let backup = Backup::open(file, &temporary.path().join("muster.db"))?;
+    if wanted.is_empty() && !cas.is_empty() {
+        return Ok(Restored {
+            clusters: Vec::new(),
+            queue: Queue::Skipped,
+            authorities: backup.restore_cas(cas, context)?,
+        });
+    }
     let clusters = choose(&backup.store.clusters().await?, wanted)?;
     refuse_existing(&clusters, store.as_ref(), context).await?;
     let queue = backup.restore_queue(wanted, context)?;
-    let shared = backup.missing(|path| !Path::new(path).starts_with(CLUSTERS), context)?;
+    let authorities = backup.restore_cas(cas, context)?;
+    let is_shared = |path: &str| ![CLUSTERS, AUTHORITIES].iter().any(|prefix| Path::new(path).starts_with(prefix));
+    let shared = backup.missing(is_shared, context)?;
     context.documents().commit(shared)?;
     for (name, what) in
         [("controller/pki/ca.key", "the controller's keys"), ("controller/operators.json", "the operators")]
@@ -72,7 +89,7 @@ pub async fn restore(file: &Path, wanted: &[ClusterName], context: &Context) -> 
     }
     let unmark = |record: &ClusterRecord| Write::Remove { name: context.documents_of(&record.name).full_name(MARK) };
     context.documents().commit(clusters.iter().map(unmark).collect())?;
-    Ok(Restored { clusters, queue })
+    Ok(Restored { clusters, queue, authorities })
 }
 
 impl Backup {
@@ -105,6 +122,45 @@ impl Backup {
             }
         }
         Ok(writes)
+    }
+
+    /// Restores these named CAs, or all. One that exists keeps all it has, and gets what it lacks.
+    fn restore_cas(&self, wanted: &[String], context: &Context) -> Result<Vec<String>, Failure> {
+        let mut all: BTreeMap<&str, Vec<(&str, &[u8])>> = BTreeMap::new();
+        for KeptFile { path, content } in &self.entries {
+            if let [AUTHORITIES, ca, name] = path.splitn(3, '/').collect::<Vec<_>>()[..] {
+                all.entry(ca).or_default().push((name, content));
+            }
+        }
+        if let Some(missing) = wanted.iter().find(|name| !all.contains_key(name.as_str())) {
+            let hint = format!("CAs in the backup: {}", all.into_keys().collect::<Vec<_>>().join(", "));
+            return Err(Failure::usage(format!("the backup has no CA `{missing}`"), hint));
+        }
+        let mut restored = Vec::new();
+        for (name, documents) in
+            all.into_iter().filter(|(name, _)| wanted.is_empty() || wanted.iter().any(|it| it == name))
+        {
+            match Authorities::new(&context.documents()).restore(name, &documents)? {
+                named::Restored::Skipped => {
+                    let message =
+                        format!("the CA {name} was not restored, because another CA of this state has its name");
+                    let hint = format!(
+                        "if the one here is not needed, run `muster ca rm {name}`, then restore with `--ca {name}`"
+                    );
+                    if !wanted.is_empty() {
+                        return Err(Failure::new(message, hint, ExitStatus::FAILED));
+                    }
+                    context.reporter.problem(&message, &hint);
+                    continue;
+                }
+                named::Restored::Merged => context.reporter.detail(&format!("CA {name}: what it lacked was restored")),
+                named::Restored::Created => {
+                    context.reporter.detail(&format!("CA {name} restored; repeat the revocations since the backup"));
+                }
+            }
+            restored.push(name.to_owned());
+        }
+        Ok(restored)
     }
 
     fn restore_queue(&self, wanted: &[ClusterName], context: &Context) -> Result<Queue, Failure> {

@@ -49,6 +49,10 @@ use tokio::sync::mpsc;
 pub use error::{ApplyError, ApplyRefusal};
 pub use restore::restore_host;
 pub use steps::undo::{Restored, SharedFiles};
+pub(crate) use steps::{is_guarded_folder, make_folder};
+pub(crate) use subprocess::run_briefly;
+
+use crate::certificates::CertificateStore;
 
 use journal::{Done, Facts, Journal};
 use log::Logs;
@@ -96,6 +100,7 @@ struct Shared {
     services: PathBuf,
     /// File with the access that documents have given to users.
     grants: PathBuf,
+    certificates: Arc<CertificateStore>,
     boot_id: String,
     memory_kills: MemoryKills,
     supervisor: Supervisor,
@@ -148,6 +153,7 @@ impl Applier {
         let (mut journal, text) = Journal::open(&folder).map_err(failed)?;
         settle_running(&mut journal, &config).map_err(failed)?;
         let shared = Arc::new(Shared {
+            certificates: Arc::new(CertificateStore::new(&config.state_dir, &config.root)),
             machine: Machine::new(config.root, config.node),
             logs: Logs::new(folder.join("logs")),
             scratch,
@@ -175,6 +181,11 @@ impl Applier {
             });
         }
         Ok(Self { shared })
+    }
+
+    /// It gives keys to their owners as soon as a step has created these.
+    pub(crate) fn certificates(&self) -> Arc<CertificateStore> {
+        Arc::clone(&self.shared.certificates)
     }
 
     /// Rejects requests of a previous owner.

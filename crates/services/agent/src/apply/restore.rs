@@ -17,6 +17,7 @@ pub async fn restore_host(shared: SharedFiles) -> Result<Option<Restored>, Strin
     undo::import(&machine, text.as_deref()).map_err(|error| error.one_line())?;
     let restored = undo::restore(&machine, shared).await;
     let Some(mut restored) = restored.map_err(|error| error.one_line())? else { return Ok(None) };
+    crate::certificates::remove_all(Path::new("/var/lib/muster"), Path::new("/")).await?;
     let steps = text.and_then(|text| parse_document(&text).ok()).map(|document| document.steps).unwrap_or_default();
     if steps.iter().any(|step| matches!(step.kind, StepKind::Command(_) | StepKind::Reload(_) | StepKind::Upgrade)) {
         restored.remaining.push("whatever the commands of the configuration have changed".to_owned());

@@ -119,6 +119,7 @@ impl Worker {
                 self.step(index).await?;
                 index += 1;
             }
+            self.shared.certificates.assign_owners();
         }
         self.revoke_grants().await
     }

@@ -122,6 +122,36 @@ pub(super) async fn run_to_end(context: &mut Context<'_>, command: Command) -> R
     Ok((ended?, running.output))
 }
 
+/// Runs a shell command outside of any step. The error continues a sentence about it, and has the end of its output.
+pub(crate) async fn run_briefly(script: &str, deadline: tokio::time::Instant) -> Result<(), String> {
+    let mut output = Vec::new();
+    let work = async {
+        let mut running = Running::start(command(Path::new(SHELL), &["-c", script]))?;
+        let code = loop {
+            match running.next().await? {
+                Piece::Output(stream, length) => output.extend(running.output.bytes(stream, length)),
+                Piece::Ended(code) => break code,
+            }
+            output.drain(..output.len().saturating_sub(READ_BYTES));
+        };
+        running.output.limit_to_buffered();
+        while let Some((stream, length)) = running.output.left()? {
+            output.extend(running.output.bytes(stream, length));
+        }
+        Ok::<i32, io::Error>(code)
+    };
+    let failure = match tokio::time::timeout_at(deadline, work).await {
+        Ok(Ok(0)) => return Ok(()),
+        Ok(Ok(code)) => format!("ended with the exit code {code}"),
+        Ok(Err(error)) => format!("could not be run: {error}"),
+        Err(_) => "did not end in time".to_owned(),
+    };
+    let output = String::from_utf8_lossy(&output);
+    let last =
+        output.lines().rfind(|line| !line.trim().is_empty()).map(|line| line.chars().take(300).collect::<String>());
+    Err(last.map_or_else(|| failure.clone(), |line| format!("{failure}: {line}")))
+}
+
 /// A running program with the agent's ends of its pipes. Dropping it kills the program and its process group.
 #[derive(Debug)]
 pub(super) struct Running {

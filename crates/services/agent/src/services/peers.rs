@@ -9,11 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use muster_failover::{Catalog, Event, Message, Publication};
-use muster_pki::{Peer, peer_identity};
+use muster_pki::{Peer, certificate_serial, peer_identity};
 use muster_stdx::{OnError, chain};
 use muster_transport::PeerTls;
 use muster_types::NodeName;
 use parking_lot::Mutex;
+use rustls_pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -55,6 +56,18 @@ fn address_of(catalog: &Catalog, node: &str) -> Option<SocketAddr> {
     catalog.nodes.get(node).map(|entry| SocketAddr::new(entry.address, catalog.port))
 }
 
+/// Refuses the certificates of earlier machines of a node. Messages of nodes that the catalog lacks are dropped by their name.
+fn check_certificate(context: &Context, node: &NodeName, serial: Option<&String>) -> io::Result<()> {
+    let known = context.known.borrow();
+    let is_revoked =
+        known.catalog.nodes.get(node.as_str()).zip(serial).is_some_and(|(it, serial)| it.revoked.contains(serial));
+    if is_revoked { Err(io::Error::other("the certificate of the node is revoked")) } else { Ok(()) }
+}
+
+fn serial_of(shown: Option<&[CertificateDer<'_>]>) -> Option<String> {
+    certificate_serial(shown?.first()?)
+}
+
 impl Peers {
     pub(super) fn start(context: &Context, tls: PeerTls) -> Self {
         context.tasks.spawn("listen for nodes", OnError::Log, listen(context.clone(), tls.clone()));
@@ -90,10 +103,12 @@ async fn send_all(
             while frames.try_recv().is_ok() {}
             continue;
         };
+        let serial = serial_of(stream.get_ref().1.peer_certificates());
         let own = address_of(&context.known.borrow().catalog, context.services.node.name.as_str());
         let (mut next, mut first) = (Some(Frame::Hello(own)), Some(first));
         while let Some(frame) = next {
             let write = async {
+                check_certificate(&context, &node, serial.as_ref())?;
                 let body = serde_json::to_vec(&frame)?;
                 let length = u32::try_from(body.len()).map_err(io::Error::other)?;
                 stream.write_all(&[&length.to_be_bytes(), &body[..]].concat()).await?;
@@ -172,6 +187,8 @@ async fn receive(
         Some(Peer::Node { cluster, name }) if cluster == context.services.node.cluster => name,
         _ => return Err(io::Error::other("the client is not a node of this cluster")),
     };
+    let serial = serial_of(stream.get_ref().1.peer_certificates());
+    check_certificate(&context, &node, serial.as_ref())?;
     let Frame::Hello(stated) = timeout(WAIT_MAX, read(&mut stream)).await?? else {
         return Err(io::Error::other("the connection does not begin with the sender's address"));
     };
@@ -182,6 +199,7 @@ async fn receive(
     let replaced = CancellationToken::new();
     connections.lock().insert(node.clone(), replaced.clone().drop_guard());
     while let Some(frame) = replaced.run_until_cancelled(read(&mut stream)).await {
+        check_certificate(&context, &node, serial.as_ref())?;
         match frame? {
             Frame::Hello(_) => {}
             Frame::Message(message) => context.send_event(Event::Message { from: node.to_string(), message }).await,

@@ -15,6 +15,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use crate::certificates::NodeCertificates;
+
 /// Why a request to an agent failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LinkError {
@@ -138,6 +140,11 @@ pub trait AgentLinks: Send + Sync {
 
     /// Sets the generation under which requests are sent from now on.
     fn under(&self, _generation: Generation) {}
+
+    /// The certificates of named CAs, if the state has access to these.
+    fn certificates(&self) -> Option<NodeCertificates> {
+        None
+    }
 
     /// The certificates that these links have renewed by themselves, or failed to.
     fn renewals(&self) -> Renewals {

@@ -23,6 +23,7 @@ use serde_json::Value;
 use tokio::io::AsyncReadExt as _;
 
 use crate::agents::link::{AgentLink, AgentLinks, Invitation, LinkError, LinkStream, RunEvent};
+use crate::certificates::NodeCertificates;
 use crate::{EngineError, Limits, Redactor};
 
 /// Longer lines of a command's output are split.
@@ -34,6 +35,7 @@ pub struct TransportLinks {
     redactor: Redactor,
     authority: Arc<Authority>,
     dialer: Arc<dyn Dialer>,
+    certificates: Option<NodeCertificates>,
 }
 
 impl TransportLinks {
@@ -53,13 +55,19 @@ impl TransportLinks {
         let clients = AgentClients::new(&credentials, Arc::clone(&dialer));
         let clients = clients.map_err(|source| EngineError::Credentials { source: Box::new(source) })?;
         clients.renew_with(Arc::new(NodeIssuer(Arc::clone(&authority))));
-        Ok(Self { clients, redactor: Redactor::default(), authority, dialer })
+        Ok(Self { clients, redactor: Redactor::default(), authority, dialer, certificates: None })
     }
 
     /// Removes these secrets from the states and the results of checks that nodes report.
     #[must_use]
     pub fn redacting(self, redactor: Redactor) -> Self {
         Self { redactor, ..self }
+    }
+
+    /// Lets runs install certificates of named CAs.
+    #[must_use]
+    pub fn with_certificates(self, certificates: NodeCertificates) -> Self {
+        Self { certificates: Some(certificates), ..self }
     }
 
     /// For commands that call agents outside a run.
@@ -81,6 +89,10 @@ impl AgentLinks for TransportLinks {
 
     fn under(&self, generation: Generation) {
         self.clients.under(generation);
+    }
+
+    fn certificates(&self) -> Option<NodeCertificates> {
+        self.certificates.clone()
     }
 
     fn renewals(&self) -> Renewals {
@@ -127,7 +139,8 @@ impl AgentLink for TransportLink {
     }
 
     async fn enrol(&self, token: &Redacted<String>) -> Result<(), LinkError> {
-        self.client.enrol(token, |offer| self.sign(&offer.csr)).await.map_err(LinkError::from)
+        let sign = |request: &str| self.authority.enrol_node(request, &self.client.endpoint().node);
+        self.client.enrol(token, |offer| sign(&offer.csr).map_err(|error| chain(&error))).await.map_err(LinkError::from)
     }
 
     async fn join(&self, invitation: &Invitation) -> Result<StatusReply, LinkError> {

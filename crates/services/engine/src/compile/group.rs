@@ -37,6 +37,8 @@ pub(super) struct Group {
     pub(super) host_folders: Vec<HostFolder>,
     /// In the order of its recipes.
     pub(super) hooks: Vec<PreparedHook>,
+    /// Those of its recipes and its own, each with a position in `recipes`.
+    pub(super) certificates: Vec<(usize, Prepared)>,
     pub(super) for_owner: Arc<RecipeSettings>,
     /// Whether its machines hold data, so that they are deleted only if the node is named.
     pub(super) keep: bool,
@@ -103,6 +105,7 @@ impl Group {
             shared_folders: Vec::new(),
             host_folders: Vec::new(),
             hooks: Vec::new(),
+            certificates: Vec::new(),
             for_owner: Arc::default(),
             keep: false,
             needs: Vec::new(),
@@ -255,6 +258,7 @@ impl GroupBuilder<'_, '_> {
                 .filter_map(|mount| self.loader.host_folder(mount, self.diagnostics))
                 .collect(),
             hooks: given.hooks.into_iter().filter_map(|(recipe, kind, hook)| self.hook(recipe, kind, hook)).collect(),
+            certificates: self.certificates(given.certificates, spec),
             keep: spec.keep.unwrap_or(given.keep || !given.for_owner.volumes.is_empty()),
             for_owner: Arc::new(given.for_owner),
             needs: given.needs,
@@ -298,6 +302,11 @@ impl GroupBuilder<'_, '_> {
             logins: logins.flatten().and_then(|tree| self.prepare(&tree)),
             units: recipe.units,
         }
+    }
+
+    fn certificates(&mut self, of_recipes: Vec<(usize, Tree)>, spec: &GroupSpec) -> Vec<(usize, Prepared)> {
+        let all = of_recipes.into_iter().chain(spec.certificates.clone().map(|tree| (0, tree)));
+        all.filter_map(|(recipe, tree)| Some((recipe, self.prepare(&tree)?))).collect()
     }
 
     fn hook(&mut self, recipe: usize, kind: HookKind, hook: HookSpec) -> Option<PreparedHook> {

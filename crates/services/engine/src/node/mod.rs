@@ -201,6 +201,7 @@ pub(crate) async fn attempt(node: &mut NodeRun<'_>, verb: Verb) -> Result<(), St
     Box::pin(volumes::provide_volumes(node)).await?;
     reconfigure::wait_until_listed(node).await?;
     Box::pin(data::claim_data(node)).await?;
+    Box::pin(crate::certificates::provide::provide(node)).await?;
     configure::configure(node).await?;
     Box::pin(data::complete_claims(node)).await?;
     Box::pin(owner_tasks::run_owner_tasks(node)).await?;

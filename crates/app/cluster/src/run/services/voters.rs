@@ -99,14 +99,19 @@ impl ServiceClient<'_> {
     }
 
     pub(super) fn node_entries(&self) -> BTreeMap<String, NodeEntry> {
+        // If they cannot be read, those of the catalog remain.
+        let recorded = muster_pki::revoked_of_nodes(&self.context.pki(&self.opened.name)).unwrap_or_default();
         let entry = |record: &NodeRecord| {
             let (name, address) = (record.name.to_string(), *record.addresses.first()?);
-            let was_off = self.catalog.as_ref().and_then(|catalog| catalog.nodes.get(&name)).is_some_and(|it| it.off);
-            let off = was_off && !self.answers.contains_key(&name);
-            Some((
-                name,
-                NodeEntry { address, drained: record.drained == Some(Drained::Asked), off, revoked: BTreeSet::new() },
-            ))
+            let known = self.catalog.as_ref().and_then(|catalog| catalog.nodes.get(&name));
+            let revoked = recorded
+                .get(&name)
+                .filter(|it| !it.is_empty())
+                .or(known.map(|it| &it.revoked))
+                .cloned()
+                .unwrap_or_default();
+            let off = known.is_some_and(|it| it.off) && !self.answers.contains_key(&name);
+            Some((name, NodeEntry { address, drained: record.drained == Some(Drained::Asked), off, revoked }))
         };
         self.records.iter().filter_map(entry).collect()
     }

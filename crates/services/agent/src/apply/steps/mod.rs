@@ -33,6 +33,7 @@ pub(super) use directory::look_up_accounts;
 pub(super) use error::StepError;
 pub(super) use grants::Grants;
 pub(super) use power::PowerDue;
+pub(crate) use safe_path::{is_guarded_folder, make_folder};
 
 use super::journal::StepDetails;
 

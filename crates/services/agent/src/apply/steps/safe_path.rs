@@ -200,6 +200,17 @@ impl Folder {
     }
 }
 
+/// Creates a folder and those above it, with the usual mode.
+pub(crate) fn make_folder(path: &Path) -> io::Result<()> {
+    Folder::make(path, Ids::own()).map(drop).map_err(|error| io::Error::other(error.one_line()))
+}
+
+/// Whether only root can change a folder's content and location, so that paths in it are safe to use.
+pub(crate) fn is_guarded_folder(path: &Path) -> io::Result<bool> {
+    let found = Folder::find(path).map_err(|error| io::Error::other(error.one_line()))?;
+    Ok(found.is_some_and(|folder| folder.guarded && !folder.sticky))
+}
+
 /// The components of a path, in reverse order.
 fn names(path: &Path) -> Vec<OsString> {
     let names = path.components().rev().filter_map(|component| match component {

@@ -59,6 +59,7 @@ pub(super) struct FromRecipes {
     pub(super) ports: Vec<u16>,
     pub(super) shared_folders: Vec<(usize, PathBuf, Option<String>)>,
     pub(super) hooks: Vec<(usize, HookKind, HookSpec)>,
+    pub(super) certificates: Vec<(usize, Tree)>,
     pub(super) for_owner: RecipeSettings,
     /// Whether its machines hold data.
     pub(super) keep: bool,
@@ -139,6 +140,7 @@ impl FromRecipes {
         for (part, place) in function.parts.iter().zip(["recipe", "role"]).skip(skipped) {
             let place = if at == 0 { place.to_owned() } else { format!("{place}-{}", at + 1) };
             added.extend(pieces(part));
+            self.certificates.extend(part.certificates.clone().map(|tree| (at, tree)));
             added.extend(part.on.as_ref().and_then(|on| handlers(on, &place, out)).map(Piece::from));
         }
         self.pieces.extend(added.into_iter().map(|piece| Piece { recipe: at, ..piece }));

@@ -37,6 +37,7 @@ impl Compiled {
                     found.append(&mut errors);
                 }
             }
+            found.extend(self.certificates(&name, &[]).err().unwrap_or_default());
             let (document, asked) = noting(|| self.try_node(&name, &view));
             match document {
                 Ok(document) => {

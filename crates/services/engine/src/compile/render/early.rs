@@ -5,7 +5,7 @@ use muster_doc::template::{Templates, Value, holds_template, is_template, to_pla
 use muster_doc::{Diagnostic, Key, Node, SourceMap, Tree};
 
 /// Keys whose values are rendered later, for each node, or are not templates.
-const LATE: [&str; 6] = ["files", "cloud_init", "health", "on", "vars", "variants"];
+const LATE: [&str; 7] = ["certificates", "files", "cloud_init", "health", "on", "vars", "variants"];
 
 pub(crate) struct EarlyRender<'a> {
     pub(crate) templates: &'a mut Templates,

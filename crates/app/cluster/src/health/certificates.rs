@@ -1,0 +1,113 @@
+//! Derives the conditions of named CAs, and of their certificates on nodes.
+
+use std::collections::BTreeSet;
+
+use futures_util::{StreamExt as _, stream};
+use muster_api::{Condition, HealthState, StatusDocument};
+use muster_app::error::Failure;
+use muster_engine::AgentLinks as _;
+use muster_engine::certificates::{Need, Observed};
+use muster_pki::named::{Authorities, NamedCa};
+use muster_stdx::chain;
+use muster_types::{NodeName, Phase, ResourceKind, SignedDuration, Timestamp};
+
+use crate::certificates::AT_ONCE;
+use crate::context::Context;
+use crate::open::Opened;
+
+/// The end of a CA is announced this long before, or after two thirds of a short life.
+const CA_NOTICE: SignedDuration = SignedDuration::from_hours(366 * 24);
+const REMEDY: &str = "run `muster up`; `muster serve` keeps certificates current by itself";
+
+/// The conditions are named `NAME@NODE`, and `authority-NAME`.
+pub(super) async fn conditions(status: &StatusDocument, opened: &Opened, context: &Context) -> Vec<Condition> {
+    Box::pin(ask(status, opened, context)).await.unwrap_or_else(|failure| {
+        vec![Condition::new(ResourceKind::Certificate, "*", HealthState::Unknown, failure.message())]
+    })
+}
+
+async fn ask(status: &StatusDocument, opened: &Opened, context: &Context) -> Result<Vec<Condition>, Failure> {
+    let declared = opened.certificates.all()?;
+    if declared.is_empty() {
+        return Ok(Vec::new());
+    }
+    let (links, now, mut asking) = (opened.links()?, Timestamp::now(), Vec::new());
+    for node in &status.nodes {
+        let Some(declared) = declared.get(&node.name) else { continue };
+        let address = node.addresses.first().and_then(|address| address.parse().ok()).filter(|_| node.agent.is_some());
+        let link = address.map(|address| links.node(&node.name, address));
+        asking.push(async move {
+            let (state, cause) = match (node.phase, link) {
+                (Phase::Stopped, _) => (HealthState::Inactive, "its node is stopped".to_owned()),
+                (Phase::Ready | Phase::Failed | Phase::Draining, None) => {
+                    (HealthState::Unknown, "its node does not answer".to_owned())
+                }
+                (Phase::Ready | Phase::Failed | Phase::Draining, Some(link)) => {
+                    match opened.certificates.observe(&*link, &declared.definitions).await {
+                        Ok(all) => return all.iter().map(|found| of_certificate(&node.name, found, now)).collect(),
+                        Err(error) => (HealthState::Unknown, chain(&error)),
+                    }
+                }
+                (phase, _) => (HealthState::Changing, format!("its node is {phase}")),
+            };
+            let condition =
+                |name| Condition::new(ResourceKind::Certificate, format!("{name}@{}", node.name), state, &cause);
+            declared.definitions.iter().map(|definition| condition(&definition.name)).collect::<Vec<_>>()
+        });
+    }
+    let mut conditions: Vec<Condition> = stream::iter(asking).buffered(AT_ONCE).concat().await;
+    let names: BTreeSet<&String> = declared.values().flat_map(|it| &it.definitions).map(|it| &it.ca).collect();
+    for name in names {
+        conditions.push(of_ca(&Authorities::new(&context.documents()).open(name)?, now));
+    }
+    Ok(conditions)
+}
+
+fn of_certificate(node: &NodeName, Observed { definition, record, need }: &Observed, now: Timestamp) -> Condition {
+    let end = record.as_ref().map(|record| record.not_after);
+    let state = match need {
+        _ if end.is_some_and(|end| end <= now) => HealthState::Failed,
+        None => HealthState::Healthy,
+        Some(Need::Missing) => HealthState::Failed,
+        Some(_) => HealthState::Warning,
+    };
+    let cause = match (need, end) {
+        (Some(need), _) => need.describe().to_owned(),
+        (None, Some(end)) => ending(end, now),
+        (None, None) => format!("the node trusts the CA {}", definition.ca),
+    };
+    Condition::new(ResourceKind::Certificate, format!("{}@{node}", definition.name), state, cause)
+        .with_remedy(REMEDY)
+        .with_deadline(end)
+}
+
+pub fn of_ca(ca: &NamedCa, now: Timestamp) -> Condition {
+    let key = ca.newest();
+    let state = match key.not_after.duration_since(now) {
+        left if left <= SignedDuration::ZERO => HealthState::Failed,
+        left if left < CA_NOTICE.min(key.not_after.duration_since(key.signs_from) / 3) => HealthState::Warning,
+        _ => HealthState::Healthy,
+    };
+    Condition::new(ResourceKind::Certificate, format!("authority-{}", ca.name()), state, ending(key.not_after, now))
+        .with_remedy(format!("give it a new key: `muster ca rotate {}`", ca.name()))
+        .with_deadline(Some(key.not_after))
+}
+
+fn ending(end: Timestamp, now: Timestamp) -> String {
+    format!("it {} on {}", if end > now { "expires" } else { "expired" }, end.strftime("%Y-%m-%d"))
+}
+
+#[cfg(test)]
+mod tests {
+    use muster_pki::named::NewCa;
+
+    use super::*;
+
+    #[test]
+    fn the_end_of_a_named_ca_is_announced_a_year_ahead() {
+        let days = |days: i64| SignedDuration::from_hours(24 * days);
+        let ca = Authorities::new(&muster_store::Documents::in_memory()).create("lab", &NewCa::default()).unwrap();
+        let states = [3650 - 367, 3650 - 365, 3651].map(|after| of_ca(&ca, Timestamp::now() + days(after)).state);
+        assert_eq!(states, [HealthState::Healthy, HealthState::Warning, HealthState::Failed]);
+    }
+}

@@ -1,0 +1,88 @@
+//! Finds the files of a CA of easy-rsa or OpenSSL, and imports it. Changes none of them.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use muster_app::error::Failure;
+use muster_cluster::context::Context;
+use muster_pki::named::{CaError, ExistingCa, NamedCa, check_name};
+use muster_types::Timestamp;
+
+use super::{authorities, in_file, password, read};
+
+/// As named by easy-rsa 3 and 2, by `CA.pl` and Globus' simple CA, and by common instructions for OpenSSL.
+const CERTIFICATES: [&str; 5] = ["ca.crt", "cacert.pem", "certs/ca.cert.pem", "ca.pem", "certs/cacert.pem"];
+const KEYS: [&str; 6] =
+    ["private/ca.key", "ca.key", "private/cakey.pem", "private/ca.key.pem", "cakey.pem", "ca-key.pem"];
+const LISTS: [&str; 3] = ["crl.pem", "crl/crl.pem", "crl/ca.crl.pem"];
+const ISSUED: [&str; 7] =
+    ["", "issued", "certs_by_serial", "revoked/certs_by_serial", "renewed/issued", "newcerts", "certs"];
+const BELOW: [&str; 4] = ["", "pki", "keys", "demoCA"];
+
+#[derive(Debug)]
+pub struct ImportRequest {
+    pub folder: Option<PathBuf>,
+    /// These three replace the files of the folder.
+    pub certificate: Option<PathBuf>,
+    pub key: Option<PathBuf>,
+    pub revocation_list: Option<PathBuf>,
+    pub password_file: Option<PathBuf>,
+}
+
+pub fn import(name: &str, request: &ImportRequest, context: &Context) -> Result<NamedCa, Failure> {
+    check_name(name)?;
+    let folder = request.folder.as_ref().map(|given| {
+        let has_ca = |folder: &PathBuf| CERTIFICATES.iter().any(|name| folder.join(name).exists());
+        BELOW.iter().map(|below| given.join(below)).find(has_ca).unwrap_or_else(|| given.clone())
+    });
+    // A file that may exist, but cannot be examined, is reported when it is read.
+    let find = |names: &[&str]| {
+        names
+            .iter()
+            .filter_map(|name| Some(folder.as_ref()?.join(name)))
+            .find(|path| !matches!(path.try_exists(), Ok(false)))
+    };
+    let required = |given: &Option<PathBuf>, names: &[&str], what: &str| {
+        let hint = "name the folder of easy-rsa or OpenSSL, or the files with `--cert` and `--key`";
+        given
+            .clone()
+            .or_else(|| find(names))
+            .ok_or_else(|| Failure::usage(format!("the {what} of the CA was not found"), hint))
+    };
+    let certificate = required(&request.certificate, &CERTIFICATES, "certificate")?;
+    let key = required(&request.key, &KEYS, "key")?;
+    let optional = |path: Option<PathBuf>| path.map(|path| read(&path, context)).transpose();
+    let mut existing = ExistingCa {
+        certificate: read(&certificate, context)?,
+        key: read(&key, context)?,
+        password: request.password_file.as_deref().map(password).transpose()?,
+        index: find(&["index.txt"]).map(fs_err::read).transpose()?,
+        list_number: optional(find(&["crlnumber"]))?,
+        revocation_lists: optional(request.revocation_list.clone().or_else(|| find(&LISTS)))?.into_iter().collect(),
+        issued: folder.as_deref().map(issued).transpose()?.unwrap_or_default(),
+    };
+    let mut imported = existing.read(Timestamp::now());
+    if matches!(imported, Err(CaError::PasswordNeeded)) && context.reporter.is_interactive() {
+        existing.password = Some(context.reporter.password(&format!("Password of {}", key.display()))?);
+        imported = existing.read(Timestamp::now());
+    }
+    let imported = imported.map_err(|error| in_file(request.folder.as_ref().unwrap_or(&certificate), error))?;
+    let ca = authorities(context).import(name, &imported)?;
+    if existing.index.is_none() && existing.revocation_lists.is_empty() {
+        context.reporter.warning("there is no index.txt and no revocation list, so earlier revocations are not known");
+    }
+    Ok(ca)
+}
+
+fn issued(folder: &Path) -> io::Result<Vec<Vec<u8>>> {
+    let mut files = Vec::new();
+    for below in ISSUED.iter().map(|below| folder.join(below)).filter(|below| below.is_dir()) {
+        for entry in fs_err::read_dir(below)? {
+            let path = entry?.path();
+            if path.extension().is_some_and(|ending| ending == "crt" || ending == "pem") && path.is_file() {
+                files.push(fs_err::read(path)?);
+            }
+        }
+    }
+    Ok(files)
+}

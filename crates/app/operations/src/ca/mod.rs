@@ -1,0 +1,49 @@
+//! The work of `muster ca`: named CAs, their certificates, and the files for other programs.
+
+pub mod changes;
+pub mod files;
+pub mod import;
+pub mod issue;
+mod openvpn;
+pub mod views;
+
+use std::path::Path;
+
+use muster_app::error::Failure;
+use muster_app::exit::ExitStatus;
+use muster_cluster::context::Context;
+use muster_engine::compile::{read_bounded, within};
+use muster_pki::named::{Authorities, CaError};
+use muster_types::Redacted;
+
+pub fn authorities(context: &Context) -> Authorities {
+    Authorities::new(&context.documents())
+}
+
+/// Reads a file that the caller has named. A remote caller can only name those that it has sent.
+pub fn read(path: &Path, context: &Context) -> Result<Vec<u8>, Failure> {
+    let bad =
+        |reason: &str| Failure::new(format!("cannot read {}: {reason}", path.display()), "", ExitStatus::BAD_FILE);
+    within(context.reach.clone(), || read_bounded(path))
+        .map_err(|reason| bad(&reason))?
+        .ok_or_else(|| bad("it is too large"))
+}
+
+/// An error about the content of a file.
+pub fn in_file(path: &Path, error: CaError) -> Failure {
+    match error {
+        CaError::Invalid { message, hint } => {
+            Failure::new(format!("{}: {message}", path.display()), hint, ExitStatus::BAD_FILE)
+        }
+        error => error.into(),
+    }
+}
+
+/// The first line of a file, which may be a pipe.
+fn password(path: &Path) -> Result<Redacted<String>, Failure> {
+    let bytes = muster_stdx::read_at_most(fs_err::File::open(path)?, 4096)?;
+    let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
+    let text =
+        text.ok_or_else(|| Failure::usage(format!("{} contains no password", path.display()), "write it in UTF-8"))?;
+    Ok(Redacted::new(text.trim_start_matches('\u{feff}').lines().next().unwrap_or_default().to_owned()))
+}

@@ -1,0 +1,200 @@
+//! The subcommands of `muster ca` that create, change and remove CAs.
+
+use std::path::PathBuf;
+
+use muster_api::certificates::KeyType;
+use muster_app::document::{VERSION, Version};
+use muster_app::documents;
+use muster_app::error::Failure;
+use muster_app::exit::ExitStatus;
+use muster_console::context::CommandContext;
+use muster_operations::ca::authorities;
+use muster_operations::ca::changes::{self, OutdatedNode};
+use muster_operations::ca::import::ImportRequest;
+use muster_operations::ca::views::{CaSummary, CertificateSummary, certificate, describe};
+use muster_pki::named::{NamedCa, NewCa, Reason};
+use muster_types::SignedDuration;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::show::{certificate_table, print_keys};
+use super::{duration, one_of};
+
+const BACK_UP: &str = "its key cannot be created again: save it with `muster state backup`";
+
+/// Create a CA
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  muster ca create lab\n  muster ca create grid --key rsa")]
+pub(super) struct Create {
+    /// Its name
+    pub(super) ca: String,
+    /// The type of its key; Globus needs RSA
+    #[arg(long, value_name = "TYPE", default_value = "p256", ignore_case = true, value_parser = one_of(&KeyType::NAMES))]
+    key: KeyType,
+    /// The organization in all its certificates; default: its name
+    #[arg(long, value_name = "NAME")]
+    organization: Option<String>,
+    /// How long it is valid
+    #[arg(long, value_name = "DURATION", default_value = "3650d", value_parser = duration)]
+    lifetime: SignedDuration,
+}
+
+/// Take over a CA of easy-rsa or OpenSSL, with its certificates and revocations
+///
+/// Its files are only read. Stop using them afterwards: each copy would lack the revocations of the other.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Examples:\n  muster ca import lab ~/easy-rsa/pki\n  muster ca import lab --cert ca.crt --key ca.key"
+)]
+pub(super) struct Import {
+    /// Its name in Muster
+    pub(super) ca: String,
+    /// The folder with index.txt
+    folder: Option<PathBuf>,
+    /// Its certificate, with those of the CAs above it
+    #[arg(long, value_name = "FILE")]
+    cert: Option<PathBuf>,
+    /// Its key
+    #[arg(long, value_name = "FILE")]
+    key: Option<PathBuf>,
+    /// Its revocation list
+    #[arg(long, value_name = "FILE")]
+    crl: Option<PathBuf>,
+    /// Take the password of the key from the first line of this file, instead of asking
+    #[arg(long, value_name = "FILE")]
+    password_file: Option<PathBuf>,
+}
+
+/// Revoke certificates, and send the new list to the nodes that use the CA
+///
+/// A node whose certificate is revoked gets a new key and certificate. If nodes were not reached, they are named, and the
+/// exit code is 3.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Examples:\n  muster ca revoke lab alice\n  muster ca revoke lab www.lab.example --reason key-compromise"
+)]
+pub(super) struct Revoke {
+    /// The name of the CA
+    pub(super) ca: String,
+    /// A serial number, or a name for all its certificates
+    #[arg(required = true, value_name = "CERTIFICATE")]
+    pub(super) certificates: Vec<String>,
+    /// What the revocation list says
+    #[arg(long, default_value = "unspecified", value_parser = one_of(&Reason::NAMES))]
+    reason: Reason,
+}
+
+/// Give a CA a new key
+///
+/// Both keys are trusted from now on. The old one signs during the overlap, in which you give clients the new ca.pem.
+/// --finish later ends the trust in the old key.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Examples:\n  muster ca rotate lab\n  muster ca rotate lab --overlap 0s\n  muster ca rotate lab --finish"
+)]
+pub(super) struct Rotate {
+    /// The name of the CA
+    pub(super) ca: String,
+    /// The time until the new key signs
+    #[arg(long, value_name = "DURATION", default_value = "30d", value_parser = duration)]
+    overlap: SignedDuration,
+    /// The type of the new key; default: that of the old one
+    #[arg(long, value_name = "TYPE", ignore_case = true, value_parser = one_of(&KeyType::NAMES))]
+    key: Option<KeyType>,
+    /// Stop trusting the old key
+    #[arg(long, conflicts_with_all = ["overlap", "key"])]
+    finish: bool,
+}
+
+/// Delete a CA with its keys
+#[derive(Debug, clap::Args)]
+pub(super) struct Rm {
+    /// The name of the CA
+    pub(super) ca: String,
+}
+
+/// A CA after a change, or before its removal.
+#[derive(Debug, Serialize, JsonSchema)]
+struct ChangedCa {
+    version: Version,
+    authority: CaSummary,
+    revoked: Vec<CertificateSummary>,
+    /// The nodes that do not have the change.
+    outdated: Vec<OutdatedNode>,
+}
+
+documents! {
+    pub(super) const DOCUMENTS:
+    "ca-create" | "ca-import" | "ca-revoke" | "ca-rm" | "ca-rotate" => ChangedCa,
+}
+
+pub(super) fn create(args: Create, context: &CommandContext) -> Result<ExitStatus, Failure> {
+    let new = NewCa { organization: args.organization, key: args.key, lifetime: args.lifetime };
+    report_key(&authorities(context).create(&args.ca, &new)?, Vec::new(), context)
+}
+
+pub(super) fn import(args: Import, context: &CommandContext) -> Result<ExitStatus, Failure> {
+    let Import { ca, folder, cert: certificate, key, crl: revocation_list, password_file } = args;
+    let request = ImportRequest { folder, certificate, key, revocation_list, password_file };
+    let ca = muster_operations::ca::import::import(&ca, &request, context)?;
+    let (CaSummary { valid, revoked, .. }, _) = describe(&ca)?;
+    context.reporter.detail(&format!("Imported certificates: {valid} valid, {revoked} revoked."));
+    report_key(&ca, Vec::new(), context)
+}
+
+pub(super) async fn revoke(args: Revoke, context: &CommandContext) -> Result<ExitStatus, Failure> {
+    let mut ca = authorities(context).open(&args.ca)?;
+    let (records, outdated) = changes::revoke(&mut ca, &args.certificates, args.reason, context).await?;
+    let revoked: Vec<_> = records.iter().map(|record| certificate(&ca, record)).collect();
+    if context.printer.is_text() && revoked.is_empty() {
+        context.printer.note("Nothing was revoked, because these certificates have expired.");
+    } else if context.printer.is_text() {
+        context.printer.line(&certificate_table(&revoked, context));
+        context.printer.hint(&format!(
+            "servers that Muster does not manage need the new list: `muster ca crl {0}` or `muster ca export {0}`",
+            args.ca
+        ));
+    }
+    finish(ChangedCa { version: VERSION, authority: describe(&ca)?.0, revoked, outdated }, context)
+}
+
+pub(super) async fn rotate(args: Rotate, context: &CommandContext) -> Result<ExitStatus, Failure> {
+    let mut ca = authorities(context).open(&args.ca)?;
+    let outdated = if args.finish {
+        changes::finish_rotation(&mut ca, context).await?
+    } else {
+        changes::rotate(&mut ca, args.key, args.overlap, context).await?
+    };
+    report_key(&ca, outdated, context)
+}
+
+pub(super) async fn remove(args: Rm, context: &CommandContext) -> Result<ExitStatus, Failure> {
+    let ca = authorities(context).open(&args.ca)?;
+    let (authority, _) = describe(&ca)?;
+    changes::remove(&ca, context).await?;
+    context.reporter.detail(&format!("The CA {} was deleted.", args.ca));
+    finish(ChangedCa { version: VERSION, authority, revoked: Vec::new(), outdated: Vec::new() }, context)
+}
+
+fn report_key(ca: &NamedCa, outdated: Vec<OutdatedNode>, context: &CommandContext) -> Result<ExitStatus, Failure> {
+    let (authority, _) = describe(ca)?;
+    if context.printer.is_text() {
+        print_keys(&authority, context);
+        context.printer.hint(BACK_UP);
+    }
+    finish(ChangedCa { version: VERSION, authority, revoked: Vec::new(), outdated }, context)
+}
+
+fn finish(changed: ChangedCa, context: &CommandContext) -> Result<ExitStatus, Failure> {
+    if !context.printer.is_text() {
+        context.printer.json(&changed)?;
+    }
+    let status = if changed.outdated.is_empty() { ExitStatus::DONE } else { ExitStatus::PARTLY };
+    for node in changed.outdated {
+        context.reporter.warning(&format!("{} does not have the change: {}", node.name(), node.reason));
+    }
+    if status != ExitStatus::DONE {
+        context.reporter.hint("they get it from `muster up`, `muster node start`, a controller, or this command again");
+    }
+    Ok(status)
+}

@@ -1,0 +1,303 @@
+//! Keeps the node's keys and certificates in one file of the agent, from which their folders are written and repaired.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use muster_api::certificates::{
+    CertificateDefinition, CertificateOrder, CertificateUse, InstallCertificates, InstalledCertificate,
+    InstalledCertificates, KeyType, Trust,
+};
+use muster_pki::PkiError;
+use muster_pki::named::{PrivateKey, trust_digest};
+use muster_stdx::{chain, write_atomic};
+use muster_sys::accounts::Database;
+use muster_types::Redacted;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use super::files::{self, File};
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum StoreError {
+    #[error("another command has changed the certificates of the node meanwhile")]
+    Conflict,
+    #[error("cannot create a key")]
+    Key(#[from] PkiError),
+    #[error("cannot use the node's record of its certificates")]
+    Io(#[from] io::Error),
+}
+
+/// Its methods wait for the disk.
+#[derive(Debug)]
+pub(crate) struct CertificateStore {
+    file: PathBuf,
+    root: PathBuf,
+    /// Keys that wait for their certificates, by name. The lock also covers the file and the folders.
+    pending: Mutex<BTreeMap<String, Pending>>,
+    lacks_owner: AtomicBool,
+}
+
+#[derive(Debug)]
+struct Pending {
+    key_type: KeyType,
+    key: Redacted<String>,
+    request: String,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Stored {
+    version: u64,
+    entries: BTreeMap<String, Entry>,
+    /// The folders that may have files of ours.
+    folders: BTreeSet<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Entry {
+    definition: CertificateDefinition,
+    issued: Option<Issued>,
+    trust: Trust,
+    /// Set until its reload has succeeded.
+    is_reload_due: bool,
+    #[serde(default)]
+    reload_error: Option<String>,
+    #[serde(default)]
+    write_error: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Issued {
+    serial: String,
+    certificate: String,
+    key: Redacted<String>,
+}
+
+impl CertificateStore {
+    pub(crate) fn new(state_dir: &Path, root: &Path) -> Self {
+        let (file, root) = (state_dir.join("certificates.json"), root.to_owned());
+        Self { file, root, pending: Mutex::default(), lacks_owner: AtomicBool::new(false) }
+    }
+
+    /// Called between the steps of a configuration: a package may have created the owner of a key.
+    pub(crate) fn assign_owners(&self) {
+        if self.lacks_owner.load(Ordering::Relaxed) {
+            self.place_all();
+        }
+    }
+
+    pub(super) fn place_all(&self) {
+        let _lock = self.pending.lock();
+        let placed = self.read().and_then(|mut it| if it.folders.is_empty() { Ok(()) } else { self.place(&mut it) });
+        if let Err(error) = placed {
+            tracing::error!(error = chain(&error), "cannot write the files of certificates");
+        }
+    }
+
+    pub(super) fn installed(&self) -> Result<InstalledCertificates, StoreError> {
+        let _lock = self.pending.lock();
+        let Stored { version, entries, .. } = self.read()?;
+        let installed = |entry: Entry| InstalledCertificate {
+            problem: self.problem(&entry),
+            serial: entry.issued.map(|issued| issued.serial),
+            trust_sha256: trust_digest(&entry.trust),
+            definition: entry.definition,
+        };
+        Ok(InstalledCertificates { version, certificates: entries.into_values().map(installed).collect() })
+    }
+
+    pub(super) fn request(&self, definition: &CertificateDefinition) -> Result<String, StoreError> {
+        let mut pending = self.pending.lock();
+        if let Some(known) = pending.get(&definition.name).filter(|known| known.key_type == definition.key) {
+            return Ok(known.request.clone());
+        }
+        let key = PrivateKey::generate(definition.key)?;
+        let request = key.request()?;
+        pending.insert(
+            definition.name.clone(),
+            Pending { key_type: definition.key, key: key.pem(), request: request.clone() },
+        );
+        Ok(request)
+    }
+
+    /// Returns the reloads to run.
+    pub(super) fn install(&self, order: InstallCertificates) -> Result<BTreeSet<String>, StoreError> {
+        let mut pending = self.pending.lock();
+        let mut stored = self.read()?;
+        if stored.version != order.version {
+            return Err(StoreError::Conflict);
+        }
+        stored.version += 1;
+        let mut reloads: BTreeSet<String> =
+            order.remove.iter().filter_map(|name| stored.entries.remove(name)?.reload_at_removal()).collect();
+        for CertificateOrder { definition, signed, trust } in order.orders {
+            let old = stored.entries.remove(&definition.name);
+            let is_reload_due = old.as_ref().map_or(!order.is_new_machine, |old| {
+                old.is_reload_due
+                    || signed.is_some()
+                    || old.definition != definition
+                    || old.trust != trust
+                    || self.problem(old).is_some()
+            });
+            let issued = match signed {
+                Some(signed) => {
+                    let waiting = pending.remove(&definition.name).filter(|it| it.request == signed.request);
+                    Some(Issued {
+                        serial: signed.serial,
+                        certificate: signed.text,
+                        key: waiting.ok_or(StoreError::Conflict)?.key,
+                    })
+                }
+                None => old.and_then(|old| old.issued).filter(|_| definition.usage != CertificateUse::Trust),
+            };
+            // An entry that was renamed.
+            stored.entries.retain(|_, other| other.definition.path != definition.path);
+            stored.folders.insert(definition.path.clone());
+            let is_reload_due = is_reload_due && definition.reload.is_some();
+            let entry = Entry { definition, issued, trust, is_reload_due, reload_error: None, write_error: None };
+            stored.entries.insert(entry.definition.name.clone(), entry);
+        }
+        self.write(&stored)?;
+        self.place(&mut stored)?;
+        let due = stored.entries.values().filter(|entry| entry.is_reload_due && self.file_problem(entry).is_none());
+        reloads.extend(due.filter_map(|entry| entry.definition.reload.clone()));
+        Ok(reloads)
+    }
+
+    pub(super) fn record_reloads(&self, results: &BTreeMap<String, Result<(), String>>) -> Result<(), StoreError> {
+        let _lock = self.pending.lock();
+        let mut stored = self.read()?;
+        for entry in stored.entries.values_mut().filter(|entry| entry.is_reload_due) {
+            if let Some(result) = entry.definition.reload.as_ref().and_then(|command| results.get(command)) {
+                (entry.is_reload_due, entry.reload_error) = (result.is_err(), result.clone().err());
+            }
+        }
+        Ok(self.write(&stored)?)
+    }
+
+    /// Returns the reloads to run.
+    pub(super) fn remove_all(&self) -> io::Result<BTreeSet<String>> {
+        let stored = self.read()?;
+        stored.folders.iter().try_for_each(|folder| files::remove(&self.inside(folder)))?;
+        Ok(stored.entries.into_values().filter_map(Entry::reload_at_removal).collect())
+    }
+
+    /// Brings the folders in line with the entries, and records what has failed.
+    fn place(&self, stored: &mut Stored) -> io::Result<()> {
+        let mut lacks_owner = false;
+        for entry in stored.entries.values_mut() {
+            let owner = self.owner(&entry.definition);
+            lacks_owner |= owner.is_err();
+            let written = files::write(&self.inside(&entry.definition.path), &entry.files(owner.ok().flatten()));
+            entry.write_error = written.err().map(|error| error.to_string());
+        }
+        self.lacks_owner.store(lacks_owner, Ordering::Relaxed);
+        // The old folder of an entry stays until its new one works.
+        if stored.entries.values().all(|entry| entry.write_error.is_none()) {
+            let used: BTreeSet<String> = stored.entries.values().map(|entry| entry.definition.path.clone()).collect();
+            stored.folders.difference(&used).try_for_each(|folder| files::remove(&self.inside(folder)))?;
+            stored.folders = used;
+        }
+        self.write(stored)
+    }
+
+    fn problem(&self, entry: &Entry) -> Option<String> {
+        let reload = || {
+            entry
+                .reload_error
+                .as_ref()
+                .map_or("its reload has not run".to_owned(), |error| format!("its reload {error}"))
+        };
+        self.file_problem(entry).or_else(|| entry.is_reload_due.then(reload))
+    }
+
+    fn file_problem(&self, entry: &Entry) -> Option<String> {
+        let path = &entry.definition.path;
+        match self.owner(&entry.definition) {
+            Err(problem) => Some(problem),
+            Ok(owner) if files::are_current(&self.inside(path), &entry.files(owner)) => None,
+            Ok(_) => Some(entry.write_error.clone().unwrap_or_else(|| format!("the files in {path} were changed"))),
+        }
+    }
+
+    /// The user, and the group if it may read the key.
+    fn owner(&self, definition: &CertificateDefinition) -> Result<Option<(u32, Option<u32>)>, String> {
+        let Some(owner) = &definition.owner else { return Ok(None) };
+        let (user, group) = owner.split_once(':').map_or((owner.as_str(), None), |(user, group)| (user, Some(group)));
+        let accounts = Database::below(&self.root);
+        let uid = user.parse().ok().or_else(|| Some(accounts.user(user).ok()??.uid));
+        let gid = |group: &str| {
+            let gid = group.parse().ok().or_else(|| Some(accounts.group(group).ok()??.gid));
+            gid.ok_or_else(|| format!("the node has no group `{group}`"))
+        };
+        Ok(Some((uid.ok_or_else(|| format!("the node has no user `{user}`"))?, group.map(gid).transpose()?)))
+    }
+
+    fn inside(&self, path: &str) -> PathBuf {
+        self.root.join(path.trim_start_matches('/'))
+    }
+
+    fn read(&self) -> io::Result<Stored> {
+        match fs_err::read(&self.file) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Stored::default()),
+            // The parser's message may quote a key.
+            text => serde_json::from_slice(&text?)
+                .map_err(|_| io::Error::other(format!("{} is damaged", self.file.display()))),
+        }
+    }
+
+    fn write(&self, stored: &Stored) -> io::Result<()> {
+        let text = serde_json::to_vec(stored)?;
+        if fs_err::read(&self.file).is_ok_and(|old| old == text) {
+            Ok(())
+        } else {
+            write_atomic(&self.file, &text, 0o600)
+        }
+    }
+}
+
+impl Entry {
+    /// sshd refuses all keys while its settings name a revocation list that is gone.
+    fn reload_at_removal(self) -> Option<String> {
+        self.definition.reload.filter(|_| self.definition.usage == CertificateUse::Ssh)
+    }
+
+    fn files(&self, owner: Option<(u32, Option<u32>)>) -> Vec<File> {
+        let public = |name, content: Vec<u8>| File { name, content, mode: 0o644, user: None, group: None };
+        let Trust { authorities, revocations } = &self.trust;
+        let (mut files, [certificate_name, key_name]) = if self.definition.usage == CertificateUse::Ssh {
+            let known_hosts: Vec<String> =
+                authorities.lines().map(|key| format!("@cert-authority * {key}\n")).collect();
+            let files = vec![
+                public("user_ca.pub", authorities.clone().into()),
+                public("known_hosts", known_hosts.concat().into()),
+                public("revoked_keys", STANDARD.decode(revocations).unwrap_or_default()),
+                public("sshd.conf", sshd_settings(&self.definition.path).into()),
+            ];
+            (files, ["host_key-cert.pub", "host_key"])
+        } else {
+            let files =
+                vec![public("ca.pem", authorities.clone().into()), public("crl.pem", revocations.clone().into())];
+            (files, ["cert.pem", "key.pem"])
+        };
+        if let Some(Issued { certificate, key, .. }) = &self.issued {
+            let (user, group) = (owner.map(|(user, _)| user), owner.and_then(|(_, group)| group));
+            let mode = if group.is_some() { 0o640 } else { 0o600 };
+            files.insert(0, File { name: key_name, content: key.expose().clone().into(), mode, user, group });
+            files.insert(0, public(certificate_name, certificate.clone().into()));
+        }
+        files
+    }
+}
+
+/// Any `HostKey` switches off the default keys, which clients without the CA know; so they are named, and come first.
+fn sshd_settings(folder: &str) -> String {
+    let defaults = ["rsa", "ecdsa", "ed25519"].map(|kind| format!("HostKey /etc/ssh/ssh_host_{kind}_key\n")).concat();
+    format!(
+        "{defaults}HostKey \"{folder}/host_key\"\nHostCertificate \"{folder}/host_key-cert.pub\"\n\
+         TrustedUserCAKeys \"{folder}/user_ca.pub\"\nRevokedKeys \"{folder}/revoked_keys\"\n"
+    )
+}
