@@ -1,0 +1,54 @@
+name: openvpn
+description: An OpenVPN server on TCP, through which people with a certificate of a named CA reach the nodes.
+
+systems:
+  debian-12:
+  debian-13:
+  redhat: { refused: it uses Debian's packages and paths }
+
+vars:
+  ca: { type: text, default: vpn, help: the CA of `muster ca` whose certificates may connect }
+  address: { type: text, default: "", pattern: "[A-Za-z0-9.:-]*", help: the name or address to which clients connect; by default those of the nodes }
+  port: { type: number, default: 443, min: 1, max: 65535, help: port of the server }
+  protocol: { type: text, default: tcp, choices: [tcp, udp], help: udp is faster where it is not blocked }
+  network: { type: text, default: 10.213.0.0/24, pattern: "([0-9]{1,3}\\.){3}0/24", help: the addresses of clients }
+  routes:
+    type: list
+    default: []
+    items: { type: text, pattern: "([0-9]{1,3}\\.){3}[0-9]{1,3}/(3[0-2]|[12][0-9]|[1-9])" }
+    help: networks that clients may reach besides the nodes
+
+secrets:
+  # The lines of one key, which hides the server from those who have no profile.
+  tls_crypt_1: { bytes: 64, as: hex, help: part 1 of the key for tls-crypt }
+  tls_crypt_2: { bytes: 64, as: hex, help: part 2 of the key for tls-crypt }
+  tls_crypt_3: { bytes: 64, as: hex, help: part 3 of the key for tls-crypt }
+  tls_crypt_4: { bytes: 64, as: hex, help: part 4 of the key for tls-crypt }
+
+certificates:
+  openvpn:
+    ca: "{{ vars.ca }}"
+    path: /etc/openvpn/muster/pki
+    names: [openvpn.muster.internal]
+    # OpenVPN reads the revocation list only for new sessions.
+    reload: systemctl try-restart muster-openvpn
+
+packages: [openvpn, nftables]
+ports: [443]
+files:
+  /etc/openvpn/muster/server.conf: { template: server.conf.j2, mode: "0600" }
+  /etc/openvpn/muster/client.settings: { template: client.settings.j2, mode: "0600" }
+  /etc/openvpn/muster/clients/DEFAULT: { template: routes.j2 }
+  /etc/openvpn/muster/rules.nft: { template: rules.nft.j2 }
+  /etc/systemd/system/muster-openvpn.service: { source: openvpn.service }
+units:
+  muster-openvpn: { files: [/etc/openvpn/muster/server.conf] }
+reload:
+  - { name: openvpn-rules, files: [/etc/openvpn/muster/rules.nft], command: nft -f /etc/openvpn/muster/rules.nft }
+
+test:
+  cluster:
+    vars: { ca: recipe-test }
+    groups:
+      gate: { recipe: openvpn, image: debian-12, count: 1..2 }
+  verify: { on: "@gate", command: "ss -Hltn sport = :443 | grep . && ip link show ovpn-muster && nft list table ip muster_openvpn" }
