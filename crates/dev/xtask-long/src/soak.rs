@@ -41,6 +41,8 @@ enum Work {
     Tests(&'static [&'static str]),
     /// The same for tests that get the program of this commit in `MUSTER_TEST_RELEASED`.
     TestsFrom(&'static str, &'static [&'static str]),
+    /// The same for tests that need these packages of Debian.
+    TestsWith(&'static [&'static str], &'static [&'static str]),
     Fuzz,
     Upgrade,
 }
@@ -89,6 +91,16 @@ const SOAKS: [Soak; 27] = [
             "debian_13",
             "--test-threads=1",
         ]),
+    },
+    Soak {
+        name: "ca",
+        what: "Gives certificates of named CAs to OpenSSL, pkilint, NSS, keytool, Chromium, `grid-proxy-init`, sshd and OpenVPN: all \
+               must accept them, and those that check revocation lists must refuse revoked ones. Imports CAs of easy-rsa. A \
+               controller renews the certificate of nginx twice while a client sends requests, none of which may fail.",
+        work: Work::TestsWith(
+            &["libnss3-tools", "default-jre-headless", "globus-proxy-utils", "easy-rsa"],
+            &["--workspace", "--test", "certificates"],
+        ),
     },
     Soak {
         name: "debian-13",
@@ -313,6 +325,10 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         Work::Tests(arguments) => watch(arguments, None)?,
         Work::TestsFrom(commit, arguments) => {
             watch(arguments, Some(&released::build(args.released.as_deref().unwrap_or(commit))?.program))?
+        }
+        Work::TestsWith(packages, arguments) => {
+            setup::install(packages)?;
+            watch(arguments, None)?
         }
         Work::Fuzz => fuzz::run()?,
         Work::Upgrade => upgrade::run(args.released.as_deref())?,

@@ -81,3 +81,20 @@ fn a_renewal_that_fails_is_a_warning_while_the_node_still_works() {
     lab.shell("n-1", "rmdir /var/lib/muster/identity.json").success();
     assert_says(&lab.muster("explain certificate/nodes").success(), "certificate/nodes: healthy");
 }
+
+#[test]
+fn the_certificate_of_a_replaced_machine_is_refused_between_nodes() {
+    let mut lab = cluster();
+    let identity = lab.shell("n-3", "cat /var/lib/muster/identity.json").success().any_json();
+    lab.sandbox.write("shared/old.pem", &["certificate", "key"].map(|part| identity[part].as_str().unwrap()).concat());
+    let refusals = || {
+        lab.shell("n-2", "openssl s_client -cert /shared/old.pem -connect n-1:7378 </dev/null");
+        lab.muster("logs n-1 --console").success().stdout.contains("the certificate of the node is revoked")
+    };
+    assert!(!refusals());
+    lab.muster("node replace n-3 --yes").success();
+    muster_testkit::wait_for("the refusal", muster_testkit::PATIENCE, || refusals().then_some(()));
+    assert_says(&lab.muster("explain voters/quorum").success(), "healthy");
+    lab.muster("service move writer n-3").success();
+    assert_eq!(lab.storage.current().node, "n-3");
+}

@@ -4,6 +4,7 @@
 
 mod access;
 mod addresses;
+mod certificates;
 mod cluster;
 mod commands;
 mod contract;

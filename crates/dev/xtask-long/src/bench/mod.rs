@@ -1,6 +1,7 @@
 //! `cargo xtask bench NAME`: measures the release build of the program from outside.
 
 mod banners;
+mod ca;
 mod cli;
 mod data;
 mod docker;
@@ -73,6 +74,8 @@ enum Name {
     Web(web::Args),
     /// Throughput of the VPN within and between sites, compared with wireguard-go and Nebula; the pause after a new address
     Vpn(vpn::Args),
+    /// 100 certificates of a named CA, compared with easy-rsa
+    Ca(ca::Args),
     /// Read SSH banners; the other benchmarks start it inside a network
     #[command(hide = true)]
     Banners(banners::Args),
@@ -107,6 +110,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         Name::Data(data) => ("data", data::run(data, &program)?),
         Name::Web(web) => ("web", web::run(web, &program)?),
         Name::Vpn(vpn) => ("vpn", vpn::run(vpn, &program)?),
+        Name::Ca(ca) => ("ca", ca::run(ca, &program)?),
         Name::Banners(_) => return Ok(()),
     };
     let body = format!("{}\n\n{figures}", occasion()?);

@@ -59,6 +59,7 @@ const INSTALLED: Needs = &[
     (
         &[Nodes],
         &[
+            Need { program: "openssl", package: "openssl", why: "verifies certificates of named CAs" },
             Need { program: "git", package: "git", why: "provides earlier commits to soaks" },
             Need { program: "c++", package: "g++", why: "builds libFuzzer, which is written in C++" },
             Need { program: "gpg", package: "gpg", why: "signs a repository of packages" },
