@@ -13,6 +13,7 @@ import { Dialogs } from "./parts/action";
 import { Failure, Heading } from "./parts/basics";
 import { isName, route, setQuery } from "./route";
 import { Audit } from "./views/audit";
+import { Authorities, Authority } from "./views/authorities";
 import { ClusterView } from "./views/cluster";
 import { Clusters } from "./views/clusters";
 import { NodeView } from "./views/node";
@@ -22,7 +23,13 @@ import { TaskView } from "./views/task";
 import { Tasks } from "./views/tasks";
 import { Transfers } from "./views/transfers";
 
-const SECTIONS = { clusters: "Clusters", tasks: "Tasks", transfers: "Transfers", audit: "Audit log" };
+const SECTIONS = {
+  clusters: "Clusters",
+  tasks: "Tasks",
+  transfers: "Transfers",
+  certificates: "Certificates",
+  audit: "Audit log",
+};
 const THEME_KEY = "muster-theme";
 
 function View({ parts }: { parts: string[] }) {
@@ -39,6 +46,8 @@ function View({ parts }: { parts: string[] }) {
       return /^\d+$/.test(name) ? <TaskView id={name} key={name} /> : <Tasks tab={name} />;
     case "transfers":
       return <Transfers />;
+    case "certificates":
+      return name ? <Authority name={name} key={name} /> : <Authorities />;
     case "audit":
       return <Audit />;
     default:

@@ -1,4 +1,4 @@
-// Finds a failed service and a volume that is not mounted, and looks at transfers.
+// Finds a failed service and a volume that is not mounted, looks at transfers, and revokes a certificate.
 
 import assert from "node:assert/strict";
 import { go, inspect, muster, openPage, press, root, see, serve, startServer, test, visit, write } from "./support.js";
@@ -55,4 +55,16 @@ await test(async (browser) => {
   await visit(page, "Transfers");
   await see(page, "1 of 1 file");
   await inspect(page);
+
+  await muster("ca", "create", "staff");
+  await muster("ca", "issue", "staff", "--user", "alice", "--out", "alice");
+  await visit(page, "Certificates");
+  await visit(page, "staff");
+  await see(page, "/O=staff/CN=staff CA");
+  await inspect(page);
+  await press(page, "Revoke alice");
+  await press(page.getByRole("dialog"), "Revoke");
+  await see(page.getByRole("dialog").getByRole("status"), "done");
+  await press(page.getByRole("dialog"), "Close");
+  await see(page.getByRole("row", { name: "alice" }), "revoked");
 });
