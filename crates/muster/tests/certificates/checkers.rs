@@ -45,13 +45,13 @@ fn nss_and_java_read_the_files() {
             pk12util -d db -i $name/cert.p12 -w $name/p12-password.txt
             says PrivateKeyEntry keytool -list -keystore $name/cert.p12 -storepass:file $name/p12-password.txt
           done
-          says 'is valid' certutil -V -e -d db -n www.lab.example -u V
+          says 'is valid' certutil -V -e -d db -n 'O='$key', CN=www.lab.example' -u V
           certutil -A -d db -n gone -t ,, -i gone/cert.pem
           says 'is valid' certutil -V -e -d db -n gone -u C
           openssl crl -in trust/$key.crl -outform DER -out crl.der
           crlutil -I -d db -i crl.der
           fails 255 revoked certutil -V -e -d db -n gone -u C
-          says 'is valid' certutil -V -e -d db -n alice -u C
+          says 'is valid' certutil -V -e -d db -n 'O='$key', CN=alice' -u C
           says "$(openssl x509 -in gone/cert.pem -noout -serial | cut -d= -f2 | tr A-F a-f)" \
             sh -c "keytool -printcrl -file crl.der | tr -d ' :'"
           cd ..
@@ -105,8 +105,8 @@ fn a_ca_of_easy_rsa_is_imported() {
           says '1 valid, 1 revoked' muster ca import $algorithm $algorithm --password-file password
           muster ca issue $algorithm --host www.lab.example --out www --force
           muster ca export $algorithm --out trust
-          strictly -CAfile $algorithm/pki/ca.crt -CRLfile trust/$algorithm.crl alice.crt www/cert.pem
-          fails 2 revoked strictly -CApath trust bob.crt
+          openssl verify -crl_check -CAfile $algorithm/pki/ca.crt -CRLfile trust/$algorithm.crl alice.crt www/cert.pem
+          fails 2 revoked openssl verify -crl_check -CApath trust bob.crt
         done",
     );
 }

@@ -56,7 +56,7 @@ groups:
     image: debian-12
     count: 2
     files: { /etc/ssh/sshd_config.d/50-lab.conf: "Include /etc/ssh/lab/*.conf\n" }
-    cloud_init: { runcmd: [ssh-keygen -A, systemctl restart ssh] }
+    cloud_init: { runcmd: [systemctl restart ssh] }
     health: { ports: [22] }
     certificates:
       login: { ca: lab, type: ssh, path: /etc/ssh/lab, reload: systemctl try-reload-or-restart ssh }
@@ -77,8 +77,11 @@ fn sshd_accepts_certificates_until_they_are_revoked() {
         ssh='ssh -o BatchMode=yes -o StrictHostKeyChecking=yes -o UserKnownHostsFile=/etc/ssh/lab/known_hosts'
         for target in host-2 "$(on 1 'getent hosts host-2' | cut -d' ' -f1)"; do says host-2 on 1 "$ssh -i /root/alice $target hostname"; done
         fails 255 denied on 1 "$ssh -i /root/alice nobody@host-2 true"
-        on 1 "ssh-keyscan -t ecdsa host-2 > /root/known"
-        grep -qF "$(on 2 'cut -d" " -f2 /etc/ssh/ssh_host_ecdsa_key.pub')" <(on 1 'cat /root/known')
+        # Clients that know only a key of the host, and not the CA.
+        for type in ecdsa ed25519; do
+          on 1 "echo host-2 $(on 2 "cat /etc/ssh/ssh_host_${type}_key.pub") > /root/known"
+          says host-2 on 1 'ssh -o BatchMode=yes -o UserKnownHostsFile=/root/known -i /root/alice host-2 hostname'
+        done
         says host-2 on 1 "$ssh -i /root/plain host-2 hostname"
         muster ca revoke lab alice
         sed -i '/ca: lab/d' cluster.yaml"#,
@@ -87,7 +90,9 @@ fn sshd_accepts_certificates_until_they_are_revoked() {
         let line = format!("ssh -o BatchMode=yes -o UserKnownHostsFile=/root/known {options} host-2 hostname");
         lab.0.muster(&["exec", "host-1", "--", "sh", "-c", &line])
     };
-    wait_for("the refusal", PATIENCE, || log_in("-i /root/alice").stderr.contains("denied").then_some(()));
+    let refused =
+        wait_for("sshd", PATIENCE, || Some(log_in("-i /root/alice")).filter(|it| !it.stderr.contains("Connection")));
+    assert!(refused.stderr.contains("Permission denied"), "{refused}");
     // Settings that named a missing revocation list would refuse this key, too.
     lab.run("muster up --yes; muster exec host-2 -- test ! -e /etc/ssh/lab");
     wait_for("a log-in with a plain key", PATIENCE, || (log_in("-i /root/plain").stdout == "host-2\n").then_some(()));

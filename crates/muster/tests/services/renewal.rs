@@ -89,7 +89,7 @@ fn the_certificate_of_a_replaced_machine_is_refused_between_nodes() {
     lab.sandbox.write("shared/old.pem", &["certificate", "key"].map(|part| identity[part].as_str().unwrap()).concat());
     let refusals = || {
         lab.shell("n-2", "openssl s_client -cert /shared/old.pem -connect n-1:7378 </dev/null");
-        lab.muster("logs n-1 --console").success().stdout.contains("the certificate of the node is revoked")
+        lab.muster("logs n-1 --console").success().stdout.contains("refused the certificate of a replaced machine")
     };
     assert!(!refusals());
     lab.muster("node replace n-3 --yes").success();

@@ -2,12 +2,12 @@
 
 use muster_api::certificates::KeyType;
 use muster_types::Redacted;
-use rcgen::{CertificateParams, KeyPair, PKCS_ECDSA_P256_SHA256, PublicKeyData as _, SubjectPublicKeyInfo};
+use rcgen::{CertificateParams, KeyPair, PublicKeyData as _, SubjectPublicKeyInfo};
 use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::extensions::ParsedExtension;
 use x509_parser::prelude::FromDer as _;
 
-use super::{CaError, ssh};
+use super::CaError;
 use crate::subject::Subject;
 use crate::{PkiError, certificate, der};
 
@@ -31,7 +31,7 @@ impl PrivateKey {
         certificate::key_of_type(key).map(Self)
     }
 
-    /// PKCS #8, which OpenSSH reads as well.
+    /// PKCS #8.
     pub fn pem(&self) -> Redacted<String> {
         Redacted::new(self.0.serialize_pem())
     }
@@ -93,16 +93,5 @@ impl PublicKey {
 
     pub fn is_ssh(&self) -> bool {
         matches!(self.0, Format::Ssh(_))
-    }
-
-    /// The same key for a certificate of OpenSSH.
-    pub fn into_ssh(self) -> Result<Self, CaError> {
-        match self.0 {
-            Format::X509(key) if *key.algorithm() == PKCS_ECDSA_P256_SHA256 => {
-                Ok(Self(Format::Ssh(ssh::p256(key.der_bytes()))))
-            }
-            Format::X509(_) => Err(CaError::invalid("keys of nodes for SSH must be on P-256", "")),
-            Format::Ssh(_) => Ok(self),
-        }
     }
 }

@@ -19,10 +19,6 @@ const LIST_START: &[u8] = b"SSHKRL\n\0\0\0\0\x01";
 const CERTIFICATES_SECTION: u8 = 1;
 const SERIALS_SECTION: u8 = 0x20;
 
-pub(super) fn p256(point: &[u8]) -> Vec<u8> {
-    strings(&[b"ecdsa-sha2-nistp256", b"nistp256", point])
-}
-
 pub(super) fn public_key(key: &CaKey) -> Result<Vec<u8>, CaError> {
     Ok(strings(&[SSH_TYPE, key.ssh_key()?.public_key().as_ref()]))
 }

@@ -1,6 +1,7 @@
 //! The part of the agent that holds certificates of named CAs: it creates their keys, writes their files, and runs their reloads.
 
 mod files;
+mod host_key;
 mod store;
 
 use std::collections::BTreeMap;

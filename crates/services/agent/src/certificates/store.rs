@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::files::{self, File};
+use super::host_key;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum StoreError {
@@ -27,7 +28,7 @@ pub(super) enum StoreError {
     Conflict,
     #[error("cannot create a key")]
     Key(#[from] PkiError),
-    #[error("cannot use the node's record of its certificates")]
+    #[error("cannot use the files of the node")]
     Io(#[from] io::Error),
 }
 
@@ -73,6 +74,7 @@ struct Entry {
 struct Issued {
     serial: String,
     certificate: String,
+    /// For SSH, the public key of sshd.
     key: Redacted<String>,
 }
 
@@ -102,7 +104,10 @@ impl CertificateStore {
         let Stored { version, entries, .. } = self.read()?;
         let installed = |entry: Entry| InstalledCertificate {
             problem: self.problem(&entry),
-            serial: entry.issued.map(|issued| issued.serial),
+            serial: entry
+                .issued
+                .filter(|issued| self.has_key(entry.definition.usage, issued))
+                .map(|issued| issued.serial),
             trust_sha256: trust_digest(&entry.trust),
             definition: entry.definition,
         };
@@ -111,6 +116,9 @@ impl CertificateStore {
 
     pub(super) fn request(&self, definition: &CertificateDefinition) -> Result<String, StoreError> {
         let mut pending = self.pending.lock();
+        if definition.usage == CertificateUse::Ssh {
+            return Ok(host_key::read_or_create(&self.root)?);
+        }
         if let Some(known) = pending.get(&definition.name).filter(|known| known.key_type == definition.key) {
             return Ok(known.request.clone());
         }
@@ -143,6 +151,9 @@ impl CertificateStore {
                     || self.problem(old).is_some()
             });
             let issued = match signed {
+                Some(signed) if definition.usage == CertificateUse::Ssh => {
+                    Some(Issued { serial: signed.serial, certificate: signed.text, key: Redacted::new(signed.request) })
+                }
                 Some(signed) => {
                     let waiting = pending.remove(&definition.name).filter(|it| it.request == signed.request);
                     Some(Issued {
@@ -202,6 +213,11 @@ impl CertificateStore {
             stored.folders = used;
         }
         self.write(stored)
+    }
+
+    /// Others may replace the key of sshd.
+    fn has_key(&self, usage: CertificateUse, issued: &Issued) -> bool {
+        usage != CertificateUse::Ssh || host_key::read(&self.root).as_ref() == Some(issued.key.expose())
     }
 
     fn problem(&self, entry: &Entry) -> Option<String> {
@@ -268,36 +284,31 @@ impl Entry {
     fn files(&self, owner: Option<(u32, Option<u32>)>) -> Vec<File> {
         let public = |name, content: Vec<u8>| File { name, content, mode: 0o644, user: None, group: None };
         let Trust { authorities, revocations } = &self.trust;
-        let (mut files, [certificate_name, key_name]) = if self.definition.usage == CertificateUse::Ssh {
+        if self.definition.usage == CertificateUse::Ssh {
             let known_hosts: Vec<String> =
                 authorities.lines().map(|key| format!("@cert-authority * {key}\n")).collect();
-            let files = vec![
+            let path = &self.definition.path;
+            let settings = format!(
+                "HostCertificate \"{path}/host-cert.pub\"\nTrustedUserCAKeys \"{path}/user_ca.pub\"\nRevokedKeys \"{path}/revoked_keys\"\n"
+            );
+            let certificate = self.issued.as_ref().map(|issued| issued.certificate.clone()).unwrap_or_default();
+            // The settings come last, since they name the others.
+            return vec![
+                public("host-cert.pub", certificate.into()),
                 public("user_ca.pub", authorities.clone().into()),
                 public("known_hosts", known_hosts.concat().into()),
                 public("revoked_keys", STANDARD.decode(revocations).unwrap_or_default()),
-                public("sshd.conf", sshd_settings(&self.definition.path).into()),
+                public("sshd.conf", settings.into()),
             ];
-            (files, ["host_key-cert.pub", "host_key"])
-        } else {
-            let files =
-                vec![public("ca.pem", authorities.clone().into()), public("crl.pem", revocations.clone().into())];
-            (files, ["cert.pem", "key.pem"])
-        };
+        }
+        let mut files =
+            vec![public("ca.pem", authorities.clone().into()), public("crl.pem", revocations.clone().into())];
         if let Some(Issued { certificate, key, .. }) = &self.issued {
             let (user, group) = (owner.map(|(user, _)| user), owner.and_then(|(_, group)| group));
             let mode = if group.is_some() { 0o640 } else { 0o600 };
-            files.insert(0, File { name: key_name, content: key.expose().clone().into(), mode, user, group });
-            files.insert(0, public(certificate_name, certificate.clone().into()));
+            files.push(File { name: "key.pem", content: key.expose().clone().into(), mode, user, group });
+            files.push(public("cert.pem", certificate.clone().into()));
         }
         files
     }
-}
-
-/// Any `HostKey` switches off the default keys, which clients without the CA know; so they are named, and come first.
-fn sshd_settings(folder: &str) -> String {
-    let defaults = ["rsa", "ecdsa", "ed25519"].map(|kind| format!("HostKey /etc/ssh/ssh_host_{kind}_key\n")).concat();
-    format!(
-        "{defaults}HostKey \"{folder}/host_key\"\nHostCertificate \"{folder}/host_key-cert.pub\"\n\
-         TrustedUserCAKeys \"{folder}/user_ca.pub\"\nRevokedKeys \"{folder}/revoked_keys\"\n"
-    )
 }

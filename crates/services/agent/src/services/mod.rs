@@ -17,7 +17,7 @@ mod supervise;
 mod unit;
 mod watchdog;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
@@ -64,6 +64,8 @@ struct Services {
     current: Mutex<Current>,
     problems: Mutex<BTreeMap<Problem, String>>,
     balancer_problems: Mutex<BTreeMap<String, String>>,
+    /// The revoked certificates that were shown to this node; each is logged once.
+    refused: Mutex<BTreeSet<String>>,
 }
 
 /// What can keep a node from taking part.
@@ -92,6 +94,7 @@ pub(crate) fn add(parts: &mut Parts) {
         current: Mutex::default(),
         problems: Mutex::default(),
         balancer_problems: Mutex::default(),
+        refused: Mutex::default(),
     });
     if let Some(catalog) = stored {
         let services = Arc::clone(&services);

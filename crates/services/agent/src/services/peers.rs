@@ -59,9 +59,14 @@ fn address_of(catalog: &Catalog, node: &str) -> Option<SocketAddr> {
 /// Refuses the certificates of earlier machines of a node. Messages of nodes that the catalog lacks are dropped by their name.
 fn check_certificate(context: &Context, node: &NodeName, serial: Option<&String>) -> io::Result<()> {
     let known = context.known.borrow();
-    let is_revoked =
-        known.catalog.nodes.get(node.as_str()).zip(serial).is_some_and(|(it, serial)| it.revoked.contains(serial));
-    if is_revoked { Err(io::Error::other("the certificate of the node is revoked")) } else { Ok(()) }
+    let entry = known.catalog.nodes.get(node.as_str());
+    let Some(serial) = serial.filter(|serial| entry.is_some_and(|it| it.revoked.contains(*serial))) else {
+        return Ok(());
+    };
+    if context.services.refused.lock().insert(serial.clone()) {
+        tracing::warn!(%node, serial, "refused the certificate of a replaced machine");
+    }
+    Err(io::Error::other("the certificate of the node is revoked"))
 }
 
 fn serial_of(shown: Option<&[CertificateDer<'_>]>) -> Option<String> {

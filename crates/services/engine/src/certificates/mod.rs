@@ -157,7 +157,12 @@ impl NodeCertificates {
         let (cluster, entry) = (self.cluster.clone(), definition.name.clone());
         wanted.holder = Some(Holder { cluster, node: node.clone(), machine: machine.clone(), entry });
         let (key, _) = PublicKey::read(request.as_bytes())?;
-        let key = if definition.usage == CertificateUse::Ssh { key.into_ssh()? } else { key };
+        if key.is_ssh() != (definition.usage == CertificateUse::Ssh) {
+            return Err(CaError::Invalid {
+                message: "the node has sent another type of key".to_owned(),
+                hint: String::new(),
+            });
+        }
         let issued = ca.issue(&wanted, &key, Timestamp::now())?;
         Ok(SignedCertificate { request, serial: issued.record.serial, text: issued.text })
     }

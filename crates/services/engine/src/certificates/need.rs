@@ -32,7 +32,7 @@ impl Need {
         let signer = ca.signer(now);
         let renewal = match record {
             _ if wanted.usage == CertificateUse::Trust => None,
-            None => Some("its CA has no record of it"),
+            None => Some("its key has changed, or its CA has no record of it"),
             Some(record) if ca.revocation(record).is_some() => Some("it is revoked"),
             Some(record) if record.key_id != signer.id => Some("its CA has a new key"),
             Some(record) if record.not_after <= now => Some("it has expired"),
