@@ -1,4 +1,4 @@
-//! Debian's nginx, sshd and OpenVPN on sandbox nodes, with certificates of a named CA.
+//! Debian's nginx, sshd and `openvpn` on sandbox nodes, with certificates of a named CA.
 
 use muster_testkit::{PATIENCE, figure, require_nodes, wait_for};
 
