@@ -16,6 +16,8 @@ use crate::device::remove_own;
 use crate::{Config, PrivateKey, PublicKey, Status, TunnelError};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Nobody else waits for this answer, and a busy machine should not fail.
+const RELOAD_TIMEOUT: Duration = Duration::from_secs(12);
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The one byte of a request on the socket.
@@ -121,7 +123,7 @@ impl Folder {
             stream.read_to_end(&mut answer).await?;
             Ok(serde_json::from_slice(&answer)?)
         };
-        timeout(ANSWER_TIMEOUT, exchange).await?
+        timeout(if request == RELOAD { RELOAD_TIMEOUT } else { ANSWER_TIMEOUT }, exchange).await?
     }
 
     fn read<T: DeserializeOwned>(&self, name: &str) -> io::Result<Option<T>> {

@@ -48,6 +48,8 @@ pub enum EngineError {
     DataAtRisk { message: String, hint: String },
     #[error("{message}")]
     Unsupported { message: String, hint: String },
+    #[error("no node has moved into the VPN, because of {node}: {reason}")]
+    Tunnel { node: NodeName, reason: String, hint: String },
     #[error("the configuration of {node} cannot be rendered: {}", diagnostics.first().map(|d| d.message.as_str()).unwrap_or_default())]
     Render { node: NodeName, diagnostics: Vec<Diagnostic> },
     #[error("cannot write the bootstrap document of node {node}")]
@@ -119,7 +121,10 @@ impl EngineError {
             Self::ProviderNotOpen { .. } => {
                 "run the command again: another command has added the provider to the cluster meanwhile".to_owned()
             }
-            Self::Unconnected { hint, .. } | Self::DataAtRisk { hint, .. } | Self::Unsupported { hint, .. } => hint.clone(),
+            Self::Unconnected { hint, .. }
+            | Self::DataAtRisk { hint, .. }
+            | Self::Unsupported { hint, .. }
+            | Self::Tunnel { hint, .. } => hint.clone(),
             Self::Protected { nodes } => format!(
                 "their data would be lost; if you want that, add `--allow-destroy={}`",
                 fold_names(nodes.iter().map(NodeName::as_str))

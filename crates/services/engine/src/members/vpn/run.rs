@@ -30,7 +30,7 @@ const OLD_AGENT: &str = "its agent is too old for a VPN";
 
 type Key = (PublicKey, Vec<InterfaceAddress>);
 
-/// Records the VPN. Running nodes get their tunnels before any of them moves its gossip there, whatever their order.
+/// Records the VPN. Running nodes move into it only when the tunnels of all of them work.
 pub(crate) async fn begin(context: RunContext<'_>, plan: &VpnPlan, start: &Start<'_>) -> Result<(), EngineError> {
     let config = context.config;
     let Some(vpn) = config.providers.vpn().filter(|_| plan.is_used()) else { return Ok(()) };
@@ -63,12 +63,41 @@ pub(crate) async fn begin(context: RunContext<'_>, plan: &VpnPlan, start: &Start
     if !fits.map_err(EngineError::store(RECORD))? {
         return Err(too_small(&wanted.settings));
     }
-    let (hubs, others) = keys.iter().map(|(node, ..)| node.name.clone()).partition(|node| wanted.is_hub(node));
-    for nodes in [hubs, others] {
-        // Each node reports its failure when it is its turn.
-        send_all(config, vpn, nodes).await;
+    let (hubs, others): (Vec<_>, _) = keys.iter().map(|(node, ..)| &node.name).partition(|node| wanted.is_hub(node));
+    // New hubs get their machines later in this run.
+    let needs_hub = !hubs.is_empty();
+    for (nodes, needs_hub) in [(hubs, false), (others, needs_hub)] {
+        let tests = nodes.into_iter().map(async |node| test_tunnel(config, vpn, node, needs_hub).await);
+        join_all(tests).await.into_iter().collect::<Result<(), _>>()?;
     }
     Ok(())
+}
+
+async fn test_tunnel(config: &EngineConfig, vpn: &Vpn, node: &NodeName, needs_hub: bool) -> Result<(), EngineError> {
+    let mut backoff = Backoff::from_millis(50, 1000).within(config.limits.list);
+    let Fault { reason, hint, .. } = loop {
+        match vpn.send(&*config.links, node).await {
+            Ok(tunnel) if tunnel.hub.is_some() || !needs_hub => return Ok(()),
+            Err(error) if !error.is_temporary() => break fault(&error),
+            _ if backoff.wait().await => {}
+            Ok(_) => break no_answer(&endpoints_for(vpn, node), config.limits.list),
+            Err(error) => break fault(&error),
+        }
+    };
+    Err(EngineError::Tunnel { node: node.clone(), reason, hint })
+}
+
+fn endpoints_for(vpn: &Vpn, node: &NodeName) -> String {
+    let config = vpn.known().and_then(|network| network.config_for(node));
+    config.iter().flat_map(|config| config.endpoints().cloned()).collect::<Vec<_>>().join(", ")
+}
+
+fn no_answer(endpoints: &str, time: Duration) -> Fault {
+    let message = format!("no hub of the VPN has answered within {} s at {endpoints}", time.as_secs());
+    Fault::timeout(
+        message,
+        "allow UDP to that port of the hub, or set `endpoint` under `vpn`; then run `muster up` again",
+    )
 }
 
 async fn ask_key(config: &EngineConfig, node: &NodeName, address: IpAddr) -> Result<Key, LinkError> {
@@ -169,10 +198,10 @@ pub(crate) async fn connect(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     node.run.hold.check()?;
     if network.is_ending {
         let removed = node.link()?.ask(&REMOVE, &()).await;
-        return removed.or_else(|error| if error.is_refused("not_found") { Ok(()) } else { Err(failed(&error)) });
+        return removed.or_else(|error| if error.is_refused("not_found") { Ok(()) } else { Err(fault(&error).into()) });
     }
     let (Some(desired), Some(machine)) = (node.desired, &node.machine) else { return Ok(()) };
-    let key = ask_key(config, name, node.address()?).await.map_err(|error| failed(&error))?;
+    let key = ask_key(config, name, node.address()?).await.map_err(|error| fault(&error))?;
     let changed = vpn.update(|network| {
         let before = network.members.get(name).cloned();
         register(network, desired, machine, &key);
@@ -180,7 +209,7 @@ pub(crate) async fn connect(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     });
     let is_changed = changed.map_err(EngineError::store(RECORD))?.unwrap_or_default();
     if network.is_hub(name) {
-        vpn.send(&*config.links, name).await.map_err(|error| failed(&error))?;
+        vpn.send(&*config.links, name).await.map_err(|error| fault(&error))?;
         let members = vpn.known().filter(|_| is_changed).map(|network| with_tunnels(&network).cloned().collect());
         // A node that misses this is named at the end of the run.
         timeout(config.limits.ask, send_all(config, vpn, members.unwrap_or_default())).await.ok();
@@ -213,16 +242,12 @@ async fn wait_for_hub(node: &mut NodeRun<'_>, vpn: &Vpn, is_changed: bool) -> Re
         }
         match vpn.send(&*config.links, node.name()).await {
             Ok(tunnel) if tunnel.hub.is_some() => return Ok(()),
-            Err(error) if !error.is_temporary() => return Err(failed(&error)),
+            Err(error) if !error.is_temporary() => return Err(fault(&error).into()),
             _ => {}
         }
-        let config = network.config_for(node.name());
-        let endpoints = config.iter().flat_map(|config| config.endpoints().cloned()).collect::<Vec<_>>().join(", ");
+        let endpoints = endpoints_for(vpn, node.name());
         if !backoff.wait().await {
-            let message =
-                format!("no hub of the VPN has answered within {} s at {endpoints}", begun.elapsed().as_secs());
-            let hint = "allow UDP to that port of the hub, or set `endpoint` under `vpn`; then run `muster up` again";
-            return Err(Fault::timeout(message, hint).into());
+            return Err(no_answer(&endpoints, config.limits.reach).into());
         }
         if !std::mem::replace(&mut is_reported, true) {
             node.enter(Phase::Joining, &format!("a hub of the VPN, at UDP {endpoints}")).await;
@@ -230,13 +255,12 @@ async fn wait_for_hub(node: &mut NodeRun<'_>, vpn: &Vpn, is_changed: bool) -> Re
     }
 }
 
-fn failed(error: &LinkError) -> Stop {
-    let fault = match error {
+fn fault(error: &LinkError) -> Fault {
+    match error {
         error if error.is_refused("not_found") => Fault::new(OLD_AGENT, "run `muster upgrade`"),
         LinkError::Refused { hint, .. } if !hint.is_empty() => Fault::new(format!("its tunnel: {error}"), hint),
         _ => Fault::new(format!("its tunnel: {error}"), "remove the cause, then run `muster up` again"),
-    };
-    fault.into()
+    }
 }
 
 /// Forgets the nodes that are gone, and sends all others their final peers. `replies` are from before the run.
