@@ -14,7 +14,7 @@ const LAPTOP: &str = "a3";
 fn an_invited_machine_and_a_person_get_in_once_and_are_removed() {
     let lab = Lab::new(&["hub1", "b3", "b4", LAPTOP]);
     let state = format!("cat /etc/motd || :; {STATE}");
-    let before = lab.sites.run("b3", &state);
+    let [before, other_before] = ["b3", "b4"].map(|host| lab.sites.run(host, &state));
     lab.describe(FILE);
     let first = lab.muster("up");
     assert_ne!(first.code, 0);
@@ -38,7 +38,7 @@ fn an_invited_machine_and_a_person_get_in_once_and_are_removed() {
 
     use_profile(&lab);
     assert_says(&second.wait().exits(1), "no hub has accepted the invitation");
-    assert_eq!(lab.sites.run("b4", &state), before);
+    assert_eq!(lab.sites.run("b4", &state), other_before);
 
     lab.muster("down --yes").success();
     wait_for("the machine to be restored", PATIENCE, || (lab.sites.run("b3", &state) == before).then_some(()));

@@ -29,7 +29,8 @@ fn running_nodes_move_into_a_vpn_and_out_of_it() {
     sh("web-2", "ip link add muster0 type bridge");
     sandbox.write("cluster.yaml", &format!("{GROUPS}vpn: {{ hub: gate }}"));
     assert_says(&muster(&sandbox, "plan").success(), "it gets an address in the VPN");
-    assert_says(&muster(&sandbox, "up --yes"), "muster0 exists, and Muster has not created it");
+    assert_says(&muster(&sandbox, "up --yes").exits(1), "muster0 exists, and Muster has not created it");
+    assert_says(&muster(&sandbox, "gossip members").success(), &format!("{own}:7376"));
     sh("web-2", "ip -d link show muster0 | grep -q bridge; ip link delete muster0");
 
     assert_eq!(apply("vpn: { hub: gate }"), "172.28.240.2");

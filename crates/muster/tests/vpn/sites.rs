@@ -38,7 +38,7 @@ fn sites_behind_nat_work_together_and_nothing_remains() {
     // The owner's `ssh` knows only the old address.
     lab.sites.renumber("b", 22);
     lab.wait_until_reached("a1", &b1);
-    assert_eq!(lab.muster("exec b-1 -- hostname").success().stdout, "b-1\n");
+    assert_eq!(lab.muster("exec b-1 -- cat /srv/address").success().stdout.trim(), b1);
     lab.sites.renumber("b", 2);
     lab.wait_until_reached("a1", &b1);
 
@@ -59,7 +59,8 @@ fn sites_behind_nat_work_together_and_nothing_remains() {
 pub(crate) fn copy_across_sites(lab: &Lab, megabytes: u32) {
     let write = format!("head -c {megabytes}000000 /dev/urandom >data; sha256sum <data");
     let hash = muster_testkit::guide::shell(&lab.sandbox, &write).wait().success().stdout;
-    lab.muster("copy data @a,@b:/srv/data").success();
+    // A debug build encrypts slowly.
+    lab.sandbox.start(&["copy", "data", "@a,@b:/srv/data"]).wait_within(4 * PATIENCE).success();
     for host in ["a1", "b1"] {
         assert_eq!(lab.sites.run(host, "sha256sum </srv/data"), hash);
     }
@@ -67,6 +68,6 @@ pub(crate) fn copy_across_sites(lab: &Lab, megabytes: u32) {
     lab.sites
         .run("b1", &format!("python3 -m http.server -b {address} -d /srv 8000 >/dev/null 2>&1 & echo $! >/run/http"));
     let fetch = format!("curl -fsS --retry 30 --retry-delay 1 --retry-connrefused {address}:8000/data | sha256sum");
-    assert_eq!(lab.sites.start("a1", &fetch).wait_within(PATIENCE).success().stdout, hash);
+    assert_eq!(lab.sites.start("a1", &fetch).wait_within(2 * PATIENCE).success().stdout, hash);
     lab.sites.run("b1", "kill $(cat /run/http)");
 }

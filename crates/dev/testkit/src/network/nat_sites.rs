@@ -99,6 +99,8 @@ impl NatSites {
             &format!("router-{site}"),
             &format!("ip address flush dev wan; ip address add 203.0.113.{number}/24 dev wan"),
         );
+        // The router would go on forwarding what the owner sends to the old address.
+        self.ip(&["neighbour", "flush", "all"]);
     }
 
     /// Makes the router of a site drop larger packets of UDP without a message.
@@ -111,9 +113,13 @@ impl NatSites {
 
     /// Plugs in or pulls the cable of a host.
     pub fn set_connected(&self, host: &str, is_connected: bool) {
+        self.ip(&["link", "set", &format!("{host}-eth0"), if is_connected { "up" } else { "down" }]);
+    }
+
+    fn ip(&self, arguments: &[&str]) {
         let _inside = self.enter();
         let mut command = Command::new("ip");
-        command.args(["link", "set", &format!("{host}-eth0"), if is_connected { "up" } else { "down" }]);
+        command.args(arguments);
         Running::start(command).wait().success();
     }
 }
