@@ -166,7 +166,7 @@ impl Authority {
     /// operator, and renewed if a name is missing.
     pub fn server(&self, names: &BTreeSet<String>) -> Result<Identity, PkiError> {
         let is_good = |found: &X509Certificate<'_>| certificate::names(found).is_superset(names);
-        let listed = Vec::from_iter(names.iter().cloned());
+        let listed: Vec<String> = names.iter().cloned().collect();
         let make = |validity| self.template(Profile::Server(&listed), "muster server", validity);
         self.kept("server", Timestamp::now(), is_good, make)
     }
