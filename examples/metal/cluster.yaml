@@ -17,3 +17,7 @@ groups:
     recipe: slurm/compute
     metal: { diskless: true, boot_from: head, power_from_head: true }
     hosts: [{ mac: "52:54:00:93:00:02", bmc: "ipmi://10.94.0.12" }]
+
+profiles:
+  emulated: # for the rehearsal: an emulator has no self-test, and boots faster like this
+    metal: { restart_time: 1m, arguments: no_timer_check mitigations=off norandmaps cryptomgr.notests }

@@ -46,8 +46,8 @@ END
     until udhcpc -f -q -n -C -t 10 -T 2 -i "$link" -s /lease.sh; do
         say "no answer to DHCP on $link (carrier: $(cat "/sys/class/net/$link/carrier")). Check the cable, and spanning tree on the switch"
     done
-    # The name of the program ends with the start of its SHA-256.
-    until wget -q -T 30 -O /muster "http://$server/files/$program" && sha256sum /muster | grep -q "^${program##*-}"; do
+    # The name of the program ends with the start of its SHA-256. The option `-T` crashes the wget of Debian 12.
+    until timeout 600 wget -q -O /muster "http://$server/files/$program" && sha256sum /muster | grep -q "^${program##*-}"; do
         say "cannot download $program from $server; trying again"
         sleep 5
     done

@@ -20,6 +20,9 @@ mod provider;
 mod record;
 mod switching;
 
+#[cfg(test)]
+mod tests;
+
 pub use discovery::{Discovered, Discovery, DiscoveryRequest};
 pub use factory::MetalFactory;
 pub use hardware::{Card, DiskFacts, Hardware};

@@ -48,12 +48,24 @@ pub(crate) async fn observe(metal: &Metal, record: &Record) -> Machine {
             let detail = "it has booted without its identity, and waits to be enrolled again; run `muster up`";
             record.machine(MachineState::Failed, Some(detail.to_owned()))
         }
-        Some(Stage::WaitingForOrder) if !is_twice => record.machine(state, Some(detail)),
+        Some(Stage::WaitingForOrder) if !is_twice => {
+            record.machine(state, Some(disk_problem(record).unwrap_or(detail)))
+        }
         Some(Stage::Running) if is_up => record.machine(state, None),
         _ if stage == Some(Stage::Failed) || is_twice || is_late || is_interrupted => {
             record.machine(MachineState::Failed, Some(detail))
         }
         _ => record.machine(state, Some(detail)),
+    }
+}
+
+/// Why a machine that waits in the first stage has no order.
+fn disk_problem(record: &Record) -> Option<String> {
+    let hardware = record.hardware.as_ref().filter(|_| record.mode == Mode::Disk && record.attempt.order.is_none())?;
+    match hardware.choose(record.boot.disk.as_deref()) {
+        Ok(disk) if disk.content.is_empty() => None,
+        Ok(disk) => Some(format!("it waits for an order; its disk is not blank: {disk}. Remedy: see `muster plan`")),
+        Err(problem) => Some(format!("it waits for an order; {problem}. Remedy: set `disk`, and run `muster up`")),
     }
 }
 

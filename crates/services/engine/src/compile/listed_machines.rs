@@ -47,6 +47,11 @@ pub(super) fn describe(
     let Placement { provider, image, .. } = group.choice(1);
     let describe = |index| listed.describe(spec.blocks.get(provider), group.settings(index).as_ref(), image.as_deref());
     let machines: Vec<_> = (1..=group.distinct()).map(describe).collect();
+    if group.keep && !machines[0].has_disk {
+        let message = format!("`{}` holds data, which its diskless machines would lose at each boot", own.name);
+        let hint = "remove `diskless`, or set `keep: false` if the data may be lost";
+        out.push(Diagnostic::error(codes::UNSUPPORTED, message, hint).at(own.span, "this group"));
+    }
     group.keep |= own.keep.is_none() && machines[0].has_disk;
     if let Some(image) = &machines[0].image {
         group.choices[0].image = Some(image.clone());

@@ -26,7 +26,7 @@ const IDLE_CHECKS_MAX: u32 = 90;
 pub(crate) struct OwnService {
     program: PathBuf,
     pub(crate) folder: PathBuf,
-    socket: PathBuf,
+    pub(crate) socket: PathBuf,
 }
 
 impl OwnService {
@@ -92,7 +92,7 @@ pub(crate) fn run(arguments: &[OsString]) -> u8 {
     served.inspect_err(|error| tracing::error!("{}", chain(error))).map_or(1, |()| 0)
 }
 
-async fn serve(folder: &Path, socket: &Path) -> io::Result<()> {
+pub(crate) async fn serve(folder: &Path, socket: &Path) -> io::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     // It holds the lock of the folder from here on, so an existing socket is unused.
     let service = BootService::start(folder).await.map_err(io::Error::other)?;

@@ -130,7 +130,7 @@ async fn send(metal: &Metal, server: &Server, mut records: Vec<Record>) -> Resul
     match server {
         Server::Own => metal.own_service.start().await.map_err(|error| unreachable(server, &error))?,
         Server::Head(node) => {
-            drop(metal.documents.update_json(HEADS, |heads: &mut BTreeSet<NodeName>| heads.insert(node.clone()))?)
+            metal.documents.update_json(HEADS, |heads: &mut BTreeSet<NodeName>| heads.insert(node.clone()))?;
         }
     }
     let failed = |error| failed(server, &error);

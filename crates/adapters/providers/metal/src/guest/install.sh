@@ -11,7 +11,7 @@ partition)
     for name in dev proc sys; do mount --bind "/$name" "$root/$name"; done
     # Old members of RAID arrays and LVM have signatures that a new table alone would leave.
     for old in $(lsblk --noheadings --raw --output PATH "$disk" | sed 1d); do wipefs --quiet --all --force "$old"; done
-    tool sfdisk --quiet --wipe always --wipe-partitions always "$disk" <<END
+    tool sfdisk --quiet --lock=yes --wipe always --wipe-partitions always "$disk" <<END
 label: gpt
 size=1MiB, type=21686148-6449-6E6F-744E-656564454649
 size=512MiB, type=uefi
@@ -29,9 +29,9 @@ copy)
     mount --bind "$target" "$root/run/target"
     touch "$root/run/image"
     mount --bind "$folder/root" "$root/run/image"
-    tool unsquashfs -quiet -no-progress -force -dest /run/target /run/image
-    tool tar -C / -cf - etc/hostname etc/hosts etc/resolv.conf etc/systemd usr/local/lib/muster var/lib/muster var/lib/systemd |
-        tool tar -C /run/target -xpf -
+    tool unsquashfs -quiet -no-progress -data-queue 32 -frag-queue 32 -force -dest /run/target /run/image
+    tool cp -a --parents --remove-destination /etc/hostname /etc/hosts /etc/resolv.conf /etc/systemd /usr/local/lib/muster \
+        /var/lib/muster /var/lib/systemd /run/target
     umount "$root/run/image" "$root/run/target"
     ;;
 loader)

@@ -1,0 +1,86 @@
+//! Which disks an order names, and who gets one.
+
+use muster_netboot::Boot;
+use muster_provider::{MachineState, Provider as _};
+
+use super::*;
+use crate::hardware::Marks;
+
+fn overwrite(serial: &str) -> BootChangeKind {
+    BootChangeKind::Overwrite(Some(serial.to_owned()))
+}
+
+#[tokio::test]
+async fn a_disk_with_data_is_written_only_by_name_and_only_once() {
+    let (bench, key) = (Bench::new().await, BootKey::new().unwrap());
+    let (id, disks) = (bench.claim("first", "disk: S1"), [disk("D1", "", ""), disk("S1", "ext4", "")]);
+    for permit in [BootChangeKind::Install, overwrite("D1"), BootChangeKind::Overwrite(None)] {
+        bench.permit(permit).await;
+        let refused = bench.boot(&id, &[&key], &disks).await.unwrap_err();
+        assert!(refused.message.contains("not blank") && refused.hint.contains("--allow-destroy=db-1"), "{refused:?}");
+    }
+    bench.permit(overwrite("S1")).await;
+    let order = bench.boot(&id, &[&key], &disks).await.unwrap();
+    assert_eq!((order.disk.unwrap().id.as_str(), order.user_data.expose().as_str()), ("S1", "user data"));
+    let (id, key) = (bench.claim("second", "disk: S1"), BootKey::new().unwrap());
+    assert!(bench.boot(&id, &[&key], &disks).await.unwrap_err().message.contains("not blank"));
+}
+
+#[tokio::test]
+async fn lost_state_never_erases_but_an_interrupted_installation_continues() {
+    let (bench, key) = (Bench::new().await, BootKey::new().unwrap());
+    let (id, lost) = (bench.claim("own", ""), Marks::of(&ClientToken::new("lost")));
+    for mark in [lost.finished, lost.unfinished] {
+        let refused = bench.boot(&id, &[&key], &[disk("S1", "gpt", &mark)]).await.unwrap_err();
+        assert!(refused.hint.contains("restore a backup"), "{refused:?}");
+    }
+    let own = disk("S1", "gpt", &Marks::of(&ClientToken::new("own")).unfinished);
+    assert_eq!(bench.boot(&id, &[&key], &[own]).await.unwrap().disk.unwrap().content, "gpt");
+}
+
+#[tokio::test]
+async fn an_installed_machine_is_never_sent_to_the_first_stage_again() {
+    let (bench, key) = (Bench::new().await, BootKey::new().unwrap());
+    let (id, disks) = (bench.claim("own", ""), [disk("S1", "", "")]);
+    bench.boot(&id, &[&key], &disks).await.unwrap();
+    assert!(bench.report(&key, Stage::Committed, &disks).await);
+    assert!(bench.report(&key, Stage::Installed, &disks).await);
+    // No owner has seen the end of the installation.
+    tokio::time::sleep(Duration::from_millis(500)).await;
+    bench.metal.start(&id).await.unwrap();
+    let record = bench.metal.records.get(&id).unwrap();
+    assert_eq!((record.progress, crate::boot::config::machine(&record).boot), (Progress::Installed, Boot::Disk));
+}
+
+#[tokio::test]
+async fn two_machines_with_one_mac_address_are_an_error() {
+    let (bench, keys) = (Bench::new().await, [BootKey::new().unwrap(), BootKey::new().unwrap()]);
+    let id = bench.claim("own", "");
+    let refused = bench.boot(&id, &[&keys[0], &keys[1]], &[disk("S1", "", "")]).await.unwrap_err();
+    assert!(refused.message.contains("two machines"), "{refused:?}");
+}
+
+#[tokio::test]
+async fn without_a_console_the_owner_is_told_or_the_machine_is_refused() {
+    let (bench, key, disks) = (Bench::new().await, BootKey::new().unwrap(), [disk("S1", "", "")]);
+    let id = bench.claim("own", "");
+    bench.metal.records.update(&id, |record| record.boot.verify_console = true).unwrap();
+    assert!(bench.boot(&id, &[&key], &disks).await.unwrap_err().message.contains("cannot be verified"));
+    bench.metal.records.update(&id, |record| record.boot.verify_console = false).unwrap();
+    bench.boot(&id, &[&key], &disks).await.unwrap();
+    assert!(bench.metal.warnings.lock()[0].contains("only its MAC address was checked"));
+}
+
+#[tokio::test]
+async fn a_silent_bmc_never_makes_a_machine_missing_or_stopped() {
+    let bench = Bench::new().await;
+    let id = bench.claim("own", "bmc: 'redfish://10.93.1.1'");
+    bench
+        .metal
+        .records
+        .update(&id, |record| (record.progress, record.attempt.is_done) = (Progress::Ready, true))
+        .unwrap();
+    let machines = bench.metal.list(&Tags::new()).await.unwrap();
+    assert_eq!((machines.len(), machines[0].state), (1, MachineState::Running));
+    assert!(machines[0].detail.as_ref().unwrap().contains("does not answer"), "{machines:?}");
+}

@@ -1,0 +1,94 @@
+//! What is planned and refused before any machine is touched.
+
+use muster_testkit::pxe::{Client, Link, Machine, MessageType};
+
+use super::*;
+
+fn with_hosts(options: &str, settings: &str, group: &str) -> Owner {
+    let owner = Owner::new(Sandbox::new(PROGRAM), options);
+    owner.sandbox.write("cluster.yaml", &format!("{HEAD}, {settings} }}\ngroups: {{ db: {{ {group} }} }}"));
+    owner
+}
+
+#[test]
+fn the_example_and_the_guide_are_valid() {
+    let sandbox = Sandbox::new(PROGRAM);
+    let guide = muster_testkit::guide::blocks(include_str!("../../../../docs/guides/metal.md"));
+    for file in [include_str!("../../../../examples/metal/cluster.yaml"), &guide[0].text] {
+        sandbox.write("cluster.yaml", file);
+        assert_prints(&sandbox.muster(&["validate"]).success(), "2 nodes");
+    }
+}
+
+#[test]
+fn a_plan_names_disks_and_running_machines_and_touches_none() {
+    let owner =
+        with_hosts("--machine bmc-only --machine bmc-only", "subnet: 10.93.0.0/16", "hosts: { inventory: rack.csv }");
+    let table =
+        "MAC;BMC;Disk\r\n5254.0093.0001;ipmi://10.94.0.11;SYSTEM-1\r\n52-54-00-93-00-02;redfish://10.94.0.12;\r\n";
+    owner.sandbox.write("rack.csv", table);
+    owner.rack.order("on 2");
+    let plan = owner.muster("plan --json").json();
+    let changes = plan["changes"].as_array().unwrap().iter();
+    let changes: Vec<String> =
+        changes.map(|it| format!("{} {} {}", it["kind"], it["name"], it["risk"]["interrupts_work"])).collect();
+    for expected in [
+        r#""disk" "db-1/SYSTEM-1" false"#,
+        r#""disk" "db-2" false"#,
+        r#""host" "db-2" true"#,
+        r#""network" "boot/boot0" false"#,
+    ] {
+        assert!(changes.iter().any(|change| change == expected), "{expected}: {changes:?}");
+    }
+    let refused = owner.muster("up");
+    assert!(refused.code != 0, "{refused}");
+    assert_prints(&refused, "--yes");
+    assert_eq!(owner.rack.events(1), [""; 0]);
+    assert_eq!(owner.rack.order("power 2"), "on");
+}
+
+#[test]
+fn a_bmc_that_controls_another_listed_machine_is_refused() {
+    let hosts = "hosts: [{ mac: '52:54:00:93:00:01', bmc: 'redfish://10.94.0.12' }, { mac: '52:54:00:93:00:02' }]";
+    let owner = with_hosts("--machine bmc-only --machine bmc-only", "subnet: 10.93.0.0/16", hosts);
+    assert_prints(&owner.muster("up --yes").exits(1), "controls the machine of db-2");
+}
+
+#[test]
+fn beside_the_site_s_server_the_plan_refuses_or_prints_its_setting() {
+    let hosts = "hosts: [{ mac: '52:54:00:93:00:01', address: 10.93.2.1, loader: grub }]";
+    let owner = with_hosts("--site-dhcp", "subnet: 10.93.0.0/16", hosts);
+    assert_prints(&owner.muster("up --yes").exits(1), "another DHCP server, 10.93.0.2");
+    owner.sandbox.write("cluster.yaml", &format!("{HEAD}, proxy: true }}\ngroups: {{ db: {{ {hosts} }} }}"));
+    assert_prints(&owner.muster("plan"), "dhcp-boot=tag:muster,,,10.93.0.1");
+}
+
+#[test]
+fn an_installer_always_needs_consent() {
+    let group = "metal: { preseed: answers, kernel: answers, initrd: answers }, hosts: [{ mac: '52:54:00:93:00:01', address: 10.93.2.1 }]";
+    let owner = with_hosts("--no-redfish", "proxy: true", group);
+    owner.sandbox.write("answers", "d-i netcfg/hostname string {{ name }}\n");
+    let refused = owner.muster("up --yes");
+    assert!(refused.code != 0, "{refused}");
+    assert_prints(&refused, "--allow-destroy=db-1");
+}
+
+#[test]
+fn discovery_lists_machines_in_the_order_of_their_requests() {
+    let (sandbox, link) = (Sandbox::new(PROGRAM), Link::new(0));
+    link.plug_in();
+    let inside = link.server.enter();
+    let discovery = sandbox.start(&["metal", "discover", "--interface", "boot0", "--count", "2", "--json"]);
+    drop(inside);
+    let _inside = link.machines.enter();
+    for (machine, client) in [(Machine(7), Client::Uefi), (Machine(3), Client::Bios)] {
+        muster_testkit::wait_for("the machine to be listed", muster_testkit::PATIENCE, || {
+            muster_testkit::pxe::send(&machine.request(MessageType::Discover, client));
+            discovery.stderr().contains(&format!("52:54:00:93:01:0{}", machine.0)).then_some(())
+        });
+    }
+    let found = discovery.wait().success().json();
+    let found: Vec<String> =
+        found["machines"].as_array().unwrap().iter().map(|it| format!("{} {}", it["mac"], it["firmware"])).collect();
+    assert_eq!(found, [r#""52:54:00:93:01:07" "UEFI""#, r#""52:54:00:93:01:03" "BIOS""#]);
+}

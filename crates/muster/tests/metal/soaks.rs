@@ -1,0 +1,208 @@
+//! Blank machines with real firmware. Each test takes many minutes in an emulator.
+
+use std::net::{Ipv4Addr, TcpStream};
+use std::process::Command;
+
+use muster_testkit::{figure, wait_for};
+
+use super::*;
+
+const OWN_DHCP: &str = "subnet: 10.93.0.0/16, arguments: no_timer_check mitigations=off norandmaps cryptomgr.notests";
+
+/// Builds the images first, since the rack has no way out.
+fn with_file(file: &str, options: &str) -> Owner {
+    let sandbox = Sandbox::new(muster_testkit::stripped(PROGRAM, env!("CARGO_TARGET_TMPDIR"))).with_images();
+    sandbox.write("cluster.yaml", file);
+    sandbox.start(&["image", "build", "--file", "cluster.yaml"]).wait_within(LONGEST).success();
+    Owner::new(sandbox, options)
+}
+
+impl Owner {
+    fn on(&self, node: &str, command: &str) -> Output {
+        self.sandbox.start(&["exec", node, "--", "sh", "-c", command]).wait_within(LONGEST)
+    }
+
+    fn data_disk(&self, machine: usize) -> Vec<u8> {
+        fs_err::read(self.rack.file(machine, "data")).unwrap()
+    }
+
+    fn address_of(&self, node: usize) -> Ipv4Addr {
+        self.muster("status --json").json()["nodes"][node]["addresses"][0].as_str().unwrap().parse().unwrap()
+    }
+
+    /// Kills the command as soon as it waits for this.
+    fn kill_at(&self, line: &str, stage: &str) {
+        let mut up = self.start(&format!("{line} --output jsonl"));
+        assert!(up.wait_line(LONGEST, |event| event.contains(stage)).is_some(), "{stage}: {}", up.wait());
+        up.kill();
+    }
+}
+
+#[test]
+#[ignore = "soak metal-slurm"]
+fn slurm_runs_on_a_diskless_node_and_again_after_a_power_cut() {
+    let file =
+        include_str!("../../../../examples/metal/cluster.yaml").replace("ipmi://10.94.0.11", "redfish://10.94.0.11");
+    let machines = "--router --machine bios,memory=2048,etag --machine uefi,memory=2048,clock=2010-01-01,stays-off";
+    let owner = with_file(&file, machines);
+    let data = [owner.data_disk(1), owner.data_disk(2)];
+    let up = owner.muster("up --profile emulated").success();
+    assert!(!up.stderr.contains("only its MAC address"), "{up}");
+    figure("up_s", up.elapsed.as_secs());
+    assert_eq!(owner.on("head-1", "srun hostname").success().stdout, "compute-1\n");
+    let key =
+        owner.on("compute-1", "cat /etc/ssh/*.pub; stat -c %a /sys/firmware/efi/efivars/MusterKey-*").success().stdout;
+    assert!(key.ends_with("\n600\n"), "{key}");
+
+    let addresses = [owner.address_of(0), owner.address_of(1)];
+    owner.rack.order("cut-power");
+    owner.rack.order("restore-power");
+    let begun = std::time::Instant::now();
+    for address in addresses {
+        wait_for("the agent", LONGEST, || {
+            TcpStream::connect_timeout(&(address, 7374).into(), Duration::from_secs(2)).ok()
+        });
+    }
+    let job = wait_for("a job", LONGEST, || {
+        Some(owner.on("head-1", "srun --immediate=20 hostname")).filter(|job| job.code == 0)
+    });
+    assert_eq!(job.stdout, "compute-1\n");
+    figure("after_power_cut_s", begun.elapsed().as_secs());
+    assert_eq!(
+        owner.on("compute-1", "cat /etc/ssh/*.pub; stat -c %a /sys/firmware/efi/efivars/MusterKey-*").success().stdout,
+        key
+    );
+
+    owner.muster("down --yes").success();
+    assert_eq!([owner.rack.order("power 1"), owner.rack.order("power 2")], ["off", "off"]);
+    assert!([owner.data_disk(1), owner.data_disk(2)] == data);
+    assert_eq!(std::os::unix::fs::MetadataExt::blocks(&fs_err::metadata(owner.rack.file(2, "system")).unwrap()), 0);
+}
+
+#[test]
+#[ignore = "soak metal-disk"]
+fn an_installation_with_secure_boot_continues_after_each_kill_and_is_never_repeated() {
+    let file = format!("{HEAD}, {OWN_DHCP} }}\ngroups: {{ db: {{ hosts: [{}] }} }}", host(1, "ipmi", ""));
+    let owner = with_file(&file, "--machine secure,memory=2048,order=disk");
+    let data = owner.data_disk(1);
+    for stage in [
+        "\"booting\"",
+        "not asked to boot",
+        "it is fetching",
+        "Linux is starting",
+        "downloading",
+        "copying the system",
+        "installed",
+    ] {
+        owner.kill_at("up --yes", stage);
+    }
+    owner.muster("up --yes").success();
+    assert_prints(
+        &owner.on("db-1", "dmesg | grep -i 'secure boot'; echo kept >/srv/file; sync").success(),
+        "Secure boot enabled",
+    );
+    assert_prints(&owner.muster("logs db-1 --console -n 1000").success(), "installing the boot loader");
+    owner.muster("node stop db-1 --yes").success();
+    assert_eq!(owner.rack.order("power 1"), "off");
+    owner.muster("node start db-1").success();
+    assert_eq!(owner.on("db-1", "cat /srv/file").success().stdout, "kept\n");
+
+    // A new cluster knows nothing of the old one, as after a lost state.
+    owner.muster("down --yes").success();
+    let written = || fs_err::metadata(owner.rack.file(1, "system")).unwrap().modified().unwrap();
+    let before = written();
+    assert_prints(&owner.muster("up --yes").exits(1), "its disk is not blank, and was not written: SYSTEM-1");
+    assert_prints(&owner.muster("up --yes"), "--allow-destroy=db-1");
+    assert!(written() == before && owner.data_disk(1) == data);
+}
+
+#[test]
+#[ignore = "soak metal-diskless"]
+fn a_diskless_node_takes_a_new_image_and_goes_back() {
+    let file = |more: &str| {
+        let settings = OWN_DHCP.replace("subnet: 10.93.0.0/16", "proxy: true");
+        let hosts = host(1, "redfish", "address: 10.93.2.1");
+        format!("{HEAD}, {settings}, diskless: true }}\ngroups: {{ web: {{ hosts: [{hosts}], {more} }} }}")
+    };
+    let changed = file("cloud_init: { packages: [hello] }");
+    drop(with_file(&changed, "--no-redfish"));
+    let owner = with_file(
+        &file(""),
+        "--site-dhcp --site-setting dhcp-host=52:54:00:93:00:01,10.93.2.1 --machine bios,tpm,memory=2048",
+    );
+    figure("first_boot_s", owner.muster("up").success().elapsed.as_secs());
+    let has_hello = || owner.on("web-1", "test -e /run/muster-metal/lower/usr/bin/hello").code == 0;
+    owner.sandbox.write("cluster.yaml", &changed);
+    assert_prints(&owner.muster("up --yes"), "it gets a new image");
+    assert!(!has_hello());
+    figure("reboot_s", owner.muster("node reboot @web --batch 1 --yes").success().elapsed.as_secs());
+    assert!(has_hello());
+    owner.sandbox.write("cluster.yaml", &file(""));
+    owner.muster("metal rollback @web").success();
+    owner.muster("up --yes").success();
+    owner.muster("node reboot @web --batch 1 --yes").success();
+    assert!(!has_hello());
+    // Only the first boot has needed the owner.
+    assert_eq!(owner.rack.order("console 1").split("Linux is starting").count(), 1);
+}
+
+#[test]
+#[ignore = "soak metal-discovery"]
+fn a_discovered_machine_without_bmc_and_key_store_is_woken_and_enrolled_at_each_boot() {
+    let file = format!(
+        "{HEAD}, {OWN_DHCP}, diskless: true }}\ngroups: {{ web: {{ hosts: [{{ mac: '52:54:00:93:00:01' }}] }} }}"
+    );
+    let owner = with_file(&file, "--machine bios,memory=2048");
+    let discovery =
+        owner.start("metal discover --interface boot0 --hardware --yes --count 1 --arguments no_timer_check");
+    wait_for("the boot service", LONGEST, || discovery.stderr().contains("Waiting for machines").then_some(()));
+    owner.rack.order("on 1");
+    let found = discovery.wait_within(LONGEST).success();
+    for expected in ["- { mac: \"52:54:00:93:00:01\" }", "disk SYSTEM-1 (", "blank)", "ext4 \"keep\"", "(e1000)"] {
+        assert_prints(&found, expected);
+    }
+    wait_for("the power to be off", LONGEST, || (owner.rack.order("power 1") == "off").then_some(()));
+    assert_prints(&owner.muster("up").success(), "neither a TPM nor UEFI variables");
+    owner.rack.order("reset 1");
+    wait_for("the remedy", LONGEST, || {
+        owner.muster("status").stdout.contains("waits to be enrolled again").then_some(())
+    });
+    owner.muster("up").success();
+    assert_eq!(owner.on("web-1", "hostname").success().stdout, "web-1\n");
+}
+
+#[test]
+#[ignore = "soak metal-installer"]
+fn debian_s_installer_runs_a_rendered_preseed_file_and_a_rendered_kickstart_file_is_valid() {
+    let python = muster_testkit::python(env!("CARGO_TARGET_TMPDIR"), "pykickstart", &["pykickstart"]);
+    let installer =
+        muster_testkit::storage::unpacked("usr/lib/debian-installer/images/12/amd64/text/debian-installer/amd64");
+    let files = format!("kernel: {0}/linux, initrd: {0}/initrd.gz", installer.display());
+    let file = format!(
+        "{HEAD}, {OWN_DHCP} }}\ngroups:\n  debian: {{ metal: {{ preseed: preseed.cfg, {files} }}, hosts: [{}] }}\n  \
+         rocky: {{ metal: {{ kickstart: rocky.ks, {files} }}, hosts: [{}] }}",
+        host(1, "ipmi", "disk: SYSTEM-1"),
+        host(2, "ipmi", "disk: SYSTEM-2, address: 10.93.0.77")
+    );
+    let owner = with_file(&file, "--machine bios,memory=1024 --machine bmc-only");
+    let early = "d-i preseed/early_command string echo 'early: {{ name }} {{ disk }}' >/dev/ttyS0\n";
+    owner.sandbox.write("preseed.cfg", early);
+    owner.sandbox.write("rocky.ks", include_str!("../../../../examples/metal/rocky.ks"));
+    let up = owner.start("up --yes --allow-destroy=debian-1,rocky-1");
+    wait_for("the early command", LONGEST, || {
+        owner.rack.order("console 1").contains("early: debian-1 SYSTEM-1").then_some(())
+    });
+    up.kill();
+    assert_prints(&owner.muster("status"), "its installer runs");
+
+    let stored = fs_err::read(owner.sandbox.state().join("clusters/rack/metal/boot/config.json")).unwrap();
+    let stored: serde_json::Value = serde_json::from_slice(&stored).unwrap();
+    let rendered = stored["machines"][1]["documents"]["answers"]["text"].as_str().unwrap();
+    assert!(rendered.contains("SYSTEM-2") && rendered.contains("muster-join"), "{rendered}");
+    let mut validator = Command::new(python);
+    validator
+        .arg("-c")
+        .arg("import sys; from runpy import run_path; run_path(sys.prefix + '/bin/ksvalidator', run_name='__main__')");
+    validator.args(["--firsterror", "--version", "RHEL9"]).arg(owner.sandbox.write("rendered.ks", rendered));
+    Running::start(validator).wait().success();
+}
