@@ -85,7 +85,6 @@ pub struct BootMachine {
     #[serde(default)]
     pub documents: BTreeMap<String, Document>,
     pub wake: Option<Wake>,
-    pub console: Option<ConsoleSource>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -139,15 +138,6 @@ pub struct Wake {
     pub attempts: u32,
 }
 
-/// The BMC from which the service records a machine's serial console.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ConsoleSource {
-    pub bmc: BmcAddress,
-    pub credentials: Credentials,
-    #[serde(default)]
-    pub learned: Learned,
-}
-
 /// Whether a file or a document may have this name: up to 100 letters, digits and `._+-`, beginning with a letter or digit.
 pub fn is_plain_name(name: &str) -> bool {
     name.len() <= 100
@@ -169,7 +159,6 @@ impl BootMachine {
             committing_document: None,
             documents: BTreeMap::new(),
             wake: None,
-            console: None,
         }
     }
 }

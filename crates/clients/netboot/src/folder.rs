@@ -6,7 +6,6 @@
 //! status.json      the last status
 //! files/NAME       loaders, kernels, initrds, images
 //! sealed/MAC       what a machine has stored
-//! consoles/MAC     the end of its serial console, continued from MAC.old
 //! incoming/        uploads that are not complete
 //! ```
 
@@ -18,7 +17,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
-use muster_stdx::{FileLock, LockMode, append_private, create_private_dir, write_atomic, write_whole};
+use muster_stdx::{FileLock, LockMode, create_private_dir, write_atomic, write_whole};
 use muster_types::Timestamp;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
@@ -32,7 +31,6 @@ use crate::{BootConfig, BootError, BootStatus, LOADERS, Mac, is_plain_name};
 const CONFIG: &str = "config.json";
 const ORDERS: &str = "orders.json";
 const STATUS: &str = "status.json";
-const CONSOLE_BYTES_MAX: u64 = 256 << 10;
 const UPLOAD_PAUSE_MAX: Duration = Duration::from_mins(1);
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -90,20 +88,9 @@ pub fn read_status(folder: &Path) -> Result<BootStatus, BootError> {
         let commitment = commitment(&orders, machine.mac, &machine.order);
         (current.is_committed, current.is_installed) =
             (commitment.is_some(), commitment.is_some_and(|it| it.is_installed));
-        current.console = None;
         status.machines.insert(machine.mac, current);
     }
     Ok(status)
-}
-
-/// The last lines of a recorded console, with its control characters. Empty if nothing was recorded.
-pub fn read_console(folder: &Path, mac: Mac, lines: usize) -> Result<String, BootError> {
-    let path = folder.join("consoles").join(mac.to_string());
-    let old = if_found(fs_err::read(path.with_extension("old")))?.unwrap_or_default();
-    let bytes = [old, if_found(fs_err::read(path))?.unwrap_or_default()].concat();
-    let text = String::from_utf8_lossy(&bytes);
-    let all: Vec<&str> = text.split_inclusive('\n').collect();
-    Ok(all[all.len().saturating_sub(lines)..].concat())
 }
 
 pub(crate) fn read_orders(folder: &Path) -> Result<Orders, BootError> {
@@ -140,7 +127,7 @@ impl Folder {
         let lock = FileLock::try_acquire(append_private(&path.join("lock"))?, LockMode::Exclusive)?;
         let lock = lock.ok_or_else(|| BootError::AlreadyRunning { folder: path.to_owned() })?;
         if_found(fs_err::remove_dir_all(path.join("incoming")))?;
-        for name in ["files", "sealed", "consoles", "incoming"] {
+        for name in ["files", "sealed", "incoming"] {
             create_private_dir(&path.join(name))?;
         }
         Ok((Self { path: path.to_owned(), hashes: Mutex::default() }, lock))
@@ -176,24 +163,11 @@ impl Folder {
         write_whole(&self.path.join(STATUS), &serde_json::to_vec(status)?, 0o600)
     }
 
-    pub(crate) fn append_console(&self, mac: Mac, bytes: &[u8]) -> io::Result<()> {
-        let path = self.path.join("consoles").join(mac.to_string());
-        let mut file = append_private(&path)?;
-        file.write_all(bytes)?;
-        if file.metadata()?.len() > CONSOLE_BYTES_MAX {
-            fs_err::rename(&path, path.with_extension("old"))?;
-        }
-        Ok(())
-    }
-
-    /// Removes the sealed data and the consoles of all other machines.
+    /// Removes the sealed data of all other machines.
     pub(crate) fn keep_machines(&self, macs: &BTreeSet<Mac>) -> io::Result<()> {
-        for folder in ["sealed", "consoles"].map(|name| self.path.join(name)) {
-            for name in names(&folder)? {
-                if name.trim_end_matches(".old").parse().is_ok_and(|mac| !macs.contains(&mac)) {
-                    if_found(fs_err::remove_file(folder.join(name)))?;
-                }
-            }
+        let folder = self.path.join("sealed");
+        for name in names(&folder)?.iter().filter(|name| name.parse().is_ok_and(|mac| !macs.contains(&mac))) {
+            if_found(fs_err::remove_file(folder.join(name)))?;
         }
         Ok(())
     }

@@ -21,13 +21,12 @@ mod status;
 pub mod tftp;
 
 pub use config::{
-    AddressPool, Addressing, Boot, BootConfig, BootMachine, ConsoleSource, Discovery, Document, Linux, Loader, Wake,
-    is_plain_name,
+    AddressPool, Addressing, Boot, BootConfig, BootMachine, Discovery, Document, Linux, Loader, Wake, is_plain_name,
 };
 pub use control::{BootClient, control_routes};
 pub use error::BootError;
 pub use explain::{Explanation, explain};
-pub use folder::{StoredFile, files_folder, read_config, read_console, read_status};
+pub use folder::{StoredFile, files_folder, read_config, read_status};
 pub use interface::{Interface, InterfaceChoice, interface};
 pub use loaders::{GRUB, IPXE_BIOS, IPXE_UEFI, LOADERS, SHIM};
 pub use muster_types::{Mac, MacError};
@@ -35,6 +34,4 @@ pub use probe::{OtherServer, ServerKind, probe};
 pub use routes::{Receipt, Report};
 pub use service::BootService;
 pub use site::{SiteServer, site_setting};
-pub use status::{
-    BootStatus, ConsoleState, Firmware, MachineStatus, Observations, Problem, Serving, Stage, UnknownMachine,
-};
+pub use status::{BootStatus, Firmware, MachineStatus, Observations, Problem, Serving, Stage, UnknownMachine};

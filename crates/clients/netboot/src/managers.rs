@@ -1,4 +1,4 @@
-//! Uses the BMCs of machines: resets those that stay silent after a power cut, and records serial consoles.
+//! Resets machines that stay silent after a power cut, through their BMCs.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -8,21 +8,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use muster_bmc::{Bmc, BmcError, BootDevice};
-use muster_stdx::{Backoff, OnError, Supervisor};
+use muster_stdx::{OnError, Supervisor};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::state::Shared;
-use crate::{BootMachine, ConsoleSource, ConsoleState, Mac, Problem, Wake};
+use crate::{BootMachine, Mac, Problem, Wake};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The tasks of each machine. One is replaced only when its own settings change.
+/// The task of each machine. One is replaced only when its own settings change.
 #[derive(Default)]
 pub(crate) struct Managers {
     wakes: BTreeMap<Mac, ((Ipv4Addr, Wake), Supervisor)>,
-    consoles: BTreeMap<Mac, (ConsoleSource, Supervisor)>,
 }
 
 impl Managers {
@@ -30,14 +29,6 @@ impl Managers {
         let wakes = machines.iter().filter_map(|machine| Some((machine.mac, (machine.address, machine.wake.clone()?))));
         for (mac, (address, settings), supervisor) in update(&mut self.wakes, &wakes.collect()) {
             supervisor.spawn("wake", OnError::Log, wake(Arc::clone(shared), mac, address, settings));
-        }
-        let consoles = machines.iter().filter_map(|machine| Some((machine.mac, machine.console.clone()?)));
-        for (mac, source, supervisor) in update(&mut self.consoles, &consoles.collect()) {
-            shared.with(|state| state.change(mac, |status| status.console = Some(ConsoleState::Opening)));
-            supervisor.spawn("console", OnError::Log, record(Arc::clone(shared), mac, source));
-        }
-        for machine in machines.iter().filter(|machine| machine.console.is_none()) {
-            shared.with(|state| state.change(machine.mac, |status| status.console = None));
         }
     }
 }
@@ -119,31 +110,4 @@ fn is_neighbour(address: Ipv4Addr) -> bool {
     let Ok(table) = fs_err::read_to_string("/proc/thread-self/net/arp") else { return true };
     let address = address.to_string();
     table.lines().any(|line| matches!(line.split_whitespace().collect::<Vec<_>>()[..], [ip, _, flags, ..] if ip == address && flags != "0x0"))
-}
-
-async fn record(shared: Arc<Shared>, mac: Mac, source: ConsoleSource) -> Result<(), Infallible> {
-    let bmc = Bmc::new(source.bmc, source.credentials, source.learned);
-    let show = |console| shared.with(|state| state.change(mac, |status| status.console = Some(console)));
-    let mut backoff = Backoff::from_millis(1000, 30_000).with_jitter();
-    loop {
-        match bmc.console().await {
-            Ok(mut console) => {
-                show(ConsoleState::Recording);
-                backoff.reset();
-                while let Some(bytes) = console.read().await {
-                    if let Err(error) = shared.folder.append_console(mac, &bytes) {
-                        tracing::debug!(%error, %mac, "cannot record a console");
-                    }
-                }
-                show(ConsoleState::Opening);
-            }
-            Err(error) => {
-                show(ConsoleState::Failed(Problem::from(&error)));
-                if matches!(error, BmcError::PasswordRefused { .. } | BmcError::CertificateChanged { .. }) {
-                    return Ok(());
-                }
-            }
-        }
-        backoff.wait().await;
-    }
 }

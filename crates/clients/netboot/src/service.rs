@@ -19,7 +19,7 @@ use crate::probe::STRANGER;
 use crate::state::{Shared, State};
 use crate::{
     BootConfig, BootError, BootStatus, Discovery, Interface, Mac, OtherServer, Problem, ServerKind, Serving,
-    StoredFile, dhcp, http, probe, read_config, read_console, read_status, tftp,
+    StoredFile, dhcp, http, probe, read_config, read_status, tftp,
 };
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -122,10 +122,6 @@ impl BootService {
             shared.folder.keep_files(&shared.config().as_deref().map(BootConfig::files).unwrap_or_default())
         });
         Ok(removed.await?)
-    }
-
-    pub fn console(&self, mac: Mac, lines: usize) -> Result<String, BootError> {
-        read_console(self.shared.folder.path(), mac, lines)
     }
 
     /// Frees the ports and the folder. The configuration stays for the next start.

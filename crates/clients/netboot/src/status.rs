@@ -51,7 +51,7 @@ pub struct UnknownMachine {
     pub status: MachineStatus,
 }
 
-/// A new order resets everything but `firmware`, the facts and `console`.
+/// A new order resets everything but `firmware` and the facts.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MachineStatus {
@@ -88,7 +88,6 @@ pub struct MachineStatus {
     /// How often the service has reset the machine since it started, and why it last could not.
     pub resets: u32,
     pub reset_error: Option<Problem>,
-    pub console: Option<ConsoleState>,
 }
 
 /// Evidence for explanations.
@@ -111,14 +110,6 @@ pub struct Observations {
     pub failed_transfer: Option<String>,
     /// A document that it has asked for too late.
     pub expired_document: Option<String>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum ConsoleState {
-    Opening,
-    Recording,
-    Failed(Problem),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -218,8 +209,8 @@ impl MachineStatus {
         if self.order == order {
             return self;
         }
-        let Self { firmware, facts, facts_at, console, .. } = self;
-        Self { order: order.to_owned(), firmware, facts, facts_at, console, ..Self::default() }
+        let Self { firmware, facts, facts_at, .. } = self;
+        Self { order: order.to_owned(), firmware, facts, facts_at, ..Self::default() }
     }
 
     /// Late or repeated packets do not take a boot back to an earlier stage.

@@ -15,8 +15,8 @@ use muster_stdx::percent_encode;
 use serde::de::DeserializeOwned;
 use tokio_util::io::ReaderStream;
 
-use super::{CONFIG, CONSOLE, FILE, FILES, REMOVE_UNUSED, STATUS, WAIT_MAX};
-use crate::{BootConfig, BootError, BootStatus, Mac, StoredFile};
+use super::{CONFIG, FILE, FILES, REMOVE_UNUSED, STATUS, WAIT_MAX};
+use crate::{BootConfig, BootError, BootStatus, StoredFile};
 
 const TIMEOUT: Duration = Duration::from_mins(1);
 /// Calls that move or hash images.
@@ -70,11 +70,6 @@ impl BootClient {
         let limit = limit.min(WAIT_MAX);
         let path = format!("{STATUS}?after={counter}&wait_ms={}", limit.as_millis());
         self.call(Method::GET, &path, body(Bytes::new()), limit + TIMEOUT).await
-    }
-
-    /// The last lines of a recorded console, with its control characters.
-    pub async fn console(&mut self, mac: Mac, lines: usize) -> Result<String, BootError> {
-        self.call(Method::GET, &format!("{CONSOLE}?mac={mac}&lines={lines}"), body(Bytes::new()), TIMEOUT).await
     }
 
     async fn call<T: DeserializeOwned>(

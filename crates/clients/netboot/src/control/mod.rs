@@ -1,5 +1,4 @@
-//! The routes by which the owner controls a boot service. Whoever serves them must authenticate the caller. All use GET or POST,
-//! and the handlers are public, so that they can also be added one by one.
+//! The routes by which the owner controls a boot service. Whoever serves them must authenticate the caller.
 
 mod client;
 
@@ -18,7 +17,7 @@ use serde::Deserialize;
 
 pub use self::client::BootClient;
 use crate::folder::blocking;
-use crate::{BootConfig, BootError, BootService, BootStatus, Mac, StoredFile, is_plain_name};
+use crate::{BootConfig, BootError, BootService, BootStatus, StoredFile, is_plain_name};
 
 /// POST, with a `BootConfig` or `null`.
 pub const CONFIG: &str = "/v1/boot/config";
@@ -30,29 +29,21 @@ pub const FILES: &str = "/v1/boot/files";
 pub const REMOVE_UNUSED: &str = "/v1/boot/remove-unused-files";
 /// GET; with `?after=COUNTER&wait_ms=` it waits for a change.
 pub const STATUS: &str = "/v1/boot/status";
-/// GET, with `?mac=&lines=`.
-pub const CONSOLE: &str = "/v1/boot/console";
 
 const CONFIG_BYTES_MAX: usize = 64 << 20;
 const FILE_BYTES_MAX: u64 = 64 << 30;
 const WAIT_MAX: Duration = Duration::from_mins(1);
 
 #[derive(Debug, Deserialize)]
-pub struct FileQuery {
+struct FileQuery {
     name: String,
     sha256: String,
 }
 
 #[derive(Debug, Deserialize)]
-pub struct StatusQuery {
+struct StatusQuery {
     after: Option<u64>,
     wait_ms: Option<u64>,
-}
-
-#[derive(Debug, Deserialize)]
-pub struct ConsoleQuery {
-    mac: Mac,
-    lines: usize,
 }
 
 pub fn control_routes(service: BootService) -> Router {
@@ -62,11 +53,10 @@ pub fn control_routes(service: BootService) -> Router {
         .route(FILES, get(list_files))
         .route(REMOVE_UNUSED, post(remove_unused_files))
         .route(STATUS, get(get_status))
-        .route(CONSOLE, get(get_console))
         .with_state(service)
 }
 
-pub async fn put_config(State(service): State<BootService>, body: Body) -> Result<Json<()>, BootError> {
+async fn put_config(State(service): State<BootService>, body: Body) -> Result<Json<()>, BootError> {
     let bytes = axum::body::to_bytes(body, CONFIG_BYTES_MAX).await;
     let bytes = bytes.map_err(|_| BootError::request("the configuration is incomplete, or longer than 64 MiB"))?;
     // The parser's message could quote a secret.
@@ -80,7 +70,7 @@ pub async fn put_config(State(service): State<BootService>, body: Body) -> Resul
 }
 
 /// Transfers of the file's previous content are not disturbed.
-pub async fn put_file(
+async fn put_file(
     State(service): State<BootService>,
     Query(query): Query<FileQuery>,
     body: Body,
@@ -98,27 +88,20 @@ pub async fn put_file(
     Ok(Json(blocking(move || shared.folder.store_file(&name, upload)).await?))
 }
 
-pub async fn list_files(State(service): State<BootService>) -> Result<Json<Vec<StoredFile>>, BootError> {
+async fn list_files(State(service): State<BootService>) -> Result<Json<Vec<StoredFile>>, BootError> {
     service.files().await.map(Json)
 }
 
-pub async fn remove_unused_files(State(service): State<BootService>) -> Result<Json<Vec<String>>, BootError> {
+async fn remove_unused_files(State(service): State<BootService>) -> Result<Json<Vec<String>>, BootError> {
     service.remove_unused_files().await.map(Json)
 }
 
-pub async fn get_status(State(service): State<BootService>, Query(query): Query<StatusQuery>) -> Json<BootStatus> {
+async fn get_status(State(service): State<BootService>, Query(query): Query<StatusQuery>) -> Json<BootStatus> {
     let limit = query.wait_ms.map_or(WAIT_MAX, Duration::from_millis).min(WAIT_MAX);
     Json(match query.after {
         Some(counter) => service.status_after(counter, limit).await,
         None => service.status(),
     })
-}
-
-pub async fn get_console(
-    State(service): State<BootService>,
-    Query(query): Query<ConsoleQuery>,
-) -> Result<Json<String>, BootError> {
-    service.console(query.mac, query.lines).map(Json)
 }
 
 impl IntoResponse for BootError {

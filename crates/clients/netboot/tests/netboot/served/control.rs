@@ -56,7 +56,6 @@ fn the_owner_sends_files_and_the_configuration_and_follows_the_status() {
         assert!(applied.is_ok() && after.unwrap().counter != before.counter);
         assert_eq!(client.apply(&BootConfig { http_port: 0, ..config }).await.unwrap_err().code(), "bad_request");
         assert_eq!(client.remove_unused_files().await.unwrap(), ["old"]);
-        assert_eq!(client.console(crate::mac_of(super::ONE), 5).await.unwrap(), "");
         client.clear().await.unwrap();
         client.remove_unused_files().await.unwrap();
         assert_eq!(client.files().await.unwrap().len(), LOADERS.len());

@@ -1,9 +1,9 @@
-//! Tests resets after a power cut and the recording of consoles, with the BMCs of the rack.
+//! Tests resets after a power cut, with the BMCs of the rack.
 
 use std::time::Duration;
 
 use muster_bmc::{Credentials, Learned};
-use muster_netboot::{Addressing, BootConfig, ConsoleSource, ConsoleState, Wake};
+use muster_netboot::{Addressing, BootConfig, Wake};
 use muster_testkit::pxe::Machine;
 use muster_testkit::{PATIENCE, Rack, wait_for};
 use muster_types::Redacted;
@@ -12,7 +12,7 @@ use super::{Host, ONE, TWO, output};
 use crate::{config_of, mac_of};
 
 #[test]
-fn silent_machines_are_reset_a_limited_number_of_times_and_consoles_are_recorded() {
+fn silent_machines_are_reset_a_limited_number_of_times() {
     let rack = Rack::start(&format!("--no-redfish --site-dhcp --router{}", " --machine bmc-only".repeat(4)));
     let host = Host::new(rack.network());
     let mut config = BootConfig { addressing: Addressing::Proxy, ..config_of(4) };
@@ -28,11 +28,6 @@ fn silent_machines_are_reset_a_limited_number_of_times_and_consoles_are_recorded
             after: Duration::from_millis(100),
             attempts: 2,
         };
-        machine.console = (number == 1).then(|| ConsoleSource {
-            bmc: wake.bmc.clone(),
-            credentials: wake.credentials.clone(),
-            learned: Learned::default(),
-        });
         machine.wake = Some(wake);
     }
     // The site's server refuses the connection, as a running machine does whose agent is restarting.
@@ -42,16 +37,14 @@ fn silent_machines_are_reset_a_limited_number_of_times_and_consoles_are_recorded
     let rule = "table ip test { chain input { type filter hook input priority 0; ip saddr 10.93.0.254 drop; }; }";
     host.run(async { output("nft", &[rule]) });
     host.apply(&config).unwrap();
-    let status = host.until("two resets", |status| status.machines[&mac_of(ONE)].resets == 2);
-    assert_eq!(status.machines[&mac_of(ONE)].console, Some(ConsoleState::Recording));
+    host.until("two resets", |status| status.machines[&mac_of(ONE)].resets == 2);
     let status = host.until("the refusal", |status| status.machines[&mac_of(Machine(3))].reset_error.is_some());
     assert!(status.machines[&mac_of(Machine(3))].reset_error.as_ref().unwrap().cause.contains("refused the user"));
     host.apply(&config).unwrap();
     // A third reset would come within the time of five more lines.
-    let lines = || host.service.console(mac_of(ONE), 1000).unwrap().lines().count();
+    let lines = || rack.order("console 1").lines().count();
     let before = lines();
     wait_for("the console", PATIENCE, || (lines() >= before + 5).then_some(()));
-    assert_eq!(host.service.console(mac_of(ONE), 2).unwrap().lines().next(), Some("RACK-1 is on"));
     let orders: Vec<String> = rack.events(1).into_iter().filter(|event| !event.starts_with("boots")).collect();
     assert_eq!(orders, ["boot device Pxe, once", "On", "boot device Pxe, once", "ForceRestart"]);
     assert!((2..=4).all(|number| rack.events(number).is_empty()) && status.machines[&mac_of(TWO)].resets == 0);
