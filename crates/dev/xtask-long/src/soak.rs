@@ -47,7 +47,7 @@ enum Work {
     Upgrade,
 }
 
-const SOAKS: [Soak; 28] = [
+const SOAKS: [Soak; 33] = [
     Soak {
         name: "kills",
         what: "Kills `up`, `scale`, `up --replace` and `down` of the real program on sandbox nodes (SIGKILL) at a \
@@ -138,6 +138,37 @@ const SOAKS: [Soak; 28] = [
                removes one of them while an NFS client writes; the server loses its power in each step of the shrink. All \
                files must keep their checksums, the client must see no error and lose no write, and `e2fsck` must pass.",
         work: Work::Tests(&["--workspace", "--test", "local", "--", "qemu::volumes::", "--test-threads=2"]),
+    },
+    Soak {
+        name: "metal-slurm",
+        what: "Blank QEMU machines with BMCs (ipmi_sim, sushy-tools) become a Slurm cluster: a head with BIOS and a disk, and a \
+               diskless node with UEFI and a clock in 2010. A job runs, and runs again after a power cut without any `up`.",
+        work: Work::Tests(&["--workspace", "--test", "metal", "--", "soaks::slurm"]),
+    },
+    Soak {
+        name: "metal-disk",
+        what: "Installs a machine with Secure Boot, and kills `up` at each stage. Stops and starts it. A new cluster must refuse \
+               its disk, and a second disk with data must be identical afterwards.",
+        work: Work::Tests(&["--workspace", "--test", "metal", "--", "soaks::an_installation"]),
+    },
+    Soak {
+        name: "metal-diskless",
+        what: "A diskless machine with a TPM boots by proxyDHCP, takes a new image at a reboot, and goes back to the old one.",
+        work: Work::Tests(&["--workspace", "--test", "metal", "--", "soaks::a_diskless"]),
+    },
+    Soak {
+        name: "metal-discovery",
+        what: "Reads the hardware of a machine without BMC, TPM and UEFI, wakes it by LAN, and enrols it again after a reset.",
+        work: Work::Tests(&["--workspace", "--test", "metal", "--", "soaks::a_discovered"]),
+    },
+    Soak {
+        name: "metal-installer",
+        what: "Debian's installer fetches a rendered preseed file and runs its `early_command`. `ksvalidator` checks a rendered \
+               kickstart file.",
+        work: Work::TestsWith(
+            &["debian-installer-12-netboot-amd64"],
+            &["--workspace", "--test", "metal", "--", "soaks::debian"],
+        ),
     },
     Soak {
         name: "containers",

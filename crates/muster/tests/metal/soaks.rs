@@ -32,7 +32,7 @@ impl Owner {
 
     /// Kills the command as soon as it waits for this.
     fn kill_at(&self, line: &str, stage: &str) {
-        let mut up = self.start(&format!("{line} --output jsonl"));
+        let mut up = self.start(&format!("{line} --jsonl"));
         assert!(up.wait_line(LONGEST, |event| event.contains(stage)).is_some(), "{stage}: {}", up.wait());
         up.kill();
     }
@@ -137,13 +137,14 @@ fn a_diskless_node_takes_a_new_image_and_goes_back() {
     assert!(!has_hello());
     figure("reboot_s", owner.muster("node reboot @web --batch 1 --yes").success().elapsed.as_secs());
     assert!(has_hello());
-    owner.sandbox.write("cluster.yaml", &file(""));
     owner.muster("metal rollback @web").success();
-    owner.muster("up --yes").success();
+    assert_prints(&owner.muster("up --yes").success(), "was rolled back");
     owner.muster("node reboot @web --batch 1 --yes").success();
     assert!(!has_hello());
-    // Only the first boot has needed the owner.
-    assert_eq!(owner.rack.order("console 1").split("Linux is starting").count(), 1);
+    // The key in the TPM has restored its identity, so no later boot has waited for an order.
+    let console = owner.rack.order("console 1");
+    let keys = console.lines().filter_map(|line| line.split_once("key of this boot: ")).map(|(_, key)| key);
+    assert_eq!(std::collections::BTreeSet::from_iter(keys).len(), 1);
 }
 
 #[test]
@@ -175,11 +176,10 @@ fn a_discovered_machine_without_bmc_and_key_store_is_woken_and_enrolled_at_each_
 #[ignore = "soak metal-installer"]
 fn debian_s_installer_runs_a_rendered_preseed_file_and_a_rendered_kickstart_file_is_valid() {
     let python = muster_testkit::python(env!("CARGO_TARGET_TMPDIR"), "pykickstart", &["pykickstart"]);
-    let installer =
-        muster_testkit::storage::unpacked("usr/lib/debian-installer/images/12/amd64/text/debian-installer/amd64");
-    let files = format!("kernel: {0}/linux, initrd: {0}/initrd.gz", installer.display());
+    let files = "/usr/lib/debian-installer/images/12/amd64/text/debian-installer/amd64";
+    let files = format!("kernel: {files}/linux, initrd: {files}/initrd.gz");
     let file = format!(
-        "{HEAD}, {OWN_DHCP} }}\ngroups:\n  debian: {{ metal: {{ preseed: preseed.cfg, {files} }}, hosts: [{}] }}\n  \
+        "{HEAD}, {OWN_DHCP} }}\ngroups:\n  debian: {{ metal: {{ preseed: preseed.cfg }}, hosts: [{}] }}\n  \
          rocky: {{ metal: {{ kickstart: rocky.ks, {files} }}, hosts: [{}] }}",
         host(1, "ipmi", "disk: SYSTEM-1"),
         host(2, "ipmi", "disk: SYSTEM-2, address: 10.93.0.77")

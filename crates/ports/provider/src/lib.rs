@@ -54,7 +54,7 @@ pub use settings::{Setting, SettingKeys, SettingKind};
 pub use snapshots::{Snapshot, SnapshotAction, Snapshots};
 pub use types::{
     HostFolder, Machine, MachineBatch, MachineKind, MachineRequest, MachineState, PUBLIC_ADDRESS_TAG, PrivateNetwork,
-    Properties, Publication, Repair, Size, Tags,
+    Properties, Publication, REMEDY, Repair, Size, Tags,
 };
 
 use std::collections::BTreeMap;

@@ -17,6 +17,9 @@ pub type Tags = BTreeMap<String, String>;
 /// Added by `Provider::list`, for display. It is not among the addresses, because it may change with each start.
 pub const PUBLIC_ADDRESS_TAG: &str = "muster.public-address";
 
+/// In `Machine::detail`, stands between a cause and its remedy, if the provider knows both.
+pub const REMEDY: &str = ". Remedy: ";
+
 /// The size of a machine. `name` is an instance type of the provider, such as `m5.large`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Size {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use muster_bmc::Power;
 use muster_netboot::{BootStatus, Explanation, MachineStatus, Stage};
-use muster_provider::{Machine, MachineState};
+use muster_provider::{Machine, MachineState, REMEDY};
 
 use crate::boot::link::Server;
 use crate::boot::services;
@@ -45,8 +45,9 @@ pub(crate) async fn observe(metal: &Metal, record: &Record) -> Machine {
     match stage {
         _ if is_installed => record.machine(state, Some(detail)),
         Some(Stage::WaitingForOrder) if is_up => {
-            let detail = "it has booted without its identity, and waits to be enrolled again; run `muster up`";
-            record.machine(MachineState::Failed, Some(detail.to_owned()))
+            let detail =
+                format!("it has booted without its identity, and waits to be enrolled again{REMEDY}run `muster up`");
+            record.machine(MachineState::Failed, Some(detail))
         }
         Some(Stage::WaitingForOrder) if !is_twice => {
             record.machine(state, Some(disk_problem(record).unwrap_or(detail)))
@@ -64,8 +65,8 @@ fn disk_problem(record: &Record) -> Option<String> {
     let hardware = record.hardware.as_ref().filter(|_| record.mode == Mode::Disk && record.attempt.order.is_none())?;
     match hardware.choose(record.boot.disk.as_deref()) {
         Ok(disk) if disk.content.is_empty() => None,
-        Ok(disk) => Some(format!("it waits for an order; its disk is not blank: {disk}. Remedy: see `muster plan`")),
-        Err(problem) => Some(format!("it waits for an order; {problem}. Remedy: set `disk`, and run `muster up`")),
+        Ok(disk) => Some(format!("it waits for an order; its disk is not blank: {disk}{REMEDY}see `muster plan`")),
+        Err(problem) => Some(format!("it waits for an order; {problem}{REMEDY}set `disk`, and run `muster up`")),
     }
 }
 
@@ -113,8 +114,8 @@ pub(crate) fn own_status<'a>(status: &'a BootStatus, record: &Record) -> Option<
 pub(crate) fn describe(Explanation { stage, cause, remedy }: &Explanation) -> String {
     match (stage, remedy) {
         (_, None) => cause.clone(),
-        (None, Some(remedy)) => format!("{cause}. Remedy: {remedy}"),
-        (Some(stage), Some(remedy)) => format!("last stage: {stage}; {cause}. Remedy: {remedy}"),
+        (None, Some(remedy)) => format!("{cause}{REMEDY}{remedy}"),
+        (Some(stage), Some(remedy)) => format!("last stage: {stage}; {cause}{REMEDY}{remedy}"),
     }
 }
 

@@ -107,6 +107,12 @@ pub fn broadcast(requests: &[Message], is_wanted: impl Fn(&Message) -> bool) -> 
     exchange(SocketAddrV4::new(Ipv4Addr::BROADCAST, 67), requests, is_wanted)
 }
 
+/// Broadcasts a request that needs no reply.
+pub fn send(request: &Message) {
+    let bytes = request.to_vec().expect("it can be encoded");
+    dhcp_socket().and_then(|socket| socket.send_to(&bytes, (Ipv4Addr::BROADCAST, 67))).expect("a request can be sent");
+}
+
 /// Empty if the reply names none.
 pub fn boot_file(reply: &Message) -> String {
     let name = match reply.opts().get(OptionCode::BootfileName) {

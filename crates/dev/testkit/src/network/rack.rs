@@ -2,7 +2,7 @@
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::os::unix::net::UnixStream;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use tempfile::TempDir;
@@ -60,9 +60,14 @@ impl Rack {
         answer
     }
 
+    /// A file of a machine, such as its disks `system` and `data`.
+    pub fn file(&self, machine: usize, name: &str) -> PathBuf {
+        self.folder.path().join(format!("m{machine}/{name}"))
+    }
+
     /// What has happened to a machine, without the times.
     pub fn events(&self, machine: usize) -> Vec<String> {
-        let text = fs_err::read_to_string(self.folder.path().join(format!("m{machine}/events"))).expect("it exists");
+        let text = fs_err::read_to_string(self.file(machine, "events")).expect("it exists");
         text.lines().filter_map(|line| Some(line.split_once(' ')?.1.to_owned())).collect()
     }
 }

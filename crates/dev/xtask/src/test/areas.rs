@@ -62,6 +62,8 @@ const RULES: &[Rule] = &[
     root(Containers, "muster::docker", ALL),
     user(Vms, "muster::local", &["qemu::"]),
     user(Vms, "muster-provider-qemu", &["kvm::tests::the_test_guest"]),
+    root(Metal, "muster::metal", ALL),
+    root(Metal, "muster-provider-metal", &["tests::"]),
     root(Metal, "muster-bmc::bmc", &["rack::"]),
     root(Metal, "muster-netboot::netboot", &["served::"]),
     root(Hosts, "muster::ssh_hosts", ALL),

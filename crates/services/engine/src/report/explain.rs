@@ -232,6 +232,11 @@ fn likely_cause_and_remedy(node: &str, known: &Known<'_>) -> (String, String) {
             None => (because("no machine was created for it yet"), "fix the problem, then run `muster up`".to_owned()),
         };
     };
+    if let Some((cause, remedy)) =
+        machine.detail.as_deref().and_then(|detail| detail.split_once(muster_provider::REMEDY))
+    {
+        return found(cause, remedy.to_owned());
+    }
     match machine.state {
         MachineState::Running => {}
         MachineState::Stopped if record.phase == Phase::Stopped => {
