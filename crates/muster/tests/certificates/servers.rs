@@ -98,6 +98,26 @@ fn sshd_accepts_certificates_until_they_are_revoked() {
     wait_for("a log-in with a plain key", PATIENCE, || (log_in("-i /root/plain").stdout == "host-2\n").then_some(()));
 }
 
+#[test]
+#[ignore = "soak ca"]
+fn plain_keys_work_after_the_removal_without_a_reload_and_with_edited_settings() {
+    require_nodes();
+    let lab = Lab::with_images();
+    lab.0.write("cluster.yaml", &LOGIN.replace(", reload: systemctl try-reload-or-restart ssh", ""));
+    lab.run(
+        r#"muster ca create lab; muster up
+        muster exec @host -- sh -ec 'mkdir -p /root/.ssh; cd /root/.ssh; ssh-keygen -q -t ed25519 -N "" -f plain; cp plain.pub authorized_keys'
+        muster exec host-2 -- sed -i '$a LogLevel VERBOSE' /etc/ssh/lab/sshd.conf
+        sed -i '/ca: lab/d' cluster.yaml
+        muster up --yes
+        muster exec host-1 -- test ! -e /etc/ssh/lab"#,
+    );
+    for node in ["host-1", "host-2"] {
+        let line = "ssh -o BatchMode=yes -o StrictHostKeyChecking=no -i /root/.ssh/plain localhost true";
+        wait_for(node, PATIENCE, || (lab.0.muster(&["exec", node, "--", "sh", "-c", line]).code == 0).then_some(()));
+    }
+}
+
 const OFFICE: &str = "cluster: office
 groups:
   gate: { recipe: openvpn, image: debian-12, vars: { routes: [10.9.0.0/20] } }

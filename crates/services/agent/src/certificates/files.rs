@@ -114,7 +114,7 @@ fn target(link: &Path) -> PathBuf {
     Path::new(OWN).join(CURRENT).join(link.file_name().unwrap_or_default())
 }
 
-fn is_ours(path: &Path) -> bool {
+pub(super) fn is_ours(path: &Path) -> bool {
     path.read_link().is_ok_and(|found| found == target(path))
 }
 

@@ -2,6 +2,7 @@
 
 mod files;
 mod host_key;
+mod sshd;
 mod store;
 
 use std::collections::BTreeMap;

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::files::{self, File};
-use super::host_key;
+use super::{host_key, sshd};
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum StoreError {
@@ -132,7 +132,7 @@ impl CertificateStore {
     }
 
     /// Returns the reloads to run.
-    pub(super) fn install(&self, order: InstallCertificates) -> Result<BTreeSet<String>, StoreError> {
+    pub(super) fn install(&self, order: InstallCertificates) -> Result<Vec<String>, StoreError> {
         let mut pending = self.pending.lock();
         let mut stored = self.read()?;
         if stored.version != order.version {
@@ -172,10 +172,11 @@ impl CertificateStore {
             stored.entries.insert(entry.definition.name.clone(), entry);
         }
         self.write(&stored)?;
+        let with_list = self.folders_with_list(&stored);
         self.place(&mut stored)?;
         let due = stored.entries.values().filter(|entry| entry.is_reload_due && self.file_problem(entry).is_none());
         reloads.extend(due.filter_map(|entry| entry.definition.reload.clone()));
-        Ok(reloads)
+        Ok(after_sshd(&with_list, reloads))
     }
 
     pub(super) fn record_reloads(&self, results: &BTreeMap<String, Result<(), String>>) -> Result<(), StoreError> {
@@ -190,10 +191,29 @@ impl CertificateStore {
     }
 
     /// Returns the reloads to run.
-    pub(super) fn remove_all(&self) -> io::Result<BTreeSet<String>> {
+    pub(super) fn remove_all(&self) -> io::Result<Vec<String>> {
         let stored = self.read()?;
-        stored.folders.iter().try_for_each(|folder| files::remove(&self.inside(folder)))?;
-        Ok(stored.entries.into_values().filter_map(Entry::reload_at_removal).collect())
+        let with_list = self.folders_with_list(&stored);
+        stored.folders.iter().try_for_each(|folder| self.remove_folder(folder))?;
+        Ok(after_sshd(&with_list, stored.entries.into_values().filter_map(Entry::reload_at_removal).collect()))
+    }
+
+    fn folders_with_list(&self, stored: &Stored) -> Vec<PathBuf> {
+        stored.folders.iter().map(|path| self.inside(path)).filter(|folder| sshd::has_list(folder)).collect()
+    }
+
+    fn remove_folder(&self, path: &str) -> io::Result<()> {
+        let folder = self.inside(path);
+        sshd::keep_list_in_use(&self.root, &folder, path)?;
+        files::remove(&folder)
+    }
+
+    fn write_folder(&self, definition: &CertificateDefinition, files: &[File]) -> io::Result<()> {
+        let folder = self.inside(&definition.path);
+        if definition.usage != CertificateUse::Ssh {
+            sshd::keep_list_in_use(&self.root, &folder, &definition.path)?;
+        }
+        files::write(&folder, files)
     }
 
     /// Brings the folders in line with the entries, and records what has failed.
@@ -202,14 +222,14 @@ impl CertificateStore {
         for entry in stored.entries.values_mut() {
             let owner = self.owner(&entry.definition);
             lacks_owner |= owner.is_err();
-            let written = files::write(&self.inside(&entry.definition.path), &entry.files(owner.ok().flatten()));
+            let written = self.write_folder(&entry.definition, &entry.files(owner.ok().flatten()));
             entry.write_error = written.err().map(|error| error.to_string());
         }
         self.lacks_owner.store(lacks_owner, Ordering::Relaxed);
         // The old folder of an entry stays until its new one works.
         if stored.entries.values().all(|entry| entry.write_error.is_none()) {
             let used: BTreeSet<String> = stored.entries.values().map(|entry| entry.definition.path.clone()).collect();
-            stored.folders.difference(&used).try_for_each(|folder| files::remove(&self.inside(folder)))?;
+            stored.folders.difference(&used).try_for_each(|folder| self.remove_folder(folder))?;
             stored.folders = used;
         }
         self.write(stored)
@@ -275,6 +295,12 @@ impl CertificateStore {
     }
 }
 
+/// The reloads, after that of sshd if one of these folders has lost its revocation list.
+fn after_sshd(had_list: &[PathBuf], reloads: BTreeSet<String>) -> Vec<String> {
+    let first = had_list.iter().any(|folder| !sshd::has_list(folder)).then(|| sshd::RELOAD.to_owned());
+    first.into_iter().chain(reloads).collect()
+}
+
 impl Entry {
     /// sshd refuses all keys while its settings name a revocation list that is gone.
     fn reload_at_removal(self) -> Option<String> {
@@ -297,7 +323,7 @@ impl Entry {
                 public("host-cert.pub", certificate.into()),
                 public("user_ca.pub", authorities.clone().into()),
                 public("known_hosts", known_hosts.concat().into()),
-                public("revoked_keys", STANDARD.decode(revocations).unwrap_or_default()),
+                public(sshd::REVOKED_KEYS, STANDARD.decode(revocations).unwrap_or_default()),
                 public("sshd.conf", settings.into()),
             ];
         }
