@@ -180,6 +180,32 @@ fn a_backup_restores_a_ca_and_undoes_no_revocation() {
 }
 
 #[test]
+fn a_certificate_that_is_newer_than_the_backup_is_revoked_by_its_file() {
+    Lab::new().run(
+        r"for name in lab other; do muster ca create $name; done
+        muster state backup old
+        muster ca issue lab --user alice --out alice
+        muster ca rm lab --yes
+        muster state restore old --ca lab
+        fails 64 'give its file' muster ca revoke lab alice
+        fails 65 'has issued' muster ca revoke other alice/cert.pem
+        fails 65 'has issued' muster ca revoke lab alice/ca.pem
+        for attempt in 1 2; do says 'alice*revoked' muster ca revoke lab alice/cert.pem; done
+        muster ca export lab --out trust
+        fails 2 revoked strictly -CApath trust alice/cert.pem",
+    );
+}
+
+#[test]
+fn a_file_that_keeps_an_earlier_key_is_named() {
+    Lab::new().run(
+        r"muster ca create lab
+        for attempt in 1 2; do [[ $(muster ca issue lab --user alice --p12 --out out --force 2>&1) != *'not replaced'* ]] || exit 1; done
+        says 'cert.p12 was not replaced' muster ca issue lab --user bob --out out --force",
+    );
+}
+
+#[test]
 fn all_documents_follow_their_schemas() {
     let lab = Lab::new();
     let lines = [

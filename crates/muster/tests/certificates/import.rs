@@ -33,15 +33,16 @@ fn a_ca_of_openssl_keeps_its_certificates_and_revocations() {
         done
         own -revoke bob.pem -crl_reason keyCompromise
         rm demoCA/newcerts/81.pem
+        printf 'V\t490101000000Z\t\t90\tunknown\t%s\n' '/CN=j\xC3\xB6rg' >> demoCA/index.txt
         fails 64 --password-file muster ca import old .
         echo wrong > wrong
         fails 65 password muster ca import old . --password-file wrong
         fails 65 'does not belong' muster ca import old . --key alice.key
-        says '2 valid, 1 revoked' muster ca import old . --password-file password
+        says '3 valid, 1 revoked' muster ca import old . --password-file password
         fails 64 'has this key' muster ca import again demoCA --password-file password
 
         muster ca issue old --host new.example.org --out new
-        muster ca revoke old carol
+        says 'revoked*90' muster ca revoke old carol jörg
         muster ca export old --out trust
         says OK strictly -CApath trust new/cert.pem
         says OK openssl verify -crl_check -CApath trust alice.pem

@@ -10,10 +10,10 @@ use serde::{Deserialize, Serialize};
 
 use super::public_key::Format;
 use super::record::COMMON_NAME_MAX;
-use super::{CaError, CaKey, Kind, PublicKey, Reason, Record, Request, Revocation, ssh};
-use crate::Validity;
+use super::{CaError, CaKey, Kind, PublicKey, Reason, Record, Request, Revocation, import, ssh};
 use crate::certificate::{CA_DAYS, serial_text};
 use crate::issuer::{Profile, Template, new_serial};
+use crate::{Validity, der};
 
 pub(super) const CA: &str = "ca";
 pub(super) const ISSUED: &str = "issued";
@@ -191,6 +191,22 @@ impl NamedCa {
             holder: request.holder.clone(),
         };
         Ok(Issued { record, text })
+    }
+
+    /// The record of the first X.509 certificate in a file. Adds it if it is missing, as after an import or a restore.
+    pub fn record_from_file(&mut self, file: &[u8]) -> Result<Record, CaError> {
+        let first = der::from_file(file, &["CERTIFICATE"]).into_iter().next();
+        let first = first.filter(|first| !self.owns(first)).unwrap_or_default();
+        let of_key = |key: &CaKey| key.parsed(|ca| import::record(&first, ca, &key.id)).ok().flatten();
+        let Some(record) = self.keys().iter().find_map(of_key) else {
+            let message = format!("it contains no X.509 certificate that the CA `{}` has issued", self.name);
+            return Err(CaError::invalid(message, "give the file of the certificate, its name or its serial number"));
+        };
+        if let Some(known) = self.record(&record.serial)? {
+            return Ok(if known.key_id == record.key_id { known } else { record });
+        }
+        self.change(|_| Ok((vec![Write::json(format!("{ISSUED}/{}", record.serial), &record)?], ())))?;
+        Ok(record)
     }
 
     /// Those that are revoked already keep their time and reason.

@@ -114,7 +114,7 @@ fn check(ca: &X509Certificate<'_>) -> Result<(), CaError> {
     Ok(())
 }
 
-fn record(der: &[u8], ca: &X509Certificate<'_>, key_id: &str) -> Option<Record> {
+pub(super) fn record(der: &[u8], ca: &X509Certificate<'_>, key_id: &str) -> Option<Record> {
     let (_, found) = X509Certificate::from_der(der).ok()?;
     found.verify_signature(Some(ca.public_key())).ok()?;
     let (issued_at, not_after) = certificate_validity(der)?;
@@ -157,7 +157,7 @@ fn index_entry(line: &str, key: &CaKey) -> Option<(Record, Option<Revocation>)> 
             &hex::decode(format!("{}{serial}", "0".repeat(serial.len() % 2))).ok().filter(|it| !it.is_empty())?,
         ),
         kind: Kind::Unknown,
-        name: name.to_owned(),
+        name: unescaped(name),
         names: Vec::new(),
         key_id: key.id.clone(),
         issued_at: key.signs_from,
@@ -166,6 +166,20 @@ fn index_entry(line: &str, key: &CaKey) -> Option<(Record, Option<Revocation>)> 
         holder: None,
     };
     Some((record, revocation))
+}
+
+/// OpenSSL writes bytes outside of ASCII as `\xC3`.
+fn unescaped(name: &str) -> String {
+    let mut parts = name.split("\\x");
+    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
+    for part in parts {
+        match part.split_at_checked(2).and_then(|(digits, rest)| Some((hex::decode(digits).ok()?, rest))) {
+            Some((byte, rest)) => bytes.extend(byte.into_iter().chain(rest.bytes())),
+            None => bytes.extend("\\x".bytes().chain(part.bytes())),
+        }
+    }
+    // Old CAs used Latin-1.
+    String::from_utf8(bytes).unwrap_or_else(|error| error.into_bytes().into_iter().map(char::from).collect())
 }
 
 /// `YYMMDDHHMMSSZ` for the years 1950 to 2049, otherwise with four digits.

@@ -1,5 +1,7 @@
 //! Revokes certificates, rotates and removes CAs, and tells the nodes of all clusters.
 
+use std::path::Path;
+
 use muster_api::certificates::KeyType;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
@@ -11,7 +13,7 @@ use muster_types::{ClusterName, NodeName, SignedDuration, Timestamp};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::{authorities, views};
+use super::{authorities, in_file, read, views};
 
 /// How many names a question lists.
 const NAMED_MAX: usize = 10;
@@ -25,7 +27,9 @@ pub struct OutdatedNode {
     pub reason: String,
 }
 
-/// Revokes all certificates with these names or serial numbers, and returns them. Repeating it only tells the nodes again.
+/// Revokes all certificates with these names or serial numbers, or in these files, and returns them.
+///
+/// Repeating it only tells the nodes again.
 pub async fn revoke(
     ca: &mut NamedCa,
     wanted: &[String],
@@ -34,7 +38,14 @@ pub async fn revoke(
 ) -> Result<(Vec<Record>, Vec<OutdatedNode>), Failure> {
     let mut records = Vec::new();
     for wanted in wanted {
-        records.extend(views::find(ca, wanted)?);
+        match views::find(ca, wanted) {
+            Ok(found) => records.extend(found),
+            Err(unknown) => {
+                let path = Path::new(wanted);
+                let Ok(file) = read(path, context) else { return Err(unknown) };
+                records.push(ca.record_from_file(&file).map_err(|error| in_file(path, error))?);
+            }
+        }
     }
     let now = Timestamp::now();
     records.retain(|record| record.not_after > now);

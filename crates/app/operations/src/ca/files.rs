@@ -54,6 +54,13 @@ impl Output {
     }
 }
 
+/// The files in a folder that hold a private key from an earlier `muster ca issue`.
+pub(super) fn left_over(folder: &Path, written: &[PathBuf]) -> Vec<PathBuf> {
+    let paths = fs_err::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+    let has_key = |path: &PathBuf| path.ends_with("cert.p12") || path.extension().is_some_and(|it| it == "ovpn");
+    paths.filter(|path| has_key(path) && !written.contains(path)).collect()
+}
+
 fn exists(path: &Path) -> Failure {
     Failure::usage(
         format!("{} exists already", path.display()),

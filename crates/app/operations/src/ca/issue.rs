@@ -10,7 +10,7 @@ use muster_pki::named::{Issued, NamedCa, Pkcs12Cipher, PrivateKey, PublicKey, Re
 use muster_pki::{SecretForm, SecretShape};
 use muster_types::{Redacted, SignedDuration, Timestamp};
 
-use super::files::{Output, PRIVATE, PUBLIC};
+use super::files::{Output, PRIVATE, PUBLIC, left_over};
 use super::{in_file, openvpn, password, read};
 
 const YEAR: SignedDuration = SignedDuration::from_hours(365 * 24);
@@ -97,7 +97,12 @@ pub async fn issue(
         contents.extend(given.is_none().then(|| (format!("{}\n", password.expose()).into(), PRIVATE)));
     }
     contents.extend(profile.map(|profile| (profile.with(&trusted, &issued.text, &key_pem).into(), PRIVATE)));
-    Ok((issued, output.write(&contents)?))
+    let written = output.write(&contents)?;
+    for path in left_over(&wanted.folder, &written) {
+        let message = format!("{} was not replaced, and has another key and certificate", path.display());
+        context.reporter.problem(&message, "remove it before you pass the folder on");
+    }
+    Ok((issued, written))
 }
 
 /// Signs a certificate request or a public key of SSH. Asks before it takes the names of a request.

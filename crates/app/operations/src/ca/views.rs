@@ -132,7 +132,8 @@ pub fn find(ca: &NamedCa, wanted: &str) -> Result<Vec<Record>, Failure> {
     let found = if named.is_empty() { others } else { named };
     if found.is_empty() {
         let message = format!("the CA `{}` has no certificate with the name or serial number `{wanted}`", ca.name());
-        return Err(Failure::usage(message, format!("`muster ca show {}` lists them", ca.name())));
+        let hint = format!("`muster ca show {}` lists them; to revoke one that is missing, give its file", ca.name());
+        return Err(Failure::usage(message, hint));
     }
     Ok(found)
 }

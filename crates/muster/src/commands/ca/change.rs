@@ -76,7 +76,7 @@ pub(super) struct Import {
 pub(super) struct Revoke {
     /// The name of the CA
     pub(super) ca: String,
-    /// A serial number, or a name for all its certificates
+    /// A serial number, a name for all its certificates, or the file of a certificate
     #[arg(required = true, value_name = "CERTIFICATE")]
     pub(super) certificates: Vec<String>,
     /// What the revocation list says
