@@ -70,6 +70,11 @@ impl Config {
         hex::encode(&Sha256::digest(content.to_string())[..16])
     }
 
+    /// The keys of those who have a profile for this node.
+    pub fn people(&self) -> Vec<PublicKey> {
+        self.peers.iter().filter(|peer| peer.role == Role::Person).map(|peer| peer.key).collect()
+    }
+
     /// Those of all hubs.
     pub fn endpoints(&self) -> impl Iterator<Item = &String> {
         self.peers.iter().flat_map(|peer| match &peer.role {

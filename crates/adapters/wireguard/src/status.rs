@@ -28,6 +28,8 @@ pub struct Report {
     pub problem: Option<String>,
     /// Of the host key of sshd, as `ssh-keygen -l` prints it.
     pub ssh_fingerprint: Option<String>,
+    /// The keys of the people in its settings, also while the tunnel does not run; `None` without settings.
+    pub people: Option<Vec<PublicKey>>,
 }
 
 /// A tunnel that runs.

@@ -34,7 +34,12 @@ fn an_invited_machine_and_a_person_get_in_once_and_are_removed() {
     assert!(!lab.muster("logs").success().stdout.contains(&token[..60]));
     lab.describe(&FILE.replace("hub: gate", "hub: gate, port: 443"));
     assert_says(&lab.muster("up --yes").exits(65), "would cut off field-1");
+    lab.describe(&FILE.replace("hub: gate", "hub: gate, endpoint: 'wrong.test'"));
+    lab.muster("up --yes").success();
+    let settings = lab.sites.run("b3", "cat /var/lib/muster/vpn/config.json");
+    assert!(settings.contains(r#"["wrong.test:7380","203.0.113.11:7380"]"#), "{settings}");
     lab.describe(FILE);
+    lab.muster("up --yes").success();
 
     use_profile(&lab);
     assert_says(&second.wait().exits(1), "no hub has accepted the invitation");

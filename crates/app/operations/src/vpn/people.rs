@@ -84,7 +84,15 @@ pub async fn add(request: AddRequest, context: &Context) -> Result<NewProfile, F
     let address = open.update(|network| {
         check_new(network, &name, key)?;
         let (address, added_at) = (network.free_addresses().next_back().ok_or_else(no_address)?, Timestamp::now());
-        let person = Person { address, key, hub: hub.clone(), hub_key: tunnel.key, added_at, is_removed: false };
+        let person = Person {
+            address,
+            key,
+            hub: hub.clone(),
+            hub_key: tunnel.key,
+            added_at,
+            is_removed: false,
+            is_admitted: false,
+        };
         network.people.insert(name.clone(), person);
         Ok(address)
     })?;
@@ -92,6 +100,12 @@ pub async fn add(request: AddRequest, context: &Context) -> Result<NewProfile, F
         open.update(|network| Ok(network.people.remove(&name)))?;
         return Err(silent_hub(hub, &error, "run the command again when it is back, or choose another with `--hub`"));
     }
+    open.update(|network| {
+        if let Some(person) = network.people.get_mut(&name).filter(|person| person.key == key) {
+            person.is_admitted = true;
+        }
+        Ok(())
+    })?;
     let (range, mtu) = (open.network.settings.range, open.network.settings.mtu);
     let profile = Profile { key: private, address, range, mtu, hub_key: tunnel.key, endpoint: endpoint.clone() };
     Ok(NewProfile { version: VERSION, name, address: address.to_string(), profile: profile.text().expose().clone() })
@@ -120,7 +134,12 @@ pub(super) fn listed(network: &Network, reports: &Reports<'_>) -> Vec<ListedPers
         let hub_key = network.members.get(&person.hub).and_then(|hub| Some(hub.tunnel.as_ref()?.key));
         let problem = match () {
             () if person.is_removed => Some("its hub has not confirmed the removal"),
-            () if hub_key != Some(person.hub_key) => Some("its hub was replaced; it needs a new profile"),
+            () if hub_key != Some(person.hub_key) || !network.is_hub(&person.hub) => {
+                Some("its hub was replaced; it needs a new profile")
+            }
+            () if matches!(reports.get(&person.hub), Some(Ok(report)) if person.is_dropped_by(report)) => {
+                Some("its hub has removed it")
+            }
             () if matches!(reports.get(&person.hub), Some(Err(_))) => Some("its hub does not answer"),
             () => None,
         };
@@ -148,7 +167,8 @@ pub async fn remove(name: &str, context: &Context) -> Result<People, Failure> {
         person.is_removed = true;
         Ok(person.hub.clone())
     })?;
-    if open.network.hubs().any(|(known, _)| *known == hub) {
+    // A node that is no hub any more may have missed that.
+    if open.network.members.get(&hub).is_some_and(|member| member.tunnel.is_some()) {
         let hint =
             format!("{name} keeps access while that hub runs; when it answers, run this command again or `muster up`");
         open.vpn.send(&open.links, &hub).await.map_err(|error| silent_hub(&hub, &error, hint))?;

@@ -162,7 +162,8 @@ impl Vpn {
     async fn report(&self) -> Report {
         let tunnel = self.folder.status().await.ok();
         let problem = self.problem.lock().clone().filter(|_| tunnel.is_none());
-        Report { tunnel, problem, ssh_fingerprint: None }
+        let people = self.config.borrow().as_ref().map(Config::people);
+        Report { tunnel, problem, ssh_fingerprint: None, people }
     }
 
     async fn supervise(self: Arc<Self>) -> Result<(), Infallible> {

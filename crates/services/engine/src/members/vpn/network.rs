@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use muster_types::{InterfaceAddress, MachineId, NodeName, Redacted, Timestamp};
-use muster_wireguard::{Config, Interface, OpenInvitation, Peer, PublicKey, Role};
+use muster_wireguard::{Config, Interface, OpenInvitation, Peer, PublicKey, Report, Role};
 use serde::{Deserialize, Serialize};
 
 use super::Settings;
@@ -59,6 +59,16 @@ pub struct Person {
     pub added_at: Timestamp,
     /// Removed, but the hub has not confirmed that.
     pub is_removed: bool,
+    /// The hub has confirmed the addition.
+    #[serde(default)]
+    pub is_admitted: bool,
+}
+
+impl Person {
+    /// Whether its hub, whose report this is, has dropped it. A restored state may not know that.
+    pub fn is_dropped_by(&self, report: &Report) -> bool {
+        self.is_admitted && report.people.as_ref().is_some_and(|keys| !keys.contains(&self.key))
+    }
 }
 
 impl TunnelEnd {
@@ -136,7 +146,7 @@ impl Network {
             };
             Some(Peer { key: tunnel.key, address: member.address, role })
         });
-        let people = self.people.values().filter(|person| person.hub == *node && !person.is_removed);
+        let people = self.people.values().filter(|person| is_hub && person.hub == *node && !person.is_removed);
         let people = people.map(|person| Peer { key: person.key, address: person.address, role: Role::Person });
         let invitations = self.members.values().filter_map(|member| member.invitation.as_ref().filter(|_| is_hub));
         Some(Config {

@@ -117,6 +117,14 @@ impl VpnPlan {
         self.is_used() && addresses.is_some_and(|(record, machine)| record.addresses != machine.addresses)
     }
 
+    /// Whether the run changes where a node with a tunnel finds the hubs.
+    pub(super) fn redirects(&self, node: &NodeName) -> bool {
+        let Some((stored, wanted)) = self.stored.as_ref().zip(self.wanted.as_ref()) else { return false };
+        let (old, new) = (&stored.settings, &wanted.settings);
+        (&old.hub, old.port, &old.endpoints) != (&new.hub, new.port, &new.endpoints)
+            && wanted.members.get(node).is_some_and(|member| member.tunnel.is_some())
+    }
+
     /// Nodes whose tunnel is missing or has to go are configured, for these reasons.
     pub(crate) fn reasons(&self, observation: &Observation, replies: &Replies) -> BTreeMap<NodeName, &'static str> {
         let mut reasons = BTreeMap::new();

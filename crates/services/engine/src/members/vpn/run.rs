@@ -38,7 +38,8 @@ pub(crate) async fn begin(context: RunContext<'_>, plan: &VpnPlan, start: &Start
     let Some(wanted) = &plan.wanted else {
         return vpn.update(|network| network.is_ending = true).map(drop).map_err(EngineError::store(RECORD));
     };
-    let moving = start.desired.iter().filter(|node| plan.moves(start.observation, &node.name));
+    let moving =
+        start.desired.iter().filter(|node| plan.moves(start.observation, &node.name) || plan.redirects(&node.name));
     let moving = moving.filter(|node| matches!(start.replies.get(&node.name), Some(Ok(_))));
     let keys = join_all(moving.map(async |node| {
         let machine = start.observation.machine(&node.name)?;
@@ -52,6 +53,12 @@ pub(crate) async fn begin(context: RunContext<'_>, plan: &VpnPlan, start: &Start
     let fits = vpn.replace(|stored| {
         let mut network = stored.clone().unwrap_or_else(|| Network::new(wanted.settings.clone()));
         let fits = network.admit(&wanted.settings, &plan.nodes);
+        // Also for hubs that do not answer.
+        for node in start.desired.iter().filter(|node| plan.redirects(&node.name)) {
+            if let Some(machine) = start.observation.machine(&node.name) {
+                set_endpoints(&mut network, node, machine);
+            }
+        }
         for (node, machine, key) in &keys {
             key.iter().for_each(|key| register(&mut network, node, machine, key));
         }
@@ -129,10 +136,28 @@ fn register(network: &mut Network, node: &DesiredNode, machine: &Machine, (key, 
         Some(_) => format!("group {}", node.group),
         None => node.provider.clone(),
     };
-    let endpoints = if network.is_hub(&node.name) { endpoints(network, node, machine, own) } else { Vec::new() };
     if let Some(member) = network.members.get_mut(&node.name) {
+        let earlier = member.tunnel.take().filter(|tunnel| tunnel.machine == machine.id);
+        let endpoints = earlier.map(|tunnel| tunnel.endpoints).unwrap_or_default();
         member.tunnel = Some(TunnelEnd { machine: machine.id.clone(), key: *key, local, site, endpoints });
         member.invitation = None;
+    }
+    set_endpoints(network, node, machine);
+}
+
+/// While there are invited nodes, the earlier endpoints of a hub follow the new ones: a wrong one would cut them off for good.
+fn set_endpoints(network: &mut Network, node: &DesiredNode, machine: &Machine) {
+    let Some(tunnel) = network.members.get(&node.name).and_then(|member| member.tunnel.as_ref()) else { return };
+    let mut all = Vec::new();
+    if network.is_hub(&node.name) {
+        all = endpoints(network, node, machine, tunnel.local.address);
+        if network.members.values().any(|member| member.is_invited && member.tunnel.is_some()) {
+            let earlier: Vec<_> = tunnel.endpoints.iter().filter(|old| !all.contains(old)).cloned().collect();
+            all.extend(earlier);
+        }
+    }
+    if let Some(tunnel) = network.members.get_mut(&node.name).and_then(|member| member.tunnel.as_mut()) {
+        tunnel.endpoints = all;
     }
 }
 

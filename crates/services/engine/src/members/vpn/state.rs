@@ -9,9 +9,10 @@ use muster_pki::{Authority, PkiError};
 use muster_provider::Machine;
 use muster_store::{Documents, Revision, StoreError, Write};
 use muster_types::{ClusterName, MachineId, NodeName, Timestamp};
-use muster_wireguard::{CONFIGURE, Status};
+use muster_wireguard::{CONFIGURE, REPORT, Status};
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use tokio::time::timeout;
 
 use super::Network;
 use crate::agents::link::{AgentLinks, LinkError};
@@ -48,6 +49,14 @@ pub(super) struct Route {
 /// The address that the provider has reported.
 pub(crate) fn site_address(machine: &Machine) -> Option<IpAddr> {
     machine.tags.get(SITE_ADDRESS_TAG).and_then(|text| text.parse().ok()).or(machine.addresses.first().copied())
+}
+
+fn unusable(reason: String) -> LinkError {
+    LinkError::Untrusted { reason }
+}
+
+fn late() -> LinkError {
+    LinkError::Unreachable { reason: format!("no answer within {} s", SEND_TIMEOUT.as_secs()) }
 }
 
 impl Vpn {
@@ -98,15 +107,14 @@ impl Vpn {
 
     /// Sends a node its current settings. Returns when its tunnel has them.
     pub async fn send(&self, links: &dyn AgentLinks, node: &NodeName) -> Result<Status, LinkError> {
-        let unusable = |reason: String| LinkError::Untrusted { reason };
+        self.forget_dropped_people(links, node).await?;
         let mut is_ahead = false;
         loop {
             let network = self.read().map_err(|error| unusable(error.to_string()))?;
             let config = network.and_then(|network| network.config_for(node));
             let config = config.ok_or_else(|| unusable("it is not in the VPN".to_owned()))?;
             let link = links.node(node, config.interface.address.into());
-            let late = |_| LinkError::Unreachable { reason: format!("no answer within {} s", SEND_TIMEOUT.as_secs()) };
-            let status = tokio::time::timeout(SEND_TIMEOUT, link.ask(&CONFIGURE, &config)).await.map_err(late)??;
+            let status = timeout(SEND_TIMEOUT, link.ask(&CONFIGURE, &config)).await.map_err(|_| late())??;
             // Newer settings of this record contain ours. Others are from a state that was lost.
             let newest = self.read().ok().flatten().map_or(0, |network| network.serial);
             if status.serial <= newest || std::mem::replace(&mut is_ahead, true) {
@@ -115,6 +123,19 @@ impl Vpn {
             let raised = self.update(|network| network.serial = network.serial.max(status.serial));
             raised.map_err(|error| unusable(error.to_string()))?;
         }
+    }
+
+    /// Otherwise a restored state would admit those again who were removed after its backup.
+    async fn forget_dropped_people(&self, links: &dyn AgentLinks, hub: &NodeName) -> Result<(), LinkError> {
+        // Read first: the report must be younger than each confirmation.
+        let Some(known) = self.read().map_err(|error| unusable(error.to_string()))? else { return Ok(()) };
+        let mut people: Vec<_> = known.people.values().filter(|it| it.hub == *hub && it.is_admitted).collect();
+        let Some(member) = known.members.get(hub).filter(|_| !people.is_empty()) else { return Ok(()) };
+        let link = links.node(hub, member.address.into());
+        let report = timeout(SEND_TIMEOUT, link.ask(&REPORT, &())).await.map_err(|_| late())??;
+        people.retain(|person| person.is_dropped_by(&report));
+        let forgotten = self.update(|network| network.people.retain(|_, person| !people.contains(&&*person)));
+        forgotten.map(drop).map_err(|error| unusable(error.to_string()))
     }
 
     /// Returns when a hub has a key.
