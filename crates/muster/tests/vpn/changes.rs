@@ -42,7 +42,6 @@ fn tunnels_follow_the_section_and_removed_people_stay_removed() {
     apply("hub: two");
     assert_eq!(lab.tunnel("one-1")["hub"], "two-1");
     assert_eq!(people(&lab, "hub1"), 0);
-    assert_says(&lab.muster("vpn peer ls").success(), "it needs a new profile");
-    lab.muster("vpn peer rm carol").success();
+    assert_says(&lab.muster("vpn peer ls").success(), "Nobody has a profile");
     lab.muster("down --yes").success();
 }
