@@ -10,14 +10,14 @@
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Read as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
-use muster_stdx::{FileLock, LockMode, create_private_dir, write_atomic, write_whole};
+use muster_stdx::{FileLock, LockMode, append_private, create_private_dir, write_atomic, write_whole};
 use muster_types::Timestamp;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;

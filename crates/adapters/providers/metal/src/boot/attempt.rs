@@ -110,7 +110,7 @@ impl Watch<'_> {
         let program = metal.served_program().await?;
         self.change(|record| (record.progress, record.program) = (record.progress.max(Progress::Started), program))?;
         if self.record.is_served() {
-            self.show("the boot service, which gets its files".to_owned());
+            self.show(services::UPDATING.to_owned());
             self.update_service().await?;
         }
         self.show("its BMC".to_owned());

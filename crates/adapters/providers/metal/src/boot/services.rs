@@ -18,6 +18,8 @@ use crate::record::Record;
 
 /// The document with the nodes that have got a configuration.
 const HEADS: &str = "heads";
+/// What a machine waits for during `update`.
+pub(crate) const UPDATING: &str = "the boot service, which gets its files";
 const STATUS_VALID_FOR: Duration = Duration::from_millis(400);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(8);
 
@@ -144,14 +146,28 @@ async fn send(metal: &Metal, server: &Server, mut records: Vec<Record>) -> Resul
         }
     }
     let (config, files) = config::config(metal, interface, &records)?;
-    for (name, (source, sha256)) in files.iter().filter(|(name, (_, sha256))| stored.get(*name) != Some(sha256)) {
-        // The status of the machines that need a missing file says so, and the next plan has a new image for them.
-        if let Some(source) = source.as_ref().filter(|source| source.exists()) {
-            client.put_file(name, sha256, source).await.map_err(failed)?;
-        }
+    // The status of the machines that need a file that is gone says so, and the next plan has a new image for them.
+    let missing = files.iter().filter(|(name, (_, sha256))| stored.get(*name) != Some(sha256));
+    let missing = missing.filter_map(|(name, (source, sha256))| {
+        let source = source.as_ref()?;
+        Some((name, sha256, source, source.metadata().ok()?.len()))
+    });
+    let missing = Vec::from_iter(missing);
+    for (number, (name, sha256, source, length)) in (1..).zip(&missing) {
+        show_upload(metal, &records, &format!("file {number} of {}, {} MB", missing.len(), length.div_ceil(1_000_000)));
+        client.put_file(name, sha256, source).await.map_err(failed)?;
     }
     client.apply(&config).await.map_err(failed)?;
     client.remove_unused_files().await.map(drop).map_err(failed)
+}
+
+fn show_upload(metal: &Metal, records: &[Record], progress: &str) {
+    let mut reasons = metal.waiting_for.lock();
+    for record in records {
+        if let Some(reason) = reasons.get_mut(&record.id()).filter(|reason| reason.starts_with(UPDATING)) {
+            *reason = format!("{UPDATING}: {progress}");
+        }
+    }
 }
 
 fn interface(metal: &Metal, server: &Server, records: &[Record]) -> Result<InterfaceChoice, ProviderError> {
