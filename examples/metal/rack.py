@@ -306,7 +306,7 @@ class Machine:
         card = "e1000,romfile=/usr/lib/ipxe/qemu/pxe-e1000.rom" if firmware == "bios" else "virtio-net-pci,romfile="
         options = [
             ("machine", f"q35,graphics=off,smm={'on' if firmware == 'secure' else 'off'}"),
-            *([("accel", "kvm"), ("cpu", "host")] if self.use_kvm else [("accel", "tcg")]),
+            *([("accel", "kvm"), ("cpu", "host")] if self.use_kvm else [("accel", "tcg"), ("cpu", "Westmere")]),
             ("m", str(self.kind.numbers["memory"])),
             ("smp", str(self.kind.numbers["cpus"])),
             ("uuid", self.uuid),
