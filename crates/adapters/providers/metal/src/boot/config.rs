@@ -18,7 +18,7 @@ use crate::messages::{BOOT, BOOTSTRAP, BootDocument, ORDER, ServedFile, StaticAd
 use crate::metal::Metal;
 use crate::record::{Image, Progress, Record};
 
-pub(crate) const HTTP_PORT: u16 = 7380;
+pub(crate) const HTTP_PORT: u16 = 7382;
 /// After a power cut, a head resets a silent machine this often.
 const WAKE_ATTEMPTS: u32 = 5;
 /// Long enough for the self-test of most servers.

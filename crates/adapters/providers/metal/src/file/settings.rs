@@ -20,7 +20,7 @@ pub(crate) const KEYS: SettingKeys = SettingKeys {
         Setting::new("gateway", Text, r#""10.1.1.1""#, "The router of the machines"),
         Setting::new("dns", Texts, r#""10.1.1.1""#, "Their name servers"),
         Setting::new("proxy", Flag, "false", "Whether the site's DHCP server gives the addresses"),
-        Setting::new("http_port", Number, "7380", "The port from which machines download their files"),
+        Setting::new("http_port", Number, "7382", "The port from which machines download their files"),
         Setting::new("mirror", Text, r#""http://mirror.example.org/debian""#, "The package server for images"),
         Setting::new("drivers", Texts, r#""firmware-bnx2""#, "Packages that network cards or disk controllers need"),
         Setting::new("bmc_user", Text, r#""admin""#, "The account at the BMCs"),

@@ -129,7 +129,7 @@ impl Bench {
         let link = Arc::clone(&self.link);
         let call = move || {
             let (_inside, mut body) = (link.machines.enter(), Vec::new());
-            let status = MACHINE.http(method, &format!("http://10.93.0.1:7380{path}"), &content, &mut body);
+            let status = MACHINE.http(method, &format!("http://10.93.0.1:7382{path}"), &content, &mut body);
             (status.ok() == Some(200)).then(|| String::from_utf8(body).unwrap())
         };
         tokio::task::spawn_blocking(call).await.unwrap()
