@@ -133,10 +133,6 @@ impl Folder {
         Ok((Self { path: path.to_owned(), hashes: Mutex::default() }, lock))
     }
 
-    pub(crate) fn path(&self) -> &Path {
-        &self.path
-    }
-
     /// `None` if the name is not plain.
     pub(crate) fn file(&self, name: &str) -> Option<PathBuf> {
         is_plain_name(name).then(|| files_folder(&self.path).join(name))
