@@ -38,9 +38,9 @@ const REMOVE: &str = "test -e /var/lib/muster-host/remove && later 'sh /var/lib/
 const REBOOT: &str = "later 'systemctl reboot || reboot'";
 /// Whatever has started the agent starts it again.
 const RESTART_AGENT: &str = r#"later "kill $PPID""#;
-const REPLACE_PROGRAM: &str = r#"program=/usr/local/lib/muster/muster
+const REPLACE_PROGRAM: &str = r"program=/usr/local/lib/muster/muster
 cat >$program.new && chmod 755 $program.new && $program.new --version && mv -f $program.new $program || { rm -f $program.new; exit 1; }
-if selinuxenabled 2>/dev/null; then chcon -t bin_t $program || :; fi"#;
+if selinuxenabled 2>/dev/null; then chcon -t bin_t $program || :; fi";
 
 #[derive(Debug, Clone, Copy)]
 pub struct InvitedFactory;
@@ -97,7 +97,8 @@ impl Invited {
     /// `None` if no machine was invited for the node.
     fn agent(&self, operation: &'static str, node: &NodeName) -> Result<Option<Arc<dyn AgentLink>>, ProviderError> {
         let Some(Cluster { name, pki, providers }) = &self.cluster else { return Ok(None) };
-        let network = providers.vpn().map(|vpn| vpn.read()).transpose().map_err(in_store(operation))?.flatten();
+        let network =
+            providers.vpn().map(muster_engine::vpn::Vpn::read).transpose().map_err(in_store(operation))?.flatten();
         let member = network.as_ref().and_then(|network| network.members.get(node));
         let Some(member) = member.filter(|it| it.tunnel.is_some() || it.invitation.is_some()) else { return Ok(None) };
         let unusable = || ProviderError::permanent(operation, "cannot use the keys of the cluster");

@@ -108,7 +108,7 @@ mod tests {
 
     fn read(bytes: &[u8], group: Option<&str>) -> Result<Vec<String>, String> {
         let rows = read_table("rack.csv", bytes, group).map_err(|error| error.to_string())?;
-        Ok(rows.into_iter().map(|row| Vec::from_iter(row.into_values()).join(" ")).collect())
+        Ok(rows.into_iter().map(|row| row.into_values().collect::<Vec<_>>().join(" ")).collect())
     }
 
     #[test]

@@ -68,13 +68,13 @@ fn chromium_trusts_a_server_once_it_has_the_ca() {
     ));
     wait_for("the server", PATIENCE, || std::net::TcpStream::connect(("127.0.0.1", port)).ok());
     lab.run(&format!(
-        r#"page() {{
+        r"page() {{
           chromium --headless --no-sandbox --disable-gpu --no-proxy-server --disable-background-networking --user-data-dir=$(mktemp -dp .) \
             --host-resolver-rules='MAP www.lab.example 127.0.0.1, MAP * ~NOTFOUND' --dump-dom https://www.lab.example:{port}/
         }}
         says ERR_CERT_AUTHORITY_INVALID page
         for db in ~/.pki/nssdb ~/.local/share/pki/nssdb; do mkdir -p $db; certutil -A -d sql:$db -n lab -t C,, -i p256/www/ca.pem; done
-        says 'Ciphers supported' page"#
+        says 'Ciphers supported' page"
     ));
     server.kill();
 }

@@ -1,7 +1,5 @@
 //! Named CAs and their certificates on nodes, checked with the programs that use them.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
 mod checkers;
 mod commands;
 mod import;

@@ -1,5 +1,7 @@
 //! The provider `metal` beside a rack with real BMC servers. Only the soaks boot virtual machines.
 
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+
 mod plans;
 mod soaks;
 
@@ -30,7 +32,7 @@ impl Owner {
     }
 
     fn start(&self, line: &str) -> Running {
-        self.sandbox.start(&Vec::from_iter(line.split(' ')))
+        self.sandbox.start(&line.split(' ').collect::<Vec<_>>())
     }
 
     fn muster(&self, line: &str) -> Output {

@@ -144,7 +144,7 @@ fn a_diskless_node_takes_a_new_image_and_goes_back() {
     // The key in the TPM has restored its identity, so no later boot has waited for an order.
     let console = owner.rack.order("console 1");
     let keys = console.lines().filter_map(|line| line.split_once("key of this boot: ")).map(|(_, key)| key);
-    assert_eq!(std::collections::BTreeSet::from_iter(keys).len(), 1);
+    assert_eq!(keys.collect::<std::collections::BTreeSet<_>>().len(), 1);
 }
 
 #[test]

@@ -48,7 +48,7 @@ pub enum EngineError {
     DataAtRisk { message: String, hint: String },
     #[error("{message}")]
     Unsupported { message: String, hint: String },
-    #[error("no node has moved into the VPN, because of {node}: {reason}")]
+    #[error("the tunnel of {node} does not work: {reason}")]
     Tunnel { node: NodeName, reason: String, hint: String },
     #[error("the configuration of {node} cannot be rendered: {}", diagnostics.first().map(|d| d.message.as_str()).unwrap_or_default())]
     Render { node: NodeName, diagnostics: Vec<Diagnostic> },

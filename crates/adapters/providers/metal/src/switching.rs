@@ -58,7 +58,7 @@ pub(crate) async fn reboot(metal: &Metal, record: &Record) -> Result<(), Provide
     let attempt = Attempt { begun_at: Some(Timestamp::now()), ..Attempt::new() };
     let before = record;
     let record = &metal.records.update(&record.id(), |record| {
-        (record.attempt, record.program, record.is_stopped) = (attempt, program, false)
+        (record.attempt, record.program, record.is_stopped) = (attempt, program, false);
     })?;
     if record.is_served() {
         // A diskless machine that cannot boot is better left running.

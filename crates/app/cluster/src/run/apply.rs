@@ -117,8 +117,7 @@ pub async fn apply(mut request: ApplyRequest, cluster: &ClusterFile, context: &C
         kept.check(&Made { plan: &of_file, reality: &reality, sources: &compiled.sources })?;
     }
     if options.expect_plan.as_ref().is_some_and(|hash| !hash.eq_ignore_ascii_case(of_file.hash())) {
-        let message = "the plan has changed since it was reviewed, so nothing was done";
-        return Err(Failure::new(message, "review the new plan: `muster plan`", ExitStatus::FAILED));
+        return Err(changed_since_review());
     }
     check_protected(&plan, &consent.allow_destroy, &asked)?;
     options.check_losses(&plan, &asked)?;
@@ -163,6 +162,11 @@ pub async fn apply(mut request: ApplyRequest, cluster: &ClusterFile, context: &C
     let is_partly = outcome.exit == Exit::Done && !(are_running && are_installed);
     let status = if is_partly { ExitStatus::PARTLY } else { ExitStatus(outcome.exit.code()) };
     Ok(interrupt.status().filter(|_| status != ExitStatus::DONE).unwrap_or(status))
+}
+
+fn changed_since_review() -> Failure {
+    let message = "the plan has changed since it was reviewed, so nothing was done";
+    Failure::new(message, "review the new plan: `muster plan`", ExitStatus::FAILED)
 }
 
 /// Deletes the folder of a cluster that was refused before it was recorded. The lease is still held.

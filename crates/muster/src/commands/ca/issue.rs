@@ -145,7 +145,9 @@ fn report(
     if context.printer.is_text() {
         let end = record.not_after.strftime("%Y-%m-%d %H:%M UTC");
         context.printer.note(&format!("Issued {} for {}, valid until {end}.", record.serial, record.name));
-        files.iter().for_each(|file| context.printer.line(&file.display().to_string()));
+        for file in files {
+            context.printer.line(&file.display().to_string());
+        }
     } else {
         context.printer.json(&IssuedCertificate {
             version: VERSION,

@@ -144,7 +144,9 @@ pub(super) fn list(context: &CommandContext) -> Result<ExitStatus, Failure> {
             ]
         });
         printer.line(&table(printer, &["NAME", "EXPIRES", "VALID", "DUE", "REVOKED", "ROTATION"], rows));
-        authorities.iter().for_each(|ca| warn_of_end(ca, context));
+        for ca in &authorities {
+            warn_of_end(ca, context);
+        }
     }
     Ok(ExitStatus::DONE)
 }
@@ -233,7 +235,9 @@ pub(super) fn crl(args: &Crl, context: &CommandContext) -> Result<ExitStatus, Fa
 pub(super) fn export(args: &Export, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let files = files::export(&authorities(context).open(&args.ca)?, &args.out)?;
     if context.printer.is_text() {
-        files.iter().for_each(|file| context.printer.line(&file.display().to_string()));
+        for file in files {
+            context.printer.line(&file.display().to_string());
+        }
     } else {
         context.printer.json(&ExportedFiles { version: VERSION, files })?;
     }

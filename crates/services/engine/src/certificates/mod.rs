@@ -80,7 +80,7 @@ impl NodeCertificates {
         loop {
             match self.update_once(link, node, occasion).await {
                 Err(CertificateError::Link(error)) if error.is_refused("conflict") && attempts < ATTEMPTS_MAX => {
-                    attempts += 1
+                    attempts += 1;
                 }
                 result => return result,
             }

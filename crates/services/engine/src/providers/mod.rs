@@ -51,7 +51,13 @@ pub struct WeakProviders {
 impl WeakProviders {
     pub fn upgrade(&self) -> Option<Providers> {
         let addresses = Arc::clone(&self.addresses);
-        Some(Providers { members: self.members.upgrade()?, addresses, changes: Arc::default(), log: None, vpn: self.vpn.clone() })
+        Some(Providers {
+            members: self.members.upgrade()?,
+            addresses,
+            changes: Arc::default(),
+            log: None,
+            vpn: self.vpn.clone(),
+        })
     }
 }
 
@@ -123,7 +129,11 @@ impl Providers {
     }
 
     pub fn downgrade(&self) -> WeakProviders {
-        WeakProviders { members: Arc::downgrade(&self.members), addresses: Arc::clone(&self.addresses), vpn: self.vpn.clone() }
+        WeakProviders {
+            members: Arc::downgrade(&self.members),
+            addresses: Arc::clone(&self.addresses),
+            vpn: self.vpn.clone(),
+        }
     }
 
     pub(crate) fn logged(self, log: Arc<dyn CallLog>) -> Self {

@@ -116,7 +116,7 @@ impl Watch<'_> {
         self.show("its BMC".to_owned());
         match &bmc {
             Some(bmc) if self.record.boots_from_network() => {
-                metal.bmcs.noted(bmc, bmc.boot_from(BootDevice::Network).await)?
+                metal.bmcs.noted(bmc, bmc.boot_from(BootDevice::Network).await)?;
             }
             Some(bmc) => metal.bmcs.noted(bmc, bmc.power_on().await)?,
             None => power::wake(metal.settings.interface.as_deref(), self.record.mac),

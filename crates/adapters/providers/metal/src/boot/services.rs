@@ -152,7 +152,7 @@ async fn send(metal: &Metal, server: &Server, mut records: Vec<Record>) -> Resul
         let source = source.as_ref()?;
         Some((name, sha256, source, source.metadata().ok()?.len()))
     });
-    let missing = Vec::from_iter(missing);
+    let missing: Vec<_> = missing.collect();
     for (number, (name, sha256, source, length)) in (1..).zip(&missing) {
         show_upload(metal, &records, &format!("file {number} of {}, {} MB", missing.len(), length.div_ceil(1_000_000)));
         client.put_file(name, sha256, source).await.map_err(failed)?;

@@ -154,7 +154,7 @@ fn lifetime(time: &Spanned<Duration>, out: &mut Findings) -> Option<u64> {
 
 fn checked(name: Result<String, CaError>, span: Span, out: &mut Findings) -> Option<String> {
     name.map_err(|error| {
-        out.push(Diagnostic::error(codes::NAME, error.to_string(), error.hint()).at(span, "not a name"))
+        out.push(Diagnostic::error(codes::NAME, error.to_string(), error.hint()).at(span, "not a name"));
     })
     .ok()
 }

@@ -60,7 +60,9 @@ pub(crate) async fn begin(context: RunContext<'_>, plan: &VpnPlan, start: &Start
             }
         }
         for (node, machine, key) in &keys {
-            key.iter().for_each(|key| register(&mut network, node, machine, key));
+            if let Some(key) = key {
+                register(&mut network, node, machine, key);
+            }
         }
         if fits {
             *stored = Some(network);
