@@ -36,7 +36,7 @@ fn factories(paths: &Paths) -> Result<Vec<Arc<dyn Factory>>, Failure> {
             environment: muster_aws::Environment::of_process(),
         }),
         Arc::new(muster_provider_openstack::OpenStackFactory { program, ssh_config }),
-        Arc::new(muster_cluster::invited::InvitedFactory),
+        Arc::new(muster_cluster::hosts::invited::InvitedFactory),
     ])
 }
 

@@ -19,7 +19,7 @@ pub enum TunnelError {
         source: Box<dyn std::error::Error + Send + Sync>,
     },
     #[error("cannot open /dev/net/tun; a container needs that device and the capability NET_ADMIN")]
-    Tun(#[source] gotatun::tun::tun_async_device::Error),
+    Tun(#[source] std::io::Error),
     #[error("cannot listen on UDP port {port}")]
     Port {
         port: u16,

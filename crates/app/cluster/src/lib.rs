@@ -14,7 +14,6 @@ pub mod gossip;
 pub mod health;
 pub mod hosts;
 pub mod hosts_file;
-pub mod invited;
 pub mod lease;
 pub mod open;
 pub mod registry;

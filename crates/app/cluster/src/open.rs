@@ -27,7 +27,7 @@ use crate::agents::for_providers::ClusterAgents;
 use crate::agents::no_agents::NoAgents;
 use crate::context::{Context, LocalCommands};
 use crate::file::secrets;
-use crate::invited;
+use crate::hosts::invited;
 pub use crate::state::holder::holder;
 use crate::state::unrecovered::Unrecovered;
 use crate::state::{lost_keys, orphans, removed};

@@ -11,18 +11,17 @@ pub mod launch;
 pub mod limits;
 pub mod memory;
 pub mod mount;
+mod net;
 pub mod nss;
-pub mod peer;
-pub mod ping;
 pub mod process;
 pub mod pty;
 pub mod session;
 pub mod spawn;
-pub mod sysctl;
 pub mod terminal;
 pub mod user;
 pub mod watchdog;
 
+pub use net::{peer, ping, sysctl, tun};
 pub use nss::accounts;
 
 /// The `PATH` for programs that do not inherit one.

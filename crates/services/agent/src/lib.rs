@@ -14,7 +14,6 @@ mod membership;
 mod node;
 mod parts;
 mod reply;
-mod request;
 mod resources;
 mod routes;
 mod serve;

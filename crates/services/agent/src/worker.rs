@@ -30,7 +30,7 @@ use crate::exec::{Account, Process, exit_code};
 use crate::node::Node;
 use crate::parts::{Parts, When};
 use crate::reply::Refusal;
-use crate::request::{generation, switched, upgrade};
+use crate::routes::request::{generation, switched, upgrade};
 
 /// The running program itself, even if its file has been replaced since.
 const PROGRAM: &str = "/proc/self/exe";

@@ -8,7 +8,6 @@ use muster_types::{ClusterName, Generation, GroupName, NodeName, Timestamp};
 use tokio::sync::Mutex;
 
 use crate::EngineError;
-use crate::audit::{AuditLog, CurrentRun};
 use crate::compile::DesiredNode;
 use crate::config::EngineConfig;
 use crate::desired_state::DesiredState;
@@ -23,6 +22,7 @@ use crate::node::earlier_rules::WithExecutedCommands;
 use crate::planning::overrides::Overrides;
 use crate::planning::prepared::Prepared;
 use crate::planning::{self, PlanOptions, Planned};
+use crate::providers::audit::{AuditLog, CurrentRun};
 use crate::run::image_builds::unbuilt;
 
 /// Builds, changes and removes one cluster.

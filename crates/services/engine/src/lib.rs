@@ -1,7 +1,6 @@
 //! Brings clusters to the state that their files describe: observes, plans, records intents, executes, verifies and reports.
 
 mod agents;
-mod audit;
 pub mod certificates;
 pub mod compile;
 mod config;

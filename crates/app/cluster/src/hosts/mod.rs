@@ -1,5 +1,6 @@
 //! The steps of commands that only clusters of existing machines need: passwords, spares, and what remains on hosts.
 
+pub mod invited;
 pub(crate) mod recognition;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -14,7 +14,7 @@ use crate::apply::Applier;
 use crate::node::Node;
 use crate::parts::{Parts, StatusPart, When};
 use crate::reply::{Payload, Refusal, lines};
-use crate::request::generation;
+use crate::routes::request::generation;
 use crate::serve::Caller;
 
 const CHECKS_BYTES_MAX: usize = 256 * 1024;

@@ -15,7 +15,7 @@ use crate::apply::Applier;
 use crate::node::Node;
 use crate::parts::{Parts, StatusPart, When};
 use crate::reply::Refusal;
-use crate::request::{generation, switched, upgrade};
+use crate::routes::request::{generation, switched, upgrade};
 
 const PROTOCOL: &str = "muster-exec";
 

@@ -2,6 +2,7 @@
 
 mod auth;
 pub(crate) mod identity;
+pub(crate) mod request;
 
 use std::sync::Arc;
 

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use super::Vpn;
 use crate::reply::Refusal;
-use crate::request::{switched, upgrade};
+use crate::routes::request::{switched, upgrade};
 
 pub(super) const PATH: &str = "/v1/vpn/relay";
 const PROTOCOL: &str = "muster-relay";

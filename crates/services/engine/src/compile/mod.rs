@@ -16,7 +16,6 @@ mod handlers;
 mod hosts;
 mod ids;
 mod layers;
-mod listed_machines;
 mod load;
 mod merge;
 mod placement;

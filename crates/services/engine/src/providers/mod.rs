@@ -3,6 +3,7 @@
 //! Ids of machines are unique in a cluster. Those of its first provider are the provider's own ids. Those of further providers
 //! start with the provider's name, as in `docker://3f2a`.
 
+pub(crate) mod audit;
 mod combined;
 mod dialer;
 pub(crate) mod node_tag;

@@ -60,7 +60,7 @@ pub(crate) async fn begin(context: RunContext<'_>, plan: &VpnPlan, start: &Start
             }
         }
         for (node, machine, key) in &keys {
-            if let Some(key) = key {
+            if let Ok(key) = key {
                 register(&mut network, node, machine, key);
             }
         }

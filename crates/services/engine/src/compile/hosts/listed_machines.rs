@@ -4,12 +4,17 @@ use muster_doc::{Diagnostic, Node, Spanned, Tree, codes, suggest};
 use muster_provider::{Factory, ListedMachines};
 use muster_spec::{ClusterSpec, GroupSpec, Population};
 
-use super::group::Group;
-use super::layers::Folders;
-use super::placement::Placement;
+use crate::compile::group::Group;
+use crate::compile::layers::Folders;
+use crate::compile::placement::Placement;
 
 /// Makes the hosts of such a group known by their MAC addresses, and the paths in its settings absolute.
-pub(super) fn mark(group: &mut GroupSpec, factory: &dyn Factory, folders: &Folders, out: &mut Vec<Diagnostic>) {
+pub(in crate::compile) fn mark(
+    group: &mut GroupSpec,
+    factory: &dyn Factory,
+    folders: &Folders,
+    out: &mut Vec<Diagnostic>,
+) {
     let Some(listed) = factory.listed_machines() else { return };
     let (name, provider) = (&group.name, factory.name());
     match &mut group.population {
@@ -38,7 +43,7 @@ pub(super) fn mark(group: &mut GroupSpec, factory: &dyn Factory, folders: &Folde
 }
 
 /// Gives a prepared group the definitions of its machines. Returns the group that serves their boot files.
-pub(super) fn describe(
+pub(in crate::compile) fn describe(
     group: &mut Group,
     (spec, own): (&ClusterSpec, &GroupSpec),
     listed: &dyn ListedMachines,

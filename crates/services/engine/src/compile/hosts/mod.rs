@@ -1,5 +1,7 @@
 //! Assigns existing machines to nodes; the others are spares.
 
+pub(super) mod listed_machines;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use muster_provider::{MachineBatch, Size};
