@@ -54,7 +54,9 @@ pub async fn down(request: DownRequest, context: &Context) -> Result<(Removal, E
     let nodes = made.max(found.as_ref().map_or(0, |(_, listed)| listed.len()));
     let noun = if nodes == 1 { "node" } else { "nodes" };
     let rest = if request.give_up { ", and forget what cannot be removed" } else { "" };
-    if !context.confirm(&format!("Remove cluster {name} with its {nodes} {noun} and all their data{rest}?"))? {
+    let has_metal = found.as_ref().is_ok_and(|(opened, _)| opened.providers.network_boot().is_some());
+    let kept = if has_metal { " (except on the disks of bare-metal machines)" } else { "" };
+    if !context.confirm(&format!("Remove cluster {name} with its {nodes} {noun} and all their data{kept}{rest}?"))? {
         return Ok((Removal::Declined, ExitStatus::FAILED));
     }
     if let Ok((opened, listed)) = &found
@@ -75,6 +77,7 @@ pub async fn down(request: DownRequest, context: &Context) -> Result<(Removal, E
             }
             let result = Box::pin(remove_machines(&opened, &interrupt, context)).await;
             remains = hosts.map(|hosts| hosts.show_remains()).unwrap_or_default();
+            remains.extend(opened.providers.network_boot().into_iter().flat_map(|(_, boot)| boot.remains()));
             result
         }
         Err(failure) => Err(failure),

@@ -63,6 +63,8 @@ pub enum BootChangeKind {
     Image,
     /// How the machine is booted or switched changes.
     Settings,
+    /// Another BMC switches a machine that is in use.
+    Bmc,
     /// Another certificate of its BMC is accepted.
     Certificate,
     /// A boot service is started, or gets what it lacks.
@@ -98,6 +100,9 @@ pub trait NetworkBoot: Send + Sync {
 
     /// Gives the boot services what the machines need, and ends those that are no longer needed. Returns the errors of single ones.
     async fn update_services(&self) -> Vec<ProviderError>;
+
+    /// What the machines that this process has removed have kept, in words.
+    fn remains(&self) -> Vec<String>;
 
     /// Whether the machine may come back from a boot without its identity and its configuration.
     fn is_diskless(&self, id: &MachineId) -> bool;

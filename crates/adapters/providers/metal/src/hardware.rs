@@ -81,7 +81,8 @@ impl fmt::Display for DiskFacts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let id = if self.id().is_empty() { "without a serial number" } else { self.id() };
         let content = if self.content.is_empty() { "blank" } else { &self.content };
-        let text = format!("{id} ({}, {}, {content})", self.model, ByteSize(self.bytes >> 20 << 20));
+        let model = if self.model.is_empty() { String::new() } else { format!("{}, ", self.model) };
+        let text = format!("{id} ({model}{}, {content})", ByteSize(self.bytes >> 20 << 20));
         write!(f, "{}", OneLine(&text))
     }
 }

@@ -47,6 +47,8 @@ pub(crate) struct Metal {
     pub(crate) reserved: Mutex<BTreeSet<Ipv4Addr>>,
     pub(crate) waiting_for: Mutex<BTreeMap<MachineId, String>>,
     pub(crate) warnings: Mutex<Vec<String>>,
+    /// What removed machines have kept.
+    pub(crate) remains: Mutex<Vec<String>>,
     served_program: OnceCell<ServedFile>,
 }
 
@@ -70,6 +72,7 @@ impl Metal {
             reserved: Mutex::default(),
             waiting_for: Mutex::default(),
             warnings: Mutex::default(),
+            remains: Mutex::default(),
             served_program: OnceCell::new(),
         }
     }
@@ -118,9 +121,19 @@ impl Metal {
         self.permits.lock().iter().any(|(own, kind)| own == node && is_meant(kind))
     }
 
+    /// For a machine that is known to run only the first stage.
+    pub(crate) fn permit_reset(&self, node: &NodeName) {
+        self.permits.lock().push((node.clone(), BootChangeKind::Reset));
+    }
+
     /// One plan allows one installation.
     pub(crate) fn use_up_permits(&self, node: &NodeName) {
         self.permits.lock().retain(|(own, _)| own != node);
+    }
+
+    pub(crate) fn leave(&self, node: &NodeName, text: &str) {
+        self.warn(node, text);
+        self.remains.lock().push(format!("{node}: {text}"));
     }
 
     pub(crate) fn warn(&self, node: &NodeName, text: &str) {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use muster_bmc::Power;
 use muster_netboot::{BootStatus, Explanation, MachineStatus, Stage};
 use muster_provider::{Machine, MachineState, REMEDY};
+use muster_types::SignedDuration;
 
 use crate::boot::link::Server;
 use crate::boot::services;
@@ -14,6 +15,8 @@ use crate::metal::Metal;
 use crate::network::has_agent;
 use crate::record::{Progress, Record};
 
+/// Too short for a machine to restart and run another system.
+const RECENT: SignedDuration = SignedDuration::from_secs(30);
 const BMC_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) async fn observe(metal: &Metal, record: &Record) -> Machine {
@@ -58,6 +61,29 @@ pub(crate) async fn observe(metal: &Metal, record: &Record) -> Machine {
         }
         _ => record.machine(state, Some(detail)),
     }
+}
+
+/// Whether an installation has ended although its record does not say so, as after a killed `up` or a restore.
+pub(crate) async fn has_finished(metal: &Metal, record: &Record) -> bool {
+    if record.mode == Mode::Diskless || !record.is_unfinished() {
+        return false;
+    }
+    let had_order = record.disk.is_some() || record.attempt.consented_at.is_some();
+    last_seen(metal, record).await.is_some_and(|own| own.is_installed) || had_order && has_agent(record.address).await
+}
+
+/// Whether the machine is in a boot from the network right now, and so runs no other system.
+pub(crate) async fn is_in_network_boot(metal: &Metal, record: &Record) -> bool {
+    let Some(Ok(status)) = status(metal, record).await else { return false };
+    own_status(&status, record).is_some_and(|own| {
+        let is_recent = own.last_seen.is_some_and(|seen| status.time.duration_since(seen) < RECENT);
+        is_recent && !own.is_installed && own.stage.is_some_and(|stage| stage != Stage::SentToDisk)
+    })
+}
+
+/// What the boot service has seen of the current attempt.
+pub(crate) async fn last_seen(metal: &Metal, record: &Record) -> Option<MachineStatus> {
+    own_status(&*status(metal, record).await?.ok()?, record).cloned()
 }
 
 /// Why a machine that waits in the first stage has no order.

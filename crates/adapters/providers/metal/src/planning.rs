@@ -7,7 +7,7 @@ use std::path::Path;
 use futures_util::future::try_join_all;
 use muster_bmc::{BmcError, Power};
 use muster_netboot::{Addressing, BootError, InterfaceChoice, ServerKind, SiteServer, site_setting};
-use muster_provider::{BootChange, BootChangeKind, BootPlan, ProviderError, WantedMachine};
+use muster_provider::{BootChange, BootChangeKind, BootPlan, MachineState, ProviderError, WantedMachine};
 use muster_stdx::chain;
 use muster_types::{Mac, fold_names};
 
@@ -68,12 +68,16 @@ fn refused(message: String, hint: &str) -> ProviderError {
 
 fn check_file(metal: &Metal, all: &[Listed<'_>]) -> Result<(), ProviderError> {
     let (mut seen, recorded) = (BTreeMap::new(), metal.records.all()?);
-    for Listed { wanted: WantedMachine { name, .. }, definition, .. } in all {
+    for listed @ Listed { wanted: WantedMachine { name, .. }, definition, .. } in all {
         let addresses = [Some(definition.mac.to_string()), definition.address.map(|address| address.to_string())];
         for value in addresses.into_iter().chain([definition.boot.bmc.as_ref().map(ToString::to_string)]).flatten() {
             if let Some(other) = seen.insert(value.clone(), name) {
                 return Err(refused(format!("{other} and {name} both have {value}"), "correct one of the two entries"));
             }
+        }
+        if let Some(own) = listed.own().filter(|own| definition.address.is_some_and(|address| address != own.address)) {
+            let hint = format!("write that as its `address`, or set it up anew with `muster node replace {name}`");
+            return Err(refused(format!("{name} has {}, and nodes keep their addresses", own.address), &hint));
         }
         let stays = |record: &&Record| {
             record.mac != definition.mac && all.iter().any(|other| other.own().is_some_and(|own| own.mac == record.mac))
@@ -139,7 +143,7 @@ impl<'a> Listed<'a> {
         self.plan_power(metal, all, &mut entries).await?;
         match self.own().map_or(self.definition.mode, |record| record.mode) {
             Mode::Diskless => self.plan_diskless(metal, &mut entries)?,
-            _ if !self.is_before(Progress::Installed) || self.has_order(metal).await => {}
+            _ if !self.is_before(Progress::Installed) || self.has_finished(metal).await => {}
             Mode::Disk => self.plan_disk(&mut entries),
             Mode::Installer => {
                 let target = Target {
@@ -152,24 +156,43 @@ impl<'a> Listed<'a> {
                 entries.changes.push((BootChangeKind::Overwrite(None), format!("{name}/*"), reason));
             }
         }
-        if let Some(record) = self.own().filter(|record| record.boot != *boot) {
-            let mut reason = format!("new value of {}", record.boot.differences(boot).join(", "));
-            if !record.boots_from_network()
-                && (&record.boot.disk, &record.boot.arguments, &record.boot.console)
-                    != (&boot.disk, &boot.arguments, &boot.console)
-            {
-                reason.push_str("; `disk`, `arguments` and `console` apply only to the next installation");
-            }
-            entries.changes.push((BootChangeKind::Settings, name, reason));
-        }
+        entries.changes.extend(self.plan_settings().map(|(kind, reason)| (kind, name, reason)));
         Ok(entries)
     }
 
-    /// Whether the installation has begun or ended since its record was written.
-    async fn has_order(&self, metal: &Metal) -> bool {
+    fn plan_settings(&self) -> Option<(BootChangeKind, String)> {
+        let boot = &self.definition.boot;
+        let record = self.own().filter(|record| record.boot != *boot)?;
+        let keys = record.boot.differences(boot);
+        let among = |names: &[&str]| {
+            let found = keys.iter().filter(|key| names.contains(&key.trim_matches('`'))).map(String::as_str);
+            Some(found.collect::<Vec<_>>().join(", ")).filter(|found| !found.is_empty() && !record.is_unfinished())
+        };
+        let mut parts = vec![format!("new value of {}", keys.join(", "))];
+        if record.mode != Mode::Diskless {
+            let late = among(&["disk", "arguments", "console", "gateway", "dns"]);
+            parts.extend(late.map(|keys| format!("its installed system keeps the old {keys}")));
+        } else if among(&["boot_from", "boot_interface", "http_port"]).is_some() {
+            parts.push("until `muster node reboot`, it needs `muster up` after a power cut".to_owned());
+        }
+        let new_bmc = among(&["bmc"]).and(boot.bmc.as_ref());
+        parts.extend(new_bmc.map(|bmc| format!("`stop` and healing switch the machine that {bmc} controls")));
+        Some((if new_bmc.is_some() { BootChangeKind::Bmc } else { BootChangeKind::Settings }, parts.join("; ")))
+    }
+
+    async fn has_finished(&self, metal: &Metal) -> bool {
         let Some(record) = self.own() else { return false };
-        let status = observe::status(metal, record).await.and_then(Result::ok);
-        status.as_ref().and_then(|status| observe::own_status(status, record)).is_some_and(|own| own.is_installed)
+        observe::has_finished(metal, record).await
+    }
+
+    /// Whether the run tells the machine to boot, although it may run a system that is not Muster's.
+    async fn is_booted_anew(&self, metal: &Metal) -> bool {
+        let Some(record) = self.own() else { return self.wanted.is_new };
+        record.is_unfinished()
+            && !self.has_finished(metal).await
+            && (record.attempt.begun_at.is_none()
+                || record.boot.bmc != self.definition.boot.bmc
+                || observe::observe(metal, record).await.state == MachineState::Failed)
     }
 
     /// A BMC that cannot be used is a problem of its machine only.
@@ -181,15 +204,14 @@ impl<'a> Listed<'a> {
             }));
             return Ok(());
         };
-        let is_own =
-            |record: &Record| record.progress > Progress::Claimed && record.boot.bmc == self.definition.boot.bmc;
+        let is_own = |record: &Record| !record.is_unfinished() && record.boot.bmc == self.definition.boot.bmc;
         if let Some(record) = self.own().filter(|record| is_own(record))
             && (has_agent(record.address).await || metal.bmcs.for_observing(&record.boot).is_none())
         {
             return Ok(());
         }
         match bmc.power().await {
-            Ok(Power::On) if is_untouched && !self.record.as_ref().is_some_and(is_own) => {
+            Ok(Power::On) if !self.record.as_ref().is_some_and(is_own) && self.is_booted_anew(metal).await => {
                 let reason = format!("it is running, and is reset through {} without a shutdown", bmc.address());
                 entries.changes.push((BootChangeKind::Reset, name.clone(), reason));
             }

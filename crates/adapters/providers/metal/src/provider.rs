@@ -20,7 +20,7 @@ use crate::file::installer::{Installer, Target};
 use crate::messages::PROGRAM;
 use crate::metal::Metal;
 use crate::network::DirectDialer;
-use crate::record::{Progress, Record};
+use crate::record::{Attempt, Progress, Record};
 use crate::{claim, observe, planning, switching};
 
 const CONCURRENCY_MAX: usize = 64;
@@ -169,7 +169,15 @@ impl Metal {
     ) -> Result<(), ProviderError> {
         let (definition, id) = (Definition::new(self.block.as_ref(), wanted.settings.as_ref())?, record.id());
         match kind {
-            BootChangeKind::Settings => drop(self.records.update(&id, |record| record.boot = definition.boot)?),
+            BootChangeKind::Settings | BootChangeKind::Bmc => {
+                self.records.update(&id, |record| {
+                    let was_never_seen = record.hardware.is_none() && record.mode != Mode::Installer;
+                    if was_never_seen && record.boot.bmc != definition.boot.bmc {
+                        record.attempt = Attempt::new();
+                    }
+                    record.boot = definition.boot;
+                })?;
+            }
             BootChangeKind::Overwrite(None) if definition.mode == Mode::Installer => {
                 let installer =
                     Installer::new(&Target { definition: &definition, name: &record.name, address: record.address })?;
@@ -229,6 +237,10 @@ impl NetworkBoot for Metal {
         let mut errors = services::update_all(self).await;
         errors.extend(self.keep_images().err());
         errors
+    }
+
+    fn remains(&self) -> Vec<String> {
+        self.remains.lock().clone()
     }
 
     fn is_diskless(&self, id: &MachineId) -> bool {

@@ -73,6 +73,8 @@ pub(crate) struct Attempt {
     pub(crate) id: String,
     /// `None` until the machine has been told to boot.
     pub(crate) begun_at: Option<Timestamp>,
+    /// When a plan's consent to an installer was used for this boot. Without it, no installer is served.
+    pub(crate) consented_at: Option<Timestamp>,
     /// The key of the boot that has got the order, and the encrypted order.
     pub(crate) order: Option<(String, String)>,
     pub(crate) is_done: bool,
@@ -80,7 +82,13 @@ pub(crate) struct Attempt {
 
 impl Attempt {
     pub(crate) fn new() -> Self {
-        Self { id: format!("{:016x}", rand::random::<u64>()), begun_at: None, order: None, is_done: false }
+        Self {
+            id: format!("{:016x}", rand::random::<u64>()),
+            begun_at: None,
+            consented_at: None,
+            order: None,
+            is_done: false,
+        }
     }
 
     pub(crate) fn age(&self) -> Duration {
@@ -97,6 +105,17 @@ impl Record {
     /// Whether its next boot is one from the network.
     pub(crate) fn boots_from_network(&self) -> bool {
         self.mode == Mode::Diskless || self.progress < Progress::Installed
+    }
+
+    /// Whether it has never been seen with its own system, so that it may be running any other.
+    pub(crate) fn is_unfinished(&self) -> bool {
+        self.progress < Progress::Installed
+    }
+
+    /// Whether its boot service gives it boot files.
+    pub(crate) fn gets_boot_files(&self) -> bool {
+        let is_allowed = self.mode != Mode::Installer || self.attempt.consented_at.is_some();
+        self.boots_from_network() && self.progress > Progress::Claimed && is_allowed
     }
 
     /// Whether a boot service lists it.

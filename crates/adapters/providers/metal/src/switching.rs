@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use muster_bmc::{BootDevice, Off, Power};
+use muster_bmc::{Bmc, BootDevice, Off, Power};
 use muster_netboot::Stage;
 use muster_provider::ProviderError;
 use muster_stdx::{Backoff, chain};
@@ -25,24 +25,29 @@ const IDENTITY: &str = "identity.json gossip.json bootstrap.json boot";
 
 /// The machine is told to boot when its boot is next awaited.
 pub(crate) async fn start(metal: &Metal, record: &Record) -> Result<(), ProviderError> {
-    let status = observe::status(metal, record).await.and_then(Result::ok);
-    let own = status.as_ref().and_then(|status| observe::own_status(status, record));
-    let is_installed = record.mode != Mode::Diskless && own.is_some_and(|own| own.is_installed);
+    let record = &with_finished_installation(metal, record).await?;
+    let own = observe::last_seen(metal, record).await;
     let is_on = observe::observe(metal, record).await.state != muster_provider::MachineState::Stopped;
     let is_waiting = own.is_some_and(|own| own.stage == Some(Stage::WaitingForOrder) && own.second_boot_id.is_none());
     if is_on && (is_waiting || record.progress == Progress::Ready && has_agent(record.address).await) {
         return metal.records.update(&record.id(), |record| record.is_stopped = false).map(drop);
     }
-    let changed = metal.records.update(&record.id(), |record| {
-        (record.attempt, record.is_stopped) = (Attempt::new(), false);
-        if is_installed {
-            record.progress = record.progress.max(Progress::Installed);
-        }
-    });
-    changed.map(drop)
+    metal.records.update(&record.id(), |record| (record.attempt, record.is_stopped) = (Attempt::new(), false)).map(drop)
+}
+
+/// Comes before each new attempt, since the boot service remembers an installation only for the current one.
+async fn with_finished_installation(metal: &Metal, record: &Record) -> Result<Record, ProviderError> {
+    if !observe::has_finished(metal, record).await {
+        return Ok(record.clone());
+    }
+    metal.records.update(&record.id(), |record| (record.progress, record.installer) = (Progress::Installed, None))
 }
 
 pub(crate) async fn reboot(metal: &Metal, record: &Record) -> Result<(), ProviderError> {
+    let record = &with_finished_installation(metal, record).await?;
+    if record.is_unfinished() {
+        return Err(ProviderError::permanent("reboot", "it has not had its system yet").hint("run `muster up`"));
+    }
     let (bmc, program) = (metal.bmcs.of(&record.boot), metal.served_program().await?);
     let is_reachable = has_agent(record.address).await;
     if !is_reachable && bmc.as_ref().is_ok_and(Option::is_none) {
@@ -68,6 +73,7 @@ pub(crate) async fn reboot(metal: &Metal, record: &Record) -> Result<(), Provide
             return Err(error);
         }
         if let Ok(Some(bmc)) = &bmc
+            && record.boots_from_network()
             && let Err(error) = bmc.boot_once(BootDevice::Network).await
         {
             metal.warn(&record.name, &format!("it boots by the order of its firmware: {}", chain(&error)));
@@ -87,6 +93,7 @@ pub(crate) async fn reboot(metal: &Metal, record: &Record) -> Result<(), Provide
 }
 
 pub(crate) async fn stop(metal: &Metal, record: &Record) -> Result<(), ProviderError> {
+    let record = &with_finished_installation(metal, record).await?;
     let stopped = &metal.records.update(&record.id(), |record| record.is_stopped = true)?;
     // Its head must not turn it on again.
     if stopped.boot.power_from_head
@@ -108,34 +115,70 @@ async fn update_service(metal: &Metal, record: &Record) -> Option<Result<(), Pro
 
 /// `first`: commands for its agent to run before.
 async fn power_off(metal: &Metal, record: &Record, first: &str) -> Result<(), ProviderError> {
-    if record.progress == Progress::Claimed {
-        return Ok(());
+    if record.is_unfinished() {
+        return end_first_boot(metal, record).await;
     }
     let is_told = has_agent(record.address).await
         && metal.run_on(record, &format!("{first}{LATER} systemctl poweroff")).await.is_ok();
     if !first.is_empty() && !is_told && record.progress == Progress::Ready && record.mode != Mode::Diskless {
-        metal.warn(&record.name, "its agent did not answer, so its disk still has the node's identity");
+        metal.leave(&record.name, "its agent did not answer, so its disk still has the node's identity");
     }
     let by_bmc = async {
-        let Some(bmc) = metal.bmcs.of(&record.boot)? else { return Ok(false) };
-        // The first stage and firmware ignore the power button, and have nothing to save.
-        if record.progress >= Progress::Installed && (is_told || record.mode != Mode::Diskless) {
-            if !is_told {
-                metal.bmcs.noted(&bmc, bmc.power_off(Off::Soft).await)?;
-            }
-            let mut backoff = Backoff::from_millis(1000, 5000).within(SHUTDOWN_TIMEOUT);
-            while metal.bmcs.noted(&bmc, bmc.power().await)? == Power::On && backoff.wait().await {}
-        }
-        metal.bmcs.noted(&bmc, bmc.power_off(Off::Forced).await).map(|()| true)
+        let Some(bmc) = metal.bmcs.of(&record.boot)? else { return Ok(None) };
+        shut_down(metal, record, &bmc, is_told).await.map(Some)
     };
     match by_bmc.await {
-        Ok(true) => Ok(()),
+        Ok(Some(Power::Off)) => Ok(()),
+        Ok(Some(Power::On)) => {
+            Err(ProviderError::permanent("stop", "it has shut down, but its BMC still reports that the power is on")
+                .hint("check that `bmc` belongs to this machine; the same command then cuts its power"))
+        }
         _ if is_told && wait_until_silent(record).await => Ok(()),
-        Ok(false) if record.is_stopped && !has_agent(record.address).await => Ok(()),
-        Ok(false) => Err(ProviderError::permanent("stop", "its agent does not answer, and it has no BMC")
+        Ok(None) if record.is_stopped && !has_agent(record.address).await => Ok(()),
+        Ok(None) => Err(ProviderError::permanent("stop", "its agent does not answer, and it has no BMC")
             .hint("turn it off by hand")),
         Err(error) => Err(error),
     }
+}
+
+/// The power stays on only if the agent has taken the order and ended: the BMC may then be that of another machine.
+async fn shut_down(metal: &Metal, record: &Record, bmc: &Bmc, is_told: bool) -> Result<Power, ProviderError> {
+    // A diskless machine has nothing to save.
+    if is_told || record.mode != Mode::Diskless {
+        if !is_told {
+            metal.bmcs.noted(bmc, bmc.power_off(Off::Soft).await)?;
+        }
+        let mut backoff = Backoff::from_millis(1000, 5000).within(SHUTDOWN_TIMEOUT);
+        loop {
+            if metal.bmcs.noted(bmc, bmc.power().await)? == Power::Off {
+                return Ok(Power::Off);
+            }
+            if !backoff.wait().await {
+                break;
+            }
+        }
+        if is_told && !has_agent(record.address).await {
+            return Ok(Power::On);
+        }
+        metal.warn(&record.name, "it has not shut down within five minutes, so its power is cut");
+    }
+    metal.bmcs.noted(bmc, bmc.power_off(Off::Forced).await).map(|()| Power::Off)
+}
+
+/// Firmware and the first stage ignore the power button. Any other system on such a machine is not Muster's.
+async fn end_first_boot(metal: &Metal, record: &Record) -> Result<(), ProviderError> {
+    if record.progress == Progress::Claimed {
+        return Ok(());
+    }
+    let by_hand = |reason| ProviderError::permanent("stop", reason).hint("turn it off by hand");
+    let bmc = metal.bmcs.of(&record.boot)?.ok_or_else(|| by_hand("it has no agent yet, and no BMC"))?;
+    if metal.bmcs.noted(&bmc, bmc.power().await)? == Power::Off {
+        return Ok(());
+    }
+    if !observe::is_in_network_boot(metal, record).await {
+        return Err(by_hand("it may run a system that is not Muster's, so its power stays on"));
+    }
+    metal.bmcs.noted(&bmc, bmc.power_off(Off::Forced).await)
 }
 
 async fn wait_until_silent(record: &Record) -> bool {
@@ -150,6 +193,7 @@ async fn wait_until_silent(record: &Record) -> bool {
 
 /// Removes the node's identity and turns the machine off. A machine that is broken must not keep its node from being removed.
 pub(crate) async fn release(metal: &Metal, record: &Record) -> Result<(), ProviderError> {
+    let record = &with_finished_installation(metal, record).await?;
     let forget = match record.mode {
         Mode::Diskless => format!("systemctl stop muster-state; rm -f {KEY_VARIABLE}; "),
         Mode::Disk | Mode::Installer => {
@@ -157,11 +201,11 @@ pub(crate) async fn release(metal: &Metal, record: &Record) -> Result<(), Provid
         }
     };
     if let Err(error) = power_off(metal, record, &forget).await {
-        metal.warn(&record.name, &format!("{} may still be running: {}", record.mac, error.message));
+        metal.leave(&record.name, &format!("{} may still be running: {}", record.mac, error.message));
     }
     if record.mode != Mode::Diskless && record.progress >= Progress::Installed {
         let disk = record.disk.as_ref().map(|disk| format!(" {disk}")).unwrap_or_default();
-        metal.warn(
+        metal.leave(
             &record.name,
             &format!("the disk{disk} of {} keeps its system and its data, also secrets in its files", record.mac),
         );

@@ -50,7 +50,9 @@ fn entry(BootChange { kind, node, name, reason }: &BootChange) -> ResourceChange
     let (verb, resource, risk) = match kind {
         BootChangeKind::Install => (ResourceVerb::Add, ResourceKind::Disk, Risk::NONE),
         BootChangeKind::Overwrite(_) => (ResourceVerb::Update, ResourceKind::Disk, Risk::LOSES_DATA),
-        BootChangeKind::Reset => (ResourceVerb::Update, ResourceKind::Host, Risk::INTERRUPTS_WORK),
+        BootChangeKind::Reset | BootChangeKind::Bmc => {
+            (ResourceVerb::Update, ResourceKind::Host, Risk::INTERRUPTS_WORK)
+        }
         BootChangeKind::Image | BootChangeKind::Settings => (ResourceVerb::Update, ResourceKind::Host, Risk::NONE),
         BootChangeKind::Certificate => (ResourceVerb::Update, ResourceKind::Certificate, Risk::OPENS_ACCESS),
         BootChangeKind::Service => (ResourceVerb::Add, ResourceKind::Network, Risk::NONE),

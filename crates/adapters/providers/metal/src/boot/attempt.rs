@@ -95,7 +95,7 @@ impl Watch<'_> {
     async fn begin(&mut self) -> Result<(), ProviderError> {
         let (metal, name) = (self.metal, self.record.name.clone());
         let bmc = metal.bmcs.of(&self.record.boot)?;
-        if let Some(bmc) = bmc.as_ref().filter(|_| self.record.progress == Progress::Claimed)
+        if let Some(bmc) = bmc.as_ref().filter(|_| self.record.is_unfinished())
             && metal.bmcs.noted(bmc, bmc.power().await)? == Power::On
             && !metal.is_permitted(&name, |kind| *kind == BootChangeKind::Reset)
         {
@@ -107,11 +107,17 @@ impl Watch<'_> {
             let hint = format!("run `muster up --allow-destroy={name}`");
             return Err(failed("its installer may erase any of its disks".to_owned()).hint(hint));
         }
-        let program = metal.served_program().await?;
-        self.change(|record| (record.progress, record.program) = (record.progress.max(Progress::Started), program))?;
+        let (program, before) = (metal.served_program().await?, self.record.progress);
+        self.change(|record| {
+            (record.progress, record.program) = (before.max(Progress::Started), program);
+            record.attempt.consented_at = runs_installer.then(Timestamp::now);
+        })?;
         if self.record.is_served() {
             self.show(services::UPDATING.to_owned());
-            self.update_service().await?;
+            if let Err(error) = self.update_service().await {
+                self.change(|record| (record.progress, record.attempt.consented_at) = (before, None))?;
+                return Err(error);
+            }
         }
         self.show("its BMC".to_owned());
         match &bmc {
@@ -180,6 +186,7 @@ impl Watch<'_> {
         // Anybody can claim a MAC address, so only the boot that Muster has just caused is trusted without the console.
         if !self.is_on_console(&facts).await? {
             if !is_first {
+                self.metal.permit_reset(&self.record.name);
                 return self.change(|record| record.attempt = Attempt::new());
             }
             let reason =
@@ -201,7 +208,7 @@ impl Watch<'_> {
         self.change(|record| {
             let begun_at = if is_recent { record.attempt.begun_at } else { Some(Timestamp::now()) };
             record.attempt =
-                Attempt { begun_at, order: Some((facts.key, order)), is_done: false, id: record.attempt.id.clone() };
+                Attempt { begun_at, order: Some((facts.key, order)), is_done: false, ..record.attempt.clone() };
             record.disk = disk.map(|disk| disk.id);
         })?;
         self.metal.use_up_permits(&self.record.name);

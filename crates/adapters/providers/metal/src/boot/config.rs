@@ -45,7 +45,7 @@ pub(crate) fn first_stage(image: &Image, program: &ServedFile, arguments: &str) 
 /// A machine that has not been told to boot gets no boot file.
 fn boot(record: &Record) -> Boot {
     match &record.installer {
-        _ if !record.boots_from_network() || record.progress == Progress::Claimed => Boot::Disk,
+        _ if !record.gets_boot_files() => Boot::Disk,
         Some(installer) => Boot::Linux(Linux {
             kernel: installer.kernel.1.name.clone(),
             initrds: vec![installer.initrd.1.name.clone()],
@@ -147,11 +147,11 @@ fn add_image(metal: &Metal, image: &Image, with_system: bool, files: &mut Files)
 }
 
 fn documents(metal: &Metal, record: &Record) -> BTreeMap<String, Document> {
-    let begun = record.attempt.begun_at.unwrap_or_else(Timestamp::now);
+    let begun = record.attempt.begun_at.or(record.attempt.consented_at).unwrap_or_else(Timestamp::now);
     let until = Some(begun.checked_add(metal.boot_timeout(record.mode)).unwrap_or(Timestamp::MAX));
     let limited = |name: &str, text: &str| (name.to_owned(), Document { text: text.to_owned(), until });
     match &record.installer {
-        _ if !record.boots_from_network() || record.progress == Progress::Claimed => BTreeMap::new(),
+        _ if !record.gets_boot_files() => BTreeMap::new(),
         Some(installer) => BTreeMap::from([
             limited(ANSWERS, installer.answers.expose()),
             limited(JOIN, &installer::join_script(record.mac, &record.program)),

@@ -35,6 +35,10 @@ pub(crate) struct BootSettings {
     pub(crate) boot_from: Option<String>,
     pub(crate) boot_interface: Option<String>,
     pub(crate) power_from_head: bool,
+    pub(crate) http_port: Option<u16>,
+    pub(crate) gateway: Option<Ipv4Addr>,
+    #[serde(default)]
+    pub(crate) dns: Vec<Ipv4Addr>,
 }
 
 #[derive(Debug, Clone)]
@@ -76,6 +80,9 @@ impl Definition {
             boot_from: settings.boot_from.as_ref().and_then(Tree::as_str).map(str::to_owned),
             boot_interface: settings.boot_interface.clone(),
             power_from_head: settings.power_from_head,
+            http_port: settings.http_port,
+            gateway: settings.gateway,
+            dns: settings.dns.clone(),
         };
         Ok(Self { mac: entry.mac, address: entry.address, mode: Mode::of(&settings), boot, settings })
     }
@@ -98,9 +105,8 @@ impl ListedMachines for Listed {
         let (mode, entry) = (Mode::of(&settings), settings.machine.as_ref());
         // A diskless machine takes these at its next boot.
         let written = (mode == Mode::Disk).then_some(image.unwrap_or(muster_images::DEBIAN_12));
-        let routing = (mode != Mode::Diskless).then_some((settings.gateway, &settings.dns));
-        let network = (settings.subnet.map(|subnet| subnet.to_string()), settings.proxy, routing);
-        let definition = serde_json::json!([entry.map(|entry| (entry.mac, entry.address)), mode, written, network]);
+        let network = (settings.subnet.map(|subnet| subnet.to_string()), settings.proxy);
+        let definition = serde_json::json!([entry.map(|entry| entry.mac), mode, written, network]);
         ListedMachine {
             definition: definition.to_string(),
             has_disk: mode != Mode::Diskless,
@@ -127,10 +133,10 @@ mod tests {
     #[test]
     fn only_what_is_written_to_the_disk_needs_a_new_installation() {
         let plain = definition("", "", None);
-        assert_eq!(plain, r#"[["52:54:00:00:00:01",null],"disk","debian-12",["10.1.1.0/24",false,[null,[]]]]"#);
+        assert_eq!(plain, r#"["52:54:00:00:00:01","disk","debian-12",["10.1.1.0/24",false]]"#);
         assert_eq!(plain, definition("loader: ipxe, arguments: quiet", "bmc: 'ipmi://b', disk: S1", Some("debian-12")));
         assert_ne!(plain, definition("", "", Some("debian-13")));
-        assert_ne!(plain, definition("", "address: 10.1.1.7", None));
+        assert_eq!(plain, definition("", "address: 10.1.1.7", None));
         assert_eq!(definition("diskless: true", "", None), definition("diskless: true", "", Some("debian-13")));
     }
 }

@@ -2,6 +2,7 @@
 
 mod orders;
 mod plans;
+mod power;
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -9,11 +10,12 @@ use std::time::Duration;
 
 use muster_netboot::{Report, Stage, routes};
 use muster_provider::{
-    BootChange, BootChangeKind, Documents, ImageContext, ImageId, NetworkBoot as _, OpenContext, ProviderError, Tags,
+    BootChange, BootChangeKind, Documents, ImageContent, ImageContext, ImageId, NetworkBoot as _, OpenContext,
+    ProviderError, Tags, WantedMachine,
 };
 use muster_stdx::OnError;
-use muster_testkit::Inside;
 use muster_testkit::pxe::{Link, Machine};
+use muster_testkit::{Inside, Rack};
 use muster_types::{ClientToken, Mac, MachineId, NodeName, Redacted, Timestamp};
 use tempfile::TempDir;
 
@@ -57,16 +59,20 @@ fn disk(serial: &str, content: &str, mark: &str) -> DiskFacts {
 impl Bench {
     /// The thread is in the network of the boot service until this is dropped.
     async fn new() -> Self {
+        Self::with(None).await
+    }
+
+    async fn with(rack: Option<&Rack>) -> Self {
         let (link, folder) = (Arc::new(Link::new(1)), tempfile::tempdir().unwrap());
         link.plug_in();
-        let inside = link.server.enter();
+        let inside = rack.map_or_else(|| link.server.enter(), |rack| rack.network().enter());
         let context = OpenContext {
             scope: "rack".to_owned(),
             documents: Documents::in_memory(),
             data_dir: folder.path().join("data"),
             runtime_dir: folder.path().to_owned(),
             settings: Some(tree(CLUSTER)),
-            credentials: [("bmc_password".to_owned(), Redacted::new("secret".to_owned()))].into(),
+            credentials: [("bmc_password".to_owned(), Redacted::new("rack-test".to_owned()))].into(),
             images: ImageContext { images_dir: folder.path().join("images"), cache_dir: folder.path().join("cache") },
         };
         // Any small file will do as the program that machines download.
@@ -118,6 +124,13 @@ impl Bench {
         };
         self.metal.records.put(&record).unwrap();
         record.id()
+    }
+
+    async fn plan(&self, keys: &str, (is_new, may_destroy): (bool, bool)) -> Result<Vec<BootChange>, ProviderError> {
+        let (settings, content) = (Some(host(keys)), ImageContent::default());
+        let wanted =
+            WantedMachine { name: node(), is_new, is_selected: true, may_destroy, image: None, content, settings };
+        Ok(self.metal.plan(&[wanted]).await?.changes)
     }
 
     async fn permit(&self, kind: BootChangeKind) {

@@ -4,6 +4,8 @@ use muster_netboot::Boot;
 use muster_provider::{MachineState, Provider as _};
 
 use super::*;
+use crate::boot::config;
+use crate::file::definition::Mode;
 use crate::hardware::Marks;
 
 fn overwrite(serial: &str) -> BootChangeKind {
@@ -28,14 +30,16 @@ async fn a_disk_with_data_is_written_only_by_name_and_only_once() {
 
 #[tokio::test]
 async fn lost_state_never_erases_but_an_interrupted_installation_continues() {
-    let (bench, key) = (Bench::new().await, BootKey::new().unwrap());
-    let (id, lost) = (bench.claim("own", ""), Marks::of(&ClientToken::new("lost")));
-    for mark in [lost.finished, lost.unfinished] {
-        let refused = bench.boot(&id, &[&key], &[disk("S1", "gpt", &mark)]).await.unwrap_err();
+    let boot_with = async |mark: &str| {
+        let (bench, key) = (Bench::new().await, BootKey::new().unwrap());
+        bench.boot(&bench.claim("own", ""), &[&key], &[disk("S1", "gpt", mark)]).await
+    };
+    let [lost, own] = ["lost", "own"].map(|token| Marks::of(&ClientToken::new(token)));
+    for mark in [lost.finished, lost.unfinished, own.finished] {
+        let refused = boot_with(&mark).await.unwrap_err();
         assert!(refused.hint.contains("restore a backup"), "{refused:?}");
     }
-    let own = disk("S1", "gpt", &Marks::of(&ClientToken::new("own")).unfinished);
-    assert_eq!(bench.boot(&id, &[&key], &[own]).await.unwrap().disk.unwrap().content, "gpt");
+    assert_eq!(boot_with(&own.unfinished).await.unwrap().disk.unwrap().content, "gpt");
 }
 
 #[tokio::test]
@@ -47,9 +51,10 @@ async fn an_installed_machine_is_never_sent_to_the_first_stage_again() {
     assert!(bench.report(&key, Stage::Installed, &disks).await);
     // No owner has seen the end of the installation.
     tokio::time::sleep(Duration::from_millis(500)).await;
+    assert!(bench.metal.reboot(&id).await.unwrap_err().message.contains("no BMC"));
     bench.metal.start(&id).await.unwrap();
     let record = bench.metal.records.get(&id).unwrap();
-    assert_eq!((record.progress, crate::boot::config::machine(&record).boot), (Progress::Installed, Boot::Disk));
+    assert_eq!((record.progress, config::machine(&record).boot), (Progress::Installed, Boot::Disk));
 }
 
 #[tokio::test]
@@ -83,4 +88,20 @@ async fn a_silent_bmc_never_makes_a_machine_missing_or_stopped() {
     let machines = bench.metal.list(&Tags::new()).await.unwrap();
     assert_eq!((machines.len(), machines[0].state), (1, MachineState::Running));
     assert!(machines[0].detail.as_ref().unwrap().contains("does not answer"), "{machines:?}");
+}
+
+#[tokio::test]
+async fn an_installer_is_served_only_for_the_boot_that_had_consent() {
+    let (bench, key) = (Bench::new().await, BootKey::new().unwrap());
+    let id = bench.claim("own", "");
+    bench.metal.records.update(&id, |record| record.mode = Mode::Installer).unwrap();
+    let is_served = || config::machine(&bench.metal.records.get(&id).unwrap()).boot != Boot::Disk;
+    bench.permit(BootChangeKind::Overwrite(None)).await;
+    bench.boot(&id, &[&key], &[]).await.unwrap();
+    assert!(is_served());
+    assert!(bench.report(&key, Stage::Failed, &[]).await);
+    tokio::time::sleep(Duration::from_millis(500)).await;
+    bench.metal.start(&id).await.unwrap();
+    assert!(bench.metal.wait_running(&id).await.unwrap_err().hint.contains("--allow-destroy=db-1"));
+    assert!(!is_served());
 }

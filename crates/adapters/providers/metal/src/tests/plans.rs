@@ -1,13 +1,9 @@
-//! What a plan says about disks.
-
-use muster_provider::{ImageContent, WantedMachine};
+//! What a plan says about disks and changed settings.
 
 use super::*;
 
-async fn disk_change(bench: &Bench, keys: &str, (is_new, may_destroy): (bool, bool)) -> Option<BootChangeKind> {
-    let (settings, content) = (Some(host(keys)), ImageContent::default());
-    let wanted = WantedMachine { name: node(), is_new, is_selected: true, may_destroy, image: None, content, settings };
-    let kinds = bench.metal.plan(&[wanted]).await.unwrap().changes.into_iter().map(|change| change.kind);
+async fn disk_change(bench: &Bench, keys: &str, flags: (bool, bool)) -> Option<BootChangeKind> {
+    let kinds = bench.plan(keys, flags).await.unwrap().into_iter().map(|change| change.kind);
     kinds.into_iter().find(|kind| matches!(kind, BootChangeKind::Install | BootChangeKind::Overwrite(_)))
 }
 
@@ -31,4 +27,18 @@ async fn an_installed_disk_is_in_the_plan_only_for_a_new_node() {
     bench.metal.records.update(&id, |record| record.progress = Progress::Ready).unwrap();
     assert_eq!(disk_change(&bench, "disk: S2", (false, true)).await, None);
     assert_eq!(disk_change(&bench, "", (true, false)).await, Some(BootChangeKind::Overwrite(Some("S1".to_owned()))));
+}
+
+#[tokio::test]
+async fn an_installed_machine_keeps_its_address_and_its_routing_and_another_bmc_needs_consent() {
+    let bench = Bench::new().await;
+    let id = bench.claim("own", "");
+    let change = |change: fn(&mut Record)| bench.metal.records.update(&id, change).unwrap();
+    change(|record| (record.progress, record.boot.dns) = (Progress::Ready, vec![Ipv4Addr::new(10, 93, 0, 2)]));
+    let changes = bench.plan("", (false, false)).await.unwrap();
+    assert_eq!((changes.len(), &changes[0].kind), (1, &BootChangeKind::Settings));
+    assert_eq!(changes[0].reason, "new value of `dns`; its installed system keeps the old `dns`");
+    assert_eq!(bench.plan("bmc: 'redfish://10.93.1.1'", (false, false)).await.unwrap()[0].kind, BootChangeKind::Bmc);
+    change(|record| record.address = Ipv4Addr::new(10, 93, 0, 9));
+    assert!(bench.plan("", (false, false)).await.unwrap_err().message.contains("db-1 has 10.93.0.9"));
 }
