@@ -85,7 +85,7 @@ fn an_installation_with_secure_boot_continues_after_each_kill_and_is_never_repea
     let file = format!("{HEAD}, {OWN_DHCP} }}\ngroups: {{ db: {{ hosts: [{}] }} }}", host(1, "ipmi", ""));
     let owner = with_file(&file, "--machine secure,memory=2048,order=disk");
     let data = owner.data_disk(1);
-    for stage in [
+    let stages = [
         "\"booting\"",
         "not asked to boot",
         "it is fetching",
@@ -93,9 +93,11 @@ fn an_installation_with_secure_boot_continues_after_each_kill_and_is_never_repea
         "downloading",
         "copying the system",
         "installed",
-    ] {
+    ];
+    for stage in stages {
         owner.kill_at("up --yes", stage);
     }
+    figure("kills", stages.len());
     owner.muster("up --yes").success();
     assert_prints(
         &owner.on("db-1", "dmesg | grep -i 'secure boot'; echo kept >/srv/file; sync").success(),
@@ -108,7 +110,7 @@ fn an_installation_with_secure_boot_continues_after_each_kill_and_is_never_repea
     assert_eq!(owner.on("db-1", "cat /srv/file").success().stdout, "kept\n");
 
     // A new cluster knows nothing of the old one, as after a lost state.
-    owner.muster("down --yes").success();
+    assert_prints(&owner.muster("down --yes").success(), "what is listed above is left");
     let written = || fs_err::metadata(owner.rack.file(1, "system")).unwrap().modified().unwrap();
     let before = written();
     assert_prints(&owner.muster("up --yes").exits(1), "its disk is not blank, and was not written: SYSTEM-1");
@@ -159,6 +161,7 @@ fn a_discovered_machine_without_bmc_and_key_store_is_woken_and_enrolled_at_each_
     wait_for("the boot service", LONGEST, || discovery.stderr().contains("Waiting for machines").then_some(()));
     owner.rack.order("on 1");
     let found = discovery.wait_within(LONGEST).success();
+    figure("discovery_s", found.elapsed.as_secs());
     for expected in ["- { mac: \"52:54:00:93:00:01\" }", "disk SYSTEM-1 (", "blank)", "ext4 \"keep\"", "(e1000)"] {
         assert_prints(&found, expected);
     }
@@ -188,10 +191,12 @@ fn debian_s_installer_runs_a_rendered_preseed_file_and_a_rendered_kickstart_file
     let early = "d-i preseed/early_command string echo 'early: {{ name }} {{ disk }}' >/dev/ttyS0\n";
     owner.sandbox.write("preseed.cfg", early);
     owner.sandbox.write("rocky.ks", include_str!("../../../../examples/metal/rocky.ks"));
+    let begun = std::time::Instant::now();
     let up = owner.start("up --yes --allow-destroy=debian-1,rocky-1");
     wait_for("the early command", LONGEST, || {
         owner.rack.order("console 1").contains("early: debian-1 SYSTEM-1").then_some(())
     });
+    figure("early_command_s", begun.elapsed().as_secs());
     up.kill();
     assert_prints(&owner.muster("status"), "its installer runs");
 
