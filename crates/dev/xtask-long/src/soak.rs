@@ -158,7 +158,8 @@ const SOAKS: [Soak; 33] = [
     },
     Soak {
         name: "metal-discovery",
-        what: "Reads the hardware of a machine without BMC, TPM and UEFI, wakes it by LAN, and enrols it again after a reset.",
+        what: "Reads the hardware of a machine without BMC, TPM and UEFI, wakes it by LAN, and enrols it again after a reset: \
+               by `up`, and by a controller that first has to start the boot service.",
         work: Work::Tests(&["--workspace", "--test", "metal", "--", "soaks::a_discovered"]),
     },
     Soak {

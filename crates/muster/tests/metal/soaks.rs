@@ -173,6 +173,19 @@ fn a_discovered_machine_without_bmc_and_key_store_is_woken_and_enrolled_at_each_
     });
     owner.muster("up").success();
     assert_eq!(owner.on("web-1", "hostname").success().stdout, "web-1\n");
+
+    // After a power cut that includes the owner's machine, the controller does the same.
+    let service = format!("boot-service {}", owner.sandbox.state().display());
+    assert!(Command::new("pkill").args(["--signal", "KILL", "--full", &service]).status().unwrap().success());
+    let boot_id = || owner.on("web-1", "cat /proc/sys/kernel/random/boot_id");
+    let (before, controller) = (boot_id().success().stdout, owner.start("serve --listen 127.0.0.1:0"));
+    wait_for("the boot service", LONGEST, || (!owner.muster("status").stdout.contains("could not boot")).then_some(()));
+    owner.rack.order("reset 1");
+    wait_for("the node", LONGEST, || {
+        std::thread::sleep(Duration::from_secs(5));
+        Some(boot_id()).filter(|id| id.code == 0 && id.stdout != before)
+    });
+    controller.kill();
 }
 
 #[test]

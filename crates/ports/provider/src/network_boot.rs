@@ -101,6 +101,9 @@ pub trait NetworkBoot: Send + Sync {
     /// Gives the boot services what the machines need, and ends those that are no longer needed. Returns the errors of single ones.
     async fn update_services(&self) -> Vec<ProviderError>;
 
+    /// Starts the boot service on this machine with its last configuration, if it is needed and does not run. Needs no lease.
+    async fn resume_service(&self) -> Result<(), ProviderError>;
+
     /// What the machines that this process has removed have kept, in words.
     fn remains(&self) -> Vec<String>;
 

@@ -239,6 +239,10 @@ impl NetworkBoot for Metal {
         errors
     }
 
+    async fn resume_service(&self) -> Result<(), ProviderError> {
+        services::resume_own(self).await
+    }
+
     fn remains(&self) -> Vec<String> {
         self.remains.lock().clone()
     }

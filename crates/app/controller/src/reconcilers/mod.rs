@@ -1,6 +1,7 @@
 //! Keeps clusters as their files describe them. Each reconciler looks after one aspect of all clusters, in passes of its own: an
 //! error in one does not hold up the others.
 
+mod boot_service;
 mod certificates;
 mod cluster_pass;
 mod expiry;
@@ -90,6 +91,7 @@ pub(super) fn add(
     let mut all: Vec<Arc<dyn ClusterReconciler>> = vec![
         Arc::new(expiry::Expiry { paths: context.paths.clone() }),
         Arc::new(certificates::Certificates),
+        Arc::new(boot_service::BootService),
         Arc::new(fencing::Fencing),
         Arc::new(scaling::Scaling::new(queue.clone())),
         Arc::new(interruptions::Interruptions),

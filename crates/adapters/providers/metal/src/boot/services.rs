@@ -13,6 +13,7 @@ use muster_types::NodeName;
 
 use super::config::{self, HTTP_PORT};
 use super::link::Server;
+use crate::file::definition::Mode;
 use crate::metal::Metal;
 use crate::record::Record;
 
@@ -93,6 +94,14 @@ pub(crate) async fn update(metal: &Metal, server: &Server) -> Result<(), Provide
     *updated = current;
     link.reader.lock().await.last = None;
     Ok(())
+}
+
+pub(crate) async fn resume_own(metal: &Metal) -> Result<(), ProviderError> {
+    let needs_it = |record: &Record| record.mode == Mode::Diskless && record.boot.boot_from.is_none();
+    if !metal.own_service.folder.exists() || !metal.records.all()?.iter().any(needs_it) {
+        return Ok(());
+    }
+    metal.own_service.start().await.map_err(|error| unreachable(&Server::Own, &error))
 }
 
 /// The next `update` contacts the service, which may have ended.
