@@ -74,7 +74,12 @@ mod tests {
             let mut entries: Vec<String> =
                 keys.documented.iter().map(|one| format!("{}: {}", one.key, one.example)).collect();
             assert_eq!(entries.is_empty(), factory.name() == muster_engine::vpn::INVITED, "{}", factory.name());
-            assert_eq!(check(factory.as_ref(), &entries), [], "{}", factory.name());
+            // These two exclude each other.
+            for left_out in ["preseed:", "kickstart:"] {
+                let others: Vec<String> =
+                    entries.iter().filter(|entry| !entry.starts_with(left_out)).cloned().collect();
+                assert_eq!(check(factory.as_ref(), &others), [], "{}", factory.name());
+            }
 
             // The hint for an unknown key names known ones that are not set.
             entries.extend(keys.hidden.iter().map(|key| format!("{key}: ~")));

@@ -34,7 +34,7 @@ pub(super) const GROUPS: [Group; 4] = [
     },
     Group {
         name: "compat",
-        section: Section::Manage(10),
+        section: Section::Manage(11),
         about: "Run the commands of Occopus and Serf, and create links with their names",
         examples: "muster compat serf members\n  muster compat setup-links ~/.local/bin",
     },

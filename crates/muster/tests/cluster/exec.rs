@@ -141,7 +141,8 @@ fn tags_hold_any_text_and_rows_stay_rows(sandbox: &Sandbox) {
 }
 
 fn nodes_that_go_are_told_as_such(sandbox: &Sandbox) {
-    let mut running = sandbox.start(&["exec", "web-1", "--", "sh", "-c", "echo up; exec sleep 1000"]);
+    // All processes get SIGTERM at once. If the command ended before the agent, its own status would be reported.
+    let mut running = sandbox.start(&["exec", "web-1", "--", "sh", "-c", "trap '' TERM; echo up; exec sleep 1000"]);
     running.wait_line(PATIENCE, |line| line.trim_end() == "up").unwrap();
     sandbox.muster(&["node", "stop", "web-1"]).success();
     let reported = running.wait().exits(255).stderr;

@@ -16,9 +16,16 @@ groups:
 const PUBLISHED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/output.schema.json");
 
 /// Commands that return immediately, in an order in which all of them succeed.
-const COMMANDS: [(&str, &str); 49] = [
+const COMMANDS: [(&str, &str); 56] = [
     ("audit", "audit"),
     ("backup", "backup kept.muster-backup"),
+    ("ca-create", "ca create lab"),
+    ("ca-issue", "ca issue lab --host www.lab.example --out www"),
+    ("ca-crl", "ca crl lab"),
+    ("ca-export", "ca export lab --out trust"),
+    ("ca-ls", "ca ls"),
+    ("ca-show", "ca show lab"),
+    ("ca-verify", "ca verify lab www/cert.pem"),
     ("context-ls", "context ls"),
     ("copy", "copy cluster.yaml web-1:/tmp/"),
     ("doctor", "doctor"),
@@ -69,7 +76,7 @@ const COMMANDS: [(&str, &str); 49] = [
 ];
 
 /// These need more than a cluster, and are covered by other tests.
-const ELSEWHERE: [&str; 13] = [
+const ELSEWHERE: [&str; 21] = [
     "chaos",
     "chaos-line",
     "data-check",
@@ -78,11 +85,19 @@ const ELSEWHERE: [&str; 13] = [
     "image-import",
     "image-rm",
     "import-occopus",
+    "metal-discover",
+    "metal-rollback",
     "recipe-add",
     "recipe-test",
     "service-add",
     "service-logs",
     "transfer-cancel",
+    "vpn-invite",
+    "vpn-invite-cancel",
+    "vpn-join",
+    "vpn-peer-add",
+    "vpn-peer-ls",
+    "vpn-status",
 ];
 
 #[test]

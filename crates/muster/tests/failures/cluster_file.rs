@@ -29,7 +29,7 @@ const INSTEAD_OF: [(&str, &str); 4] =
     [("source", "content"), ("template", "content"), ("unit", "command"), ("ocf", "command")];
 
 /// Those in groups are entries of a group.
-const PLACES: [KeyContext; 27] = [
+const PLACES: [KeyContext; 29] = [
     place("Top level", "@", &["cluster: demo", "groups: { web: {} }"]),
     place("`healing`", "cluster: demo\ngroups: { web: {} }\nhealing: { @ }", &[]),
     place("`secrets.*`", "cluster: demo\ngroups: { web: {} }\nsecrets: { token: { @ } }", &[]),
@@ -48,6 +48,7 @@ const PLACES: [KeyContext; 27] = [
         "cluster: demo\nprovider: qemu\ngroups: { store: {}, compute: {} }\nvolumes: { scratch: { @ } }",
         &["mount: /srv/work"],
     ),
+    place("`vpn`", "cluster: demo\ngroups: { gate: {} }\nvpn: { @ }", &["hub: gate"]),
     place("`groups.*`", "@", &[]),
     place("`groups.*.size`", "size: { @ }", &[]),
     place("`groups.*.cloud_init`", "cloud_init: { @ }", &[]),
@@ -67,6 +68,7 @@ const PLACES: [KeyContext; 27] = [
     place("`groups.*.files.*`", "files: { /etc/app.conf: { @ } }", &["content: text"]),
     place("`groups.*.publish`", "publish: { @ }", &["port: 80"]),
     place("`groups.*.mounts.*`", "mounts: { /srv/site: { @ } }", &["from: ./site"]),
+    place("`groups.*.certificates.*`", "certificates: { www: { @ } }", &["ca: lab", "path: /etc/ssl/www"]),
     place("`groups.*.on_failure`", "on_failure: { @ }", &[]),
     place("`groups.*.variants[]`", "variants: [{ @ }]", &[]),
 ];
@@ -92,7 +94,7 @@ fn complete(place: &KeyContext, example: &str, separator: &str) -> String {
     let example = example.replace("params:", "ocf: heartbeat:Dummy, params:");
     let volumes =
         if place.heading == "`services.*`" { "container: redis, volumes:" } else { "provider: qemu\nvolumes:" };
-    let example = &example.replace("volumes:", volumes);
+    let example = &example.replace("volumes:", volumes).replace("vpn: { hub: gate }", "vpn: { hub: web }");
     let is_missing = |other: &&&str| key(other) != key(example) && !INSTEAD_OF.contains(&(key(example), key(other)));
     let others = place.required.iter().filter(is_missing).copied();
     place.text.replace('@', &others.chain([example.as_str()]).collect::<Vec<_>>().join(separator))

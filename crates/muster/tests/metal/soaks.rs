@@ -139,7 +139,7 @@ fn a_diskless_node_takes_a_new_image_and_goes_back() {
     assert!(!has_hello());
     figure("reboot_s", owner.muster("node reboot @web --batch 1 --yes").success().elapsed.as_secs());
     assert!(has_hello());
-    owner.muster("metal rollback @web").success();
+    owner.muster("metal rollback @web --json").success().json();
     assert_prints(&owner.muster("up --yes").success(), "was rolled back");
     owner.muster("node reboot @web --batch 1 --yes").success();
     assert!(!has_hello());

@@ -20,6 +20,8 @@ fn an_invited_machine_and_a_person_get_in_once_and_are_removed() {
     assert_ne!(first.code, 0);
     assert_says(&first, "muster vpn invite field-1");
 
+    lab.muster("vpn invite field-1").success();
+    lab.muster("vpn invite field-1 --cancel --json").success().json();
     let invited = lab.muster("vpn invite field-1 --json").success().json();
     let (command, token) = (invited["command"].as_str().unwrap(), invited["token"].as_str().unwrap());
     lab.sites.run("b3", &format!("rm -r /usr/local/lib/muster; {command}"));
@@ -68,6 +70,8 @@ fn use_profile(lab: &Lab) {
     lab.sites.run(LAPTOP, widen);
     assert!(!lab.reaches(LAPTOP, "198.51.100.1") && lab.reaches(LAPTOP, &hub));
 
+    lab.muster("vpn peer ls --json").success().json();
+    lab.muster("vpn peer add tablet --json").success().json();
     lab.muster("vpn peer rm alice").success();
     assert!(!lab.reaches(LAPTOP, &node) && !lab.reaches(LAPTOP, &hub));
     assert!(lab.muster("vpn peer add phone --qr").success().stdout.contains("█"));

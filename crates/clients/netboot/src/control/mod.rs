@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
+use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -72,10 +73,11 @@ async fn put_config(State(service): State<BootService>, body: Body) -> Result<Js
 /// Transfers of the file's previous content are not disturbed.
 async fn put_file(
     State(service): State<BootService>,
-    Query(query): Query<FileQuery>,
+    query: Result<Query<FileQuery>, QueryRejection>,
     body: Body,
 ) -> Result<Json<()>, BootError> {
-    let FileQuery { name, sha256: expected } = query;
+    let Query(FileQuery { name, sha256: expected }) =
+        query.map_err(|_| BootError::request("a file needs `name` and `sha256`"))?;
     if !is_plain_name(&name) {
         return Err(BootError::request("the name of a file has up to 100 letters, digits and `._+-`"));
     }

@@ -49,7 +49,7 @@ enum Action {
 }
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
-    section: Some(Section::Manage(10)),
+    section: Some(Section::Manage(6)),
     documents: &[change::DOCUMENTS, issue::DOCUMENTS, show::DOCUMENTS],
     execution: |args| {
         Execution::new(match args.action {

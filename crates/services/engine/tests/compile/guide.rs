@@ -59,11 +59,13 @@ fn cluster_files_of_the_guides_are_right() {
         let path = guide.unwrap().path();
         let files = blocks(path.to_str().unwrap()).into_iter().map(|(_, text)| text);
         // Folders that the commands of a guide create do not exist here.
-        for text in files.filter(|text| text.contains("\ngroups:\n") && !text.contains("mounts:")) {
+        // Bare metal needs its real provider, with which its own tests check the guide.
+        let is_left_out = |text: &str| text.contains("mounts:") || text.contains("metal:");
+        for text in files.filter(|text| text.contains("\ngroups:\n") && !is_left_out(text)) {
             // Some are pieces.
             let name = if text.lines().any(|line| line.starts_with("cluster:")) { "" } else { "cluster: demo\n" };
             let text = format!("{name}{text}");
-            let providers = ["local", "docker", "qemu", "ssh", "ec2", "openstack"];
+            let providers = ["local", "docker", "qemu", "ssh", "ec2", "openstack", "invited"];
             let compiled = compile_in(Path::new("/nonexistent"), "cluster.yaml", text.as_bytes(), None, &providers);
             // A guide may cause a warning that it explains.
             let page = fs_err::read_to_string(&path).unwrap();
@@ -127,7 +129,7 @@ fn every_key_has_an_example_that_is_right() {
         }
         assert_eq!(compile_beside(&files, &cluster).warnings, [], "{text}");
     }
-    let known = "archives cloud_init cluster_health data disks files health hooks keep one_at_a_time packages pip ports reload \
-                 repositories roles secrets shared_folders systems test units vars";
+    let known = "archives certificates cloud_init cluster_health data disks files health hooks keep one_at_a_time packages pip ports \
+                 reload repositories roles secrets shared_folders systems test units vars";
     assert_eq!(keys.keys().map(String::as_str).collect::<Vec<_>>().join(" "), known);
 }

@@ -52,7 +52,7 @@ pub(crate) const KEYS: SettingKeys = SettingKeys {
             r#""preseed.cfg""#,
             "A template for Debian's installer, which replaces the image",
         ),
-        Setting::new("kickstart", Text, "null", "A template for Anaconda, which replaces the image"),
+        Setting::new("kickstart", Text, r#""rocky.ks""#, "A template for Anaconda, which replaces the image"),
         Setting::new("kernel", Text, r#""installer/linux""#, "The kernel of the installer"),
         Setting::new("initrd", Text, r#""installer/initrd.gz""#, "Its initramfs"),
     ],
