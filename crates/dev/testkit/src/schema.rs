@@ -57,7 +57,7 @@ impl Published {
         Self { schemas, documents }
     }
 
-    /// The name of the schema: the first words of the command line that form a command.
+    /// The name of the schema: the first words of the command line that form a command, which may end with a flag.
     fn name(&self, command: &str) -> Option<String> {
         let words = command.split_whitespace().skip_while(|word| !word.ends_with("muster")).skip(1);
         let words: Vec<&str> = words.collect();
@@ -65,7 +65,7 @@ impl Published {
             let longest = WORDS_MAX.min(words.len() - start);
             (1..=longest).rev().map(move |length| (start, length))
         });
-        let mut names = names.map(|(start, length)| words[start..start + length].join("-"));
+        let mut names = names.map(|(start, length)| words[start..start + length].join("-").replace("---", "-"));
         names.find(|name| self.documents.contains_key(name))
     }
 }

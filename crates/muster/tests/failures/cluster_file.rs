@@ -121,6 +121,13 @@ fn each_example_of_the_keys_is_accepted() {
     let mut groups = "cluster: demo\nsecrets: { db_password: env:DB_PASSWORD }\ngroups:\n  db: {}\n".to_owned();
     for (index, (place, example)) in of_groups.iter().enumerate() {
         let entry = complete(place, example, ", ").replace("8080:80", &format!("{}:80", 8000 + index));
+        let is_for_metal =
+            place.heading == "`groups.*.hosts`" && ["disk:", "loader:"].iter().any(|key| example.starts_with(key));
+        let entry = if is_for_metal {
+            format!("provider: metal, hosts: [{{ mac: '52:54:00:00:0{}:{:02}', {example} }}]", index / 100, index % 100)
+        } else {
+            entry
+        };
         let file = if entry.starts_with("files:") { "" } else { "files: { /etc/app.conf: text }, " };
         groups.extend([format!("  g{index}: {{ {file}{entry} }}\n")]);
     }

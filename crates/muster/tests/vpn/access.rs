@@ -21,7 +21,7 @@ fn an_invited_machine_and_a_person_get_in_once_and_are_removed() {
     assert_says(&first, "muster vpn invite field-1");
 
     lab.muster("vpn invite field-1").success();
-    lab.muster("vpn invite field-1 --cancel --json").success().json();
+    lab.muster("vpn invite --cancel field-1 --json").success().json();
     let invited = lab.muster("vpn invite field-1 --json").success().json();
     let (command, token) = (invited["command"].as_str().unwrap(), invited["token"].as_str().unwrap());
     lab.sites.run("b3", &format!("rm -r /usr/local/lib/muster; {command}"));
