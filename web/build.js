@@ -1,12 +1,12 @@
 // Builds the interface into dist/. With --check, writes nothing, and fails if dist/ differs from the result.
 
 import assert from "node:assert/strict";
-import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { basename } from "node:path";
 import { gzipSync } from "node:zlib";
 import { build } from "esbuild";
 
-const COMPRESSED_BYTES_MAX = 150_000;
+const COMPRESSED_BYTES_MAX = 220_000;
 
 // xterm.js writes inline styles, which the content security policy forbids. These replacements use the CSS object model.
 const WITHOUT_INLINE_STYLES = [
@@ -22,6 +22,13 @@ function loadXterm({ path }) {
   }
   return { contents };
 }
+
+/** noVNC names its licence in one file, and has the text in another. */
+const license = (folder) =>
+  ["LICENSE", "LICENSE.txt", "docs/LICENSE.MPL-2.0", "vendor/pako/LICENSE"]
+    .filter((name) => existsSync(`${folder}/${name}`))
+    .map((name) => readFileSync(`${folder}/${name}`, "utf8"))
+    .join("\n");
 
 const { outputFiles } = await build({
   entryPoints: ["src/index.html", "src/icon.svg", "src/main.tsx"],
@@ -40,7 +47,7 @@ const files = new Map(outputFiles.map((file) => [basename(file.path), file.text]
 const libraries = Object.keys(JSON.parse(readFileSync("package.json", "utf8")).dependencies);
 files.set(
   "licenses.txt",
-  libraries.map((name) => `${name}\n\n${readFileSync(`node_modules/${name}/LICENSE`)}`).join("\n"),
+  libraries.map((name) => `${name}\n\n${license(`node_modules/${name}`)}`).join("\n"),
 );
 
 const compressed = [...files.values()].reduce((sum, text) => sum + gzipSync(text).length, 0);

@@ -20,6 +20,7 @@ data:
         fi
       done
 packages: [haproxy, dnsmasq-base]
+ports: ["{{ vars.dns_port }}"]
 files:
   /etc/haproxy/conf.d/00.defaults.cfg: { source: defaults.cfg }
   /etc/systemd/system/haproxy.service.d/services.conf: { source: services.conf }

@@ -13,6 +13,7 @@ for host in $hosts; do
 done
 test $for_me = yes || exit 0
 
+gislab-session sync > /dev/null
 if test -f /var/lib/gislab/session.lock; then
     echo "no $what: the session of $(cat /var/lib/gislab/session.lock) is still active"
     exit 0

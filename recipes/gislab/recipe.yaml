@@ -54,7 +54,7 @@ roles:
       /etc/gislab/bin/gislab-balance: { source: gislab-balance.sh, mode: "0755" }
 
   client:
-    description: machine that can be rebooted and shut down by events, reports its user session, and accepts work
+    description: machine that can be rebooted and shut down by events, reports the sessions of its users, and accepts work
     needs: [server]
     vars:
       worker: { type: bool, default: true, help: whether the load balancer sends work to this client }
@@ -63,6 +63,12 @@ roles:
       /etc/gislab/bin/gislab-power: { source: gislab-power.sh, mode: "0755" }
       /etc/gislab/bin/gislab-session: { source: gislab-session.sh, mode: "0755" }
       /etc/lightdm/lightdm.conf.d/50-gislab.conf: { source: lightdm.conf }
+      /etc/systemd/system/gislab-sessions.path: { source: sessions.path }
+      /etc/systemd/system/gislab-sessions.service: { source: sessions.service }
+    reload:
+      - name: gislab-sessions
+        files: [/etc/systemd/system/gislab-sessions.path]
+        command: test ! -d /run/systemd/system || { systemctl daemon-reload && systemctl enable --quiet --now gislab-sessions.path && systemctl start gislab-sessions; }
 
 test:
   foreign_write: { on: server-1, command: "mkdir -p /etc/haproxy; echo listen shop > /etc/haproxy/haproxy.cfg" }

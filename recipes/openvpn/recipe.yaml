@@ -34,7 +34,7 @@ certificates:
     reload: systemctl try-restart muster-openvpn
 
 packages: [openvpn, nftables]
-ports: [443]
+ports: ["{{ vars.port }}"]
 files:
   /etc/openvpn/muster/server.conf: { template: server.conf.j2, mode: "0600" }
   /etc/openvpn/muster/client.settings: { template: client.settings.j2, mode: "0600" }

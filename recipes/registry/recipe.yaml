@@ -23,7 +23,7 @@ roles:
         find: |
           sed -n 's/^ *rootdirectory: *//p' /etc/docker/registry/config.yml 2>/dev/null | grep -vx /var/lib/docker-registry || true
     packages: [docker-registry, apache2-utils]
-    ports: [5000]
+    ports: ["{{ vars.port }}"]
     files:
       /etc/docker/registry/config.yml: { template: server.yml.j2 }
       /etc/docker/registry/node.crt: { template: node.crt.j2 }
@@ -45,7 +45,7 @@ roles:
     vars:
       upstream: { type: text, default: "https://registry-1.docker.io", pattern: "https?://\\S+", help: the public registry }
     packages: [docker-registry]
-    ports: [5000]
+    ports: ["{{ vars.port }}"]
     files:
       /etc/docker/registry/config.yml: { template: mirror.yml.j2 }
       /etc/docker/registry/node.crt: { template: node.crt.j2 }

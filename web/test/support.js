@@ -16,6 +16,7 @@ export const [, , program, root, ...parameters] = process.argv;
 const folders = { HOME: "home", XDG_STATE_HOME: "state", XDG_RUNTIME_DIR: "run", XDG_CACHE_HOME: "cache", PWD: "work" };
 const env = { PATH: process.env.PATH, DOCKER_HOST: `unix://${root}/no-engine.sock` };
 for (const [name, folder] of Object.entries(folders)) mkdirSync((env[name] = `${root}/${folder}`), { recursive: true });
+for (const name of ["MUSTER_IMAGES", "XDG_CACHE_HOME"]) if (process.env.MUSTER_IMAGES) env[name] = process.env[name];
 const options = { env, cwd: env.PWD, maxBuffer: 64 << 20 };
 const cleanUps = [];
 

@@ -5,6 +5,7 @@ mod cli;
 mod commands;
 mod declaration;
 mod internal;
+mod nested;
 mod options;
 mod providers;
 mod remote;

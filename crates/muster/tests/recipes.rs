@@ -2,6 +2,8 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+#[path = "recipes/administration.rs"]
+mod administration;
 #[path = "recipes/catalogue.rs"]
 mod catalogue;
 #[path = "recipes/data.rs"]
@@ -10,6 +12,8 @@ mod data;
 mod inventories;
 #[path = "recipes/operation.rs"]
 mod operation;
+#[path = "recipes/playbooks.rs"]
+mod playbooks;
 #[path = "recipes/systems.rs"]
 mod systems;
 #[path = "recipes/tools.rs"]

@@ -27,7 +27,9 @@ export interface CommandLine {
 interface Options {
   /** Without it, the command prints plain lines. It can always ask questions. */
   terminal?: Size;
-  stdout(text: string): void;
+  /** For a command whose input and output are not text. */
+  bytes?(data: Uint8Array): void;
+  stdout?(text: string): void;
   stderr(text: string): void;
 }
 
@@ -38,7 +40,7 @@ export class Command {
   private abandon!: () => void;
   private isInterrupted = false;
 
-  constructor({ words, files }: CommandLine, { terminal, stdout, stderr }: Options) {
+  constructor({ words, files }: CommandLine, { terminal, bytes, stdout, stderr }: Options) {
     const token = sessionToken();
     const url = new URL("api/v1/commands", location.href).href.replace(/^http/, "ws");
     this.socket = new WebSocket(url, ["muster-command", ...(token ? [`bearer.${token}`] : [])]);
@@ -48,7 +50,7 @@ export class Command {
       files,
       folder: "/",
       window: terminal ?? { columns: 100, rows: 40 },
-      pipes: [false, !terminal, !terminal],
+      pipes: [!!bytes, !terminal, !terminal],
     };
     this.socket.onopen = () => {
       this.send(Kind.Request, JSON.stringify(request));
@@ -59,7 +61,8 @@ export class Command {
       this.abandon = () => reject(new Problem("the command was ended before it finished", "run it again to continue"));
       this.socket.onclose = () => reject(unreachable());
       this.receive((kind, payload) => {
-        if (kind === Kind.Stdout) stdout(output.decode(payload, { stream: true }));
+        if (kind === Kind.Stdout) bytes?.(payload);
+        if (kind === Kind.Stdout) stdout?.(output.decode(payload, { stream: true }));
         if (kind === Kind.Stderr) stderr(errors.decode(payload, { stream: true }));
         if (kind !== Kind.Exit) return;
         const { code, error } = JSON.parse(new TextDecoder().decode(payload));
@@ -70,7 +73,7 @@ export class Command {
     });
   }
 
-  type = (text: string) => this.send(Kind.Stdin, text);
+  type = (input: string | Uint8Array) => this.send(Kind.Stdin, input);
   resize = (size: Size) => this.send(Kind.Resize, JSON.stringify(size));
   /** Like Ctrl-C. The second time, and before there is a connection, it does not wait for the controller, which may hang. */
   interrupt = () => {
@@ -84,9 +87,9 @@ export class Command {
   /** Ends the command, as closing a terminal does. */
   close = () => this.socket.close();
 
-  private send(kind: Kind, text: string) {
+  private send(kind: Kind, data: string | Uint8Array) {
     if (this.socket.readyState !== WebSocket.OPEN) return;
-    const bytes = new TextEncoder().encode(text);
+    const bytes = typeof data === "string" ? new TextEncoder().encode(data) : data;
     for (let at = 0; at === 0 || at < bytes.length; at += PAYLOAD_BYTES_MAX) {
       const payload = bytes.subarray(at, at + PAYLOAD_BYTES_MAX);
       const frame = join(Uint8Array.of(kind, 0, 0, 0, 0), payload);

@@ -7,6 +7,7 @@ import { Failure, Heading, Loaded, Tabs } from "../parts/basics";
 import { Charts, loadCharts } from "../parts/charts";
 import { Events } from "./events";
 import { Health } from "./health";
+import { Journal } from "./journal";
 import { ChangeNodes, Extend, RunCommand, Scale } from "./node-actions";
 import { ClusterBadge, ClusterSummary, filtered, Nodes } from "./nodes";
 import { PlanAndDrift } from "./plan";
@@ -30,6 +31,7 @@ export function ClusterView({ name, tab = "nodes" }: { name: string; tab?: strin
     plan: mayOperate && "Plan and drift",
     charts: "Charts",
     events: "Events",
+    journal: mayOperate && "Journal",
   };
   const Resources = RESOURCE_VIEWS.get(tab);
   const selection = tab === "nodes" && nodes ? filtered(nodes) : undefined;
@@ -103,6 +105,7 @@ export function ClusterView({ name, tab = "nodes" }: { name: string; tab?: strin
       {tab === "vpn" && <Vpn cluster={name} />}
       {tab === "plan" && <PlanAndDrift cluster={name} />}
       {tab === "charts" && <Charts path={`clusters/${name}/history`} charts={loadCharts("Fullest node")} />}
+      {tab === "journal" && <Journal cluster={name} nodes="*" />}
       {tab === "events" && <Events cluster={name} />}
     </>
   );

@@ -10,7 +10,9 @@ import { between, bytes, duration, percent, plural } from "../format";
 import { Badge, Card, Empty, Facts, Heading, Loaded, Log, Message, Table, Tabs, Time } from "../parts/basics";
 import { Charts, loadCharts } from "../parts/charts";
 import { nodeLink } from "../route";
+import { Desktop } from "./desktop";
 import { Events } from "./events";
+import { Journal } from "./journal";
 import { NodeActions } from "./node-actions";
 import { loadText, nodeTone, stateOf } from "./nodes";
 
@@ -22,12 +24,15 @@ interface Props {
 export function NodeView({ cluster, name, tab = "state" }: { cluster: string; name: string; tab?: string }) {
   const live = useOverview(cluster);
   const node = live.data?.status.nodes.find((node) => node.name === name);
+  const { mayOperate } = useCaller();
   const tabs = {
     state: "State",
     charts: "Charts",
     events: "Events",
     console: "Console log",
-    terminal: useCaller().mayOperate && "Terminal",
+    journal: mayOperate && "Journal",
+    terminal: mayOperate && "Terminal",
+    desktop: mayOperate && "Desktop",
   };
   return (
     <>
@@ -57,6 +62,8 @@ export function NodeView({ cluster, name, tab = "state" }: { cluster: string; na
               )}
               {tab === "events" && <Events cluster={cluster} node={name} />}
               {tab === "console" && <Console cluster={cluster} node={node} />}
+              {tab === "journal" && <Journal cluster={cluster} nodes={name} />}
+              {tab === "desktop" && <Desktop cluster={cluster} node={name} />}
               {tab === "terminal" && <Shell cluster={cluster} node={node} />}
             </>
           ) : (

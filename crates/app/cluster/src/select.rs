@@ -1,6 +1,6 @@
 //! Selects nodes by a node set expression, such as `web-[1-3]`.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
 
 use muster_app::error::Failure;
@@ -37,6 +37,18 @@ pub(crate) async fn choose_with_hosts(
     let hosts = compiled.hosts().into_iter().filter_map(|host| Some((host.node?, host.group)));
     let new: Vec<_> = hosts.filter(|(node, _)| records.iter().all(|record| record.name != *node)).collect();
     choose_among(expression, &opened.name, &records, &new)
+}
+
+/// The names of the selected nodes, among those of the cluster and these others.
+pub fn choose_with_others(
+    expression: &str,
+    cluster: &ClusterName,
+    records: &[NodeRecord],
+    others: &BTreeSet<NodeName>,
+) -> Result<Vec<NodeName>, Failure> {
+    let known: BTreeSet<&NodeName> = records.iter().map(|record| &record.name).collect();
+    let others = others.iter().filter(|node| !known.contains(node)).map(|node| (node.clone(), node.group()));
+    choose_among(expression, cluster, records, &others.collect::<Vec<_>>())
 }
 
 fn choose_among(

@@ -1,17 +1,18 @@
 //! Operations on clusters and their nodes. Each takes a plain request, reports through the context, and returns its result.
 
 pub mod adopt;
+pub mod ansible;
 pub mod audit;
 pub mod backup;
 pub mod ca;
 pub mod chaos;
-pub mod console;
 pub mod down;
 pub mod exec;
 pub mod extend;
 pub mod forward;
 pub mod gossip;
 pub mod images;
+pub mod logs;
 pub mod roll_back;
 pub mod services;
 pub mod snapshots;

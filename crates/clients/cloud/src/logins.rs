@@ -99,6 +99,10 @@ impl Logins {
         client.map_err(|error| SshError::new(target, Problem::Settings, error.to_string()))?.connect(target).await
     }
 
+    pub(crate) async fn log_in_anew(&self, target: &Target) -> std::io::Result<()> {
+        self.configured().await?.log_in_anew(target).await.map_err(std::io::Error::other)
+    }
+
     async fn configured(&self) -> std::io::Result<&Client> {
         let create = async || {
             create_private_dir(&self.runtime_dir)?;

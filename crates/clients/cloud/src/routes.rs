@@ -9,6 +9,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use muster_provider::{Dialer, MachineState};
 use muster_ssh::{Problem, Session, SshDialer, SshError, Target};
+use muster_types::MachineId;
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
@@ -175,6 +176,13 @@ impl Dialer for Routes {
             self.listing.recent().await.ok();
         }
         result
+    }
+
+    async fn log_in_anew(&self, machine: &MachineId) -> io::Result<()> {
+        self.listing.recent().await.map_err(unreachable)?;
+        let route = self.listing.find(|found| found.machine.id == *machine).and_then(|found| self.to(&found));
+        let route = route.ok_or_else(|| unreachable(format!("{machine} has no address")))?;
+        self.logins.log_in_anew(&self.logins.target(machine, route.address, route.through.as_deref())).await
     }
 
     /// Security groups drop pings by default, so an answer of sshd counts instead.

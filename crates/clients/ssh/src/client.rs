@@ -165,6 +165,13 @@ impl Client {
         self.connect_within(target, Purpose::Forwarding, &[]).await
     }
 
+    /// Runs a command over connections of its own, also to the jump hosts, and without the password.
+    pub async fn log_in_anew(&self, target: &Target) -> Result<(), SshError> {
+        let client = Self::new(self.0.settings.clone());
+        let client = client.map_err(|error| SshError::new(target, Problem::Settings, error.to_string()))?;
+        client.connect(target).await?.run(":").await.map(drop)
+    }
+
     /// Reads the settings of `ssh` for a host. Opens no connection.
     pub async fn resolve(&self, target: &Target) -> Result<Resolved, SshError> {
         target.check().map_err(|error| SshError::new(target, Problem::UnknownName, error.to_string()))?;

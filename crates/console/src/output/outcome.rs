@@ -61,6 +61,7 @@ pub(crate) fn operation_summary(outcome: &Outcome, operation: NodeOperation, pri
         NodeOperation::Stop => "stopped",
         NodeOperation::Reboot => "rebooted",
         NodeOperation::Upgrade => "upgraded",
+        NodeOperation::Update => "updated",
     };
     let done = outcome.nodes.iter().filter(|node| node.phase == operation.aim()).count();
     let tone = if outcome.exit == Exit::Done { Tone::Good } else { Tone::Bad };

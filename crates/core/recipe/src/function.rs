@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use muster_doc::{Span, Spanned, Tree};
 use muster_types::DataKind;
 
-use crate::model::{DataSpec, HookKind, HookSpec, Recipe, Role, SecretSpec, SharedFolder, Step, StepKind};
+use crate::model::{AccessSpec, DataSpec, HookKind, HookSpec, Recipe, Role, SecretSpec, SharedFolder, Step, StepKind};
 use crate::schema::Var;
 
 /// Why a role cannot be selected.
@@ -119,8 +119,22 @@ impl<'r> Function<'r> {
         steps
     }
 
+    /// With the defaults of its variables.
     pub fn ports(&self) -> BTreeSet<u16> {
-        self.parts.iter().flat_map(|part| part.ports.iter().copied()).collect()
+        let defaults = self.vars().values().next().map(|var| self.defaults(var.span));
+        self.ports_with(defaults.as_slice())
+    }
+
+    /// `vars`: the variables with their defaults, for each kind of node.
+    pub fn ports_with(&self, vars: &[Tree]) -> BTreeSet<u16> {
+        let names = self.parts.iter().flat_map(|part| &part.port_vars);
+        let variable = names.flat_map(|name| vars.iter().filter_map(|vars| vars.get(name)?.as_str()?.parse().ok()));
+        self.parts.iter().flat_map(|part| part.ports.iter().copied()).chain(variable).collect()
+    }
+
+    /// That of the role, or else the shared one.
+    pub fn access(&self) -> Option<&'r AccessSpec> {
+        self.parts.iter().rev().find_map(|part| part.access.as_ref())
     }
 
     /// Sorted by path; those of the role override shared ones.

@@ -12,7 +12,8 @@ mod systems;
 pub use check::ClusterNames;
 pub use function::{Function, RoleFault};
 pub use model::{
-    DataSpec, HookKind, HookSpec, Recipe, RecipeFile, Role, SecretForm, SecretSpec, SharedFolder, Step, StepKind,
+    AccessSpec, DataSpec, HookKind, HookSpec, Recipe, RecipeFile, Role, SecretForm, SecretSpec, SharedFolder, Step,
+    StepKind,
 };
 pub use schema::{Pattern, Schema, Var, VarKind};
 pub use scripts::{FIXED_PLACES, HOLD_FILE, SETUP_FOLDER, Script};

@@ -31,6 +31,9 @@ pub struct Role {
     /// Names of packages; a tree, since they may be templates.
     pub packages: Option<Tree>,
     pub ports: Vec<u16>,
+    /// The variables that hold further ports.
+    pub port_vars: Vec<String>,
+    pub access: Option<AccessSpec>,
     pub health: Option<Tree>,
     /// Event handlers: event types with a command for each, whose values may be templates.
     pub on: Option<Tree>,
@@ -50,6 +53,15 @@ pub struct Role {
     pub data: BTreeMap<String, DataSpec>,
     /// Roles whose groups must be ready before a node of this one is created.
     pub needs: Vec<Spanned<String>>,
+}
+
+/// Settings that can lock the owner out of a node, and that are therefore tried first.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AccessSpec {
+    /// The path of the program on the node that takes `check`, `try` and `confirm`.
+    pub program: String,
+    /// The files with these settings.
+    pub files: Vec<String>,
 }
 
 /// Data that a recipe creates, changes or deletes on its nodes.
@@ -186,6 +198,8 @@ pub enum HookKind {
     ClusterHealth,
     /// The node is about to get a recipe: the script of an entry of `data`.
     FindData,
+    /// The files of `access` are about to change: lists what would lose its access.
+    FindAccess,
 }
 
 impl HookKind {
@@ -202,6 +216,7 @@ impl HookKind {
             Self::Left => "left",
             Self::ClusterHealth => "cluster_health",
             Self::FindData => "data",
+            Self::FindAccess => "access",
         }
     }
 }

@@ -47,7 +47,7 @@ enum Work {
     Upgrade,
 }
 
-const SOAKS: [Soak; 33] = [
+const SOAKS: [Soak; 34] = [
     Soak {
         name: "kills",
         what: "Kills `up`, `scale`, `up --replace` and `down` of the real program on sandbox nodes (SIGKILL) at a \
@@ -138,6 +138,22 @@ const SOAKS: [Soak; 33] = [
                removes one of them while an NFS client writes; the server loses its power in each step of the shrink. All \
                files must keep their checksums, the client must see no error and lose no write, and `e2fsck` must pass.",
         work: Work::Tests(&["--workspace", "--test", "local", "--", "qemu::volumes::", "--test-threads=2"]),
+    },
+    Soak {
+        name: "baseline",
+        what: "The recipe `baseline` undoes a firewall rule and a setting of sshd that lock the owner out, also if `up` is killed. \
+               Slurm, Swarm and NFS keep working when it is added. Two virtual machines share their time by NTP and PTP.",
+        work: Work::Tests(&[
+            "--workspace",
+            "--test",
+            "ssh_hosts",
+            "--test",
+            "recipes",
+            "--",
+            "baseline::each_kind",
+            "administration::slurm",
+            "administration::virtual",
+        ]),
     },
     Soak {
         name: "metal-slurm",

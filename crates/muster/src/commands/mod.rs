@@ -9,6 +9,7 @@ pub(crate) mod context;
 pub(crate) mod copy;
 pub(crate) mod copy_relay;
 pub(crate) mod data;
+pub(crate) mod desktop;
 pub(crate) mod doctor;
 pub(crate) mod down;
 pub(crate) mod drift;
@@ -16,6 +17,7 @@ pub(crate) mod event;
 pub(crate) mod exec;
 pub(crate) mod explain;
 pub(crate) mod extend;
+pub(crate) mod flock;
 pub(crate) mod fmt;
 pub(crate) mod forward;
 pub(crate) mod hosts;
@@ -23,6 +25,7 @@ pub(crate) mod image;
 pub(crate) mod import;
 pub(crate) mod info;
 pub(crate) mod init;
+pub(crate) mod inventory;
 pub(crate) mod keys;
 pub(crate) mod logs;
 pub(crate) mod ls;
@@ -36,6 +39,7 @@ pub(crate) mod occopus;
 pub(crate) mod open;
 pub(crate) mod operator;
 pub(crate) mod plan;
+pub(crate) mod play;
 pub(crate) mod query;
 pub(crate) mod reachability;
 pub(crate) mod reaper;
@@ -169,6 +173,9 @@ commands! {
     Rtt(rtt),
     Reachability(reachability),
     Forward(forward),
+    Desktop(desktop),
+    Play(play),
+    Inventory(inventory),
     Hosts(hosts),
     Down(down),
     Chaos(chaos),
@@ -185,6 +192,7 @@ commands! {
     Import(import),
     Explain(explain),
     Serf(serf),
+    Flock(flock),
     Serve(serve),
     Open(open),
     Operator(operator),

@@ -58,21 +58,31 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 };
 
 async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
+    let cluster = args.cluster.as_ref().or(context.cluster.as_ref());
+    let view = cluster.map(|name| format!("clusters/{}", percent_encode(name))).unwrap_or_default();
+    show(&format!("{view}?"), args.port, !args.no_browser, context).await
+}
+
+/// `view`: the address of the first view, up to the `?` or `&` before a further parameter.
+pub(super) async fn show(
+    view: &str,
+    port: Option<u16>,
+    starts_browser: bool,
+    context: &CommandContext,
+) -> Result<ExitStatus, Failure> {
     let contexts = Contexts::read()?;
     let client = contexts.client(context.controller.as_deref(), &context.paths)?;
     let health = client.get::<Health>("the health", "/api/v1/health").await;
     let health = health.map_err(|error| Failure::new(chain(&error), error.hint(), ExitStatus::UNREACHABLE))?;
-    let bound = Listening::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, args.port.unwrap_or(0)))).await;
+    let bound = Listening::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, port.unwrap_or(0)))).await;
     let (listening, address) = bound
         .map_err(|error| Failure::new(chain(&error), "choose another `--port`, or omit it", ExitStatus::FAILED))?;
     let (gateway, code) = Gateway::new(client)?;
-    let cluster = args.cluster.as_ref().or(context.cluster.as_ref());
-    let view = cluster.map(|name| format!("clusters/{}", percent_encode(name))).unwrap_or_default();
     // The page adds the context to the commands that it shows: another controller may have a cluster of the same name.
     let name = context.controller.as_deref().or(contexts.current.as_deref()).unwrap_or(LOCAL);
     let named = if contexts.known.is_empty() { String::new() } else { format!("context={}&", percent_encode(name)) };
     // Browsers send nothing after `#` to servers.
-    let url = format!("http://{address}/#/{view}?{named}code={}", code.expose());
+    let url = format!("http://{address}/#/{view}{named}code={}", code.expose());
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     let printer = &context.printer;
     if printer.is_text() {
@@ -83,7 +93,7 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
         printer.json_line(&WebLink { version: VERSION, url: &url })?;
     }
     let browser = async {
-        if !args.no_browser && !start_browser(&url).await {
+        if starts_browser && !start_browser(&url).await {
             let port = address.port();
             printer.note("No browser could be started: open the link yourself.");
             printer.hint(&format!("from another machine, connect with `ssh -L {port}:127.0.0.1:{port}` first"));

@@ -76,7 +76,7 @@ documents! {
 }
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
-    section: Some(Section::Under("compat", 3, "setup-links")),
+    section: Some(Section::Under("compat", 4, "setup-links")),
     documents: &[DOCUMENTS],
     execution: |_| Execution::new(Route::Here),
     run: Run::Command(|args, context| Box::pin(ready(run(&args, context)))),

@@ -7,6 +7,7 @@ mod tunnel;
 
 use std::process::ExitCode;
 
+use muster_agent::relay::{self, Desktop, RelayError};
 use muster_app::error::Failure;
 use muster_console::output::{Format, Printer};
 
@@ -49,6 +50,29 @@ pub(crate) enum Command {
         #[arg(long)]
         send: bool,
     },
+    /// Connects its standard input and output to a port of a node; started by `forward`
+    #[command(hide = true)]
+    ConnectPort {
+        /// The port
+        #[arg(hide = true)]
+        port: u16,
+        /// The node's own address
+        #[arg(hide = true)]
+        address: std::net::IpAddr,
+    },
+    /// Speaks VNC on its standard input and output; started by `desktop`
+    #[command(hide = true)]
+    DesktopSession {
+        /// The number of the display
+        #[arg(long)]
+        display: Option<u32>,
+        /// Ignore keys and the mouse
+        #[arg(long)]
+        view_only: bool,
+        /// Only print the display
+        #[arg(long)]
+        check: bool,
+    },
     /// Refuses copies of released versions, whose protocol could lose data
     #[command(hide = true)]
     CopyReceiver,
@@ -89,6 +113,15 @@ impl Command {
                 let result = if send { muster_storage::serve_files() } else { muster_distribution::receive() };
                 result.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
             }
+            Self::ConnectPort { port, address } => end_relay(relay::connect_port(port, address)),
+            Self::DesktopSession { display, view_only, check } => {
+                let shown = relay::show_desktop(Desktop { display, is_view_only: view_only, is_check: check });
+                end_relay(shown.map(|display| {
+                    if check {
+                        Printer::new(Format::Text).line(&format!(":{display}"));
+                    }
+                }))
+            }
             Self::CopyReceiver => {
                 let message = "this node has a newer version of Muster than the machine that copies to it";
                 let failure = Failure::usage(message, "update Muster on that machine");
@@ -101,6 +134,13 @@ impl Command {
             }
         }
     }
+}
+
+/// The owner reads the two lines as message and hint.
+fn end_relay(result: Result<(), RelayError>) -> ExitCode {
+    let Err(RelayError { message, hint }) = result else { return ExitCode::SUCCESS };
+    Printer::new(Format::Text).raw_error(format!("{message}\n{hint}\n").as_bytes());
+    ExitCode::FAILURE
 }
 
 fn run_image_worker() -> u8 {

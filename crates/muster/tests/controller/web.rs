@@ -9,6 +9,9 @@ use muster_testkit::{Running, count, figure, require_nodes, skipped};
 use crate::new_sandbox;
 use crate::openapi::ROOT;
 
+/// The argument of scripts whose nodes start from an image.
+const WITH_IMAGES: &str = "images";
+
 fn run(script: &str, arguments: &[&str]) {
     let web = Path::new(ROOT).join("web");
     if !web.join("node_modules").exists() {
@@ -17,6 +20,12 @@ fn run(script: &str, arguments: &[&str]) {
     require_nodes();
     let sandbox = new_sandbox();
     let mut node = Command::new("node");
+    if arguments == [WITH_IMAGES] {
+        let images = muster_testkit::images();
+        node.env("MUSTER_IMAGES", images.join("images")).env("XDG_CACHE_HOME", images.join("cache"));
+    } else {
+        node.env_remove("MUSTER_IMAGES");
+    }
     node.arg(script).arg(sandbox.program()).arg(sandbox.root()).args(arguments).current_dir(web);
     let output = Running::start(node).wait_within(Duration::from_mins(count(10, 90))).success();
     for (name, value) in output.stdout.lines().filter_map(|line| line.strip_prefix("figure: ")?.split_once(' ')) {
@@ -27,6 +36,11 @@ fn run(script: &str, arguments: &[&str]) {
 #[test]
 fn operators_manage_a_cluster_in_the_browser() {
     run("test/journey.js", &[]);
+}
+
+#[test]
+fn only_operators_use_a_desktop_and_read_journals_in_the_browser() {
+    run("test/desktop.js", &[WITH_IMAGES]);
 }
 
 #[test]

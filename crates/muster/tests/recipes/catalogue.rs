@@ -131,6 +131,8 @@ soak! {
     dataavenue: protects_data("dataavenue", 3);
     gislab: protects_data("gislab", 2);
     balancer: protects_data("balancer", 2);
+    baseline: survives_failures("baseline");
+    logs: survives_failures("logs");
     site: follow("site");
 }
 

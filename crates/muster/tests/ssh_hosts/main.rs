@@ -4,6 +4,7 @@
 
 mod access;
 mod addresses;
+mod baseline;
 mod certificates;
 mod cluster;
 mod commands;

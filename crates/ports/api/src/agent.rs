@@ -60,6 +60,16 @@ pub struct StatusReply {
     pub parts: BTreeMap<String, serde_json::Value>,
 }
 
+impl StatusReply {
+    /// The entry of `parts` that says why the node needs a reboot; empty if it needs none.
+    pub const REBOOT: &str = "reboot";
+
+    /// `None` if its agent cannot tell.
+    pub fn reboot_reason(&self) -> Option<&str> {
+        self.parts.get(Self::REBOOT)?.as_str()
+    }
+}
+
 /// The response to `GET /v1/ticket`. Its holder can read the node's status without a TLS handshake, but can give no orders.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ticket {

@@ -235,6 +235,11 @@ pub trait Dialer: Send + Sync {
     /// Sends one ICMP echo and returns when the response has arrived. The caller sets the time limit.
     async fn ping(&self, address: IpAddr) -> std::io::Result<()>;
 
+    /// If the provider needs SSH to reach or repair the machine: logs in without using any open connection.
+    async fn log_in_anew(&self, _machine: &MachineId) -> std::io::Result<()> {
+        Ok(())
+    }
+
     /// How many connections can be opened at once without delaying each other, if opening one is expensive.
     async fn connects_max(&self) -> Option<usize> {
         None

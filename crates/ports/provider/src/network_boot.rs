@@ -25,6 +25,8 @@ pub struct ListedMachine {
     pub image: Option<String>,
     /// The group whose first node serves its boot files, with the place in the file.
     pub served_by: Option<Tree>,
+    /// The ports that such a node listens on, each with `tcp` or `udp`.
+    pub server_ports: Vec<(&'static str, u16)>,
 }
 
 /// Interprets the settings of listed machines. Pure.

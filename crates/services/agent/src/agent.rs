@@ -16,7 +16,7 @@ use crate::parts::Parts;
 use crate::resources::addresses::Assigned;
 use crate::resources::facts::Facts;
 use crate::resources::memory_kills::{self, MemoryKills};
-use crate::resources::{boot, load, mounts};
+use crate::resources::{boot, load, mounts, reboot};
 use crate::serve::Service;
 use crate::status::Status;
 use crate::{AgentConfig, AgentError, apply, checks, exec, membership, routes, serve, services, status, worker};
@@ -35,6 +35,7 @@ fn add_parts(parts: &mut Parts, tickets: &Arc<TicketIssuer>) -> Result<(), Agent
     load::add(parts);
     memory_kills::add(parts);
     mounts::add(parts);
+    reboot::add(parts);
     routes::identity::add(parts, tickets);
     let applier = apply::routes::add(parts)?;
     crate::certificates::add(parts, &applier);

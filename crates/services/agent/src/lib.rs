@@ -13,6 +13,7 @@ mod idle;
 mod membership;
 mod node;
 mod parts;
+pub mod relay;
 mod reply;
 mod resources;
 mod routes;

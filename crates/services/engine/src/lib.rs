@@ -49,3 +49,4 @@ pub use resources::expiry::has_unknown_length;
 pub use run::adopt::Adopted;
 pub use run::node_operations::{NodeOperation, NodeOrder, Refused, Rounds};
 pub use run::outcome::{Counts, Exit, NodeOutcome, Outcome};
+pub use run::update::UPDATE_SCRIPT;

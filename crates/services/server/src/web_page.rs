@@ -18,7 +18,7 @@ use flate2::write::GzEncoder;
 use crate::errors::Problem;
 
 /// The page may use only its own files and its own server, and cannot turn text into markup or code.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
                       require-trusted-types-for 'script'; trusted-types 'none'";
 const HEADERS: [(&str, &str); 6] = [

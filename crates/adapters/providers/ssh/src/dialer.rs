@@ -203,6 +203,12 @@ impl Dialer for HostDialer {
         self.connect_host(&self.records.read(machine)?.ok_or_else(unknown)?, address).await
     }
 
+    async fn log_in_anew(&self, machine: &MachineId) -> io::Result<()> {
+        let record = self.records.read(machine)?;
+        let record = record.ok_or_else(|| io::Error::other(format!("{machine} is no host of this cluster")))?;
+        self.client.log_in_anew(&record.target).await.map_err(unreachable)
+    }
+
     /// A command on the host is the test, because ICMP does not pass jump hosts.
     async fn ping(&self, address: IpAddr) -> io::Result<()> {
         let target = self.record(address)?.target;

@@ -1,4 +1,4 @@
-//! Drains, resumes, stops, reboots or upgrades nodes.
+//! Drains, resumes, stops, reboots, updates or upgrades nodes.
 
 use std::collections::BTreeSet;
 
@@ -35,7 +35,7 @@ pub async fn operate(
     let OperationRequest { kind, nodes, again, drain, batch } = request;
     let ClusterFile { compiled, opened } = cluster;
     let reporter = &*context.reporter;
-    if let (Some(hosts), NodeOperation::Reboot | NodeOperation::Upgrade) = (opened.hosts(context), kind) {
+    if let Some(hosts) = opened.hosts(context).filter(|_| kind.restarts()) {
         hosts.ask_password(&[], &Vec::from_iter(nodes.clone())).await?;
     }
     let interrupt = reporter.resumable(&again)?;
@@ -69,9 +69,7 @@ pub async fn operate(
         if kind != NodeOperation::Drain || outcome.exit != Exit::Done || drain == Drain::Skip {
             services::after_nodes_changed(opened, context).await;
         }
-        !matches!(kind, NodeOperation::Reboot | NodeOperation::Upgrade)
-            || outcome.exit != Exit::Done
-            || work.finish().await
+        !kind.restarts() || outcome.exit != Exit::Done || work.finish().await
     };
     let are_running = interrupt.token.run_until_cancelled(Box::pin(finishing)).await != Some(false);
     reporter.report(Report::RunEnded { outcome: &outcome, operation: Some(kind) });
@@ -89,7 +87,7 @@ async fn prepare(
     let mut nodes = order.nodes.clone();
     let absence = match (order.operation, batch) {
         (NodeOperation::Resume, _) => return Ok(None),
-        (NodeOperation::Reboot | NodeOperation::Upgrade, Some(batch)) => {
+        (operation, Some(batch)) if operation.restarts() => {
             return work.batches(&nodes, batch).await.map(Some);
         }
         (NodeOperation::Drain, _) => Absence::Drain,

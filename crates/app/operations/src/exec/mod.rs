@@ -17,6 +17,7 @@ use muster_app::exit::ExitStatus;
 use muster_cluster::agents::Agents;
 use muster_cluster::context::Context;
 use muster_cluster::select::select;
+use muster_store::NodeRecord;
 use muster_types::natural_order;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -94,6 +95,16 @@ pub struct ExecReport {
     pub is_gone: bool,
 }
 
+impl ExecReport {
+    /// Why the command has failed, if it has, beginning with the node.
+    pub(crate) fn problem(&self) -> Option<String> {
+        let last = self.stderr.lines().rfind(|line| !line.trim().is_empty()).map(str::to_owned);
+        let reason = self.error.clone().or(last).unwrap_or_else(|| format!("exit code {}", self.code));
+        (self.code != 0)
+            .then(|| if reason.starts_with(&self.node) { reason } else { format!("{}: {reason}", self.node) })
+    }
+}
+
 /// Returns the results in the natural order of the names.
 pub async fn run(
     machines: Machines,
@@ -118,6 +129,37 @@ pub fn exit_status(reports: &[ExecReport]) -> ExitStatus {
         _ if good == 0 => ExitStatus::FAILED,
         _ if good == reports.iter().filter(|report| !report.is_gone).count() => ExitStatus::DONE,
         _ => ExitStatus::PARTLY,
+    }
+}
+
+/// Runs a command without input on one node, whose output goes to `sink`.
+pub(crate) fn on_node(
+    agents: &Arc<Agents>,
+    node: NodeRecord,
+    (args, timeout): (Vec<OsString>, Option<Duration>),
+    sink: Arc<dyn OutputSink>,
+) -> Result<impl Future<Output = ExecReport> + Send + use<>, Failure> {
+    let request = ExecRequest { command: Vec::new(), env: [].into(), cwd: None, user: None, tty: None };
+    let (command, input) =
+        (NodeCommand { args, request, timeout }, input::Input::open(InputSource::None, 1, PathBuf::new())?);
+    let collector = Collector { name: node.name.to_string(), sink };
+    Ok(Job { agents: Arc::clone(agents), node, command: Arc::new(command), input: Arc::new(input), collector }.run())
+}
+
+/// A sink for output that is wanted only in the results.
+pub(crate) struct Collected;
+
+impl OutputSink for Collected {
+    fn delivery(&self) -> Delivery {
+        Delivery::Result
+    }
+
+    fn bytes(&self, _stream: LogStream, _bytes: &[u8]) {}
+
+    fn line(&self, _machine: &str, _stream: LogStream, _text: &str, _continues: bool) {}
+
+    fn is_open(&self) -> bool {
+        true
     }
 }
 

@@ -7,11 +7,12 @@ mod steps;
 mod systems;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use muster_doc::read::{Findings, MapReader};
 use muster_doc::{Diagnostic, Key, Node, Scalar, SourceId, SourceMap, Span, Spanned, Style, Tree, codes, suggest};
 
-use crate::model::{Recipe, RecipeFile, Role, SecretSpec};
+use crate::model::{AccessSpec, HookKind, HookSpec, Recipe, RecipeFile, Role, SecretSpec};
 
 /// The file that makes a folder a recipe.
 const MAIN: &str = "recipe.yaml";
@@ -121,12 +122,17 @@ fn role(map: &mut MapReader<'_>, texts: &mut Texts<'_>, out: &mut Findings) -> R
     if let Some(field) = cloud_init.filter(|field| field.tree.as_map().is_none()) {
         field.wrong("a mapping", "write cloud-config as a mapping", out);
     }
+    let (access, find) = access(map, texts, out).unzip();
+    let mut hooks = parts::hooks(map, out);
+    hooks.extend(find.flatten().map(|find| (HookKind::FindAccess, find)));
     Role {
         description: map.optional("description", out).unwrap_or_default(),
         vars: schema::vars(map, out),
         secrets: parts::secrets(map, out),
         packages: map.get("packages").filter(|tree| !tree.is_null()).cloned(),
         ports: map.list("ports", true, out),
+        port_vars: port_vars(map.get("ports")),
+        access,
         health: map.get("health").filter(|tree| !tree.is_null()).cloned(),
         on: map.get("on").filter(|tree| !tree.is_null()).cloned(),
         certificates: map.get("certificates").filter(|tree| !tree.is_null()).cloned(),
@@ -135,12 +141,38 @@ fn role(map: &mut MapReader<'_>, texts: &mut Texts<'_>, out: &mut Findings) -> R
         shared_folders: parts::shared_folders(map, out),
         reload: parts::reload(map, out),
         steps: steps::read(map, texts, out),
-        hooks: parts::hooks(map, out),
+        hooks,
         one_at_a_time: map.optional("one_at_a_time", out),
         keep: map.optional("keep", out),
         data: data::read(map, out),
         needs: parts::needs(map, out),
     }
+}
+
+/// The names in entries of the form `{{ vars.NAME }}`.
+fn port_vars(ports: Option<&Tree>) -> Vec<String> {
+    let entries = ports.map_or(&[][..], |tree| tree.as_seq().unwrap_or(std::slice::from_ref(tree)));
+    let name = |entry: &Tree| {
+        Some(entry.as_str()?.strip_prefix("{{")?.strip_suffix("}}")?.trim().strip_prefix("vars.")?.to_owned())
+    };
+    entries.iter().filter_map(name).collect()
+}
+
+fn access(
+    map: &mut MapReader<'_>,
+    texts: &mut Texts<'_>,
+    out: &mut Findings,
+) -> Option<(AccessSpec, Option<HookSpec>)> {
+    let mut map = MapReader::new(map.get("access").filter(|tree| !tree.is_null())?, "`access`", out)?;
+    let program = map.required("program", "write the path of the program that tries and confirms the settings", out);
+    let files: Vec<String> = map.list("files", true, out);
+    if files.is_empty() {
+        map.missing("files", "list the paths of the files with the settings", out);
+    }
+    let find = map.optional::<Spanned<String>>("find", out).and_then(|name| texts.scalar(&name, out));
+    map.finish(out);
+    let find = find.map(|command| HookSpec { on: None, command, timeout: Duration::from_mins(1) });
+    Some((AccessSpec { program: program?, files }, find))
 }
 
 fn files(map: &mut MapReader<'_>, texts: &mut Texts<'_>, out: &mut Findings) -> Vec<RecipeFile> {

@@ -128,6 +128,46 @@ pub(super) fn exec(args: &ExecArgs, program: &Path) -> Result<String> {
     Ok(format!("{text}\n{EXEC_METHOD}"))
 }
 
+#[derive(Debug, clap::Args)]
+pub(super) struct PlayArgs {
+    /// Number of hosts
+    #[arg(long, default_value_t = 20)]
+    hosts: u8,
+    /// Number of tasks
+    #[arg(long, default_value_t = 20)]
+    tasks: usize,
+}
+
+const PLAY_METHOD: &str = "Method: one run of each. The hosts are namespaces with sshd on the same machine. Each task is the module `ping`, \
+    and the last one prints the result of `uname`. Both use the same `ansible-playbook`, with a fork for each host, and without facts or a \
+    search for Python. Over SSH, it uses pipelining and persistent connections. Aim: no more time than over SSH.";
+
+pub(super) fn play(&PlayArgs { hosts, tasks }: &PlayArgs, program: &Path) -> Result<String> {
+    setup::ensure()?;
+    if !setup::is_there("ansible-playbook") {
+        setup::install(&["ansible-core"])?;
+    }
+    let program = &fs_err::canonicalize(program)?;
+    let lab = Lab::new(SshHosts::with_program(hosts, program), program);
+    lab.up(hosts);
+    let last = "{ command: uname, register: name }, { debug: { var: name.stdout } }";
+    let tasks_text = "{ ping: }, ".repeat(tasks.saturating_sub(1));
+    lab.sandbox.write("site.yml", &format!("[{{ hosts: all, gather_facts: false, tasks: [{tasks_text}{last}] }}]"));
+    let (common, options) = ("export LC_ALL=C.UTF-8 ANSIBLE_PYTHON_INTERPRETER=/usr/bin/python3", "--forks $N");
+    let over_ssh = format!(
+        "{common} ANSIBLE_PIPELINING=1 ANSIBLE_SSH_ARGS=\"-F $CONFIG -o ControlMaster=auto -o ControlPersist=30\"; \
+         ansible-playbook -i \"$(seq -s , -f n%g $N),\" {options} site.yml"
+    );
+    let own = lab.time(&format!("{common}; $MUSTER play '*' site.yml -- {options}"), hosts)?;
+    let theirs = lab.time(&over_ssh, hosts)?;
+    Ok(format!(
+        "| hosts | tasks | Ansible over SSH | muster play | muster / SSH |\n|--:|--:|--:|--:|--:|\n| {hosts} | {tasks} | {} | {} | {:.2} |\n\n{PLAY_METHOD}",
+        milliseconds(theirs),
+        milliseconds(own),
+        own.div_duration_f64(theirs)
+    ))
+}
+
 pub(super) fn up(&UpArgs { new, existing }: &UpArgs, program: &Path) -> Result<String> {
     setup::ensure()?;
     let program = &fs_err::canonicalize(program)?;

@@ -60,6 +60,8 @@ enum Name {
     Exec(hosts::ExecArgs),
     /// `up` on 20 existing hosts, and adding a host to 1 and to 100
     Hosts(hosts::UpArgs),
+    /// A playbook with 20 tasks on 20 hosts, compared with Ansible over SSH with pipelining
+    Play(hosts::PlayArgs),
     /// 20, 50 and 100 nodes on the test server of EC2: time until ready, and calls
     Ec2(ec2::Args),
     /// Our gossip agent compared with Serf's: memory, joins, events, failures and queries, with 10 and 30 agents
@@ -100,6 +102,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         Name::Cli(cli) => ("cli", cli::run(cli, &program)?),
         Name::Exec(exec) => ("exec", hosts::exec(exec, &program)?),
         Name::Hosts(up) => ("hosts", hosts::up(up, &program)?),
+        Name::Play(play) => ("play", hosts::play(play, &program)?),
         Name::Ec2(ec2) => ("ec2", ec2::run(ec2, &program)?),
         Name::Slurm(slurm) => ("slurm", slurm::run(slurm, &program)?),
         Name::Vms(vms) => ("vms", vms::run(vms, &program)?),

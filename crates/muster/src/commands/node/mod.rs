@@ -1,6 +1,7 @@
 //! `muster node`: operations on single nodes, while the others keep running.
 
 mod snapshot;
+mod update;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -24,13 +25,14 @@ use muster_types::{ClusterName, NodeName, NodeSet, split_cluster};
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
 use crate::options::{ApplyArgs, OperationOptions};
 
-/// Operate on single nodes: drain, resume, stop, start, reboot, replace or remove them
+/// Operate on single nodes: drain, resume, stop, start, reboot, update, replace or remove them
 ///
 /// Nodes whose files refer to a changed node are reconfigured; other nodes are not touched.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  muster node drain compute-3            finish running jobs, start no new ones\n  \
                         muster node resume compute-3\n  muster node reboot @web --batch 1      one at a time\n  \
+                        muster node update '*'                 packages and kernel, one node at a time\n  \
                         muster node replace web-2 --yes        new machine with the same name\n  \
                         muster node snapshot create @db clean  save the disks of virtual machines\n  \
                   muster node rm slurm:compute-2         the group then has one node fewer"
@@ -50,6 +52,7 @@ enum Verb {
     Stop(NodeOperationArgs),
     /// Drain nodes, reboot them, check them and put them back into service
     Reboot(NodeOperationArgs),
+    Update(update::Args),
     /// Start stopped nodes; their data is kept
     Start(Worked),
     /// Give nodes a new machine with the same name
@@ -88,6 +91,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: Some(Section::Build(5)),
     documents: &[
         snapshot::DOCUMENTS,
+        update::DOCUMENTS,
         &[
             DocumentType::of::<muster_app::outcome::RunResult<'_>>("node-drain"),
             DocumentType::of::<muster_app::outcome::RunResult<'_>>("node-reboot"),
@@ -97,6 +101,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
             DocumentType::of::<muster_app::outcome::RunResult<'_>>("node-snapshot-restore"),
             DocumentType::of::<muster_app::outcome::RunResult<'_>>("node-start"),
             DocumentType::of::<muster_app::outcome::RunResult<'_>>("node-stop"),
+            DocumentType::of::<muster_app::outcome::RunResult<'_>>("node-update"),
         ],
     ],
     execution: |_| Execution { needs_secrets: true, ..Execution::new(Route::Change(Permission::Operate)) },
@@ -116,6 +121,7 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
         }
         Verb::Stop(arguments) => run_operation(NodeOperation::Stop, arguments, context).await,
         Verb::Reboot(arguments) => run_operation(NodeOperation::Reboot, arguments, context).await,
+        Verb::Update(args) => Box::pin(update::run(args, context)).await,
         Verb::Start(worked) => run_plan("start", worked, context).await,
         Verb::Replace(worked) => run_plan("replace", worked, context).await,
         Verb::Snapshot(args) => snapshot::run(args, context).await,

@@ -6,3 +6,4 @@ pub(crate) mod facts;
 pub(crate) mod load;
 pub(crate) mod memory_kills;
 pub(crate) mod mounts;
+pub(crate) mod reboot;

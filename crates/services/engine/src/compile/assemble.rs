@@ -17,7 +17,7 @@ use super::from_recipe::list::role_needs;
 use super::group::{Group, GroupBuilder};
 use super::hosts::listed_machines;
 use super::load::{Loader, files_of, with_inventories};
-use super::{Compiled, Options, Rejected, Source, functions, layers, secrets};
+use super::{Compiled, Options, Rejected, Source, functions, layers, ports, secrets};
 use crate::compile::placement::{Placement, choose};
 use crate::compile::render::early::EarlyRender;
 use crate::members::networks::Networks;
@@ -92,6 +92,7 @@ fn assemble(source: Source, options: &Options<'_>) -> Result<Compiled, Rejected>
         check_settings(&ready, options, &mut diagnostics);
         groups.insert(group.name.clone(), ready);
     }
+    ports::add(&spec, &servers, &mut groups);
     for group in &mut spec.groups {
         let server = servers.remove(&group.name).filter(|new| group.needs.iter().all(|need| need.value != new.value));
         group.needs.extend(server);

@@ -19,6 +19,7 @@ use muster_types::{GroupName, InterfaceAddress, NetworkSelector, NodeName};
 use parking_lot::Mutex;
 
 use super::ids::node_id;
+use super::ports::Listening;
 use super::{Member, Members, NodeValues, functions};
 use crate::members::networks::Networks;
 
@@ -242,6 +243,7 @@ pub(super) struct GroupValue {
     name: GroupName,
     pub(super) nodes: Vec<Arc<NodeValue>>,
     ports: Arc<[u16]>,
+    listening: Arc<Listening>,
     recipes: Vec<Spanned<RecipeRef>>,
 }
 
@@ -258,6 +260,8 @@ impl Object for GroupValue {
             "count" => Some(Value::from(self.nodes.len())),
             "nodes" => Some(list(&self.nodes)),
             "ports" => Some(self.ports.iter().copied().map(Value::from).collect()),
+            // Not among the keys, so that templates that print whole groups do not depend on it.
+            "listening" => Some(self.listening.value()),
             _ => None,
         }
     }
@@ -317,6 +321,7 @@ pub(super) fn joined(groups: &[Arc<GroupValue>]) -> Vec<Arc<NodeValue>> {
 pub(super) struct GroupFrame<'a> {
     pub(super) name: &'a GroupName,
     pub(super) ports: &'a Arc<[u16]>,
+    pub(super) listening: &'a Arc<Listening>,
     pub(super) recipes: &'a [Spanned<RecipeRef>],
 }
 
@@ -340,7 +345,7 @@ impl ClusterView {
         for (name, member) in members.0.iter() {
             of_group.entry(&member.group).or_default().push(Arc::new(NodeValue::new(name.clone(), member, &view)));
         }
-        for GroupFrame { name, ports, recipes } in groups {
+        for GroupFrame { name, ports, listening, recipes } in groups {
             let mut nodes = of_group.remove(name).unwrap_or_default();
             nodes.sort_by_cached_key(|node| node.name.index());
             for node in &nodes {
@@ -349,7 +354,7 @@ impl ClusterView {
             }
             view.groups_by_name.insert(name.to_string(), view.groups.len());
             let (name, ports, recipes) = (name.clone(), Arc::clone(ports), recipes.to_vec());
-            view.groups.push(Arc::new(GroupValue { name, nodes, ports, recipes }));
+            view.groups.push(Arc::new(GroupValue { name, nodes, ports, listening: Arc::clone(listening), recipes }));
         }
         view
     }

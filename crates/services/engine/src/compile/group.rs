@@ -17,6 +17,7 @@ use super::from_recipe::{FromRecipes, OfRecipe, Piece, RecipeInputs, from_recipe
 use super::functions::NAMES;
 use super::handlers::handlers;
 use super::load::{Loader, Verbatim};
+use super::ports::Listening;
 use super::{RecipeSettings, work};
 use crate::compile::placement::Placement;
 
@@ -27,6 +28,7 @@ pub(super) struct Group {
     pub(super) choices: Vec<Placement>,
     pub(super) provider: Value,
     pub(super) ports: Arc<[u16]>,
+    pub(super) listening: Arc<Listening>,
     /// Its recipes; one without an origin if it has none. Empty if its configuration is rendered elsewhere.
     pub(super) recipes: Vec<PreparedRecipe>,
     /// Cloud-configs in the order in which they are merged.
@@ -51,6 +53,8 @@ pub(super) struct Group {
     pub(super) numbers: Vec<Option<u32>>,
     /// For each host that boots from the network, see `ListedMachine::definition`.
     pub(super) definitions: Vec<String>,
+    /// What they need from the group that serves their boot files.
+    pub(super) server_ports: Vec<(&'static str, u16)>,
 }
 
 /// The variables and the health checks of one recipe of a group.
@@ -99,6 +103,7 @@ impl Group {
             provider: Value::from(choices[0].provider.as_str()),
             choices,
             ports: Arc::new([]),
+            listening: Arc::default(),
             recipes: Vec::new(),
             parts: Vec::new(),
             packages: BTreeSet::new(),
@@ -113,6 +118,7 @@ impl Group {
             hosts: Vec::new(),
             numbers: Vec::new(),
             definitions: Vec::new(),
+            server_ports: Vec::new(),
         }
     }
 
@@ -249,6 +255,7 @@ impl GroupBuilder<'_, '_> {
             parts: parts.collect(),
             provider: Value::from(choice.provider.as_str()),
             ports: ports.into(),
+            listening: Arc::default(),
             recipes: given.each.into_iter().map(|recipe| self.recipe(recipe)).collect(),
             packages: BTreeSet::new(),
             shared_folders: given.shared_folders,
@@ -270,6 +277,7 @@ impl GroupBuilder<'_, '_> {
                 .collect(),
             hosts: hosts.into_iter().map(host_tree).collect(),
             definitions: Vec::new(),
+            server_ports: Vec::new(),
             choices: vec![choice],
         }
     }

@@ -19,6 +19,7 @@ mod layers;
 mod load;
 mod merge;
 mod placement;
+mod ports;
 mod render;
 mod secrets;
 mod types;

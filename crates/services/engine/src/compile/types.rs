@@ -12,7 +12,7 @@ use muster_api::{GossipConfig, MysqlLogin, NodeFacts};
 use muster_doc::{Diagnostic, Tree};
 use muster_provider::{HostFolder, ImageBuilder, Size, Tags};
 use muster_provider::{ImageContent, SetupScript};
-use muster_recipe::SupportedSystems;
+use muster_recipe::{AccessSpec, SupportedSystems};
 use muster_spec::OnFailure;
 use muster_types::{DataKind, GroupName, NodeName};
 
@@ -88,6 +88,7 @@ pub struct RecipeSettings {
     pub data: Vec<DeclaredData>,
     /// The ports on which its nodes listen.
     pub ports: BTreeSet<u16>,
+    pub access: Vec<AccessSpec>,
     /// By the names of those of its recipes that list systems.
     pub systems: BTreeMap<String, SupportedSystems>,
 }

@@ -14,6 +14,7 @@ use muster_types::{ClientToken, MachineId, NodeName, Phase, Timestamp};
 use crate::EngineError;
 use crate::compile::DesiredNode;
 use crate::inspect::observe::volumes_of;
+use crate::node::access::AccessTurn;
 use crate::run::Run;
 use crate::run::fault::{Fault, Stop};
 use crate::run::outcome::NodeOutcome;
@@ -80,6 +81,7 @@ pub(crate) struct NodeRun<'a> {
     pub(crate) is_starting: bool,
     /// Remaining attempts by the failure policy of its group.
     pub(crate) tries: Tries,
+    pub(crate) access_turn: AccessTurn<'a>,
     pub(crate) extras: Vec<&'a Action>,
     pub(crate) leftovers: Vec<String>,
 }
@@ -113,6 +115,7 @@ impl<'a> NodeRun<'a> {
             outdated: String::new(),
             is_starting: false,
             tries,
+            access_turn: None,
             leftovers: Vec::new(),
         }
     }

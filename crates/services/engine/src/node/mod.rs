@@ -1,5 +1,6 @@
 //! Processes one node in a run, from its planned action until it is ready, removed, or failed with a reason.
 
+pub(crate) mod access;
 pub(crate) mod checks;
 pub(crate) mod config_diff;
 pub(crate) mod configure;
@@ -141,6 +142,9 @@ async fn become_ready(node: &mut NodeRun<'_>) -> Result<NodeOutcome, EngineError
         node.run.state.drop_member(node.name());
         return Ok(node.stay_unchanged(before, &failed).await);
     }
+    if let Err(failed) = Box::pin(access::wait_for_turn(node, before)).await {
+        return Ok(node.stay_unchanged(before, &failed).await);
+    }
     let mut verb = node.action.verb;
     while let Err(stop) = attempt(node, verb).await {
         let fault = match stop {
@@ -149,6 +153,7 @@ async fn become_ready(node: &mut NodeRun<'_>) -> Result<NodeOutcome, EngineError
         };
         let Some(next) = try_again(node, &fault).await else {
             node.run.rolling.fail(node.action);
+            access::give_up_turn(node);
             if group_turn.is_some() {
                 node.run.turns.fail(&node.action.group, node.name());
             }
@@ -204,6 +209,7 @@ pub(crate) async fn attempt(node: &mut NodeRun<'_>, verb: Verb) -> Result<(), St
     Box::pin(crate::certificates::provide::provide(node)).await?;
     configure::configure(node).await?;
     Box::pin(data::complete_claims(node)).await?;
+    Box::pin(access::bring_into_force(node)).await?;
     Box::pin(owner_tasks::run_owner_tasks(node)).await?;
     drain::resume(node).await
 }

@@ -20,6 +20,16 @@ pub(super) fn of_nodes(nodes: &[NodeStatus], reports: Reports<'_>) -> Vec<Condit
     nodes.iter().map(|node| of_node(node, reports)).collect()
 }
 
+/// A warning for each node whose updates wait for a reboot.
+pub(super) fn of_reboots(replies: &Replies) -> impl Iterator<Item = Condition> {
+    replies.iter().filter_map(|(node, reply)| {
+        let reason = reply.as_ref().ok()?.reboot_reason().filter(|reason| !reason.is_empty())?;
+        let cause = format!("it needs a reboot: {reason}");
+        let condition = Condition::new(ResourceKind::Host, node.as_str(), HealthState::Warning, cause);
+        Some(condition.with_remedy("`muster node reboot NODES --batch 1` drains and reboots one node after the other"))
+    })
+}
+
 pub(super) fn of_unrecorded(members: &BTreeSet<NodeName>) -> Option<Condition> {
     let cause = format!("this state does not know the hosts of {}", fold_names(members.iter().map(NodeName::as_str)));
     let condition = Condition::new(ResourceKind::Network, "members", HealthState::Unknown, cause);

@@ -34,7 +34,7 @@ pub struct FileChange {
     pub diff: String,
 }
 
-pub(super) struct Comparison<'a> {
+pub(crate) struct Comparison<'a> {
     engine: &'a Engine,
     desired_state: &'a dyn DesiredState,
     prepared: &'a Prepared,
@@ -70,7 +70,7 @@ impl Engine {
 }
 
 impl<'a> Comparison<'a> {
-    pub(super) fn new(engine: &'a Engine, desired_state: &'a dyn DesiredState, prepared: &'a Prepared) -> Self {
+    pub(crate) fn new(engine: &'a Engine, desired_state: &'a dyn DesiredState, prepared: &'a Prepared) -> Self {
         let guesses = [2, 64].map(|seed| guessed(prepared, seed));
         let redactor = Redactor::new(engine.config.redact.clone());
         redactor.learn(&prepared.known.members);
@@ -78,7 +78,7 @@ impl<'a> Comparison<'a> {
     }
 
     /// The steps of the last configuration on the machine that the node will have.
-    pub(super) fn applied(&self, node: &NodeName, verb: Verb) -> Vec<Step> {
+    pub(crate) fn applied(&self, node: &NodeName, verb: Verb) -> Vec<Step> {
         let record =
             self.prepared.observation.records.get(node).filter(|_| !matches!(verb, Verb::Create | Verb::Replace));
         let applied = record.and_then(|record| parse_document(record.document.as_ref()?.expose()).ok());
@@ -86,7 +86,7 @@ impl<'a> Comparison<'a> {
     }
 
     /// The steps of the node's configuration with one of the guesses.
-    pub(super) fn render(&self, node: &NodeName, guess: usize) -> Option<Vec<Step>> {
+    pub(crate) fn render(&self, node: &NodeName, guess: usize) -> Option<Vec<Step>> {
         Some(parse_document(&self.desired_state.render(node, &self.guesses[guess]).ok()?.document).ok()?.steps)
     }
 

@@ -2,6 +2,7 @@
 //!
 //! Each kind returns its entries together with the orders that carry them out, and a run has nothing but those orders.
 
+mod access;
 pub(crate) mod cloud;
 mod data;
 pub(crate) mod expiry;
@@ -75,6 +76,7 @@ impl Engine {
         changes.extend(Box::pin(network_boot::plan(&self.config, &mut prepared)).await?);
         changes.extend(volumes::plan(&self.config, &prepared).await?);
         changes.extend(data::plan(&self.config, desired_state, &prepared).await?);
+        changes.extend(Box::pin(access::plan(self, desired_state, &prepared)).await);
         changes.extend(expiry_change(&prepared));
         prepared.plan =
             prepared.plan.with_changes(changes).with_clouds(summaries).with_hosts(&desired_state.reading().hosts);

@@ -17,6 +17,7 @@ pub(crate) mod rollback;
 pub(crate) mod rolling;
 pub(crate) mod stragglers;
 pub(crate) mod up;
+pub(crate) mod update;
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -38,6 +39,7 @@ use crate::inspect::ownership::tagged_generation;
 use crate::lease::LeaseGuard;
 use crate::members::seeds::SeedNodes;
 use crate::members::state::{InitialState, RunState};
+use crate::node::access::AccessTrials;
 use crate::run::fault::{Fault, Stop};
 use crate::run::group_turns::GroupTurns;
 use crate::run::image_builds::ImageBuilds;
@@ -80,6 +82,7 @@ pub(crate) struct Run<'a> {
     pub(crate) agent_slots: Semaphore,
     pub(crate) rolling: Rolling,
     pub(crate) turns: GroupTurns,
+    pub(crate) access: AccessTrials,
     /// Held while a node runs commands that only one node of the cluster may run.
     pub(crate) once: tokio::sync::Mutex<()>,
     pub(crate) pace: StragglerDetector,
@@ -112,6 +115,7 @@ impl<'a> Run<'a> {
             agent_slots: Semaphore::new(config.limits.agents_max),
             rolling: Rolling::new(&config.policy, desired.len()),
             turns: GroupTurns::new(desired, &config.policy),
+            access: AccessTrials::default(),
             once: tokio::sync::Mutex::default(),
             pace: plan.map(StragglerDetector::new).unwrap_or_default(),
             machine_lists: MachineLists::new(&config.providers),

@@ -19,12 +19,12 @@ use crate::compile::{DesiredNode, HookKind};
 use crate::desired_state::DesiredState;
 use crate::node::context::{NodePart, NodeRun};
 use crate::node::drain::Reason;
-use crate::node::{checks, configure, drain, join, machine};
+use crate::node::{access, checks, configure, drain, join, machine};
 use crate::planning::prepared::Prepared;
 use crate::run::fault::{Fault, Stop};
 use crate::run::outcome::{NodeOutcome, Outcome, exit_as};
 use crate::run::results::{Parts, emit_end};
-use crate::run::{Run, RunContext, Start};
+use crate::run::{Run, RunContext, Start, update};
 use crate::{Engine, EngineError};
 
 /// An operation on existing nodes.
@@ -39,6 +39,8 @@ pub enum NodeOperation {
     Reboot,
     /// Their agents are replaced by this program: in place if the provider can, or else by a reboot.
     Upgrade,
+    /// Drained, their packages updated, rebooted if these need it, checked, resumed.
+    Update,
 }
 
 impl NodeOperation {
@@ -49,7 +51,13 @@ impl NodeOperation {
             Self::Stop => "stop",
             Self::Reboot => "reboot",
             Self::Upgrade => "upgrade",
+            Self::Update => "update",
         }
+    }
+
+    /// Whether nodes are out of service for a while, and then return.
+    pub fn restarts(self) -> bool {
+        matches!(self, Self::Reboot | Self::Upgrade | Self::Update)
     }
 
     /// The phase of nodes after the operation.
@@ -57,7 +65,7 @@ impl NodeOperation {
         match self {
             Self::Drain => Phase::Draining,
             Self::Stop => Phase::Stopped,
-            Self::Resume | Self::Reboot | Self::Upgrade => Phase::Ready,
+            Self::Resume | Self::Reboot | Self::Upgrade | Self::Update => Phase::Ready,
         }
     }
 }
@@ -267,9 +275,7 @@ async fn operate(
     };
     let (turns, group) = (&node.run.turns, &node.action.group);
     let _group_turn = turns.change(group).await;
-    if let Some(failed) =
-        turns.failed(group).filter(|_| matches!(operation, NodeOperation::Reboot | NodeOperation::Upgrade))
-    {
+    if let Some(failed) = turns.failed(group).filter(|_| operation.restarts()) {
         return Ok(node.stay_unchanged(node.record.phase, &failed).await);
     }
     let done = match (node.machine.as_ref().map(|machine| machine.state), refused) {
@@ -285,6 +291,7 @@ async fn operate(
             NodeOperation::Stop => power_off(node, state, stop).await,
             NodeOperation::Reboot => reboot(node).await,
             NodeOperation::Upgrade => upgrade(node).await,
+            NodeOperation::Update => Box::pin(update(node)).await,
         },
     };
     match done {
@@ -363,6 +370,19 @@ async fn upgrade(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     Ok(finish_as(node, &intent, before).await?)
 }
 
+async fn update(node: &mut NodeRun<'_>) -> Result<(), Stop> {
+    drain::withdraw(node, Drained::Stopped, Reason::Reboot).await?;
+    if update::install(node).await? {
+        return reboot(node).await;
+    }
+    let (_, rendered) = configure::render(node).await?;
+    let link = node.link()?;
+    checks::run_checks(node, &link, &rendered).await?;
+    node.leaving = node.record.drained == Some(Drained::Stopped);
+    drain::resume(node).await?;
+    Ok(node.save().await?)
+}
+
 async fn reboot(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     let before = node.record.phase;
     let link = node.link()?;
@@ -384,6 +404,7 @@ async fn reboot(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     if is_diskless {
         Box::pin(join::join(node)).await?;
         Box::pin(configure::restore(node)).await?;
+        Box::pin(access::bring_into_force(node)).await?;
         node.record.enrol_token = None;
     } else {
         wait_until_back(node, boot).await?;

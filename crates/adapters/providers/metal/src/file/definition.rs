@@ -112,6 +112,12 @@ impl ListedMachines for Listed {
             has_disk: mode != Mode::Diskless,
             image: (mode == Mode::Installer).then(|| INSTALLER_IMAGE.to_owned()),
             served_by: settings.boot_from,
+            server_ports: vec![
+                ("udp", muster_netboot::dhcp::SERVER_PORT),
+                ("udp", muster_netboot::dhcp::PROXY_PORT),
+                ("udp", muster_netboot::tftp::PORT),
+                ("tcp", crate::boot::config::HTTP_PORT),
+            ],
         }
     }
 

@@ -157,7 +157,8 @@ impl FromRecipes {
         }
         let folders = function.shared_folders().into_iter();
         self.shared_folders.extend(folders.map(|folder| (at, folder.path.clone(), when(folder.when.as_ref()))));
-        self.ports.extend(function.ports());
+        self.ports.extend(function.ports_with(&own.vars));
+        self.for_owner.access.extend(function.access().cloned());
         self.keep |= function.keep();
         self.for_owner.one_at_a_time |= function.one_at_a_time();
         let changed = function.parts.iter().flat_map(|part| &part.files).filter(|file| file.changed_by_commands);

@@ -62,6 +62,7 @@ pub(in crate::compile) fn describe(
         group.choices[0].image = Some(image.clone());
     }
     let server = machines[0].served_by.clone();
+    group.server_ports.clone_from(&machines[0].server_ports);
     group.definitions = machines.into_iter().map(|machine| machine.definition).collect();
     let (server, span) = server.and_then(|tree| Some((tree.as_str()?.to_owned(), tree.span)))?;
     let others = spec.groups.iter().filter(|other| other.name != own.name);

@@ -71,8 +71,8 @@ impl Compiled {
 
     fn new_view(&self, members: &Members) -> ClusterView {
         let groups = self.spec.groups.iter().filter_map(|spec| {
-            let ports = &self.groups.get(&spec.name)?.ports;
-            Some(GroupFrame { name: &spec.name, ports, recipes: &spec.recipes })
+            let Group { ports, listening, .. } = self.groups.get(&spec.name)?;
+            Some(GroupFrame { name: &spec.name, ports, listening, recipes: &spec.recipes })
         });
         ClusterView::new(groups, members, &self.cluster_id(), self.spec.section())
     }

@@ -1,5 +1,7 @@
 //! Updates the agents of a cluster to the version of this program.
 
+pub mod packages;
+
 use std::collections::BTreeSet;
 
 use muster_api::StatusDocument;

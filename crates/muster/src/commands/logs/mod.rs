@@ -1,4 +1,6 @@
-//! `muster logs`: shows the events of a cluster, or the output of a node's configuration.
+//! `muster logs`: shows the events of a cluster, the output of a node's configuration, or the journals of nodes.
+
+mod journal;
 
 use std::time::Duration;
 
@@ -10,7 +12,7 @@ use muster_cluster::agents::{Agents, NodeUnavailable};
 use muster_cluster::open::Opened;
 use muster_console::context::CommandContext;
 use muster_console::output::printer::{Tone, one_line, with_head};
-use muster_operations::console;
+use muster_operations::logs::console;
 use muster_provider::Tags;
 use muster_types::NodeName;
 
@@ -21,14 +23,16 @@ const LINES_MAX: u32 = 100_000;
 /// A slow provider must not hold back the log.
 const REMARK_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Show the events of a cluster, or the output of a node's configuration steps
+/// Show the events of a cluster, the output of a node's configuration steps, or the journals of nodes
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  muster logs                        events of the cluster\n  \
                         muster logs web-1 --follow         output of its configuration, live\n  \
-                        muster logs web-1 --step 'runcmd[0]'\n  muster logs web-1 --console        console of the machine; also with --follow")]
+                        muster logs web-1 --step 'runcmd[0]'\n  muster logs web-1 --console        console of the machine; also with --follow\n  \
+                        muster logs '*' --journal --grep 'out of memory' --since 2d\n  \
+                        muster logs @web --journal --unit nginx --follow")]
 pub(crate) struct Args {
-    /// The node; default: the events of the cluster, which are kept after `down`
-    node: Option<NodeName>,
+    /// The node, or with --journal a node set; default: the events of the cluster, which are kept after `down`
+    node: Option<String>,
     /// Number of lines from the end
     #[arg(short = 'n', long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=i64::from(LINES_MAX)))]
     lines: u32,
@@ -41,17 +45,30 @@ pub(crate) struct Args {
     /// Show the machine's console instead
     #[arg(long, requires = "node")]
     console: bool,
+    /// Search the journals of these nodes instead, and merge them by time
+    #[arg(long, requires = "node", conflicts_with_all = ["console", "step"])]
+    journal: bool,
+    #[command(flatten)]
+    filter: journal::Filter,
 }
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: Some(Section::Inspect(4)),
-    documents: &[&[DocumentType::of::<muster_api::LogLine>("logs")]],
-    execution: |_| Execution { ends_with_reader: true, ..Execution::new(Route::Look(Permission::Read)) },
+    documents: &[&[DocumentType::of::<muster_api::LogLine>("logs")], journal::DOCUMENTS],
+    execution: |args| match args.node.as_ref().filter(|_| args.journal) {
+        Some(nodes) => journal::execution(nodes),
+        None => Execution { ends_with_reader: true, ..Execution::new(Route::Look(Permission::Read)) },
+    },
     run: Run::Command(|args, context| Box::pin(run(args, context))),
 };
 
 async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let Some(node) = &args.node else { return events(&args, context).await };
+    if args.journal {
+        return Box::pin(journal::run(node.clone(), args, context)).await;
+    }
+    let node =
+        &node.parse::<NodeName>().map_err(|error| Failure::usage(error, "name one node; `--journal` takes several"))?;
     let opened = context.open(None).await?;
     if args.console {
         return show_console(&args, node, &opened, context).await;

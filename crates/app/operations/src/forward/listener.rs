@@ -1,0 +1,93 @@
+//! Opens ports of this machine that only the user's own programs can use, and passes their connections on.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+
+use muster_app::error::Failure;
+use muster_app::exit::ExitStatus;
+use muster_app::report::{Report, Reporter};
+use muster_stdx::{OnError, Supervisor};
+use muster_sys::peer::SocketOwners;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
+
+use super::Forwarder;
+
+/// Maximum number of concurrent connections for each port; further ones wait.
+const CONNECTIONS_MAX: usize = 256;
+
+/// Where the connections to a port go.
+pub enum Destination {
+    Port(Arc<Forwarder>, u16),
+    /// A program that is started for each connection, and has it as its standard input and output.
+    Program(Vec<String>),
+}
+
+pub struct LocalPorts {
+    /// Cancelling its token closes the ports. It is cancelled when a port fails.
+    pub supervisor: Supervisor,
+    /// Gets the reason when a connection cannot be passed on.
+    pub reporter: Arc<dyn Reporter>,
+}
+
+impl LocalPorts {
+    /// Opens the port `own`, or a free one if it is 0. Returns its address.
+    pub async fn open(&self, own: u16, destination: Destination) -> Result<SocketAddr, Failure> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, own)).await.map_err(|error| taken(own, error))?;
+        let at = listener.local_addr()?;
+        let owners = SocketOwners::of(at).map_err(|error| {
+            let message = format!("cannot restrict the port to your user: {error}");
+            Failure::new(message, "load the kernel module: `sudo modprobe tcp_diag`", ExitStatus::FAILED)
+        })?;
+        let ports = Self { supervisor: self.supervisor.clone(), reporter: Arc::clone(&self.reporter) };
+        self.supervisor.spawn("port", OnError::Shutdown, ports.accept(listener, owners, Arc::new(destination)));
+        Ok(at)
+    }
+
+    async fn accept(self, listener: TcpListener, owners: SocketOwners, to: Arc<Destination>) -> std::io::Result<()> {
+        let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+        loop {
+            let permit = Arc::clone(&room).acquire_owned().await.map_err(std::io::Error::other)?;
+            let (connection, peer) = listener.accept().await?;
+            if !connection.local_addr().and_then(|here| owners.is_trusted(here, peer)).unwrap_or(false) {
+                continue;
+            }
+            let (to, reporter) = (Arc::clone(&to), Arc::clone(&self.reporter));
+            self.supervisor.spawn("call", OnError::Log, async move {
+                let _permit = permit;
+                if let Err(failure) = Box::pin(to.serve(connection)).await {
+                    reporter.report(Report::Failed(&failure));
+                }
+                Ok::<_, std::io::Error>(())
+            });
+        }
+    }
+}
+
+impl Destination {
+    async fn serve(&self, mut connection: TcpStream) -> Result<(), Failure> {
+        connection.set_nodelay(true)?;
+        match self {
+            Self::Port(forwarder, port) => {
+                let (input, output) = connection.split();
+                forwarder.to_port(*port, input, output).await
+            }
+            Self::Program(words) => {
+                let socket = connection.into_std()?;
+                socket.set_nonblocking(false)?;
+                let mut command = tokio::process::Command::new(&words[0]);
+                command.args(&words[1..]).stdin(OwnedFd::from(socket.try_clone()?)).stdout(OwnedFd::from(socket));
+                // It reports its own failure.
+                command.kill_on_drop(true).status().await?;
+                Ok(())
+            }
+        }
+    }
+}
+
+fn taken(port: u16, error: std::io::Error) -> Failure {
+    let message = anyhow::Error::from(error).context(format!("cannot open port {port} on this machine"));
+    let hint = format!("choose another port, or find the program that uses it: ss -ltnp sport = :{port}");
+    Failure::Error { error: message, hint, status: ExitStatus::FAILED }
+}

@@ -1,0 +1,5 @@
+//! Reads the consoles and the journals of nodes.
+
+pub mod console;
+mod entry;
+pub mod journal;

@@ -1,0 +1,67 @@
+//! Finds the nodes whose packages have updates, or that need a reboot.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, stream};
+use muster_app::error::Failure;
+use muster_app::exit::ExitStatus;
+use muster_cluster::agents::Agents;
+use muster_cluster::open::Opened;
+use muster_engine::UPDATE_SCRIPT;
+use muster_store::{Drained, NodeRecord};
+use muster_types::{NodeName, OneLine};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::exec::{self, Collected};
+
+/// Includes the wait for another run of the package manager.
+const LIST_TIMEOUT: Duration = Duration::from_mins(30);
+const NODES_AT_ONCE: usize = 16;
+
+/// What an update would do on one node.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct PendingUpdate {
+    pub node: NodeName,
+    pub packages: Vec<String>,
+    /// Why it needs a reboot already.
+    pub reboot: Option<String>,
+    /// An interrupted run has left it drained.
+    pub unfinished: bool,
+}
+
+/// Fetches the lists of packages on each node, and returns the nodes with something to do. Fails if one of them cannot tell.
+pub async fn pending(opened: &Opened, nodes: Vec<NodeRecord>) -> Result<Vec<PendingUpdate>, Failure> {
+    let agents = Arc::new(Agents::new(opened)?);
+    let results = stream::iter(nodes).map(|node| of_node(&agents, node)).buffered(NODES_AT_ONCE);
+    let (mut found, mut problems) = (Vec::new(), Vec::new());
+    for result in results.collect::<Vec<_>>().await {
+        match result {
+            Ok(update) if update.packages.is_empty() && update.reboot.is_none() && !update.unfinished => {}
+            Ok(update) => found.push(update),
+            Err(problem) => problems.push(OneLine(&opened.redactor().cleaned(&problem)).to_string()),
+        }
+    }
+    if problems.is_empty() {
+        return Ok(found);
+    }
+    let message =
+        format!("nothing was updated, since the updates of these nodes are unknown:\n  {}", problems.join("\n  "));
+    Err(Failure::new(message, "repair them, or select only the other nodes", ExitStatus::FAILED))
+}
+
+async fn of_node(agents: &Arc<Agents>, node: NodeRecord) -> Result<PendingUpdate, String> {
+    let command = ["sh", "-c", UPDATE_SCRIPT, "update", "list"].map(Into::into).to_vec();
+    let listing = exec::on_node(agents, node.clone(), (command, Some(LIST_TIMEOUT)), Arc::new(Collected));
+    let report = listing.map_err(|failure| failure.message())?.await;
+    report.problem().map_or(Ok(()), Err)?;
+    let client = agents.of(&node).await.map_err(|absence| absence.to_string())?;
+    let status = client.status().await.map_err(|error| muster_stdx::chain(&error))?;
+    Ok(PendingUpdate {
+        packages: report.stdout.lines().map(str::to_owned).collect(),
+        reboot: status.reboot_reason().filter(|reason| !reason.is_empty()).map(str::to_owned),
+        unfinished: node.drained == Some(Drained::Stopped),
+        node: node.name,
+    })
+}

@@ -1,0 +1,236 @@
+//! `muster file import flock`: converts the inventory, the networks and the boot server of Flock into a cluster file.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use muster_app::document::{VERSION, Version};
+use muster_app::error::Failure;
+use muster_app::exit::ExitStatus;
+use muster_app::paths;
+use muster_console::context::CommandContext;
+use muster_doc::SourceMap;
+use muster_inventory::{Files, Host};
+use muster_types::{ClusterName, GroupName};
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::json;
+
+use crate::Plain;
+use crate::network::{BootServer, Networks};
+
+const FILE_BYTES_MAX: u64 = 16 << 20;
+
+/// Convert Flock's `hosts`, `networks.yml` and `space/hosts`. The hosts become existing machines, and the profile `baseline` replaces
+/// the playbooks `bootstrap`, `secure` and `ground`
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  muster file import flock ~/flock\n  muster file import flock . --hosts hpc -o -")]
+pub struct Args {
+    /// Flock's folder
+    #[arg(value_name = "DIR", default_value = ".")]
+    from: PathBuf,
+    /// The inventory, relative to that folder
+    #[arg(long, value_name = "FILE", env = "ANSIBLE_HOSTS", default_value = "hosts")]
+    hosts: String,
+    /// The name of the cluster
+    #[arg(long, value_name = "NAME", default_value = "flock")]
+    name: ClusterName,
+    /// The cluster file to write; `-` prints it
+    #[arg(short, long, value_name = "FILE", default_value = paths::DEFAULT_FILE)]
+    output: PathBuf,
+}
+
+/// The cluster file that was made from the files of Flock.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct FlockImport<'a> {
+    version: Version,
+    cluster: &'a ClusterName,
+    /// The node of each host.
+    nodes: BTreeMap<String, String>,
+    text: &'a str,
+    /// What was not converted.
+    notes: &'a [String],
+}
+
+muster_app::documents! {
+    /// Those whose types belong to this crate.
+    pub const DOCUMENTS:
+    "import-flock" => FlockImport<'_>,
+}
+
+/// A host with the groups of the inventory that it is in.
+type Member = (Host, Vec<String>);
+
+pub fn run(args: &Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
+    let (folder, printer) = (Folder(std::path::absolute(&args.from)?), &context.printer);
+    let groups = folder.groups(&args.hosts)?;
+    let mut networks = folder.networks()?;
+    let boot =
+        folder.text("space/hosts")?.map(|text| BootServer::of(&text).map_err(|cause| bad("space/hosts", &cause)));
+    let mut notes = std::mem::take(&mut networks.notes);
+    for (host, _) in groups.values().flatten() {
+        notes.extend(
+            host.unsupported.iter().map(|setting| format!("`{}` of {} has no equivalent", setting.name, host.name)),
+        );
+    }
+    let text = folder.cluster_file(&args.name, &groups, &networks, boot.transpose()?.as_ref())?;
+    let is_shown = args.output == Path::new("-");
+    if !is_shown && args.output.exists() {
+        let message = format!("{} already exists; nothing was written", args.output.display());
+        return Err(Failure::usage(message, "remove it, or choose another file with `-o FILE`"));
+    } else if !is_shown {
+        muster_stdx::write_atomic(&args.output, text.as_bytes(), 0o600)?;
+    }
+    let named = groups.iter().flat_map(|(group, members)| {
+        (1..).zip(members).map(move |(index, (host, _))| (host.name.clone(), format!("{group}-{index}")))
+    });
+    let nodes: BTreeMap<String, String> = named.collect();
+    if !printer.is_text() {
+        printer.json(&FlockImport { version: VERSION, cluster: &args.name, nodes, text: &text, notes: &notes })?;
+        return Ok(ExitStatus::DONE);
+    }
+    notes.iter().for_each(|note| context.reporter.warning(&format!("not converted: {note}")));
+    if is_shown {
+        printer.data(&text);
+    } else {
+        printer.line(&format!("wrote {}", args.output.display()));
+        nodes.iter().for_each(|(host, node)| printer.line(&format!("{host} becomes the node {node}")));
+        printer.hint(&format!("`muster plan {}` shows what `muster up` would do", args.output.display()));
+    }
+    Ok(ExitStatus::DONE)
+}
+
+fn bad(file: &str, cause: &str) -> Failure {
+    Failure::new(format!("{file}: {cause}"), "correct the file; nothing was written", ExitStatus::BAD_FILE)
+}
+
+struct Folder(PathBuf);
+
+impl Files for Folder {
+    fn read(&self, path: &str) -> Option<Vec<u8>> {
+        muster_stdx::read_at_most(fs_err::File::open(self.0.join(path)).ok()?, FILE_BYTES_MAX).ok()?
+    }
+
+    fn list(&self, folder: &str) -> Option<Vec<String>> {
+        let entries = fs_err::read_dir(self.0.join(folder)).ok()?.flatten();
+        Some(entries.filter_map(|entry| entry.file_name().into_string().ok()).collect())
+    }
+}
+
+impl Folder {
+    /// `None` if the file does not exist.
+    fn text(&self, name: &str) -> Result<Option<String>, Failure> {
+        if !self.0.join(name).exists() {
+            return Ok(None);
+        }
+        let bytes = self.read(name).ok_or_else(|| bad(name, "it cannot be read, or is larger than 16 MiB"))?;
+        Ok(Some(muster_doc::decode(&bytes).ok_or_else(|| bad(name, "it is not UTF-8"))?.to_string()))
+    }
+
+    fn networks(&self) -> Result<Networks, Failure> {
+        let Some(text) = self.text("networks.yml")? else { return Ok(Networks::default()) };
+        let mut sources = SourceMap::default();
+        match muster_doc::parse(&mut sources, "networks.yml", &text) {
+            (_, diagnostics) if diagnostics.iter().any(muster_doc::Diagnostic::is_error) => {
+                Err(Failure::Rejected { sources, diagnostics })
+            }
+            (tree, _) => Ok(tree.as_ref().map(Networks::of).unwrap_or_default()),
+        }
+    }
+
+    /// A node has one group: the largest of its host's groups that not all hosts are in, or else one that is named after the host.
+    fn groups(&self, file: &str) -> Result<BTreeMap<GroupName, Vec<Member>>, Failure> {
+        let inventory = muster_inventory::read(file, self).map_err(|error| {
+            Failure::new(error, "name Flock's folder, and its inventory with `--hosts`", ExitStatus::BAD_FILE)
+        })?;
+        let hosts = |pattern: &str| inventory.hosts(pattern, Arc::new(Plain)).map_err(|cause| bad(file, &cause));
+        let all = hosts("all")?;
+        let names = inventory.group_names().filter(|name| !matches!(*name, "all" | "ungrouped"));
+        let mut listed: Vec<(&str, Vec<Host>)> = names.map(|name| (name, hosts(name).unwrap_or_default())).collect();
+        listed.sort_by_key(|(_, members)| (members.len() == all.len(), std::cmp::Reverse(members.len())));
+        let mut groups: BTreeMap<GroupName, Vec<Member>> = BTreeMap::new();
+        for host in all {
+            let own = listed.iter().filter(|(_, members)| members.iter().any(|member| member.name == host.name));
+            let own: Vec<String> = own.map(|(name, _)| (*name).to_owned()).collect();
+            let stem = host
+                .name
+                .split('.')
+                .next()
+                .unwrap_or_default()
+                .trim_end_matches(|it: char| it.is_ascii_digit() || it == '-');
+            let valid = |name: &str| GroupName::new(name.to_lowercase().replace('_', "-")).ok();
+            let group = own.iter().map(String::as_str).chain([stem, "hosts"]).find_map(valid);
+            groups.entry(group.expect("`hosts` is a valid name")).or_default().push((host, own));
+        }
+        if groups.is_empty() { Err(bad(file, "it lists no host")) } else { Ok(groups) }
+    }
+
+    fn cluster_file(
+        &self,
+        name: &ClusterName,
+        groups: &BTreeMap<GroupName, Vec<Member>>,
+        networks: &Networks,
+        boot: Option<&BootServer>,
+    ) -> Result<String, Failure> {
+        let mut text = format!("cluster: {name}\n");
+        let key = Some(self.0.join("keys/sysop")).filter(|path| path.exists());
+        let system = networks.named.get("system").map(ToString::to_string);
+        let ssh =
+            [("user", Some(json!("sysop"))), ("key", key.map(|path| json!(path))), ("network", system.map(Into::into))];
+        writeln!(text, "ssh: {}", mapping(ssh)).ok();
+        if !networks.named.is_empty() {
+            let named = networks.named.iter().map(|(name, subnet)| (name.as_str(), Some(json!(subnet.to_string()))));
+            writeln!(text, "networks: {}", mapping(named)).ok();
+        }
+        if let Some(boot) = boot {
+            let card = boot.interface().unwrap_or_else(|| format!("THE CARD WITH {}", boot.address));
+            let gateway = boot.gateway.map(|gateway| json!(gateway));
+            let metal = [
+                ("interface", Some(json!(card))),
+                ("subnet", Some(json!(boot.subnet.to_string()))),
+                ("gateway", gateway),
+            ];
+            let advice = "# For blank machines, add this, and a group with `provider: metal` whose hosts have a `mac`:";
+            writeln!(text, "{advice}\n# metal: {}", mapping(metal)).ok();
+        }
+        text.push_str("groups:\n");
+        for (group, members) in groups {
+            writeln!(text, "  {group}:\n    hosts:").ok();
+            for (index, member) in (1..).zip(members) {
+                writeln!(text, "      - {}", entry(member, group, index)).ok();
+            }
+        }
+        text.push_str(
+            "# `muster up --profile baseline` replaces `bootstrap`, `secure` and `ground`.\nprofiles:\n  baseline:\n",
+        );
+        let keys =
+            self.text("keys/sysop.pub")?.map(|key| json!([{ "name": "sysop", "ssh_authorized_keys": [key.trim()] }]));
+        let operators = Some(&networks.operators).filter(|list| !list.is_empty()).map(|list| json!(list));
+        writeln!(text, "    vars: {}\n    groups:", mapping([("admins", keys), ("admin_from", operators)])).ok();
+        for group in groups.keys() {
+            writeln!(text, "      {group}: {{ recipe: baseline }}").ok();
+        }
+        Ok(text)
+    }
+}
+
+/// The host's name and its other groups remain as groups for Ansible.
+fn entry((host, groups): &Member, group: &GroupName, index: u32) -> String {
+    let is_own = |name: &&String| *name == group.as_str() || **name == format!("{group}-{index}");
+    let others: Vec<&String> = std::iter::once(&host.name).chain(groups).filter(|name| !is_own(name)).collect();
+    mapping([
+        ("address", Some(json!(host.address))),
+        ("user", host.user.as_ref().map(|user| json!(user))),
+        ("port", host.port.map(Into::into)),
+        ("key", host.key.as_ref().map(|key| json!(key))),
+        ("jump", host.jump.as_ref().map(|jump| json!(jump))),
+        ("vars", (!others.is_empty()).then(|| json!({ "ansible_groups": others }))),
+    ])
+}
+
+/// YAML on one line, without the missing values.
+fn mapping<'a>(entries: impl IntoIterator<Item = (&'a str, Option<serde_json::Value>)>) -> String {
+    let entries = entries.into_iter().filter_map(|(key, value)| Some(format!("{key}: {}", value?)));
+    format!("{{ {} }}", entries.collect::<Vec<_>>().join(", "))
+}

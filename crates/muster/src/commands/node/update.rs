@@ -1,0 +1,87 @@
+//! `muster node update`: shows the pending updates of nodes, and installs them on one node after the other.
+
+use muster_app::document::{VERSION, Version};
+use muster_app::documents;
+use muster_app::error::Failure;
+use muster_app::exit::ExitStatus;
+use muster_cluster::run::node_operations::{OperationRequest, operate};
+use muster_console::context::CommandContext;
+use muster_console::output::printer::one_line;
+use muster_engine::{Extent, NodeOperation};
+use muster_operations::upgrade::packages::{PendingUpdate, pending};
+use muster_plan::Batch;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::Chosen;
+use crate::options::DrainOptions;
+
+/// Update packages and kernel: drain each node, install, reboot it if needed, check it, and put it back into service
+///
+/// Lists the updates, and asks. Stops at the first failure, and leaves that node drained. No package is removed, and changed
+/// configuration files are kept.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  muster node update '*' --dry-run\n  muster node update @compute --batch 10%")]
+pub(super) struct Args {
+    #[command(flatten)]
+    chosen: Chosen,
+    /// Only list the updates
+    #[arg(long)]
+    dry_run: bool,
+    /// Update this many nodes at a time, such as 2 or 10%
+    #[arg(long, value_name = "NODES", default_value = "1")]
+    batch: Batch,
+    #[command(flatten)]
+    draining: DrainOptions,
+}
+
+/// The nodes that an update would change.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct PendingUpdates {
+    version: Version,
+    nodes: Vec<PendingUpdate>,
+}
+
+documents! {
+    pub(super) const DOCUMENTS:
+    "node-update-dry-run" => PendingUpdates,
+}
+
+pub(super) async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
+    let (cluster, nodes) = args.chosen.open(Extent::Nodes, context).await?;
+    let printer = &context.printer;
+    context.reporter.detail("Fetching the lists of packages on the nodes.");
+    let nodes = pending(&cluster.opened, nodes).await?;
+    if printer.is_text() {
+        nodes.iter().for_each(|update| printer.line(&one_line(&describe(update))));
+        if nodes.is_empty() {
+            printer.note("All packages are up to date, and no node needs a reboot.");
+        }
+        if nodes.is_empty() || args.dry_run {
+            return Ok(ExitStatus::DONE);
+        }
+    } else if args.dry_run {
+        printer.json(&PendingUpdates { version: VERSION, nodes })?;
+        return Ok(ExitStatus::DONE);
+    }
+    if !nodes.is_empty() && !context.confirm("Drain and update these nodes, and reboot those that need it?")? {
+        return Err(Failure::new("not confirmed; nothing was updated", "", ExitStatus::FAILED));
+    }
+    let request = OperationRequest {
+        kind: NodeOperation::Update,
+        nodes: nodes.into_iter().map(|update| update.node).collect(),
+        again: format!("muster node update {}", args.chosen.nodes),
+        drain: args.draining.drain(),
+        batch: Some(args.batch),
+    };
+    operate(request, &cluster, context).await
+}
+
+fn describe(PendingUpdate { node, packages, reboot, unfinished }: &PendingUpdate) -> String {
+    let parts = [
+        (!packages.is_empty()).then(|| format!("update {}", packages.join(", "))),
+        reboot.as_ref().map(|reason| format!("reboot, since {reason}")),
+        unfinished.then(|| "put it back into service".to_owned()),
+    ];
+    format!("{node}: {}", parts.into_iter().flatten().collect::<Vec<_>>().join("; "))
+}

@@ -1,0 +1,124 @@
+//! Playbooks of the real Ansible through the agents, inventories, and the commands and files of Flock.
+
+use std::os::unix::fs::PermissionsExt as _;
+
+use muster_testkit::Sandbox;
+use serde_json::json;
+
+use crate::administration::{assert_says, running, shell};
+
+/// The packages are those of the browser test, which saves an image.
+const FILE: &str = r#"cluster: lab
+vars: { motto: "a {{ '{{' }} b" }
+groups:
+  core: { image: debian-12, count: 2, vars: { port: 81, ansible_groups: [db] }, cloud_init: { packages: [python3, x11-utils, x11vnc, xvfb] } }
+  bare: { image: debian-12 }
+"#;
+const PLAYBOOK: &str = r#"
+- hosts: db
+  handlers:
+    - { name: note, shell: echo ran >> /srv/handled }
+  tasks:
+    - user: { name: eva }
+    - { template: { src: app.j2, dest: /etc/app.conf }, notify: note }
+    - { copy: { content: mine, dest: /home/eva/note }, become: true, become_user: eva }
+    - { command: printenv WORD, environment: { WORD: "not\\nlogged\nhere" }, register: word, changed_when: false }
+    - assert: { that: "word.stdout_lines | length == 2" }
+    - { command: test -e cluster.yaml, connection: local, changed_when: false }
+    - fetch: { src: /etc/app.conf, dest: fetched }
+- hosts: localhost
+  gather_facts: false
+  tasks: [{ assert: { that: "groups.bare == ['bare-1']" } }]
+"#;
+const TEMPLATE: &str = "{{ inventory_hostname }} {{ port + 1 }} {{ ansible_facts.distribution }} {{ groups.core | join(',') }} {{ motto }}\n";
+
+/// Returns the command that puts Ansible on the path.
+fn with_ansible(sandbox: &Sandbox) -> String {
+    let python = muster_testkit::python(env!("CARGO_TARGET_TMPDIR"), "ansible-1", &["ansible-core==2.19.15"]);
+    for name in ["playbook", "inventory"] {
+        let script = format!("#!/bin/sh\nLC_ALL=C.UTF-8 exec {} -m ansible {name} \"$@\"\n", python.display());
+        let path = sandbox.write(&format!("bin/ansible-{name}"), &script);
+        fs_err::set_permissions(path, std::fs::Permissions::from_mode(0o755)).unwrap();
+    }
+    "export PATH=$PWD/bin:$PATH".to_owned()
+}
+
+#[test]
+fn a_playbook_runs_through_the_agents_and_changes_nothing_the_second_time() {
+    let sandbox = running(FILE);
+    sandbox.write("site.yml", PLAYBOOK);
+    sandbox.write("app.j2", TEMPLATE);
+    let missing = shell(&sandbox, "program=$(command -v muster); PATH=/none $program play '*' site.yml").exits(1);
+    assert_says(&missing, "pipx install ansible-core");
+    let path = with_ansible(&sandbox);
+    let run = |line: &str| shell(&sandbox, &format!("{path}; {line}"));
+
+    assert_says(&run("muster play core-2 site.yml").success(), "PLAY RECAP");
+    let fetched = fs_err::read_to_string(sandbox.work().join("fetched/core-2/etc/app.conf")).unwrap();
+    assert!(fetched.starts_with("core-2 82 Debian core-1,core-2 a {{"), "{fetched}");
+    run("muster exec core-1 -- test ! -e /etc/app.conf").success();
+    let results = run("muster play @core site.yml --json").success().json();
+    let changed: Vec<_> =
+        results["nodes"].as_array().unwrap().iter().map(|it| json!([it["node"], it["changed"]])).collect();
+    assert_eq!(json!(changed), json!([["core-1", 5], ["core-2", 0], ["localhost", 0]]));
+    assert_eq!(run("muster exec core-2 -- sh -c 'stat -c %U /home/eva/note; cat /srv/handled'").stdout, "eva\nran\n");
+    let audit = run("muster audit --json").success().stdout;
+    assert!(audit.contains("site.yml") && !audit.contains("logged"), "{audit}");
+
+    sandbox.write("ping.yml", "[{ hosts: all, gather_facts: false, tasks: [ping: ] }]");
+    assert_says(&run("muster play bare-1 ping.yml").exits(2), "lab:bare-1 lacks python3");
+    run("muster play core-1 ping.yml -- --limit all").exits(64);
+    assert_says(&run("muster flock play @@db:!core-01 ping").success(), "ok: [core-2]");
+    assert_eq!(run("muster flock command root@core-01 echo one").success().stdout, "one\n");
+    assert_says(&run("muster flock bootlog @@bare").success(), "bare-1 systemd");
+
+    sandbox.write("script", "#!/bin/sh\nexec muster inventory \"$@\"\n");
+    run("chmod +x script; muster inventory --format static >hosts.json").success();
+    for source in ["script", "hosts.json"] {
+        let read = run(&format!("ansible-inventory -i {source} --list")).success().any_json();
+        assert_eq!(
+            (&read["db"]["hosts"], &read["_meta"]["hostvars"]["core-1"]["port"]),
+            (&json!(["core-1", "core-2"]), &json!(81))
+        );
+    }
+    let log_in = "ssh-keygen -qt ed25519 -N '' -f key; muster inventory --format ssh >config
+        muster exec bare-1 -- sh -c 'mkdir -p /root/.ssh; cat >/root/.ssh/authorized_keys; systemctl start ssh' <key.pub
+        ssh -F config -i key -o UserKnownHostsFile=known -o StrictHostKeyChecking=accept-new root@bare-1 hostname";
+    assert_says(&run(log_in).success(), "bare-1\n");
+
+    run("muster node stop core-1").success();
+    let results = run("muster play core-1 ping.yml --json").exits(4).json();
+    assert!(results["nodes"][0]["error"].as_str().unwrap().contains("core-1 is stopped"), "{results}");
+}
+
+#[test]
+fn the_files_of_flock_become_a_valid_cluster_file() {
+    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let hosts = "gate ansible_ssh_host=10.1.1.9\n[core]\ncore-01 ansible_ssh_host=10.1.1.1\ncore-02 ansible_ssh_host=10.1.1.2\n[db]\ncore-02\n";
+    let networks = "networks: { bmc: 10.0.0.0, system: 10.1.0.0, compute: 10.1.1.0 }\nmasks: { system: 16 }\n\
+                    dhcp_masks: { compute: 255.255.255.0 }\nsysops:\n  - 10.1.1.254\nmaster: core-01\n";
+    let boot =
+        "# For jockey\nboot_server=10.1.1.254\ndhcp_range=\"10.1.1.1,10.1.1.128,255.255.255.0,6h\"\ninterface=eth1\n";
+    let convert = |change: &dyn Fn(&str) -> String| {
+        for (name, text) in
+            [("hosts", hosts), ("networks.yml", networks), ("space/hosts", boot), ("keys/sysop.pub", "ssh-rsa AAAA\n")]
+        {
+            sandbox.write(&format!("flock/{name}"), &change(text));
+        }
+        sandbox.muster(&["import", "flock", "flock", "-o", "-", "--json"]).success().json()
+    };
+    let converted = convert(&str::to_owned);
+    assert_eq!(converted["nodes"], json!({ "core-01": "core-1", "core-02": "core-2", "gate": "gate-1" }));
+    assert_eq!(converted["notes"].as_array().unwrap().len(), 2, "{converted}");
+    for part in
+        ["compute: \"10.1.1.0/24\"", "subnet: \"10.1.1.0/24\"", "[\"core-02\",\"db\"]", "admin_from: [\"10.1.1.254\"]"]
+    {
+        assert!(converted["text"].as_str().unwrap().contains(part), "{part}: {converted}");
+    }
+    assert_eq!(convert(&|text| format!("\u{feff}{}\r\n", text.replace('\n', "\r\n"))), converted);
+
+    shell(&sandbox, "muster import flock flock; muster validate; muster validate --profile baseline").success();
+    assert_says(&sandbox.muster(&["import", "flock", "flock"]).exits(64), "already exists");
+    sandbox.write("flock/space/hosts", "boot_server=soon");
+    assert_says(&sandbox.muster(&["import", "flock", "flock", "-o", "-"]).exits(65), "space/hosts: `boot_server`");
+}

@@ -1,0 +1,103 @@
+//! Collects the ports on which the nodes of each group listen, for templates of firewalls.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use muster_api::AGENT_PORT;
+use muster_doc::Spanned;
+use muster_doc::template::Value;
+use muster_failover::{Check, Definition};
+use muster_spec::{ClusterSpec, GroupSpec};
+use muster_types::{Candidate, GroupName, NodeName, NodeSet};
+
+use super::group::Group;
+use crate::members::services::Definitions;
+use crate::members::settings::GossipSettings;
+use crate::members::vpn::VpnSection;
+
+/// `group.listening` in templates.
+#[derive(Debug, Default)]
+pub(super) struct Listening {
+    /// Of the group, its recipes and its services, which name no protocol.
+    declared: BTreeSet<u16>,
+    /// Muster's own, apart from that of the agent.
+    own: BTreeSet<(&'static str, u16)>,
+}
+
+impl Listening {
+    pub(super) fn value(&self) -> Value {
+        let own = |wanted| self.own.iter().filter(|(protocol, _)| *protocol == wanted).map(|(_, port)| *port).collect();
+        Value::from_pairs([
+            ("declared", self.declared.iter().copied().collect()),
+            ("agent", Value::from(AGENT_PORT)),
+            ("tcp", own("tcp")),
+            ("udp", own("udp")),
+        ])
+    }
+}
+
+/// `servers`: for groups that boot from the network, the group that serves them.
+pub(super) fn add(
+    spec: &ClusterSpec,
+    servers: &BTreeMap<GroupName, Spanned<GroupName>>,
+    groups: &mut BTreeMap<GroupName, Group>,
+) {
+    let vpn = spec.section::<VpnSection>().0.map(|(settings, _)| settings);
+    let gossip = spec.section::<GossipSettings>();
+    let of_services = of_services(spec);
+    for group in &spec.groups {
+        let mut own = BTreeSet::from([("tcp", gossip.port), ("udp", gossip.port), ("tcp", muster_failover::PORT)]);
+        if let Some(vpn) = &vpn {
+            own.extend([("udp", vpn.port), ("udp", muster_wireguard::PROBE_PORT)]);
+            own.extend((vpn.hub == group.name).then_some(("tcp", vpn.port)));
+        }
+        let served = servers.iter().filter(|(_, server)| server.value == group.name);
+        own.extend(served.filter_map(|(client, _)| groups.get(client)).flat_map(|client| client.server_ports.clone()));
+        let Some(prepared) = groups.get_mut(&group.name) else { continue };
+        let mut declared: BTreeSet<u16> = prepared.ports.iter().copied().chain(gossip.metrics_port).collect();
+        declared.extend(group.publish.iter().map(|published| published.target));
+        declared.extend(of_services.iter().filter(|(name, _)| *name == group.name.as_str()).map(|(_, port)| port));
+        prepared.listening = Arc::new(Listening { declared, own });
+    }
+}
+
+/// Each port with a group that may have it.
+fn of_services(spec: &ClusterSpec) -> BTreeSet<(String, u16)> {
+    let services = spec.section::<Definitions>().0;
+    let numbered = |group: &GroupSpec| {
+        let name = group.name.clone();
+        (1..=group.population.bounds().max)
+            .filter_map(move |index| Some((NodeName::of(&name, index).ok()?, name.clone())))
+    };
+    let nodes: BTreeMap<_, _> = spec.groups.iter().filter(|_| !services.is_empty()).flat_map(numbered).collect();
+    let candidates =
+        nodes.iter().map(|(node, group)| Candidate { name: node.as_str(), group: group.as_str(), attributes: vec![] });
+    let candidates: Vec<_> = candidates.collect();
+    let mut found = BTreeSet::new();
+    for (set, port) in services.values().flat_map(ports_of) {
+        // A set that the file alone cannot resolve may be any node.
+        let chosen = NodeSet::parse(set).ok().and_then(|set| set.select_from(&candidates).ok());
+        let chosen: BTreeSet<&str> = chosen.into_iter().flatten().collect();
+        let selected = candidates.iter().filter(|node| chosen.is_empty() || chosen.contains(node.name));
+        found.extend(selected.map(|node| (node.group.to_owned(), port)));
+    }
+    found
+}
+
+/// Each port with the set of nodes that may have it.
+fn ports_of(service: &Definition) -> Vec<(&str, u16)> {
+    let checked = match &service.program.check {
+        Some(Check::Port(port)) => Some(*port),
+        _ => service.program.options.check_url.as_deref().and_then(port_of_url),
+    };
+    let balancer = service.balancer.as_ref();
+    let own = [checked, service.metrics_port, balancer.map(|balancer| balancer.port)].into_iter().flatten();
+    let of_balancers = balancer.map(|balancer| (balancer.nodes.as_str(), balancer.listen));
+    own.map(|port| (service.rules.nodes.as_str(), port)).chain(of_balancers).collect()
+}
+
+fn port_of_url(url: &str) -> Option<u16> {
+    let (scheme, rest) = url.split_once("://")?;
+    let written = rest.split(['/', '?']).next()?.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
+    Some(written.unwrap_or(if scheme == "https" { 443 } else { 80 }))
+}

@@ -1,0 +1,82 @@
+name: baseline
+description: Administrators with keys, a hardened sshd, a firewall, time synchronisation and security updates.
+
+systems:
+  debian-12:
+  debian-13:
+  ubuntu-24.04: { tested: false }
+  redhat: { refused: it uses Debian's packages and paths }
+
+vars:
+  admins:
+    type: list
+    default: []
+    help: "accounts that may use sudo without a password, as in `[{name: eva, ssh_authorized_keys: [...]}]`"
+    items:
+      type: mapping
+      keys:
+        name: { type: text, pattern: "[a-z_][a-z0-9_.-]{0,30}", help: the login name }
+        ssh_authorized_keys: { type: list, items: { type: text }, help: public keys for logging in over SSH }
+  harden_sshd: { type: bool, default: true, help: whether sshd accepts only keys and current algorithms }
+  sshd: { type: mapping, default: {}, help: "settings of sshd, which override the recipe's, as in `{MaxAuthTries: 4}`" }
+  firewall: { type: bool, default: true, help: whether all ports are closed that the file does not declare }
+  admin_from: { type: list, default: [], items: &network { type: text, pattern: "[0-9a-fA-F:.]+(/[0-9]+)?" }, help: the networks that may reach sshd and the agent; by default all }
+  ports_from: { type: list, default: [], items: *network, help: the networks that may reach the declared ports; by default all }
+  trusted_networks: { type: list, default: [], items: *network, help: "networks that may reach every port, as the nodes of the cluster do" }
+  firewall_rules: { type: list, default: [], items: { type: text }, help: rules of nftables that come before the recipe's }
+  time: { type: bool, default: true, help: whether chrony keeps the time }
+  time_servers: { type: list, default: [], items: { type: text, pattern: "[A-Za-z0-9.:-]+" }, help: NTP servers that are preferred to those of the distribution }
+  time_group: { type: group, default: ~, help: "the group that serves the time to the others, also without a source of its own" }
+  ptp: { type: text, default: "", pattern: "[A-Za-z0-9_.-]*", help: the network card on which PTP is a further source of time }
+  security_updates: { type: bool, default: true, help: whether they are installed each day; nothing is rebooted }
+  manual_updates:
+    type: list
+    default: [containerd, docker, galera, mariadb-server, munge, postgresql-, rabbitmq-server, slurm]
+    items: { type: text, pattern: "[a-z0-9+.-]+" }
+    help: "packages whose names begin like this wait for `muster node update`, since they restart services"
+
+data:
+  time:
+    kind: disposable
+    find: |
+      for name in {{ "ntp ntpsec openntpd" if vars.time }}; do
+        ! dpkg-query --show --showformat='${Status}' $name 2>/dev/null | grep -q 'ok installed' || echo "$name, which chrony replaces"
+      done
+
+packages: "{{ ['nftables', 'iproute2', 'sudo'] + (['chrony'] if vars.time else []) + (['linuxptp'] if vars.time and vars.ptp else [])
+  + (['unattended-upgrades'] if vars.security_updates else []) }}"
+cloud_init:
+  users: "{{ vars.admins | pick('name', 'ssh_authorized_keys', 'default_shell=/bin/bash', 'sudo=ALL=(ALL) NOPASSWD:ALL') }}"
+files:
+  /usr/local/sbin/muster-baseline: { source: access.sh, mode: "0755" }
+  /etc/systemd/system/muster-baseline.service: { source: access.service }
+  /etc/muster/baseline/firewall.nft: { template: firewall.nft.j2 }
+  /etc/muster/baseline/sshd.conf: { template: sshd.conf.j2 }
+  /etc/muster/baseline/nodes: { template: nodes.j2 }
+  /etc/muster/baseline/time: { template: time.sh.j2, mode: "0755" }
+  /etc/chrony/conf.d/muster.conf: { template: chrony.conf.j2 }
+  /etc/systemd/system/muster-ptp.service: { template: ptp.service.j2, when: ptp }
+  /etc/apt/apt.conf.d/52muster-updates: { template: updates.conf.j2 }
+access:
+  program: /usr/local/sbin/muster-baseline
+  files: [/etc/muster/baseline/firewall.nft, /etc/muster/baseline/sshd.conf]
+  find: losses.sh.j2
+units:
+  muster-baseline:
+reload:
+  - name: baseline-nodes
+    files: [/etc/muster/baseline/nodes, /usr/local/sbin/muster-baseline]
+    command: /usr/local/sbin/muster-baseline restore
+  - name: baseline-time
+    files: [/etc/muster/baseline/time, /etc/chrony/conf.d/muster.conf, /etc/systemd/system/muster-ptp.service]
+    command: /etc/muster/baseline/time start
+health: { command: /usr/local/sbin/muster-baseline verify && /etc/muster/baseline/time verify }
+
+test:
+  cluster:
+    groups:
+      web: { recipe: baseline, image: debian-12, count: 2..3 }
+  verify:
+    - { on: "@web", command: "muster-baseline check && sshd -T | grep -x 'passwordauthentication no'" }
+    - on: web-1
+      command: for node in $MUSTER_NODES; do nft list table inet muster_baseline | grep -w "$(getent hosts $node | cut -d ' ' -f 1)"; done
