@@ -45,10 +45,7 @@ const { outputFiles } = await build({
 });
 const files = new Map(outputFiles.map((file) => [basename(file.path), file.text]));
 const libraries = Object.keys(JSON.parse(readFileSync("package.json", "utf8")).dependencies);
-files.set(
-  "licenses.txt",
-  libraries.map((name) => `${name}\n\n${license(`node_modules/${name}`)}`).join("\n"),
-);
+files.set("licenses.txt", libraries.map((name) => `${name}\n\n${license(`node_modules/${name}`)}`).join("\n"));
 
 const compressed = [...files.values()].reduce((sum, text) => sum + gzipSync(text).length, 0);
 assert(compressed <= COMPRESSED_BYTES_MAX, `${compressed} bytes compressed; the limit is ${COMPRESSED_BYTES_MAX}`);

@@ -10,7 +10,10 @@ const KEYS = { on: "Use keys and mouse", off: "Only watch" };
 /** Waits for a click: a link from elsewhere must not show somebody's screen. */
 export function Desktop({ cluster, node }: { cluster: string; node: string }) {
   const display = route().query.display?.match(/^\d+$/)?.[0];
-  const options = [...(display ? [`--display=${display}`] : []), ...(chosen("keys", KEYS) === "off" ? ["--view-only"] : [])];
+  const options = [
+    ...(display ? [`--display=${display}`] : []),
+    ...(chosen("keys", KEYS) === "off" ? ["--view-only"] : []),
+  ];
   const words = ["desktop", node, "-c", cluster, ...options];
   const [opened, setOpened] = useState(0);
   return (

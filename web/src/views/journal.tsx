@@ -24,9 +24,21 @@ export function Journal(props: { cluster: string; nodes: string }) {
   const [form, setForm] = useState({ nodes: props.nodes, grep: "", unit: "", since: "", boot: false, follow: false });
   const [asked, setAsked] = useState<{ words: string[]; round: number }>();
   const change = (changes: Partial<typeof form>) => setForm((old) => ({ ...old, ...changes }));
-  const texts = (["grep", "unit", "since"] as const).filter((name) => form[name]).map((name) => `--${name}=${form[name]}`);
+  const texts = (["grep", "unit", "since"] as const)
+    .filter((name) => form[name])
+    .map((name) => `--${name}=${form[name]}`);
   const flags = (["boot", "follow"] as const).filter((name) => form[name]).map((name) => `--${name}`);
-  const words = ["logs", "-c", props.cluster, "--journal", `--lines=${LINES_MAX}`, ...texts, ...flags, "--", form.nodes.trim()];
+  const words = [
+    "logs",
+    "-c",
+    props.cluster,
+    "--journal",
+    `--lines=${LINES_MAX}`,
+    ...texts,
+    ...flags,
+    "--",
+    form.nodes.trim(),
+  ];
   function submit(event: Event) {
     event.preventDefault();
     setAsked({ words, round: (asked?.round ?? 0) + 1 });
@@ -64,7 +76,9 @@ function Entries({ words }: { words: string[] }) {
         else found.push(result);
       }
       rest = rest.slice(end);
-      update((old) => [...old, ...found].filter((line, at, all) => line.type !== "entry" || at >= all.length - 2 * LINES_MAX));
+      update((old) =>
+        [...old, ...found].filter((line, at, all) => "reason" in line || at >= all.length - 2 * LINES_MAX),
+      );
     }
     const command = new Command({ words: ["--jsonl", ...words] }, { stdout, stderr: (text) => (messages += text) });
     signal.addEventListener("abort", command.close);
@@ -72,12 +86,12 @@ function Entries({ words }: { words: string[] }) {
     if (problem || (code !== 0 && messages.trim())) throw problem ?? new Problem(messages.trim());
     return code;
   });
-  const entries = lines.filter((line) => line.type === "entry");
+  const entries = lines.filter((line) => "message" in line);
   return (
     <>
       {lines.map(
         (line) =>
-          line.type === "unanswered" && (
+          "reason" in line && (
             <p class="notice bad" role="alert">
               Not searched: <Message text={line.reason} />
               {line.copy_on && `; the copy on ${line.copy_on} was searched`}

@@ -12,7 +12,13 @@ const OPERATIONS = [
   { word: "resume", label: "Resume", phases: ["draining"], effect: "Puts the node back into service." },
   { word: "drain", label: "Drain", phases: ["ready"], effect: "Lets running jobs finish, and starts no new ones." },
   { word: "reboot", label: "Reboot", phases: RUNNING, effect: "Drains the node, reboots it, and checks it." },
-  { word: "update", label: "Update", phases: ["ready"], effect: "Lists the updates of its packages. If you agree, drains the node, installs them, and reboots it if needed." },
+  {
+    word: "update",
+    label: "Update",
+    phases: ["ready"],
+    effect:
+      "Lists the updates of its packages. If you agree, drains the node, installs them, and reboots it if needed.",
+  },
   { word: "stop", label: "Stop", phases: RUNNING, effect: "Drains the node and powers it off. Its data is kept." },
   { word: "replace", label: "Replace", effect: "Gives the node a new machine. The data of the old one is lost." },
   { word: "rm", label: "Remove", effect: "Removes the node with its data. Its group then has one node fewer." },

@@ -80,7 +80,7 @@ pub fn run(args: &Args, context: &CommandContext) -> Result<ExitStatus, Failure>
         let message = format!("{} already exists; nothing was written", args.output.display());
         return Err(Failure::usage(message, "remove it, or choose another file with `-o FILE`"));
     } else if !is_shown {
-        muster_stdx::write_atomic(&args.output, text.as_bytes(), 0o600)?;
+        muster_stdx::write_atomic(&std::path::absolute(&args.output)?, text.as_bytes(), 0o600)?;
     }
     let named = groups.iter().flat_map(|(group, members)| {
         (1..).zip(members).map(move |(index, (host, _))| (host.name.clone(), format!("{group}-{index}")))
@@ -109,7 +109,9 @@ struct Folder(PathBuf);
 
 impl Files for Folder {
     fn read(&self, path: &str) -> Option<Vec<u8>> {
-        muster_stdx::read_at_most(fs_err::File::open(self.0.join(path)).ok()?, FILE_BYTES_MAX).ok()?
+        let bytes = muster_stdx::read_at_most(fs_err::File::open(self.0.join(path)).ok()?, FILE_BYTES_MAX).ok()??;
+        let text = muster_doc::decode(&bytes).map(|text| text.trim_start_matches('\u{feff}').as_bytes().to_vec());
+        Some(text.unwrap_or(bytes))
     }
 
     fn list(&self, folder: &str) -> Option<Vec<String>> {

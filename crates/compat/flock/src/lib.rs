@@ -92,7 +92,8 @@ impl<'a> Invocation<'a> {
                 groups.entry(group).or_default().push(node.as_str());
             }
         }
-        let listing: BTreeMap<_, _> = groups.iter().map(|(name, hosts)| (name, json!({ "hosts": hosts }))).collect();
+        let listing = groups.iter().map(|(name, hosts)| (name.as_str(), json!({ "hosts": hosts })));
+        let listing: BTreeMap<_, _> = listing.chain([("_meta", json!({ "hostvars": {} }))]).collect();
         let inventory = muster_inventory::read_listing("the cluster", &json!(listing).to_string());
         let hosts = inventory.map_err(|error| error.to_string()).and_then(|it| it.hosts(self.pattern, Arc::new(Plain)));
         let names: Vec<String> = hosts.iter().flatten().map(|host| host.name.clone()).collect();

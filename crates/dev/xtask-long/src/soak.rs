@@ -180,7 +180,7 @@ const SOAKS: [Soak; 34] = [
     },
     Soak {
         name: "metal-installer",
-        what: "Debian's installer fetches a rendered preseed file and runs its `early_command`. `ksvalidator` checks a rendered \
+        what: "Debian's installer fetches a rendered preseed file and runs its `early_command`, which installs the agent. `ksvalidator` checks a rendered \
                kickstart file.",
         work: Work::TestsWith(
             &["debian-installer-12-netboot-amd64"],

@@ -200,8 +200,9 @@ fn debian_s_installer_runs_a_rendered_preseed_file_and_a_rendered_kickstart_file
         host(1, "ipmi", "disk: SYSTEM-1"),
         host(2, "ipmi", "disk: SYSTEM-2, address: 10.93.0.77")
     );
-    let owner = with_file(&file, "--machine bios,memory=1024 --machine bmc-only");
-    let early = "d-i preseed/early_command string echo 'early: {{ name }} {{ disk }}' >/dev/ttyS0\n";
+    let owner = with_file(&file, "--machine bios,memory=1536 --machine bmc-only");
+    let early = "d-i preseed/early_command string echo 'early: {{ name }} {{ disk }}' >/dev/ttyS0; \
+                 {{ join }} && find /target ! -type d >/dev/ttyS0\n";
     owner.sandbox.write("preseed.cfg", early);
     owner.sandbox.write("rocky.ks", include_str!("../../../../examples/metal/rocky.ks"));
     let begun = std::time::Instant::now();
@@ -210,8 +211,10 @@ fn debian_s_installer_runs_a_rendered_preseed_file_and_a_rendered_kickstart_file
         owner.rack.order("console 1").contains("early: debian-1 SYSTEM-1").then_some(())
     });
     figure("early_command_s", begun.elapsed().as_secs());
+    wait_for("the agent in the new system", LONGEST, || {
+        owner.rack.order("console 1").contains(".wants/muster-agent.service").then_some(())
+    });
     up.kill();
-    assert_prints(&owner.muster("status"), "its installer runs");
 
     let stored = fs_err::read(owner.sandbox.state().join("clusters/rack/metal/boot/config.json")).unwrap();
     let stored: serde_json::Value = serde_json::from_slice(&stored).unwrap();

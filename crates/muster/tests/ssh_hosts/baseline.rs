@@ -93,6 +93,7 @@ impl Site {
 
 #[test]
 fn losses_are_listed_a_lockout_is_undone_and_down_restores_the_host() {
+    let python = muster_testkit::python(env!("CARGO_TARGET_TMPDIR"), "ssh-audit-1", &["ssh-audit"]);
     let site = Site::new();
     let (before, address) = (site.machines.run("n-1", STATE), site.address());
     let is_open = |port: u16| std::net::TcpStream::connect((address.as_str(), port)).is_ok();
@@ -104,14 +105,13 @@ fn losses_are_listed_a_lockout_is_undone_and_down_restores_the_host() {
     site.muster("plan --detailed-exitcode").success();
     assert!(site.can_log_in("eva@n-1") && is_open(8081) && !is_open(8080));
     site.machines.run("n-2", &format!("socat /dev/null TCP:{address}:8080"));
-    let python = muster_testkit::python(env!("CARGO_TARGET_TMPDIR"), "ssh-audit-1", &["ssh-audit"]);
     let audit =
         Command::new(python).args(["-m", "ssh_audit", "--no-colors", "--skip-rate-test", &address]).output().unwrap();
     let audit = String::from_utf8_lossy(&audit.stdout);
     assert!(audit.contains("ssh-ed25519") && !audit.contains("[fail]"), "{audit}");
 
     site.machines.run("n-1", "nft delete table inet muster_baseline");
-    assert_says(&site.muster("status"), &["the rules of the firewall are gone"]);
+    assert_says(&site.muster("status --json"), &["the rules of the firewall are gone"]);
     site.muster("up").success();
     assert!(!is_open(8080));
     site.describe("sshd: { NoSuchSetting: 1 }");

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_app::report::{Report, Reporter};
+use muster_app::report::Reporter;
 use muster_stdx::{OnError, Supervisor};
 use muster_sys::peer::SocketOwners;
 use tokio::net::{TcpListener, TcpStream};
@@ -57,7 +57,8 @@ impl LocalPorts {
             self.supervisor.spawn("call", OnError::Log, async move {
                 let _permit = permit;
                 if let Err(failure) = Box::pin(to.serve(connection)).await {
-                    reporter.report(Report::Failed(&failure));
+                    let hint = if let Failure::Error { hint, .. } = &failure { hint.as_str() } else { "" };
+                    reporter.problem(&failure.message(), hint);
                 }
                 Ok::<_, std::io::Error>(())
             });
