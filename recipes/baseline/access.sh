@@ -7,6 +7,7 @@
 #   undo      ends a trial
 #   restore   brings the confirmed ones into force, or those of a trial
 #   verify    succeeds if they are in force
+#   ports     admits the ports that sshd has now
 #   remove    opens the firewall, and returns sshd to its other settings
 set -eu
 PATH=$PATH:/usr/sbin:/sbin
@@ -18,6 +19,8 @@ trial=/run/muster-baseline-trial
 drop_in=/etc/ssh/sshd_config.d/00-muster-baseline.conf
 table='inet muster_baseline'
 timer=muster-baseline-undo
+# The rules as nftables has listed them after they were loaded.
+loaded=/run/muster-baseline-rules
 
 fail() {
     echo "$1" >&2
@@ -28,7 +31,7 @@ has_sshd() { command -v sshd >/dev/null; }
 
 sshd_settings() {
     mkdir -p /run/sshd
-    sshd -T
+    sshd -T "$@"
 }
 
 ssh_ports() {
@@ -54,12 +57,35 @@ rules() { # FOLDER
     elements nodes6 "$(grep : $wanted/nodes | sort -u | paste -sd ,)"
 }
 
+list_rules() { nft --stateless --terse list table "$table" 2>/dev/null || true; }
+
+load_rules() { # FOLDER
+    rules "$1" | nft -f - && list_rules >$loaded
+}
+
+# Copies settings of sshd. Those after the line `# Limits` must not undo stricter ones of the host.
+adapt_limits() { # THE HOST'S SETTINGS
+    defaults=$(sshd_settings -f /dev/null 2>/dev/null) is_limit=
+    while read -r key value; do
+        [ "$key $value" != '# Limits' ] || is_limit=yes
+        own=$(echo "$1" | grep -i "^$key " | cut -d ' ' -f 2)
+        case $is_limit,$key,$value in
+            yes,PermitRootLogin,*) [ "$own" = yes ] || continue ;;
+            yes,*,-*)
+                kept=$(echo "$own" | tr , '\n' | grep -Evx "$(echo "${value#-}" | sed 's/[*]/.*/g; s/,/|/g')" | paste -sd ,)
+                [ -z "$kept" ] || echo "$defaults" | grep -qixF "$key $own" || value=$kept
+                ;;
+        esac
+        echo "$key $value"
+    done
+}
+
 has_sshd_settings() { # FOLDER
-    if [ -s "$1/sshd.conf" ]; then cmp -s "$1/sshd.conf" $drop_in; else [ ! -e $drop_in ]; fi
+    if [ -s "$1/drop-in.conf" ]; then cmp -s "$1/drop-in.conf" $drop_in; else [ ! -e $drop_in ]; fi
 }
 
 put_sshd_settings() { # FOLDER
-    if [ -s "$1/sshd.conf" ]; then install -D -m 644 "$1/sshd.conf" $drop_in; else rm -f $drop_in; fi
+    if [ -s "$1/drop-in.conf" ]; then install -D -m 644 "$1/drop-in.conf" $drop_in; else rm -f $drop_in; fi
 }
 
 # Sessions stay open. A reload would return before the new settings apply.
@@ -73,7 +99,7 @@ bring_into_force() { # FOLDER
     result=0
     # sshd may be waiting for the unit that runs this.
     has_sshd_settings "$1" || { put_sshd_settings "$1" && restart_sshd --no-block; } || result=1
-    rules "$1" | nft -f - || result=1
+    load_rules "$1" || result=1
     return $result
 }
 
@@ -84,13 +110,19 @@ end_trial() {
 
 undo() {
     rm -rf $trial
+    # The file may be that of the trial, or missing, while sshd has either's settings.
+    echo >$drop_in 2>/dev/null || true
     bring_into_force $confirmed
 }
 
 try_sshd() {
-    has_sshd_settings $trial && return
+    cp $trial/sshd.conf $trial/drop-in.conf
+    has_sshd || { put_sshd_settings $trial; return; }
+    # A running sshd does not notice this.
+    rm -f $drop_in
+    settings=$(sshd_settings) || return
+    adapt_limits "$settings" <$trial/sshd.conf >$trial/drop-in.conf
     put_sshd_settings $trial || return
-    has_sshd || return 0
     settings=$(sshd_settings) || return
     expected=$(grep -im 1 '^PasswordAuthentication ' $trial/sshd.conf | tr '[:upper:]' '[:lower:]')
     if [ -n "$expected" ] && ! echo "$settings" | grep -qx "$expected"; then
@@ -110,18 +142,23 @@ try() {
         undo
         fail "cannot start the unit that undoes the settings; nothing was changed"
     fi
-    if ! errors=$({ try_sshd && rules $trial | nft -f -; } 2>&1); then
+    if ! errors=$({ try_sshd && load_rules $trial; } 2>&1); then
         end_trial
         undo
         fail "the settings are undone: $(echo "$errors" | tr -d '\r' | head -n 1)"
     fi
     $wanted/time warn
+    ! grep -qx 'PasswordAuthentication no' $trial/sshd.conf || cat /etc/ssh/sshd_config /etc/ssh/sshd_config.d/*.conf 2>/dev/null | awk '
+        tolower($1) == "match" { block = $0 }
+        block && tolower($0) ~ /^[ \t]*(password|kbdinteractive)authentication[ \t=]+yes/ && !seen[block]++ {
+            print "warning: sshd still accepts passwords for `" block "`"
+        }'
 }
 
 confirm() {
     if [ -d $trial ]; then
         mkdir -p $confirmed
-        for name in firewall.nft sshd.conf; do
+        for name in drop-in.conf firewall.nft sshd.conf; do
             cp $trial/$name $confirmed/$name.new
             sync $confirmed/$name.new
             mv $confirmed/$name.new $confirmed/$name
@@ -137,9 +174,14 @@ check() {
 
 verify() {
     has_sshd_settings "$1" || fail "$drop_in was changed"
-    [ ! -s "$1/firewall.nft" ] || nft list chain "$table" input 2>/dev/null | grep -q reject || fail "the rules of the firewall are gone"
+    [ ! -s "$1/firewall.nft" ] || list_rules | cmp -s - $loaded || fail "the rules of the firewall were changed or removed"
 }
 
+# sshd's unit runs this, also while a trial has the lock.
+if [ "${1:-}" = ports ]; then
+    [ -z "$(list_rules)" ] || { echo "flush set $table ssh_ports"; elements ssh_ports "$(ssh_ports)"; } | nft -f -
+    exit
+fi
 exec 9>/run/muster-baseline.lock
 flock 9
 current=$confirmed
@@ -154,7 +196,7 @@ case ${1:-} in
     remove)
         end_trial --no-block
         bring_into_force /nonexistent
-        rm -f /run/muster-baseline.lock
+        rm -f $loaded /run/muster-baseline.lock
         ;;
-    *) fail "usage: muster-baseline check|try|confirm|undo|restore|verify|remove" ;;
+    *) fail "usage: muster-baseline check|try|confirm|undo|restore|verify|ports|remove" ;;
 esac

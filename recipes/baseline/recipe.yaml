@@ -50,6 +50,7 @@ cloud_init:
 files:
   /usr/local/sbin/muster-baseline: { source: access.sh, mode: "0755" }
   /etc/systemd/system/muster-baseline.service: { source: access.service }
+  /etc/systemd/system/ssh.service.d/muster-baseline.conf: { source: ssh.conf }
   /etc/muster/baseline/firewall.nft: { template: firewall.nft.j2 }
   /etc/muster/baseline/sshd.conf: { template: sshd.conf.j2 }
   /etc/muster/baseline/nodes: { template: nodes.j2 }

@@ -64,11 +64,12 @@ type Member = (Host, Vec<String>);
 
 pub fn run(args: &Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let (folder, printer) = (Folder(std::path::absolute(&args.from)?), &context.printer);
-    let groups = folder.groups(&args.hosts)?;
+    let mut notes = Vec::new();
+    let groups = folder.groups(&args.hosts, &mut notes)?;
     let mut networks = folder.networks()?;
     let boot =
         folder.text("space/hosts")?.map(|text| BootServer::of(&text).map_err(|cause| bad("space/hosts", &cause)));
-    let mut notes = std::mem::take(&mut networks.notes);
+    notes.append(&mut networks.notes);
     for (host, _) in groups.values().flatten() {
         notes.extend(
             host.unsupported.iter().map(|setting| format!("`{}` of {} has no equivalent", setting.name, host.name)),
@@ -90,12 +91,16 @@ pub fn run(args: &Args, context: &CommandContext) -> Result<ExitStatus, Failure>
         printer.json(&FlockImport { version: VERSION, cluster: &args.name, nodes, text: &text, notes: &notes })?;
         return Ok(ExitStatus::DONE);
     }
-    notes.iter().for_each(|note| context.reporter.warning(&format!("not converted: {note}")));
+    for note in &notes {
+        context.reporter.warning(&format!("not converted: {note}"));
+    }
     if is_shown {
         printer.data(&text);
     } else {
         printer.line(&format!("wrote {}", args.output.display()));
-        nodes.iter().for_each(|(host, node)| printer.line(&format!("{host} becomes the node {node}")));
+        for (host, node) in &nodes {
+            printer.line(&format!("{host} becomes the node {node}"));
+        }
         printer.hint(&format!("`muster plan {}` shows what `muster up` would do", args.output.display()));
     }
     Ok(ExitStatus::DONE)
@@ -142,12 +147,16 @@ impl Folder {
     }
 
     /// A node has one group: the largest of its host's groups that not all hosts are in, or else one that is named after the host.
-    fn groups(&self, file: &str) -> Result<BTreeMap<GroupName, Vec<Member>>, Failure> {
+    fn groups(&self, file: &str, notes: &mut Vec<String>) -> Result<BTreeMap<GroupName, Vec<Member>>, Failure> {
         let inventory = muster_inventory::read(file, self).map_err(|error| {
             Failure::new(error, "name Flock's folder, and its inventory with `--hosts`", ExitStatus::BAD_FILE)
         })?;
         let hosts = |pattern: &str| inventory.hosts(pattern, Arc::new(Plain)).map_err(|cause| bad(file, &cause));
-        let all = hosts("all")?;
+        let mut all = hosts("all")?;
+        all.sort_by(|a, b| muster_types::natural_order(&a.name, &b.name));
+        let variables = inventory.variable_names().into_iter().filter(|name| !name.starts_with("ansible_"));
+        notes
+            .extend(variables.map(|name| format!("the variable `{name}`; write it under `vars` of its host or group")));
         let names = inventory.group_names().filter(|name| !matches!(*name, "all" | "ungrouped"));
         let mut listed: Vec<(&str, Vec<Host>)> = names.map(|name| (name, hosts(name).unwrap_or_default())).collect();
         listed.sort_by_key(|(_, members)| (members.len() == all.len(), std::cmp::Reverse(members.len())));
@@ -165,7 +174,14 @@ impl Folder {
             let group = own.iter().map(String::as_str).chain([stem, "hosts"]).find_map(valid);
             groups.entry(group.expect("`hosts` is a valid name")).or_default().push((host, own));
         }
-        if groups.is_empty() { Err(bad(file, "it lists no host")) } else { Ok(groups) }
+        if groups.is_empty() {
+            return Err(bad(file, "it lists no host"));
+        }
+        let mut renamed: BTreeMap<GroupName, Vec<Member>> = BTreeMap::new();
+        for (group, members) in groups {
+            renamed.entry(unambiguous(group, &members)).or_default().extend(members);
+        }
+        Ok(renamed)
     }
 
     fn cluster_file(
@@ -215,6 +231,13 @@ impl Folder {
         }
         Ok(text)
     }
+}
+
+/// Nodes are numbered from 1. If `core-02` would so become `core-1`, the group gets another name.
+fn unambiguous(group: GroupName, members: &[Member]) -> GroupName {
+    let number = |host: &Host| host.name.strip_prefix(group.as_str())?.trim_start_matches('-').parse::<u32>().ok();
+    let is_shifted = (1..).zip(members).any(|(index, (host, _))| number(host).is_some_and(|own| own != index));
+    GroupName::new(format!("{group}-hosts")).ok().filter(|_| is_shifted).unwrap_or(group)
 }
 
 /// The host's name and its other groups remain as groups for Ansible.

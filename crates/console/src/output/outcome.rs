@@ -63,7 +63,7 @@ pub(crate) fn operation_summary(outcome: &Outcome, operation: NodeOperation, pri
         NodeOperation::Upgrade => "upgraded",
         NodeOperation::Update => "updated",
     };
-    let done = outcome.nodes.iter().filter(|node| node.phase == operation.aim()).count();
+    let done = outcome.nodes.iter().filter(|node| node.phase == operation.aim() && node.verb != Verb::Keep).count();
     let tone = if outcome.exit == Exit::Done { Tone::Good } else { Tone::Bad };
     let took = duration(outcome.took.as_millis());
     let text = format!("{}: {done} of {} {word}, in {took}", outcome.cluster, outcome.total());

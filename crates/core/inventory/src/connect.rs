@@ -44,6 +44,12 @@ impl Inventory {
         self.select(pattern)?.into_iter().map(host).collect()
     }
 
+    /// The names of the variables that any host has.
+    pub fn variable_names(&self) -> BTreeSet<String> {
+        let ranking = self.ranking();
+        (0..self.hosts.len()).flat_map(|host| self.variables(host, &ranking).into_keys()).collect()
+    }
+
     /// The skipped files that may contain such hosts, or settings of them.
     pub fn encrypted_files(&self, pattern: &str) -> BTreeSet<String> {
         let ranking = self.ranking();

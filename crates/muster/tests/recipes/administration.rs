@@ -55,6 +55,8 @@ fn journals_are_merged_and_those_of_stopped_and_removed_nodes_are_found() {
     assert_eq!(found(&sandbox, search), logged);
     assert_eq!(found(&sandbox, &format!("{search} --lines 2 --boot --since 1h")), logged[2..]);
     assert!(found(&sandbox, &format!("{search} --unit 'none*'")).is_empty());
+    on(&sandbox, "web-1", "logger ÜBER; journalctl --sync");
+    assert_eq!([found(&sandbox, "web-1 --grep über").len(), found(&sandbox, "web-1 --grep Über").len()], [1, 0]);
     let text = shell(&sandbox, &format!("muster logs --journal {search}")).success().stdout;
     assert!(text.contains("fourth") && !text.contains('\u{1b}'), "{text}");
 
@@ -94,12 +96,12 @@ fn journals_are_merged_and_those_of_stopped_and_removed_nodes_are_found() {
 }
 
 /// Makes version `$1` of a package available. It asks for a reboot, and version 3 cannot be installed.
-const PUBLISH: &str = r#"mkdir -p /srv/repository /tmp/demo/DEBIAN; cd /srv/repository
+const PUBLISH: &str = r"mkdir -p /srv/repository /tmp/demo/DEBIAN; cd /srv/repository
 printf 'Package: demo\nVersion: %s\nArchitecture: all\nMaintainer: none\nDescription: none\n' $1 >/tmp/demo/DEBIAN/control
 printf '#!/bin/sh\n[ %s != 3 ] && touch /run/reboot-required\n' $1 >/tmp/demo/DEBIAN/postinst; chmod 755 /tmp/demo/DEBIAN/postinst
 dpkg-deb --build /tmp/demo demo.deb
 { cat /tmp/demo/DEBIAN/control; printf 'Filename: ./demo.deb\nSize: %s\nSHA256: %s\n' $(stat -c %s demo.deb) $(sha256sum <demo.deb | cut -c -64); } >Packages
-rm -rf /etc/apt/sources.list.d/* /var/lib/apt/lists/*; echo 'deb [trusted=yes] file:/srv/repository ./' >/etc/apt/sources.list"#;
+rm -rf /etc/apt/sources.list.d/* /var/lib/apt/lists/*; echo 'deb [trusted=yes] file:/srv/repository ./' >/etc/apt/sources.list";
 const DRAINED: &str = "name: app
 hooks: { drain: { command: echo drain >>/srv/hooks }, resume: { command: echo resume >>/srv/hooks } }";
 
@@ -123,10 +125,14 @@ fn nodes_are_updated_one_after_the_other_until_one_fails() {
     assert_says(&shell(&sandbox, "muster node update '*'").success(), "up to date");
 
     publish(3);
-    assert!(shell(&sandbox, "muster node update '*' --yes").code != 0);
+    on(&sandbox, "n-1", "apt-mark hold demo");
+    assert_says(&shell(&sandbox, "muster node update n-1").success(), "on hold or in conflict: demo");
+    on(&sandbox, "n-1", "apt-mark unhold demo");
+    assert_says(&shell(&sandbox, "muster node update '*' --yes"), "0 of 2 updated");
+    assert_says(&shell(&sandbox, "muster status --json").exits(3), "its update hook");
     assert_eq!([state("n-1"), state("n-2")], ["3 drain resume drain\n", "2 drain resume\n"]);
     publish(4);
-    shell(&sandbox, "muster node update '*' --yes").success();
+    shell(&sandbox, "muster node update '*' --yes; muster status").success();
     assert_eq!([state("n-1"), state("n-2")], ["4 drain resume drain resume\n"; 2]);
     on(&sandbox, "n-2", "rm -r /srv/repository");
     assert_says(&shell(&sandbox, "muster node update '*' --yes").exits(1), "nothing was updated");
@@ -149,7 +155,7 @@ fn gislab_reports_all_sessions_of_logind() {
     on(
         &sandbox,
         "client-1",
-        "for user in ada eva; do systemd-run --unit=$user --uid=$user -p PAMName=login sleep 9999; done",
+        "for user in ada eva; do systemd-run --unit=$user --uid=$user -E XDG_SESSION_CLASS=user -p PAMName=login sleep 9999; done",
     );
     shows("session-active=ada,eva");
     on(&sandbox, "client-1", "loginctl terminate-user ada");

@@ -25,6 +25,7 @@ const PLAYBOOK: &str = r#"
     - { command: printenv WORD, environment: { WORD: "not\\nlogged\nhere" }, register: word, changed_when: false }
     - assert: { that: "word.stdout_lines | length == 2" }
     - { command: test -e cluster.yaml, connection: local, changed_when: false }
+    - { command: sleep 60, async: 1, poll: 1, register: late, failed_when: "'time' not in late.msg | lower", changed_when: false }
     - fetch: { src: /etc/app.conf, dest: fetched }
 - hosts: localhost
   gather_facts: false
@@ -68,6 +69,7 @@ fn a_playbook_runs_through_the_agents_and_changes_nothing_the_second_time() {
     sandbox.write("ping.yml", "[{ hosts: all, gather_facts: false, tasks: [ping: ] }]");
     assert_says(&run("muster play bare-1 ping.yml").exits(2), "lab:bare-1 lacks python3");
     run("muster play core-1 ping.yml -- --limit all").exits(64);
+    run("muster play core-1 ping.yml -- -vl all").exits(64);
     assert_says(&run("muster flock play @@db:!core-01 ping").success(), "ok: [core-2]");
     assert_eq!(run("muster flock command root@core-01 echo one").success().stdout, "one\n");
     assert_says(&run("muster flock bootlog @@bare").success(), "bare-1 systemd");
@@ -119,6 +121,10 @@ fn the_files_of_flock_become_a_valid_cluster_file() {
 
     shell(&sandbox, "muster import flock flock; muster validate; muster validate --profile baseline").success();
     assert_says(&sandbox.muster(&["import", "flock", "flock"]).exits(64), "already exists");
+    sandbox.write("flock/hosts", "[core]\ncore-03 mysql_id=7\ncore-02\n");
+    let shifted = sandbox.muster(&["import", "flock", "flock", "-o", "-", "--json"]).success().json();
+    assert_eq!(shifted["nodes"], json!({ "core-02": "core-hosts-1", "core-03": "core-hosts-2" }));
+    assert!(shifted["notes"][0].as_str().unwrap().contains("mysql_id"), "{shifted}");
     sandbox.write("flock/space/hosts", "boot_server=soon");
     assert_says(&sandbox.muster(&["import", "flock", "flock", "-o", "-"]).exits(65), "space/hosts: `boot_server`");
 }

@@ -11,6 +11,9 @@ use crate::machines::Machines;
 const GROUPS: &str =
     "  n: { image: debian-12, count: 2, cloud_init: { packages: [chrony, nftables, socat, unattended-upgrades] } }";
 const IN_USE: &str = "useradd -m bob; echo bob:secret | chpasswd; nft add table inet theirs
+    for name in cy dan; do useradd -m $name; echo $name:secret | chpasswd; done; cp -r /root/.ssh /home/dan
+    printf 'MACs hmac-sha2-512-etm@openssh.com,hmac-sha1\nMatch User cy\nPasswordAuthentication yes\n' >>/etc/ssh/sshd_config
+    printf 'Match User dan\nAuthenticationMethods publickey,password\n' >>/etc/ssh/sshd_config; systemctl restart ssh
     systemd-run --quiet socat TCP-LISTEN:8080,fork,reuseaddr /dev/null; systemd-run --quiet socat TCP-LISTEN:8081,fork,reuseaddr /dev/null";
 const STATE: &str = "nft list ruleset; sshd -T; cat /etc/muster/baseline/* 2>/dev/null; true";
 const BY_SSHD: &str = "sshd: { AllowUsers: nobody }";
@@ -97,11 +100,15 @@ fn losses_are_listed_a_lockout_is_undone_and_down_restores_the_host() {
     let site = Site::new();
     let (before, address) = (site.machines.run("n-1", STATE), site.address());
     let is_open = |port: u16| std::net::TcpStream::connect((address.as_str(), port)).is_ok();
-    assert_says(&site.muster("plan").success(), &["socat (8080/tcp), accounts with only a password (bob)"]);
+    assert_says(&site.muster("plan").success(), &["socat (8080/tcp), accounts that need a password (bob dan)"]);
     assert!(site.muster("up").code != 0);
     assert_eq!(site.machines.run("n-1", STATE), before);
 
-    assert_says(&site.muster("up --yes").success(), &["shares the clock of its host"]);
+    assert_says(&site.muster("up --yes").success(), &["shares the clock of its host", "passwords for `Match User cy`"]);
+    site.machines.run(
+        "n-1",
+        "sshd -T | grep -x 'macs hmac-sha2-512-etm@openssh.com' && ! grep PermitRootLogin /etc/ssh/sshd_config.d/*",
+    );
     site.muster("plan --detailed-exitcode").success();
     assert!(site.can_log_in("eva@n-1") && is_open(8081) && !is_open(8080));
     site.machines.run("n-2", &format!("socat /dev/null TCP:{address}:8080"));
@@ -110,10 +117,16 @@ fn losses_are_listed_a_lockout_is_undone_and_down_restores_the_host() {
     let audit = String::from_utf8_lossy(&audit.stdout);
     assert!(audit.contains("ssh-ed25519") && !audit.contains("[fail]"), "{audit}");
 
-    site.machines.run("n-1", "nft delete table inet muster_baseline");
-    assert_says(&site.muster("status --json"), &["the rules of the firewall are gone"]);
+    site.machines.run("n-1", "nft insert rule inet muster_baseline input accept");
+    assert_says(&site.muster("status --json"), &["the rules of the firewall were changed"]);
     site.muster("up").success();
     assert!(!is_open(8080));
+    let other_port = "/etc/ssh/sshd_config.d/port.conf";
+    site.machines.run("n-1", &format!("printf 'Port 22\\nPort 2222\\n' >{other_port}; systemctl restart ssh"));
+    assert!(is_open(2222));
+    site.machines.run("n-1", &format!("rm {other_port}; systemctl restart ssh"));
+    site.describe("ports_from: [192.0.2.0/24]");
+    assert_says(&site.muster("plan").success(), &["socat outside ports_from (8081/tcp)"]);
     site.describe("sshd: { NoSuchSetting: 1 }");
     assert_says(&site.muster("up --yes"), &["Bad configuration option: NoSuchSetting"]);
     site.describe("");

@@ -26,6 +26,11 @@ options:
     description: The user of the node.
     vars: [{name: ansible_user}]
     keyword: [{name: remote_user}]
+  pipelining:
+    description: Whether modules are sent as the input of Python, instead of as files.
+    type: boolean
+    default: true
+    vars: [{name: ansible_pipelining}]
 """
 
 UNREACHABLE = 255
@@ -37,7 +42,6 @@ READ_COMMAND = 'IFS= read -r line && eval "$(printf %b "$line")"'
 class Connection(ConnectionBase):  # type: ignore[misc]
     transport = "muster.agent.exec"
     has_pipelining = True
-    always_pipeline_modules = True
 
     def _connect(self) -> Connection:
         if not self.get_option("node"):

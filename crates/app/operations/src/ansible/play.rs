@@ -49,8 +49,12 @@ pub struct PlayResult {
 impl Play {
     /// Needs no cluster.
     pub fn check(&self) -> Result<(), Failure> {
-        let is_limit =
-            |word: &OsString| word.to_str().is_some_and(|word| word.starts_with("-l") || word.starts_with("--lim"));
+        // It may follow other short options, as in `-vl`.
+        let is_short = |rest: &str| rest.trim_start_matches(['v', 'b', 'C', 'D', 'k', 'K', 'J']).starts_with('l');
+        let is_limit = |word: &OsString| {
+            let option = word.to_str().and_then(|word| word.strip_prefix('-'));
+            option.is_some_and(|rest| is_short(rest) || rest.starts_with("-lim"))
+        };
         if self.options.iter().any(is_limit) {
             return Err(Failure::usage(
                 "`--limit` would replace the selection of nodes",
@@ -109,7 +113,7 @@ impl Play {
         command
             .args(["--connection=muster.agent.exec", "--user=root", "--inventory"])
             .arg(folder.join("inventory.json"));
-        command.arg(format!("--limit=@{}", folder.join("limit").display())).args(&self.options).arg(&self.playbook);
+        command.args(&self.options).arg(format!("--limit=@{}", folder.join("limit").display())).arg(&self.playbook);
         if self.collects_results {
             command.env("ANSIBLE_STDOUT_CALLBACK", "muster.agent.results");
             command.stdout(std::io::stderr().as_fd().try_clone_to_owned()?);

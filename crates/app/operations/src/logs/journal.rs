@@ -104,7 +104,10 @@ pub async fn search(search: &Search, show: &mut dyn FnMut(Found) -> bool, contex
     }
     let history = std::mem::take(&mut merger.state.lock().history);
     let found = history.into_values().map(Found::Entry).chain(unanswered.into_iter().map(Found::Unanswered));
-    let mut is_read = found.fold(true, |is_read, found| show(found) && is_read);
+    let mut is_read = true;
+    for found in found {
+        is_read &= show(found);
+    }
     while is_read && !following.is_empty() {
         let ended = tokio::time::timeout(FOLLOW_INTERVAL, following.next()).await.ok().flatten();
         let ended = ended.and_then(|report| merger.unanswered(&report)).map(Found::Unanswered);
@@ -121,9 +124,14 @@ impl Search {
         words.extend(self.units.iter().map(|unit| format!("--unit={unit}")));
         words.extend(self.boot.then(|| "--boot".to_owned()));
         if let Some(text) = self.text.as_ref().filter(|text| !text.is_empty()) {
-            // journalctl matches bytes, and takes a backslash before punctuation as that character.
-            let escaped =
-                |letter: char| if letter.is_ascii_punctuation() { format!("\\{letter}") } else { letter.into() };
+            // journalctl matches bytes, so it knows the cases of ASCII only.
+            let has_capitals = text.contains(char::is_uppercase);
+            let escaped = |letter: char| match letter {
+                _ if letter.is_ascii_punctuation() => format!("\\{letter}"),
+                _ if !letter.is_ascii() && !has_capitals => format!("(?:{letter}|{})", letter.to_uppercase()),
+                _ => letter.into(),
+            };
+            words.push(format!("--case-sensitive={has_capitals}"));
             words.push(format!("--grep={}", text.chars().map(escaped).collect::<String>()));
         }
         words.into_iter().map(Into::into).collect()

@@ -25,20 +25,28 @@ const NODES_AT_ONCE: usize = 16;
 pub struct PendingUpdate {
     pub node: NodeName,
     pub packages: Vec<String>,
+    /// Packages with an update that is not installed: they are on hold, or would remove others.
+    pub kept_back: Vec<String>,
     /// Why it needs a reboot already.
     pub reboot: Option<String>,
     /// An interrupted run has left it drained.
     pub unfinished: bool,
 }
 
-/// Fetches the lists of packages on each node, and returns the nodes with something to do. Fails if one of them cannot tell.
+impl PendingUpdate {
+    pub fn has_work(&self) -> bool {
+        !self.packages.is_empty() || self.reboot.is_some() || self.unfinished
+    }
+}
+
+/// Fetches the lists of packages on each node, and returns the nodes that are not up to date. Fails if one of them cannot tell.
 pub async fn pending(opened: &Opened, nodes: Vec<NodeRecord>) -> Result<Vec<PendingUpdate>, Failure> {
     let agents = Arc::new(Agents::new(opened)?);
     let results = stream::iter(nodes).map(|node| of_node(&agents, node)).buffered(NODES_AT_ONCE);
     let (mut found, mut problems) = (Vec::new(), Vec::new());
     for result in results.collect::<Vec<_>>().await {
         match result {
-            Ok(update) if update.packages.is_empty() && update.reboot.is_none() && !update.unfinished => {}
+            Ok(update) if !update.has_work() && update.kept_back.is_empty() => {}
             Ok(update) => found.push(update),
             Err(problem) => problems.push(OneLine(&opened.redactor().cleaned(&problem)).to_string()),
         }
@@ -59,7 +67,8 @@ async fn of_node(agents: &Arc<Agents>, node: NodeRecord) -> Result<PendingUpdate
     let client = agents.of(&node).await.map_err(|absence| absence.to_string())?;
     let status = client.status().await.map_err(|error| muster_stdx::chain(&error))?;
     Ok(PendingUpdate {
-        packages: report.stdout.lines().map(str::to_owned).collect(),
+        packages: report.stdout.lines().filter(|line| !line.starts_with("kept ")).map(str::to_owned).collect(),
+        kept_back: report.stdout.lines().filter_map(|line| line.strip_prefix("kept ")).map(str::to_owned).collect(),
         reboot: status.reboot_reason().filter(|reason| !reason.is_empty()).map(str::to_owned),
         unfinished: node.drained == Some(Drained::Stopped),
         node: node.name,

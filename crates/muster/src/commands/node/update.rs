@@ -53,17 +53,20 @@ pub(super) async fn run(args: Args, context: &CommandContext) -> Result<ExitStat
     context.reporter.detail("Fetching the lists of packages on the nodes.");
     let nodes = pending(&cluster.opened, nodes).await?;
     if printer.is_text() {
-        nodes.iter().for_each(|update| printer.line(&one_line(&describe(update))));
+        for update in &nodes {
+            printer.line(&one_line(&describe(update)));
+        }
         if nodes.is_empty() {
             printer.note("All packages are up to date, and no node needs a reboot.");
         }
-        if nodes.is_empty() || args.dry_run {
+        if !nodes.iter().any(PendingUpdate::has_work) || args.dry_run {
             return Ok(ExitStatus::DONE);
         }
     } else if args.dry_run {
         printer.json(&PendingUpdates { version: VERSION, nodes })?;
         return Ok(ExitStatus::DONE);
     }
+    let nodes: Vec<_> = nodes.into_iter().filter(PendingUpdate::has_work).collect();
     if !nodes.is_empty() && !context.confirm("Drain and update these nodes, and reboot those that need it?")? {
         return Err(Failure::new("not confirmed; nothing was updated", "", ExitStatus::FAILED));
     }
@@ -77,10 +80,11 @@ pub(super) async fn run(args: Args, context: &CommandContext) -> Result<ExitStat
     operate(request, &cluster, context).await
 }
 
-fn describe(PendingUpdate { node, packages, reboot, unfinished }: &PendingUpdate) -> String {
+fn describe(PendingUpdate { node, packages, kept_back, reboot, unfinished }: &PendingUpdate) -> String {
     let parts = [
         (!packages.is_empty()).then(|| format!("update {}", packages.join(", "))),
         reboot.as_ref().map(|reason| format!("reboot, since {reason}")),
+        (!kept_back.is_empty()).then(|| format!("not updated, since on hold or in conflict: {}", kept_back.join(", "))),
         unfinished.then(|| "put it back into service".to_owned()),
     ];
     format!("{node}: {}", parts.into_iter().flatten().collect::<Vec<_>>().join("; "))

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use muster_doc::template::Templates;
-use muster_doc::{Diagnostic, SourceMap, Span, Tree, codes, suggest};
+use muster_doc::{Diagnostic, SourceMap, Span, Spanned, Tree, codes, suggest};
 use muster_pki::Secrets;
 use muster_provider::Factory;
 use muster_spec::{ClusterSpec, Context, GroupSpec, KnownSection, is_memory};
@@ -93,10 +93,7 @@ fn assemble(source: Source, options: &Options<'_>) -> Result<Compiled, Rejected>
         groups.insert(group.name.clone(), ready);
     }
     ports::add(&spec, &servers, &mut groups);
-    for group in &mut spec.groups {
-        let server = servers.remove(&group.name).filter(|new| group.needs.iter().all(|need| need.value != new.value));
-        group.needs.extend(server);
-    }
+    need_boot_servers(&mut spec, servers);
     diagnostics.extend(role_needs(&mut spec, &groups));
     diagnostics.extend(VpnSection::check(&spec, |name| Some(&groups.get(name)?.choice(1).provider)));
     diagnostics.extend(unused_vars(&spec, &groups));
@@ -119,6 +116,13 @@ fn assemble(source: Source, options: &Options<'_>) -> Result<Compiled, Rejected>
         renderer: None,
     };
     finish(compiled, diagnostics)
+}
+
+fn need_boot_servers(spec: &mut ClusterSpec, mut servers: BTreeMap<GroupName, Spanned<GroupName>>) {
+    for group in &mut spec.groups {
+        let server = servers.remove(&group.name).filter(|new| group.needs.iter().all(|need| need.value != new.value));
+        group.needs.extend(server);
+    }
 }
 
 fn mark_listed_machines(

@@ -372,7 +372,15 @@ async fn upgrade(node: &mut NodeRun<'_>) -> Result<(), Stop> {
 
 async fn update(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     drain::withdraw(node, Drained::Stopped, Reason::Reboot).await?;
-    if update::install(node).await? {
+    let installed = update::install(node).await;
+    if let Err(Stop::Node(fault)) = &installed {
+        node.write_end(Phase::Failed, &fault.reason).await?;
+    }
+    let needs_reboot = installed?;
+    if node.record.phase == Phase::Failed && node.record.reason.contains("its update hook") {
+        node.write_end(Phase::Ready, "").await?;
+    }
+    if needs_reboot {
         return reboot(node).await;
     }
     let (_, rendered) = configure::render(node).await?;

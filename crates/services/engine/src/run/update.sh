@@ -1,5 +1,5 @@
 # Updates the packages of a node. `$1` is `list`, which prints the name of each package with an update, or `install`.
-# No package is removed, and changed configuration files are kept.
+# `kept NAME` stands for one that is not updated. No package is removed, and changed configuration files are kept.
 set -eu
 export LC_ALL=C PATH="$PATH:/usr/sbin:/sbin"
 
@@ -17,7 +17,9 @@ elif command -v apt-get >/dev/null; then
     list() {
         $apt --option APT::Update::Error-Mode=any update >/dev/null
         pending=$($apt --simulate --with-new-pkgs upgrade)
-        echo "$pending" | awk '$1 == "Inst" || $1 == "Conf" { if (!seen[$2]++) print $2 }'
+        echo "$pending" | awk '$1 == "Inst" || $1 == "Conf" { if (!seen[$2]++) print $2 }
+            !/^ / { is_kept = /kept back:$/; next }
+            is_kept { for (at = 1; at <= NF; at++) print "kept " $at }'
     }
 elif command -v dnf >/dev/null; then
     install='dnf --assumeyes upgrade'
