@@ -37,7 +37,8 @@ mountroot() {
     cat >/lease.sh <<'END'
 #!/bin/sh
 [ "$1" = bound ] || exit 0
-ip address flush dev "$interface"
+# Without its link-local address of IPv6, systemd-networkd never finishes, and the boot waits two minutes for it.
+ip -4 address flush dev "$interface"
 ip address add "$ip/${mask:-24}" dev "$interface"
 [ -z "$router" ] || ip route add default via "${router%% *}"
 printf '%s\n' "$ip/${mask:-24}" "${router%% *}" "$dns" >/lease
