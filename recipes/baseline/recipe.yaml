@@ -81,3 +81,10 @@ test:
     - { on: "@web", command: "muster-baseline check && sshd -T | grep -x 'passwordauthentication no'" }
     - on: web-1
       command: for node in $MUSTER_NODES; do nft list table inet muster_baseline | grep -w "$(getent hosts $node | cut -d ' ' -f 1)"; done
+  foreign_write:
+    on: web-1
+    command: |
+      mkdir -p /tmp/other/DEBIAN
+      printf 'Package: openntpd\nVersion: 1\nArchitecture: all\nMaintainer: none\nDescription: none\n' >/tmp/other/DEBIAN/control
+      dpkg-deb --build /tmp/other && dpkg --install /tmp/other.deb
+  foreign_verify: { on: web-1, command: "dpkg --status openntpd && ! test -e /etc/muster/baseline" }

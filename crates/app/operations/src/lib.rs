@@ -13,7 +13,6 @@ pub mod forward;
 pub mod gossip;
 pub mod images;
 pub mod logs;
-pub mod roll_back;
 pub mod services;
 pub mod snapshots;
 pub mod sweep;

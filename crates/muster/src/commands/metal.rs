@@ -11,7 +11,7 @@ use muster_app::units::bytes;
 use muster_console::context::CommandContext;
 use muster_console::output::printer::one_line;
 use muster_console::values::parse_duration;
-use muster_operations::roll_back::roll_back;
+use muster_operations::upgrade::roll_back::roll_back;
 use muster_provider_metal::{Discovered, Discovery, DiscoveryRequest, Hardware};
 use muster_types::{NodeName, fold_names};
 use schemars::JsonSchema;

@@ -10,11 +10,11 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::Ready;
 use crate::identity::Identity;
-use crate::idle::Usage;
 use crate::node::Node;
 use crate::parts::Parts;
 use crate::resources::addresses::Assigned;
 use crate::resources::facts::Facts;
+use crate::resources::idle::Usage;
 use crate::resources::memory_kills::{self, MemoryKills};
 use crate::resources::{boot, load, mounts, reboot};
 use crate::serve::Service;

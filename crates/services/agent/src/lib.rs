@@ -9,7 +9,6 @@ mod config;
 mod error;
 pub mod exec;
 mod identity;
-mod idle;
 mod membership;
 mod node;
 mod parts;

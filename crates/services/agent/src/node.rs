@@ -7,9 +7,9 @@ use muster_types::{ClusterName, NodeName};
 
 use crate::AgentLimits;
 use crate::identity::Identity;
-use crate::idle::Usage;
 use crate::resources::boot::Boot;
 use crate::resources::facts::Facts;
+use crate::resources::idle::Usage;
 use crate::resources::memory_kills::MemoryKills;
 
 pub(crate) struct Node {

@@ -1,6 +1,7 @@
 //! Updates the agents of a cluster to the version of this program.
 
 pub mod packages;
+pub mod roll_back;
 
 use std::collections::BTreeSet;
 

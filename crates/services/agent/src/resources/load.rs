@@ -5,10 +5,10 @@ use std::sync::Arc;
 use axum::{Extension, Json};
 use muster_api::{LOAD, LoadReply};
 
-use crate::idle;
 use crate::node::Node;
 use crate::parts::{Parts, When};
 use crate::resources::boot::ticks_per_second;
+use crate::resources::idle;
 
 /// Devices whose traffic stays on the node, or also passes another device.
 const INNER_DEVICES: [&str; 8] = ["lo", "veth", "docker", "br", "virbr", "cni", "podman", "bond"];

@@ -3,6 +3,7 @@
 pub(crate) mod addresses;
 pub(crate) mod boot;
 pub(crate) mod facts;
+pub(crate) mod idle;
 pub(crate) mod load;
 pub(crate) mod memory_kills;
 pub(crate) mod mounts;

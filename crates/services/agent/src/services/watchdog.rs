@@ -287,7 +287,7 @@ fn kill_children() {
 /// Kills the processes of a service whose watchdog was killed completely. They are recognised by their environment.
 fn kill_strays(job: &Job) {
     let variables = [format!("MUSTER_SERVICE={}", job.service), format!("MUSTER_NODE={}", job.node)];
-    for process in crate::idle::processes() {
+    for process in crate::resources::idle::processes() {
         let environment = fs_err::read(process.join("environ")).unwrap_or_default();
         let has = |mark: &String| environment.split(|byte| *byte == 0).any(|entry| entry == mark.as_bytes());
         if let Some(pid) = process.file_name().and_then(|name| name.to_str()?.parse().ok())

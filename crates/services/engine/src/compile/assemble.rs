@@ -12,12 +12,12 @@ use muster_types::{ClusterName, GroupName};
 use muster_volume::Volumes;
 
 use super::context::LastView;
-use super::desired::volumes;
+use super::desired::{ports, volumes};
 use super::from_recipe::list::role_needs;
 use super::group::{Group, GroupBuilder};
 use super::hosts::listed_machines;
 use super::load::{Loader, files_of, with_inventories};
-use super::{Compiled, Options, Rejected, Source, functions, layers, ports, secrets};
+use super::{Compiled, Options, Rejected, Source, functions, layers, secrets};
 use crate::compile::placement::{Placement, choose};
 use crate::compile::render::early::EarlyRender;
 use crate::members::networks::Networks;

@@ -10,7 +10,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use muster_api::NodeFacts;
+use muster_api::{AGENT_PORT, NodeFacts};
 use muster_doc::Spanned;
 use muster_doc::template::{Enumerator, Object, TemplateError, TemplateErrorKind, Value, to_value};
 use muster_recipe::{System, Systems};
@@ -19,7 +19,6 @@ use muster_types::{GroupName, InterfaceAddress, NetworkSelector, NodeName};
 use parking_lot::Mutex;
 
 use super::ids::node_id;
-use super::ports::Listening;
 use super::{Member, Members, NodeValues, functions};
 use crate::members::networks::Networks;
 
@@ -234,6 +233,27 @@ impl Object for FactsValue {
 
     fn enumerate(self: &Arc<Self>) -> Enumerator {
         Enumerator::Str(FACT_KEYS)
+    }
+}
+
+/// `group.listening` in templates.
+#[derive(Debug, Default)]
+pub(super) struct Listening {
+    /// Of the group, its recipes and its services, which name no protocol.
+    pub(super) declared: BTreeSet<u16>,
+    /// Muster's own, apart from that of the agent.
+    pub(super) own: BTreeSet<(&'static str, u16)>,
+}
+
+impl Listening {
+    fn value(&self) -> Value {
+        let own = |wanted| self.own.iter().filter(|(protocol, _)| *protocol == wanted).map(|(_, port)| *port).collect();
+        Value::from_pairs([
+            ("declared", self.declared.iter().copied().collect()),
+            ("agent", Value::from(AGENT_PORT)),
+            ("tcp", own("tcp")),
+            ("udp", own("udp")),
+        ])
     }
 }
 

@@ -11,13 +11,12 @@ use muster_provider::HostFolder;
 use muster_recipe::{HookKind, HookSpec};
 use muster_spec::{CloudInit, ClusterSpec, Content, FileSpec, GroupSpec, HostSpec};
 
-use super::context::Origin;
+use super::context::{Listening, Origin};
 use super::from_recipe::list::RoleNeed;
 use super::from_recipe::{FromRecipes, OfRecipe, Piece, RecipeInputs, from_recipes};
 use super::functions::NAMES;
 use super::handlers::handlers;
 use super::load::{Loader, Verbatim};
-use super::ports::Listening;
 use super::{RecipeSettings, work};
 use crate::compile::placement::Placement;
 

@@ -19,7 +19,6 @@ mod layers;
 mod load;
 mod merge;
 mod placement;
-mod ports;
 mod render;
 mod secrets;
 mod types;

@@ -1,6 +1,5 @@
 //! Processes one node in a run, from its planned action until it is ready, removed, or failed with a reason.
 
-pub(crate) mod access;
 pub(crate) mod checks;
 pub(crate) mod config_diff;
 pub(crate) mod configure;
@@ -32,6 +31,7 @@ use muster_types::{NodeName, Phase, Timestamp};
 use crate::EngineError;
 use crate::node::context::NodeRun;
 use crate::node::drain::Reason;
+use crate::run::access;
 use crate::run::fault::{Fault, Stop};
 use crate::run::outcome::NodeOutcome;
 

@@ -6,9 +6,9 @@ use muster_types::ResourceKind;
 
 use crate::compile::{DesiredNode, HookKind};
 use crate::inspect::foreign_data::{Access, find, host_of};
-use crate::node::access::differs;
 use crate::planning::prepared::Prepared;
 use crate::report::file_changes::Comparison;
+use crate::run::access::differs;
 use crate::{DesiredState, Engine};
 
 pub(super) async fn plan(

@@ -1,5 +1,6 @@
 //! Defines the shared state of a run, and the function through which all provider calls are made.
 
+pub(crate) mod access;
 pub(crate) mod adopt;
 pub(crate) mod cluster_health;
 pub(crate) mod down;
@@ -39,7 +40,7 @@ use crate::inspect::ownership::tagged_generation;
 use crate::lease::LeaseGuard;
 use crate::members::seeds::SeedNodes;
 use crate::members::state::{InitialState, RunState};
-use crate::node::access::AccessTrials;
+use crate::run::access::AccessTrials;
 use crate::run::fault::{Fault, Stop};
 use crate::run::group_turns::GroupTurns;
 use crate::run::image_builds::ImageBuilds;

@@ -19,12 +19,12 @@ use crate::compile::{DesiredNode, HookKind};
 use crate::desired_state::DesiredState;
 use crate::node::context::{NodePart, NodeRun};
 use crate::node::drain::Reason;
-use crate::node::{access, checks, configure, drain, join, machine};
+use crate::node::{checks, configure, drain, join, machine};
 use crate::planning::prepared::Prepared;
 use crate::run::fault::{Fault, Stop};
 use crate::run::outcome::{NodeOutcome, Outcome, exit_as};
 use crate::run::results::{Parts, emit_end};
-use crate::run::{Run, RunContext, Start, update};
+use crate::run::{Run, RunContext, Start, access, update};
 use crate::{Engine, EngineError};
 
 /// An operation on existing nodes.

@@ -1,6 +1,7 @@
 //! Computes the desired nodes of a cluster file.
 
 pub(super) mod machine_hash;
+pub(super) mod ports;
 pub(super) mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};

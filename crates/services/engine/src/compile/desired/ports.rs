@@ -3,41 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use muster_api::AGENT_PORT;
 use muster_doc::Spanned;
-use muster_doc::template::Value;
 use muster_failover::{Check, Definition};
 use muster_spec::{ClusterSpec, GroupSpec};
 use muster_types::{Candidate, GroupName, NodeName, NodeSet};
 
-use super::group::Group;
+use crate::compile::context::Listening;
+use crate::compile::group::Group;
 use crate::members::services::Definitions;
 use crate::members::settings::GossipSettings;
 use crate::members::vpn::VpnSection;
 
-/// `group.listening` in templates.
-#[derive(Debug, Default)]
-pub(super) struct Listening {
-    /// Of the group, its recipes and its services, which name no protocol.
-    declared: BTreeSet<u16>,
-    /// Muster's own, apart from that of the agent.
-    own: BTreeSet<(&'static str, u16)>,
-}
-
-impl Listening {
-    pub(super) fn value(&self) -> Value {
-        let own = |wanted| self.own.iter().filter(|(protocol, _)| *protocol == wanted).map(|(_, port)| *port).collect();
-        Value::from_pairs([
-            ("declared", self.declared.iter().copied().collect()),
-            ("agent", Value::from(AGENT_PORT)),
-            ("tcp", own("tcp")),
-            ("udp", own("udp")),
-        ])
-    }
-}
-
 /// `servers`: for groups that boot from the network, the group that serves them.
-pub(super) fn add(
+pub(in crate::compile) fn add(
     spec: &ClusterSpec,
     servers: &BTreeMap<GroupName, Spanned<GroupName>>,
     groups: &mut BTreeMap<GroupName, Group>,
