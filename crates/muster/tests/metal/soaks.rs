@@ -215,6 +215,8 @@ fn debian_s_installer_runs_a_rendered_preseed_file_and_a_rendered_kickstart_file
         owner.rack.order("console 1").contains(".wants/muster-agent.service").then_some(())
     });
     up.kill();
+    // The installer ignores the request to shut down.
+    owner.rack.order("off 1");
 
     let stored = fs_err::read(owner.sandbox.state().join("clusters/rack/metal/boot/config.json")).unwrap();
     let stored: serde_json::Value = serde_json::from_slice(&stored).unwrap();

@@ -28,7 +28,8 @@ fn survives_failures(recipe: &str) {
 fn survives_failures_in(sandbox: &Sandbox, recipe: &str) {
     let report = sandbox.start(&["recipe", "test", recipe, "--keep", "--json"]).wait_within(LIMIT).success().json();
     let scenarios = report["scenarios"].as_array().unwrap();
-    assert_eq!(scenarios.len(), 8, "{report}");
+    // The scenario `stopped` is for data that must last.
+    assert_eq!(scenarios.len(), if recipe == "baseline" { 7 } else { 8 }, "{report}");
     figure(&format!("scenarios-of-{recipe}"), scenarios.len());
     measure(sandbox, recipe, report["cluster"].as_str().unwrap());
 }

@@ -74,7 +74,8 @@ impl Site {
         let before = ["n-1", "n-2"].map(|host| self.machines.run(host, STATE));
         self.describe(vars);
         let up = self.start("up --yes");
-        wait_for("the lockout", PATIENCE, || (!self.can_log_in("n-1")).then_some(()));
+        // One failure may be a restart of sshd, or a busy machine.
+        wait_for("the lockout", PATIENCE, || (0..3).all(|_| !self.can_log_in("n-1")).then_some(()));
         let begun = Instant::now();
         if is_killed {
             up.kill();
@@ -86,6 +87,7 @@ impl Site {
         wait_for("the log-in", Duration::from_mins(2).saturating_sub(begun.elapsed()), || {
             self.can_log_in("n-1").then_some(())
         });
+        assert!(begun.elapsed() > Duration::from_secs(20), "it was no lockout");
         figure("undone_s", begun.elapsed().as_secs());
         assert_eq!(self.machines.run("n-2", STATE), before[1]);
         self.describe("");

@@ -49,7 +49,9 @@ class Connection(ConnectionBase):  # type: ignore[misc]
         self._connected = True
         return self
 
-    def _run(self, command: str, data: bytes | IO[bytes], output: int | IO[bytes] = subprocess.PIPE) -> tuple[int, bytes, bytes]:
+    def _run(
+        self, command: str, data: bytes | IO[bytes], output: int | IO[bytes] = subprocess.PIPE
+    ) -> tuple[int, bytes, bytes]:
         self._connect()
         settings = json.loads(os.environ["MUSTER_PLAY"])
         user = self.get_option("remote_user") or "root"
