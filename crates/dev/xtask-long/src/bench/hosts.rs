@@ -155,11 +155,13 @@ pub(super) fn play(&PlayArgs { hosts, tasks }: &PlayArgs, program: &Path) -> Res
     lab.sandbox.write("site.yml", &format!("[{{ hosts: all, gather_facts: false, tasks: [{tasks_text}{last}] }}]"));
     let (common, options) = ("export LC_ALL=C.UTF-8 ANSIBLE_PYTHON_INTERPRETER=/usr/bin/python3", "--forks $N");
     let over_ssh = format!(
-        "{common} ANSIBLE_PIPELINING=1 ANSIBLE_SSH_ARGS=\"-F $CONFIG -o ControlMaster=auto -o ControlPersist=30\"; \
+        "{common} ANSIBLE_PIPELINING=1 ANSIBLE_SSH_ARGS=\"-F $CONFIG -o ControlMaster=auto -o ControlPersist=15\"; \
          ansible-playbook -i \"$(seq -s , -f n%g $N),\" {options} site.yml"
     );
     let own = lab.time(&format!("{common}; $MUSTER play '*' site.yml -- {options}"), hosts)?;
     let theirs = lab.time(&over_ssh, hosts)?;
+    // Until the persistent connections have ended.
+    std::thread::sleep(Duration::from_secs(17));
     Ok(format!(
         "| hosts | tasks | Ansible over SSH | muster play | muster / SSH |\n|--:|--:|--:|--:|--:|\n| {hosts} | {tasks} | {} | {} | {:.2} |\n\n{PLAY_METHOD}",
         milliseconds(theirs),
