@@ -47,6 +47,12 @@ roles:
       - name: prometheus-alerts
         files: [/etc/prometheus/rules/cluster.yml]
         command: curl -fs --retry 120 --retry-delay 1 --retry-all-errors localhost:9090/-/ready && systemctl reload prometheus
+      # Debian installs it along with Prometheus, and starts it without TLS.
+      - name: prometheus-unrequested-exporter
+        files: [/etc/default/prometheus]
+        command: >-
+          [ -e /etc/prometheus/exporter.yml ] || [ -z "$(apt-mark showauto prometheus-node-exporter 2>/dev/null)" ] ||
+          systemctl disable --now prometheus-node-exporter
     health: { urls: ["http://localhost:9090/-/ready"], timeout: 2m }
 
   node:

@@ -5,7 +5,7 @@ systems:
   debian-12:
     values:
       server: [nfs-ganesha, nfs-ganesha-vfs, openssh-server]
-      client: [nfs-common, sshfs]
+      client: [nfs-common, sshfs, bindfs]
       core_options: ""
       selinux: false
   # Ganesha 6 otherwise exits without a capability that containers and sandbox nodes lack.
@@ -15,7 +15,7 @@ systems:
     tested: false
     values:
       server: [centos-release-nfs-ganesha5, nfs-ganesha, nfs-ganesha-vfs, openssh-server, policycoreutils-python-utils]
-      client: [epel-release, nfs-utils, fuse-sshfs]
+      client: [epel-release, nfs-utils, fuse-sshfs, bindfs]
       selinux: true
   redhat: { refused: it has the names of packages only for version 9 of Rocky Linux and its relatives }
 
