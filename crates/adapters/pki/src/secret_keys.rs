@@ -103,6 +103,11 @@ fn template<'t>(profile: Profile<'t>, common_name: &str) -> Template<'t> {
     Template { profile, subject: Subject::empty().named(common_name), validity: VALIDITY, serial: None }
 }
 
+/// A private key in the format of OpenSSH that follows from any secret, and reveals neither it nor the keys for other purposes.
+pub fn derived_ssh_key(secret: &str, purpose: &str) -> Option<String> {
+    ssh_key(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), purpose.as_bytes()).as_ref())
+}
+
 /// A private key in the format of OpenSSH, from 32 bytes.
 pub(crate) fn ssh_key(seed: &[u8]) -> Option<String> {
     let pair = Ed25519KeyPair::from_seed_unchecked(seed).ok()?;
@@ -145,6 +150,13 @@ mod tests {
     use rcgen::{CertificateParams, DistinguishedName, DnType, IsCa, KeyUsagePurpose};
 
     use super::*;
+
+    #[test]
+    fn derived_keys_depend_on_secret_and_purpose_only() {
+        let public = |secret, purpose| ssh_public_key(&derived_ssh_key(secret, purpose).unwrap()).unwrap();
+        assert_eq!(public("a", "host"), public("a", "host"));
+        assert!(public("a", "host") != public("a", "client") && public("a", "host") != public("b", "host"));
+    }
 
     /// They are part of the configuration of nodes, so another byte would restart their services.
     #[test]

@@ -62,7 +62,7 @@ fn file(name: &ClusterName, recipe: Option<&Recipe>, count: u32) -> Result<Strin
         }
         Some(recipe) => {
             // Roles that need others are workers, so they get the requested number of nodes.
-            let mut roles: Vec<_> = recipe.roles.iter().collect();
+            let mut roles: Vec<_> = recipe.roles.iter().filter(|(_, part)| !part.optional).collect();
             roles.sort_by_key(|(_, part)| !part.needs.is_empty());
             for (role, part) in roles {
                 let count = if part.needs.is_empty() { 1 } else { count };

@@ -48,6 +48,8 @@ pub struct Role {
     pub hooks: BTreeMap<HookKind, HookSpec>,
     /// Whether the nodes of a group are changed and stopped one after the other.
     pub one_at_a_time: Option<bool>,
+    /// Whether generated cluster files have no group for this role.
+    pub optional: bool,
     /// Whether its machines hold data, so that they are deleted only if the node is named.
     pub keep: Option<bool>,
     pub data: BTreeMap<String, DataSpec>,

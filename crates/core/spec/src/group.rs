@@ -16,9 +16,10 @@ pub(crate) fn read(name: GroupName, span: Span, tree: &Tree, context: &Context<'
     let Some(mut map) = MapReader::new(tree, &what, out) else { return empty(name, span) };
     let mut population = population(&mut map, out);
     let spares = hosts::split_spares(&mut map, &mut population, out);
-    let scale = work::scale(&mut map, &mut population, out);
+    let recipes = map.field("recipe").map(|field| values::recipes(&field, out)).unwrap_or_default();
+    let scale = work::scale(&mut map, &mut population, &recipes, out);
     let group = GroupSpec {
-        recipes: map.field("recipe").map(|field| values::recipes(&field, out)).unwrap_or_default(),
+        recipes,
         population_span: map.get("count").or_else(|| map.get("hosts")).map_or(span, |tree| tree.span),
         population,
         spares,
@@ -35,7 +36,8 @@ pub(crate) fn read(name: GroupName, span: Span, tree: &Tree, context: &Context<'
         on: map.get("on").filter(|tree| !tree.is_null()).cloned(),
         certificates: map.get("certificates").filter(|tree| !tree.is_null()).cloned(),
         // A group that scales with the queue consists of workers.
-        worker: work::worker(&mut map, out).or_else(|| scale.map(|_| WorkerSpec::default())),
+        worker: work::worker(&mut map, out)
+            .or_else(|| scale.filter(|scale| scale.by == crate::ScaleBy::Queue).map(|_| WorkerSpec::default())),
         scale,
         ports: values::ports(&mut map, out),
         publish: ports_mounts::publish(&mut map, out),

@@ -23,7 +23,7 @@ pub use hosts::number_hosts;
 pub use model::{
     CloudInit, ClusterSpec, Content, Count, DEFAULT_CHECK_TIMEOUT, DEFAULT_PROVIDER, DEFAULT_TIMEOUT, FileSpec,
     GroupSpec, HealingSpec, HealthSpec, HostSpec, Lifetime, MountSpec, MysqlDatabase, OnFailure, OutsideSpec,
-    Population, PublishSpec, RecipeRef, ScaleSpec, SecretSource, SecretSpec, SizeSpec, Variant, WorkerSpec,
+    Population, PublishSpec, RecipeRef, ScaleBy, ScaleSpec, SecretSource, SecretSpec, SizeSpec, Variant, WorkerSpec,
 };
 pub use needs::{check_needs, find_cycles};
 pub use schema::{SchemaContext, port_schema, provider_definition, schema};

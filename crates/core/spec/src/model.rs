@@ -159,9 +159,20 @@ pub struct WorkerSpec {
     pub queues: Vec<QueueName>,
 }
 
-/// How the controller scales a group for the queued tasks.
+/// The queue that a group follows.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum ScaleBy {
+    /// The controller's tasks.
+    #[default]
+    Queue,
+    /// The jobs of the cluster's Slurm.
+    Slurm,
+}
+
+/// How the controller scales a group for waiting work.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ScaleSpec {
+    pub by: ScaleBy,
     /// Time within which all queued tasks should be finished.
     pub deadline: Option<Duration>,
     /// How long unused nodes are kept.
@@ -257,6 +268,12 @@ impl HostSpec {
 pub struct RecipeRef {
     pub name: String,
     pub role: Option<String>,
+}
+
+impl RecipeRef {
+    pub fn is(&self, recipe: &str, role: &str) -> bool {
+        self.name == recipe && self.role.as_deref() == Some(role)
+    }
 }
 
 #[derive(Debug, Clone, Default, PartialEq)]

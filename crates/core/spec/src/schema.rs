@@ -415,7 +415,7 @@ fn scale() -> Value {
     let settings = entries([
         (
             "by",
-            json!({"description": "Required. Scale with the number of queued tasks", "enum": ["queue"]})
+            json!({"description": "Required. Scale with the queued tasks, whose workers the nodes then are, or with the jobs of Slurm", "enum": ["queue", "slurm"]})
                 .example("queue"),
         ),
         ("deadline", text("Time within which all queued tasks should be finished").example("2h")),
@@ -423,7 +423,7 @@ fn scale() -> Value {
         ("min", number("Minimum number of nodes, instead of a range in `count`", 0).example(0)),
         ("max", number("Maximum number of nodes", 1).example(20)),
     ]);
-    object("How the number of nodes is chosen within the range of `count`; the nodes are workers", settings)
+    object("How the number of nodes is chosen within the range of `count`", settings)
         .example(json!({"by": "queue", "min": 0, "max": 20}))
 }
 

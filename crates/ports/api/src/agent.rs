@@ -68,6 +68,15 @@ impl StatusReply {
     pub fn reboot_reason(&self) -> Option<&str> {
         self.parts.get(Self::REBOOT)?.as_str()
     }
+
+    /// The entry of `parts` with the warnings that programs on the node have left, by name. The first line of each is its cause,
+    /// the second its remedy.
+    pub const WARNINGS: &str = "warnings";
+
+    pub fn warnings(&self) -> impl Iterator<Item = (&str, &str)> {
+        let entries = self.parts.get(Self::WARNINGS).and_then(serde_json::Value::as_object).into_iter().flatten();
+        entries.filter_map(|(name, text)| Some((name.as_str(), text.as_str()?)))
+    }
 }
 
 /// The response to `GET /v1/ticket`. Its holder can read the node's status without a TLS handshake, but can give no orders.
@@ -92,6 +101,14 @@ pub struct NodeFacts {
     /// The addresses that other machines can use; agents before version 0.3 report none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub interfaces: Vec<muster_types::InterfaceAddress>,
+    /// Missing if the node has only some processors of its machine, or if its cores differ.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sockets: Option<u32>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub threads_per_core: Option<u32>,
+    /// The device file of each GPU of NVIDIA or AMD that has a driver.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub gpus: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

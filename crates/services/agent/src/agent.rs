@@ -16,7 +16,7 @@ use crate::resources::addresses::Assigned;
 use crate::resources::facts::Facts;
 use crate::resources::idle::Usage;
 use crate::resources::memory_kills::{self, MemoryKills};
-use crate::resources::{boot, load, mounts, reboot};
+use crate::resources::{boot, load, mounts, reboot, warnings};
 use crate::serve::Service;
 use crate::status::Status;
 use crate::{AgentConfig, AgentError, apply, checks, exec, membership, routes, serve, services, status, worker};
@@ -36,6 +36,7 @@ fn add_parts(parts: &mut Parts, tickets: &Arc<TicketIssuer>) -> Result<(), Agent
     memory_kills::add(parts);
     mounts::add(parts);
     reboot::add(parts);
+    warnings::add(parts);
     routes::identity::add(parts, tickets);
     let applier = apply::routes::add(parts)?;
     crate::certificates::add(parts, &applier);

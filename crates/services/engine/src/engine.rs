@@ -107,6 +107,13 @@ impl Engine {
         self.overrides.lock().await.scaled.extend(numbers);
     }
 
+    /// Like `scale`, but names the nodes that the group is to have.
+    pub async fn choose_nodes(&self, group: GroupName, nodes: BTreeSet<NodeName>) {
+        let mut overrides = self.overrides.lock().await;
+        overrides.scaled.insert(group.clone(), u32::try_from(nodes.len()).unwrap_or(u32::MAX));
+        overrides.chosen.insert(group, nodes);
+    }
+
     /// Selects nodes that are removed first if a group has too many, from the next plan on.
     pub async fn prefer_for_removal(&self, nodes: BTreeSet<NodeName>) {
         self.overrides.lock().await.leaving.extend(nodes);

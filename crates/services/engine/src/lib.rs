@@ -23,6 +23,7 @@ mod resources;
 mod run;
 
 pub use agents::link::{AgentLink, AgentLinks, Invitation, LinkError, LinkStream, RunEvent};
+pub use agents::output::{Output, output};
 pub use agents::transport::TransportLinks;
 pub use config::Drain;
 pub use config::EngineConfig;

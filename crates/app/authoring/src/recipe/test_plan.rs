@@ -88,7 +88,7 @@ fn one_node_each(recipe: &Recipe, span: Span) -> Tree {
         let entries = [("recipe", reference.as_str()), ("image", "debian-12"), ("count", count)];
         Tree::map(entries.map(|(key, value)| (key, Tree::plain(value, span))), span)
     };
-    let roles = recipe.roles.iter().map(|(name, role)| {
+    let roles = recipe.roles.iter().filter(|(_, role)| !role.optional).map(|(name, role)| {
         let count = if role.needs.is_empty() { "1" } else { "1..2" };
         (name.replace('_', "-"), group(format!("{}/{name}", recipe.name), count))
     });

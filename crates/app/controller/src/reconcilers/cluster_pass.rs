@@ -1,7 +1,7 @@
 //! What a reconciler is given for a pass over a cluster: its record and file, and a way to change it that is written to the audit
 //! log.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use muster_app::error::Failure;
@@ -13,10 +13,10 @@ use muster_cluster::file::saved_files;
 use muster_cluster::open::Ready;
 use muster_cluster::run::{planning, services};
 use muster_engine::compile::Compiled;
-use muster_engine::{Engine, Exit, NodeOperation, NodeOrder};
+use muster_engine::{Engine, Exit, NodeOrder};
 use muster_spec::ClusterSpec;
 use muster_store::{ClusterRecord, Revision};
-use muster_types::{ClusterName, NodeName};
+use muster_types::ClusterName;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
@@ -38,8 +38,8 @@ pub(super) struct Change<'a> {
     /// For the audit log: `web=4 for queued tasks`.
     pub(super) reason: String,
     pub(super) compiled: &'a Compiled,
-    /// Nodes to reboot first.
-    pub(super) reboot: &'a BTreeSet<NodeName>,
+    /// Nodes to reboot or stop first.
+    pub(super) first: Option<NodeOrder<'a>>,
     /// Whether to carry out the engine's plan.
     pub(super) plans: bool,
 }
@@ -84,11 +84,10 @@ async fn work(
     token: CancellationToken,
     context: &Context,
 ) -> Result<bool, Failure> {
-    let Change { compiled, reboot, plans, .. } = change;
+    let Change { compiled, first, plans, .. } = change;
     let mut all = true;
-    if !reboot.is_empty() {
-        Box::pin(services::before_reboot(&compiled.spec.name.value, reboot, context)).await?;
-        let order = NodeOrder { operation: NodeOperation::Reboot, nodes: reboot };
+    if let Some(order) = first.filter(|order| !order.nodes.is_empty()) {
+        Box::pin(services::before_reboot(&compiled.spec.name.value, order.nodes, context)).await?;
         all = Box::pin(engine.operate(*compiled, order, token.clone())).await?.exit == Exit::Done;
     }
     if *plans {

@@ -12,7 +12,7 @@ use muster_cluster::file::saved_files;
 use muster_cluster::open::{EngineOptions, Opened};
 use muster_cluster::state::outdated;
 use muster_engine::compile::Compiled;
-use muster_engine::{Drain, EngineError, HealthDecision, volumes_of};
+use muster_engine::{Drain, EngineError, HealthDecision, NodeOperation, NodeOrder, volumes_of};
 use muster_plan::Policy;
 use muster_plan::healing::{Moment, RepairAction, Rules};
 use muster_server::{Controller, Next};
@@ -223,7 +223,8 @@ impl Healing {
         let nodes: Vec<&str> = helps.keys().map(NodeName::as_str).collect();
         let reason = format!("repair {}", nodes.join(", "));
         let plans = helps.len() > reboot.len();
-        let result = cluster.carry_out(ready, Change { reason, compiled: &compiled, reboot: &reboot, plans }).await;
+        let first = Some(NodeOrder { operation: NodeOperation::Reboot, nodes: &reboot });
+        let result = cluster.carry_out(ready, Change { reason, compiled: &compiled, first, plans }).await;
         if let Some(hosts) = opened.hosts(&self.context) {
             hosts.log_remains().await?;
         }

@@ -53,7 +53,7 @@ impl ClusterReconciler for Interruptions {
                 Err(EngineError::Locked { .. }) => break,
                 result => result?,
             }
-            let change = Change { reason, compiled: &compiled, reboot: &BTreeSet::new(), plans: true };
+            let change = Change { reason, compiled: &compiled, first: None, plans: true };
             Box::pin(cluster.carry_out(ready, change)).await?;
         }
         Ok(Next::Again)

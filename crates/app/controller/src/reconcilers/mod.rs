@@ -12,6 +12,8 @@ mod history;
 mod interruptions;
 mod notifications;
 mod scaling;
+mod slurm;
+mod slurm_decisions;
 
 #[cfg(test)]
 mod tests;
@@ -94,6 +96,7 @@ pub(super) fn add(
         Arc::new(boot_service::BootService),
         Arc::new(fencing::Fencing),
         Arc::new(scaling::Scaling::new(queue.clone())),
+        Arc::new(slurm::Slurm),
         Arc::new(interruptions::Interruptions),
         Arc::new(healing::Healing::new(controller, context, state)),
         Arc::new(history::History(monitoring::add(controller, context, state, queue))),

@@ -1,6 +1,6 @@
 //! Scales groups to the number of nodes that the queued tasks need.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
@@ -12,7 +12,7 @@ use muster_plan::Policy;
 use muster_queue_port::QueueError;
 use muster_queue_sqlite::{Load, Scaler, TaskQueue, WorkerCounts};
 use muster_server::Next;
-use muster_spec::{ClusterSpec, Count, ScaleSpec};
+use muster_spec::{ClusterSpec, Count, ScaleBy, ScaleSpec};
 use muster_store::NodeRecord;
 use muster_task::{Attach, QueueName, Resources};
 use muster_types::{ClusterName, GroupName, NodeName};
@@ -29,12 +29,12 @@ const SUBMITTED: Duration = Duration::from_secs(5);
 const DRAIN: Duration = Duration::from_secs(20);
 
 /// Default time before idle nodes are removed.
-const IDLE: Duration = Duration::from_mins(5);
+pub(super) const IDLE: Duration = Duration::from_mins(5);
 
 /// Minimum interval for checking a group whose nodes are removed soon after their last task.
 const PAUSE_SHORTEST: Duration = Duration::from_secs(1);
 
-/// A group with `scale` in its file.
+/// A group with `scale: { by: queue }` in its file.
 #[derive(Debug, Clone)]
 struct Scaled {
     group: GroupName,
@@ -58,7 +58,7 @@ impl Scaled {
             Some(Self {
                 group: group.name.clone(),
                 count: group.population.bounds(),
-                scale: group.scale?,
+                scale: group.scale.filter(|scale| scale.by == ScaleBy::Queue)?,
                 queues: group.worker.clone().unwrap_or_default().queues,
                 cpus: group.size.cpus.unwrap_or(1.0),
             })
@@ -177,7 +177,7 @@ impl Scaling {
         let reason = format!("{} for queued tasks", words.join(", "));
         context.reporter.notice(&format!("Scaling {} to {reason}", record.name));
         ready.engine.scale(numbers).await;
-        let change = Change { reason, compiled: &compiled, reboot: &BTreeSet::new(), plans: true };
+        let change = Change { reason, compiled: &compiled, first: None, plans: true };
         cluster.carry_out(ready, change).await.map(drop)
     }
 

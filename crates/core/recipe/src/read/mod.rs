@@ -143,6 +143,7 @@ fn role(map: &mut MapReader<'_>, texts: &mut Texts<'_>, out: &mut Findings) -> R
         steps: steps::read(map, texts, out),
         hooks,
         one_at_a_time: map.optional("one_at_a_time", out),
+        optional: map.optional("optional", out).unwrap_or_default(),
         keep: map.optional("keep", out),
         data: data::read(map, out),
         needs: parts::needs(map, out),

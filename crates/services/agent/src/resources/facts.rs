@@ -1,20 +1,23 @@
-//! Collects facts about the node: processors, memory, kernel and operating system.
+//! Collects facts about the node: processors, memory, GPUs, kernel and operating system.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use muster_api::NodeFacts;
 use nix::sched::{CpuSet, sched_getaffinity};
 use nix::unistd::Pid;
 
+use super::hardware;
 use crate::config::{CurrentLimits, NodeLimits};
 
-/// Read when the agent starts, apart from the limits and the addresses. Unknown values are 0 or empty.
+/// Read when the agent starts, apart from the limits, the addresses and the GPUs. Unknown values are 0 or empty.
 pub(crate) struct Facts {
     /// Without limits.
     machine: NodeFacts,
     /// The lines of /proc/self/mounts with cgroups, whose limits change when the node is resized.
     mounts: String,
     limits: CurrentLimits,
+    topology: Option<hardware::Topology>,
+    root: PathBuf,
 }
 
 impl Facts {
@@ -30,15 +33,21 @@ impl Facts {
             architecture: std::env::consts::ARCH.to_owned(),
             kernel: read("/proc/sys/kernel/osrelease").map(|text| text.trim().to_owned()).unwrap_or_default(),
             os: release.map(|text| os(&text)).unwrap_or_default(),
-            interfaces: Vec::new(),
+            ..NodeFacts::default()
         };
-        Self { machine, mounts: cgroup_mounts(&read("/proc/self/mounts").unwrap_or_default()), limits }
+        let mounts = cgroup_mounts(&read("/proc/self/mounts").unwrap_or_default());
+        Self { machine, mounts, limits, topology: hardware::topology(root), root: root.to_owned() }
     }
 
     pub(crate) fn current(&self) -> NodeFacts {
         let limits = [&(self.limits)(), &visible(&self.mounts, &|path| fs_err::read_to_string(path).ok())];
+        let cpus = cpus(Some(self.machine.cpus).filter(|cpus| *cpus > 0), &limits);
+        let topology = self.topology.filter(|topology| topology.cpus == cpus);
         NodeFacts {
-            cpus: cpus(Some(self.machine.cpus).filter(|cpus| *cpus > 0), &limits),
+            cpus,
+            sockets: topology.map(|topology| topology.sockets),
+            threads_per_core: topology.map(|topology| topology.threads_per_core),
+            gpus: hardware::gpus(&self.root),
             memory_bytes: memory(Some(self.machine.memory_bytes).filter(|bytes| *bytes > 0), &limits),
             interfaces: super::addresses::interfaces(),
             ..self.machine.clone()

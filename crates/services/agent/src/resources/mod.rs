@@ -3,8 +3,10 @@
 pub(crate) mod addresses;
 pub(crate) mod boot;
 pub(crate) mod facts;
+mod hardware;
 pub(crate) mod idle;
 pub(crate) mod load;
 pub(crate) mod memory_kills;
 pub(crate) mod mounts;
 pub(crate) mod reboot;
+pub(crate) mod warnings;

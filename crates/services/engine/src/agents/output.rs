@@ -10,17 +10,17 @@ pub(crate) const VALUE_BYTES_MAX: usize = 64 << 10;
 
 /// The result of a command.
 #[derive(Default)]
-pub(crate) struct Output {
-    pub(crate) code: i32,
+pub struct Output {
+    pub code: i32,
     /// Cut off soon after it is longer than a published value may be.
-    pub(crate) stdout: String,
+    pub stdout: String,
     /// The last line that is not empty, of either stream.
-    pub(crate) last_line: String,
+    pub last_line: String,
     pub(crate) last_error: String,
 }
 
 /// Runs a command without logging its output.
-pub(crate) async fn output(link: &dyn AgentLink, command: &str) -> Result<Output, LinkError> {
+pub async fn output(link: &dyn AgentLink, command: &str) -> Result<Output, LinkError> {
     let mut events = link.run(command).await?;
     let mut output = Output::default();
     while let Some(event) = events.next().await {

@@ -14,7 +14,7 @@ use muster_api::{AGENT_PORT, NodeFacts};
 use muster_doc::Spanned;
 use muster_doc::template::{Enumerator, Object, TemplateError, TemplateErrorKind, Value, to_value};
 use muster_recipe::{System, Systems};
-use muster_spec::RecipeRef;
+use muster_spec::{GroupSpec, RecipeRef, ScaleBy};
 use muster_types::{GroupName, InterfaceAddress, NetworkSelector, NodeName};
 use parking_lot::Mutex;
 
@@ -227,6 +227,10 @@ impl Object for FactsValue {
             "memory_mb" => pick(|facts| Value::from(facts.memory_bytes >> 20)),
             "memory_bytes" => pick(|facts| Value::from(facts.memory_bytes)),
             "architecture" => pick(|facts| Value::from(facts.architecture.as_str())),
+            // Not among the keys, so that templates that print all facts do not depend on them.
+            "sockets" => pick(|facts| Value::from(facts.sockets.unwrap_or_default())),
+            "threads_per_core" => pick(|facts| Value::from(facts.threads_per_core.unwrap_or_default())),
+            "gpus" => pick(|facts| facts.gpus.iter().map(|device| Value::from(device.as_str())).collect()),
             _ => None,
         }
     }
@@ -265,6 +269,7 @@ pub(super) struct GroupValue {
     ports: Arc<[u16]>,
     listening: Arc<Listening>,
     recipes: Vec<Spanned<RecipeRef>>,
+    scale: Value,
 }
 
 const GROUP_KEYS: &[&str] = &["name", "count", "nodes", "ports"];
@@ -280,8 +285,9 @@ impl Object for GroupValue {
             "count" => Some(Value::from(self.nodes.len())),
             "nodes" => Some(list(&self.nodes)),
             "ports" => Some(self.ports.iter().copied().map(Value::from).collect()),
-            // Not among the keys, so that templates that print whole groups do not depend on it.
+            // Not among the keys, so that templates that print whole groups do not depend on them.
             "listening" => Some(self.listening.value()),
+            "scale" => Some(self.scale.clone()),
             _ => None,
         }
     }
@@ -339,10 +345,25 @@ pub(super) fn joined(groups: &[Arc<GroupValue>]) -> Vec<Arc<NodeValue>> {
 
 /// Settings of a group in the file.
 pub(super) struct GroupFrame<'a> {
-    pub(super) name: &'a GroupName,
+    pub(super) spec: &'a GroupSpec,
     pub(super) ports: &'a Arc<[u16]>,
     pub(super) listening: &'a Arc<Listening>,
-    pub(super) recipes: &'a [Spanned<RecipeRef>],
+}
+
+/// How a group scales, and the size of the nodes that it would get; what the file does not say is empty or 0.
+fn scale_value(group: &GroupSpec) -> Value {
+    let by = group.scale.map_or("", |scale| match scale.by {
+        ScaleBy::Queue => "queue",
+        ScaleBy::Slurm => "slurm",
+    });
+    Value::from_pairs([
+        ("by", Value::from(by)),
+        ("max", Value::from(group.population.bounds().max)),
+        ("has_hosts", Value::from(group.hosts().next().is_some())),
+        ("size", Value::from(group.size.name.as_deref().unwrap_or_default())),
+        ("cpus", Value::from(group.size.cpus.unwrap_or_default())),
+        ("memory_mb", Value::from(group.size.memory.map_or(0, |memory| memory.0 >> 20))),
+    ])
 }
 
 impl ClusterView {
@@ -365,7 +386,8 @@ impl ClusterView {
         for (name, member) in members.0.iter() {
             of_group.entry(&member.group).or_default().push(Arc::new(NodeValue::new(name.clone(), member, &view)));
         }
-        for GroupFrame { name, ports, listening, recipes } in groups {
+        for GroupFrame { spec, ports, listening } in groups {
+            let name = &spec.name;
             let mut nodes = of_group.remove(name).unwrap_or_default();
             nodes.sort_by_cached_key(|node| node.name.index());
             for node in &nodes {
@@ -373,8 +395,9 @@ impl ClusterView {
                 view.nodes.push(Arc::clone(node));
             }
             view.groups_by_name.insert(name.to_string(), view.groups.len());
-            let (name, ports, recipes) = (name.clone(), Arc::clone(ports), recipes.to_vec());
-            view.groups.push(Arc::new(GroupValue { name, nodes, ports, listening: Arc::clone(listening), recipes }));
+            let (name, ports, recipes) = (name.clone(), Arc::clone(ports), spec.recipes.clone());
+            let (listening, scale) = (Arc::clone(listening), scale_value(spec));
+            view.groups.push(Arc::new(GroupValue { name, nodes, ports, listening, recipes, scale }));
         }
         view
     }
@@ -391,7 +414,7 @@ impl ClusterView {
 
     /// The groups with a role of a recipe.
     pub(super) fn of_role(&self, recipe: &str, role: &str) -> Vec<Arc<GroupValue>> {
-        let fits = |of: &Spanned<RecipeRef>| of.value.name == recipe && of.value.role.as_deref() == Some(role);
+        let fits = |of: &Spanned<RecipeRef>| of.value.is(recipe, role);
         self.groups.iter().filter(|group| group.recipes.iter().any(fits)).cloned().collect()
     }
 

@@ -13,6 +13,8 @@ use crate::resources::expiry;
 pub(crate) struct Overrides {
     pub(crate) scaled: BTreeMap<GroupName, u32>,
     pub(crate) leaving: BTreeSet<NodeName>,
+    /// The nodes that groups are to have. Only their number is recorded.
+    pub(crate) chosen: BTreeMap<GroupName, BTreeSet<NodeName>>,
     /// Counts from the run that applies it; `None` does not change the cluster's expiry.
     pub(crate) lifetime: Option<expiry::Wanted>,
     pub(crate) extent: Extent,
@@ -21,7 +23,8 @@ pub(crate) struct Overrides {
 impl Overrides {
     /// Merges the settings of this run into those of earlier runs.
     pub(crate) fn of(record: Option<&ClusterRecord>, now: &Self) -> Self {
-        let mut all = Self { lifetime: now.lifetime, extent: now.extent, ..Self::default() };
+        let mut all =
+            Self { lifetime: now.lifetime, extent: now.extent, chosen: now.chosen.clone(), ..Self::default() };
         if let Some(record) = record {
             all.scaled.clone_from(&record.scaled);
             all.leaving.clone_from(&record.leaving);
@@ -31,7 +34,7 @@ impl Overrides {
         all
     }
 
-    /// The existing nodes without the surplus nodes that were selected for removal.
+    /// The existing nodes without the surplus nodes that were selected for removal, or those that were chosen for the group.
     pub(crate) fn staying(
         &self,
         mut existing: BTreeMap<GroupName, BTreeSet<NodeName>>,
@@ -45,6 +48,7 @@ impl Overrides {
                 nodes.remove(&node);
             }
         }
+        existing.extend(self.chosen.clone());
         existing
     }
 
@@ -75,6 +79,8 @@ mod tests {
         assert_eq!(staying(overrides(3, &[1, 2])), [1, 3, 4]);
         assert_eq!(staying(overrides(4, &[2])), [1, 2, 3, 4]);
         assert_eq!(staying(Overrides { scaled: BTreeMap::new(), ..overrides(1, &[2]) }), [1, 2, 3, 4]);
+        let chosen = BTreeMap::from([(group.clone(), [2, 3, 7].map(node).into())]);
+        assert_eq!(staying(Overrides { chosen, ..overrides(3, &[2]) }), [2, 3, 7]);
         let mut left = overrides(3, &[2, 3, 9]);
         left.settle(|name| *name != node(9), &BTreeSet::from([&node(3)]));
         assert_eq!(left.leaving, BTreeSet::from([node(2)]));

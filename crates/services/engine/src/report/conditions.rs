@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use muster_api::{Condition, GOSSIP_PORT, HealthState, MemberStatus, NodeStatus, PeerReport, SuspicionReport, View};
+use muster_api::{
+    Condition, GOSSIP_PORT, HealthState, MemberStatus, NodeStatus, PeerReport, StatusReply, SuspicionReport, View,
+};
 use muster_transport::Renewals;
 use muster_types::{NodeName, Phase, ResourceKind, SignedDuration, Timestamp, fold_names};
 
@@ -15,6 +17,7 @@ use crate::report::explain::diagnose;
 /// After a boot, others may still count a node as failed for this long.
 const REJOINS_WITHIN: SignedDuration = SignedDuration::from_mins(1);
 const LINKS_SHOWN_MAX: usize = 4;
+const WARNINGS_SHOWN_MAX: usize = 4;
 
 pub(super) fn of_nodes(nodes: &[NodeStatus], reports: Reports<'_>) -> Vec<Condition> {
     nodes.iter().map(|node| of_node(node, reports)).collect()
@@ -28,6 +31,26 @@ pub(super) fn of_reboots(replies: &Replies) -> impl Iterator<Item = Condition> {
         let condition = Condition::new(ResourceKind::Host, node.as_str(), HealthState::Warning, cause);
         Some(condition.with_remedy("`muster node reboot NODES --batch 1` drains and reboots one node after the other"))
     })
+}
+
+/// One condition for the warnings of each name that programs have left on nodes.
+pub(super) fn of_warnings(replies: &Replies) -> Vec<Condition> {
+    let mut by_name: BTreeMap<&str, BTreeMap<&str, Vec<&str>>> = BTreeMap::new();
+    for (node, reply) in replies {
+        for (name, text) in reply.iter().flat_map(StatusReply::warnings) {
+            by_name.entry(name).or_default().entry(text).or_default().push(node.as_str());
+        }
+    }
+    let conditions = by_name.into_iter().map(|(name, texts)| {
+        let remedy = texts.keys().find_map(|text| text.lines().nth(1)).unwrap_or_default();
+        let more = (texts.len() > WARNINGS_SHOWN_MAX).then(|| "and others".to_owned());
+        let causes = texts.iter().take(WARNINGS_SHOWN_MAX).map(|(text, nodes)| {
+            format!("{}: {}", fold_names(nodes.iter().copied()), text.lines().next().unwrap_or_default())
+        });
+        let cause = causes.chain(more).collect::<Vec<_>>().join("; ");
+        Condition::new(ResourceKind::Host, name, HealthState::Warning, cause).with_remedy(remedy)
+    });
+    conditions.collect()
 }
 
 pub(super) fn of_unrecorded(members: &BTreeSet<NodeName>) -> Option<Condition> {

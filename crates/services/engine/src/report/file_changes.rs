@@ -223,7 +223,7 @@ fn guessed(prepared: &Prepared, seed: u8) -> Members {
             architecture: seed.to_string(),
             kernel: seed.to_string(),
             os: prepared.systems.get(name).map(System::as_fact).unwrap_or_default(),
-            interfaces: Vec::new(),
+            ..NodeFacts::default()
         });
     }
     members

@@ -103,6 +103,7 @@ impl Engine {
         conditions.extend(conditions::of_unrecorded(&unrecorded_members(&self.config, cluster, &replies).await?));
         conditions.extend(of_volumes);
         conditions.extend(conditions::of_reboots(&replies));
+        conditions.extend(conditions::of_warnings(&replies));
         conditions.extend(conditions::of_certificates(&replies, &renewals, now + self.config.limits.renew_before));
         Ok(StatusDocument {
             version: STATUS_VERSION,

@@ -299,7 +299,7 @@ pub(crate) async fn note_cluster(
     let definitions = reading.definitions.as_deref().map(whole_path);
     record.reading = Reading { definitions, ..reading };
     note_providers(&mut record, desired_state, desired);
-    let Overrides { scaled, leaving, lifetime, extent } = overrides;
+    let Overrides { scaled, leaving, lifetime, extent, .. } = overrides;
     (record.scaled, record.leaving) = (scaled, leaving);
     if let Some(wanted) = lifetime {
         record.term = resources::expiry::next(record.term, wanted, extent, Timestamp::now());

@@ -1,4 +1,4 @@
-//! Template filters for secrets that are keys: `ssh_public_key`, `ca_certificate`, `certificate` and `private_key`.
+//! Template filters for secrets that are keys: `derived_ssh_key`, `ssh_public_key`, `ca_certificate`, `certificate` and `private_key`.
 
 use muster_doc::template::{Environment, TemplateError};
 use muster_pki::{PkiError, RecipeAuthority};
@@ -6,6 +6,11 @@ use muster_pki::{PkiError, RecipeAuthority};
 use crate::compile::functions::error;
 
 pub(in crate::compile) fn add(environment: &mut Environment<'static>) {
+    environment.add_filter("derived_ssh_key", |secret: &str, purpose: &str| {
+        let key = secret.starts_with("<secret ").then(|| secret.to_owned());
+        key.or_else(|| muster_pki::derived_ssh_key(secret, purpose))
+            .ok_or_else(|| error("cannot derive a key".to_owned()))
+    });
     environment.add_filter("ssh_public_key", |secret: &str| {
         let key = hidden(secret, "public key").or_else(|| muster_pki::ssh_public_key(secret));
         key.ok_or_else(|| error("`ssh_public_key` takes a secret with `as: ssh-key`".to_owned()))

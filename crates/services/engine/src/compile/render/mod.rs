@@ -72,7 +72,7 @@ impl Compiled {
     fn new_view(&self, members: &Members) -> ClusterView {
         let groups = self.spec.groups.iter().filter_map(|spec| {
             let Group { ports, listening, .. } = self.groups.get(&spec.name)?;
-            Some(GroupFrame { name: &spec.name, ports, listening, recipes: &spec.recipes })
+            Some(GroupFrame { spec, ports, listening })
         });
         ClusterView::new(groups, members, &self.cluster_id(), self.spec.section())
     }
