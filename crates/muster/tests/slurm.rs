@@ -2,6 +2,13 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+#[path = "slurm/elastic.rs"]
+mod elastic;
+#[path = "slurm/jobs.rs"]
+mod jobs;
+#[path = "slurm/production.rs"]
+mod production;
+
 use std::time::Duration;
 
 use muster_testkit::{Output, PATIENCE, Sandbox, require_nodes, skipped, wait_for};

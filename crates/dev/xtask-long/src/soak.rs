@@ -129,6 +129,26 @@ const SOAKS: [Soak; 34] = [
             "qemu::",
             "--skip",
             "volumes::",
+            "--skip",
+            "::research_",
+            "--test-threads=1",
+        ]),
+    },
+    Soak {
+        name: "slurm",
+        what: "Runs Slurm with its settings for production. On virtual machines: MPI in homes on NFS, and the confinement of \
+               memory, processes and stand-ins for GPUs. On sandbox nodes: modules, LDAP, the loss of the head with and without \
+               a backup controller, and elastic nodes that fail or hold data. On the test server of EC2: elastic nodes.",
+        work: Work::Tests(&[
+            "--workspace",
+            "--test",
+            "slurm",
+            "--test",
+            "ec2",
+            "--test",
+            "local",
+            "--",
+            "::research_",
             "--test-threads=1",
         ]),
     },

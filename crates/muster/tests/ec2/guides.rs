@@ -25,6 +25,24 @@ fn the_guide_works_with_hello_in_place_of_slurm() {
     user.assert_nothing_left();
 }
 
+#[test]
+#[ignore = "soak slurm"]
+fn research_jobs_get_instances_and_leave_none() {
+    let (sandbox, machines) = (new_sandbox().with_images(), CloudMachines::new());
+    machines.use_debian(&sandbox);
+    let user = User::of(sandbox, machines);
+    user.file(
+        "vars: { production: true, elastic: [{ group: compute, cpus: 2, memory_mb: 2048 }] }
+groups:
+  head: { recipe: slurm/head, image: debian-12, size: t3.small }
+  compute: { recipe: slurm/compute, image: debian-12, size: t3.small, count: 0..2, scale: { by: slurm, idle: 3s } }",
+    );
+    user.muster("up --yes").success();
+    crate::jobs::twenty_jobs_complete_and_leave_no_node(&user.sandbox);
+    user.muster("down --yes").success();
+    user.assert_nothing_left();
+}
+
 /// The image with Slurm and cloud-init takes minutes to build.
 #[test]
 #[ignore = "soak ec2"]

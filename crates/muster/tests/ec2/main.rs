@@ -6,6 +6,8 @@ mod clusters;
 mod credentials;
 mod expiry;
 mod guides;
+#[path = "../slurm/jobs.rs"]
+mod jobs;
 mod occopus;
 mod simulated;
 

@@ -33,6 +33,57 @@ fn slurm_runs_jobs() {
     assert_eq!(setup.sh("head-1", "srun -N 2 hostname | sort"), "compute-1\ncompute-2\n");
 }
 
+/// The GPUs are devices that Slurm does not need itself: /dev/kmsg and /dev/full.
+const GROUP: &str = r#"cluster: vms
+provider: qemu
+vars: { production: true, mpi: true, shared: [{ path: /home }], users: [{ name: student, uid: 2001 }] }
+groups:
+  head: { recipe: slurm/head, size: { memory: 1G } }
+  compute:
+    recipe: slurm/compute
+    count: 2
+    size: { memory: 768M, cpus: 2 }
+    cloud_init: { bootcmd: ["mknod -m 666 /dev/nvidia0 c 1 11; mknod -m 666 /dev/nvidia1 c 1 7; true"] }
+"#;
+
+#[test]
+#[ignore = "soak slurm"]
+fn research_jobs_are_confined_and_use_mpi_in_homes_on_nfs() {
+    let setup = with_file(GROUP);
+    setup.muster("image build -f cluster.yaml --provider qemu").success();
+    figure("research_up_s", setup.muster("up --yes").success().elapsed.as_secs());
+    // The nodes had no GPUs when they first reported their facts.
+    setup.muster("up --yes").success();
+    let as_student = |script: &str| {
+        let words = ["exec", "head-1", "--user", "student", "--cwd", "/home/student", "--", "sh", "-ec", script];
+        setup.sandbox.start(&words).wait_within(super::LONG).success().stdout
+    };
+    assert_eq!(setup.sh("compute-1", "findmnt -no FSTYPE /home/student"), "nfs4\n");
+    let status = setup.muster("status").success();
+    assert!(!format!("{status}").contains("does not confine"), "{status}");
+
+    let source = include_str!("../../slurm/ranks.c");
+    let mpi = format!("cat > ranks.c <<'END'\n{source}END\nmpicc ranks.c; srun -N 2 --mem=300M ./a.out | sort");
+    assert_eq!(as_student(&mpi), "compute-1 1\ncompute-2 1\n");
+    assert_eq!(as_student("srun -c 1 nproc"), "1\n");
+
+    let large = "sbatch --parsable --wait --mem=50M --wrap 'head -c 300M /dev/zero | tail' || true";
+    let job = as_student(large);
+    let state = format!("scontrol show job {} | grep -o 'JobState=[A-Z_]*'", job.trim());
+    assert_eq!(as_student(&state), "JobState=OUT_OF_MEMORY\n");
+
+    as_student(
+        "sbatch --wait -w compute-1 --wrap 'setsid -f sleep 4321; until pgrep -xf \"sleep 4321\"; do sleep 1; done'",
+    );
+    as_student("while squeue -h | grep -q .; do sleep 1; done");
+    setup.sh("compute-1", "! pgrep -xf 'sleep 4321'");
+
+    let open = "sh -c 'for gpu in 0 1; do if (: > /dev/nvidia$gpu) 2>/dev/null; then echo $gpu; fi; done'";
+    for (option, count) in [("", 0), ("--gres=gpu:1", 1), ("--gres=gpu:2", 2)] {
+        assert_eq!(as_student(&format!("srun {option} {open}")).lines().count(), count, "{option}");
+    }
+}
+
 #[test]
 #[ignore = "soak vms"]
 fn cloud_init_starts_the_agent_of_an_imported_image_at_each_boot_with_uefi() {
@@ -55,5 +106,6 @@ fn cloud_init_starts_the_agent_of_an_imported_image_at_each_boot_with_uefi() {
 #[test]
 fn the_files_of_the_guide_and_of_slurm_are_valid() {
     with_file(&guide::blocks(GUIDE)[0].text);
+    with_file(GROUP);
     with_file(include_str!("../../../../../examples/slurm.yaml"));
 }

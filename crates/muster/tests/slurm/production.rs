@@ -1,0 +1,158 @@
+//! The settings for production on sandbox nodes: resources, shared folders, users, health checks, and the loss of the head.
+
+use muster_testkit::{Output, PATIENCE, Sandbox, wait_for};
+
+use crate::jobs::{as_root, wait_until_printed};
+use crate::{COLD_TIMEOUT, new_sandbox, require_debian_nodes};
+
+const SMALL: &str = include_str!("../../../../examples/slurm.yaml");
+const GROUP: &str = include_str!("../../../../examples/slurm-group.yaml");
+const DIRECTORY: &str = include_str!("directory.yaml");
+const RANKS: &str = include_str!("ranks.c");
+const SETTINGS: &str = r#"vars:
+  production: true
+  shared: [{ path: /home }, { path: /scratch, mode: "1777" }]
+  accounts: [{ name: physics, share: 3, max_cpus: 2, max_gpus: 1 }]
+  node_check: |
+    #!/bin/sh
+    ! cat /tmp/fault 2>/dev/null
+"#;
+const SSH: &str = "ssh -o StrictHostKeyChecking=no -o BatchMode=yes -o LogLevel=error";
+
+fn up(sandbox: &Sandbox, file: &str) -> Output {
+    sandbox.write("cluster.yaml", file);
+    sandbox.start(&["up", "--yes"]).wait_within(COLD_TIMEOUT)
+}
+
+fn as_student(sandbox: &Sandbox, node: &str, script: &str) -> Output {
+    sandbox.muster(&["exec", node, "--user", "student", "--cwd", "/home/student", "--", "bash", "-lc", script])
+}
+
+#[track_caller]
+fn assert_says(output: &Output, words: &str) {
+    let said = format!("{}{}", output.stdout, output.stderr).replace('│', "");
+    assert!(said.split_whitespace().collect::<Vec<_>>().join(" ").contains(words), "expected `{words}`: {output}");
+}
+
+#[test]
+fn settings_that_cannot_work_are_refused() {
+    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    assert!(GROUP.lines().count() <= 30);
+    sandbox.write("cluster.yaml", GROUP);
+    sandbox.muster(&["validate"]).success();
+    for (old, new, words) in [
+        ("production: true", "production: false", "needs the settings for production"),
+        ("state_folder: /srv/slurm", "state_folder: /var/jobs", "has to outlast the head"),
+        ("path: /opt/software", "path: /scratch/software", "overlap"),
+        ("mpi: true", "shared_home: true", "cannot be combined"),
+        ("size: { cpus: 1, memory: 1G }", "provider: ec2, size: t3.large", "has to know the size"),
+    ] {
+        sandbox.write("cluster.yaml", &GROUP.replace(old, new));
+        assert_says(&sandbox.muster(&["validate"]).exits(65), words);
+    }
+}
+
+#[test]
+fn a_cluster_in_use_gets_the_settings_and_keeps_its_jobs_and_homes() {
+    require_debian_nodes();
+    let sandbox = new_sandbox();
+    up(&sandbox, SMALL).success();
+    let jobs =
+        "cd /tmp; sbatch -w compute-1 --wrap 'until test -e go; do sleep 0.2; done'; sbatch -d afterok:1 --wrap true";
+    as_student(&sandbox, "head-1", jobs).success();
+    as_student(&sandbox, "compute-1", "echo text > thesis").success();
+    as_root(&sandbox, "compute-2", "mkdir /scratch; echo old > /scratch/result").success();
+
+    let file = SMALL.replace("vars:\n", SETTINGS);
+    assert_says(&up(&sandbox, &file).exits(3), "/scratch has files on this node");
+    as_root(&sandbox, "compute-2", "grep old /scratch/result; rm /scratch/result").success();
+    up(&sandbox, &file).success();
+    as_root(&sandbox, "compute-1", "touch /tmp/go; grep text /home/student/thesis").success();
+    wait_until_printed(&sandbox, "sacct -aXnP -o state | xargs", "COMPLETED COMPLETED");
+    let status = sandbox.muster(&["status"]);
+    assert_says(&status, "compute-[1-2]: Slurm does not confine jobs");
+    assert_says(&status, "compute-1: these homes are not shared");
+
+    let job = "srun -w compute-2 sh -ec 'mkdir own; echo shared > own/file; ! ls /home/tutor'; stat -c %U own/file";
+    assert_eq!(as_student(&sandbox, "head-1", job).success().stdout, "student\n");
+    assert_says(&as_student(&sandbox, "head-1", "srun --mem=1G true"), "Memory specification can not be satisfied");
+
+    as_root(&sandbox, "compute-2", "echo the disk is gone > /tmp/fault").success();
+    wait_until_printed(&sandbox, "sinfo -hR -o '%N %E'", "compute-2 health check: the disk is gone");
+    as_root(&sandbox, "compute-2", "rm /tmp/fault").success();
+    wait_until_printed(&sandbox, "sinfo -h -o %T", "idle");
+    let limits = "sacctmgr -nP show assoc account=physics format=share,grptres | head -n 1";
+    wait_until_printed(&sandbox, limits, "3|cpu=2,gres/gpu=1");
+}
+
+#[test]
+#[ignore = "soak slurm"]
+fn research_jobs_use_mpi_and_modules_and_outlast_the_head() {
+    require_debian_nodes();
+    let sandbox = new_sandbox();
+    up(&sandbox, GROUP).success();
+    let mpi = format!("cat > ranks.c <<'END'\n{RANKS}END\nmpicc ranks.c && srun -N 2 ./a.out | sort");
+    assert_eq!(as_student(&sandbox, "login-1", &mpi).success().stdout, "compute-1 1\ncompute-2 1\n");
+    let module =
+        r#"mkdir -p /opt/software/modules/tool; echo 'setenv("TOOL", "one")' > /opt/software/modules/tool/1.lua"#;
+    as_root(&sandbox, "storage-1", module).success();
+    assert_eq!(as_student(&sandbox, "login-1", "module load tool; srun printenv TOOL").success().stdout, "one\n");
+
+    let jobs = "sbatch --wrap 'until test -e go; do sleep 1; done'; sbatch -d afterok:3 --wrap true";
+    as_student(&sandbox, "login-1", jobs).success();
+    let query = "promtool query instant http://localhost:9090 'sum(slurm_jobs)' | grep -o '=> [0-9]*'";
+    wait_until_printed(&sandbox, query, "=> 2");
+    as_root(&sandbox, "head-1", "slurm-state save > /srv/slurm/saved; systemctl mask --runtime slurmctld").success();
+    as_root(&sandbox, "head-1", "systemctl kill -s KILL slurmctld").success();
+    sandbox.muster(&["node", "stop", "head-1", "--yes"]).success();
+    wait_for("the backup controller to finish the jobs", PATIENCE, || {
+        let states = as_student(&sandbox, "login-1", "touch go; squeue -h -t all -j 3,4 -o %T").stdout;
+        (states == "COMPLETED\nCOMPLETED\n").then_some(())
+    });
+    sandbox.muster(&["node", "replace", "head-1", "--allow-destroy=head-1", "--yes"]).success();
+    as_root(&sandbox, "head-1", "slurm-state restore-accounting < /srv/slurm/saved").success();
+    wait_until_printed(&sandbox, "sacct -aXnP -j 1,2 -o state | xargs", "COMPLETED COMPLETED");
+    as_student(&sandbox, "login-1", "srun -N 2 true").success();
+}
+
+#[test]
+#[ignore = "soak slurm"]
+fn research_jobs_and_accounting_are_restored_to_a_new_head() {
+    require_debian_nodes();
+    let sandbox = new_sandbox();
+    up(&sandbox, &SMALL.replace("vars:\n", "vars:\n  production: true\n")).success();
+    as_student(&sandbox, "head-1", "srun true && sbatch --hold --wrap true").success();
+    wait_until_printed(&sandbox, "sacct -aXnP -j 1 -o state", "COMPLETED");
+    let saved = as_root(&sandbox, "head-1", "slurm-state save > /tmp/saved; base64 /tmp/saved").success().stdout;
+    let restore = format!("echo '{saved}' | base64 -d | slurm-state restore");
+    assert_says(&as_root(&sandbox, "head-1", &restore), "this cluster has jobs");
+    sandbox.muster(&["node", "replace", "head-1", "--allow-destroy=head-1", "--yes"]).success();
+    as_root(&sandbox, "head-1", &format!("{restore}; scontrol release 2")).success();
+    wait_until_printed(&sandbox, "sacct -aXnP -j 1,2 -o state | xargs", "COMPLETED COMPLETED");
+}
+
+#[test]
+#[ignore = "soak slurm"]
+fn research_users_of_a_directory_reach_compute_nodes_only_with_a_job() {
+    require_debian_nodes();
+    let sandbox = new_sandbox().with_variable("LDAP_PASSWORD", "password-of-the-test".to_owned());
+    let request = "req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out certificate.pem -subj /CN=directory-1";
+    let made = std::process::Command::new("openssl").args(request.split(' ')).current_dir(sandbox.work()).output();
+    assert!(made.unwrap().status.success());
+    let certificate = fs_err::read_to_string(sandbox.work().join("certificate.pem")).unwrap();
+    up(&sandbox, &DIRECTORY.replace("CERTIFICATE", &certificate.replace('\n', "\\n"))).success();
+    wait_until_printed(
+        &sandbox,
+        "stat -c %U /home/ada; sacctmgr -nP show user ada format=defaultaccount",
+        "ada\nphysics",
+    );
+    let as_ada =
+        |node: &str, line: &str| as_root(&sandbox, "directory-1", &format!("{SSH} -i /srv/id ada@{node} {line}"));
+    wait_for("the home", PATIENCE, || (as_root(&sandbox, "compute-1", "mountpoint /home/ada").code == 0).then_some(()));
+    as_ada("compute-1", "true").exits(255);
+    as_ada("head-1", r#""sbatch --array=1-2 --wrap 'sleep 1000'""#).success();
+    wait_until_printed(&sandbox, "squeue -h -o '%T %r' | sort | xargs", "PENDING AssocGrpJobsLimit RUNNING None");
+    wait_for("the log-in", PATIENCE, || (as_ada("compute-1", "pwd").stdout == "/home/ada\n").then_some(()));
+    // Administrators need no job.
+    as_root(&sandbox, "compute-1", "PAM_USER=eva slurm-logins restricts").exits(1);
+}

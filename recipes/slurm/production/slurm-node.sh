@@ -1,0 +1,139 @@
+#!/bin/sh
+# slurm-node configure: chooses the plugins that this node can run.
+# slurm-node prepare:   runs before each start of slurmd.
+# slurm-node upkeep:    runs the periodic tasks of the node's roles.
+set -u
+node='' address='' roles='' elastic='' node_check=''
+# shellcheck source=/dev/null
+. /etc/slurm/settings
+drained_for='health check: '
+
+has_role() { case $roles in *" $1 "*) ;; *) return 1 ;; esac }
+
+# write FILE LINE…
+write() {
+  file=$1
+  shift
+  printf '%s\n' "$@" > "$file.new" && chmod 644 "$file.new" && mv "$file.new" "$file"
+}
+
+# Prints why jobs cannot be confined, if so.
+obstacle() {
+  if systemd-detect-virt --container --quiet; then
+    echo "the node is a container or a sandbox"
+  elif [ ! -e /sys/fs/cgroup/cgroup.controllers ]; then
+    echo "the node does not use cgroup v2"
+  else
+    for controller in cpuset memory; do
+      grep -qw $controller /sys/fs/cgroup/cgroup.controllers || { echo "the kernel lacks the controller $controller"; return; }
+    done
+  fi
+}
+
+configure() {
+  reason=$(obstacle)
+  if [ -z "$reason" ]; then
+    write /etc/slurm/node.conf ProctrackType=proctrack/cgroup TaskPlugin=task/cgroup,task/affinity
+    write /etc/slurm/node-cgroup.conf CgroupPlugin=cgroup/v2 \
+      ConstrainCores=yes ConstrainRAMSpace=yes ConstrainSwapSpace=yes ConstrainDevices=yes
+    rm -f /run/muster/warnings/slurm-cgroups
+    return
+  fi
+  write /etc/slurm/node.conf ProctrackType=proctrack/linuxproc TaskPlugin=task/none SlurmdParameters=config_overrides \
+    JobAcctGatherParams=OverMemoryKill,UsePss
+  write /etc/slurm/node-cgroup.conf CgroupPlugin=cgroup/v1
+  if has_role compute; then
+    mkdir -p /run/muster/warnings
+    printf '%s\n' "Slurm does not confine jobs, since $reason" \
+      "use machines with their own kernel and cgroup v2; until then, Slurm only ends jobs that stay above their memory" \
+      > /run/muster/warnings/slurm-cgroups
+  fi
+}
+
+prepare() {
+  configure
+  # It creates the device files of NVIDIA's driver.
+  if command -v nvidia-smi > /dev/null; then timeout 60 nvidia-smi -L; fi
+  rm -f /run/slurmd.options
+  if [ "$elastic" = no ] || pidof -q slurmstepd; then return 0; fi
+  SLURMD_OPTIONS=
+  # shellcheck source=/dev/null
+  . /etc/default/slurmd
+  # Slurm waits for a boot after its request, and requeues the jobs of an earlier machine only after one.
+  echo "SLURMD_OPTIONS=\"$SLURMD_OPTIONS -b\"" > /run/slurmd.options
+  servers=${SLURMD_OPTIONS#--conf-server }
+  SLURM_CONF_SERVER=${servers%% *} timeout 30 scontrol update nodename="$node" nodeaddr="$address" nodehostname="$node" || true
+}
+
+# Prints why the node cannot run jobs, if so.
+fault() {
+  if systemctl is-enabled --quiet slurm-shares 2> /dev/null && ! said=$(slurm-shares check 2>&1); then
+    echo "$said"
+  elif [ -n "$node_check" ] && ! said=$(timeout -k 5 60 "$node_check" 2>&1); then
+    echo "${said:-$node_check has failed}"
+  fi
+}
+
+# Drains the node or resumes it. What others have drained is left alone.
+check_health() {
+  found=$(fault | tail -n 1 | tr -d '"' | cut -c 1-200)
+  shown=$(scontrol show node "$node") || return
+  state=$(echo "$shown" | sed -n 's/^ *State=\([^ ]*\).*/\1/p')
+  reason=$(echo "$shown" | sed -n 's/^ *Reason=\(.*\) \[[^[]*\]$/\1/p')
+  # Reasons outlast their states.
+  case $state in *DRAIN* | *FAIL* | DOWN*) ;; *) reason= ;; esac
+  case $reason in
+  "$drained_for$found") ;;
+  "" | "$drained_for"*)
+    if [ -n "$found" ]; then
+      scontrol update nodename="$node" state=drain reason="$drained_for$found"
+    elif [ -n "$reason" ]; then
+      scontrol update nodename="$node" state=undrain
+    fi
+    ;;
+  esac
+  # Slurm has asked for this node, or has given it up, although it runs.
+  case $elastic$state in
+  yes*POWERING_UP* | yes*POWERED_DOWN*) systemctl try-restart slurmd ;;
+  esac
+}
+
+# For the exporter of the recipe `monitoring`.
+write_metrics() {
+  folder=/var/lib/prometheus/node-exporter
+  [ -d $folder ] || return 0
+  if nodes=$(sinfo -haN -o '%N %P %T %C') && jobs=$(squeue -har -o '%P %a %T'); then
+    write $folder/slurm.prom "slurm_up 1" \
+      "$(echo "$nodes" | awk -v q='"' 'NF == 4 {
+        sub(/\*$/, "", $2)
+        state = $3 ~ /[~%]$/ ? "off" : $3 ~ /#$/ ? "starting" : $3 ~ /\*$/ ? "unreachable" : $3
+        sub(/[^a-z_]+$/, "", state)
+        split($4, cpus, "/")
+        labels = "node=" q $1 q ",partition=" q $2 q
+        print "slurm_node_state{" labels ",state=" q state q "} 1"
+        print "slurm_node_cpus{" labels "} " cpus[4]
+        print "slurm_node_cpus_allocated{" labels "} " cpus[1]
+      }' | sort)" \
+      "$(echo "$jobs" | tr -d '"\134' | sort | uniq -c | awk -v q='"' 'NF == 4 {
+        print "slurm_jobs{partition=" q $2 q ",account=" q $3 q ",state=" q tolower($4) q "} " $1
+      }')"
+  else
+    write $folder/slurm.prom "slurm_up 0"
+  fi
+}
+
+upkeep() {
+  configure
+  while sleep 10; do
+    if has_role compute && systemctl is-active --quiet slurmd; then check_health; fi
+    if has_role head && systemctl is-active --quiet slurmdbd; then slurm-limits; fi
+    if has_role head || has_role backup; then write_metrics; fi
+  done
+}
+
+case ${1:-} in
+configure) configure ;;
+prepare) prepare ;;
+upkeep) upkeep ;;
+*) echo "usage: slurm-node configure|prepare|upkeep" >&2; exit 2 ;;
+esac

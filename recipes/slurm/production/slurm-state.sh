@@ -1,0 +1,103 @@
+#!/bin/sh
+# slurm-state save > FILE:               writes the accounting and the state of the jobs, while Slurm runs.
+# slurm-state restore < FILE:            replaces both, on a head without jobs.
+# slurm-state restore-accounting < FILE: replaces only the accounting.
+# slurm-state prepare:                   runs before each start of slurmctld.
+set -eu
+roles='' slurm_user='' local_state='' state=''
+# shellcheck source=/dev/null
+. /etc/slurm/settings
+umask 077
+
+fail() { echo "$*" >&2; exit 1; }
+
+work_folder() {
+  work=$(mktemp -d /var/lib/slurm/state.XXXXXX)
+  trap 'rm -rf "$work"' EXIT
+}
+
+save() (
+  work_folder
+  mariadb-dump --single-transaction --routines --add-drop-database --databases slurm_acct_db > "$work/accounting.sql"
+  # The controller writes its state at most five seconds after a change.
+  sleep 6
+  # A file may vanish during the copy.
+  for try in 1 2 3 4 5; do
+    rm -rf "$work/jobs"
+    if cp -a "$state/." "$work/jobs"; then break; fi
+    [ $try -lt 5 ] || fail "cannot copy $state"
+  done
+  tar -C "$work" -cz accounting.sql jobs
+)
+
+# restore all|accounting
+restore() {
+  work_folder
+  if ! tar -C "$work" -xz || [ ! -s "$work/accounting.sql" ] || [ ! -d "$work/jobs" ]; then
+    fail "the input is not a file of \`slurm-state save\`; nothing was changed"
+  fi
+  if [ "$1" = all ]; then
+    if [ -e "$work/jobs/clustername" ] && [ -e "$state/clustername" ] &&
+      [ "$(cut -d '|' -f 1 "$work/jobs/clustername")" != "$(cut -d '|' -f 1 "$state/clustername")" ]; then
+      fail "the file belongs to a cluster with another name; nothing was changed"
+    fi
+    if systemctl is-active --quiet slurmctld && [ -n "$(squeue -ha -o %i)" ]; then
+      fail "this cluster has jobs, which would be lost; cancel them, or use \`restore-accounting\`"
+    fi
+    if scontrol ping 2> /dev/null | grep -q 'backup.* UP'; then
+      fail "the backup controller would overwrite the jobs; stop slurmctld there first"
+    fi
+  fi
+  before=/var/lib/slurm/before-restore-$(date +%Y%m%d-%H%M%S).tar.gz
+  save > "$before"
+  echo "the present state is saved in $before"
+  systemctl stop slurmctld slurmdbd
+  mariadb < "$work/accounting.sql"
+  if [ "$1" = all ]; then
+    find "$state/" -mindepth 1 -delete
+    cp -a "$work/jobs/." "$state/"
+    chown -R "$slurm_user:" "$state/"
+  fi
+  slurm-start slurmdbd
+  slurm-start slurmctld
+  rm -f /var/lib/slurm/limits.applied
+  slurm-limits
+}
+
+# Moves the jobs when `state_folder` has changed. A controller that started without them would end them on the nodes.
+prepare() {
+  slurm-node configure
+  if [ "$state" != "$local_state" ]; then
+    slurm-shares wait
+    slurm-shares check "$state"
+  fi
+  case $roles in *" head "*) ;; *) return 0 ;; esac
+  record=/var/lib/slurm/state-folder
+  last=$(cat $record 2> /dev/null) || last=$local_state
+  [ -d "$state" ] || install -d -m 700 -o "$slurm_user" "$state"
+  if [ "$last" != "$state" ]; then
+    [ "$last" = "$local_state" ] || [ -d "$last" ] || fail "fatal: the jobs were in $last, which is missing; share it again"
+    if [ -e "$last/job_state" ]; then
+      if [ -e "$state/job_state" ] && ! cmp -s "$last/job_state" "$state/job_state"; then
+        fail "fatal: both $last and $state have jobs; empty the folder that is outdated"
+      fi
+      cp -a "$last/." "$state/"
+      sync -f "$state"
+    fi
+    chown "$slurm_user:" "$state"
+    chmod 700 "$state"
+    echo "$state" > $record
+    [ ! -e "$last/job_state" ] || mv "$last/job_state" "$last/job_state.moved"
+  fi
+}
+
+case ${1:-} in
+save)
+  [ ! -t 1 ] || fail "redirect the output to a file"
+  save
+  ;;
+restore) restore all ;;
+restore-accounting) restore accounting ;;
+prepare) prepare ;;
+*) echo "usage: slurm-state save > FILE | restore < FILE | restore-accounting < FILE" >&2; exit 2 ;;
+esac

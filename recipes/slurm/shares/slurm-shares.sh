@@ -1,0 +1,270 @@
+#!/bin/sh
+# Exports or mounts the folders of /etc/slurm/shares. Nothing is ever mounted over files.
+# slurm-shares start:        applies the settings in the unit, and waits for the server.
+# slurm-shares check [PATH]: whether all folders, or the one with this path, are in place and answer.
+# slurm-shares wait:         ends when all folders are mounted, so that no job writes to the local disk instead.
+# slurm-shares apply|watch|stop are the commands of the unit.
+set -u
+protocol='' server='' is_server='' is_head='' users='' clients='' client_key='' host_key='' folders=''
+run=/run/slurm-shares
+exports=/etc/exports.d/slurm.exports
+warning=/run/muster/warnings/slurm-homes
+# /home itself stays local, so that administrators can log in without the server. Each home is mounted from here.
+homes=$run/home
+
+load() {
+  # shellcheck source=/dev/null
+  . /etc/slurm/shares
+  folders=$(echo "$folders" | grep .)
+}
+
+fail() { echo "$*" >&2; exit 1; }
+# These two read the table of mounts, and so do not wait for a server.
+is_mounted() { awk -v path="$1" '$5 == path { found = 1 } END { exit !found }' /proc/self/mountinfo; }
+mounted_homes() { awk '$5 ~ "^/home/[^/]+$" { print substr($5, 7) }' /proc/self/mountinfo; }
+is_empty() { [ ! -e "$1" ] || { [ -d "$1" ] && [ -z "$(ls -A "$1")" ]; }; }
+is_served() { [ "$is_server" = yes ] && [ "$1" = - ]; }
+target_of() { if [ "$1" = /home ]; then echo $homes; else echo "$1"; fi; }
+record_of() { echo "$run/mounted/$(echo "$1" | tr / :)"; }
+
+# update FILE: replaces it by the input. Succeeds if that has changed it.
+update() {
+  cat > "$1.new"
+  if cmp -s "$1.new" "$1"; then rm "$1.new"; return 1; fi
+  mv "$1.new" "$1"
+}
+
+serve() {
+  served=$(echo "$folders" | while read -r path source mode _; do
+    is_served "$source" || continue
+    [ -d "$path" ] || install -d -m "$mode" "$path"
+    echo "$path"
+  done)
+  if [ "$protocol" = sftp ]; then serve_sftp; else serve_nfs; fi
+}
+
+serve_nfs() {
+  [ -n "$served" ] || [ -e $exports ] || return 0
+  mkdir -p ${exports%/*}
+  # A line without clients would export to everybody. `secure` accepts only ports that need root.
+  if for path in $served; do
+    for client in $clients; do echo "$path $client(rw,sync,secure,no_root_squash,no_subtree_check)"; done
+  done | update $exports || [ ! -e $run/exported ]; then
+    rm -f $run/exported
+    systemctl enable --now --quiet nfs-server || fail "the NFS server does not start; without one, set \`shared_protocol: sftp\`"
+    exportfs -r || fail "the folders cannot be exported"
+    touch $run/exported
+  fi
+}
+
+serve_sftp() {
+  install -d -m 755 $run/export /run/sshd
+  awk -v top=$run/export/ 'index($5, top) == 1 { print substr($5, length(top)) }' /proc/self/mountinfo | while read -r path; do
+    case "$(echo "$served" | tr '\n' ' ')" in "$path "* | *" $path "*) ;; *) umount --lazy "$run/export$path" ;; esac
+  done
+  for path in $served; do
+    is_mounted "$run/export$path" || mount --bind --make-private --mkdir "$path" "$run/export$path" || exit
+  done
+  for client in $clients; do echo "restrict,from=\"$client\" $client_key"; done | update $run/authorized_keys
+  kill -0 "$(cat $run/sshd.pid 2> /dev/null)" 2> /dev/null ||
+    /usr/sbin/sshd -f /dev/null -p 2051 -h /etc/slurm/shares.key -o PidFile=$run/sshd.pid -o AuthorizedKeysFile=$run/authorized_keys \
+      -o AuthenticationMethods=publickey -o AllowUsers=root -o DisableForwarding=yes -o ChrootDirectory=$run/export \
+      -o 'Subsystem sftp internal-sftp' -o 'ForceCommand internal-sftp -u 0' 9>&- || fail "the SFTP server does not start"
+}
+
+# attach PATH SOURCE OPTIONS
+attach() {
+  target=$(target_of "$1")
+  if is_mounted "$target"; then fail "$1 is a mount point already; unmount it, or remove it from \`shared\`"; fi
+  is_empty "$target" || fail "$1 has files on this node, which the shared folder would hide; move them to its server"
+  [ ! -L "$target" ] || fail "$1 is a symbolic link on this node; remove it"
+  mkdir -p "$target"
+  case $2 in
+  /*)
+    # A path on the root file system is a mount point whose file system is missing.
+    if [ ! -d "$2" ] || [ "$(findmnt -no TARGET -T "$2" | tail -n 1)" = / ]; then fail "$2 is not on a mounted file system yet"; fi
+    mount --bind "$2" "$target"
+    ;;
+  -) if [ "$protocol" = sftp ]; then attach_sftp "$1"; else attach_nfs "$server:$1" "$3"; fi ;;
+  *) attach_nfs "$2" "$3" ;;
+  esac
+}
+
+attach_nfs() { timeout 60 mount -t nfs -o "nosuid,nodev,retry=0,$2" "$1" "$target"; }
+
+# sshfs creates all files as root; bindfs gives them to their users, and checks permissions.
+attach_sftp() {
+  raw=$run/sftp/$(echo "$1" | tr / :)
+  if is_mounted "$raw"; then umount --lazy "$raw"; fi
+  mkdir -p "$raw"
+  echo "slurm-shares $host_key" > $run/known_hosts
+  sshfs -p 2051 "root@$server:$1" "$raw" -o reconnect,dir_cache=no,attr_timeout=0,entry_timeout=0,BatchMode=yes \
+    -o IdentityFile=/etc/slurm/shares.key,UserKnownHostsFile=$run/known_hosts,HostKeyAlias=slurm-shares \
+    -o ConnectTimeout=5,ServerAliveInterval=5 9>&- > /dev/null 2>&1 || { echo "$1 cannot be mounted from $server yet" >&2; return 1; }
+  bindfs -o nosuid,nodev "$raw" "$target" 9>&-
+}
+
+# Programs that have files open keep them.
+detach() {
+  if [ "$1" = /home ]; then
+    for name in $(mounted_homes); do
+      if [ -e "$run/homes/$name" ]; then umount --lazy --no-canonicalize "/home/$name"; fi
+    done
+    # Only empty mount points that were created for the mount.
+    for record in "$run"/homes/*; do
+      if [ -s "$record" ]; then rmdir "/home/${record##*/}"; fi
+    done
+    rm -rf $run/homes $warning
+  fi
+  for point in "$(target_of "$1")" "$run/sftp/$(echo "$1" | tr / :)"; do
+    if is_mounted "$point"; then umount --lazy --no-canonicalize "$point"; fi
+  done
+  rm -f "$(record_of "$1")"
+}
+
+# Whether a local home has only what a new account gets: copies of /etc/skel, and keys from the cluster file.
+is_unused() {
+  [ -d "/home/$1" ] && [ ! -L "/home/$1" ] || return 1
+  # Muster itself may log in as this user, also after the cluster is gone.
+  if sudo -nlU "$1" /bin/sh > /dev/null 2>&1; then return 1; fi
+  (cd "/home/$1" && find . -mindepth 1 ! -type d -printf '%P\n') > $run/found || return 1
+  while IFS= read -r file; do
+    if [ "$file" = .ssh/authorized_keys ] && [ -f "/home/$1/$file" ]; then
+      sed -n "s/^$1 //p" /etc/slurm/keys > $run/listed
+      if grep -qvxFf $run/listed "/home/$1/$file"; then return 1; fi
+    else
+      cmp -s "/etc/skel/$file" "/home/$1/$file" || return 1
+    fi
+  done < $run/found
+}
+
+# create_homes FOLDER: for the users of Slurm. A server that refuses root has to have them already.
+create_homes() {
+  # shellcheck disable=SC2086
+  { printf '%s\n' $users; cut -d ' ' -f 1 /var/lib/slurm/members 2> /dev/null; } | while read -r name; do
+    if [ -z "$name" ] || [ -e "$1/$name" ] || [ "$(getent passwd "$name" | cut -d : -f 6)" != "/home/$name" ]; then continue; fi
+    new=$(mktemp -d "$1/.new.XXXXXX" 2> /dev/null) || continue
+    { cp -RP /etc/skel/. "$new" && chown -hR "$name:" "$new" && mv -T "$new" "$1/$name"; } || rm -rf "$new"
+  done
+}
+
+attach_homes() {
+  mkdir -p $run/homes "${warning%/*}"
+  mounted=" $(mounted_homes | tr '\n' ' ')"
+  for home in "$homes"/*; do
+    name=${home##*/}
+    case $name in lost+found | *[!A-Za-z0-9_.@-]*) continue ;; esac
+    case $mounted in *" $name "*) continue ;; esac
+    if [ ! -d "$home" ] || [ -L "$home" ] || [ -L "/home/$name" ]; then continue; fi
+    if ! is_empty "/home/$name"; then
+      case $users in *" $name "*) is_unused "$name" || continue ;; *) continue ;; esac
+      # They would be valid again whenever the home is not mounted, also after their removal from the file.
+      rm -f "/home/$name/.ssh/authorized_keys"
+    fi
+    if [ -e "/home/$name" ]; then : > "$run/homes/$name"; else echo created > "$run/homes/$name" && mkdir "/home/$name"; fi
+    mount --bind "$home" "/home/$name" && mounted="$mounted$name "
+  done
+  local_homes=
+  for name in $users $(ls /home); do
+    case "$mounted$local_homes " in *" $name "*) continue ;; esac
+    # Other local accounts, such as administrators, are meant to have local homes.
+    case $users in *" $name "*) ;; *) if [ ! -d "$homes/$name" ] || grep -q "^$name:" /etc/passwd; then continue; fi ;; esac
+    local_homes="$local_homes $name"
+  done
+  if [ -z "$local_homes" ]; then rm -f $warning; return; fi
+  printf '%s\n' "these homes are not shared, since they have files on the node or are missing on the server:$local_homes" \
+    "copy the files to the home on the server, and rename the folder in /home of the node" > $warning
+}
+
+apply() (
+  load
+  install -d -m 700 $run
+  mkdir -p $run/mounted
+  exec 9> $run/lock
+  flock 9
+  for record in "$run"/mounted/*; do
+    [ -e "$record" ] || continue
+    read -r path _ < "$record"
+    # A FUSE mount whose program has ended reports that at once.
+    if ! echo "$folders" | grep -qxFf "$record" || ! is_mounted "$(target_of "$path")" ||
+      timeout -s KILL 2 stat -f "$(target_of "$path")" 2>&1 | grep -q 'not connected'; then
+      detach "$path"
+    fi
+  done
+  if [ "$is_server" = yes ]; then serve; fi
+  echo "$folders" | {
+    status=0
+    while read -r path source mode options machine; do
+      if is_served "$source"; then
+        if [ "$path$is_head" = /homeyes ]; then create_homes /home; fi
+        continue
+      fi
+      if [ ! -e "$(record_of "$path")" ]; then
+        (attach "$path" "$source" "$options") < /dev/null || { status=1; continue; }
+        echo "$path $source $mode $options $machine" > "$(record_of "$path")"
+      fi
+      if [ "$path" = /home ] && timeout -s KILL 5 stat -f $homes > /dev/null; then
+        if [ "$is_head" = yes ]; then create_homes $homes; fi
+        attach_homes
+      fi
+    done
+    exit $status
+  }
+) 2> /run/slurm-shares.error
+
+check() {
+  load
+  echo "$folders" | while read -r path source _; do
+    case ${1:-$path}/ in "$path"/*) ;; *) continue ;; esac
+    if is_served "$source"; then continue; fi
+    if [ ! -e "$(record_of "$path")" ] || ! is_mounted "$(target_of "$path")"; then fail "the shared folder $path is not mounted"; fi
+    timeout -s KILL 20 stat -f "$(target_of "$path")" > /dev/null 2>&1 || fail "the server of the shared folder $path does not answer"
+  done
+}
+
+wait_for_mounts() {
+  load
+  for _ in $(seq 120); do
+    missing=$(echo "$folders" | while read -r path source _; do
+      is_served "$source" || [ -e "$(record_of "$path")" ] || echo "$path"
+    done | xargs)
+    # The homes are mounted before the lock is released.
+    if [ -z "$missing" ]; then flock -w 20 $run/lock true; return 0; fi
+    sleep 0.5
+  done
+  fail "fatal: shared folders are not mounted: $missing"
+}
+
+start() {
+  systemctl daemon-reload
+  systemctl enable --now --quiet slurm-shares || exit
+  end=$(($(date +%s) + 300))
+  until systemctl reload slurm-shares 2> /dev/null; do
+    said=$(grep -E 'would hide|already|symbolic link|does not start' /run/slurm-shares.error) && fail "$said"
+    [ "$(date +%s)" -lt $end ] || fail "$(tail -n 1 /run/slurm-shares.error)"
+    sleep 1
+  done
+  if [ -e $warning ]; then echo "warning: $(head -n 1 $warning)"; fi
+}
+
+stop() {
+  for record in "$run"/mounted/*; do
+    if [ -e "$record" ]; then detach "$(cut -d ' ' -f 1 "$record")"; fi
+  done
+  awk -v top=$run/export/ 'index($5, top) == 1 { print $5 }' /proc/self/mountinfo | xargs -r umount --lazy
+  # During a reboot, clients have to wait instead of being refused.
+  if [ -e $exports ] && [ "$(systemctl is-system-running)" != stopping ]; then
+    rm -f $exports $run/exported
+    exportfs -r
+  fi
+}
+
+case ${1:-} in
+start) start ;;
+apply) apply ;;
+watch) while :; do apply; sleep 10; done ;;
+check) check "${2:-}" ;;
+wait) wait_for_mounts ;;
+stop) stop ;;
+*) echo "usage: slurm-shares start | check [PATH]" >&2; exit 2 ;;
+esac
