@@ -47,7 +47,7 @@ enum Work {
     Upgrade,
 }
 
-const SOAKS: [Soak; 34] = [
+const SOAKS: [Soak; 35] = [
     Soak {
         name: "kills",
         what: "Kills `up`, `scale`, `up --replace` and `down` of the real program on sandbox nodes (SIGKILL) at a \
