@@ -6,6 +6,7 @@ set -u
 node='' address='' roles='' elastic='' node_check=''
 # shellcheck source=/dev/null
 . /etc/slurm/settings
+started=/run/slurmd.started
 drained_for='health check: '
 
 has_role() { case $roles in *" $1 "*) ;; *) return 1 ;; esac }
@@ -31,6 +32,7 @@ obstacle() {
 }
 
 configure() {
+  if systemctl is-active --quiet slurmd; then touch $started; fi
   reason=$(obstacle)
   if [ -z "$reason" ]; then
     write /etc/slurm/node.conf ProctrackType=proctrack/cgroup TaskPlugin=task/cgroup,task/affinity
@@ -50,8 +52,20 @@ configure() {
   fi
 }
 
+# Sets `state` and `reason` to what Slurm's controller says of this node.
+read_state() {
+  shown=$(timeout 20 scontrol show node "$node") || return
+  state=$(echo "$shown" | sed -n 's/^ *State=\([^ ]*\).*/\1/p')
+  reason=$(echo "$shown" | sed -n 's/^ *Reason=\(.*\) \[[^[]*\]$/\1/p')
+  # Reasons outlast their states.
+  case $state in *DRAIN* | *FAIL* | DOWN*) ;; *) reason= ;; esac
+}
+
 prepare() {
   configure
+  is_first=yes
+  [ ! -e $started ] || is_first=no
+  touch $started
   # It creates the device files of NVIDIA's driver.
   if command -v nvidia-smi > /dev/null; then timeout 60 nvidia-smi -L; fi
   rm -f /run/slurmd.options
@@ -59,10 +73,17 @@ prepare() {
   SLURMD_OPTIONS=
   # shellcheck source=/dev/null
   . /etc/default/slurmd
-  # Slurm waits for a boot after its request, and requeues the jobs of an earlier machine only after one.
+  # Slurm waits for a boot after its request.
   echo "SLURMD_OPTIONS=\"$SLURMD_OPTIONS -b\"" > /run/slurmd.options
   servers=${SLURMD_OPTIONS#--conf-server }
-  SLURM_CONF_SERVER=${servers%% *} timeout 30 scontrol update nodename="$node" nodeaddr="$address" nodehostname="$node" || true
+  export SLURM_CONF_SERVER="${servers%% *}"
+  timeout 20 scontrol update nodename="$node" nodeaddr="$address" nodehostname="$node" || return 0
+  if [ $is_first = no ] || ! read_state; then return 0; fi
+  # Jobs from before this boot are lost. With power saving, Slurm would notice that only after ResumeTimeout.
+  case $state in
+  *POWER*) ;;
+  ALLOCATED* | MIXED*) scontrol update nodename="$node" state=down reason="${reason:-its machine was lost}" || true ;;
+  esac
 }
 
 # Prints why the node cannot run jobs, if so.
@@ -77,11 +98,7 @@ fault() {
 # Drains the node or resumes it. What others have drained is left alone.
 check_health() {
   found=$(fault | tail -n 1 | tr -d '"' | cut -c 1-200)
-  shown=$(scontrol show node "$node") || return
-  state=$(echo "$shown" | sed -n 's/^ *State=\([^ ]*\).*/\1/p')
-  reason=$(echo "$shown" | sed -n 's/^ *Reason=\(.*\) \[[^[]*\]$/\1/p')
-  # Reasons outlast their states.
-  case $state in *DRAIN* | *FAIL* | DOWN*) ;; *) reason= ;; esac
+  read_state || return
   case $reason in
   "$drained_for$found") ;;
   "" | "$drained_for"*)

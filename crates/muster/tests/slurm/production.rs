@@ -91,14 +91,18 @@ fn research_jobs_use_mpi_and_modules_and_outlast_the_head() {
     require_debian_nodes();
     let sandbox = new_sandbox();
     up(&sandbox, GROUP).success();
-    let mpi = format!("cat > ranks.c <<'END'\n{RANKS}END\nmpicc ranks.c && srun -N 2 ./a.out | sort");
+    let mpi = format!("cat > ranks.c <<'END'\n{RANKS}END\nmpicc ranks.c && srun -C compute -N 2 ./a.out | sort");
     assert_eq!(as_student(&sandbox, "login-1", &mpi).success().stdout, "compute-1 1\ncompute-2 1\n");
     let module =
         r#"mkdir -p /opt/software/modules/tool; echo 'setenv("TOOL", "one")' > /opt/software/modules/tool/1.lua"#;
     as_root(&sandbox, "storage-1", module).success();
-    assert_eq!(as_student(&sandbox, "login-1", "module load tool; srun printenv TOOL").success().stdout, "one\n");
+    assert_eq!(
+        as_student(&sandbox, "login-1", "module load tool; srun -C compute printenv TOOL").success().stdout,
+        "one\n"
+    );
 
-    let jobs = "sbatch --wrap 'until test -e go; do sleep 1; done'; sbatch -d afterok:3 --wrap true";
+    let jobs =
+        "sbatch -C compute --wrap 'until test -e go; do sleep 1; done'; sbatch -C compute -d afterok:3 --wrap true";
     as_student(&sandbox, "login-1", jobs).success();
     let query = "promtool query instant http://localhost:9090 'sum(slurm_jobs)' | grep -o '=> [0-9]*'";
     wait_until_printed(&sandbox, query, "=> 2");
@@ -112,7 +116,7 @@ fn research_jobs_use_mpi_and_modules_and_outlast_the_head() {
     sandbox.muster(&["node", "replace", "head-1", "--allow-destroy=head-1", "--yes"]).success();
     as_root(&sandbox, "head-1", "slurm-state restore-accounting < /srv/slurm/saved").success();
     wait_until_printed(&sandbox, "sacct -aXnP -j 1,2 -o state | xargs", "COMPLETED COMPLETED");
-    as_student(&sandbox, "login-1", "srun -N 2 true").success();
+    as_student(&sandbox, "login-1", "srun -C compute -N 2 true").success();
 }
 
 #[test]
