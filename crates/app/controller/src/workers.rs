@@ -6,7 +6,7 @@ use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use muster_api::AGENT_PORT;
+use muster_api::{AGENT_PORT, NO_QUEUE};
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
 use muster_cluster::file::saved_files;
@@ -34,10 +34,6 @@ const FRESH: Duration = Duration::from_hours(1);
 const RETRY_UNKNOWN: Duration = Duration::from_mins(1);
 const RETRY_FIRST: Duration = Duration::from_millis(200);
 const RETRY_LONGEST: Duration = Duration::from_secs(15);
-
-/// A queue that is never used. If an agent is asked for a worker with other queues, its current worker finishes its tasks
-/// and exits.
-const NO_QUEUE: &str = "-";
 
 /// Nodes with a worker, or with one that must still finish its tasks, each with a guard that ends its connection task.
 type Connections = BTreeMap<WorkerNode, DropGuard>;
@@ -229,8 +225,12 @@ async fn stay(
     let mut is_told = false;
     let is_leaving = queues.is_none();
     let queues = queues.unwrap_or_else(|| vec![NO_QUEUE.parse().expect("a valid queue name")]);
-    // The agent starts a worker on request if there is none.
-    while !is_leaving || host.working().await.contains(&name) {
+    while !token.is_cancelled() {
+        // A worker that is between two connections is not listed, and older agents would start one for the request.
+        if is_leaving && !host.working().await.contains(&name) {
+            token.run_until_cancelled(tokio::time::sleep(RETRY_LONGEST)).await;
+            continue;
+        }
         let asked = tokio::select! {
             // A connection that arrives now is closed, and the worker opens another one.
             () = token.cancelled() => return Ok(()),

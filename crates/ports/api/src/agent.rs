@@ -12,6 +12,9 @@ use crate::membership::View;
 /// The header with the caller's generation. A node that has obeyed a newer generation rejects the request.
 pub const GENERATION_HEADER: &str = "muster-generation";
 
+/// A queue that is never used. An agent that is asked for a worker of it lets its worker finish its tasks, and starts none.
+pub const NO_QUEUE: &str = "-";
+
 /// The body of every response that reports an error.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApiError {

@@ -16,8 +16,8 @@ mod status;
 pub use agent::{
     ApiError, ApplyEvent, ApplyRequest, Check, CheckEvent, CheckKind, CheckState, ConfigPhase, ConfigState,
     DOCUMENT_BYTES_MAX, EnrolOffer, EnrolRequest, ExecExit, ExecHead, ExecRequest, GENERATION_HEADER, HealthReport,
-    LogLine, LogStream, MysqlLogin, NodeFacts, RenewOffer, RenewRequest, StatusReply, StepOutcome, StepState, Ticket,
-    WindowSize,
+    LogLine, LogStream, MysqlLogin, NO_QUEUE, NodeFacts, RenewOffer, RenewRequest, StatusReply, StepOutcome, StepState,
+    Ticket, WindowSize,
 };
 pub use bootstrap::{AGENT_PORT, BOOTSTRAP_FILE, BOOTSTRAP_VERSION, Bootstrap};
 pub use condition::{Condition, HealthState};

@@ -15,7 +15,7 @@ use axum::extract::{Query, Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use hyper_util::rt::TokioIo;
-use muster_api::NodeFacts;
+use muster_api::{NO_QUEUE, NodeFacts};
 use muster_stdx::{OnError, chain};
 use muster_sys::session::{Session, SessionError};
 use muster_types::GroupName;
@@ -125,7 +125,7 @@ impl Worker {
         }
         let listener = self.listener.get_or_try_init(async || self.listen()).await?;
         self.wanted.send_replace(Some(wanted.clone()));
-        if !is_off {
+        if !is_off && wanted.queues != NO_QUEUE {
             self.start(wanted)?;
         }
         match timeout(ANSWER, listener.accept()).await {
