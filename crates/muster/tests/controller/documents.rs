@@ -76,17 +76,23 @@ const COMMANDS: [(&str, &str); 56] = [
 ];
 
 /// These need more than a cluster, and are covered by other tests.
-const ELSEWHERE: [&str; 21] = [
+const ELSEWHERE: [&str; 27] = [
     "chaos",
     "chaos-line",
     "data-check",
     "data-ls",
+    "desktop",
     "image-build-line",
     "image-import",
     "image-rm",
+    "import-flock",
     "import-occopus",
+    "logs-journal",
+    "logs-journal-line",
     "metal-discover",
     "metal-rollback",
+    "node-update-dry-run",
+    "play",
     "recipe-add",
     "recipe-test",
     "service-add",

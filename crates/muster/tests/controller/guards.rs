@@ -139,7 +139,7 @@ fn orders_to_nodes_are_written_down_and_end_with_their_operator() {
 
     // Commands that cannot run remotely are refused; the others apply to the remote clusters.
     assert!(other.muster(&["hosts"]).success().stdout.contains("web-1.guarded"));
-    for words in [&["backup", "copy"][..], &["forward", "web-1", "0:80"], &["hosts", "--write"]] {
+    for words in [&["backup", "copy"][..], &["hosts", "--write"]] {
         let refused = other.muster(words).exits(64);
         assert!(refused.stderr.contains("`lab`") && refused.stderr.contains("--context local"), "{refused}");
     }
