@@ -9,7 +9,7 @@ use muster_operations::ansible::inventory::{Connection, Inventory};
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
 use crate::nested;
 
-/// Print the nodes with their groups and variables for Ansible, or as a configuration of ssh
+/// Print the nodes as an inventory of Ansible, or as a configuration of ssh
 ///
 /// Existing hosts are listed with their log-in. Other nodes are reached with `muster forward`, and need your key in their file.
 /// `muster play` needs neither.

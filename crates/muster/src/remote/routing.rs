@@ -103,6 +103,7 @@ mod tests {
                 .or_else(|_| cli::parse(words().take(2).chain(["web-1"]).chain(words().skip(2))))
                 .or_else(|_| cli::parse(words().chain(["--size", "1G"])))
                 .or_else(|_| cli::parse(words().chain(["1G"])))
+                .or_else(|_| cli::parse(words().chain(["8080:80"])))
                 .or_else(|_| cli::parse(words().chain(["--git", "source", "--commit", COMMIT])))
                 .unwrap_or_else(|error| panic!("{line:?}: {error}"))
                 .command;

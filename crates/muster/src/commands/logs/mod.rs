@@ -23,7 +23,7 @@ const LINES_MAX: u32 = 100_000;
 /// A slow provider must not hold back the log.
 const REMARK_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Show the events of a cluster, the output of a node's configuration steps, or the journals of nodes
+/// Show a cluster's events, the output of a node's configuration, or the journals of nodes
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  muster logs                        events of the cluster\n  \
                         muster logs web-1 --follow         output of its configuration, live\n  \
