@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use muster_testkit::{Output, Sandbox};
+use muster_testkit::{Output, PATIENCE, Sandbox, wait_for};
 use xtask::out::say;
 use xtask::workspace;
 
@@ -25,11 +25,19 @@ const GROUP: &str = "compute";
 /// A cold start builds images.
 const LIMIT: Duration = Duration::from_mins(8);
 
+const ELASTIC: &str = "cluster: slurm
+vars: { production: true }
+groups:
+  head: { recipe: slurm/head, image: debian-12 }
+  compute: { recipe: slurm/compute, image: debian-12, count: 0..1, scale: { by: slurm, idle: 3s } }
+";
+
 const METHOD: &str = "Method: `examples/slurm.yaml`. *cold* starts with an empty state and cache: the base image is built, and every \
     package downloaded and installed. *warm* uses the existing images. Both are measured from starting `up` until \
     `srun` on all compute nodes has printed their names; *up alone* is the part until every node is ready. *one \
     node more* is `muster scale`, followed by `srun` with the additional node. *down* ends when the provider lists \
-    no more machines.\n\nAims: cold 150 s, warm 5 s.";
+    no more machines. The last figure is the time of `srun hostname` with `production`, `count: 0..1` and a controller.\n\n\
+    Aims: cold 150 s, warm 2 s; 10 s for a job whose node has to be created.";
 
 /// The measurements of one cluster from `up` to `down`.
 struct Run {
@@ -54,7 +62,29 @@ pub(super) fn run(args: &Args, program: &Path) -> Result<String> {
         print_run(&format!("warm, run {number}"), &run);
         warm.push(run);
     }
-    table(&cold, &warm)
+    let elastic = measure_elastic(&sandbox, args.runs).context("the elastic cluster")?;
+    table(&cold, &warm, elastic)
+}
+
+/// The median time of a job for which the controller has to create a node.
+fn measure_elastic(sandbox: &Sandbox, runs: u32) -> Result<Duration> {
+    sandbox.write("slurm.yaml", ELASTIC);
+    muster(sandbox, &["up", "slurm.yaml", "--yes"]);
+    let mut controller = sandbox.start(&["serve", "--jsonl", "--listen", "127.0.0.1:0"]);
+    controller.wait_line(PATIENCE, |_| true).context("the controller does not start")?;
+    let mut times = Vec::new();
+    for _ in 0..runs {
+        let begun = Instant::now();
+        job(sandbox, 1)?;
+        times.push(begun.elapsed());
+        wait_for("the node to leave", PATIENCE, || {
+            let state = muster(sandbox, &["exec", "-c", CLUSTER, HEAD, "--", "sinfo", "-h", "-o", "%T"]).stdout;
+            (state == "idle~\n").then_some(())
+        });
+    }
+    controller.kill();
+    muster(sandbox, &["down", CLUSTER, "--yes"]);
+    median(times).context("there are runs")
 }
 
 fn print_run(what: &str, run: &Run) {
@@ -99,7 +129,7 @@ fn job(sandbox: &Sandbox, nodes: usize) -> Result<()> {
     Ok(())
 }
 
-fn table(cold: &Run, warm: &[Run]) -> Result<String> {
+fn table(cold: &Run, warm: &[Run], elastic: Duration) -> Result<String> {
     type Figure = (&'static str, fn(&Run) -> Duration);
     let figures: [Figure; 5] = [
         ("up to the first job", |run| run.first_job),
@@ -113,6 +143,7 @@ fn table(cold: &Run, warm: &[Run]) -> Result<String> {
         let middle = median(warm.iter().map(figure).collect()).context("there are runs")?;
         writeln!(text, "| {name} | {} | {} |", milliseconds(figure(cold)), milliseconds(middle))?;
     }
+    writeln!(text, "| a job whose node has to be created | | {} |", milliseconds(elastic))?;
     write!(text, "\n{METHOD}")?;
     Ok(text)
 }
@@ -128,7 +159,7 @@ mod tests {
                 [0u64, 1, 2, 3, 4].map(|more| Duration::from_millis(ms + more));
             Run { up, first_job, scale, first_job_scaled, down }
         };
-        let text = table(&run(90_000), &[run(500), run(300), run(100)]).unwrap();
+        let text = table(&run(90_000), &[run(500), run(300), run(100)], Duration::from_secs(7)).unwrap();
         assert!(
             text.contains("| up to the first job | 90.00 s | 301 ms |\n| up alone | 90.00 s | 300 ms |\n"),
             "{text}"
