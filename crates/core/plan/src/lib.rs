@@ -21,5 +21,5 @@ pub use match_machines::{Assigned, Assignment, Extra, assign};
 pub use order::levels;
 pub use plan::{Action, PLAN_VERSION, Plan, Summary, Verb};
 pub use planner::plan;
-pub use resource::{CloudSummary, MachineCount, ResourceChange, ResourceVerb};
+pub use resource::{CloudSummary, MachineCount, OpenPort, ResourceChange, ResourceVerb};
 pub use risk::{Consent, Risk};

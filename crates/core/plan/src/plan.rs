@@ -8,7 +8,7 @@ use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 
 use crate::planner::NOT_SELECTED;
-use crate::{CloudSummary, ResourceChange, ResourceVerb, Risk};
+use crate::{CloudSummary, OpenPort, ResourceChange, ResourceVerb, Risk};
 
 /// Version of the JSON form.
 pub const PLAN_VERSION: u32 = 1;
@@ -151,6 +151,9 @@ pub struct Plan {
     changes: Vec<ResourceChange>,
     /// The clouds in which machines are created.
     clouds: Vec<CloudSummary>,
+    /// The ports that answer other machines without a login after the run, whether it changes them or not.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    open_ports: Vec<OpenPort>,
 }
 
 impl Plan {
@@ -177,6 +180,7 @@ impl Plan {
             actions,
             changes: Vec::new(),
             clouds: Vec::new(),
+            open_ports: Vec::new(),
         };
         plan.hashed()
     }
@@ -203,6 +207,15 @@ impl Plan {
 
     pub fn with_clouds(self, clouds: Vec<CloudSummary>) -> Self {
         Self { clouds, ..self }.hashed()
+    }
+
+    /// They follow from the file, and are not part of the hash.
+    pub fn with_open_ports(self, open_ports: Vec<OpenPort>) -> Self {
+        Self { open_ports, ..self }
+    }
+
+    pub fn open_ports(&self) -> &[OpenPort] {
+        &self.open_ports
     }
 
     pub fn cluster(&self) -> &ClusterName {

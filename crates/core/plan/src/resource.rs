@@ -1,6 +1,6 @@
-//! Defines the entries of a plan that are not nodes: changes of other resources, and descriptions of clouds.
+//! Defines the entries of a plan that are not nodes: changes of other resources, and descriptions of clouds and ports.
 
-use muster_types::{NodeName, ResourceKind};
+use muster_types::{GroupName, NodeName, ResourceKind};
 use schemars::JsonSchema;
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
@@ -55,6 +55,16 @@ pub struct MachineCount {
     pub count: usize,
     /// The instance type or flavor, with its alternatives.
     pub machine_type: String,
+}
+
+/// A port that answers other machines without a login.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, JsonSchema, Serialize)]
+pub struct OpenPort {
+    pub group: GroupName,
+    /// Null if its program chooses the number at each start.
+    pub port: Option<u16>,
+    /// What others get there, as text for people.
+    pub what: String,
 }
 
 impl ResourceVerb {

@@ -2,13 +2,32 @@
 
 use std::fmt;
 
-use crate::{Action, CloudSummary, Plan, ResourceChange, ResourceVerb, Summary, Verb};
+use crate::{Action, CloudSummary, OpenPort, Plan, ResourceChange, ResourceVerb, Summary, Verb};
 
 /// How many steps a line lists by name; the rest are only counted.
 const STEPS_SHOWN_MAX: usize = 4;
 
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.write_entries(f)?;
+        if !self.open_ports().is_empty() {
+            f.write_str("\n\nThese ports answer other machines without a login:")?;
+        }
+        self.open_ports().iter().try_for_each(|port| write!(f, "\n  !   {port}"))
+    }
+}
+
+impl fmt::Display for OpenPort {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.port {
+            Some(port) => write!(f, "@{} port {port}: {}", self.group, self.what),
+            None => write!(f, "@{} changing ports: {}", self.group, self.what),
+        }
+    }
+}
+
+impl Plan {
+    fn write_entries(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let shown = || self.actions().iter().filter(|action| action.verb != Verb::Keep || action.spared.is_some());
         if shown().next().is_none() && self.changes().is_empty() {
             if self.is_partial() {

@@ -33,6 +33,10 @@ pub struct Role {
     pub ports: Vec<u16>,
     /// The variables that hold further ports.
     pub port_vars: Vec<String>,
+    /// A list of `{port, what}` whose values may be templates: what other machines can use without a login.
+    pub without_login: Option<Tree>,
+    /// The ports that it closes to other machines; a tree, since they may be templates.
+    pub closes: Option<Tree>,
     pub access: Option<AccessSpec>,
     pub health: Option<Tree>,
     /// Event handlers: event types with a command for each, whose values may be templates.

@@ -53,6 +53,7 @@ pub async fn plan(
         changes.extend(Box::pin(hosts::recognition::changes(cluster, &nodes)).await?);
         changes.extend(file_edits::changes(applied.as_ref(), cluster, &nodes));
         changes.extend(secrets::changed(compiled, context)?.keys().map(|name| file_edits::of_secret(name)));
+        engine.name_open_ports(compiled.open_ports()).await;
     }
     Ok(Planned { plan: engine.add_changes(changes).await, certificates, services })
 }

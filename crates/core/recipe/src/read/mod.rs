@@ -132,6 +132,8 @@ fn role(map: &mut MapReader<'_>, texts: &mut Texts<'_>, out: &mut Findings) -> R
         packages: map.get("packages").filter(|tree| !tree.is_null()).cloned(),
         ports: map.list("ports", true, out),
         port_vars: port_vars(map.get("ports")),
+        without_login: map.get("without_login").filter(|tree| !tree.is_null()).cloned(),
+        closes: map.get("closes").filter(|tree| !tree.is_null()).cloned(),
         access,
         health: map.get("health").filter(|tree| !tree.is_null()).cloned(),
         on: map.get("on").filter(|tree| !tree.is_null()).cloned(),

@@ -18,6 +18,7 @@ use muster_spec::{GroupSpec, RecipeRef, ScaleBy};
 use muster_types::{GroupName, InterfaceAddress, NetworkSelector, NodeName};
 use parking_lot::Mutex;
 
+use super::from_recipe::list::label;
 use super::ids::node_id;
 use super::{Member, Members, NodeValues, functions};
 use crate::members::networks::Networks;
@@ -288,6 +289,7 @@ impl Object for GroupValue {
             // Not among the keys, so that templates that print whole groups do not depend on them.
             "listening" => Some(self.listening.value()),
             "scale" => Some(self.scale.clone()),
+            "recipes" => Some(self.recipes.iter().map(|recipe| Value::from(label(recipe))).collect()),
             _ => None,
         }
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use muster_doc::template::{Prepared, Templates, Value, is_template, to_plain_value, to_value};
 use muster_doc::{Diagnostic, Key, Node, SourceMap, Spanned, Tree, codes};
+use muster_plan::OpenPort;
 use muster_provider::HostFolder;
 use muster_recipe::{HookKind, HookSpec};
 use muster_spec::{CloudInit, ClusterSpec, Content, FileSpec, GroupSpec, HostSpec};
@@ -40,6 +41,10 @@ pub(super) struct Group {
     pub(super) hooks: Vec<PreparedHook>,
     /// Those of its recipes and its own, each with a position in `recipes`.
     pub(super) certificates: Vec<(usize, Prepared)>,
+    /// `without_login` and `closes` of its recipes, each with a position in `recipes`.
+    pub(super) port_rules: Vec<(usize, Prepared)>,
+    /// Known after the trial rendering.
+    pub(super) open_ports: BTreeSet<OpenPort>,
     pub(super) for_owner: Arc<RecipeSettings>,
     /// Whether its machines hold data, so that they are deleted only if the node is named.
     pub(super) keep: bool,
@@ -110,6 +115,8 @@ impl Group {
             host_folders: Vec::new(),
             hooks: Vec::new(),
             certificates: Vec::new(),
+            port_rules: Vec::new(),
+            open_ports: BTreeSet::new(),
             for_owner: Arc::default(),
             keep: false,
             needs: Vec::new(),
@@ -239,8 +246,8 @@ impl GroupBuilder<'_, '_> {
         if spec.worker.is_some() {
             given.hooks.extend(work::hooks(spec.span).map(|(kind, hook)| (0, kind, hook)));
         }
-        let mut ports = spec.ports.clone();
-        ports.extend(given.ports);
+        given.certificates.extend(spec.certificates.clone().map(|tree| (0, tree)));
+        let ports = [spec.ports.clone(), given.ports].concat();
         given.for_owner.ports = ports.iter().copied().collect();
         let parts = pieces.into_iter().filter_map(|piece| {
             let tree = if piece.is_foreign {
@@ -264,7 +271,9 @@ impl GroupBuilder<'_, '_> {
                 .filter_map(|mount| self.loader.host_folder(mount, self.diagnostics))
                 .collect(),
             hooks: given.hooks.into_iter().filter_map(|(recipe, kind, hook)| self.hook(recipe, kind, hook)).collect(),
-            certificates: self.certificates(given.certificates, spec),
+            certificates: self.prepare_each(given.certificates),
+            port_rules: self.prepare_each(given.port_rules),
+            open_ports: BTreeSet::new(),
             keep: spec.keep.unwrap_or(given.keep || !given.for_owner.volumes.is_empty()),
             for_owner: Arc::new(given.for_owner),
             needs: given.needs,
@@ -311,9 +320,8 @@ impl GroupBuilder<'_, '_> {
         }
     }
 
-    fn certificates(&mut self, of_recipes: Vec<(usize, Tree)>, spec: &GroupSpec) -> Vec<(usize, Prepared)> {
-        let all = of_recipes.into_iter().chain(spec.certificates.clone().map(|tree| (0, tree)));
-        all.filter_map(|(recipe, tree)| Some((recipe, self.prepare(&tree)?))).collect()
+    fn prepare_each(&mut self, trees: Vec<(usize, Tree)>) -> Vec<(usize, Prepared)> {
+        trees.into_iter().filter_map(|(recipe, tree)| Some((recipe, self.prepare(&tree)?))).collect()
     }
 
     fn hook(&mut self, recipe: usize, kind: HookKind, hook: HookSpec) -> Option<PreparedHook> {

@@ -12,7 +12,7 @@ mod volumes;
 
 use std::time::Duration;
 
-use muster_plan::{Plan, ResourceChange};
+use muster_plan::{OpenPort, Plan, ResourceChange};
 use muster_spec::Lifetime;
 use muster_store::Expiry;
 use muster_types::{ResourceKind, Timestamp};
@@ -35,6 +35,11 @@ impl Engine {
     /// Adds changes that the caller carries out to the last plan, and returns that.
     pub async fn add_changes(&self, changes: Vec<ResourceChange>) -> Plan {
         self.edit_plan(|prepared| prepared.plan.clone().with_changes(changes)).await
+    }
+
+    /// Makes the last plan name the ports that answer without a login.
+    pub async fn name_open_ports(&self, ports: Vec<OpenPort>) {
+        self.edit_plan(|prepared| prepared.plan.clone().with_open_ports(ports)).await;
     }
 
     /// Makes the last plan set this expiry instead of that of the file, and returns it.

@@ -15,11 +15,9 @@ pub(in crate::compile) struct Selected<'a> {
     pub(in crate::compile) function: Function<'a>,
 }
 
-impl Selected<'_> {
-    fn label(&self) -> String {
-        let RecipeRef { name, role } = &self.reference.value;
-        role.as_ref().map_or_else(|| name.clone(), |role| format!("{name}/{role}"))
-    }
+/// As the file writes it: `slurm/head`.
+pub(in crate::compile) fn label(Spanned { value: RecipeRef { name, role }, .. }: &Spanned<RecipeRef>) -> String {
+    role.as_ref().map_or_else(|| name.clone(), |role| format!("{name}/{role}"))
 }
 
 /// The variables of one recipe: `registry/port` is its `port`, and overrides a `port` for all recipes.
@@ -49,13 +47,13 @@ pub(in crate::compile) fn conflicts(selected: &[Selected<'_>], vars: &Tree) -> V
     let mut found = Vec::new();
     for (at, second) in selected.iter().enumerate() {
         for first in &selected[..at] {
-            let both = format!("`{}` and `{}`", first.label(), second.label());
+            let both = format!("`{}` and `{}`", label(first.reference), label(second.reference));
             let error = |message: String, hint: String| {
                 let found = Diagnostic::error(codes::RECIPE_CONFLICT, message, hint);
                 found.at(second.reference.span, "this recipe").related(first.reference.span, "and this one")
             };
             if first.reference.value == second.reference.value {
-                found.push(error(format!("`{}` is listed twice", first.label()), "remove one".to_owned()));
+                found.push(error(format!("`{}` is listed twice", label(first.reference)), "remove one".to_owned()));
                 continue;
             }
             // Two roles of one recipe have its shared part and its variables in common.

@@ -60,6 +60,8 @@ pub(super) struct FromRecipes {
     pub(super) shared_folders: Vec<(usize, PathBuf, Option<String>)>,
     pub(super) hooks: Vec<(usize, HookKind, HookSpec)>,
     pub(super) certificates: Vec<(usize, Tree)>,
+    /// `without_login` and `closes`, each as a mapping with that key.
+    pub(super) port_rules: Vec<(usize, Tree)>,
     pub(super) for_owner: RecipeSettings,
     /// Whether its machines hold data.
     pub(super) keep: bool,
@@ -141,6 +143,9 @@ impl FromRecipes {
             let place = if at == 0 { place.to_owned() } else { format!("{place}-{}", at + 1) };
             added.extend(pieces(part));
             self.certificates.extend(part.certificates.clone().map(|tree| (at, tree)));
+            for (key, tree) in [("without_login", &part.without_login), ("closes", &part.closes)] {
+                self.port_rules.extend(tree.as_ref().map(|tree| (at, Tree::map([(key, tree.clone())], tree.span))));
+            }
             added.extend(part.on.as_ref().and_then(|on| handlers(on, &place, out)).map(Piece::from));
         }
         self.pieces.extend(added.into_iter().map(|piece| Piece { recipe: at, ..piece }));

@@ -5,6 +5,7 @@ pub(crate) mod dry;
 pub(crate) mod earlier_rules;
 pub(crate) mod early;
 pub(crate) mod hooks;
+mod open_ports;
 mod reloads;
 
 use std::collections::BTreeSet;
