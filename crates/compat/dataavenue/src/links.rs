@@ -100,7 +100,9 @@ pub(crate) async fn create_alias(call: Call, body: String) -> Answer<Json<Value>
         .map(|(key, default)| flag(&body, key).unwrap_or(default));
     let place = if is_archive { call.place()? } else { files::file(call.place()?)? };
     let host = header(&call.headers, "host").unwrap_or_default();
-    let mut answer = json!({ "id": id, "url": format!("http://{host}/dataavenue/aliases/{id}") });
+    let is_behind_tls = header(&call.headers, "x-forwarded-proto").is_some_and(|scheme| scheme == "https");
+    let scheme = if is_behind_tls { "https" } else { "http" };
+    let mut answer = json!({ "id": id, "url": format!("{scheme}://{host}/dataavenue/aliases/{id}") });
     if is_read
         && redirects
         && !is_archive

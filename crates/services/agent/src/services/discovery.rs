@@ -1,4 +1,4 @@
-//! Writes where services run into files of the node: `/etc/hosts`, targets for Prometheus, and configurations of `HAProxy`.
+//! Writes where services run into files of the node: `/etc/hosts`, targets and states for Prometheus, and configurations of `HAProxy`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -78,6 +78,13 @@ impl Known {
         floating.map(IpAddr::from).or_else(|| Some(self.catalog.nodes.get(&assignment?.node)?.address))
     }
 
+    /// For each service or copy that should run, whether it is ready.
+    fn readiness(&self) -> BTreeMap<&str, bool> {
+        let wanted = self.catalog.services.iter().filter(|(_, service)| !service.stopped && !service.maintenance);
+        let is_ready = |name: &String| self.table.assigned.get(name).is_some_and(|assignment| assignment.ready);
+        wanted.map(|(name, _)| (name.as_str(), is_ready(name))).collect()
+    }
+
     fn write_names(&self, node: &Node) -> io::Result<()> {
         let (mut hosts, mut targets) = (Vec::new(), Vec::new());
         for (entry, service) in &self.catalog.services {
@@ -89,6 +96,7 @@ impl Known {
         }
         HOSTS.keep(&within(node, "/etc/hosts"), &hosts.concat(), "")?;
         keep(&within(node, RUN_FOLDER).join("hosts.d/services"), &hosts.concat())?;
+        keep(&within(node, RUN_FOLDER).join("ready.json"), &format!("{:#}\n", json!(self.readiness())))?;
         keep(&within(node, RUN_FOLDER).join("targets.json"), &format!("{:#}\n", json!(targets))).map(drop)
     }
 
