@@ -1,7 +1,7 @@
 //! Rejects tasks that need features which this kind of queue does not support.
 
 use muster_queue_port::QueueError;
-use muster_task::{Resources, TaskSpec};
+use muster_task::{Failure, Resources, TaskSpec};
 
 use crate::KIND;
 
@@ -44,7 +44,7 @@ pub(crate) fn check(spec: &TaskSpec) -> Result<(), QueueError> {
         ("a priority", *priority != 0),
         ("a start time (`not_before`)", not_before.is_some()),
         ("a deadline", deadline.is_some()),
-        ("a retry rule (`retry`)", !retry.is_empty()),
+        ("a retry rule for lost workers", retry.iter().any(|rule| rule.on == Failure::Lost)),
         ("a limit", limit.is_some()),
         ("a unique key", unique.is_some()),
     ];

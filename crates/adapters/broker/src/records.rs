@@ -31,7 +31,7 @@ pub(crate) enum Claim {
     Yours {
         attempt: u32,
     },
-    /// Another worker's lease is valid for this long.
+    /// Another worker's lease, or the pause before a retry, lasts this long.
     Busy(Duration),
     /// The task has ended, or was cancelled.
     Over,
@@ -126,8 +126,8 @@ impl Records {
 
     pub(crate) async fn claim(&self, id: &str, owner: &str, spec: &TaskSpec) -> Result<Claim, QueueError> {
         let text = serde_json::to_vec(spec).map_err(unavailable)?;
-        let (lease, attempts, keep) =
-            (RECORDED_LEASE_MS.to_string(), ATTEMPTS_MAX.to_string(), keep_ms(spec).to_string());
+        let attempts = ATTEMPTS_MAX.saturating_add(spec.retry.iter().map(|rule| rule.times).max().unwrap_or(0));
+        let (lease, attempts, keep) = (RECORDED_LEASE_MS.to_string(), attempts.to_string(), keep_ms(spec).to_string());
         let arguments = [owner.as_bytes(), lease.as_bytes(), &text, attempts.as_bytes(), keep.as_bytes()];
         let (word, number): (String, u64) = self.run(scripts::CLAIM, &keys(id), &arguments).await?;
         Ok(match word.as_str() {
@@ -161,6 +161,21 @@ impl Records {
 
     pub(crate) async fn release(&self, id: &str, owner: &str) -> Result<(), QueueError> {
         self.run::<u32>(scripts::RELEASE, &keys(id), &[owner.as_bytes()]).await.map(drop)
+    }
+
+    /// Returns whether the task has failed, and now waits for another attempt.
+    pub(crate) async fn retry(
+        &self,
+        id: &str,
+        owner: &str,
+        spec: &TaskSpec,
+        ended: &Ended,
+    ) -> Result<bool, QueueError> {
+        let rule = ended.outcome.failure().and_then(|failure| spec.retry.iter().find(|rule| rule.on.covers(failure)));
+        let Some(pause) = rule.and_then(|rule| rule.pause_after(ended.run.attempt)) else { return Ok(false) };
+        let (attempt, pause) = (ended.run.attempt.to_string(), pause.to_string());
+        let arguments = [owner.as_bytes(), attempt.as_bytes(), pause.as_bytes()];
+        Ok(self.run::<u32>(scripts::RETRY, &keys(id), &arguments).await? == 1)
     }
 
     /// Returns false if the task belongs to another worker now.

@@ -20,7 +20,7 @@ end
 /// Claims a task for a worker that has its message. ARGV: owner, lease, spec, most attempts, how long the result is kept.
 pub(crate) const CLAIM: &str = r#"
 if redis.call('EXISTS', KEYS[4]) == 1 then return {'over', 0} end
-local r = redis.call('HMGET', KEYS[1], 'state', 'until', 'owner', 'attempt', 'forgotten')
+local r = redis.call('HMGET', KEYS[1], 'state', 'until', 'owner', 'attempt', 'forgotten', 'not_before')
 local state, attempt = r[1], tonumber(r[4] or 0)
 if state == 'running' and tonumber(r[2]) > now then
   if r[3] == ARGV[1] then return {'yours', attempt} end
@@ -32,6 +32,7 @@ if state and state ~= 'running' and state ~= 'waiting' then
   if redis.call('PTTL', KEYS[1]) < 0 then expire(ARGV[5]) end
   return {'over', 0}
 end
+if tonumber(r[6] or 0) > now then return {'busy', tonumber(r[6]) - now} end
 attempt = attempt + 1
 if attempt > tonumber(ARGV[4]) then
   redis.call('HSET', KEYS[1], 'state', 'failed', 'outcome', '{"how":"lost"}')
@@ -86,6 +87,15 @@ pub(crate) const RELEASE: &str = r"
 if redis.call('HGET', KEYS[1], 'owner') ~= ARGV[1] then return 0 end
 redis.call('HINCRBY', KEYS[1], 'attempt', -1)
 return redis.call('HSET', KEYS[1], 'state', 'waiting', 'owner', '')";
+
+/// ARGV: owner, attempt, pause. Lets a failed task wait for its next attempt. Returns 0 if it must not run again.
+pub(crate) const RETRY: &str = r"
+local r = redis.call('HMGET', KEYS[1], 'state', 'owner', 'attempt', 'stop')
+if r[4] or r[3] ~= ARGV[2] then return 0 end
+if r[1] == 'waiting' then return 1 end
+if r[1] ~= 'running' or r[2] ~= ARGV[1] then return 0 end
+redis.call('HSET', KEYS[1], 'state', 'waiting', 'owner', '', 'not_before', now + ARGV[3])
+return 1";
 
 /// ARGV: reason, whether to delete the record, too. While a message waits, the record is kept: it prevents the task from
 /// running.

@@ -240,8 +240,10 @@ impl BrokerQueue {
         if matches!(ended.outcome, Outcome::Returned | Outcome::NoResources { .. }) {
             self.records.release(&held.id, owner).await?;
             held.message.give_back().await;
-        } else if !self.records.finish(&held.id, owner, &held.spec, ended).await? {
-            // Another worker runs the task, and may need this message.
+        } else if self.records.retry(&held.id, owner, &held.spec, ended).await?
+            || !self.records.finish(&held.id, owner, &held.spec, ended).await?
+        {
+            // The next attempt needs this message, or another worker that runs the task already.
             held.message.give_back().await;
         } else if ended.outcome.failure().is_some() {
             held.message.reject().await;

@@ -89,6 +89,7 @@ async fn tasks_survive_their_workers_and_both_servers() {
     // As on a server upgraded from a version before 3.10. All others first try to declare the queue with expiry.
     queue.rabbit.dead_stay.store(true, Ordering::Relaxed);
     a_task_is_done_and_its_result_kept(&place, &queue).await;
+    a_failed_task_is_repeated_by_its_rule(&place, &queue).await;
     what_waits_can_be_cancelled_and_forgotten(&place, &queue).await;
     what_a_worker_had_goes_to_the_next_when_its_lease_is_over(&place, &queue).await;
     what_is_over_does_not_run_when_its_message_comes_again(&place, &queue).await;
@@ -183,6 +184,20 @@ async fn what_waits_can_be_cancelled_and_forgotten(place: &Fixture, queue: &Brok
     assert_eq!((stop[0].run, stop[0].reason.as_str()), (reply.runs[0].id, "enough"));
     worker.say(0, 0, vec![ended(&reply, 0, Outcome::Stopped)]).await.unwrap();
     assert_eq!(queue.status(&stays).await.unwrap().state, TaskState::Cancelled);
+}
+
+/// More often than a task may lose its worker.
+async fn a_failed_task_is_repeated_by_its_rule(place: &Fixture, queue: &BrokerQueue) {
+    let retry = vec![muster_task::RetryRule { pause_ms: 10, .."exit=5".parse().unwrap() }];
+    let id = queue.submit(TaskSpec { retry, ..task("failing") }).await.unwrap();
+    let mut worker = Worker::attach(place).await;
+    for attempt in 1..=6 {
+        assert_eq!(queue.status(&id).await.unwrap().state, TaskState::Waiting);
+        let reply = worker.say(1, 20_000, Vec::new()).await.unwrap();
+        assert_eq!(reply.runs[0].id.attempt, attempt);
+        worker.say(0, 0, vec![ended(&reply, 0, Outcome::Exited { code: 3 })]).await.unwrap();
+    }
+    assert_eq!(until(queue, &id, TaskState::Failed).await.outcome, Some(Outcome::Exited { code: 3 }));
 }
 
 async fn what_a_worker_had_goes_to_the_next_when_its_lease_is_over(place: &Fixture, queue: &BrokerQueue) {

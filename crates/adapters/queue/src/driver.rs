@@ -330,7 +330,8 @@ impl Driver {
             let now = (self.config.clock)();
             let loaded = load::load(&self.connection, now, self.config.settings.clone(), &self.start);
             match loaded.and_then(|queue| Ok((queue, Schedules::load(&self.connection)?))) {
-                Ok((queue, schedules)) => {
+                Ok((queue, mut schedules)) => {
+                    schedules.knows_clusters = self.schedules.knows_clusters;
                     (self.queue, self.schedules) = (queue, schedules);
                     // Reading a million tasks takes seconds, during which no request is answered.
                     let pause = PAUSE.max(began.elapsed() * 4);

@@ -26,14 +26,17 @@ pub use muster_queue::{Forecast, Load, Now, Scaler, Settings, WorkerCounts};
 pub use queue::TaskQueue;
 pub use read::Filter;
 pub use request::{Refused, Submission};
-pub use schedules::ScheduleEntry;
+pub use schedules::{ScheduleEntry, stored_schedules};
 
 use muster_sqlite::FileKind;
+
+/// The database in the folder of the queue.
+pub(crate) const DATABASE: &str = "tasks.db";
 
 /// `MuTq`.
 pub(crate) const FILE: FileKind = FileKind {
     application_id: 0x4d75_5471,
-    migrations: &[include_str!("../schema/1.sql"), include_str!("../schema/2.sql")],
+    migrations: &[include_str!("../schema/1.sql"), include_str!("../schema/2.sql"), include_str!("../schema/3.sql")],
 };
 
 #[cfg(test)]

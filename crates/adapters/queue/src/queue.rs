@@ -63,7 +63,7 @@ impl TaskQueue {
 
     /// The same with the caller's clocks and boot id.
     pub fn open_with(folder: &Path, settings: Settings, clock: Clock, boot_id: String) -> Result<Self, QueueError> {
-        let path = folder.join("tasks.db");
+        let path = folder.join(crate::DATABASE);
         let figures = Arc::new(Mutex::new(Figures::default()));
         let outputs = Arc::new(Outputs::new(folder.join("output")));
         let config = Config { path: path.clone(), settings, boot_id, clock };
@@ -187,6 +187,11 @@ impl TaskQueue {
     /// Tasks that it has started are kept. `None` if it did not exist.
     pub async fn remove_schedule(&self, name: String) -> Result<Option<ScheduleEntry>, QueueError> {
         self.update(|answer| Update::Unschedule { name, answer }).await
+    }
+
+    /// Replaces the schedules of all cluster files. None of them is started before the first call, since its cluster may be gone.
+    pub async fn set_cluster_schedules(&self, entries: Vec<ScheduleEntry>) -> Result<(), QueueError> {
+        self.update(|answer| Update::ClusterSchedules { entries, answer }).await
     }
 
     pub async fn schedules(&self) -> Result<Vec<ScheduleEntry>, QueueError> {

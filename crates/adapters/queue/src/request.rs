@@ -45,6 +45,10 @@ pub(crate) enum Update {
         entry: Box<crate::ScheduleEntry>,
         answer: Answer<crate::ScheduleEntry>,
     },
+    ClusterSchedules {
+        entries: Vec<crate::ScheduleEntry>,
+        answer: Answer<()>,
+    },
     Unschedule {
         name: String,
         answer: Answer<Option<crate::ScheduleEntry>>,
@@ -122,6 +126,7 @@ impl Update {
             Self::Attach { answer, .. } => drop(answer.send(Err(error))),
             Self::Exchange { answer, .. } => drop(answer.send(Err(error))),
             Self::Schedule { answer, .. } => drop(answer.send(Err(error))),
+            Self::ClusterSchedules { answer, .. } => drop(answer.send(Err(error))),
             Self::Unschedule { answer, .. } => drop(answer.send(Err(error))),
         }
     }

@@ -33,8 +33,12 @@ impl Driver {
                 let result = self.schedules.put(&self.connection, now, *entry);
                 self.answer(answer, result)?;
             }
+            Update::ClusterSchedules { entries, answer } => {
+                let result = self.schedules.set_of_clusters(&self.connection, now, entries).map(Ok);
+                self.answer(answer, result)?;
+            }
             Update::Unschedule { name, answer } => {
-                let removed = self.schedules.remove(&self.connection, &name).map(Ok);
+                let removed = self.schedules.remove(&self.connection, &name);
                 self.answer(answer, removed)?;
             }
         }

@@ -1,46 +1,70 @@
 //! Submits recurring tasks by their schedules.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use muster_queue::{Due, Now, Overlap, Schedule};
 use muster_queue_port::QueueError;
-use muster_task::{TaskId, TaskSet, TaskSpec};
-use rusqlite::{Connection, params};
+use muster_task::{ScheduleRequest, TaskId, TaskSet, TaskSpec, TaskState};
+use muster_types::Timestamp;
+use rusqlite::{Connection, OptionalExtension as _, params};
 
 use crate::driver::Driver;
 use crate::error::Fault;
 use crate::request::Submission;
-use crate::rows::{fact, integer, natural, set_fact};
+use crate::rows::{fact, integer, natural, set_fact, state};
 
 const SCHEDULES_MAX: usize = 10_000;
 /// The system clock can be set, so it is checked at least this often.
 const LOOK_MS: u64 = 1000;
 /// A value in the `fact` table: the last boot for which schedules were started.
 const BOOT: &str = "scheduled_boot";
+/// The first version of the database with schedules of cluster files.
+const VERSION_WITH_CLUSTERS: u32 = 3;
 
 /// A schedule as defined by a user.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ScheduleEntry {
     /// The name; a new schedule replaces an existing one with the same name.
     pub name: String,
-    /// Five fields, and a time zone.
-    pub cron: String,
-    /// `skip`, `allow` or `replace`.
-    pub overlap: String,
-    pub spec: TaskSpec,
+    pub schedule: ScheduleRequest,
+    /// The cluster whose file defines it.
+    pub cluster: Option<String>,
     /// Milliseconds since 1970.
     pub next_ms: Option<i64>,
     pub last_task: Option<TaskId>,
 }
 
+impl ScheduleEntry {
+    pub fn new(name: String, schedule: ScheduleRequest) -> Self {
+        Self { name, schedule, cluster: None, next_ms: None, last_task: None }
+    }
+
+    /// The task to submit now.
+    fn task(&self, now: Now) -> TaskSpec {
+        let ScheduleRequest { delay_ms, deadline_ms, task, .. } = &self.schedule;
+        let later =
+            |ms: u64| Timestamp::from_millisecond(now.wall_ms.saturating_add_unsigned(ms)).unwrap_or(Timestamp::MAX);
+        let (not_before, deadline) =
+            (delay_ms.map(later).or(task.not_before), deadline_ms.map(later).or(task.deadline));
+        TaskSpec { not_before, deadline, ..task.clone() }
+    }
+}
+
 #[derive(Default)]
 pub(crate) struct Schedules {
     entries: BTreeMap<String, (Schedule, ScheduleEntry)>,
+    /// Whether the schedules of cluster files have been set since the start.
+    pub(crate) knows_clusters: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
 #[error("the limit of {SCHEDULES_MAX} schedules is reached")]
 struct TooMany;
+
+#[derive(Debug, thiserror::Error)]
+#[error("this schedule belongs to cluster {0}: change its file, and run `muster up`")]
+struct OfCluster(String);
 
 impl Schedules {
     pub(crate) fn load(connection: &Connection) -> Result<Self, Fault> {
@@ -72,8 +96,40 @@ impl Schedules {
     }
 
     pub(crate) fn wait_ms(&self, now: Now) -> Option<u64> {
-        let next = self.entries.values().filter_map(|(_, entry)| entry.next_ms).min()?;
+        let next = self.entries.values().filter_map(|(_, entry)| self.next_ms(entry)).min()?;
         Some(u64::try_from(next - now.wall_ms).unwrap_or(0).min(LOOK_MS))
+    }
+
+    fn next_ms(&self, entry: &ScheduleEntry) -> Option<i64> {
+        entry.next_ms.filter(|_| entry.cluster.is_none() || self.knows_clusters)
+    }
+
+    fn cluster_of(&self, name: &str) -> Option<String> {
+        self.entries.get(name)?.1.cluster.clone()
+    }
+
+    /// Unchanged schedules keep their next time, and those of users are never replaced.
+    pub(crate) fn set_of_clusters(
+        &mut self,
+        connection: &Connection,
+        now: Now,
+        entries: Vec<ScheduleEntry>,
+    ) -> Result<(), Fault> {
+        let wanted: BTreeSet<&String> = entries.iter().map(|entry| &entry.name).collect();
+        let gone = self.entries.keys().filter(|name| self.cluster_of(name).is_some() && !wanted.contains(name));
+        for name in gone.cloned().collect::<Vec<_>>() {
+            self.delete(connection, &name)?;
+        }
+        for entry in entries {
+            let (name, known) = (entry.name.clone(), self.entries.get(&entry.name));
+            if known.is_none_or(|(_, known)| known.cluster.is_some() && known.schedule != entry.schedule)
+                && let Err(error) = self.put(connection, now, entry)?
+            {
+                tracing::warn!(name, error = muster_stdx::chain(&error), "a schedule was rejected");
+            }
+        }
+        self.knows_clusters = true;
+        Ok(())
     }
 
     pub(crate) fn put(
@@ -82,11 +138,14 @@ impl Schedules {
         now: Now,
         mut entry: ScheduleEntry,
     ) -> Result<Result<ScheduleEntry, QueueError>, Fault> {
-        let schedule =
-            match parse(&entry).and_then(|schedule| entry.spec.check().map(|()| schedule).map_err(Into::into)) {
-                Ok(schedule) => schedule,
-                Err(error) => return Ok(Err(QueueError::Refused(error))),
-            };
+        if let Some(cluster) = self.cluster_of(&entry.name).filter(|_| entry.cluster.is_none()) {
+            return Ok(Err(QueueError::Refused(OfCluster(cluster).into())));
+        }
+        let checked = entry.schedule.task.check().map_err(Into::into).and_then(|()| parse(&entry));
+        let schedule = match checked {
+            Ok(schedule) => schedule,
+            Err(error) => return Ok(Err(QueueError::Refused(error))),
+        };
         if self.entries.len() >= SCHEDULES_MAX && !self.entries.contains_key(&entry.name) {
             return Ok(Err(QueueError::Refused(TooMany.into())));
         }
@@ -97,7 +156,18 @@ impl Schedules {
         Ok(Ok(entry))
     }
 
-    pub(crate) fn remove(&mut self, connection: &Connection, name: &str) -> Result<Option<ScheduleEntry>, Fault> {
+    pub(crate) fn remove(
+        &mut self,
+        connection: &Connection,
+        name: &str,
+    ) -> Result<Result<Option<ScheduleEntry>, QueueError>, Fault> {
+        match self.cluster_of(name) {
+            Some(cluster) => Ok(Err(QueueError::Refused(OfCluster(cluster).into()))),
+            None => self.delete(connection, name).map(Ok),
+        }
+    }
+
+    fn delete(&mut self, connection: &Connection, name: &str) -> Result<Option<ScheduleEntry>, Fault> {
         connection.prepare_cached("DELETE FROM schedule WHERE name = ?1")?.execute([name])?;
         Ok(self.entries.remove(name).map(|(_, entry)| entry))
     }
@@ -105,14 +175,15 @@ impl Schedules {
 
 impl Driver {
     pub(crate) fn start_scheduled(&mut self, now: Now) -> Result<(), Fault> {
-        let is_due = |entry: &ScheduleEntry| entry.next_ms.is_some_and(|next_ms| next_ms <= now.wall_ms);
+        let is_due =
+            |entry: &ScheduleEntry| self.schedules.next_ms(entry).is_some_and(|next_ms| next_ms <= now.wall_ms);
         let entries = self.schedules.entries.values();
         let due: Vec<String> =
             entries.filter(|(_, entry)| is_due(entry)).map(|(_, entry)| entry.name.clone()).collect();
         for name in due {
             let (schedule, entry) = &self.schedules.entries[&name];
             let last = entry.last_task.filter(|last| self.queue.progress(*last).is_some());
-            let (due, next_ms, spec) = (schedule.due(last), schedule.next_ms(now.wall_ms), entry.spec.clone());
+            let (due, next_ms, spec) = (schedule.due(last), schedule.next_ms(now.wall_ms), entry.task(now));
             if let Due::Replace(last) = due {
                 self.queue.cancel(last, "the next one of its schedule is due");
             }
@@ -135,38 +206,54 @@ impl Driver {
 }
 
 fn parse(entry: &ScheduleEntry) -> Result<Schedule, Box<dyn std::error::Error + Send + Sync>> {
-    let overlap: Overlap = entry.overlap.parse()?;
-    Ok(Schedule::new(&entry.cron, overlap)?)
+    let overlap: Overlap = entry.schedule.overlap.parse()?;
+    Ok(Schedule::new(&entry.schedule.cron, overlap)?)
 }
 
 fn write(connection: &Connection, entry: &ScheduleEntry) -> Result<(), Fault> {
     let mut statement = connection.prepare_cached(
-        "INSERT OR REPLACE INTO schedule (name, cron, overlap, spec, next_ms, last_task) VALUES (?1, ?2, ?3, ?4, ?5, ?6)",
+        "INSERT OR REPLACE INTO schedule (name, cron, overlap, spec, next_ms, last_task, delay_ms, deadline_ms, cluster)
+         VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)",
     )?;
-    let last_task = entry.last_task.map(|task| integer(task.0));
-    let spec = serde_json::to_string(&entry.spec)?;
-    statement.execute(params![entry.name, entry.cron, entry.overlap, spec, entry.next_ms, last_task])?;
+    let ScheduleEntry { name, schedule, cluster, next_ms, last_task } = entry;
+    let ScheduleRequest { cron, overlap, delay_ms, deadline_ms, task } = schedule;
+    let [last_task, delay_ms, deadline_ms] =
+        [last_task.map(|task| task.0), *delay_ms, *deadline_ms].map(|number| number.map(integer));
+    let spec = serde_json::to_string(task)?;
+    statement.execute(params![name, cron, overlap, spec, next_ms, last_task, delay_ms, deadline_ms, cluster])?;
     Ok(())
 }
 
 pub(crate) fn read(connection: &Connection) -> Result<Vec<ScheduleEntry>, Fault> {
-    let sql = "SELECT name, cron, overlap, next_ms, last_task, spec FROM schedule ORDER BY name";
-    let mut statement = connection.prepare_cached(sql)?;
-    let rows = statement.query_map((), |row| {
-        let last_task: Option<i64> = row.get(4)?;
-        let entry = ScheduleEntry {
-            name: row.get(0)?,
-            cron: row.get(1)?,
-            overlap: row.get(2)?,
-            next_ms: row.get(3)?,
-            last_task: last_task.map(|task| TaskId(natural(task))),
-            spec: TaskSpec::default(),
-        };
-        Ok((entry, row.get::<_, String>(5)?))
+    let mut statement = connection.prepare_cached(
+        "SELECT name, cron, overlap, spec, next_ms, last_task, delay_ms, deadline_ms, cluster FROM schedule ORDER BY name",
+    )?;
+    let entries = statement.query_and_then((), |row| {
+        let number = |column: usize| row.get::<_, Option<i64>>(column).map(|number| number.map(natural));
+        let (cron, overlap, task) = (row.get(1)?, row.get(2)?, serde_json::from_str(&row.get::<_, String>(3)?)?);
+        let schedule = ScheduleRequest { cron, overlap, delay_ms: number(6)?, deadline_ms: number(7)?, task };
+        let (name, next_ms, last_task) = (row.get(0)?, row.get(4)?, number(5)?.map(TaskId));
+        Ok::<_, Fault>(ScheduleEntry { name, schedule, cluster: row.get(8)?, next_ms, last_task })
     })?;
-    rows.map(|row| {
-        row.map_err(Fault::from)
-            .and_then(|(entry, spec)| Ok(ScheduleEntry { spec: serde_json::from_str(&spec)?, ..entry }))
-    })
-    .collect()
+    entries.collect()
+}
+
+/// The schedules of the queue in this folder, which another process may be running. Each comes with the result of its last task,
+/// if that has ended and is still known.
+pub fn stored_schedules(folder: &Path) -> Result<Vec<(ScheduleEntry, Option<TaskState>)>, QueueError> {
+    let path = folder.join(crate::DATABASE);
+    if !path.try_exists().map_err(Fault::from)? {
+        return Ok(Vec::new());
+    }
+    let connection = muster_sqlite::existing(&path).map_err(|error| QueueError::Disk(error.into()))?;
+    if muster_sqlite::version_of(&connection).map_err(Fault::from)?.0 < VERSION_WITH_CLUSTERS {
+        return Ok(Vec::new());
+    }
+    let with_result = |entry: ScheduleEntry| -> Result<_, Fault> {
+        let mut statement = connection.prepare_cached("SELECT state FROM task WHERE id = ?1 AND state IS NOT NULL")?;
+        let task = entry.last_task.map(|task| integer(task.0));
+        let result: Option<String> = statement.query_row([task], |row| row.get(0)).optional()?;
+        Ok((entry, result.as_deref().map(state).transpose()?))
+    };
+    Ok(read(&connection)?.into_iter().map(with_result).collect::<Result<_, _>>()?)
 }

@@ -290,18 +290,45 @@ async fn other_programs_get_all_of_a_long_output() {
     assert_eq!(queue.result(&id).await.unwrap().stdout.0, b"head and tail");
 }
 
+fn schedule(name: &str, cron: &str) -> ScheduleEntry {
+    let (cron, overlap, task) = (cron.to_owned(), "skip".to_owned(), spec("true"));
+    let request = muster_task::ScheduleRequest { cron, overlap, delay_ms: None, deadline_ms: None, task };
+    ScheduleEntry::new(name.to_owned(), request)
+}
+
+#[tokio::test]
+async fn schedules_of_clusters_wait_for_their_list_and_leave_those_of_users_alone() {
+    let bench = Bench::new();
+    let of_cluster = |name| {
+        let mut entry = ScheduleEntry { cluster: Some("lab".into()), ..schedule(name, "* * * * *") };
+        (entry.schedule.delay_ms, entry.schedule.deadline_ms) = (Some(5000), Some(9000));
+        entry
+    };
+    let tasks = async || {
+        bench.queue().stats().await.unwrap();
+        bench.queue().list(Filter::default(), 9).await.unwrap()
+    };
+    let own = bench.queue().put_schedule(schedule("lab/own", "@yearly")).await.unwrap();
+    // As after a restart.
+    bench.queue().put_schedule(of_cluster("lab/a")).await.unwrap();
+    bench.passed_ms.fetch_add(60_000, Ordering::Relaxed);
+    assert!(tasks().await.is_empty());
+    bench.queue().set_cluster_schedules(vec![of_cluster("lab/a"), of_cluster("lab/own")]).await.unwrap();
+    let started = tasks().await;
+    assert_eq!(started.len(), 1);
+    let times = [started[0].spec.not_before, started[0].spec.deadline].map(|at| at.unwrap().as_millisecond());
+    assert_eq!(times, [START_MS + 65_000, START_MS + 69_000]);
+    assert!(bench.queue().put_schedule(schedule("lab/a", "@daily")).await.is_err());
+    assert!(bench.queue().remove_schedule("lab/a".into()).await.is_err());
+    bench.queue().set_cluster_schedules(Vec::new()).await.unwrap();
+    assert_eq!(bench.queue().schedules().await.unwrap(), [own]);
+}
+
 #[tokio::test]
 async fn schedules_submit_when_they_are_due() {
     let bench = Bench::new();
-    let entry = ScheduleEntry {
-        name: "m".into(),
-        cron: "* * * * *".into(),
-        overlap: "skip".into(),
-        spec: spec("true"),
-        next_ms: None,
-        last_task: None,
-    };
-    let added = bench.queue().put_schedule(entry.clone()).await.unwrap();
+    let entry = schedule("m", "* * * * *");
+    let added = bench.queue().put_schedule(entry).await.unwrap();
     assert_eq!(added.next_ms, Some(START_MS - START_MS % 60_000 + 60_000));
     for _ in 0..3 {
         bench.passed_ms.fetch_add(60_000, Ordering::Relaxed);
@@ -309,7 +336,7 @@ async fn schedules_submit_when_they_are_due() {
     }
     // The first one still waits, so the others were skipped.
     assert_eq!(bench.queue().list(Filter::default(), 9).await.unwrap().len(), 1);
-    assert!(bench.queue().put_schedule(ScheduleEntry { cron: "x".into(), ..entry }).await.is_err());
+    assert!(bench.queue().put_schedule(schedule("m", "x")).await.is_err());
     assert!(bench.queue().remove_schedule("m".into()).await.unwrap().is_some());
 }
 
@@ -358,8 +385,7 @@ async fn a_text_is_cut_between_letters_and_says_so() {
 #[tokio::test]
 async fn a_schedule_may_wait_for_the_next_boot() {
     let mut bench = Bench::new();
-    let (name, cron, overlap) = ("b".to_owned(), "@reboot".to_owned(), "allow".to_owned());
-    let entry = ScheduleEntry { name, cron, overlap, spec: spec("true"), next_ms: None, last_task: None };
+    let entry = schedule("b", "@reboot");
     bench.queue().put_schedule(entry).await.unwrap();
     for (boot, tasks) in [("boot 1", 0), ("boot 2", 1), ("boot 2", 1)] {
         bench.open(boot);

@@ -11,6 +11,7 @@ mod monitoring;
 mod nodes;
 mod notify;
 mod reconcilers;
+mod schedules;
 mod state_watch;
 mod tasks;
 mod web_socket;
@@ -99,6 +100,7 @@ async fn add_parts(
 ) -> Result<Listening, Failure> {
     let state = state_watch::add(controller, context)?;
     let queue = tasks::add(controller, context, options.task_lease)?;
+    schedules::add(controller, context, state.clone(), queue.clone());
     reconcilers::add(controller, context, &state, &queue, options)?;
     clusters::add(controller, context, state.clone());
     commands::add(controller, context, program.parse);

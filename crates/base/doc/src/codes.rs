@@ -66,6 +66,7 @@ codes! {
     FILE_INCLUDED = "M0335": "An included file cannot be read, includes itself, or is not a valid part of a cluster file.";
     RECIPE_CONFLICT = "M0360": "Two recipes of one group use the same file, unit, port or variable.";
     SERVICE = "M0380": "The definition of a service is invalid, or contradicts another one.";
+    SCHEDULE = "M0385": "The definition of a schedule is invalid.";
     VOLUME = "M0390": "The definition of a volume is invalid, or its nodes cannot use volumes.";
 
     TEMPLATE_SYNTAX = "M0401": "Invalid Jinja2 syntax in a template.";

@@ -65,6 +65,12 @@ pub struct ScheduleRequest {
     /// What to do if the previous task has not ended yet: `skip`, `allow` or `replace`.
     #[serde(default = "skip")]
     pub overlap: String,
+    /// Each task waits this long after it is due.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delay_ms: Option<u64>,
+    /// Each task expires if it has not started this long after it is due.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deadline_ms: Option<u64>,
     pub task: TaskSpec,
 }
 
@@ -81,6 +87,9 @@ pub struct ScheduleView {
     /// Null if the schedule will not start again.
     pub next_at: Option<Timestamp>,
     pub last_task: Option<TaskId>,
+    /// The cluster whose file defines it. Such a schedule is named `CLUSTER/NAME`, and changed only by that file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<String>,
 }
 
 /// An estimate of when a queue will be empty.

@@ -9,6 +9,7 @@ mod output;
 mod result;
 mod retry;
 mod set;
+mod short_forms;
 mod spec;
 pub mod template;
 mod view;
@@ -22,6 +23,7 @@ pub use output::Output;
 pub use result::RunView;
 pub use retry::{Failure, RetryRule, RetryRuleError};
 pub use set::{TaskSet, TaskSetError};
+pub use short_forms::ShortFormError;
 pub use spec::{
     Batch, Container, Dependency, DependsOn, Items, Limit, QueueName, QueueNameError, Resources, SpecError, TaskSpec,
 };

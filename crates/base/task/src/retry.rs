@@ -53,6 +53,12 @@ impl RetryRule {
     pub fn new(on: Failure, times: u32) -> Self {
         Self { on, times, pause_ms: pause_ms(), pause_ms_max: pause_ms_max() }
     }
+
+    /// The pause after this many failures, without jitter. `None` if there is no further attempt.
+    pub fn pause_after(&self, failures: u32) -> Option<u64> {
+        let doubled = self.pause_ms.saturating_mul(1 << failures.saturating_sub(1).min(40));
+        (failures <= self.times).then_some(doubled.min(self.pause_ms_max))
+    }
 }
 
 impl Failure {

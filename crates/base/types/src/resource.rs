@@ -26,6 +26,8 @@ pub enum ResourceKind {
     Voters,
     Service,
     Certificate,
+    /// A recurring task of the cluster file.
+    Schedule,
     /// The automatic removal of the cluster.
     Expiry,
     /// The cluster file as it was last applied, by which the controller repairs and scales.
@@ -46,6 +48,7 @@ impl ResourceKind {
             Self::Voters => "voters",
             Self::Service => "service",
             Self::Certificate => "certificate",
+            Self::Schedule => "schedule",
             Self::Expiry => "expiry",
             Self::File => "file",
         }

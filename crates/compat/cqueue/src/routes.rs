@@ -14,6 +14,7 @@ use axum::{Extension, Json, Router};
 use muster_queue_port::{Frontend, QueueError};
 use muster_server::request_audit::{self, OrderLog, Ordered};
 use muster_server::{Access, Refused};
+use muster_task::{Failure, RetryRule};
 use muster_types::shell::{Dialect, split};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -31,6 +32,8 @@ pub(crate) struct Options {
     pub(crate) access: Access,
     /// `GET /task/ID` responds with 302, like `CQueue`, instead of 200. Some clients expect this.
     pub(crate) found: bool,
+    /// How often a failed task is repeated.
+    pub(crate) retries: u32,
     /// Records submitted and removed tasks.
     pub(crate) log: OrderLog,
 }
@@ -39,6 +42,7 @@ pub(crate) struct Options {
 struct Service {
     queue: Arc<dyn Frontend>,
     found: bool,
+    retries: u32,
     counts: Arc<Counts>,
 }
 
@@ -61,7 +65,7 @@ struct Form {
 }
 
 pub(crate) fn router(queue: Arc<dyn Frontend>, options: Options) -> Router {
-    let service = Service { queue, found: options.found, counts: Arc::default() };
+    let service = Service { queue, found: options.found, retries: options.retries, counts: Arc::default() };
     let unknown = async || (StatusCode::BAD_REQUEST, Json(json!({ "error": "Unknown keyword" })));
     Router::new()
         .route("/", get(async || Html(FORM)).post(submit_form))
@@ -96,13 +100,18 @@ async fn submit(State(service): State<Service>, body: Bytes) -> Response {
 }
 
 async fn accept(service: &Service, submission: Submission) -> Response {
-    let task = match submission.task() {
+    let mut task = match submission.task() {
         Ok(task) => task,
         Err(error @ Mistake::Beyond(_)) => return unsupported(&error),
         Err(error) => return mistake(&error),
     };
     if let Err(error) = task.check() {
         return mistake(&error);
+    }
+    if service.retries > 0 {
+        // Lost workers keep their own limit.
+        let failures = [Failure::AnyExit, Failure::AnySignal, Failure::Memory, Failure::Start];
+        task.retry = failures.map(|failure| RetryRule::new(failure, service.retries)).into();
     }
     let words = task.words();
     match service.queue.submit(task).await {

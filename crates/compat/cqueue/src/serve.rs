@@ -36,6 +36,9 @@ pub struct CompatArgs {
     /// Answer `GET /task/ID` with status 302, like `CQueue`, instead of 200
     #[arg(long = "cqueue-found", alias = "compat-found", requires = "compat")]
     compat_found: bool,
+    /// Repeat a failed task of this interface up to this many times
+    #[arg(long = "cqueue-retry", value_name = "TIMES", requires = "compat", value_parser = clap::value_parser!(u32).range(0..=20))]
+    compat_retry: Option<u32>,
 }
 
 impl CompatArgs {
@@ -54,7 +57,8 @@ impl CompatArgs {
         context.reporter.notice(&format!("The CQueue interface is available at http://{address}"));
         let (listening, access) =
             guarded(listening, address, Audience { for_anyone: self.compat_anyone, names }, context)?;
-        let options = Options { access, found: self.compat_found, log: audit::task_log(context) };
+        let retries = self.compat_retry.unwrap_or_default();
+        let options = Options { access, found: self.compat_found, retries, log: audit::task_log(context) };
         Ok((listening, router(queue, options)))
     }
 }

@@ -73,7 +73,7 @@ impl Frontend for Fake {
 
 fn service() -> (Arc<Fake>, Router) {
     let fake = Arc::new(Fake::default());
-    let options = Options { access: Access::Anyone, found: false, log: OrderLog::new(|_, _| {}) };
+    let options = Options { access: Access::Anyone, found: false, retries: 0, log: OrderLog::new(|_, _| {}) };
     (Arc::clone(&fake), router(fake, options))
 }
 

@@ -120,11 +120,7 @@ fn pause_ms(rules: &[RetryRule], failure: Failure, failures: u32, run: RunId) ->
     let Some(rule) = rules.iter().find(|rule| rule.on.covers(failure)) else {
         return (failure == Failure::Lost && failures <= LOST_MAX).then_some(0);
     };
-    if failures > rule.times {
-        return None;
-    }
-    let doubled = rule.pause_ms.saturating_mul(1 << (failures - 1).min(40));
-    let pause_ms = doubled.min(rule.pause_ms_max);
+    let pause_ms = rule.pause_after(failures)?;
     // Up to a quarter less, so that runs that failed together are not retried together.
     Some(pause_ms - pause_ms / 4 * spread(run) / 1024)
 }

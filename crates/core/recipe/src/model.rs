@@ -86,6 +86,8 @@ pub struct SecretSpec {
     pub bytes: usize,
     pub form: SecretForm,
     pub help: String,
+    /// The variable without which clusters do not have it.
+    pub when: Option<Spanned<String>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

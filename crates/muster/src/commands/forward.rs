@@ -148,6 +148,10 @@ impl OpenPorts {
         Ok(Self { ports, interrupt: signal(SignalKind::interrupt())?, terminate: signal(SignalKind::terminate())? })
     }
 
+    pub(super) async fn terminated(&mut self) {
+        self.terminate.recv().await;
+    }
+
     pub(super) async fn serve(&mut self) -> Result<ExitStatus, Failure> {
         let ended = self.ports.supervisor.token();
         tokio::select! {

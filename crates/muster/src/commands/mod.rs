@@ -5,6 +5,7 @@ pub(crate) mod audit;
 pub(crate) mod backup;
 pub(crate) mod ca;
 pub(crate) mod chaos;
+pub(crate) mod connect;
 pub(crate) mod context;
 pub(crate) mod copy;
 pub(crate) mod copy_relay;
@@ -188,6 +189,7 @@ commands! {
     Image(image),
     Metal(metal),
     Recipe(recipe),
+    Connect(connect),
     Doctor(doctor),
     Import(import),
     Explain(explain),

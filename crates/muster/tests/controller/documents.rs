@@ -76,7 +76,7 @@ const COMMANDS: [(&str, &str); 56] = [
 ];
 
 /// These need more than a cluster, and are covered by other tests.
-const ELSEWHERE: [&str; 27] = [
+const ELSEWHERE: [&str; 28] = [
     "chaos",
     "chaos-line",
     "data-check",
@@ -94,6 +94,7 @@ const ELSEWHERE: [&str; 27] = [
     "node-update-dry-run",
     "play",
     "recipe-add",
+    "recipe-connect",
     "recipe-test",
     "service-add",
     "service-logs",

@@ -11,6 +11,7 @@ mod guide;
 mod healing;
 mod openapi;
 mod permissions;
+mod schedules;
 mod tasks;
 mod web;
 mod workers;

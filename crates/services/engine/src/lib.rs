@@ -21,6 +21,7 @@ mod redact;
 mod report;
 mod resources;
 mod run;
+pub mod schedules;
 
 pub use agents::link::{AgentLink, AgentLinks, Invitation, LinkError, LinkStream, RunEvent};
 pub use agents::output::{Output, output};

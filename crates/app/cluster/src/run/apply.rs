@@ -26,7 +26,7 @@ use crate::run::scale::{Wanted, resolve};
 use crate::run::services;
 use crate::select::choose_with_hosts;
 use crate::state::outdated;
-use crate::{certificates, lease, remove};
+use crate::{certificates, lease, remove, schedules};
 
 /// How a plan is carried out.
 #[derive(Debug)]
@@ -134,6 +134,7 @@ pub async fn apply(mut request: ApplyRequest, cluster: &ClusterFile, context: &C
     saved_files::keep(compiled, context)?;
     if request.extent != Extent::Nodes {
         outdated::set(&context.pki(&opened.name), None)?;
+        schedules::store(compiled, context)?;
     }
     let handover = services::handover(&engine, cluster, services.as_ref(), context);
     let moving = Box::pin(services::before_first_round(&engine, compiled, (&plan, &handover.last.nodes), context));

@@ -2,6 +2,7 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::OwnedFd;
+use std::path::Path;
 use std::sync::Arc;
 
 use muster_app::error::Failure;
@@ -9,7 +10,7 @@ use muster_app::exit::ExitStatus;
 use muster_app::report::Reporter;
 use muster_stdx::{OnError, Supervisor};
 use muster_sys::peer::SocketOwners;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::sync::Semaphore;
 
 use super::Forwarder;
@@ -45,6 +46,13 @@ impl LocalPorts {
         Ok(at)
     }
 
+    /// Opens a Unix socket with a program for each connection. Only the user may have access to its folder.
+    pub fn open_socket(&self, path: &Path, program: Vec<String>) -> Result<(), Failure> {
+        let (listener, supervisor) = (UnixListener::bind(path)?, self.supervisor.clone());
+        self.supervisor.spawn("socket", OnError::Shutdown, accept_on_socket(listener, program, supervisor));
+        Ok(())
+    }
+
     async fn accept(self, listener: TcpListener, owners: SocketOwners, to: Arc<Destination>) -> std::io::Result<()> {
         let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         loop {
@@ -77,14 +85,30 @@ impl Destination {
             Self::Program(words) => {
                 let socket = connection.into_std()?;
                 socket.set_nonblocking(false)?;
-                let mut command = tokio::process::Command::new(&words[0]);
-                command.args(&words[1..]).stdin(OwnedFd::from(socket.try_clone()?)).stdout(OwnedFd::from(socket));
-                // It reports its own failure.
-                command.kill_on_drop(true).status().await?;
-                Ok(())
+                Ok(run_with(words, socket.into()).await?)
             }
         }
     }
+}
+
+async fn accept_on_socket(listener: UnixListener, program: Vec<String>, supervisor: Supervisor) -> std::io::Result<()> {
+    let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    loop {
+        let permit = Arc::clone(&room).acquire_owned().await.map_err(std::io::Error::other)?;
+        let (socket, program) = (listener.accept().await?.0.into_std()?, program.clone());
+        socket.set_nonblocking(false)?;
+        supervisor.spawn("call", OnError::Log, async move {
+            let _permit = permit;
+            run_with(&program, socket.into()).await
+        });
+    }
+}
+
+/// Runs a program with a connection as its standard input and output. It reports its own failure.
+async fn run_with(words: &[String], socket: OwnedFd) -> std::io::Result<()> {
+    let mut command = tokio::process::Command::new(&words[0]);
+    command.args(&words[1..]).stdin(socket.try_clone()?).stdout(socket);
+    command.kill_on_drop(true).status().await.map(drop)
 }
 
 fn taken(port: u16, error: std::io::Error) -> Failure {

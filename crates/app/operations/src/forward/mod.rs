@@ -1,5 +1,6 @@
 //! Connects programs of this machine to ports and desktops of nodes.
 
+mod control_plane;
 mod listener;
 
 use std::net::SocketAddr;
@@ -12,6 +13,7 @@ use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::agents::Agents;
 use muster_cluster::context::Context;
+use muster_cluster::open::Opened;
 use muster_cluster::select::select;
 use muster_provider::Dialer;
 use muster_store::NodeRecord;
@@ -19,6 +21,7 @@ use muster_transport::ExecSender;
 use muster_types::{ClusterName, NodeName, OneLine};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
+pub use control_plane::{ControlPlane, Orchestrator};
 pub use listener::{Destination, LocalPorts};
 
 /// After this, a firewall is taken to drop the connection, and the agent is used.
@@ -41,11 +44,15 @@ impl Forwarder {
             let hint = "select a single node; `publish` in the file forwards a port to a whole group";
             return Err(Failure::usage("a connection leads to one node only", hint));
         };
+        Self::of(node, &opened)
+    }
+
+    fn of(node: NodeRecord, opened: &Opened) -> Result<Self, Failure> {
         if node.addresses.is_empty() {
             let message = format!("{} has no address yet", node.name);
             return Err(Failure::new(message, "`muster status` shows what it is waiting for", ExitStatus::UNREACHABLE));
         }
-        let (agents, dialer) = (Agents::new(&opened)?, opened.providers.dialer());
+        let (agents, dialer) = (Agents::new(opened)?, opened.providers.dialer());
         Ok(Self { node, agents, dialer, is_filtered: AtomicBool::new(false) })
     }
 
@@ -94,11 +101,19 @@ impl Forwarder {
         &self,
         arguments: &[String],
         input: impl AsyncRead + Unpin,
+        output: impl AsyncWrite + Unpin,
+    ) -> Result<(), Failure> {
+        self.to_program(&[&["/proc/self/exe".to_owned()], arguments].concat(), input, output).await
+    }
+
+    async fn to_program(
+        &self,
+        words: &[String],
+        input: impl AsyncRead + Unpin,
         mut output: impl AsyncWrite + Unpin,
     ) -> Result<(), Failure> {
         let request = ExecRequest { command: Vec::new(), env: [].into(), cwd: None, user: None, tty: None };
-        let words = [&["/proc/self/exe".to_owned()], arguments].concat();
-        let (sender, mut receiver) = self.agents.exec(&self.node, &request, &words).await?.split();
+        let (sender, mut receiver) = self.agents.exec(&self.node, &request, words).await?.split();
         let receiving = async {
             let mut messages = Vec::new();
             loop {

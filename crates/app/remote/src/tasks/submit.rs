@@ -39,6 +39,17 @@ pub async fn submit_file(path: &Path, client: &Client) -> Result<TaskSet, Failur
     Ok(ids)
 }
 
+/// Reads a file of the same format that has exactly one task.
+pub fn single_task(path: &Path) -> Result<TaskSpec, Failure> {
+    let Ok([spec]) = <[TaskSpec; 1]>::try_from(TaskFile::open(path)?.next(2)?) else {
+        return Err(Failure::usage(
+            format!("{} must contain one task", path.display()),
+            "add a schedule for each task",
+        ));
+    };
+    Ok(spec)
+}
+
 /// Replaces `last` by the number of the newest task.
 pub async fn dependency(text: &str, client: &Client) -> Result<Dependency, Failure> {
     let text = match text.strip_prefix("last") {

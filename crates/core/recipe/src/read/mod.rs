@@ -98,6 +98,7 @@ fn refer(recipe: &Recipe, out: &mut Findings) {
         let vars: Vec<&str> = vars.into_iter().collect();
         let files = part.files.iter().filter_map(|file| file.when.as_ref());
         let folders = part.shared_folders.iter().filter_map(|folder| folder.when.as_ref());
+        let folders = folders.chain(part.secrets.values().filter_map(|secret| secret.when.as_ref()));
         for when in files.chain(folders).filter(|when| !vars.contains(&when.value.as_str())) {
             let message = format!("`when` refers to `{}`, which is not a variable of the recipe", when.value);
             let hint = suggest::hint(&when.value, &vars, "variable");

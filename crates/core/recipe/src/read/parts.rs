@@ -46,12 +46,14 @@ fn secret(key: &Key, tree: &Tree, out: &mut Findings) -> Option<SecretSpec> {
     let bytes = map.field("bytes").and_then(|field| int(&field, SECRET_BYTES_MIN, SECRET_BYTES_MAX, out));
     let form = map.field("as").and_then(|field| field.choice(&FORMS, out));
     let help = map.optional("help", out).unwrap_or_default();
+    let when = map.optional("when", out);
     map.finish(out);
     Some(SecretSpec {
         span: key.span,
         bytes: bytes.and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(SECRET_BYTES),
         form: form.unwrap_or(SecretForm::Text),
         help,
+        when,
     })
 }
 

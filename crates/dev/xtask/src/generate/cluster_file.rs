@@ -33,7 +33,7 @@ In the headings below, `*` stands for any name and `[]` for each item of a list.
 ";
 
 /// Pages that describe a key of the file or of a group further.
-const PAGES: [(&str, &str); 23] = [
+const PAGES: [(&str, &str); 24] = [
     ("cloud_init", "cloud-config.md"),
     ("expires", "../guides/trouble.md#a-cluster-that-nobody-uses"),
     ("failover", "../guides/services.md#voters"),
@@ -51,6 +51,7 @@ const PAGES: [(&str, &str); 23] = [
     ("publish", "../guides/local.md#ways-in"),
     ("recipe", "../concepts/recipes.md"),
     ("scale", "../guides/tasks.md#start"),
+    ("schedules", "../guides/tasks.md#schedules"),
     ("secrets", "../guides/cluster-files.md#secrets"),
     ("services", "../guides/services.md"),
     ("vars", "../concepts/templates.md"),

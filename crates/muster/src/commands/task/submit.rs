@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
+use std::str::FromStr as _;
 use std::time::Duration;
 
 use muster_app::error::Failure;
@@ -30,15 +31,22 @@ use super::{ChangedTasks, wait};
   muster task submit --after last:ended -- notify-send done
   muster task submit --file tasks.ndjson")]
 pub(super) struct Args {
+    /// Wait until it has finished, and print its output
+    #[arg(long)]
+    wait: bool,
+    #[command(flatten)]
+    task: TaskOptions,
+}
+
+/// The options that define a task, also that of a schedule.
+#[derive(Debug, clap::Args)]
+pub(super) struct TaskOptions {
     /// The program and its arguments
     #[arg(trailing_var_arg = true, value_name = "COMMAND", required_unless_present_any = ["image", "file"])]
     command: Vec<String>,
     /// Submit the tasks in this file, one JSON document per line, without other options; `-` is standard input
     #[arg(long, value_name = "FILE", conflicts_with_all = ["command", "What", "Array", "Placement", "Time"])]
-    file: Option<PathBuf>,
-    /// Wait until it has finished, and print its output
-    #[arg(long)]
-    wait: bool,
+    pub(super) file: Option<PathBuf>,
     #[command(flatten)]
     what: What,
     #[command(flatten)]
@@ -82,7 +90,7 @@ struct What {
 #[command(next_help_heading = "Arrays")]
 struct Array {
     /// Run once for each number: 1-100, or 0-100:10 for every tenth
-    #[arg(long = "array", value_name = "RANGE", value_parser = parse_range)]
+    #[arg(long = "array", value_name = "RANGE", value_parser = Items::from_str)]
     numbers: Option<Items>,
     /// Run once for each line of this file
     #[arg(long, value_name = "FILE", conflicts_with = "numbers")]
@@ -134,7 +142,7 @@ struct Time {
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     deadline: Option<Duration>,
     /// Limit for all tasks that use this name: database=5 allows five at a time, mail=10/s allows ten starts per second
-    #[arg(long, value_name = "NAME=NUMBER[/s|/m|/h]", value_parser = parse_limit)]
+    #[arg(long, value_name = "NAME=NUMBER[/s|/m|/h]", value_parser = Limit::from_str)]
     limit: Option<Limit>,
     /// Do nothing if a task with this key is waiting or running
     #[arg(long, value_name = "KEY")]
@@ -146,9 +154,9 @@ struct Time {
 
 pub(super) async fn run(args: Args, client: &Client, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let wait = args.wait;
-    let ids = match &args.file {
+    let ids = match &args.task.file {
         Some(path) => submit_file(path, client).await?,
-        None => submit(&args.spec(client).await?, client, context).await?,
+        None => submit(&args.task.spec(client).await?, client, context).await?,
     };
     if wait {
         return wait::until_over(&ids.to_string(), true, client, context).await;
@@ -161,14 +169,18 @@ pub(super) async fn run(args: Args, client: &Client, context: &CommandContext) -
     Ok(ExitStatus::DONE)
 }
 
-impl Args {
-    async fn spec(self, client: &Client) -> Result<TaskSpec, Failure> {
+impl TaskOptions {
+    /// `--delay` and `--deadline`, in milliseconds.
+    pub(super) fn relative_times(&self) -> [Option<u64>; 2] {
+        [self.time.delay, self.time.deadline].map(|time| time.map(ms))
+    }
+
+    pub(super) async fn spec(self, client: &Client) -> Result<TaskSpec, Failure> {
         let Self { what, placement, time, .. } = self;
         let later = |duration: Option<Duration>| {
             duration
                 .map(|duration| Timestamp::now() + SignedDuration::try_from(duration).unwrap_or(SignedDuration::MAX))
         };
-        let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         let here = || std::env::current_dir().ok().and_then(|folder| folder.to_str().map(str::to_owned));
         let mut after = Vec::new();
         for text in &time.after {
@@ -238,12 +250,14 @@ fn read(path: &Path) -> Result<String, Failure> {
     Ok(fs_err::read_to_string(path)?)
 }
 
-#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the range is checked")]
+fn ms(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
 fn milli(cpus: f64) -> Result<u64, Failure> {
-    if !(0.0..=1e6).contains(&cpus) {
-        return Err(Failure::usage(format!("{cpus} is not a valid number of CPUs"), "use `--cpus 2` or `--cpus 0.5`"));
-    }
-    Ok((cpus * 1000.0).round() as u64)
+    Resources::milli(cpus).ok_or_else(|| {
+        Failure::usage(format!("{cpus} is not a valid number of CPUs"), "use `--cpus 2` or `--cpus 0.5`")
+    })
 }
 
 fn parse_pair(text: &str) -> Result<(String, String), String> {
@@ -254,29 +268,6 @@ fn parse_pair(text: &str) -> Result<(String, String), String> {
 fn parse_need(text: &str) -> Result<(String, u64), String> {
     let (name, value) = parse_pair(text)?;
     value.parse().map(|number| (name, number)).map_err(|_| "use NAME=NUMBER, as in license=1".to_owned())
-}
-
-fn parse_range(text: &str) -> Result<Items, String> {
-    let (range, step) = text.split_once(':').unwrap_or((text, "1"));
-    let parsed = range.split_once('-').and_then(|(first, last)| {
-        Some(Items::Range { first: first.parse().ok()?, last: last.parse().ok()?, step: step.parse().ok()? })
-    });
-    parsed.filter(|items| items.count() > 0).ok_or_else(|| "use 1-100, or 0-100:10 for every tenth".to_owned())
-}
-
-fn parse_limit(text: &str) -> Result<Limit, String> {
-    let error = || "use database=5 for five at a time, or mail=10/s for ten per second".to_owned();
-    let (name, limit) = text.split_once('=').ok_or_else(error)?;
-    let (number, unit) = limit.split_once('/').map_or((limit, None), |(number, unit)| (number, Some(unit)));
-    let number: u32 = number.parse().ok().filter(|number| *number > 0).ok_or_else(error)?;
-    let per_ms = match unit {
-        None | Some("s") => 1000,
-        Some("m") => 60_000,
-        Some("h") => 3_600_000,
-        Some(_) => return Err(error()),
-    };
-    let (running_max, starts_max) = if unit.is_none() { (Some(number), None) } else { (None, Some(number)) };
-    Ok(Limit { name: name.to_owned(), running_max, starts_max, per_ms })
 }
 
 #[cfg(test)]
@@ -297,13 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn short_forms_are_parsed() {
-        assert_eq!(parse_range("0-100:10").unwrap().count(), 11);
-        assert!(parse_range("5").is_err() && parse_range("5-1").is_err());
-        let limit = parse_limit("mail=10/m").unwrap();
-        assert_eq!((limit.starts_max, limit.running_max, limit.per_ms), (Some(10), None, 60_000));
-        assert_eq!(parse_limit("database=5").unwrap().running_max, Some(5));
-        assert!(parse_limit("x").is_err() && parse_limit("x=0").is_err() && parse_limit("x=1/d").is_err());
+    fn a_need_is_parsed() {
         assert_eq!(parse_need("license=2"), Ok(("license".to_owned(), 2)));
     }
 }

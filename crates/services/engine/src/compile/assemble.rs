@@ -24,6 +24,7 @@ use crate::members::networks::Networks;
 use crate::members::services::{Definitions, FailoverSettings};
 use crate::members::settings::GossipSettings;
 use crate::members::vpn::VpnSection;
+use crate::schedules::Schedules;
 
 /// The sections of cluster files that are read by the code that implements them.
 pub const SECTIONS: &[KnownSection] = &[
@@ -33,6 +34,7 @@ pub const SECTIONS: &[KnownSection] = &[
     KnownSection::of::<Volumes>(),
     KnownSection::of::<Networks>(),
     KnownSection::of::<VpnSection>(),
+    KnownSection::of::<Schedules>(),
 ];
 
 /// Reads a cluster file with the recipes and files that it refers to.
@@ -97,7 +99,7 @@ fn assemble(source: Source, options: &Options<'_>) -> Result<Compiled, Rejected>
     diagnostics.extend(role_needs(&mut spec, &groups));
     diagnostics.extend(VpnSection::check(&spec, |name| Some(&groups.get(name)?.choice(1).provider)));
     diagnostics.extend(unused_vars(&spec, &groups));
-    let wanted_secrets = loader.loaded().flat_map(secrets::wanted).collect();
+    let wanted_secrets = loader.loaded().flat_map(|recipe| secrets::wanted(recipe, &groups)).collect();
     diagnostics.extend(secrets::unknown(&spec.secrets, &wanted_secrets));
     let compiled = Compiled {
         spec,

@@ -8,10 +8,11 @@ use muster_doc::{Diagnostic, codes, suggest};
 use muster_pki::{SecretForm, SecretShape, Secrets};
 use muster_recipe::Recipe;
 use muster_spec::SecretSpec;
-use muster_types::Redacted;
+use muster_types::{GroupName, Redacted};
 
 use super::Compiled;
 use super::context::Origin;
+use super::group::Group;
 
 /// Replaces a secret in messages.
 const REPLACED: &str = "<secret>";
@@ -88,8 +89,17 @@ fn full_name(recipe: &str, name: &str) -> String {
     format!("{recipe}/{name}")
 }
 
-pub(super) fn wanted(recipe: &Recipe) -> impl Iterator<Item = (String, SecretShape)> {
-    recipe.secrets().into_iter().map(|(name, secret)| (full_name(&recipe.name, name), shape(secret)))
+/// Leaves out secrets whose `when` holds for no node.
+pub(super) fn wanted(recipe: &Recipe, groups: &BTreeMap<GroupName, Group>) -> Vec<(String, SecretShape)> {
+    let is_set = |group: &Group, var: &str| {
+        let is_own = |at: &usize| group.recipes[*at].origin.as_ref().is_some_and(|origin| origin.recipe == recipe.name);
+        let is_true = |at, index| group.plain_vars(at, index).get_attr(var).is_ok_and(|value| value.is_true());
+        (0..group.recipes.len()).filter(is_own).any(|at| (1..=group.distinct()).any(|index| is_true(at, index)))
+    };
+    let needed = recipe.secrets().into_iter().filter(|(_, secret)| {
+        secret.when.as_ref().is_none_or(|var| groups.values().any(|group| is_set(group, &var.value)))
+    });
+    needed.map(|(name, secret)| (full_name(&recipe.name, name), shape(secret))).collect()
 }
 
 fn shape(secret: &muster_recipe::SecretSpec) -> SecretShape {

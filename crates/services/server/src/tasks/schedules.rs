@@ -18,7 +18,11 @@ pub(super) async fn list(
 ) -> Result<Json<Vec<ScheduleView>>, Problem> {
     let visible = visible_to(&caller);
     let entries = queue.schedules().await?.into_iter();
-    Ok(Json(entries.map(|entry| view(ScheduleEntry { spec: visible.spec(&entry.spec), ..entry })).collect()))
+    let shown = |mut entry: ScheduleEntry| {
+        entry.schedule.task = visible.spec(&entry.schedule.task);
+        view(entry)
+    };
+    Ok(Json(entries.map(shown).collect()))
 }
 
 /// Adds a schedule, or replaces the one with the same name.
@@ -27,9 +31,8 @@ pub(super) async fn put(
     Path(name): Path<String>,
     Json(request): Json<ScheduleRequest>,
 ) -> Result<impl IntoResponse, Problem> {
-    let ScheduleRequest { cron, overlap, task: spec } = request;
-    let order = Ordered(format!("task schedule add {name}: {cron} {}", spec.words()));
-    let entry = ScheduleEntry { name, cron, overlap, spec, next_ms: None, last_task: None };
+    let order = Ordered(format!("task schedule add {name}: {} {}", request.cron, request.task.words()));
+    let entry = ScheduleEntry::new(name, request);
     Ok((Extension(order), Json(view(queue.put_schedule(entry).await?))))
 }
 
@@ -49,8 +52,9 @@ pub(super) async fn remove(
 fn view(entry: ScheduleEntry) -> ScheduleView {
     ScheduleView {
         name: entry.name,
-        schedule: ScheduleRequest { cron: entry.cron, overlap: entry.overlap, task: entry.spec },
+        schedule: entry.schedule,
         next_at: entry.next_ms.and_then(|ms| Timestamp::from_millisecond(ms).ok()),
         last_task: entry.last_task,
+        cluster: entry.cluster,
     }
 }

@@ -4,6 +4,8 @@
 use muster_doc::template::{Templates, Value, holds_template, is_template, to_plain_value, to_value};
 use muster_doc::{Diagnostic, Key, Node, SourceMap, Tree};
 
+use crate::compile::functions::NAMES;
+
 /// Keys whose values are rendered later, for each node, or are not templates.
 const LATE: [&str; 7] = ["certificates", "files", "cloud_init", "health", "on", "vars", "variants"];
 
@@ -35,6 +37,7 @@ impl EarlyRender<'_> {
                     context(Some(key), merged.as_ref())
                 }),
                 "vars" | "cluster" | "on" => value.clone(),
+                "schedules" => self.with_items(value, &context(None, vars)),
                 _ => self.value(value, &context(None, vars)),
             };
             (key.clone(), value)
@@ -65,6 +68,17 @@ impl EarlyRender<'_> {
             (key.clone(), value)
         });
         Tree { node: Node::Map(entries.collect()), span: tree.span }
+    }
+
+    /// Leaves the placeholders of arrays, such as `{{.}}`, for the queue.
+    fn with_items(&mut self, tree: &Tree, context: &Value) -> Tree {
+        let prepared = self.templates.prepare_ours(tree, &NAMES, self.sources, self.diagnostics);
+        match prepared.map(|prepared| self.templates.render(&prepared, context, self.sources)) {
+            Some(Ok(rendered)) => return with_plain_numbers(tree, rendered),
+            Some(Err(mut diagnostics)) => self.diagnostics.append(&mut diagnostics),
+            None => {}
+        }
+        tree.clone()
     }
 
     fn value(&mut self, tree: &Tree, context: &Value) -> Tree {

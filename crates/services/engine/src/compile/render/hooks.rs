@@ -37,7 +37,9 @@ impl Compiled {
             };
             Ok(Hook { on, command: command.as_str().unwrap_or_default().to_owned(), timeout: hook.timeout })
         };
-        group.hooks.iter().filter(|hook| hook.kind == kind).map(render).collect()
+        let hooks = group.hooks.iter().filter(|hook| hook.kind == kind).map(render);
+        // A template switches its hook off by rendering to nothing.
+        hooks.filter(|hook| !hook.as_ref().is_ok_and(|hook: &Hook| hook.command.trim().is_empty())).collect()
     }
 
     /// A node that is no longer a member.
