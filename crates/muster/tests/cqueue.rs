@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use muster_testkit::PATIENCE;
-use muster_testkit::guide::{blocks, missing};
+use muster_testkit::guide;
 use muster_testkit::{Certificate, Running, Sandbox, Server, count, figure, free_port, require_nodes, wait_for};
 use nix::sys::signal::Signal;
 use rand::RngExt as _;
@@ -121,33 +121,7 @@ impl Setup {
     /// Runs the commands of the guide, except those that start programs which are already running.
     fn every_command_of_the_guide_does_what_the_page_says(&self) {
         let page = fs_err::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guides/cqueue.md")).unwrap();
-        let blocks = blocks(&page);
-        let run = |text: &str| {
-            let text = text.replace("localhost:8080", &self.address);
-            let mut bash = std::process::Command::new("bash");
-            bash.args(["-euo", "pipefail", "-c", &text]).current_dir(self.sandbox.work());
-            Running::start(bash).wait()
-        };
-        let mut ran = 0;
-        for (at, block) in blocks.iter().enumerate() {
-            let promised =
-                blocks.get(at + 1).filter(|next| next.info == ["text"]).map_or("", |next| next.text.as_str());
-            match block.info.as_slice() {
-                ["sh"] => {
-                    let printed = run(&block.text).success();
-                    assert_eq!(missing(promised, &printed), None, "{printed}");
-                    ran += 1;
-                }
-                ["sh", "until"] => {
-                    let what = format!("{promised}after\n{}", block.text);
-                    wait_for(&what, PATIENCE, || missing(promised, &run(&block.text)).is_none().then_some(()));
-                    ran += 1;
-                }
-                ["text"] | ["sh", "terminal"] => {}
-                other => panic!("the page has a block of an unknown kind: {other:?}"),
-            }
-        }
-        assert!(ran > 6, "the page has commands");
+        guide::run(&self.sandbox, &page.replace("localhost:8080", &self.address).replace("sh terminal", "sh example"));
     }
 
     /// Both programs exit on request, and leave nothing behind.

@@ -27,70 +27,14 @@ fn new_sandbox() -> Sandbox {
     Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images()
 }
 
-mod guide {
-    //! Checks the pages under `docs/guides` against the program.
-
-    use std::process::Command;
-
-    use muster_testkit::guide::{blocks, missing};
-
-    use super::*;
-
-    /// Runs commands like a reader's shell: in the folder of the cluster file, with `muster` in the PATH.
-    fn shell(sandbox: &Sandbox, commands: &str) -> Output {
-        let program = sandbox.program().parent().unwrap().to_str().unwrap().to_owned();
-        let mut bash = Command::new("timeout");
-        bash.args([&COLD_TIMEOUT.as_secs().to_string(), "bash", "-euo", "pipefail", "-c", commands]);
-        let like = sandbox.command::<&str>(&[]);
-        let environment = like.get_envs().filter_map(|(name, value)| Some((name, value?)));
-        bash.current_dir(sandbox.work()).env_clear().envs(environment);
-        bash.env("PATH", format!("{program}:{}", std::env::var("PATH").unwrap()));
-        let begun = std::time::Instant::now();
-        let output = bash.output().unwrap();
-        let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
-        Output {
-            command: commands.to_owned(),
-            code: output.status.code().unwrap_or(-1),
-            stdout: text(output.stdout),
-            stderr: text(output.stderr),
-            elapsed: begun.elapsed(),
-        }
-    }
-
-    #[test]
-    fn every_command_of_the_slurm_guide_does_what_the_page_says() {
-        require_debian_nodes();
-        let page = fs_err::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guides/slurm.md")).unwrap();
-        let sandbox = new_sandbox();
-        let before = sandbox.traces();
-        let blocks = blocks(&page);
-        let mut ran = 0;
-        for (at, block) in blocks.iter().enumerate() {
-            let promised =
-                blocks.get(at + 1).filter(|next| next.info == ["text"]).map_or("", |next| next.text.as_str());
-            match block.info.as_slice() {
-                ["yaml", file] => {
-                    sandbox.write(file.strip_prefix("file=").unwrap(), &block.text);
-                }
-                ["sh"] => {
-                    let printed = shell(&sandbox, &block.text).success();
-                    assert_eq!(missing(promised, &printed), None, "{printed}");
-                    ran += 1;
-                }
-                // Slurm writes these results with a delay.
-                ["sh", "until"] => {
-                    wait_for(&format!("{promised}after\n{}", block.text), PATIENCE, || {
-                        missing(promised, &shell(&sandbox, &block.text).success()).is_none().then_some(())
-                    });
-                    ran += 1;
-                }
-                ["text"] => {}
-                other => panic!("the page has a block of an unknown kind: {other:?}"),
-            }
-        }
-        assert!(ran > 10, "the page has commands");
-        muster_testkit::Traces::assert_same(&before, &sandbox.traces());
-    }
+#[test]
+fn every_command_of_the_slurm_guide_does_what_the_page_says() {
+    require_debian_nodes();
+    let page = fs_err::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guides/slurm.md")).unwrap();
+    let sandbox = new_sandbox();
+    let before = sandbox.traces();
+    muster_testkit::guide::run(&sandbox, &page);
+    muster_testkit::Traces::assert_same(&before, &sandbox.traces());
 }
 
 mod story {

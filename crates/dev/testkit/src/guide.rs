@@ -1,45 +1,76 @@
-//! Reads documentation pages whose commands are run by tests.
+//! Runs the commands of documentation pages. `docs/guides/testing.md` describes the kinds of blocks.
 
 use std::process::Command;
 use std::time::Duration;
 
-use crate::{Output, Running, Sandbox, wait_for};
+use crate::scale::say;
+use crate::{Output, PATIENCE, Running, Sandbox, wait_for};
 
 const BLOCK_TIMEOUT: Duration = Duration::from_mins(30);
+/// Languages of blocks that are only shown.
+const SHOWN: [&str; 8] = ["console", "ini", "json", "python", "rust", "sql", "text", "yaml"];
+/// The addresses of the controller and of its interface for Occopus in the pages. Tests use free ports.
+const CONTROLLER: &str = "127.0.0.1:7377";
+const OCCOPUS: &str = "127.0.0.1:5000";
 
-/// A fenced code block: the words after the opening fence, and the block's lines.
+/// A fenced code block, or a comment that starts with `sh` or `expect`.
+#[derive(Debug, PartialEq, Eq)]
 pub struct Block<'a> {
+    /// The words after the opening fence, or after the start of the comment.
     pub info: Vec<&'a str>,
     pub text: String,
+    pub is_hidden: bool,
 }
 
 pub fn blocks(page: &str) -> Vec<Block<'_>> {
     let mut blocks = Vec::new();
-    let mut open: Option<Block<'_>> = None;
-    for line in page.lines() {
-        match (line.strip_prefix("```"), &mut open) {
-            (Some(info), None) => {
-                open = Some(Block { info: info.split_whitespace().collect(), text: String::new() });
+    let mut lines = page.lines();
+    while let Some(line) = lines.next() {
+        let (info, end) = if let Some(info) = line.strip_prefix("```") {
+            (info, "```")
+        } else if let Some(words) = line.strip_prefix("<!-- expect:").and_then(|rest| rest.strip_suffix("-->")) {
+            blocks.push(Block { info: vec!["expect"], text: format!("{}\n", words.trim()), is_hidden: true });
+            continue;
+        } else if ["<!-- sh", "<!-- sh until", "<!-- expect"].contains(&line) {
+            (&line["<!--".len()..], "-->")
+        } else {
+            continue;
+        };
+        let mut text = String::new();
+        loop {
+            match lines.next() {
+                Some(line) if line == end => break,
+                Some(line) => text.extend([line, "\n"]),
+                None => panic!("the block `{info}` of the page is not closed"),
             }
-            (Some(_), Some(_)) => blocks.extend(open.take()),
-            (None, Some(block)) => block.text.extend([line, "\n"]),
-            (None, None) => {}
         }
+        blocks.push(Block { info: info.split_whitespace().collect(), text, is_hidden: end == "-->" });
     }
-    assert!(open.is_none(), "a code block of the page is not closed");
     blocks
 }
 
 /// The first expected line that is missing: all of its words must occur in one line of the output.
-pub fn missing<'a>(promised: &'a str, printed: &Output) -> Option<&'a str> {
-    let has = |line: &str, words: &str| {
-        let plain =
-            |line: &str| line.split_whitespace().map(|word| word.trim_end_matches([',', ':']).to_owned()).collect();
-        let (there, words): (Vec<String>, Vec<String>) = (plain(line), plain(words));
-        words.iter().all(|word| there.contains(word))
-    };
-    let mut lines = promised.lines().filter(|line| !line.trim().is_empty());
-    lines.find(|words| !printed.stdout.lines().chain(printed.stderr.lines()).any(|line| has(line, words)))
+pub fn missing<'a>(expected: &'a str, printed: &Output) -> Option<&'a str> {
+    missing_in(expected, &format!("{}\n{}", printed.stdout, printed.stderr))
+}
+
+fn missing_in<'a>(expected: &'a str, text: &str) -> Option<&'a str> {
+    fn words(line: &str) -> impl Iterator<Item = &str> {
+        line.split_whitespace().map(|word| word.trim_end_matches([',', ':']))
+    }
+    let has = |line: &str, wanted: &str| words(wanted).all(|word| words(line).any(|there| there == word));
+    let mut lines = expected.lines().filter(|line| !["", "…"].contains(&line.trim()));
+    lines.find(|wanted| !text.lines().any(|line| has(line, wanted)))
+}
+
+/// The lines that a command has to print, given the blocks that follow it.
+fn expectation<'a>(command: &Block<'_>, following: &'a [Block<'_>]) -> &'a str {
+    let shown = following.first().filter(|next| next.info == ["text"] && !command.is_hidden);
+    let hidden = following.get(usize::from(shown.is_some())).filter(|next| next.info == ["expect"]);
+    if let (Some(shown), Some(hidden)) = (shown, hidden) {
+        assert_eq!(missing_in(&hidden.text, &shown.text), None, "the page does not show what it expects");
+    }
+    hidden.or(shown).map_or("", |block| &block.text)
 }
 
 /// Writes the files of a page, runs its commands, and compares their output with the page. Returns the programs that the reader
@@ -47,23 +78,66 @@ pub fn missing<'a>(promised: &'a str, printed: &Output) -> Option<&'a str> {
 pub fn run(sandbox: &Sandbox, page: &str) -> Vec<Running> {
     let (blocks, mut terminals) = (blocks(page), Vec::new());
     assert!(blocks.iter().any(|block| block.info == ["sh"]), "the page has no commands");
+    let mut addresses: Vec<(&str, String)> = Vec::new();
     for (at, block) in blocks.iter().enumerate() {
-        match block.info.as_slice() {
-            ["yaml", file] => drop(sandbox.write(file.trim_start_matches("file="), &block.text)),
-            ["sh", "terminal"] => {
-                let running = shell(sandbox, &format!("exec {}", block.text));
-                wait_for("its first message", BLOCK_TIMEOUT, || (!running.stderr().is_empty()).then_some(()));
-                terminals.push(running);
-            }
+        let commands = addresses.iter().fold(block.text.clone(), |text, (shown, real)| text.replace(shown, real));
+        let expected = || expectation(block, &blocks[at + 1..]);
+        // Standard error keeps its place between the other lines.
+        let attempt = || shell(sandbox, &format!("exec 2>&1\n{commands}")).wait_within(BLOCK_TIMEOUT);
+        let printed = match block.info.as_slice() {
             ["sh"] => {
-                let printed = shell(sandbox, &block.text).wait_within(BLOCK_TIMEOUT).success();
-                let promised = blocks.get(at + 1).filter(|next| next.info == ["text"]);
-                assert_eq!(promised.and_then(|next| missing(&next.text, &printed)), None, "{printed}");
+                let printed = attempt().success();
+                assert_eq!(missing(expected(), &printed), None, "{printed}");
+                printed.stdout
             }
-            _ => {}
-        }
+            ["sh", "until"] => wait_for(&format!("{}after\n{commands}", expected()), PATIENCE, || {
+                let printed = attempt();
+                let is_right = printed.code == 0 || !expected().is_empty();
+                (is_right && missing(expected(), &printed).is_none()).then_some(printed.stdout)
+            }),
+            ["sh", "terminal"] => {
+                let (running, address) = start(sandbox, &commands, expected());
+                let printed = running.stderr();
+                addresses.extend(address);
+                terminals.push(running);
+                printed
+            }
+            ["sh", "example"] | ["expect"] => continue,
+            [language] if SHOWN.contains(language) => continue,
+            [language, file] if *language == "yaml" || file.starts_with("file=") => {
+                sandbox.write(file.trim_start_matches("file="), &block.text);
+                continue;
+            }
+            other => panic!("the page has a block of an unknown kind: {other:?}"),
+        };
+        say(&format!("```sh\n{}```\n```text\n{printed}```", block.text));
     }
     terminals
+}
+
+/// Starts a program in a terminal of its own, and waits for its first lines. For a controller, also returns its address in
+/// the page and in the test.
+fn start(sandbox: &Sandbox, command: &str, expected: &str) -> (Running, Option<(&'static str, String)>) {
+    let (command, listens) = if command.contains("--occopus") {
+        (command.replace("--occopus", "--occopus=127.0.0.1:0"), Some((OCCOPUS, "Running on http://")))
+    } else if command.starts_with("muster serve") && !command.contains("--listen") {
+        (command.replace("muster serve", "muster serve --listen 127.0.0.1:0"), Some((CONTROLLER, "https://")))
+    } else {
+        (command.to_owned(), None)
+    };
+    let running = shell(sandbox, &format!("exec 1>&2\nexec {command}"));
+    let address = wait_for(&format!("{expected}from {command}"), PATIENCE, || {
+        assert!(running.is_running(), "`{command}` has ended: {}", running.stderr());
+        let mut printed = running.stderr();
+        let mut address = None;
+        if let Some((shown, before)) = listens {
+            let real = printed.split_once(before)?.1.split([';', '/', ' ', '\n']).next()?.to_owned();
+            printed = printed.replace(&real, shown);
+            address = Some((shown, real));
+        }
+        (!printed.is_empty() && missing_in(expected, &printed).is_none()).then_some(address)
+    });
+    (running, address)
 }
 
 /// Starts commands as a reader does: in the sandbox's folder, with `muster` on the path.
@@ -75,4 +149,29 @@ pub fn shell(sandbox: &Sandbox, commands: &str) -> Running {
     bash.env("PATH", format!("{}:{}", folder.display(), path.unwrap_or_default().display()));
     bash.args(["-euo", "pipefail", "-c", commands]).current_dir(sandbox.work());
     Running::start(bash)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn expected_by(page: &str) -> String {
+        let blocks = blocks(page);
+        expectation(&blocks[0], &blocks[1..]).to_owned()
+    }
+
+    #[test]
+    fn a_comment_replaces_the_shown_output_as_the_expectation() {
+        let shown = "```sh\nuptime\n```\n\n```text\nup 3 days\n```\n";
+        assert_eq!(expected_by(shown), "up 3 days\n");
+        assert_eq!(expected_by(&format!("{shown}<!-- expect: up -->\n")), "up\n");
+        assert_eq!(expected_by(&format!("{shown}<!-- expect\nup\ndays\n-->\n")), "up\ndays\n");
+        assert_eq!(expected_by("<!-- sh until\ntrue\n-->\n```text\nother\n```\n"), "");
+    }
+
+    #[test]
+    #[should_panic = "does not show what it expects"]
+    fn the_shown_output_has_the_expected_words() {
+        expected_by("```sh\nuptime\n```\n```text\nup 3 days\n```\n<!-- expect: down -->\n");
+    }
 }

@@ -37,7 +37,7 @@ pub(crate) fn require_more_than_basic() {
 }
 
 /// Bypasses the test harness, which hides the output of passing tests.
-fn say(line: &str) {
+pub(crate) fn say(line: &str) {
     std::io::stdout().write_all(format!("{line}\n").as_bytes()).expect("stdout takes a line");
 }
 
