@@ -29,6 +29,7 @@ data:
 one_at_a_time: true
 packages: [mariadb-server, galera-4, rsync, stunnel4]
 ports: [3306, 4444, 4567, 4568]
+without_login: [{ port: 4444, what: "the data of a node, while it receives its first copy" }]
 
 files:
   /etc/mysql/mariadb.conf.d/70-galera.cnf: { template: galera.cnf.j2 }

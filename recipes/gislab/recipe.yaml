@@ -49,6 +49,9 @@ roles:
       balancer:
         kind: disposable
         find: "! grep -qsE '^\\s*(frontend|backend|listen)' /etc/haproxy/haproxy.cfg || echo the proxies in /etc/haproxy/haproxy.cfg"
+    without_login:
+      - { port: 90, what: "the map servers, if HAProxy is installed" }
+      - { port: 1936, what: "the statistics of HAProxy, if it is installed" }
     files:
       /etc/gislab/haproxy.cfg.head: { source: haproxy.cfg.head }
       /etc/gislab/bin/gislab-balance: { source: gislab-balance.sh, mode: "0755" }
@@ -59,6 +62,7 @@ roles:
     vars:
       worker: { type: bool, default: true, help: whether the load balancer sends work to this client }
       worker_memory_mb: { type: number, default: 0, min: 0, help: minimum memory for accepting work }
+    without_login: [{ port: 91, what: "the map server, if one is installed" }]
     files:
       /etc/gislab/bin/gislab-power: { source: gislab-power.sh, mode: "0755" }
       /etc/gislab/bin/gislab-session: { source: gislab-session.sh, mode: "0755" }

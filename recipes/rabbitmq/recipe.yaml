@@ -25,6 +25,7 @@ roles:
     one_at_a_time: true
     packages: [rabbitmq-server]
     ports: [4369, 5672, 15672, 25672]
+    without_login: [{ port: 4369, what: the names and ports of Erlang's nodes }]
     files:
       /etc/rabbitmq/rabbitmq.conf: { template: rabbitmq.conf.j2, mode: "0640", owner: "root:rabbitmq" }
       # Read only at a node's first start, so that a change of members restarts no node.

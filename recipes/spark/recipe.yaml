@@ -29,6 +29,7 @@ roles:
   master:
     description: assigns the workers to applications
     ports: [7077, 8080]
+    without_login: [{ port: 8080, what: "the page of the master, which can end applications" }]
     files:
       /etc/systemd/system/spark-master.service: { template: master.service.j2 }
     units:
@@ -45,6 +46,7 @@ roles:
     description: runs executors on all processors of its node
     needs: [master]
     ports: [8081]
+    without_login: [{ port: 8081, what: "the page of the worker, with the logs of executors" }]
     files:
       /etc/systemd/system/spark-worker.service: { template: worker.service.j2 }
     units:
@@ -60,8 +62,10 @@ roles:
       notebooks: { paths: /var/lib/jupyter }
     needs: [master]
     ports: [8888]
+    without_login: [{ port: 4040, what: "the page of an application, while it runs" }]
     vars:
       libraries: { type: list, items: { type: text }, default: [], help: further packages from PyPI for notebooks }
+      prefix: { type: text, default: "", pattern: "(/[A-Za-z0-9_-]+)*", help: the path of its route in a proxy }
     pip:
       /opt/jupyter: ["jupyterlab>=4,<5", "{{ vars.libraries | join('\n') }}"]
     files:
@@ -72,7 +76,7 @@ roles:
         files: [/etc/spark/environment, /etc/jupyter/token]
         # Lets notebooks import pyspark.
         before: for folder in /opt/jupyter/lib/*/site-packages; do echo /opt/spark/lib/*/site-packages > $folder/spark.pth; done
-    health: { urls: ["http://{{ node.url_host }}:8888/api"], timeout: 5m }
+    health: { urls: ["http://{{ node.url_host }}:8888{{ vars.prefix }}/api"], timeout: 5m }
 
 test:
   cluster:
