@@ -1,8 +1,8 @@
 name: monitoring
-description: Prometheus with an exporter on each node; targets, alerts and a dashboard follow the cluster file.
+description: Prometheus with an exporter on each node, Alertmanager and Grafana; targets, alerts and dashboards follow the cluster file.
 
 systems:
-  debian-12: { values: { server: [prometheus], exporter: [prometheus-node-exporter] } }
+  debian-12: { values: { server: [prometheus], exporter: [prometheus-node-exporter], is_debian: true } }
   debian-13:
   ubuntu-24.04: { tested: false }
   rocky-9:
@@ -10,6 +10,7 @@ systems:
     values:
       server: [epel-release, golang-github-prometheus]
       exporter: [epel-release, golang-github-prometheus-node-exporter]
+      is_debian: false
   redhat: { refused: it has the names of packages only for version 9 of Rocky Linux and its relatives }
 
 secrets:
@@ -29,11 +30,13 @@ roles:
         paths: /var/lib/prometheus/metrics2
         find: sed -n 's/^ARGS=.*--storage.tsdb.path[= ]\([^ "]*\).*/\1/p' /etc/default/prometheus 2>/dev/null || true
     vars:
-      interval: { type: text, default: 15s, pattern: "[0-9]+[sm]", help: time between two measurements }
+      interval: &interval { type: text, default: 15s, pattern: "[0-9]+[sm]", help: time between two measurements }
       retention: { type: text, default: 15d, pattern: "[0-9]+[hdwy]", help: how long measurements are kept }
       alertmanagers: { type: list, items: { type: text }, default: [], help: "where alerts are sent, as HOST:PORT" }
+      url: &url { type: text, default: "", pattern: "(https?://[A-Za-z0-9._:/-]+)?", help: its address behind a proxy that strips the path }
     packages: "{{ system.server }}"
     ports: [9090]
+    without_login: [{ port: 9090, what: all measurements and alerts of Prometheus }]
     files:
       /etc/default/prometheus: { template: prometheus.default.j2 }
       /etc/prometheus/prometheus.yml: { template: prometheus.yml.j2 }
@@ -66,11 +69,116 @@ roles:
       prometheus-node-exporter: { files: [/etc/default/prometheus-node-exporter, /etc/prometheus/exporter.yml] }
     health: { ports: [9100] }
 
+  alerts:
+    description: Alertmanager, which sends the alerts by mail and to webhooks
+    optional: true
+    vars:
+      webhooks: { type: list, items: { type: text }, default: [], help: "URLs, or names of secrets of the cluster file that contain one" }
+      mail:
+        type: mapping
+        default: {}
+        help: "as in `{to: [ops@example.org], server: 'mail.example.org:587'}`"
+        keys:
+          to: { type: list, items: { type: text, pattern: "[^@\\s,]+@[^@\\s,]+" }, default: [], help: the recipients }
+          from: { type: text, default: "", help: the sender; by default the first recipient }
+          server: { type: text, default: "localhost:25", pattern: "\\S+:[0-9]+", help: "the SMTP server, as HOST:PORT" }
+          tls: { type: bool, default: true, help: whether the server must offer STARTTLS }
+          user: { type: text, default: "", help: the login at the server }
+          secret: { type: text, default: "", help: the secret of the cluster file that has its password }
+      group_wait: { type: text, default: 30s, pattern: "[0-9]+[sm]", help: how long alerts are collected for one message }
+      repeat: { type: text, default: 12h, pattern: "[1-9][0-9]*[mhd]", help: when an alert that continues is sent again }
+    data:
+      settings:
+        kind: disposable
+        find: |
+          if [ -e /etc/prometheus/alertmanager.yml ]; then
+            packaged=$(dpkg-query --show --showformat='${Conffiles}' prometheus-alertmanager 2>/dev/null || true)
+            sum=$(md5sum < /etc/prometheus/alertmanager.yml | cut -d ' ' -f 1)
+            echo "$packaged" | grep -q "$sum" || echo the receivers in /etc/prometheus/alertmanager.yml
+          fi
+    packages: [prometheus-alertmanager]
+    ports: [9093]
+    without_login:
+      - port: 9093
+        what: "{{ 'reading, sending and silencing alerts' if role_nodes('server') | rejectattr('name', 'eq', node.name) | list }}"
+    files:
+      /etc/default/prometheus-alertmanager: { template: alertmanager.default.j2 }
+      /etc/prometheus/alertmanager.yml: { template: alertmanager.yml.j2, mode: "0640", owner: "root:prometheus" }
+    units:
+      prometheus-alertmanager: { files: [/etc/default/prometheus-alertmanager, /etc/prometheus/alertmanager.yml] }
+    health: { urls: ["http://127.0.0.1:9093/-/ready"] }
+
+  usage:
+    description: adds containers, services, tasks and certificates to the metrics of its node
+    optional: true
+    vars:
+      certificate_files: { type: list, items: { type: text }, default: [], help: further certificates to watch; paths may have wildcards }
+    packages: [python3, openssl]
+    files:
+      /usr/local/sbin/muster-usage: { source: usage.py, mode: "0755" }
+      /etc/systemd/system/muster-usage.service: { template: usage.service.j2 }
+    units:
+      muster-usage: { files: [/usr/local/sbin/muster-usage] }
+    health: { command: test -s /var/lib/prometheus/node-exporter/muster.prom }
+
+  grafana:
+    description: Grafana from its makers' repository, with the data source and two dashboards
+    optional: true
+    needs: [server]
+    vars:
+      interval: *interval
+      grafana_url: *url
+    data:
+      dashboards: { paths: /var/lib/grafana/grafana.db }
+    repositories:
+      grafana: { source: "https://apt.grafana.com stable main", key: "https://apt.grafana.com/gpg.key", packages: [grafana] }
+    ports: [3000]
+    files:
+      /etc/grafana/muster.env: { template: grafana.env.j2, mode: "0600" }
+      /etc/systemd/system/grafana-server.service.d/settings.conf: { source: grafana.conf }
+      /etc/grafana/provisioning/datasources/muster.yaml: { template: datasources.yaml.j2 }
+      /etc/grafana/provisioning/dashboards/muster.yaml: { source: dashboards.yaml }
+      /etc/grafana/muster/nodes.json: { source: dashboards/nodes.json }
+      /etc/grafana/muster/workloads.json: { source: dashboards/workloads.json }
+    units:
+      grafana-server: { files: [/etc/grafana/muster.env, /etc/grafana/provisioning/datasources/muster.yaml] }
+    health:
+      urls: ["http://127.0.0.1:3000/api/health", "http://{{ role_nodes('server')[0].url_host }}:9090/-/ready"]
+      timeout: 5m
+
 test:
   cluster:
+    vars:
+      monitoring/interval: 5s
+      monitoring/group_wait: 1s
+      monitoring/webhooks: ["http://127.0.0.1:8065/"]
+      monitoring/mail: { to: [ops@example.org], server: "127.0.0.1:8025", tls: false }
     groups:
-      monitor: { recipe: [monitoring/server, monitoring/node], image: debian-12 }
-      web: { recipe: monitoring/node, image: debian-12, count: 2..3 }
+      monitor:
+        recipe: [monitoring/server, monitoring/alerts, monitoring/node]
+        image: debian-12
+        cloud_init: { packages: [python3-aiosmtpd] }
+        files:
+          /root/receive.py: |
+            # Sends an alert, and waits until it has arrived by mail and at the webhook.
+            import http.server, queue, subprocess, uuid
+            from aiosmtpd.controller import Controller
+            name, mails, posts = "Test" + uuid.uuid4().hex[:8], queue.Queue(), []
+            class Mail:
+                async def handle_DATA(self, server, session, mail):
+                    if name.encode() in mail.content: mails.put(mail.rcpt_tos)
+                    return "250 OK"
+            class Webhook(http.server.BaseHTTPRequestHandler):
+                def do_POST(self):
+                    posts.append(self.rfile.read(int(self.headers["Content-Length"])).decode())
+                    self.send_response(200)
+                    self.end_headers()
+            Controller(Mail(), hostname="127.0.0.1", port=8025).start()
+            webhook = http.server.HTTPServer(("127.0.0.1", 8065), Webhook)
+            subprocess.run(["amtool", "--alertmanager.url=http://127.0.0.1:9093", "alert", "add", name], check=True)
+            while name not in "".join(posts): webhook.handle_request()
+            assert mails.get() == ["ops@example.org"]
+      web: { recipe: [monitoring/node, monitoring/usage], image: debian-12, count: 2..3 }
   verify:
     - on: monitor-1
       command: |
@@ -79,6 +187,8 @@ test:
     - { on: monitor-1, command: "curl -fsS localhost:9090/api/v1/rules | grep 'group=\\\\\"web' | grep -q NodeDown" }
     - { on: monitor-1, command: "curl -fsS localhost:9090/consoles/cluster.html | grep '<td>web-2</td><td>up</td>'" }
     - { on: web-1, command: "! curl -ks https://web-2:9100/metrics" }
+    - { on: monitor-1, command: "curl -fsS localhost:9090/api/v1/alertmanagers | grep 127.0.0.1:9093 && python3 /root/receive.py" }
+    - { on: monitor-1, command: "promtool query instant http://localhost:9090 'muster_usage_errors == 0' | grep web-2" }
   load: { on: monitor-1, command: "promtool query instant http://localhost:9090 up" }
   foreign_write: { on: monitor-1, command: "promtool query instant http://localhost:9090 up | grep '=> 1'" }
   foreign_verify: { on: monitor-1, command: "promtool query instant http://localhost:9090 up | grep 'job=\"prometheus\"'" }
