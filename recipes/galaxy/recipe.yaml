@@ -2,9 +2,12 @@ name: galaxy
 description: Galaxy, the server for scientific workflows, with workers that run its jobs from Muster's task queue.
 
 systems:
-  debian-12: { values: { libmagic: libmagic1 } }
-  debian-13: { values: { libmagic: libmagic1t64 } }
+  debian-12: { values: { libmagic: libmagic1, docker: [docker.io] } }
+  debian-13: { values: { libmagic: libmagic1t64, docker: [docker.io, docker-cli] } }
   redhat: { refused: it uses Debian's packages and paths }
+
+vars:
+  containers: { type: bool, default: false, help: "whether tools run in their containers, and all jobs with limits; workers then need `galaxy/docker`" }
 
 secrets:
   password: { bytes: 24, help: password of the administrator when the account is created }
@@ -22,11 +25,24 @@ roles:
     data:
       histories: { paths: [/var/lib/galaxy, /srv/galaxy, /etc/galaxy/galaxy.yml] }
     vars:
-      version: { type: text, default: 26.1.1, pattern: "[0-9][0-9a-z.]*", help: version of Galaxy }
-      admin: { type: text, default: admin@example.org, pattern: "[A-Za-z0-9._+-]+@[A-Za-z0-9.-]+", help: the administrator's login }
-    packages: [python-is-python3, git, bzip2, "{{ system.libmagic }}", netbase, openssh-server]
-    pip:
-      /opt/galaxy: ["galaxy=={{ vars.version }}"]
+      version: &version { type: text, default: 26.1.1, pattern: "[0-9][0-9a-z.]*", help: version of Galaxy }
+      admin: &admin { type: text, default: admin@example.org, pattern: "[A-Za-z0-9._+-]+@[A-Za-z0-9.-]+", help: the administrator's login }
+      postgresql: &postgresql { type: bool, default: false, help: whether the database is PostgreSQL on the same node instead of SQLite }
+      jobs:
+        type: mapping
+        default: {}
+        help: "with `containers`, the limits of jobs whose tools name none, and their retries"
+        keys:
+          cpus: { type: number, default: 1, min: 1 }
+          memory_mb: { type: number, default: 1024, min: 64 }
+          timeout_s: { type: number, default: 0, min: 0, help: 0 for no limit }
+          retries: { type: number, default: 2, min: 0, max: 100 }
+          retry_codes: { type: list, items: { type: number, min: 1, max: 255 }, default: [125, 137], help: the exit codes after which a job runs again }
+          network: { type: text, default: none, pattern: "[A-Za-z0-9_.-]+", help: "the network of the containers, such as `bridge`" }
+    packages: &packages
+      '{{ ["python-is-python3", "git", "bzip2", system.libmagic, "netbase", "openssh-server"] + (["postgresql"] if vars.postgresql else []) }}'
+    pip: &pip
+      /opt/galaxy: ["galaxy=={{ vars.version }}{{ '\npsycopg[binary]' if vars.postgresql }}"]
     ports: [2051, 7377, 8080]
     files:
       /etc/galaxy/galaxy.yml: { template: galaxy.yml.j2, mode: "0640", owner: "root:galaxy" }
@@ -34,13 +50,15 @@ roles:
       /etc/galaxy/tool_conf.xml: { source: tool_conf.xml }
       /etc/galaxy/count_lines.xml: { source: count_lines.xml }
       /etc/galaxy/python/muster_runner.py: { source: runner.py }
+      /etc/galaxy/python/muster_limits.py: { source: limits.py, when: containers }
+      /etc/galaxy/prepare-database: { source: database.sh, mode: "0755", when: postgresql }
       /etc/galaxy/create-admin: { source: create_admin.py, mode: "0755" }
       /etc/galaxy/sshd_config: { source: sshd_config }
       /etc/galaxy/host_key: { template: host_key.j2, mode: "0600" }
       /etc/galaxy/authorized_keys: { template: authorized_keys.j2 }
       /usr/local/bin/galaxy-run: { source: run.py, mode: "0755" }
       /usr/local/bin/galaxy-queue: { source: queue.sh, mode: "0755" }
-      /etc/systemd/system/galaxy.service: { source: galaxy.service }
+      /etc/systemd/system/galaxy.service: { template: galaxy.service.j2 }
       /etc/systemd/system/galaxy-queue.service: { template: queue.service.j2 }
       /etc/systemd/system/galaxy-sftp.service: { source: sftp.service }
     units:
@@ -85,12 +103,64 @@ roles:
       resume: { command: systemctl start galaxy-worker }
     health: { command: timeout 5 stat --file-system /srv/galaxy/shared/tools, for: 2s, timeout: 2m }
 
+  docker:
+    description: Docker for the tools of a worker, with root's logins to registries
+    optional: true
+    data:
+      engine: { kind: disposable, find: "[ ! -e /run/docker.pid ] || docker ps --quiet | sed 's/^/the running container /'" }
+    packages: "{{ system.docker }}"
+    disks: [/var/lib/docker]
+    files:
+      /usr/local/bin/galaxy-docker: { source: docker.sh, mode: "0755" }
+      /etc/systemd/system/galaxy-worker.service.d/docker.conf: { source: docker.conf }
+    units:
+      docker:
+    reload:
+      - name: galaxy-logins
+        files: ["{{ '/root/.docker/config.json' if 'registry/client' in group.recipes else '/usr/local/bin/galaxy-docker' }}"]
+        command: galaxy-docker copy-logins
+
+  editor:
+    description: a second Galaxy for editing workflows, with the server's tools and the login of the proxy
+    optional: true
+    needs: [server]
+    data:
+      workflows: { paths: [/var/lib/galaxy, /srv/galaxy, /etc/galaxy/galaxy.yml] }
+    vars:
+      version: *version
+      admin: *admin
+      postgresql: *postgresql
+      prefix: { type: text, default: /galaxy, pattern: "(/[A-Za-z0-9_-]+)*", help: the path of its route in the proxy }
+    packages: *packages
+    pip: *pip
+    cloud_init: { packages: [sshfs] }
+    ports: [8080]
+    without_login: [{ port: 8080, what: "the editor of Galaxy, as any user" }]
+    files:
+      /etc/galaxy/galaxy.yml: { template: editor.yml.j2, mode: "0640", owner: "root:galaxy" }
+      /etc/galaxy/tool_conf.xml: { source: tool_conf.xml }
+      /etc/galaxy/count_lines.xml: { source: count_lines.xml }
+      /etc/galaxy/python/muster_editor.py: { source: editor.py }
+      /etc/galaxy/prepare-database: { source: database.sh, mode: "0755", when: postgresql }
+      /etc/galaxy/client_key: { template: client_key.j2, mode: "0600" }
+      /etc/galaxy/known_hosts: { template: known_hosts.j2 }
+      /etc/systemd/system/galaxy-data.service: { template: data.service.j2 }
+      /etc/systemd/system/galaxy.service: { template: galaxy.service.j2 }
+    units:
+      galaxy-data: { files: [/etc/galaxy/client_key, /etc/galaxy/known_hosts] }
+      galaxy: { files: [/etc/galaxy/galaxy.yml, /etc/galaxy/tool_conf.xml, /etc/galaxy/python/muster_editor.py] }
+    health:
+      urls: ["http://localhost:8080{{ vars.prefix }}/api/version"]
+      command: mountpoint /srv/galaxy/shared/tools && timeout 5 stat --file-system /srv/galaxy/shared/tools
+      timeout: 10m
+
 test:
   cluster:
+    vars: { galaxy/postgresql: true, galaxy/containers: true, galaxy/jobs: { memory_mb: 256 } }
     groups:
-      # The recipes of examples/site.yaml, so that both use the same large image.
-      galaxy: { recipe: [galaxy/server, monitoring/node], image: debian-12 }
-      worker: { recipe: galaxy/worker, image: debian-12, count: 1..2 }
+      # The packages of examples/site.yaml, so that both use the same large image.
+      galaxy: { recipe: [galaxy/server, monitoring/node], image: debian-12, cloud_init: { packages: [nftables, sshfs] } }
+      worker: { recipe: [galaxy/docker, galaxy/worker], image: debian-12, count: 1..2 }
   write:
     on: galaxy-1
     timeout: 5m
