@@ -17,6 +17,7 @@ import { Authorities, Authority } from "./views/authorities";
 import { ClusterView } from "./views/cluster";
 import { Clusters } from "./views/clusters";
 import { NodeView } from "./views/node";
+import { Operations, OperationView } from "./views/operations";
 import { NewCluster } from "./views/plan";
 import { SignIn } from "./views/sign-in";
 import { TaskView } from "./views/task";
@@ -26,6 +27,7 @@ import { Transfers } from "./views/transfers";
 const SECTIONS = {
   clusters: "Clusters",
   tasks: "Tasks",
+  operations: "Operations",
   transfers: "Transfers",
   certificates: "Certificates",
   audit: "Audit log",
@@ -44,6 +46,8 @@ function View({ parts }: { parts: string[] }) {
       return <NewCluster />;
     case "tasks":
       return /^\d+$/.test(name) ? <TaskView id={name} key={name} /> : <Tasks tab={name} />;
+    case "operations":
+      return name ? <OperationView id={name} key={name} /> : <Operations />;
     case "transfers":
       return <Transfers />;
     case "certificates":
@@ -61,8 +65,9 @@ function applyTheme() {
 
 function Header({ health, signOut }: { health: Api["Health"]; signOut(): void }) {
   const [current = "clusters"] = route().parts;
-  const { isAdmin, isOwner } = useCaller();
-  const sections = Object.entries(SECTIONS).filter(([section]) => section !== "transfers" || isAdmin);
+  const { isAdmin, isOwner, mayOperate } = useCaller();
+  const isHidden: Record<string, boolean> = { transfers: !isAdmin, operations: !mayOperate };
+  const sections = Object.entries(SECTIONS).filter(([section]) => !isHidden[section]);
   return (
     <header class="top">
       <button class="skip" onClick={() => document.querySelector("h1")?.focus()}>

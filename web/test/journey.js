@@ -261,11 +261,27 @@ async function leaveHangingCommand({ page, dialog, controller }) {
   try {
     await press(dialog, "Run");
     await press(dialog, "Interrupt");
-    await see(dialog, "ended before it finished");
+    await see(dialog, "no longer waits for the operation");
     await press(dialog, "Close");
   } finally {
     process.kill(controller.pid, "SIGCONT");
   }
+}
+
+async function findOperationAfterReload({ page, dialog }) {
+  await press(page, "Run command");
+  await page.keyboard.type("echo begun; sleep 600\n");
+  await see(dialog.getByRole("log"), "store-1 begun");
+  await page.reload();
+  await visit(page, "Operations");
+  await visit(page.getByRole("row", { name: "running" }), "exec");
+  await see(page.getByRole("log"), "store-1 begun");
+  await press(page, "Interrupt");
+  await see(page.getByRole("status"), "cancelled");
+  await inspect(page);
+  await go(page, "operations");
+  await see(page, "the operation was cancelled");
+  await inspect(page);
 }
 
 async function outlastRestart({ page, controller }) {
@@ -332,6 +348,7 @@ await test(async (browser) => {
     invitedOperators,
     readCharts,
     leaveHangingCommand,
+    findOperationAfterReload,
     outlastRestart,
     removeAndSignOut,
   ];

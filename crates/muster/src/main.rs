@@ -6,6 +6,7 @@ mod commands;
 mod declaration;
 mod internal;
 mod nested;
+mod operation;
 mod options;
 mod providers;
 mod remote;

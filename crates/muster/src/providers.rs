@@ -6,10 +6,12 @@ use std::sync::Arc;
 
 use muster_app::env::SSH_CONFIG;
 use muster_app::error::Failure;
+use muster_app::exit::ExitStatus;
 use muster_app::paths::Paths;
 use muster_cluster::registry::Registry;
 use muster_compat_occopus::OccopusFormat;
 use muster_console::output::{Format, Printer};
+use muster_console::startup::with_runtime;
 use muster_provider::{Factory, Helper, find_helper};
 use muster_supervisor::MachineType;
 
@@ -38,6 +40,15 @@ fn factories(paths: &Paths) -> Result<Vec<Arc<dyn Factory>>, Failure> {
         Arc::new(muster_provider_openstack::OpenStackFactory { program, ssh_config }),
         Arc::new(muster_cluster::hosts::invited::InvitedFactory),
     ])
+}
+
+/// Creates a security group of EC2 that belongs to no cluster, and opens these ranges of TCP ports.
+pub(crate) fn create_ec2_group(name: &str, description: &str, ports: &[(u16, u16)]) -> Result<ExitStatus, Failure> {
+    with_runtime(REGISTRY, Printer::new(Format::Text), None, async |_| {
+        let environment = muster_aws::Environment::of_process();
+        Box::pin(muster_provider_ec2::create_shared_group(environment, name, description, ports)).await?;
+        Ok(ExitStatus::DONE)
+    })
 }
 
 /// Runs a helper process of a provider, with the exit code that it returns.

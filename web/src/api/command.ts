@@ -1,4 +1,4 @@
-// Runs a command line on the controller, over a WebSocket.
+// Runs a command line on the controller, over a WebSocket: for terminals, logs, and documents that have no route.
 
 import { contextName, Problem, sessionToken, unreachable } from "./client";
 import type { Api, Printed } from "./types";
@@ -9,23 +9,20 @@ const enum Kind {
   Stdout = 3,
   Stderr = 4,
   Resize = 5,
-  Signal = 6,
   Exit = 7,
 }
 const HEADER_BYTES = 5;
 const PAYLOAD_BYTES_MAX = 64 * 1024;
-const SIGINT = "2";
 
 type Size = NonNullable<Api["CommandRequest"]["window"]>;
 
 export interface CommandLine {
   /** Without the name of the program. */
   words: string[];
-  files?: Api["CommandRequest"]["files"];
 }
 
 interface Options {
-  /** Without it, the command prints plain lines. It can always ask questions. */
+  /** Without it, the command prints plain lines. */
   terminal?: Size;
   /** For a command whose input and output are not text. */
   bytes?(data: Uint8Array): void;
@@ -37,17 +34,14 @@ export class Command {
   /** The exit code. Fails if the command was refused or the connection was lost. */
   readonly exit: Promise<number>;
   private socket: WebSocket;
-  private abandon!: () => void;
-  private isInterrupted = false;
 
-  constructor({ words, files }: CommandLine, { terminal, bytes, stdout, stderr }: Options) {
+  constructor({ words }: CommandLine, { terminal, bytes, stdout, stderr }: Options) {
     const token = sessionToken();
     const url = new URL("api/v1/commands", location.href).href.replace(/^http/, "ws");
     this.socket = new WebSocket(url, ["muster-command", ...(token ? [`bearer.${token}`] : [])]);
     this.socket.binaryType = "arraybuffer";
     const request: Api["CommandRequest"] = {
       words,
-      files,
       folder: "/",
       window: terminal ?? { columns: 100, rows: 40 },
       pipes: [!!bytes, !terminal, !terminal],
@@ -58,7 +52,6 @@ export class Command {
     };
     this.exit = new Promise((resolve, reject) => {
       const [output, errors] = [new TextDecoder(), new TextDecoder()];
-      this.abandon = () => reject(new Problem("the command was ended before it finished", "run it again to continue"));
       this.socket.onclose = () => reject(unreachable());
       this.receive((kind, payload) => {
         if (kind === Kind.Stdout) bytes?.(payload);
@@ -75,15 +68,6 @@ export class Command {
 
   type = (input: string | Uint8Array) => this.send(Kind.Stdin, input);
   resize = (size: Size) => this.send(Kind.Resize, JSON.stringify(size));
-  /** Like Ctrl-C. The second time, and before there is a connection, it does not wait for the controller, which may hang. */
-  interrupt = () => {
-    if (this.isInterrupted || this.socket.readyState !== WebSocket.OPEN) {
-      this.abandon();
-      this.close();
-    }
-    this.isInterrupted = true;
-    this.send(Kind.Signal, SIGINT);
-  };
   /** Ends the command, as closing a terminal does. */
   close = () => this.socket.close();
 

@@ -1,15 +1,13 @@
-// Carries out actions in a dialog that shows the command for them. Questions are those of the command itself.
+// Carries out actions in a dialog that shows the command for them, and follows their operations.
 
 import { type ComponentChildren as Children, createContext, type InputHTMLAttributes } from "preact";
 import { useContext, useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
-import type { Problem } from "../api/client";
-import { Command, type CommandLine } from "../api/command";
-import { refresh, useEvent, useThrottled } from "../api/live";
+import { Problem } from "../api/client";
+import { refresh, useThrottled } from "../api/live";
+import { answer, cancel, follow, linesOf, type Order, problemOf, start } from "../api/operation";
+import type { Api } from "../api/types";
 import { useCaller } from "../caller";
 import { appendLog, Badge, Copyable, Failure, Log } from "./basics";
-
-/** How questions of the command line end. */
-const PROMPT_END = " [y/N] ";
 
 const Show = createContext<(dialog: Children) => void>(undefined!);
 
@@ -49,7 +47,6 @@ function Dialog(props: { title: string; isBusy: boolean; submit(): void; closed?
   const show = useContext(Show);
   const dialog = useRef<HTMLDialogElement>(null);
   useLayoutEffect(() => dialog.current!.showModal(), []);
-  useEvent("beforeunload", (event) => props.isBusy && event.preventDefault());
   function closed() {
     // Browsers do not let a page ignore Escape twice.
     if (props.isBusy) return dialog.current!.showModal();
@@ -129,77 +126,141 @@ export function RequestDialog({ title, verb, words, send, children }: Props & { 
   );
 }
 
-interface CommandProps extends Props, CommandLine {
-  /** Whether it makes sense to run it again after it has succeeded. */
-  repeats?: boolean;
-  /** Called when the dialog is closed after the command has run. */
-  after?(succeeded: boolean): void;
+interface Followed {
+  operation?: Api["Operation"];
+  log: string;
+  /** Why the operation cannot be started or followed. */
+  error?: Problem;
+  interrupt(): void;
+  reply(yes: boolean): void;
 }
 
-/** An action that is a command: shows its output, and passes on its questions. */
-export function CommandDialog({ title, verb, words, files, repeats, after, children }: CommandProps) {
-  const [{ running, exit, error }, setState] = useState<{ running?: Command; exit?: number; error?: Problem }>({});
-  const [log, setLog] = useThrottled("");
-  const print = (text: string) => setLog((log) => appendLog(log, text));
-  useEffect(() => running?.close, [running]);
-  const lastLine = log.lastIndexOf("\n") + 1;
-  const question = running && log.endsWith(PROMPT_END) && log.slice(lastLine, -PROMPT_END.length);
-  const shown = question ? log.slice(0, lastLine) : log;
-  const isFinished = exit === 0 && !repeats;
-
-  function start() {
-    if (isFinished) return;
-    const running = new Command({ words, files }, { stdout: print, stderr: print });
-    setLog(() => "");
-    setState({ running });
-    running.exit
-      .then(
-        (exit) => setState({ exit }),
-        (error) => setState({ error }),
-      )
+/** Follows the operation with this id, if there is one. */
+export function useOperation(id?: string): Followed {
+  type Seen = Pick<Followed, "operation" | "log" | "error"> & { id?: string };
+  const [seen, setSeen] = useThrottled<Seen>({ log: "" });
+  // A question is removed at once, so that it is not answered twice.
+  const [answered, setAnswered] = useState("");
+  const fail = (error: Problem) => setSeen((seen) => (seen.id === id ? { ...seen, error } : seen));
+  useEffect(() => {
+    if (!id) return;
+    const shown = new AbortController();
+    setSeen(() => ({ id, log: "" }));
+    (async () => {
+      for await (const { operation, events } of follow(id, shown.signal)) {
+        if (shown.signal.aborted) break;
+        // It counts as ended when its last events are there.
+        const isComplete = events.length === 0 || !operation.ended_at;
+        setSeen((seen) => ({ ...seen, ...(isComplete && { operation }), log: appendLog(seen.log, linesOf(events)) }));
+      }
+    })()
+      .catch(fail)
       .then(refresh);
-  }
-  function answer(text: string) {
-    running?.type(`${text}\n`);
-    print(`${text}\n`);
-    // Removes the question at once, so that it is not answered twice.
-    setState({ running });
-  }
+    return () => shown.abort();
+  }, [id]);
+  const { operation, log, error }: Seen = seen.id === id ? seen : { log: "" };
+  const question = `${id}/${operation?.question?.number}`;
+  return {
+    operation: operation && answered === question ? { ...operation, question: null } : operation,
+    log,
+    error,
+    interrupt: () => void (id && cancel(id).catch(fail)),
+    reply(yes) {
+      setAnswered(question);
+      answer(id!, { question: operation!.question!.number, yes }).catch(fail);
+    },
+  };
+}
 
+/** The events of an operation, and its question or else its state with these buttons. */
+export function Progress({ followed, children }: { followed: Followed; children: Children }) {
+  const { operation, log, reply } = followed;
+  const error = followed.error ?? (operation?.state === "failed" && problemOf(operation.error!));
+  const question = !followed.error && operation?.question;
   return (
-    <Dialog title={title} isBusy={!!running} submit={start} closed={() => exit !== undefined && after?.(exit === 0)}>
-      {children}
-      <Equivalent words={words} />
-      {shown && <Log text={shown} label="Output" />}
-      {error && <Failure error={error} />}
+    <>
+      {log && <Log text={log} label="Output" />}
+      {error && error.code !== "declined" && <Failure error={error} />}
       {question ? (
         <div class="notice bad row end" role="alert" key="question">
-          <strong class="grow">{question}</strong>
-          <button type="button" ref={focus} onClick={() => answer("no")}>
+          <strong class="grow">{question.text}</strong>
+          <button type="button" ref={focus} onClick={() => reply(false)}>
             No
           </button>
           {/* The second half of a double click on the previous button is no answer. */}
-          <button type="button" class="danger" onClick={(event) => event.detail < 2 && answer("yes")}>
+          <button type="button" class="danger" onClick={(event) => event.detail < 2 && reply(true)}>
             Yes
           </button>
         </div>
       ) : (
         <div class="row end">
           <span class="grow" role="status">
-            {running && <Badge state="running" />}
-            {exit !== undefined &&
-              (exit ? <Badge state={`ended with exit code ${exit}`} tone="bad" /> : <Badge state="done" />)}
+            {operation && <Badge state={operation.state === "succeeded" ? "done" : operation.state} />}
           </span>
-          <button type="button" ref={isFinished ? focus : undefined} onClick={running?.interrupt ?? closeDialog}>
-            {running ? "Interrupt" : "Close"}
-          </button>
-          {!isFinished && (
-            <button class="primary" aria-disabled={!!running}>
-              {verb}
-            </button>
-          )}
+          {children}
         </div>
       )}
+    </>
+  );
+}
+
+interface OperationProps extends Props {
+  order: Order;
+  /** Whether it makes sense to run it again after it has succeeded. */
+  repeats?: boolean;
+  /** Called when the dialog is closed after the operation has ended. */
+  after?(succeeded: boolean): void;
+}
+
+/** An action that is an operation: shows its events, and passes on its questions. */
+export function OperationDialog({ title, verb, words, order, repeats, after, children }: OperationProps) {
+  const [run, setRun] = useState<{ started?: Promise<Api["Operation"]>; id?: string; error?: Problem }>({});
+  const [isInterrupted, setInterrupted] = useState(false);
+  const followed = useOperation(run.id);
+  const { operation } = followed;
+  const error = run.error ?? followed.error;
+  const isBusy = !!run.started && !error && !operation?.ended_at;
+  const isFinished = operation?.state === "succeeded" && !repeats;
+
+  function submit() {
+    if (isFinished) return;
+    const started = start(order);
+    const update = (change: typeof run) => setRun((run) => (run.started === started ? { ...run, ...change } : run));
+    setRun({ started });
+    setInterrupted(false);
+    started.then(
+      ({ id }) => update({ id }),
+      (error) => update({ error }),
+    );
+  }
+  /** The second time, and before the operation is known, it does not wait for the controller, which may hang. */
+  function interrupt() {
+    run.started!.then(({ id }) => cancel(id)).catch(() => {});
+    setInterrupted(true);
+    if (!isInterrupted && run.id) return;
+    const hint = "it is cancelled as soon as the controller answers; the page Operations shows its state";
+    setRun({ error: new Problem("this page no longer waits for the operation", hint) });
+  }
+
+  return (
+    <Dialog
+      title={title}
+      isBusy={isBusy}
+      submit={submit}
+      closed={() => operation?.ended_at && after?.(operation.state === "succeeded")}
+    >
+      {children}
+      <Equivalent words={words} />
+      <Progress followed={{ ...followed, error }}>
+        <button type="button" ref={isFinished ? focus : undefined} onClick={isBusy ? interrupt : closeDialog}>
+          {isBusy ? "Interrupt" : "Close"}
+        </button>
+        {!isFinished && (
+          <button class="primary" aria-disabled={isBusy}>
+            {verb}
+          </button>
+        )}
+      </Progress>
     </Dialog>
   );
 }

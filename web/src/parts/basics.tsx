@@ -26,6 +26,7 @@ const TONES: Record<string, Tone | undefined> = {
   warning: "warn",
   unknown: "warn",
   interrupted: "warn",
+  asking: "warn",
   inactive: "idle",
   scheduled: "idle",
   planned: "idle",

@@ -6,7 +6,7 @@ import { usePoll } from "../api/live";
 import type { Printed } from "../api/types";
 import { useCaller } from "../caller";
 import { count } from "../format";
-import { CommandDialog, Field, Opens } from "../parts/action";
+import { Field, Opens, OperationDialog } from "../parts/action";
 import { Badge, Card, Heading, Loaded, Table, toneOf } from "../parts/basics";
 import { CauseAndRemedy } from "./health";
 
@@ -126,13 +126,14 @@ function Row({ ca, certificate }: { ca: string; certificate: Printed["Certificat
       <td>
         {isAdmin && (state === "valid" || state === "due") && (
           <Opens label="Revoke" name={`Revoke ${name}`} kind="danger">
-            <CommandDialog
+            <OperationDialog
               title={`Revoke the certificate of ${name}`}
               verb="Revoke"
               words={["ca", "revoke", ca, serial]}
+              order={{ kind: "ca-revoke", ca, certificates: [serial] }}
             >
               <p>This cannot be undone. {node && "Its node gets a new key and certificate."}</p>
-            </CommandDialog>
+            </OperationDialog>
           </Opens>
         )}
       </td>

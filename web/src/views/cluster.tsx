@@ -2,7 +2,7 @@
 
 import { useOverview } from "../api/live";
 import { useCaller } from "../caller";
-import { CommandDialog, Opens } from "../parts/action";
+import { Opens, OperationDialog } from "../parts/action";
 import { Failure, Heading, Loaded, Tabs } from "../parts/basics";
 import { Charts, loadCharts } from "../parts/charts";
 import { Events } from "./events";
@@ -68,27 +68,38 @@ export function ClusterView({ name, tab = "nodes" }: { name: string; tab?: strin
         )}
         {nodes?.some((node) => node.phase === "stopped") && (
           <Opens label="Start cluster">
-            <CommandDialog title={`Start ${name}`} verb="Start" words={["start", name]}>
+            <OperationDialog
+              title={`Start ${name}`}
+              verb="Start"
+              words={["start", name]}
+              order={{ kind: "start", cluster: name }}
+            >
               <p>Starts all stopped nodes with their data.</p>
-            </CommandDialog>
+            </OperationDialog>
           </Opens>
         )}
         {!nodes?.every((node) => node.phase === "stopped") && (
           <Opens label="Stop cluster">
-            <CommandDialog title={`Stop ${name}`} verb="Stop" words={["stop", name]}>
+            <OperationDialog
+              title={`Stop ${name}`}
+              verb="Stop"
+              words={["stop", name]}
+              order={{ kind: "stop", cluster: name }}
+            >
               <p>Drains all nodes and powers them off. Their data is kept.</p>
-            </CommandDialog>
+            </OperationDialog>
           </Opens>
         )}
         <Opens label="Remove cluster" kind="danger">
-          <CommandDialog
+          <OperationDialog
             title={`Remove ${name}`}
             verb="Continue"
             words={["down", name]}
+            order={{ kind: "down", cluster: name }}
             after={(succeeded) => succeeded && location.assign("#/clusters")}
           >
             <p>Removes all machines with their data, and the cluster's keys. You are asked to confirm first.</p>
-          </CommandDialog>
+          </OperationDialog>
         </Opens>
       </Heading>
       <Tabs base={`#/clusters/${name}`} current={tab} tabs={tabs} />

@@ -2,9 +2,15 @@
 
 import { useEffect, useState } from "preact/hooks";
 import { Problem } from "../api/client";
-import type { CommandLine } from "../api/command";
+import type { Api } from "../api/types";
 import { bytes, plural } from "../format";
 import { Card, Failure } from "../parts/basics";
+
+/** What `plan` and `up` have in common, with the same as arguments of their commands. */
+export interface Source {
+  request: Pick<Api["PlanRequest"], "source" | "files">;
+  words: string[];
+}
 
 const NAME = "cluster.yaml";
 const BYTES_MAX = 16 << 20;
@@ -23,9 +29,9 @@ async function readText(file: File) {
 const pathOf = (file: File) => file.webkitRelativePath.replace(/^[^/]*\//, "") || file.name;
 
 /** `review` gets the files when their plan is wanted, and nothing as soon as they change. */
-export function Editor({ example, review }: { example: string; review(source?: CommandLine): void }) {
+export function Editor({ example, review }: { example: string; review(source?: Source): void }) {
   const [text, setText] = useState(example);
-  const [others, setOthers] = useState<NonNullable<CommandLine["files"]>>([]);
+  const [others, setOthers] = useState<Api["AttachedFileInput"][]>([]);
   const [error, setError] = useState<Problem>();
   useEffect(() => () => review(undefined), []);
 
@@ -52,7 +58,11 @@ export function Editor({ example, review }: { example: string; review(source?: C
     input.onchange = () => load([...input.files!]).catch(setError);
     input.click();
   }
-  const submit = async () => review({ words: [NAME], files: [await encode(NAME, new Blob([text])), ...others] });
+  const submit = async () =>
+    review({
+      words: [NAME],
+      request: { source: { file: NAME }, files: [await encode(NAME, new Blob([text])), ...others] },
+    });
 
   return (
     <Card title="Cluster file">

@@ -1,13 +1,13 @@
 // Dialogs that act on nodes and clusters.
 
 import { useState } from "preact/hooks";
-import type { Node } from "../api/types";
-import { CommandDialog, Field, Opens } from "../parts/action";
+import type { Api, Node } from "../api/types";
+import { Field, Opens, OperationDialog } from "../parts/action";
 import { groupBy } from "./nodes";
 
 const RUNNING = ["ready", "failed", "draining", "checking", "configuring", "joining"];
 /** Those without phases destroy data. */
-const OPERATIONS = [
+const OPERATIONS: { word: Api["NodeAction"]; label: string; phases?: string[]; effect: string }[] = [
   { word: "start", label: "Start", phases: ["stopped"], effect: "Starts the machine with its data." },
   { word: "resume", label: "Resume", phases: ["draining"], effect: "Puts the node back into service." },
   { word: "drain", label: "Drain", phases: ["ready"], effect: "Lets running jobs finish, and starts no new ones." },
@@ -43,16 +43,17 @@ export function NodeActions({ cluster, node }: { cluster: string; node: Node }) 
       )}
       {offered.map(({ word, label, phases, effect }) => (
         <Opens key={word} label={label} kind={phases ? undefined : "danger"}>
-          <CommandDialog
+          <OperationDialog
             title={`${label} ${node.name}`}
             verb={phases ? label : "Continue"}
             words={["node", word, node.name, "-c", cluster]}
+            order={{ kind: "node", cluster, action: word, nodes: node.name }}
             after={(succeeded) => succeeded && word === "rm" && location.assign(`#/clusters/${cluster}`)}
           >
             <p>
               {effect} {!phases && CONFIRMATION}
             </p>
-          </CommandDialog>
+          </OperationDialog>
         </Opens>
       ))}
     </>
@@ -67,10 +68,17 @@ export function ChangeNodes(props: { cluster: string; nodes: string }) {
   const { word, label, phases, effect } = OPERATIONS.find(({ word }) => word === chosen)!;
   const flags = word === "reboot" || word === "update" ? [`--batch=${batch.trim()}`] : [];
   return (
-    <CommandDialog
+    <OperationDialog
       title="Change nodes"
       verb={phases ? label : "Continue"}
       words={["node", word, nodes.trim(), "-c", props.cluster, ...flags]}
+      order={{
+        kind: "node",
+        cluster: props.cluster,
+        action: word,
+        nodes: nodes.trim(),
+        batch: flags.length > 0 ? batch.trim() : null,
+      }}
     >
       <Field label="Nodes" help={NODES_HELP} required value={nodes} set={setNodes} />
       <label class="field">
@@ -93,16 +101,21 @@ export function ChangeNodes(props: { cluster: string; nodes: string }) {
           set={setBatch}
         />
       )}
-    </CommandDialog>
+    </OperationDialog>
   );
 }
 
 export function Extend({ cluster }: { cluster: string }) {
   const [time, setTime] = useState("4h");
   return (
-    <CommandDialog title={`Keep ${cluster} longer`} verb="Extend" words={["extend", cluster, time.trim()]}>
+    <OperationDialog
+      title={`Keep ${cluster} longer`}
+      verb="Extend"
+      words={["extend", cluster, time.trim()]}
+      order={{ kind: "extend", cluster, by: time.trim() }}
+    >
       <Field label="Time" help="Postpones its removal by this time: 30m, 4h, 2d." required value={time} set={setTime} />
-    </CommandDialog>
+    </OperationDialog>
   );
 }
 
@@ -117,15 +130,16 @@ export function RunCommand(props: { cluster: string; nodes: string }) {
   const [nodes, setNodes] = useState(props.nodes);
   const [typed, setTyped] = useState("");
   return (
-    <CommandDialog
+    <OperationDialog
       title="Run a command"
       verb="Run"
       repeats
       words={["exec", "-n", "-c", props.cluster, nodes.trim(), "--", ...programWords(typed)]}
+      order={{ kind: "exec", cluster: props.cluster, nodes: nodes.trim(), command: programWords(typed) }}
     >
       <Field label="Command" help="Runs as root." placeholder="uptime" required value={typed} set={setTyped} />
       <Field label="Nodes" help={NODES_HELP} required value={nodes} set={setNodes} />
-    </CommandDialog>
+    </OperationDialog>
   );
 }
 
@@ -135,7 +149,12 @@ export function Scale({ cluster, nodes }: { cluster: string; nodes: Node[] }) {
   const [wanted, setWanted] = useState("");
   const sizes = groups.map(([group, nodes]) => `${group} has ${nodes.length}`).join(", ");
   return (
-    <CommandDialog title={`Scale ${cluster}`} verb="Scale" words={["scale", cluster, `${group.trim()}=${wanted}`]}>
+    <OperationDialog
+      title={`Scale ${cluster}`}
+      verb="Scale"
+      words={["scale", cluster, `${group.trim()}=${wanted}`]}
+      order={{ kind: "scale", cluster, groups: { [group.trim()]: Number(wanted) } }}
+    >
       <Field label="Group" help={sizes} list="groups" required value={group} set={setGroup} />
       <datalist id="groups">
         {groups.map(([group]) => (
@@ -151,6 +170,6 @@ export function Scale({ cluster, nodes }: { cluster: string; nodes: Node[] }) {
         value={wanted}
         set={setWanted}
       />
-    </CommandDialog>
+    </OperationDialog>
   );
 }

@@ -1,15 +1,16 @@
 // Shows plans for review and approval, and the drift of a cluster next to them.
 
 import { useState } from "preact/hooks";
-import { type CommandLine, output, printed } from "../api/command";
+import { printed } from "../api/command";
 import { useGet, useOnce } from "../api/live";
-import type { Api, Printed } from "../api/types";
+import { result } from "../api/operation";
+import type { Api } from "../api/types";
 import { useCaller } from "../caller";
 import { plural } from "../format";
 import { nodeSet } from "../node-set";
-import { CommandDialog, Field, Opens } from "../parts/action";
+import { Field, Opens, OperationDialog } from "../parts/action";
 import { Badge, Card, Choice, chosen, Heading, Loaded, Message, Table } from "../parts/basics";
-import { Editor } from "./editor";
+import { Editor, type Source } from "./editor";
 import { ResourceProblems } from "./health";
 import { groupBy } from "./nodes";
 
@@ -17,7 +18,7 @@ const EXAMPLE = "cluster: demo\ngroups:\n  web: { recipe: hello, count: 3..10 }\
 const DIFFS_OPEN_MAX = 3;
 
 export function NewCluster() {
-  const [source, setSource] = useState<CommandLine>();
+  const [source, setSource] = useState<Source>();
   return (
     <>
       <Heading
@@ -43,7 +44,7 @@ export function NewCluster() {
 export function PlanAndDrift({ cluster }: { cluster: string }) {
   const live = useGet<Api["Clusters"]>("clusters", 60_000);
   const { isOwner } = useCaller();
-  const [edited, setEdited] = useState<CommandLine>();
+  const [edited, setEdited] = useState<Source>();
   const [round, setRound] = useState(0);
   const file = live.data?.clusters.find(({ name }) => name === cluster)?.file;
   const options: Record<string, string> = {
@@ -52,7 +53,9 @@ export function PlanAndDrift({ cluster }: { cluster: string }) {
     other: "Another file",
   };
   const choice = chosen("file", options);
-  const source = choice === "other" ? edited : { words: ["-c", cluster, ...(choice === "saved" ? ["--saved"] : [])] };
+  const saved = choice === "saved";
+  const own = { request: { source: { cluster, saved } }, words: ["-c", cluster, ...(saved ? ["--saved"] : [])] };
+  const source = choice === "other" ? edited : own;
   const again = () => setRound((round) => round + 1);
   return (
     <Loaded live={live} waiting="Looking for its file">
@@ -75,22 +78,17 @@ export function PlanAndDrift({ cluster }: { cluster: string }) {
 }
 
 interface PlanProps {
-  /** The arguments and files that `plan` and `up` have in common. */
-  source: CommandLine;
+  source: Source;
   applied(cluster: string, succeeded: boolean): void;
 }
 
 function Plan({ source, applied }: PlanProps) {
-  const line = { ...source, words: ["plan", ...source.words, "--diff"] };
-  const live = useOnce(JSON.stringify(line), (signal) =>
-    // Without --json, mistakes come with excerpts of the file.
-    printed<"plan">(line, signal).catch(async (error) => {
-      if (!signal.aborted) await output(line, signal);
-      throw error;
-    }),
+  const live = useOnce(
+    JSON.stringify(source),
+    async (signal) => (await result({ kind: "plan", ...source.request, diff: true }, signal)).plan!,
   );
   return (
-    <Card title={live.data ? `Plan for ${live.data.cluster}` : "Plan"} words={line.words}>
+    <Card title={live.data ? `Plan for ${live.data.cluster}` : "Plan"} words={["plan", ...source.words, "--diff"]}>
       <Loaded live={live} waiting="Comparing the file with the machines">
         {(plan) => (
           <>
@@ -128,10 +126,10 @@ function Plan({ source, applied }: PlanProps) {
   );
 }
 
-const isEmpty = (plan: Printed["plan"]) =>
+const isEmpty = (plan: Api["PlanResult"]) =>
   plan.changes.length === 0 && plan.actions.every(({ verb }) => verb === "keep");
 
-const summary = (plan: Printed["plan"]) =>
+const summary = (plan: Api["PlanResult"]) =>
   Object.entries(plan.summary)
     .filter(([, count]) => count > 0)
     .map(([verb, count]) => `${count} to ${verb}`)
@@ -145,7 +143,7 @@ const Names = ({ of }: { of: { node: string }[] }) => (
   </>
 );
 
-const remarks = (action: Printed["Action"]) =>
+const remarks = (action: Api["Action"]) =>
   [
     action.steps.length > 0 && `Steps: ${action.steps.join(", ")}`,
     action.verb !== "keep" && action.needs.length > 0 && `After: ${action.needs.join(", ")}`,
@@ -156,7 +154,7 @@ const remarks = (action: Printed["Action"]) =>
   ].filter(Boolean);
 
 /** Nodes with the same action share a row. What destroys data comes first. */
-function Actions({ actions }: { actions: Printed["Action"][] }) {
+function Actions({ actions }: { actions: Api["Action"][] }) {
   const order = ["remove", "replace", "create", "start", "configure", "keep"];
   const sorted = actions.toSorted((a, b) => order.indexOf(a.verb) - order.indexOf(b.verb));
   return (
@@ -183,7 +181,7 @@ function Actions({ actions }: { actions: Printed["Action"][] }) {
   );
 }
 
-const Changes = ({ changes }: { changes: Printed["ResourceChange"][] }) => (
+const Changes = ({ changes }: { changes: Api["ResourceChange"][] }) => (
   <Table columns={["Change", "Resource and reason"]}>
     {changes.map(({ verb, kind, name, node, reason, risk }) => (
       <tr class="wraps">
@@ -208,7 +206,7 @@ const FileChange = ({
   change: { path, summary, nodes, diff },
   isOpen,
 }: {
-  change: Printed["FileChange"];
+  change: Api["FileChange"];
   isOpen: boolean;
 }) => (
   <details class="step" open={isOpen}>
@@ -231,19 +229,22 @@ const FileChange = ({
   </details>
 );
 
-function Approval({ plan, source, applied }: PlanProps & { plan: Printed["plan"] }) {
+function Approval({ plan, source, applied }: PlanProps & { plan: Api["PlanResult"] }) {
   const [losses, setLosses] = useState("");
-  const allowed = losses
-    .split(" ")
-    .filter(Boolean)
-    .map((loss) => `--allow-destroy=${loss}`);
-  const words = ["up", ...source.words, "--expect-plan", plan.hash, ...allowed];
+  const allowed = losses.split(" ").filter(Boolean);
+  const words = [
+    "up",
+    ...source.words,
+    "--expect-plan",
+    plan.hash,
+    ...allowed.map((loss) => `--allow-destroy=${loss}`),
+  ];
   return (
-    <CommandDialog
+    <OperationDialog
       title={`Apply the plan for ${plan.cluster}`}
       verb="Apply"
       words={words}
-      files={source.files}
+      order={{ kind: "up", ...source.request, apply: { expect_plan: plan.hash, allow_destroy: allowed } }}
       after={(succeeded) => applied(plan.cluster, succeeded)}
     >
       <p>{summary(plan)}. If the plan has changed since you saw it, nothing is done.</p>
@@ -255,7 +256,7 @@ function Approval({ plan, source, applied }: PlanProps & { plan: Printed["plan"]
           help="Only needed for protected nodes (enter their names), or to destroy more than a third of the cluster (enter the number)."
         />
       )}
-    </CommandDialog>
+    </OperationDialog>
   );
 }
 

@@ -1,28 +1,32 @@
 // Shows the services of a cluster and their voters, with the commands for each service.
 
 import type { Api } from "../api/types";
-import { CommandDialog, Opens } from "../parts/action";
+import { Opens, OperationDialog } from "../parts/action";
 import { Badge, Card, Table, toneOf } from "../parts/basics";
 import { nodeLink } from "../route";
 import { CauseAndRemedy, conditionOf } from "./health";
 
 type Status = Api["Status"];
 
-/** A command of `muster service`; `mode` follows the name of the service. */
-type Action = { label: string; verb: string; mode?: string; effect: string };
+/** With `mode`, its command is `muster service maintenance`. */
+type Action = { label: string; action: Api["ServiceAction"]; mode?: string; effect: string };
 
-const START: Action = { label: "Start", verb: "start", effect: "The voters choose a node for it." };
-const STOP: Action = { label: "Stop", verb: "stop", effect: "It then runs nowhere until it is started again." };
-const RESTART: Action = { label: "Restart", verb: "restart", effect: "Services that need it on its node restart too." };
+const START: Action = { label: "Start", action: "start", effect: "The voters choose a node for it." };
+const STOP: Action = { label: "Stop", action: "stop", effect: "It then runs nowhere until it is started again." };
+const RESTART: Action = {
+  label: "Restart",
+  action: "restart",
+  effect: "Services that need it on its node restart too.",
+};
 const MAINTAIN: Action = {
   label: "Begin maintenance",
-  verb: "maintenance",
+  action: "begin_maintenance",
   mode: "on",
   effect: "It and the services that run with it are no longer checked, restarted or moved.",
 };
 const SUPERVISE: Action = {
   label: "End maintenance",
-  verb: "maintenance",
+  action: "end_maintenance",
   mode: "off",
   effect: "It is checked again, and restarted if it is not running.",
 };
@@ -81,15 +85,16 @@ function Row({ status, service }: { status: Status; service: Status["services"][
       </td>
       <td>
         <div class="row">
-          {actions.map(({ label, verb, mode, effect }) => (
+          {actions.map(({ label, action, mode, effect }) => (
             <Opens label={label} name={`${label} ${name}`} key={label}>
-              <CommandDialog
+              <OperationDialog
                 title={`${label} ${name}`}
                 verb={label}
-                words={["service", verb, name, ...(mode ? [mode] : []), "-c", status.cluster]}
+                words={["service", ...(mode ? ["maintenance", name, mode] : [action, name]), "-c", status.cluster]}
+                order={{ kind: "service", cluster: status.cluster, action, name }}
               >
                 <p>{effect}</p>
-              </CommandDialog>
+              </OperationDialog>
             </Opens>
           ))}
         </div>

@@ -13,7 +13,7 @@ import { commandOf, itemName, outcomeText } from "./task-text";
 const FAILURES_SHOWN_MAX = 3;
 
 /** Returns a function that submits the task. Calling it again after a lost response creates no second one. */
-function useSubmission(spec: Api["TaskSpec"]) {
+function useSubmission(spec: Api["TaskSpecInput"]) {
   const key = useMemo(() => crypto.randomUUID(), [JSON.stringify(spec)]);
   return async () =>
     location.assign(`#/tasks/${(await post<Api["Tasks"]>("tasks", spec, { "idempotency-key": key })).ids}`);

@@ -6,8 +6,8 @@ import { between, bytes, duration, plural } from "../format";
 import { toneOf } from "../parts/basics";
 
 /** A task that no worker can run waits until somebody helps. */
-export const taskTone = ({ state, reason = "" }: Task) =>
-  state === "waiting" && /none of \d+ workers|no worker is connected|was drained or stopped/.test(reason)
+export const taskTone = ({ state, reason }: Task) =>
+  state === "waiting" && /none of \d+ workers|no worker is connected|was drained or stopped/.test(reason ?? "")
     ? "warn"
     : toneOf(state);
 
@@ -24,7 +24,12 @@ export const needsText = ({ needs, labels }: Api["TaskSpec"]) =>
     .filter(Boolean)
     .join(", ");
 
-export const outcomeText = ({ how, code, signal, message }: Api["Outcome"]) =>
+/** The fields of all kinds of outcome. */
+type Outcome = Api["Outcome"] & { code?: number; signal?: number; message?: string };
+
+export const isSuccess = ({ code }: Outcome) => code === 0;
+
+export const outcomeText = ({ how, code, signal, message }: Outcome) =>
   ({
     exited: `exit code ${code}`,
     signalled: `killed by signal ${signal}`,
@@ -38,7 +43,7 @@ export const outcomeText = ({ how, code, signal, message }: Api["Outcome"]) =>
   })[how];
 
 export const runTime = ({ started_at, ended_at, state }: Task) =>
-  started_at && state !== "waiting" && duration(between(started_at, ended_at));
+  started_at && state !== "waiting" && duration(between(started_at, ended_at ?? undefined));
 
 /** How the command line names an item: by its number in the range, or by its line. */
 export function itemName({ spec: { items } }: Task, index: number): number {

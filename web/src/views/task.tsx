@@ -22,7 +22,7 @@ import {
 } from "../parts/basics";
 import { linkWith, route } from "../route";
 import { TaskActions } from "./task-actions";
-import { commandOf, itemName, needsText, outcomeText, runTime, taskTone } from "./task-text";
+import { commandOf, isSuccess, itemName, needsText, outcomeText, runTime, taskTone } from "./task-text";
 
 const PAGE_ROWS = 25;
 /** Larger arrays show the output of one item at a time. */
@@ -120,7 +120,7 @@ function Items({ task }: { task: Task }) {
                   <td>
                     <a href={linkWith({ item })}>Item {itemName(task, item)}</a>
                   </td>
-                  <td class={`text marked ${outcome ? (outcome.code === 0 ? "good" : "bad") : "busy"}`}>
+                  <td class={`text marked ${outcome ? (isSuccess(outcome) ? "good" : "bad") : "busy"}`}>
                     {outcome ? outcomeText(outcome) : "running"}
                   </td>
                   <td>{worker}</td>
@@ -163,7 +163,7 @@ function Output({ task }: { task: Task }) {
           );
     let log = "";
     for await (const events of follow<Api["LogEvent"]>(path, signal)) {
-      log = appendLog(log, events.map((event) => decode(event.data)).join(""));
+      log = appendLog(log, events.map((event) => decode(event.type === "output" ? event.data : undefined)).join(""));
       if (events.some((event) => event.type === "end")) return yield log || "[no output]";
       yield log;
     }

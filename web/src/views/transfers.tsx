@@ -4,7 +4,7 @@ import { printed } from "../api/command";
 import { usePoll } from "../api/live";
 import type { Printed } from "../api/types";
 import { bytes, count, plural } from "../format";
-import { CommandDialog, Opens } from "../parts/action";
+import { Opens, OperationDialog } from "../parts/action";
 import { Badge, Bar, Card, Heading, Loaded, Table, Time, toneOf } from "../parts/basics";
 
 const WORDS = ["transfer", "ls"];
@@ -75,13 +75,14 @@ function Row({ transfer }: { transfer: Printed["Transfer"] }) {
       <td>
         {["scheduled", "running", "interrupted"].includes(state) && (
           <Opens label="Cancel" name={`Cancel transfer ${id}`} kind="danger">
-            <CommandDialog
+            <OperationDialog
               title={`Cancel transfer ${id}`}
               verb="Cancel transfer"
               words={["transfer", "cancel", transfer.id]}
+              order={{ kind: "transfer-cancel", ids: [transfer.id] }}
             >
               <p>Stops it, and removes its unfinished uploads. Complete files stay.</p>
-            </CommandDialog>
+            </OperationDialog>
           </Opens>
         )}
       </td>

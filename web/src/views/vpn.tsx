@@ -5,7 +5,7 @@ import { usePoll } from "../api/live";
 import type { Printed } from "../api/types";
 import { duration } from "../format";
 import { nodeSet } from "../node-set";
-import { CommandDialog, Opens } from "../parts/action";
+import { Opens, OperationDialog } from "../parts/action";
 import { Badge, Card, Loaded, Message, Table } from "../parts/basics";
 import { nodeLink } from "../route";
 
@@ -74,9 +74,14 @@ const People = ({ cluster, people }: { cluster: string; people: Status["people"]
           <td class="text">{problem}</td>
           <td>
             <Opens label="Remove" name={`Remove ${name}`} kind="danger">
-              <CommandDialog title={`Remove ${name}`} verb="Remove" words={["vpn", "peer", "rm", name, "-c", cluster]}>
+              <OperationDialog
+                title={`Remove ${name}`}
+                verb="Remove"
+                words={["vpn", "peer", "rm", name, "-c", cluster]}
+                order={{ kind: "vpn-peer-rm", cluster, name }}
+              >
                 <p>The profile stops working, and its connections end at once.</p>
-              </CommandDialog>
+              </OperationDialog>
             </Opens>
           </td>
         </tr>

@@ -4,15 +4,15 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::routing::get;
 use axum::{Json, Router};
-use muster_api::{Permission, StatusDocument};
+use muster_api::{Event, Permission, StatusDocument};
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
 use muster_cluster::documents::list;
 use muster_cluster::health::{self, Checks};
-use muster_server::{Controller, Problem};
+use muster_server::{Controller, Description, Problem};
 use muster_types::ClusterName;
 
-use crate::events::events;
+use crate::events::{Asked, events};
 use crate::nodes;
 use crate::state_watch::Watched;
 
@@ -25,6 +25,26 @@ pub(super) fn add(controller: &mut Controller, context: &Context, state: Watched
     controller.routes(Permission::Read, routes);
     let routes = Router::new().route("/api/v1/clusters/{name}/events", get(events));
     controller.routes(Permission::Read, routes.with_state((context.clone(), state)));
+}
+
+pub(super) fn describe(api: &mut Description) {
+    api.add("GET /api/v1/clusters", "listClusters", "All clusters, as `muster ls --json`")
+        .needs(Permission::Read)
+        .returns::<list::ClusterList>(200);
+    api.add("GET /api/v1/clusters/{name}", "showCluster", "Every node of a cluster, as `muster status --json`")
+        .needs(Permission::Read)
+        .part::<String>("name", "The cluster")
+        .returns::<StatusDocument>(200);
+    api.add("GET /api/v1/clusters/{name}/nodes/{node}", "nodeDetails", "The phases and configuration steps of a node")
+        .needs(Permission::Read)
+        .part::<String>("name", "The cluster")
+        .part::<String>("node", "The node")
+        .returns::<nodes::NodeDetails>(200);
+    api.add("GET /api/v1/clusters/{name}/events", "clusterEvents", "The events of a cluster, one on each line")
+        .needs(Permission::Read)
+        .part::<String>("name", "The cluster")
+        .query::<Asked>()
+        .returns_as::<Event>(200, "application/jsonl");
 }
 
 async fn list_clusters(State(context): State<Context>) -> Result<Json<list::ClusterList>, Problem> {

@@ -25,9 +25,10 @@ use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
 use muster_cluster::controller_dir::ControllerDir;
-use muster_server::{Caller, ConnectionLimits, Controller, Duplex, LimitReached, Problem, Session};
+use muster_server::{Caller, ConnectionLimits, Controller, Description, Duplex, LimitReached, Problem, Session};
 use muster_stdx::{OnError, Supervisor, chain};
 use nix::sys::termios::{LocalFlags, OutputFlags, SetArg, tcgetattr, tcsetattr};
+use schemars::JsonSchema;
 use serde::Deserialize;
 use tempfile::TempDir;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
@@ -80,8 +81,6 @@ pub(super) fn add(controller: &mut Controller, context: &Context, parse: Parse) 
         places: ConnectionLimits::new(COMMANDS_MAX, COMMANDS_EACH_MAX),
         owner_places: ConnectionLimits::new(COMMANDS_MAX, COMMANDS_MAX),
     });
-    // Deletes files that a killed controller left behind.
-    fs_err::remove_dir_all(ControllerDir::of(&context.paths).files()).ok();
     // The permission depends on the command, so it is checked after parsing.
     let routes = Router::new().route("/api/v1/commands", post(take).get(take)).with_state(commands);
     controller.routes(Permission::Read, routes);
@@ -92,7 +91,28 @@ pub(super) fn add(controller: &mut Controller, context: &Context, parse: Parse) 
     });
 }
 
-#[derive(Debug, Deserialize)]
+pub(super) fn describe(api: &mut Description) {
+    api.inputs().subschema_for::<CommandRequest>();
+    api.add("POST /api/v1/commands", "runCommand", "Runs a command line for a terminal; programs use operations instead")
+        .needs(Permission::Read)
+        .note(
+            "Upgrades the connection to `muster-command`. Frames follow in both directions: kind (1 byte), length (4 bytes, big \
+             endian), payload. The first frames to the controller (kind 0) hold a CommandRequest as JSON in parts, and an empty \
+             one ends it. Then 1 is input, 2 its end, 5 a window size, 6 the number of a signal; from the controller, 3 is \
+             output, 4 errors, and 7 the exit. Many commands need more than the permission `read`.",
+        )
+        .query::<Asked>()
+        .returns_nothing(101);
+    api.add("GET /api/v1/commands", "runCommandInBrowser", "Runs a command line over a WebSocket")
+        .needs(Permission::Read)
+        .note(
+            "The frames of `POST` travel in binary messages of at most 1 MiB, split at any point. Offer the protocol \
+             `muster-command`, and `bearer.TOKEN` instead of the header `Authorization`.",
+        )
+        .returns_nothing(101);
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
 struct Asked {
     /// The client's state folder, if the client expects a controller for it.
     state: Option<PathBuf>,
@@ -145,7 +165,7 @@ async fn take(
 }
 
 /// Whether the caller could change the state files directly.
-fn is_owner(caller: &Caller) -> bool {
+pub(crate) fn is_owner(caller: &Caller) -> bool {
     caller.role == Role::Admin && caller.uid.is_some()
 }
 
@@ -193,12 +213,6 @@ impl Commands {
         }
         // The owner sends files only from a browser; they are treated like those of a remote client.
         let is_own = is_owner(caller) && request.files.is_empty();
-        if is_own && request.env.is_empty() {
-            // Browsers have no environment, but secrets and providers may need one.
-            let ours =
-                std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-            request.env = ours.filter(|(name, _)| !FORWARDED_VARIABLES.contains(&name.as_str())).collect();
-        }
         // Remote clients may only refer to files that they sent, not to files of the controller's machine.
         let root = if is_own {
             None
@@ -207,18 +221,7 @@ impl Commands {
             let unpacked = folder(&files).and_then(|root| unpack(&mut request, root.path()).map(|()| root));
             Some(unpacked.map_err(|failure| refused(failure.status(), failure.message()))?)
         };
-        let theirs = request.env.iter().filter(|(name, _)| is_own || FORWARDED_VARIABLES.contains(&name.as_str()));
-        let mut env: BTreeMap<String, String> = theirs.map(|(name, value)| (name.clone(), value.clone())).collect();
-        for name in OURS {
-            env.remove(name);
-            env.extend(std::env::var(name).ok().map(|value| (name.to_owned(), value)));
-        }
-        env.insert(DIRECT.to_owned(), "true".to_owned());
-        if let Some(root) = &root {
-            env.insert(CALLER.to_owned(), caller.name.clone());
-            env.insert(ROLE.to_owned(), caller.role.to_string());
-            env.insert(UPLOAD_ROOT.to_owned(), root.path().to_string_lossy().into_owned());
-        }
+        let mut env = environment(caller, std::mem::take(&mut request.env), root.as_ref().map(TempDir::path));
         if !line.takes_keys {
             env.insert(CLIENT_HAS_TERMINAL.to_owned(), "1".to_owned());
         }
@@ -229,6 +232,31 @@ impl Commands {
         let order = ExecRequest { command, env, cwd, user: None, tty: request.window };
         Ok((order, Pipes { stdin, stdout, stderr }, root))
     }
+}
+
+/// The environment of a process that works for a caller. With `uploads`, it can read only the files in that folder.
+pub(crate) fn environment(
+    caller: &Caller,
+    mut env: BTreeMap<String, String>,
+    uploads: Option<&Path>,
+) -> BTreeMap<String, String> {
+    if let Some(root) = uploads {
+        env.retain(|name, _| FORWARDED_VARIABLES.contains(&name.as_str()));
+        env.insert(CALLER.to_owned(), caller.name.clone());
+        env.insert(ROLE.to_owned(), caller.role.to_string());
+        env.insert(UPLOAD_ROOT.to_owned(), root.to_string_lossy().into_owned());
+    } else if env.is_empty() {
+        // Browsers have no environment, but secrets and providers may need one.
+        let ours =
+            std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+        env = ours.filter(|(name, _)| !FORWARDED_VARIABLES.contains(&name.as_str())).collect();
+    }
+    for name in OURS {
+        env.remove(name);
+        env.extend(std::env::var(name).ok().map(|value| (name.to_owned(), value)));
+    }
+    env.insert(DIRECT.to_owned(), "true".to_owned());
+    env
 }
 
 async fn read(reader: &mut (impl AsyncRead + Unpin), buffer: &mut BytesMut) -> Result<CommandRequest, String> {

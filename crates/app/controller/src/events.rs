@@ -11,6 +11,7 @@ use muster_app::error::Failure;
 use muster_cluster::context::Context;
 use muster_server::Problem;
 use muster_types::ClusterName;
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::clusters::{known, problem};
@@ -23,9 +24,11 @@ const NEWS_MAX: usize = 10_000;
 /// Interval of blank lines, which show that the stream is alive.
 const HEARTBEAT: Duration = Duration::from_secs(10);
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 pub(super) struct Asked {
+    /// The number of events from the end; default: 1000.
     lines: Option<usize>,
+    /// Keep sending new events; blank lines show that the stream is alive.
     #[serde(default)]
     follow: bool,
 }

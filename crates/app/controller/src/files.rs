@@ -11,10 +11,7 @@ use muster_app::paths::plain;
 /// Stores the files of a request in its own folder, with the same paths as on the client, and replaces paths in the
 /// arguments by the new ones.
 pub(crate) fn unpack(request: &mut CommandRequest, root: &Path) -> Result<(), Failure> {
-    let here = |path: &Path| {
-        let parts = path.components().filter(|part| matches!(part, Component::Normal(_)));
-        root.join(parts.collect::<PathBuf>())
-    };
+    let here = |path: &Path| below(root, path);
     for file in &request.files {
         let path = here(&file.path);
         muster_stdx::create_private_dir(path.parent().unwrap_or(root))?;
@@ -31,6 +28,11 @@ pub(crate) fn unpack(request: &mut CommandRequest, root: &Path) -> Result<(), Fa
     request.folder = here(&request.folder);
     muster_stdx::create_private_dir(&request.folder)?;
     Ok(())
+}
+
+/// The place of a client's path among its uploaded files.
+pub fn below(root: &Path, path: &Path) -> PathBuf {
+    root.join(path.components().filter(|part| matches!(part, Component::Normal(_))).collect::<PathBuf>())
 }
 
 #[cfg(test)]

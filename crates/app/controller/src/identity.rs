@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::time::Duration;
 
+use axum::Router;
+use axum::routing::get;
 use muster_app::error::Failure;
 use muster_pki::Authority;
-use muster_server::Controller;
+use muster_server::{Controller, Description};
 use muster_transport::{ServerCertificate, ServerTls, fingerprint};
 
 use super::Endpoint;
@@ -23,6 +25,18 @@ pub(super) fn open(authority: &Authority, endpoint: &Endpoint) -> Result<Identit
     let tls =
         ServerTls::open_to_all(authority.ca_pem(), certificate(authority, endpoint)?).map_err(anyhow::Error::from)?;
     Ok(Identity { tls, fingerprint: fingerprint(authority.ca_der()) })
+}
+
+/// For clients whose TLS library needs the certificate of the CA, but that know only its fingerprint.
+pub(super) fn publish(controller: &mut Controller, authority: &Authority) {
+    let pem = authority.ca_pem().to_owned();
+    controller.public_routes(Router::new().route("/api/v1/ca", get(move || std::future::ready(pem.clone()))));
+}
+
+pub(super) fn describe(api: &mut Description) {
+    api.add("GET /api/v1/ca", "caCertificate", "The certificate of the controller's CA, in PEM")
+        .note("Trust it only if the SHA-256 of its DER is the fingerprint that `muster serve` prints.")
+        .returns_as::<String>(200, "text/plain");
 }
 
 /// Renews the certificate while the controller runs. Open connections are not affected.

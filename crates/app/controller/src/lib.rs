@@ -10,6 +10,8 @@ mod metrics;
 mod monitoring;
 mod nodes;
 mod notify;
+pub mod openapi;
+pub mod operations;
 mod reconcilers;
 mod schedules;
 mod state_watch;
@@ -31,9 +33,11 @@ use muster_cluster::controller_dir::{ControllerDir, Served};
 use muster_server::{Controller, ListenError, Listening};
 use schemars::JsonSchema;
 use serde::Serialize;
+use tokio_util::sync::CancellationToken;
 
 use crate::commands::CommandLine;
 use crate::interfaces::Interface;
+use crate::operations::Examine;
 
 pub use crate::notify::NotifyOptions;
 
@@ -84,6 +88,8 @@ muster_app::documents! {
 pub struct Program<'a> {
     /// Reads the command line of a client, without the program's name. The error is a message for the client.
     pub parse: fn(&[String]) -> Result<CommandLine, String>,
+    /// Checks the request for an operation.
+    pub examine: Examine,
     /// Interfaces besides the controller's own.
     pub interfaces: &'a [&'a dyn Interface],
     /// Called as soon as the controller accepts connections.
@@ -103,6 +109,8 @@ async fn add_parts(
     schedules::add(controller, context, state.clone(), queue.clone());
     reconcilers::add(controller, context, &state, &queue, options)?;
     clusters::add(controller, context, state.clone());
+    operations::remove_unused_uploads(context);
+    operations::add(controller, context, program.examine);
     commands::add(controller, context, program.parse);
     for interface in program.interfaces {
         interface.add(controller, Arc::new(queue.clone()), context).await?;
@@ -120,6 +128,7 @@ pub async fn serve(options: Options, program: Program<'_>, context: &Context) ->
     let mut controller = Controller::new(dir.operators());
     let nodes = add_parts(&mut controller, context, &options, program).await?;
     let identity = identity::open(&dir.authority()?, &options.endpoint)?;
+    identity::publish(&mut controller, &dir.authority()?);
     identity::keep_renewed(&mut controller, dir.authority()?, &options.endpoint, identity.tls.clone());
     let failed = |error: muster_server::ListenError| {
         let hint = "choose another address with `--listen`, or stop the program that uses it";
@@ -135,6 +144,25 @@ pub async fn serve(options: Options, program: Program<'_>, context: &Context) ->
     fs_err::remove_file(&dir.socket).ok();
     result.map_err(anyhow::Error::from)?;
     Ok(ExitStatus::DONE)
+}
+
+/// Serves only clusters and operations, at a socket for one client. It repairs nothing, and may run beside a controller.
+pub async fn serve_operations(
+    socket: &Path,
+    examine: Examine,
+    on_ready: impl FnOnce(),
+    until: CancellationToken,
+    context: &Context,
+) -> Result<(), Failure> {
+    let mut controller = Controller::new(ControllerDir::of(&context.paths).operators());
+    let state = state_watch::add(&mut controller, context)?;
+    clusters::add(&mut controller, context, state);
+    operations::add(&mut controller, context, examine);
+    let listening = Listening::bind_unix(socket, None).map_err(anyhow::Error::from)?;
+    on_ready();
+    let result = controller.run(vec![listening], until).await;
+    fs_err::remove_file(socket).ok();
+    Ok(result.map_err(anyhow::Error::from)?)
 }
 
 fn socket(dir: &ControllerDir, group: Option<&str>, context: &Context) -> Result<Listening, Failure> {

@@ -14,6 +14,7 @@ use muster_cluster::open::Opened;
 use muster_server::Problem;
 use muster_store::NodeRecord;
 use muster_types::{NodeName, Phase, Timestamp};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::clusters::{known, problem};
@@ -29,7 +30,7 @@ pub(crate) struct NodePath {
     node: String,
 }
 
-#[derive(Debug, Default, Serialize)]
+#[derive(Debug, Default, Serialize, JsonSchema)]
 pub(crate) struct NodeDetails {
     /// Oldest first.
     phases: Vec<PhaseStart>,
@@ -42,7 +43,7 @@ pub(crate) struct NodeDetails {
     agent_error: Option<String>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 struct PhaseStart {
     phase: Phase,
     at: Timestamp,
@@ -50,7 +51,8 @@ struct PhaseStart {
 }
 
 /// Without the step's hash, which would let readers test guesses of secrets.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "NodeStep")]
 struct Step {
     id: String,
     outcome: StepOutcome,

@@ -43,7 +43,8 @@ async fn choose(copy: &Copy<'_>) -> Result<Summary, Failure> {
     let remote: Vec<Remote> = sources.iter().filter_map(|place| place.remote().cloned()).collect();
     let has_url = sources.iter().chain([&target]).any(|place| matches!(place, CopyPath::Url(_)));
     let between = "a path on nodes is NODES:/PATH; copy to this machine first, and from there to other nodes";
-    let words = || sources.iter().map(CopyPath::word).collect::<Result<Vec<_>, _>>();
+    let word = |path: &CopyPath| path.word(request.is_background);
+    let words = || sources.iter().map(word).collect::<Result<Vec<_>, _>>();
     match target.remote() {
         to if request.is_background && (to.is_some() || !remote.is_empty()) => Err(Failure::usage(
             "`--background` does not work with nodes",
@@ -51,12 +52,12 @@ async fn choose(copy: &Copy<'_>) -> Result<Summary, Failure> {
         )),
         Some(to) if remote.is_empty() && request.has_hosts => Box::pin(machines::upload(copy, words()?, to)).await,
         Some(to) if remote.is_empty() => Box::pin(to_nodes::upload(copy, words()?, to)).await,
-        None if remote.len() == sources.len() => Box::pin(machines::download(copy, &remote, &target.word()?)).await,
+        None if remote.len() == sources.len() => Box::pin(machines::download(copy, &remote, &word(&target)?)).await,
         _ if !remote.is_empty() => Err(Failure::usage("cannot copy between nodes", between)),
         _ if !has_url => {
             Err(Failure::usage("none of the paths is on a node or a URL", "a path on nodes is NODES:/PATH"))
         }
-        _ => Box::pin(between_systems(copy, words()?, target.word()?)).await,
+        _ => Box::pin(between_systems(copy, words()?, word(&target)?)).await,
     }
 }
 

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use muster_app::env::UPLOAD_ROOT;
 use muster_app::error::Failure;
+use muster_app::paths::plain;
 use muster_storage::{Location, name};
 
 use crate::request::failure;
@@ -47,17 +48,23 @@ impl CopyPath {
         if let Self::Remote(remote) = self { Some(remote) } else { None }
     }
 
-    /// A URL, or an absolute path. A controller must not copy its own files for clients on other machines.
-    pub(crate) fn word(&self) -> Result<String, Failure> {
+    /// A URL, or an absolute path. A controller must not copy its own files for clients on other machines, but
+    /// only those that they have sent, which are gone when a copy in the background begins.
+    pub(crate) fn word(&self, is_background: bool) -> Result<String, Failure> {
         let word = match self {
             Self::Here(path) => &name::from_path(path),
             Self::Remote(Remote { path, .. }) | Self::Url(path) => path,
         };
-        if std::env::var_os(UPLOAD_ROOT).is_some() && Location::parse(word).map_err(failure)?.is_local() {
+        let absolute = Location::absolute(word).map_err(failure)?;
+        if let Some(root) = std::env::var_os(UPLOAD_ROOT)
+            && Location::parse(word).map_err(failure)?.is_local()
+            && (is_background || !plain(&name::to_path(&absolute)).starts_with(root))
+        {
             let message = format!("`{word}` is a path on this machine, but the copy would run on the controller");
-            return Err(Failure::usage(message, "add `--context local`"));
+            let hint = if is_background { "add `--context local`" } else { "send the files, and use relative paths" };
+            return Err(Failure::usage(message, hint));
         }
-        Location::absolute(word).map_err(failure)
+        Ok(absolute)
     }
 }
 

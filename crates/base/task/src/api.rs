@@ -7,13 +7,13 @@ use serde::{Deserialize, Serialize};
 use crate::{ItemCounts, Output, RunId, Stream, TaskId, TaskSet, TaskSpec, TaskView};
 
 /// The tasks that a request selected or changed.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Tasks {
     pub ids: TaskSet,
 }
 
 /// A page of tasks, newest first.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct TaskPage {
     pub tasks: Vec<TaskView>,
     /// Set if there may be more tasks: request the next page with `before` set to this.
@@ -21,7 +21,7 @@ pub struct TaskPage {
     pub next: Option<TaskId>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CancelRequest {
     pub ids: TaskSet,
     #[serde(default)]

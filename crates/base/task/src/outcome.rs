@@ -71,7 +71,7 @@ impl fmt::Display for Outcome {
 }
 
 /// A worker's report of a finished run; all of its processes have ended when this is sent.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Ended {
     pub run: RunId,
     pub outcome: Outcome,

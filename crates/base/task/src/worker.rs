@@ -42,7 +42,7 @@ pub struct WorkerView {
     pub attach: Attach,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Attached {
     pub worker: WorkerId,
     /// The duration of a lease, counted from sending the last request that was answered. Three exchanges should fit into it.
@@ -51,7 +51,7 @@ pub struct Attached {
 
 /// The body of `POST /api/v1/workers/{id}/exchange`. It is answered immediately if there is news, otherwise after `wait_ms`.
 /// A worker whose lease has expired gets 410 (`QueueError::Gone`): it has already ended its processes, and attaches again.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Exchange {
     /// The operator who sends it, as set by the controller.
     #[serde(skip)]
@@ -73,7 +73,7 @@ pub struct Exchange {
     pub started: Vec<RunId>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Reply {
     /// A reply whose number is not above that of the last one received contains nothing new.
     pub number: u64,
@@ -89,7 +89,8 @@ pub struct Reply {
     pub stop: Vec<Stop>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "AssignedRun")]
 pub struct Run {
     pub id: RunId,
     /// The number of the reply that first included it. If not above `Exchange::seen`, the worker already had it, and ignores it.
@@ -99,7 +100,8 @@ pub struct Run {
     pub value: Option<String>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "RunToStop")]
 pub struct Stop {
     pub run: RunId,
     /// The reason, for the log.
@@ -108,7 +110,7 @@ pub struct Stop {
 
 /// An item of the list posted to `/api/v1/workers/{id}/output`: what runs write while they are running, for
 /// `muster task logs -f`, and everything beyond `output_bytes_max`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OutputChunk {
     pub run: RunId,
     pub stream: Stream,

@@ -22,6 +22,10 @@ fn all() -> impl Iterator<Item = &'static DocumentType> {
     std::iter::once(muster_console::documents::DOCUMENTS).chain(of_commands).flatten()
 }
 
+pub(crate) fn find(name: &str) -> Option<&'static DocumentType> {
+    all().find(|document| document.name == name)
+}
+
 /// In alphabetical order.
 pub(crate) fn names() -> Vec<&'static str> {
     let mut names: Vec<&str> = all().map(|document| document.name).collect();
@@ -51,7 +55,7 @@ pub(crate) fn schema(name: &str) -> Option<Schema> {
             definitions.insert((*name).to_owned(), definition);
         }
     } else {
-        let document = all().find(|document| document.name == name)?;
+        let document = find(name)?;
         let made = (document.schema)(&mut generator).as_object().cloned().unwrap_or_default();
         made.into_iter().for_each(|(key, value)| drop(schema.insert(key, value)));
     }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use muster_app::exit::ExitStatus;
 
-use crate::providers::REGISTRY;
+use crate::providers::{REGISTRY, create_ec2_group};
 
 /// One name per line. `muster compat setup-links` creates the links.
 pub(crate) const NAMES: &[Name] = &[
@@ -17,11 +17,8 @@ pub(crate) const NAMES: &[Name] = &[
     Name { word: "occopus-rest-service", about: "serve Occopus' REST interface", run: occopus },
     Name { word: "gislab-cluster", about: "Serf's command line, by the name that GIS.lab gives it", run: serf },
     Name { word: "serf", about: "Serf's command line", run: serf },
-    Name {
-        word: "sirikata-cluster",
-        about: "its commands for services and ad-hoc clusters",
-        run: muster_sirikata::run,
-    },
+    Name { word: "sirikata-cluster", about: "the commands of sirikata-cluster", run: sirikata },
+    Name { word: "sirikata-cluster.py", about: "the same, by the name of its script", run: sirikata },
 ];
 
 #[derive(Debug)]
@@ -36,6 +33,10 @@ fn occopus(called: &str, words: Vec<OsString>) -> ExitStatus {
     muster_compat_occopus::run(called, words, REGISTRY)
 }
 
+fn sirikata(called: &str, words: Vec<OsString>) -> ExitStatus {
+    muster_sirikata::run(called, words, create_ec2_group)
+}
+
 fn serf(called: &str, words: Vec<OsString>) -> ExitStatus {
     ExitStatus(muster_serf::run(called, words))
 }
@@ -43,8 +44,6 @@ fn serf(called: &str, words: Vec<OsString>) -> ExitStatus {
 /// Finds the name that the program was called by, if it is not `muster`; `called` is the first word of the command line.
 pub(crate) fn called(called: Option<&OsStr>) -> Option<&'static Name> {
     let file = Path::new(called?).file_name()?;
-    // The manual of sirikata-cluster calls it by the name of its script.
-    let file = if file == "sirikata-cluster.py" { OsStr::new("sirikata-cluster") } else { file };
     NAMES.iter().find(|name| file == name.word)
 }
 
@@ -58,7 +57,7 @@ mod tests {
         assert_eq!(name("/usr/local/bin/occopus-import"), Some("occopus-import"));
         assert_eq!(name("occopus-import"), Some("occopus-import"));
         assert_eq!(name("/opt/occopus-import/muster"), None);
-        assert_eq!(name("./sirikata-cluster.py"), Some("sirikata-cluster"));
+        assert_eq!(name("./sirikata-cluster.py"), Some("sirikata-cluster.py"));
         assert_eq!(name("muster"), None);
         assert_eq!(called(None).map(|name| name.word), None);
     }

@@ -148,6 +148,7 @@ struct ExecPrinter {
 impl OutputSink for ExecPrinter {
     fn delivery(&self) -> Delivery {
         match self.printer.format {
+            Format::Json if self.printer.capture.is_some() => Delivery::LinesAndResult,
             Format::Json => Delivery::Result,
             Format::Text if self.machines == 1 => Delivery::Bytes,
             Format::Text | Format::JsonLines => Delivery::Lines,
@@ -161,7 +162,9 @@ impl OutputSink for ExecPrinter {
     fn line(&self, node: &str, stream: LogStream, text: &str, goes_on: bool) {
         let Self { printer, width, .. } = self;
         let name = format!("{node:<width$}");
-        if !printer.is_text() {
+        if let Some(capture) = &printer.capture {
+            capture.output(node, stream, text);
+        } else if !printer.is_text() {
             // Names and strings can always be serialised.
             printer.json_line(&Line::Output { v: EVENT_VERSION, node, stream, text, goes_on }).ok();
         } else if stream == LogStream::Stderr {

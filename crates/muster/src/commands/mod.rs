@@ -49,10 +49,12 @@ pub(crate) mod reference;
 pub(crate) mod render;
 pub(crate) mod restore;
 pub(crate) mod rtt;
+pub(crate) mod run_operation;
 pub(crate) mod scale;
 pub(crate) mod schema;
 pub(crate) mod serf;
 pub(crate) mod serve;
+pub(crate) mod serve_operations;
 pub(crate) mod service;
 pub(crate) mod setup_links;
 pub(crate) mod shell;
@@ -68,6 +70,7 @@ pub(crate) mod transfer;
 pub(crate) mod transfer_runner;
 pub(crate) mod up;
 pub(crate) mod upgrade;
+pub(crate) mod uploads;
 pub(crate) mod validate;
 pub(crate) mod volume;
 pub(crate) mod vpn;
@@ -205,6 +208,9 @@ commands! {
     Occopus(occopus),
     Reaper(reaper),
     CopyRelay(copy_relay),
+    RunOperation(run_operation),
+    ServeOperations(serve_operations),
+    ListUploads(uploads),
     TaskData(task_data),
     TransferRunner(transfer_runner),
     GenerateReference(reference),

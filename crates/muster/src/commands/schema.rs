@@ -14,7 +14,9 @@ use serde_json::Value;
 use crate::cli::documents;
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
 
-/// Print the JSON Schema of cluster files, or of the `--json` output of a command
+const OPENAPI: &str = "openapi";
+
+/// Print the JSON Schema of cluster files or of the `--json` output of a command, or the description of the HTTP API
 ///
 /// Editors use it to complete and check cluster files; most of them find it with a first line
 /// `# yaml-language-server: $schema=muster.schema.json`. Some mistakes are found only by `muster validate`.
@@ -24,11 +26,12 @@ use crate::declaration::{Declaration, Execution, Route, Run, Section};
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  muster file schema > muster.schema.json\n  muster file schema -o muster.schema.json\n  \
-                        muster file schema status             output of `muster status --json`\n  muster file schema task-ls"
+                        muster file schema status             output of `muster status --json`\n  muster file schema task-ls\n  \
+                        muster file schema openapi            the HTTP API"
 )]
 pub(crate) struct Args {
-    /// The command whose `--json` output to describe; default: cluster files
-    #[arg(value_parser = PossibleValuesParser::new(documents::names().into_iter().chain([documents::ALL])))]
+    /// The command whose `--json` output to describe, or `openapi`; default: cluster files
+    #[arg(value_parser = PossibleValuesParser::new(documents::names().into_iter().chain([documents::ALL, OPENAPI])))]
     document: Option<String>,
     /// Write the schema to this file
     #[arg(short, long, value_name = "FILE")]
@@ -43,7 +46,8 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 };
 
 fn run(args: &Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    let schema = match &args.document {
+    let schema = match args.document.as_deref() {
+        Some(OPENAPI) => muster_controller::openapi::document(documents::find),
         Some(name) => documents::schema(name).expect("clap knows the names").into(),
         None => of_cluster_files(context)?,
     };

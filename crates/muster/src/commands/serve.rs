@@ -148,6 +148,7 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
             interfaces.extend(data.iter().map(|data| data as &dyn Interface));
             let program = Program {
                 parse: command_line,
+                examine: crate::operation::examine,
                 interfaces: &interfaces,
                 on_ready: &|announced| announce(announced, &context.printer),
             };

@@ -47,6 +47,12 @@ fn the_commands_of_the_guide_to_the_controller_work() {
 }
 
 #[test]
+fn the_commands_of_the_guide_to_the_api_work() {
+    require_nodes();
+    assert!(follow("docs/guides/api.md", &new_sandbox()) > 2);
+}
+
+#[test]
 fn the_commands_of_the_guide_to_cluster_files_work() {
     assert!(follow("docs/guides/cluster-files.md", &new_sandbox()) > 2);
 }

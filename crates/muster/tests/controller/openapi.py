@@ -17,7 +17,7 @@ for error in OpenAPIV31SpecValidator(document).iter_errors():
 for answer in given["answers"]:
     place = f"{answer['path']} {answer['status']}"
     responses = document["paths"][answer["path"]]["get"]["responses"]
-    described = responses.get(answer["status"])
+    described = responses.get(answer["status"] if answer["status"] < "400" else "default")
     if described is None:
         print(f"{place}: not described")
         continue

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use serde_json::Value;
+use muster_testkit::{PATIENCE, wait_for};
+use serde_json::{Value, json};
 
 use crate::openapi::ROOT;
 use crate::{Serving, curl, new_sandbox, utf8};
@@ -64,7 +65,20 @@ fn each_route_takes_the_permission_that_the_document_names() {
         let words = ["--cacert", utf8(&authority), "-X", &method.to_uppercase(), "-H", &header, "-m", "60", "-D", "-"];
         curl(&words, &format!("https://{}{}", serving.address, fill(path)))
     };
-    for (path, operations) in paths.iter().filter(|(path, _)| *path != "/health") {
+    let is_public = |path: &str| ["/health", "/api/v1/ca"].contains(&path);
+    for (path, operations) in paths.iter().filter(|(path, _)| is_public(path)) {
+        assert_eq!((ask("get", path, "nobody").0.as_str(), &operations["get"]["security"]), ("200", &json!([])));
+    }
+    let for_admins = [("ca-revoke", r#"{"ca":"none","certificates":["1"]}"#), ("transfer-cancel", r#"{"ids":["1"]}"#)];
+    for (kind, body) in for_admins {
+        let statuses = tokens.each_ref().map(|token| {
+            let header = format!("Authorization: Bearer {}", token.trim());
+            let url = format!("https://{}/api/v1/operations/{kind}", serving.address);
+            curl(&["--cacert", utf8(&authority), "-H", &header, "-d", body], &url).0
+        });
+        assert_eq!(statuses, ["403", "403", "403", "202"], "{kind}");
+    }
+    for (path, operations) in paths.iter().filter(|(path, _)| !is_public(path)) {
         for method in METHODS {
             let sandbox = format!("{method} {path}");
             let Some(operation) = operations.get(method) else {
@@ -82,5 +96,7 @@ fn each_route_takes_the_permission_that_the_document_names() {
             }
         }
     }
+    let have_ended = || !serving.ask(&[], "/api/v1/operations").1.contains(r#""state":"running""#);
+    wait_for("the end of the operations", PATIENCE, || have_ended().then_some(()));
     serving.end().success();
 }

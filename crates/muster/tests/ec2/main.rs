@@ -10,6 +10,7 @@ mod guides;
 mod jobs;
 mod occopus;
 mod simulated;
+mod sirikata;
 
 use muster_testkit::PATIENCE;
 use muster_testkit::ec2::Ec2Server;

@@ -16,7 +16,7 @@ pub const GENERATION_HEADER: &str = "muster-generation";
 pub const NO_QUEUE: &str = "-";
 
 /// The body of every response that reports an error.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ApiError {
     pub code: String,
     pub message: String,
@@ -92,7 +92,7 @@ pub struct Ticket {
 }
 
 /// The resources of a node: what it may use, not what the underlying hardware has.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct NodeFacts {
     pub cpus: u32,
     pub memory_bytes: u64,
@@ -389,7 +389,7 @@ pub struct ExecHead {
     pub words_bytes: usize,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WindowSize {
     pub columns: u16,
     pub rows: u16,

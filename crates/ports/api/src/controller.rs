@@ -101,7 +101,7 @@ impl std::str::FromStr for Role {
 }
 
 /// The response to `GET /api/v1/health`: shows that the controller responds, and how it identified the client.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Health {
     /// The version of the program.
     pub version: String,
@@ -115,7 +115,7 @@ pub struct Health {
 /// A command line for the controller to run. It is sent in the first frames after the upgrade of `POST
 /// /api/v1/commands` (`Upgrade: muster-command`), as JSON in parts, ended by an empty frame. Further frames are the same as
 /// for `exec`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CommandRequest {
     /// Arguments without the program's name.
     pub words: Vec<String>,
@@ -135,7 +135,7 @@ pub struct CommandRequest {
 }
 
 /// A file that is sent with a command.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SentFile {
     /// Absolute, without `..`.
     pub path: PathBuf,

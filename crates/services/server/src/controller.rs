@@ -20,10 +20,12 @@ use prometheus_client::registry::Registry;
 use tokio_util::sync::CancellationToken;
 
 use crate::auth::{AuthState, Caller, Guard, check};
-use crate::errors::Problem;
+use crate::errors::{Problem, errors_as_json, refuse_oversized};
 use crate::listen::Listening;
+use crate::openapi::Description;
 use crate::operators::Operators;
 use crate::sessions::Invitations;
+use crate::sign_in::SignedIn;
 use crate::web_page;
 
 /// Time that services have to reach a point where they can resume later.
@@ -83,6 +85,34 @@ impl Controller {
         self.guard(Some(needed), routes);
     }
 
+    /// Adds routes that need no authentication.
+    pub fn public_routes(&mut self, routes: Router) {
+        self.api = std::mem::take(&mut self.api).merge(routes);
+    }
+
+    /// Describes the routes that every controller has.
+    pub fn describe(api: &mut Description) {
+        api.add("GET /health", "alive", "Health check of the controller").returns_as::<String>(200, "text/plain");
+        api.add("GET /metrics", "metrics", "Metrics for Prometheus")
+            .needs(Permission::Read)
+            .returns_as::<String>(200, "application/openmetrics-text");
+        api.add("GET /api/v1/health", "health", "Information about the controller, and the identity of the caller")
+            .needs(None)
+            .returns::<Health>(200);
+        api.add("POST /api/v1/session", "signIn", "Exchanges an operator's token for one that a browser may store")
+            .needs(Permission::Read)
+            .note("It ends after 12 hours, with the controller, or when the operator is removed or gets another role.")
+            .returns::<SignedIn>(200);
+        api.add(
+            "DELETE /api/v1/session",
+            "signOut",
+            "Ends the session whose token is sent, with its commands and streams",
+        )
+        .needs(Permission::Read)
+        .note("Has no effect on the token of an operator.")
+        .returns_nothing(204);
+    }
+
     fn guard(&mut self, needed: Option<Permission>, routes: Router) {
         let guard = Guard { door: self.door.clone(), needed };
         let guarded = routes.route_layer(middleware::from_fn_with_state(guard, check));
@@ -134,6 +164,8 @@ impl Controller {
             .api
             .route("/health", get(async || "ok\n"))
             .fallback(page_or_not_found)
+            .layer(middleware::from_fn(errors_as_json))
+            .layer(middleware::from_fn(refuse_oversized))
             .layer(middleware::from_fn(web_page::for_browsers));
         let services = sockets.into_iter().map(|listening| {
             let router = router.clone();
@@ -208,6 +240,6 @@ async fn show_metrics(State(metrics): State<Arc<(Registry, Vec<Refresh>)>>) -> R
 async fn page_or_not_found(request: axum::extract::Request) -> Result<Response, Problem> {
     web_page::file(&request).ok_or_else(|| {
         let message = format!("there is no path {}", request.uri().path());
-        Problem::new(StatusCode::NOT_FOUND, "not_found", message, "the API is described in openapi/controller.json")
+        Problem::new(StatusCode::NOT_FOUND, "not_found", message, "`muster file schema openapi` describes the API")
     })
 }

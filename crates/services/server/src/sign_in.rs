@@ -9,7 +9,8 @@ use axum::routing::post;
 use axum::{Extension, Json, Router};
 use muster_pki::{new_token, token_hash};
 use parking_lot::Mutex;
-use serde_json::{Value, json};
+use schemars::JsonSchema;
+use serde::Serialize;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -20,6 +21,13 @@ use crate::sessions::Session;
 const LIFETIME: Duration = Duration::from_hours(12);
 /// Browsers of one operator; a further one signs out the oldest.
 const BROWSERS_EACH_MAX: usize = 16;
+
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "Session")]
+pub(crate) struct SignedIn {
+    /// Replaces the operator's token.
+    token: String,
+}
 
 /// A browser that is signed in.
 #[derive(Debug, Clone)]
@@ -59,7 +67,7 @@ impl Browsers {
 async fn sign_in(
     State(browsers): State<Browsers>,
     Extension(session): Extension<Session>,
-) -> Result<Json<Value>, Problem> {
+) -> Result<Json<SignedIn>, Problem> {
     // Otherwise a browser could prolong its own access for ever.
     let Some(operator) = session.operator().filter(|_| session.browser.is_none()) else {
         let message = "only the token or certificate of an operator can start a session";
@@ -82,7 +90,7 @@ async fn sign_in(
         until: Instant::now() + LIFETIME,
         signed_out: CancellationToken::new(),
     });
-    Ok(Json(json!({ "token": token.expose() })))
+    Ok(Json(SignedIn { token: token.expose().clone() }))
 }
 
 async fn sign_out(Extension(session): Extension<Session>) -> StatusCode {

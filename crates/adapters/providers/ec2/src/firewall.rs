@@ -1,5 +1,7 @@
 //! Creates the security groups of a cluster, and reads and changes their rules.
 
+pub(crate) mod shared;
+
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 

@@ -23,5 +23,6 @@ mod settings;
 
 pub use api::Transport;
 pub use factory::Ec2Factory;
+pub use firewall::shared::create_shared_group;
 
 type Result<T> = std::result::Result<T, muster_provider::ProviderError>;

@@ -10,7 +10,7 @@ use muster_engine::compile::Compiled;
 use muster_engine::compile::local_commands::output;
 use muster_pki::Secrets;
 use muster_spec::{SecretSource, SecretSpec};
-use muster_types::{ClusterName, Redacted};
+use muster_types::Redacted;
 
 use crate::context::Context;
 use crate::context::LocalCommands;
@@ -36,12 +36,23 @@ pub fn read_all(compiled: &Compiled) -> Found {
         .collect()
 }
 
+/// Stands for the name of the cluster in `SENT`, if the client has not read its file.
+const ANY_CLUSTER: &str = "*";
+
+/// The content of `SENT` for secrets whose values a client has given.
+pub fn for_any_cluster(values: &BTreeMap<String, Redacted<String>>) -> Vec<u8> {
+    let found: Found = values.iter().map(|(name, value)| (name.clone(), Ok(value.expose().clone()))).collect();
+    serde_json::json!({ ANY_CLUSTER: found }).to_string().into_bytes()
+}
+
 fn sent(compiled: &Compiled, context: &Context) -> Result<Found, Failure> {
     let (Some(reach), Some(_)) = (&context.reach, &context.caller) else { return Ok(Found::new()) };
     match fs_err::read(reach.root.join(SENT)) {
         Ok(text) => {
-            let mut all: BTreeMap<ClusterName, Found> = serde_json::from_slice(&text).map_err(anyhow::Error::from)?;
-            Ok(all.remove(&compiled.spec.name.value).unwrap_or_default())
+            let mut all: BTreeMap<String, Found> = serde_json::from_slice(&text).map_err(anyhow::Error::from)?;
+            let mut found = all.remove(compiled.spec.name.value.as_str()).unwrap_or_default();
+            found.extend(all.remove(ANY_CLUSTER).unwrap_or_default());
+            Ok(found)
         }
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Found::new()),
         Err(error) => Err(error.into()),

@@ -14,13 +14,13 @@ use std::time::Duration;
 
 use axum::extract::{Path, Query, State};
 use axum::routing::get;
-use axum::{Json, Router, middleware};
+use axum::{Json, Router};
 use muster_api::Permission;
 use muster_cluster::context::Context;
 use muster_queue_sqlite::TaskQueue;
-use muster_server::tasks::errors_as_json;
-use muster_server::{Controller, Problem};
+use muster_server::{Controller, Description, Problem};
 use muster_types::{NodeName, Timestamp};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::clusters::{known, problem};
@@ -41,8 +41,7 @@ pub(crate) fn add(controller: &mut Controller, context: &Context, state: &Watche
     let routes = Router::new()
         .route("/api/v1/clusters/{name}/overview", get(overview))
         .route("/api/v1/clusters/{name}/history", get(cluster_history))
-        .route("/api/v1/queues/history", get(task_history))
-        .layer(middleware::from_fn(errors_as_json));
+        .route("/api/v1/queues/history", get(task_history));
     controller.routes(Permission::Read, routes.with_state(monitor.clone()));
     let recording = tasks::keep_recording(queue.clone(), tasks::file(context));
     controller.service("history of tasks", |token| async move {
@@ -52,23 +51,47 @@ pub(crate) fn add(controller: &mut Controller, context: &Context, state: &Watche
     monitor
 }
 
-#[derive(Debug, Deserialize)]
+pub(crate) fn describe(api: &mut Description) {
+    api.add("GET /api/v1/clusters/{name}/overview", "clusterOverview", "The latest status and load of all nodes")
+        .needs(Permission::Read)
+        .note("All clients share the measurements, so further clients cause no further requests to nodes or providers.")
+        .part::<String>("name", "The cluster")
+        .query::<OverviewQuery>()
+        .returns::<Sample>(200);
+    api.add("GET /api/v1/clusters/{name}/history", "clusterHistory", "The load of a cluster or node over time")
+        .needs(Permission::Read)
+        .note("The series are the metrics `muster_node_*`. For a cluster they are sums; `disk_used_ratio` is the maximum.")
+        .part::<String>("name", "The cluster")
+        .query::<HistoryQuery>()
+        .returns::<History>(200);
+    api.add("GET /api/v1/queues/history", "taskHistory", "The runs of all queues over time")
+        .needs(Permission::Read)
+        .note("The series are `waiting`, `running`, `succeeded_per_minute` and `failed_per_minute`.")
+        .query::<HistoryQuery>()
+        .returns::<History>(200);
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
 struct OverviewQuery {
+    /// The `at` of the last response: wait for the next measurement.
     after: Option<Timestamp>,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 struct HistoryQuery {
+    /// Only this node of the cluster.
     node: Option<NodeName>,
+    /// How far back; default: 3600. At most six weeks are kept.
     seconds: Option<u32>,
 }
 
 /// Times are seconds since 1970. Each series has a value for each time; NaN becomes null.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 struct History {
     now: u32,
     step_seconds: u32,
     times: Vec<u32>,
+    #[schemars(with = "BTreeMap<String, Vec<Option<f32>>>")]
     series: BTreeMap<&'static str, Vec<f32>>,
 }
 

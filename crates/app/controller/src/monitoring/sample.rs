@@ -12,6 +12,7 @@ use muster_cluster::health::record::Recorder;
 use muster_cluster::health::{self, Checks, HEALTH_NODES_MAX};
 use muster_cluster::open::Opened;
 use muster_types::{ClusterName, NodeName, Timestamp};
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::series::{Load, Reading};
@@ -32,8 +33,9 @@ pub(super) enum Purpose {
     Viewer,
 }
 
-/// Serialised as the overview of a cluster.
-#[derive(Debug, Serialize)]
+/// The status and the load of all nodes at one time.
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "Overview")]
 pub(super) struct Sample {
     pub(super) at: Timestamp,
     pub(super) status: StatusDocument,

@@ -5,6 +5,7 @@
 use std::time::Instant;
 
 use muster_api::{LoadReply, NodeStatus, PeerReport};
+use schemars::JsonSchema;
 use serde::Serialize;
 
 /// An answer of an agent, with its time.
@@ -15,7 +16,7 @@ pub(super) struct Reading {
 }
 
 /// The load of a node. Rates are unknown until there are two readings since it booted.
-#[derive(Debug, Clone, Copy, Serialize)]
+#[derive(Debug, Clone, Copy, Serialize, JsonSchema)]
 pub(super) struct Load {
     cpus: u32,
     cpus_busy: Option<f32>,

@@ -29,6 +29,7 @@ use axum::routing::post;
 use axum::{Json, Router};
 use futures_util::future::join_all;
 use muster_api::Permission;
+use muster_app::document::{VERSION, Version, milliseconds};
 use muster_app::error::Failure;
 use muster_app::report::Report;
 use muster_cluster::context::Context;
@@ -174,15 +175,27 @@ fn passes(clusters: &Arc<Clusters>, reconciler: &Arc<dyn ClusterReconciler>) -> 
     Reconciler::new(interval, Box::new(pass))
 }
 
+pub(crate) fn describe(api: &mut muster_server::Description) {
+    api.add("POST /api/v1/clusters/{name}/aside", "stepAside", "Interrupts the controller's own work on a cluster")
+        .needs(Permission::Operate)
+        .note("The caller can then take the lease. The work is resumed later.")
+        .part::<String>("name", "The cluster")
+        .returns::<Yielded>(200);
+}
+
+#[derive(serde::Serialize, schemars::JsonSchema)]
+struct Yielded {
+    version: Version,
+    /// How long the controller leaves the cluster alone.
+    aside_ms: u64,
+}
+
 /// Stops the passes over a cluster at points where they can be resumed, and releases the cluster to the caller for a moment.
-async fn yield_cluster(
-    State(reconcilers): State<Arc<Reconcilers>>,
-    Path(name): Path<String>,
-) -> Json<serde_json::Value> {
+async fn yield_cluster(State(reconcilers): State<Arc<Reconcilers>>, Path(name): Path<String>) -> Json<Yielded> {
     let until = Instant::now() + YIELD_TIME;
     reconcilers.clusters.aside.lock().insert(name.clone(), until);
     join_all(reconcilers.all.iter().map(|running| running.passes.detach(&name))).await;
-    Json(serde_json::json!({ "version": 1, "aside_ms": YIELD_TIME.as_millis() }))
+    Json(Yielded { version: VERSION, aside_ms: milliseconds(YIELD_TIME) })
 }
 
 impl Reconcilers {

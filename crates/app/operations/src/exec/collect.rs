@@ -38,14 +38,17 @@ pub(super) struct Collector {
 
 impl Collector {
     pub(super) fn take(&self, bytes: &[u8], output: &mut Output) {
-        match self.sink.delivery() {
-            Delivery::Bytes => self.sink.bytes(output.stream, bytes),
-            Delivery::Lines => {
-                for piece in output.lines.push(bytes) {
-                    self.send(&piece, output.stream);
-                }
+        let delivery = self.sink.delivery();
+        if matches!(delivery, Delivery::Bytes) {
+            self.sink.bytes(output.stream, bytes);
+        }
+        if matches!(delivery, Delivery::Lines | Delivery::LinesAndResult) {
+            for piece in output.lines.push(bytes) {
+                self.send(&piece, output.stream);
             }
-            Delivery::Result => output.kept.push(bytes),
+        }
+        if matches!(delivery, Delivery::Result | Delivery::LinesAndResult) {
+            output.kept.push(bytes);
         }
     }
 

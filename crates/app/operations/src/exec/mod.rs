@@ -59,6 +59,7 @@ pub enum Delivery {
     Lines,
     /// Its beginning is part of each `ExecReport`.
     Result,
+    LinesAndResult,
 }
 
 /// Receives the output while the command runs.

@@ -19,13 +19,14 @@ pub(crate) struct Args {
 type Make = fn() -> Result<String>;
 
 /// Generated files with fixed paths, relative to the root.
-const GENERATORS: [(&str, Make); 6] = [
+const GENERATORS: [(&str, Make); 7] = [
     ("crates/core/clippy.toml", clippy::of_the_core),
     ("docs/reference/cluster-file.md", cluster_file::page),
     ("docs/reference/cli.md", reference::command_line),
     ("docs/reference/codes.md", reference::codes),
     ("docs/reference/cluster.schema.json", reference::schema),
     ("docs/reference/output.schema.json", reference::output_schema),
+    ("openapi/controller.json", reference::openapi),
 ];
 
 pub(crate) fn run(args: &Args) -> Result<()> {

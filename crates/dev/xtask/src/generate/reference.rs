@@ -23,6 +23,10 @@ pub(super) fn output_schema() -> Result<String> {
     read(muster(&["schema", "all"])?)
 }
 
+pub(super) fn openapi() -> Result<String> {
+    read(muster(&["schema", "openapi"])?)
+}
+
 #[derive(Deserialize)]
 struct Entry {
     code: String,

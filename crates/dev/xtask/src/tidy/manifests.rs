@@ -86,6 +86,18 @@ pub(super) fn banned_crates() -> Result<Vec<String>> {
 mod tests {
     use super::*;
 
+    #[test]
+    fn the_client_needs_no_code_for_linux_or_for_servers() {
+        let arguments =
+            ["tree", "--package=muster-client", "--locked", "--edges=normal", "--prefix=none", "--format={p} {f}"];
+        let tree = read(cargo(&arguments)).unwrap();
+        let built: BTreeSet<&str> = tree.lines().filter_map(|line| line.split(' ').next()).collect();
+        let own: Vec<_> = built.iter().copied().filter(|name| name.starts_with("muster")).collect();
+        assert_eq!(own, ["muster-api", "muster-client", "muster-task", "muster-types"]);
+        assert!(["nix", "axum", "rusqlite"].iter().all(|name| !built.contains(name)), "{tree}");
+        assert!(!tree.lines().any(|line| line.starts_with("hyper") && line.contains("server")), "{tree}");
+    }
+
     fn file(path: &str, text: &str) -> File {
         File { path: path.into(), text: text.to_owned() }
     }

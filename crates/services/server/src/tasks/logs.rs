@@ -14,6 +14,7 @@ use futures_util::stream::{self, StreamExt as _};
 use muster_queue_port::QueueError;
 use muster_queue_sqlite::TaskQueue;
 use muster_task::{LogEvent, Output, RunId, RunView, Stream, TaskId};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -31,9 +32,10 @@ const POLL_INTERVAL_MIN: Duration = Duration::from_millis(50);
 const SILENCE_MAX: Duration = Duration::from_secs(15);
 const SSE: &str = "text/event-stream";
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct OutputQuery {
+    /// The item of an array.
     #[serde(default)]
     item: u64,
 }
@@ -77,7 +79,7 @@ async fn piece(queue: &TaskQueue, run: &RunView, stream: Stream, from: u64) -> R
     Ok((kept.0.get(from..).unwrap_or_default().to_vec(), false))
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct LogsQuery {
     /// Item of an array; if missing, all items in order.
@@ -98,7 +100,7 @@ pub(super) async fn follow(
     visible_to(&caller).check_output()?;
     let view = one(&queue, &id).await?;
     let total = view.items.map_or(1, |items| items.total);
-    let (item, end) = query.item.map_or((0, total), |item| (item, item + 1));
+    let (item, end) = query.item.map_or((0, total), |item| (item, item.saturating_add(1)));
     let follower = Follower {
         arrivals: queue.arrivals(),
         queue,

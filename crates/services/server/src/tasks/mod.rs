@@ -2,6 +2,7 @@
 
 mod errors;
 mod logs;
+mod openapi;
 mod read;
 mod redact;
 mod schedules;
@@ -11,19 +12,18 @@ mod workers;
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Request};
 use axum::http::StatusCode;
-use axum::http::header::CONTENT_TYPE;
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
 use muster_api::Permission;
 use muster_queue_sqlite::TaskQueue;
 
+pub use self::openapi::describe;
 use crate::listen::Ending;
 use crate::{Controller, OrderLog, Problem, request_audit};
 
 /// Size limit of a request, which may contain many tasks, or many results with their output.
 const BODY_BYTES_MAX: usize = 64 << 20;
-const REFUSAL_BYTES_MAX: usize = 64 << 10;
 
 /// Adds the routes and metrics of the task queue. Requests that change something are recorded in the log.
 pub fn add(controller: &mut Controller, queue: &TaskQueue, log: OrderLog) {
@@ -74,23 +74,11 @@ fn routes(queue: &TaskQueue, log: OrderLog) -> [(Permission, Router); 4] {
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
         .layer(from_fn(until_shutdown));
     [(Permission::Read, look), (Permission::Operate, output), (Permission::Operate, change), (Permission::Work, work)]
-        .map(|(needed, routes)| (needed, routes.layer(from_fn(errors_as_json)).with_state(queue.clone())))
+        .map(|(needed, routes)| (needed, routes.with_state(queue.clone())))
 }
 
-/// Converts axum's plain-text errors for invalid requests into the API's JSON errors, which clients expect.
-pub async fn errors_as_json(request: Request, next: Next) -> Response {
-    let response = next.run(request).await;
-    let kind = response.headers().get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
-    if !response.status().is_client_error() || !kind.is_some_and(|kind| kind.starts_with("text/plain")) {
-        return response;
-    }
-    let status = response.status();
-    let text = axum::body::to_bytes(response.into_body(), REFUSAL_BYTES_MAX).await.unwrap_or_default();
-    Problem::new(status, "bad_request", String::from_utf8_lossy(&text), "").into_response()
-}
-
-/// Aborts requests that wait for tasks when the controller stops. All of these requests can safely be repeated.
-async fn until_shutdown(request: Request, next: Next) -> Response {
+/// Aborts requests that wait when the controller stops. All of these requests must be safe to repeat.
+pub async fn until_shutdown(request: Request, next: Next) -> Response {
     let Some(Ending(token)) = request.extensions().get().cloned() else { return next.run(request).await };
     let answered = token.run_until_cancelled(next.run(request)).await;
     answered.unwrap_or_else(|| {

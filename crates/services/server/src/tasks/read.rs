@@ -8,6 +8,7 @@ use muster_queue_port::QueueError;
 use muster_queue_sqlite::{Filter, TaskQueue};
 use muster_task::{ForecastView, Progress, QueueName, QueueStats, RunView, TaskId, TaskPage, TaskState, TaskView};
 use muster_types::Timestamp;
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::tasks::errors::{tasks, unreadable};
@@ -18,16 +19,22 @@ const PAGE_MAX: usize = 1000;
 /// Clients split longer waits, so that a dead connection is noticed.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ListQuery {
+    /// Such as `1,3,5-8`.
     ids: Option<String>,
     state: Option<TaskState>,
     queue: Option<QueueName>,
+    /// A part of the name.
     name: Option<String>,
+    /// Only tasks with a lower number.
     before: Option<u64>,
+    /// Only tasks that had not ended before this time.
     since: Option<Timestamp>,
+    /// Only tasks that were submitted before this time.
     until: Option<Timestamp>,
+    /// Default: 100; at most 1000.
     limit: Option<usize>,
 }
 
@@ -73,10 +80,10 @@ pub(super) async fn one(queue: &TaskQueue, id: &str) -> Result<TaskView, Problem
     found.ok_or_else(|| QueueError::NotFound { id: id.to_owned() }.into())
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct WaitQuery {
-    /// Respond when all tasks are finished, or after this time.
+    /// Respond when all tasks are finished, or after this time; at most 30000.
     wait_ms: Option<u64>,
 }
 
@@ -92,13 +99,16 @@ pub(super) async fn progress(
     Ok(Json(queue.progress(ids).await?))
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RunsQuery {
+    /// The first item.
     #[serde(default)]
     from: u64,
+    /// Only items that have failed.
     #[serde(default)]
     failed: bool,
+    /// Default: 100; at most 1000.
     limit: Option<usize>,
 }
 
@@ -123,7 +133,7 @@ pub(super) async fn queues(State(queue): State<TaskQueue>) -> Result<Json<Vec<Qu
     Ok(Json(queue.stats().await?))
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ForecastQuery {
     queue: Option<String>,

@@ -1,4 +1,4 @@
-//! Tests the routes, and whether `openapi/controller.json` describes them correctly.
+//! Tests the routes of tasks.
 
 use axum::body::{Body, to_bytes};
 use axum::http::{Request, StatusCode};
@@ -8,8 +8,6 @@ use hyper_util::service::TowerToHyperService;
 use muster_api::Role;
 use muster_queue_sqlite::{Settings, TaskQueue};
 use muster_task as t;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -37,7 +35,12 @@ impl Bench {
     }
 
     async fn send(&self, request: Request<Body>) -> (StatusCode, String) {
-        let response = TowerToHyperService::new(self.router.clone()).call(request).await.unwrap();
+        let response = TowerToHyperService::new(
+            self.router.clone().layer(axum::middleware::from_fn(crate::errors::errors_as_json)),
+        )
+        .call(request)
+        .await
+        .unwrap();
         let status = response.status();
         let body = to_bytes(response.into_body(), 1 << 20).await.unwrap();
         (status, String::from_utf8(body.to_vec()).unwrap())
@@ -104,48 +107,4 @@ async fn the_logs_of_a_million_items_that_never_began_end_at_once() {
         let (_, text) = bench.ask("GET", &format!("/api/v1/tasks/1/logs{follow}"), &Value::Null).await;
         assert_eq!(text, "{\"type\":\"end\",\"task\":1}\n");
     }
-}
-
-/// Checks that the type reads the example and writes the same JSON again.
-fn example<T: DeserializeOwned + Serialize>(document: &Value, schema: &str) {
-    let example = &document["components"]["schemas"][schema]["example"];
-    let read: T = serde_json::from_value(example.clone()).unwrap_or_else(|error| panic!("{schema}: {error}"));
-    assert_eq!(&serde_json::to_value(read).unwrap(), example, "{schema}");
-}
-
-#[tokio::test]
-async fn the_description_of_the_api_is_true() {
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../openapi/controller.json");
-    let document: Value = serde_json::from_str(&fs_err::read_to_string(file).unwrap()).unwrap();
-    example::<t::TaskSpec>(&document, "TaskSpec");
-    example::<t::Tasks>(&document, "Tasks");
-    example::<t::CancelRequest>(&document, "CancelRequest");
-    example::<t::TaskView>(&document, "TaskView");
-    example::<t::Progress>(&document, "Progress");
-    example::<t::LogEvent>(&document, "LogEvent");
-    example::<t::QueueStats>(&document, "QueueStats");
-    example::<t::ScheduleRequest>(&document, "ScheduleRequest");
-    example::<t::Attach>(&document, "Attach");
-    example::<t::Attached>(&document, "Attached");
-    example::<t::Exchange>(&document, "Exchange");
-    example::<t::Reply>(&document, "Reply");
-    example::<t::OutputChunk>(&document, "OutputChunk");
-    let bench = Bench::new();
-    let places = ["/tasks", "/workers", "/schedules", "/queues", "/forecast"].map(|place| format!("/api/v1{place}"));
-    let mut seen = 0;
-    for (path, methods) in document["paths"].as_object().unwrap() {
-        // The history belongs to the controller's monitoring.
-        if !places.iter().any(|place| path.starts_with(place)) || path.ends_with("/history") {
-            continue;
-        }
-        let path = path.replace("{stream}", "stdout").replace("{ids}", "1").replace("{id}", "1").replace("{name}", "n");
-        for method in methods.as_object().unwrap().keys() {
-            let (status, text) = bench.ask(&method.to_uppercase(), &path, &Value::Null).await;
-            let is_there =
-                status != StatusCode::METHOD_NOT_ALLOWED && (status != StatusCode::NOT_FOUND || !text.is_empty());
-            assert!(is_there, "{method} {path}: {status}");
-            seen += 1;
-        }
-    }
-    assert_eq!(seen, 19);
 }

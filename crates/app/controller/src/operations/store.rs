@@ -1,0 +1,255 @@
+//! Keeps operations, their idempotency keys, events and results as documents, which all processes of a state share.
+
+use std::time::Duration;
+
+use muster_api::Permission;
+use muster_client::operation::{Answer, Operation, OperationError, OperationEvent, OperationState};
+use muster_store::{Documents, Durability, StoreError, Write};
+use muster_sys::process::{boot_id, is_alive, start_ticks};
+use muster_types::Timestamp;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+use sha2::{Digest as _, Sha256};
+
+/// How long an operation and its key are kept.
+const RETENTION: Duration = Duration::from_hours(7 * 24);
+/// Events and results are kept for this many of the newest operations.
+const DETAILS_KEPT: usize = 1000;
+/// Each new operation removes at most this many old ones.
+const PRUNED_MAX: usize = 20;
+const PAGE_EVENTS: usize = 1000;
+/// The first digits of an id are its time in milliseconds.
+const TIME_DIGITS: usize = 12;
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Record {
+    pub(super) operation: Operation,
+    /// What a caller needs to see its events and its result, or to change it.
+    pub(super) permission: Permission,
+    /// The name of the document of its idempotency key.
+    pub(super) key: Option<String>,
+    pub(super) request_sha256: String,
+    /// The process that runs it, or that is about to start that one.
+    pub(super) process: Process,
+    /// Who has asked it to stop, once for each request.
+    pub(super) cancelled_by: Vec<String>,
+    pub(super) answer: Option<(Answer, String)>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Process {
+    boot_id: String,
+    pid: u32,
+    start_ticks: u64,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct OperationStore(Documents);
+
+impl Process {
+    pub(super) fn own() -> std::io::Result<Self> {
+        Self::of(std::process::id())
+    }
+
+    pub(super) fn of(pid: u32) -> std::io::Result<Self> {
+        Ok(Self { boot_id: boot_id()?, pid, start_ticks: start_ticks(pid)? })
+    }
+
+    fn has_ended(&self) -> bool {
+        boot_id().is_ok_and(|boot_id| boot_id != self.boot_id || !is_alive(self.pid, self.start_ticks))
+    }
+}
+
+impl Record {
+    pub(super) fn end(&mut self, state: OperationState, error: Option<OperationError>) {
+        let operation = &mut self.operation;
+        (operation.state, operation.error) = (state, error);
+        (operation.question, operation.ended_at) = (None, Some(Timestamp::now()));
+    }
+
+    pub(super) fn interrupt(&mut self) {
+        let hint = "progress is saved: send the request again with a new key to continue";
+        let error = OperationError::new("interrupted", "the process of the operation has ended without a result", hint);
+        self.end(OperationState::Interrupted, Some(error));
+    }
+}
+
+/// Ids are sorted by time.
+pub(super) fn new_id() -> String {
+    format!("{}{:08x}", id_prefix(Timestamp::now()), rand::random::<u32>())
+}
+
+fn id_prefix(at: Timestamp) -> String {
+    format!("{:0width$x}", at.as_millisecond(), width = TIME_DIGITS)
+}
+
+/// Each caller has its own keys.
+pub(super) fn key_name(caller: &str, key: &str) -> String {
+    format!("keys/{}", hex::encode(Sha256::digest(format!("{caller}\0{key}"))))
+}
+
+fn record_name(id: &str) -> String {
+    format!("records/{id}")
+}
+
+impl OperationStore {
+    pub(super) fn new(documents: &Documents) -> Self {
+        Self(documents.at("operations"))
+    }
+
+    /// Marks the operation as interrupted if its process has ended.
+    pub(super) fn get(&self, id: &str) -> Result<Option<Record>, StoreError> {
+        if !id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            return Ok(None);
+        }
+        self.change(id, |record| {
+            if record.process.has_ended() {
+                record.interrupt();
+            }
+        })
+    }
+
+    pub(super) fn of_key(&self, key: &str) -> Result<Option<Record>, StoreError> {
+        self.0.text(key)?.map_or(Ok(None), |id| self.get(&id))
+    }
+
+    /// Fails with a conflict if the key has been taken meanwhile.
+    pub(super) fn create(&self, record: &Record) -> Result<(), StoreError> {
+        let id = &record.operation.id;
+        let mut writes = vec![Write::json(record_name(id), record)?];
+        if let Some(key) = &record.key {
+            writes.extend([Write::Expect { name: key.clone(), revision: 0 }, Write::put(key, id.as_str())]);
+        }
+        self.0.commit(writes).map(drop)
+    }
+
+    /// Changes an operation unless it has ended, and returns it.
+    pub(super) fn change(&self, id: &str, mut change: impl FnMut(&mut Record)) -> Result<Option<Record>, StoreError> {
+        let name = record_name(id);
+        self.0.update(&name, |found| {
+            let Some(found) = found else { return Ok((Vec::new(), None)) };
+            let mut record: Record = self.0.parse(&found)?;
+            if record.operation.state.has_ended() {
+                return Ok((Vec::new(), Some(record)));
+            }
+            change(&mut record);
+            let write = Write::json(&name, &record)?;
+            let is_same = matches!(&write, Write::Put { content, .. } if *content == found.content);
+            Ok((if is_same { Vec::new() } else { vec![write] }, Some(record)))
+        })
+    }
+
+    /// Oldest first.
+    pub(super) fn ids(&self) -> Result<Vec<String>, StoreError> {
+        self.0.at("records").names()
+    }
+
+    pub(super) fn add_events(&self, id: &str, events: &[OperationEvent]) -> Result<(), StoreError> {
+        let Some(last) = events.last() else { return Ok(()) };
+        let write = Write::json(format!("events/{id}/{:010}", last.number), &events)?;
+        self.0.commit_with(vec![write], Durability::ProcessCrash).map(drop)
+    }
+
+    /// The next events after this number.
+    pub(super) fn events(&self, id: &str, after: u32) -> Result<Vec<OperationEvent>, StoreError> {
+        let (batches, mut events) = (self.0.at("events").at(id), Vec::new());
+        for name in batches.names()?.iter().filter(|last| last.parse::<u32>().is_ok_and(|last| last > after)) {
+            let batch: Vec<OperationEvent> = batches.json(name)?.unwrap_or_default();
+            events.extend(batch.into_iter().filter(|event| event.number > after));
+            if events.len() >= PAGE_EVENTS {
+                break;
+            }
+        }
+        Ok(events)
+    }
+
+    /// Stored before the operation is marked as ended.
+    pub(super) fn put_result(&self, id: &str, result: &Map<String, Value>) -> Result<(), StoreError> {
+        let write = Write::json(format!("results/{id}"), result)?;
+        self.0.commit_with(vec![write], Durability::ProcessCrash).map(drop)
+    }
+
+    /// As JSON.
+    pub(super) fn result(&self, id: &str) -> Result<Option<Vec<u8>>, StoreError> {
+        Ok(self.0.get(&format!("results/{id}"))?.map(|found| found.content))
+    }
+
+    /// Removes old operations, and the details of all but the newest. Those that have not ended stay.
+    pub(super) fn prune(&self, now: Timestamp) -> Result<(), StoreError> {
+        let details = |id: &str| {
+            [Write::Remove { name: format!("results/{id}") }, Write::Trim { prefix: format!("events/{id}/"), keep: 0 }]
+        };
+        let (oldest_kept, mut writes) = (id_prefix(now - RETENTION), Vec::new());
+        for id in self.ids()?.iter().take_while(|id| **id < oldest_kept).take(PRUNED_MAX) {
+            if let Some(record) = self.get(id)?.filter(|record| record.operation.state.has_ended()) {
+                writes.extend(details(id));
+                writes.extend(record.key.into_iter().chain([record_name(id)]).map(|name| Write::Remove { name }));
+            }
+        }
+        let with_results = self.0.at("results").names()?;
+        writes.extend(with_results.iter().rev().skip(DETAILS_KEPT).take(PRUNED_MAX).flat_map(|id| details(id)));
+        if writes.is_empty() { Ok(()) } else { self.0.commit_with(writes, Durability::ProcessCrash).map(drop) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use muster_client::operation::EventKind;
+
+    use super::*;
+
+    fn record(key: &str) -> Record {
+        let operation = serde_json::json!({
+            "id": new_id(), "kind": "down", "summary": "down", "by": "ada", "state": "running", "created_at": Timestamp::now(),
+        });
+        Record {
+            operation: serde_json::from_value(operation).unwrap(),
+            permission: Permission::Operate,
+            key: Some(key_name("ada", key)),
+            request_sha256: String::new(),
+            process: Process::own().unwrap(),
+            cancelled_by: Vec::new(),
+            answer: None,
+        }
+    }
+
+    #[test]
+    fn a_key_is_taken_once_and_an_operation_of_another_boot_is_interrupted() {
+        let store = OperationStore::new(&Documents::in_memory());
+        let mut first = record("a");
+        first.process.boot_id = "earlier".to_owned();
+        store.create(&first).unwrap();
+        assert!(matches!(store.create(&record("a")), Err(StoreError::Conflict { .. })));
+        let found = store.of_key(&key_name("ada", "a")).unwrap().unwrap().operation;
+        assert_eq!((found.id, found.state), (first.operation.id, OperationState::Interrupted));
+        assert!(store.of_key(&key_name("bob", "a")).unwrap().is_none());
+        assert_eq!(store.ids().unwrap().len(), 1);
+    }
+
+    #[test]
+    fn old_operations_leave_nothing_unless_they_still_run() {
+        let documents = Documents::in_memory();
+        let (store, ended, running) = (OperationStore::new(&documents), record("a"), record("b"));
+        let event = |number| OperationEvent {
+            number,
+            at: Timestamp::now(),
+            kind: EventKind::Notice,
+            text: String::new(),
+            node: None,
+            stream: None,
+            run: None,
+        };
+        let id = &ended.operation.id;
+        store.create(&running).unwrap();
+        let before = documents.names().unwrap();
+        store.create(&ended).unwrap();
+        store.add_events(id, &[event(1), event(2)]).unwrap();
+        store.add_events(id, &[event(3)]).unwrap();
+        store.put_result(id, &Map::new()).unwrap();
+        store.change(id, |record| record.end(OperationState::Succeeded, None)).unwrap();
+        store.prune(Timestamp::now()).unwrap();
+        assert_eq!(store.events(id, 1).unwrap().iter().map(|event| event.number).collect::<Vec<_>>(), [2, 3]);
+        store.prune(Timestamp::now() + RETENTION + Duration::from_secs(1)).unwrap();
+        assert_eq!(documents.names().unwrap(), before);
+    }
+}
