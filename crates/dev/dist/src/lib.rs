@@ -1,8 +1,9 @@
-//! Builds the release files: a tarball and packages of the program, with checksums and a bill of materials.
+//! Builds the release files: a tarball, packages and wheels of the program, with checksums and a bill of materials.
 
 mod bom;
 mod package;
 mod tree;
+mod wheel;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -72,6 +73,7 @@ impl Release<'_> {
         for package in [self.package(&staged), self.package_for_nodes(&for_nodes)] {
             files.extend([package.deb(folder)?, package.rpm(work, folder)?]);
         }
+        files.extend(self.write_wheels(folder)?);
         let bom = folder.join(format!("muster-{}.spdx.json", self.version));
         fs_err::write(&bom, bom::of(self)?)?;
         files.push(bom);
@@ -88,6 +90,11 @@ impl Release<'_> {
         tar.arg(format!("--mtime=@{}", self.time)).arg("--directory").arg(work);
         run(tar.arg("--file").arg(&path).arg(format!("muster-{}", self.version)))?;
         Ok(path)
+    }
+
+    /// Builds the Python package: for any system, and for Linux with the program.
+    pub fn write_wheels(&self, folder: &Path) -> Result<[PathBuf; 2]> {
+        Ok([wheel::write(self, None, folder)?, wheel::write(self, Some(self.program), folder)?])
     }
 
     /// Builds only the Debian package.

@@ -47,7 +47,7 @@ enum Work {
     Upgrade,
 }
 
-const SOAKS: [Soak; 35] = [
+const SOAKS: [Soak; 37] = [
     Soak {
         name: "kills",
         what: "Kills `up`, `scale`, `up --replace` and `down` of the real program on sandbox nodes (SIGKILL) at a \
@@ -91,6 +91,24 @@ const SOAKS: [Soak; 35] = [
             "debian_13",
             "--test-threads=1",
         ]),
+    },
+    Soak {
+        name: "site",
+        what: "Operates `examples/site.yaml` from outside, over TLS: pushes an image, runs it from Galaxy, adds and removes nodes, and \
+               receives alerts. Compares the open ports of all nodes with the plan, and runs the queries of Grafana's dashboards. \
+               Tests the routes of the proxy, other applications behind it, ACME with pebble, and limits and usage of containers in a \
+               virtual machine.",
+        work: Work::TestsWith(
+            &["skopeo", "jq"],
+            &["--workspace", "--test", "recipes", "--", "site::", "--test-threads=1"],
+        ),
+    },
+    Soak {
+        name: "api",
+        what: "schemathesis sends generated requests to every route for ten minutes, as an operator. The controller and its cluster \
+               of sandbox nodes run in mount, network and process namespaces without a way out. No response may be a server \
+               error, or differ from the OpenAPI document.",
+        work: Work::Tests(&["--workspace", "--test", "controller", "--", "python::schemathesis"]),
     },
     Soak {
         name: "ca",

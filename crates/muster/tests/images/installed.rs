@@ -124,7 +124,7 @@ fn a_release_has_packages_for_its_own_machines_and_for_their_owners() {
         dpkg-deb --fsys-tarfile muster-nodes-*.deb | tar -xO ./usr/lib/muster/muster-aarch64";
     let mut look = Command::new("sh");
     look.args(["-c", script]).current_dir(&out);
-    let expected = "6\nfor arm64\nmuster arm64\nmuster-nodes-arm64 all\nmuster aarch64\nmuster-nodes-arm64 noarch\n\
+    let expected = "8\nfor arm64\nmuster arm64\nmuster-nodes-arm64 all\nmuster aarch64\nmuster-nodes-arm64 noarch\n\
                     /etc/default/muster\n/usr/lib/muster/muster-aarch64\nfor arm64";
     assert_eq!(Running::start(look).wait().success().stdout, expected);
 }

@@ -1,0 +1,59 @@
+"""Builds and operates clusters, on this machine or through a controller."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Unpack
+
+from muster._client import Client, TemporaryOptions, connect
+from muster._cluster import Cluster, Plan
+from muster._errors import (
+    BadFile,
+    CommandFailed,
+    ConfirmationRequired,
+    Error,
+    Mistake,
+    NotFound,
+    OperationFailed,
+    PermissionDenied,
+    Unreachable,
+)
+from muster._files import StrPath
+from muster._operation import Event, Operation
+from muster._results import Action, ExecResult, Node, Run, Service, Volume
+from muster._tasks import Task, TaskResult, Tasks
+
+__version__ = "0.3.0"
+__all__ = [
+    "Action",
+    "BadFile",
+    "Client",
+    "Cluster",
+    "CommandFailed",
+    "ConfirmationRequired",
+    "Error",
+    "Event",
+    "ExecResult",
+    "Mistake",
+    "Node",
+    "NotFound",
+    "Operation",
+    "OperationFailed",
+    "PermissionDenied",
+    "Plan",
+    "Run",
+    "Service",
+    "Task",
+    "TaskResult",
+    "Tasks",
+    "Unreachable",
+    "Volume",
+    "connect",
+    "temporary",
+]
+
+
+@contextmanager
+def temporary(file: StrPath = "cluster.yaml", **options: Unpack[TemporaryOptions]) -> Iterator[Cluster]:
+    """`Client.temporary` in the current context."""
+    with connect() as client, client.temporary(file, **options) as cluster:
+        yield cluster

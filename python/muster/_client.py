@@ -1,0 +1,173 @@
+"""Connects to a controller or to this machine, and creates clusters."""
+
+import os
+import uuid
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Self, TypedDict, Unpack
+from urllib.parse import urlsplit
+
+from muster import _local, _operation
+from muster._cluster import ApplyOptions, Cluster, Plan, Source
+from muster._connection import Connection, SocketConnection, TlsConnection, segment
+from muster._errors import Error, Json, NotFound
+from muster._files import StrPath
+from muster._operation import OnEvent, Operation
+from muster._tasks import Tasks
+
+CONTROLLER_PORT = 7377
+
+
+class SourceOptions(TypedDict, total=False):
+    """`name`, `provider` and `image` replace those of the file. `files` and `secrets` are for a remote controller."""
+
+    name: str
+    provider: str
+    image: str
+    profiles: Sequence[str]
+    # Files and folders that the cluster file refers to. An installed program finds them by itself.
+    files: Sequence[StrPath]
+    # The values of its secrets. An installed program reads them by itself.
+    secrets: Mapping[str, str]
+    on_event: OnEvent
+
+
+class TemporaryOptions(SourceOptions, total=False):
+    # Removes the cluster after this time, even if this process is killed.
+    expires: str
+
+
+class Client:
+    """`connect` creates it. Threads may share it."""
+
+    def __init__(self, connection: Connection, queue: Connection, on_event: OnEvent | None) -> None:
+        self.on_event = on_event
+        self.tasks = Tasks(queue)
+        self._connection = connection
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Clusters and operations continue."""
+        self._connection.close()
+
+    def clusters(self) -> list[Cluster]:
+        listed = self._connection.get("clusters")["clusters"]
+        return [Cluster(self._connection, found["name"], self.on_event) for found in listed]
+
+    def cluster(self, name: str) -> Cluster:
+        clusters = {cluster.name: cluster for cluster in self.clusters()}
+        if name not in clusters:
+            hint = f"existing clusters: {', '.join(clusters) or 'none'}"
+            raise NotFound("no_cluster", f"there is no cluster `{name}`", hint)
+        return clusters[name]
+
+    def _source(self, file: StrPath, options: SourceOptions, replace: str | None = None) -> Source:
+        if unknown := sorted(set(options) - set(SourceOptions.__annotations__)):
+            raise TypeError(f"unexpected keyword argument '{unknown[0]}'")
+        fields = {name: options.get(name) for name in ["name", "provider", "image"]}
+        fields |= {"profiles": list(options.get("profiles", [])), "replace": replace}
+        files = [os.path.abspath(path) for path in options.get("files", [])]
+        on_event = options.get("on_event", self.on_event)
+        return Source(self._connection, os.path.abspath(file), fields, files, options.get("secrets", {}), on_event)
+
+    def plan(
+        self, file: StrPath = "cluster.yaml", *, replace: str | None = None, **source: Unpack[SourceOptions]
+    ) -> Plan:
+        """Changes nothing."""
+        return Plan(self._source(file, source, replace))
+
+    def up(
+        self,
+        file: StrPath = "cluster.yaml",
+        *,
+        yes: bool = False,
+        replace: str | None = None,
+        options: ApplyOptions | None = None,
+        **source: Unpack[SourceOptions],
+    ) -> Cluster:
+        """Creates the cluster or updates it, and returns when all its nodes are ready."""
+        return self._source(file, source, replace).up(options or {}, yes)
+
+    @contextmanager
+    def temporary(self, file: StrPath = "cluster.yaml", **options: Unpack[TemporaryOptions]) -> Iterator[Cluster]:
+        """Creates a cluster, and removes it at the end, also after an error. Its methods ask no questions.
+
+        It gets a name of its own, so that the cluster which the file names is never touched.
+        """
+        name = options.setdefault("name", f"tmp-{uuid.uuid4().hex[:10]}")
+        if self._exists(name):
+            raise Error("exists", f"cluster {name} exists already", "choose another `name`, or none")
+        expires = options.pop("expires", None)
+        source = self._source(file, options)
+        cluster = Cluster(self._connection, name, source.on_event)
+        cluster.always_yes = True
+        try:
+            source.up({"expires": expires}, yes=False)
+            yield cluster
+        finally:
+            self._remove(name)
+
+    def _exists(self, name: str) -> bool:
+        return any(cluster.name.lower() == name.lower() for cluster in self.clusters())
+
+    def _remove(self, name: str) -> None:
+        """Without the caller's `on_event`, whose exception would stop the removal."""
+        try:
+            Cluster(self._connection, name, None).down()
+        except Error as error:
+            # Otherwise it was never created, or has been removed already.
+            if error.code != "no_cluster":
+                error.add_note(f"the temporary cluster may be left; remove it with `muster down {name}`")
+                raise
+
+    def start(self, kind: str, request: Json, *, key: str | None = None) -> Operation:
+        """Starts any operation of the HTTP API, and returns at once. A repeated `key` returns the first operation."""
+        return _operation.start(self._connection, kind, request, key)
+
+    def operation(self, id: str) -> Operation:
+        return Operation(self._connection, self._connection.get(f"operations/{segment(id)}"))
+
+    def operations(self) -> list[Operation]:
+        """The newest hundred."""
+        return [Operation(self._connection, raw) for raw in self._connection.get("operations")["operations"]]
+
+
+def connect(
+    context: str | None = None,
+    *,
+    server: str | None = None,
+    fingerprint: str | None = None,
+    token: str | None = None,
+    certificate: StrPath | None = None,
+    on_event: OnEvent | None = None,
+) -> Client:
+    """Works where the command `muster` would: in this context or the current one, by default on this machine.
+
+    A `server`, such as `https://lab.example.org:7377`, needs the `fingerprint` that `muster serve` prints, and a
+    `token` or the file of an operator's `certificate`. `on_event` gets the events of all operations.
+    """
+    if server is None:
+        if fingerprint or token or certificate:
+            raise Error("settings", "credentials are given, but no `server`", "a context has its own")
+        remote = _local.of_context(context)
+    elif context is None and fingerprint and (token or certificate):
+        address = urlsplit(server if "://" in server else f"https://{server}")
+        pem = None if certificate is None else Path(certificate).read_text()
+        remote = TlsConnection(address.hostname or "", address.port or CONTROLLER_PORT, fingerprint, token, pem)
+    else:
+        message = "`server` needs a `fingerprint`, a `token` or `certificate`, and no `context`"
+        raise Error("settings", message, "`muster operator add NAME` prints them")
+    if remote is not None:
+        remote.get("health")
+        return Client(remote, remote, on_event)
+    controller = SocketConnection(_local.controller_socket())
+    if _local.find_program() is None and os.path.exists(controller.address):
+        controller.is_local = True
+        return Client(controller, controller, on_event)
+    return Client(_local.PrivateServer(_local.require_program()), controller, on_event)

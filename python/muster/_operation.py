@@ -1,0 +1,127 @@
+"""Follows an operation, answers its questions, and cancels it."""
+
+import json
+import os
+import re
+import time
+import uuid
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field
+
+from muster._connection import Connection, segment
+from muster._errors import Error, Json, of_operation
+
+WAIT_SECONDS = 20
+SURROGATE = re.compile("[\udc80-\udcff]")
+
+
+@dataclass(frozen=True)
+class Event:
+    """`kind` is `notice`, `warning`, `hint`, `progress`, `plan`, `run` or `output`."""
+
+    number: int
+    kind: str
+    # For people; empty for some events of runs.
+    text: str
+    node: str | None
+    # For `run`: the event as `--jsonl` prints it.
+    run: Json | None = field(repr=False)
+    raw: Json = field(repr=False, compare=False)
+
+
+OnEvent = Callable[[Event], object]
+
+
+class Operation:
+    """Work of a controller. It continues if this process ends; `Client.operation` finds it again by its id."""
+
+    def __init__(self, connection: Connection, raw: Json) -> None:
+        self.id: str = raw["id"]
+        # As last seen.
+        self.raw = raw
+        self._connection = connection
+        self._path = f"operations/{segment(self.id)}"
+        self._seen = 0
+
+    def __repr__(self) -> str:
+        return f"<Operation {self.id} {self.raw['summary']}: {self.state}>"
+
+    @property
+    def state(self) -> str:
+        """As last seen: `running`, `asking`, `succeeded`, `failed`, `cancelled` or `interrupted`."""
+        return str(self.raw["state"])
+
+    @property
+    def question(self) -> str | None:
+        return str(self.raw["question"]["text"]) if self.raw["question"] else None
+
+    def events(self, timeout: float | None = None) -> Iterator[Event]:
+        """Yields new events until the operation has ended or asks a question. After a TimeoutError, it continues."""
+        deadline = time.monotonic() + (float("inf") if timeout is None else timeout)
+        while True:
+            wait_ms = int(max(0, min(WAIT_SECONDS, deadline - time.monotonic())) * 1000)
+            page = self._connection.get(f"{self._path}/events?after={self._seen}&wait_ms={wait_ms}")
+            self.raw = page["operation"]
+            for raw in page["events"]:
+                self._seen, run = raw["number"], raw.get("run")
+                yield Event(self._seen, raw["kind"], raw["text"], raw.get("node") or (run or {}).get("node"), run, raw)
+            if not page["events"] and self.state != "running":
+                return
+            if self.state == "running" and time.monotonic() >= deadline:
+                raise TimeoutError(f"operation {self.id} has not ended yet")
+
+    def wait(self, on_event: OnEvent | None = None, timeout: float | None = None) -> Json:
+        """Returns the result, or raises OperationFailed."""
+        for event in self.events(timeout):
+            if on_event is not None:
+                on_event(event)
+        if self.question is not None:
+            raise Error("asking", self.question, "call `answer`, and wait again")
+        result: Json = {}
+        try:
+            result = self._connection.get(f"{self._path}/result")
+        except Error:
+            if self.raw["error"] is None:
+                raise
+        if self.raw["error"] is not None:
+            raise of_operation(self.raw, result)
+        return result
+
+    def answer(self, yes: bool) -> None:
+        if self.question is None:
+            raise Error("not_asked", f"operation {self.id} has asked no question")
+        answer = {"question": self.raw["question"]["number"], "yes": yes}
+        self.raw = self._connection.post(f"{self._path}/answer", answer)
+
+    def cancel(self) -> None:
+        """Asks it to stop after its current steps; the second time, at once."""
+        self.raw = json.loads(self._connection.send("POST", f"{self._path}/cancel", b""))
+
+
+def start(connection: Connection, kind: str, request: Json, key: str | None = None) -> Operation:
+    if connection.is_local and not request.get("files"):
+        request = {"folder": os.getcwd(), "environment": _environment(), **request}
+    return Operation(connection, connection.post(f"operations/{segment(kind)}", request, key or uuid.uuid4().hex))
+
+
+def _environment() -> dict[str, str]:
+    """Without variables that are not UTF-8."""
+    return {name: value for name, value in os.environ.items() if not SURROGATE.search(name + value)}
+
+
+def run(connection: Connection, kind: str, request: Json, on_event: OnEvent | None) -> Json:
+    """Like a command, the operation is stopped by Ctrl-C, or by an exception of `on_event`."""
+    operation = start(connection, kind, request)
+    try:
+        return operation.wait(on_event)
+    except BaseException as error:
+        if operation.state == "running" and not isinstance(error, Error):
+            with suppress(Error):
+                operation.cancel()
+                operation.wait()
+        raise
+
+
+def confirm(yes: bool) -> Json:
+    return {"confirm": "yes" if yes else "refuse"}

@@ -1,0 +1,90 @@
+"""The results of operations. `raw` is the whole document, as `muster file schema` describes it."""
+
+from dataclasses import dataclass, field
+
+from muster._errors import Json
+
+
+@dataclass(frozen=True)
+class Node:
+    name: str
+    group: str
+    phase: str
+    addresses: tuple[str, ...]
+    # Why it is not ready.
+    reason: str
+    raw: Json = field(repr=False, compare=False)
+
+    @classmethod
+    def of(cls, raw: Json) -> "Node":
+        return cls(raw["name"], raw["group"], raw["phase"], tuple(raw["addresses"]), raw["reason"], raw)
+
+
+@dataclass(frozen=True)
+class Run:
+    """What an operation has done to nodes."""
+
+    nodes: tuple[Node, ...]
+    removed: tuple[str, ...]
+    # What could not be removed.
+    leftovers: tuple[str, ...]
+    warnings: tuple[str, ...]
+    raw: Json = field(repr=False, compare=False)
+
+    @classmethod
+    def of(cls, raw: Json) -> "Run":
+        removed, leftovers, warnings = (tuple(raw.get(name, [])) for name in ["removed", "leftovers", "warnings"])
+        return cls(tuple(map(Node.of, raw.get("nodes", []))), removed, leftovers, warnings, raw)
+
+
+@dataclass(frozen=True)
+class Action:
+    """What a plan does to a node or to another resource."""
+
+    verb: str
+    kind: str
+    name: str
+    reason: str
+
+
+@dataclass(frozen=True)
+class ExecResult:
+    node: str
+    # 255 if the node could not be reached, 124 after the time limit.
+    exit_code: int
+    stdout: str
+    stderr: str
+    # Why the command has no exit code of its own.
+    error: str | None
+    # Output beyond 1 MiB was dropped.
+    truncated: bool
+
+    @classmethod
+    def of(cls, raw: Json) -> "ExecResult":
+        return cls(raw["node"], raw["code"], raw["stdout"], raw["stderr"], raw["error"], raw["truncated"])
+
+
+@dataclass(frozen=True)
+class Service:
+    name: str
+    state: str
+    node: str | None
+    reason: str
+    raw: Json = field(repr=False, compare=False)
+
+    @classmethod
+    def of(cls, raw: Json) -> "Service":
+        return cls(raw["name"], raw["state"], raw["node"], raw["reason"], raw)
+
+
+@dataclass(frozen=True)
+class Volume:
+    name: str
+    node: str
+    size_bytes: int
+    mount: str | None
+    raw: Json = field(repr=False, compare=False)
+
+    @classmethod
+    def of(cls, raw: Json) -> "Volume":
+        return cls(raw["name"], raw["node"], raw["size_bytes"], raw.get("mount"), raw)
