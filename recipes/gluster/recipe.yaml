@@ -1,0 +1,83 @@
+name: gluster
+description: A shared folder on GlusterFS. Each server has a copy of all files; with three, it survives the loss of one.
+
+systems:
+  debian-12:
+  debian-13:
+  redhat: { refused: it uses Debian's packages and paths }
+
+vars:
+  mount_point: { type: text, default: /shared, pattern: "(/[A-Za-z0-9._-]+)+", help: where servers and clients see the folder }
+
+secrets:
+  ca: { as: ca, help: servers and clients authenticate each other with its certificates }
+
+data:
+  mount_point: { kind: disposable, paths: "{{ vars.mount_point }}" }
+  certificate: { kind: disposable, paths: /usr/lib/ssl/glusterfs.key }
+packages: [glusterfs-client, fuse3]
+files:
+  /usr/lib/ssl/glusterfs.ca: { template: ca.crt.j2 }
+  /usr/lib/ssl/glusterfs.pem: { template: node.crt.j2 }
+  /usr/lib/ssl/glusterfs.key: { template: node.key.j2, mode: "0600" }
+  /var/lib/glusterd/secure-access: { source: secure-access }
+  /etc/glusterfs/settings: { template: settings.j2 }
+  /etc/systemd/system/gluster-mount.service: { template: mount.service.j2 }
+
+roles:
+  server:
+    description: stores a copy in /srv/gluster, and mounts the folder
+    data:
+      files: { kind: replicated, paths: [/srv/gluster/brick, /var/lib/glusterd/vols, /var/lib/glusterd/peers] }
+    one_at_a_time: true
+    packages: [glusterfs-server]
+    ports: [24007]
+    without_login: [{ port: 111, what: "the list of RPC services; its packages bring rpcbind" }]
+    disks: [/srv/gluster]
+    files:
+      /usr/local/sbin/gluster-pool: { source: pool.sh, mode: "0755" }
+      /etc/systemd/system/gluster-pool.service: { source: pool.service }
+    units:
+      glusterd: { files: [/usr/lib/ssl/glusterfs.pem], before: /usr/local/sbin/gluster-pool prepare }
+      gluster-pool: { files: [/etc/glusterfs/settings, /usr/local/sbin/gluster-pool], before: /usr/local/sbin/gluster-pool found }
+      gluster-mount:
+    hooks:
+      join: { command: /usr/local/sbin/gluster-pool fill, timeout: 48h }
+      drain: { on: server, command: '[ "$MUSTER_REASON" = shutdown ] || /usr/local/sbin/gluster-pool spare {{ node.name }}', timeout: 1h }
+      left: { on: server, command: "/usr/local/sbin/gluster-pool forget {{ node.name }}" }
+    health:
+      command: "/usr/local/sbin/gluster-pool check && mountpoint {{ vars.mount_point }} && timeout 15 stat --file-system {{ vars.mount_point }}"
+      timeout: 3m
+    cluster_health:
+      command: |
+        copies=$(/usr/local/sbin/gluster-pool copies | grep -cw online)
+        echo "$copies of {{ group.count }} copies"
+        test "$copies" = {{ group.count }}
+      timeout: 2m
+
+  client:
+    description: mounts the folder
+    needs: [server]
+    units:
+      gluster-mount:
+    health:
+      command: "mountpoint {{ vars.mount_point }} && timeout 15 stat --file-system {{ vars.mount_point }}"
+      timeout: 2m
+
+test:
+  cluster:
+    groups:
+      store: { recipe: gluster/server, image: debian-12, count: 3..4 }
+      client: { recipe: gluster/client, image: debian-12 }
+  write: { on: client-1, command: "mkdir -p /shared/a/b && seq 100000 > /shared/a/b/kept && sync /shared/a/b/kept" }
+  verify:
+    - { on: "@client,@store", command: seq 100000 | cmp - /shared/a/b/kept }
+    # Each server has its own copy, also of what was written while it was down.
+    - { on: "@store", command: "seq 100000 | cmp - /srv/gluster/brick/a/b/kept && test $(gluster-pool copies | grep -c ' online 0$') = $(gluster-pool copies | wc -l)", timeout: 3m }
+  load: { on: client-1, command: date >> /shared/load }
+  foreign_write:
+    - { on: store-1, command: "install -D /etc/os-release /srv/gluster/brick/report" }
+    - { on: client-1, command: "install -D /etc/os-release /shared/report" }
+  foreign_verify:
+    - { on: store-1, command: "cmp /etc/os-release /srv/gluster/brick/report" }
+    - { on: client-1, command: "cmp /etc/os-release /shared/report" }
