@@ -1,5 +1,5 @@
 name: kubernetes
-description: Kubernetes, set up by kubeadm, with one control node and any number of workers.
+description: Kubernetes, set up by kubeadm, with one or several control nodes and any number of workers.
 
 systems:
   debian-12:
@@ -17,10 +17,11 @@ vars:
     default: ""
     pattern: "(/[A-Za-z0-9._-]+)*"
     help: a folder on the nodes with the programs of Kubernetes, etcd and CoreDNS, used in place of packages and public images
+  replicated: { type: bool, default: false, help: "allows several control nodes; set it for all groups, when the cluster is created" }
 
 secrets:
   token: { bytes: 16, as: hex, help: lets workers join }
-  etcd_ca: { as: ca, help: "with `folder`, authenticates etcd and the API server to each other" }
+  etcd_ca: { as: ca, help: "with `folder` or `replicated`, authenticates etcd and the API server to each other" }
 
 data:
   # `kubeadm reset` deletes these, and containerd gets a new configuration.
@@ -28,8 +29,11 @@ data:
     kind: disposable
     paths: [/etc/kubernetes/pki, /etc/kubernetes/kubelet.conf, /var/lib/kubelet/pods, /var/lib/rancher]
     find: sed -n 's|^root *= *"\(.*\)"|the folder of containerd, \1|p' /etc/containerd/config.toml 2>/dev/null | grep -v ' /var/lib/containerd$' || true
-packages: [containerd, containernetworking-plugins, iptables, conntrack, kmod, busybox, catatonit]
+packages: "{{ ['containerd', 'containernetworking-plugins', 'iptables', 'conntrack', 'kmod', 'busybox', 'catatonit'] + (['haproxy'] if vars.replicated else []) }}"
 ports: [8472, 10250]
+without_login:
+  - { port: 8472, what: "the network of the pods, by VXLAN" }
+  - { port: 10256, what: the health of kube-proxy }
 disks: [/var/lib/containerd, /var/lib/kubelet]
 files:
   /etc/kubernetes/settings: { template: settings.j2 }
@@ -41,17 +45,40 @@ files:
   /etc/systemd/system/kubernetes-network.service: { source: network.service }
   /etc/systemd/system/kubelet.service: { source: kubelet.service }
   /etc/systemd/system/kubelet.service.d/10-kubeadm.conf: { source: kubeadm.conf }
+  /etc/kubernetes/api-proxy.cfg: { template: api-proxy.cfg.j2, when: replicated }
+  /etc/systemd/system/kubernetes-api-proxy.service: { source: api-proxy.service, when: replicated }
 units:
   containerd:
   kubernetes-network: { files: [/etc/kubernetes/peers, /usr/local/lib/kubernetes/network] }
 reload:
   - { name: kubernetes-install, files: [/etc/kubernetes/settings], command: /usr/local/lib/kubernetes/install }
+  - name: kubernetes-api-proxy
+    files: [/etc/kubernetes/api-proxy.cfg, /etc/systemd/system/kubernetes-api-proxy.service]
+    command: systemctl daemon-reload && systemctl enable --quiet kubernetes-api-proxy && systemctl reload-or-restart kubernetes-api-proxy
 
 roles:
   control:
     description: runs etcd, the API server, the scheduler and the controllers
+    vars:
+      backups: { type: number, default: 0, min: 0, help: how many daily backups of etcd each control node keeps }
+      helm_version: { type: text, default: 3.19.0, pattern: "[0-9]+[.][0-9]+[.][0-9]+", help: "without `folder`, the version that is downloaded for `charts`" }
+      charts:
+        type: list
+        default: []
+        help: releases that Helm installs
+        items:
+          type: mapping
+          keys:
+            name: { type: text, pattern: "[a-z0-9]([a-z0-9-]{0,51}[a-z0-9])?" }
+            chart: { type: text, default: "", pattern: "([^-].*)?", help: "its name in `repository`, a URL, or a path on the control nodes" }
+            repository: { type: text, default: "" }
+            version: { type: text, default: "" }
+            namespace: { type: text, default: default, pattern: "[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?" }
+            values: { type: mapping, default: {} }
+            state: { type: text, default: present, choices: [present, absent] }
     data:
-      objects: { paths: /var/lib/etcd }
+      objects: { kind: replicated, paths: /var/lib/etcd }
+    one_at_a_time: true
     packages: [openssl]
     ports: [2379, 2380, 6443]
     files:
@@ -63,22 +90,64 @@ roles:
       /etc/kubernetes/init.yaml: { template: init.yaml.j2, mode: "0600" }
       /etc/kubernetes/Corefile: { source: Corefile, when: folder }
       /usr/local/lib/kubernetes/init: { source: init.sh, mode: "0755" }
+      /etc/kubernetes/member/settings: { template: member-settings.j2, when: replicated }
+      /etc/kubernetes/member/etcd.env: { template: member.env.j2, when: replicated }
+      /etc/kubernetes/member/ca.crt: { template: etcd-ca.crt.j2, when: replicated }
+      /etc/kubernetes/member/node.crt: { template: member.crt.j2, when: replicated }
+      /etc/kubernetes/member/node.key: { template: member.key.j2, mode: "0600", when: replicated }
+      /etc/systemd/system/kubernetes-member.service: { source: member.service, when: replicated }
+      /usr/local/lib/kubernetes/member-etcd: { source: etcd-tool.sh, mode: "0755", when: replicated }
+      /usr/local/sbin/kubernetes-member: { source: member.sh, mode: "0755", when: replicated }
+      /etc/kubernetes/backup-settings: { template: backup-settings.j2, when: backups }
+      /etc/systemd/system/kubernetes-backup.service: { source: backup.service, when: backups }
+      /etc/systemd/system/kubernetes-backup.timer: { source: backup.timer, when: backups }
+      /etc/systemd/system/kubernetes-restored.service: { source: restored.service, when: backups }
+      /usr/local/lib/kubernetes/backup-etcd: { source: etcd-tool.sh, mode: "0755", when: backups }
+      /usr/local/sbin/kubernetes-backup: { source: backup.sh, mode: "0755", when: backups }
+      /etc/kubernetes/charts: { template: charts.j2, mode: "0600", when: charts }
+      /usr/local/lib/kubernetes/charts: { source: charts.sh, mode: "0755", when: charts }
     reload:
-      - { name: kubernetes-init, files: [/etc/kubernetes/init.yaml], command: /usr/local/lib/kubernetes/init }
+      - name: kubernetes-init
+        files: [/etc/kubernetes/init.yaml]
+        command: "{{ '/usr/local/sbin/kubernetes-member start' if vars.replicated else '/usr/local/lib/kubernetes/init' }}"
+      - name: kubernetes-backup
+        files: [/etc/systemd/system/kubernetes-backup.timer]
+        command: systemctl daemon-reload && systemctl enable --quiet kubernetes-restored && systemctl enable --quiet --now kubernetes-backup.timer
+      # Charts need workers, so `cluster_health` installs them.
+      - { name: kubernetes-charts, files: [/etc/kubernetes/charts], command: touch /etc/kubernetes/charts.pending }
+    hooks:
+      leave: { on: control, command: "{% if vars.replicated %}/usr/local/sbin/kubernetes-member remove {{ node.name }}{% endif %}" }
+      left:
+        on: control
+        command: |
+          {% if vars.replicated %}
+          /usr/local/sbin/kubernetes-member remove {{ node.name }} || exit
+          until kubectl --kubeconfig /etc/kubernetes/admin.conf delete node --ignore-not-found {{ node.name }}; do sleep 2; done
+          {% endif %}
+        timeout: 5m
     publish:
       ca_hash:
         command: openssl x509 -pubkey -noout -in /etc/kubernetes/pki/ca.crt | openssl pkey -pubin -outform der | sha256sum | cut -c-64
     health:
-      command: kubectl --kubeconfig /etc/kubernetes/admin.conf wait --for=condition=Ready --timeout=5s node/{{ node.name }}
+      # With `replicated`, it asks this node's own API server.
+      command: >-
+        kubectl --kubeconfig /etc/kubernetes/admin.conf wait --for=condition=Ready --timeout=5s node/{{ node.name }}{{
+        " --server https://" ~ node.address ~ ":6443" if vars.replicated else "" }}
       timeout: 5m
     cluster_health:
       command: |
         export KUBECONFIG=/etc/kubernetes/admin.conf
+        {% if vars.backups %}
+        [ ! -e /etc/kubernetes/restored ] || { echo "the restore is not finished; it needs a stop and a start of the cluster"; exit 1; }
+        {% endif %}
         kubectl --namespace kube-system rollout status --timeout=5s deployment/coredns || exit
-        ready=$(kubectl get nodes | grep -cw Ready) all={{ role_nodes("worker") | length + 1 }}
+        ready=$(kubectl get nodes | grep -cw Ready) all={{ (role_nodes("control") + role_nodes("worker")) | length }}
+        {% if vars.charts %}
+        [ "$ready" != $all ] || /usr/local/lib/kubernetes/charts || exit
+        {% endif %}
         echo "$ready of $all Kubernetes nodes"
         test "$ready" = $all
-      timeout: 5m
+      timeout: 10m
 
   worker:
     description: runs pods
@@ -113,10 +182,25 @@ roles:
 test:
   # Needs the folder of programs from docs/guides/kubernetes.md as recipes/kubernetes-programs.
   cluster:
-    vars: { folder: /opt/kubernetes }
+    vars:
+      folder: /opt/kubernetes
+      replicated: true
+      backups: 2
+      charts: [{ name: greeting, chart: /opt/charts/greeting, values: { text: hello } }]
     groups:
-      control: { recipe: kubernetes/control, image: debian-12, mounts: { /opt/kubernetes: ./recipes/kubernetes-programs } }
-      worker: { recipe: kubernetes/worker, image: debian-12, count: 2..3, mounts: { /opt/kubernetes: ./recipes/kubernetes-programs } }
+      control:
+        recipe: kubernetes/control
+        image: debian-12
+        count: 3
+        mounts: { /opt/kubernetes: ./recipes/kubernetes-programs }
+        files:
+          /opt/charts/greeting/Chart.yaml: "{ apiVersion: v2, name: greeting, version: 1.0.0 }"
+          /opt/charts/greeting/templates/text.yaml: |
+            apiVersion: v1
+            kind: ConfigMap
+            metadata: { name: greeting }
+            data: { text: "{% raw %}{{ .Values.text }}{% endraw %}" }
+      worker: { recipe: kubernetes/worker, image: debian-12, count: 1..2, mounts: { /opt/kubernetes: ./recipes/kubernetes-programs } }
   write:
     on: control-1
     command: |
@@ -139,6 +223,8 @@ test:
       END
   verify:
     - { on: control-1, command: "test $(kubectl get nodes -o name | wc -l) = $(echo $MUSTER_NODES | wc -w)" }
+    - { on: "@control", command: "kubectl get configmap greeting --output yaml | grep 'text: hello'" }
+    - { on: control-1, command: "test $(/usr/local/lib/kubernetes/member-etcd etcdctl member list | grep -c ', started, .*, false$') = 3" }
     # The pod of each worker answers the control node, and reaches the service by its name.
     - on: control-1
       timeout: 4m
@@ -151,7 +237,6 @@ test:
   load:
     on: control-1
     command: curl -fsS -m 5 $(kubectl get pods -l app=web --field-selector spec.nodeName=worker-1 -o jsonpath='{.items[0].status.podIP}')/hostname
-  loses_data: [control]
   foreign_write:
     - { on: control-1, command: "systemd-run /opt/kubernetes/etcd --data-dir /var/lib/etcd" }
     - { on: control-1, command: "/opt/kubernetes/etcdctl put visits 7" }

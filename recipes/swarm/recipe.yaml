@@ -1,10 +1,16 @@
 name: swarm
-description: Docker Swarm with one manager and any number of workers.
+description: Docker Swarm with one or several managers and any number of workers.
 
 systems:
   debian-12: { values: { docker: [docker.io] } }
   debian-13: { values: { docker: [docker.io, docker-cli] } }
   redhat: { refused: it uses Debian's packages and paths }
+
+vars:
+  replicated: { type: bool, default: false, help: allows several managers; set it for all groups }
+
+secrets:
+  ca: { as: ca, when: replicated, help: managers give their join token to holders of its certificates }
 
 data:
   # Docker is restarted with the recipe's settings, which would hide a `data-root` in another place.
@@ -14,9 +20,12 @@ data:
     find: "[ ! -e /run/docker.pid ] || docker ps --quiet | sed 's/^/the running container /'"
 packages: "{{ system.docker }}"
 ports: [7946]
+without_login: [{ port: 4789, what: "overlay networks, by VXLAN" }]
 disks: [/var/lib/docker]
 files:
   /etc/docker/daemon.json: { source: daemon.json }
+  /etc/docker/swarm-settings: { template: member-settings.j2, when: replicated }
+  /usr/local/sbin/swarm-member: { source: member.sh, mode: "0755", when: replicated }
 units:
   docker: { files: [/etc/docker/daemon.json] }
 
@@ -24,20 +33,58 @@ roles:
   manager:
     description: stores the services and schedules their tasks
     data:
-      services: { paths: /var/lib/docker/swarm }
+      services: { kind: replicated, paths: /var/lib/docker/swarm }
+    one_at_a_time: true
     vars:
       subnets: { type: text, default: 172.30.0.0/16, pattern: "[0-9.]+/[0-9]+", help: addresses of overlay networks }
+      backups: { type: number, default: 0, min: 0, help: how many daily backups of the swarm each manager keeps }
+    packages: "{{ ['socat'] if vars.replicated else [] }}"
     ports: [2377]
     files:
       /etc/docker/swarm-init: { template: init.sh.j2, mode: "0755" }
+      /etc/docker/swarm-ca.crt: { template: ca.crt.j2, when: replicated }
+      /etc/docker/swarm-node.pem: { template: node.pem.j2, mode: "0600", when: replicated }
+      /etc/systemd/system/swarm-token.service: { template: token.service.j2, when: replicated }
+      /etc/docker/swarm-backup-settings: { template: backup-settings.j2, when: backups }
+      /etc/systemd/system/swarm-backup.service: { source: backup.service, when: backups }
+      /etc/systemd/system/swarm-backup.timer: { source: backup.timer, when: backups }
+      /usr/local/sbin/swarm-backup: { source: backup.sh, mode: "0755", when: backups }
     reload:
+      - name: swarm-token
+        files: [/etc/systemd/system/swarm-token.service, /etc/docker/swarm-ca.crt, /etc/docker/swarm-node.pem]
+        command: systemctl daemon-reload && systemctl enable --quiet swarm-token && systemctl restart swarm-token
       - { name: swarm, files: [/etc/docker/swarm-init], command: /etc/docker/swarm-init }
+      - name: swarm-backup
+        files: [/etc/systemd/system/swarm-backup.timer]
+        command: rm -f /var/lib/docker/swarm-restored; systemctl daemon-reload && systemctl enable --quiet --now swarm-backup.timer
+    hooks:
+      drain:
+        on: manager
+        command: |
+          {% if vars.replicated %}
+          [ "$MUSTER_REASON" != shutdown ] && docker node inspect {{ node.name }} >/dev/null 2>&1 || exit 0
+          docker node update --availability drain {{ node.name }} || exit
+          while docker node ls --filter name={{ node.name }} | grep -qE ' {{ node.name }} +Ready' &&
+            docker node ps {{ node.name }} | grep -qE ' (Running|Shutdown) +Running '; do sleep 1; done
+          {% endif %}
+      resume:
+        on: manager
+        command: "{% if vars.replicated %}until docker node update --availability active {{ node.name }}; do sleep 2; done{% endif %}"
+        timeout: 3m
+      leave: { on: manager, command: "{% if vars.replicated %}/usr/local/sbin/swarm-member demote {{ node.name }}{% endif %}" }
+      left: { on: manager, command: "{% if vars.replicated %}/usr/local/sbin/swarm-member remove {{ node.name }}{% endif %}" }
     publish:
       token: { command: docker swarm join-token --quiet worker }
-    health: { command: docker node inspect --pretty self, timeout: 2m }
+    health:
+      # After a restore, `up` must publish the token again.
+      command: "docker node inspect --pretty self{{ ' && test ! -e /var/lib/docker/swarm-restored' if vars.backups else '' }}"
+      timeout: 2m
     cluster_health:
       command: |
-        ready=$(docker node ls | grep -cw Ready) all={{ role_nodes("worker") | length + 1 }}
+        {% if vars.backups %}
+        /usr/local/sbin/swarm-backup merge-nodes || exit
+        {% endif %}
+        ready=$(docker node ls | grep -cw Ready) all={{ (role_nodes("manager") + role_nodes("worker")) | length }}
         echo "$ready of $all Swarm nodes"
         test "$ready" = $all
 
@@ -51,7 +98,9 @@ roles:
       /etc/docker/swarm-join: { source: join.sh, mode: "0755" }
       /etc/docker/swarm-state: { source: state.sh, mode: "0755" }
     reload:
-      - { name: swarm, files: [/etc/docker/swarm-join.json], command: /etc/docker/swarm-join }
+      - name: swarm
+        files: [/etc/docker/swarm-join.json]
+        command: "{{ '/usr/local/sbin/swarm-member worker' if vars.replicated else '/etc/docker/swarm-join' }}"
     hooks:
       drain:
         on: manager
@@ -66,9 +115,10 @@ roles:
 
 test:
   cluster:
+    vars: { replicated: true }
     groups:
       registry: { recipe: registry/server, image: debian-12 }
-      manager: { recipe: [swarm/manager, registry/client], image: debian-12, cloud_init: { packages: [busybox-static] } }
+      manager: { recipe: [swarm/manager, registry/client], image: debian-12, count: 3, cloud_init: { packages: [busybox-static] } }
       worker: { recipe: [swarm/worker, registry/client], image: debian-12, count: 2..3, cloud_init: { packages: [busybox-static] } }
   write:
     on: manager-1
@@ -81,8 +131,9 @@ test:
   verify:
     - on: manager-1
       command: for node in $MUSTER_NODES; do case $node in worker-*) curl -fsS -m 5 $node:8080/hostname;; esac; done
+    - { on: "@manager", command: "docker service inspect web && test $(docker node ls | grep -cE 'Leader|Reachable') = 3 && ! docker node ls | grep -w Down" }
   load: { on: manager-1, command: "curl -fsS -m 5 worker-1:8080/hostname" }
-  loses_data: [registry, manager]
+  loses_data: [registry]
   foreign_write:
     - { on: manager-1, command: "docker swarm init --advertise-addr lo; echo 7 | docker config create visits -" }
     - { on: worker-1, command: "docker swarm init --advertise-addr lo; echo 7 | docker config create visits -" }

@@ -3,6 +3,7 @@
 use std::process::Command;
 use std::time::Duration;
 
+use muster_testkit::storage::unpacked;
 use muster_testkit::{Sandbox, figure, guide, require_nodes, skipped};
 
 const LIMIT: Duration = Duration::from_hours(1);
@@ -17,7 +18,6 @@ fn follow(name: &str) {
 
 fn follow_in(sandbox: &Sandbox, name: &str) {
     let page = fs_err::read_to_string(format!("{}/../../docs/guides/{name}.md", env!("CARGO_MANIFEST_DIR"))).unwrap();
-    sandbox.write("examples/site.yaml", include_str!("../../../../examples/site.yaml"));
     guide::run(sandbox, &page);
 }
 
@@ -29,7 +29,7 @@ fn survives_failures_in(sandbox: &Sandbox, recipe: &str) {
     let report = sandbox.start(&["recipe", "test", recipe, "--keep", "--json"]).wait_within(LIMIT).success().json();
     let scenarios = report["scenarios"].as_array().unwrap();
     // The scenario `stopped` is for data that must last.
-    assert_eq!(scenarios.len(), if recipe == "baseline" { 7 } else { 8 }, "{report}");
+    assert_eq!(scenarios.len(), if ["baseline", "memcached", "proxy"].contains(&recipe) { 7 } else { 8 }, "{report}");
     figure(&format!("scenarios-of-{recipe}"), scenarios.len());
     measure(sandbox, recipe, report["cluster"].as_str().unwrap());
 }
@@ -61,15 +61,29 @@ fn measure(sandbox: &Sandbox, recipe: &str, cluster: &str) {
     figure(&format!("start-of-{recipe}-s"), report["scenarios"][0]["duration_ms"].as_u64().unwrap().div_ceil(1000));
 }
 
-/// Follows the guide, and runs the scenarios with the programs that it has installed.
-fn kubernetes_runs_pods() {
+fn require_micromamba() {
     if Command::new("micromamba").arg("--version").output().is_err() {
         skipped("micromamba is not installed");
     }
+}
+
+/// For the test of the recipe `kubernetes`, which needs the programs of its guide.
+fn with_kubernetes() -> Sandbox {
+    require_micromamba();
     let sandbox = new_sandbox();
-    follow_in(&sandbox, "kubernetes");
-    guide::shell(&sandbox, "mkdir recipes; mv programs/bin recipes/kubernetes-programs").wait_within(LIMIT).success();
-    survives_failures_in(&sandbox, "kubernetes");
+    let programs = "micromamba create --yes --quiet --prefix ./programs --channel conda-forge kubernetes-server=1.34 \
+                    kubernetes-client=1.34 kubernetes-helm etcd coredns; mkdir recipes; mv programs/bin recipes/kubernetes-programs";
+    guide::shell(&sandbox, programs).wait_within(LIMIT).success();
+    sandbox
+}
+
+/// The user has the command `docker`.
+fn with_docker() -> Sandbox {
+    let sandbox = new_sandbox();
+    let folder = sandbox.root().join("clients");
+    fs_err::create_dir(&folder).unwrap();
+    fs_err::os::unix::fs::symlink(unpacked("bin/docker"), folder.join("docker")).unwrap();
+    sandbox.with_variable("PATH", format!("{}:{}", folder.display(), std::env::var("PATH").unwrap()))
 }
 
 /// `public` stands for Docker Hub.
@@ -123,9 +137,14 @@ soak! {
     monitoring: survives_failures("monitoring");
     galera: survives_failures("galera"), follow("galera");
     rabbitmq: survives_failures("rabbitmq"), follow("rabbitmq");
-    swarm: survives_failures("swarm"), follow("swarm");
+    swarm: survives_failures("swarm");
+    guide_of_swarm: follow_in(&with_docker(), "swarm");
+    gluster: survives_failures("gluster");
+    guide_of_gluster: follow("gluster");
+    memcached: survives_failures("memcached");
     spark: survives_failures("spark"), follow("spark");
-    kubernetes: kubernetes_runs_pods();
+    kubernetes: survives_failures_in(&with_kubernetes(), "kubernetes");
+    guide_of_kubernetes: require_micromamba(), follow("kubernetes");
     galaxy: survives_failures("galaxy"), follow("galaxy");
     slurm: protects_data("slurm", 3);
     cqueue: protects_data("cqueue", 3);
@@ -134,18 +153,14 @@ soak! {
     balancer: protects_data("balancer", 2);
     baseline: survives_failures("baseline");
     logs: survives_failures("logs");
-    site: follow("site");
+    proxy: survives_failures("proxy"), follow("proxy");
 }
 
-/// The recipe `kubernetes` needs the programs of its guide.
 #[test]
 #[ignore = "soak debian-13"]
 fn each_recipe_starts_on_debian_13() {
     require_nodes();
-    let sandbox = new_sandbox();
-    let programs = "micromamba create --yes --quiet --prefix ./programs --channel conda-forge kubernetes-server=1.34 \
-                    kubernetes-client=1.34 etcd coredns; mkdir recipes; mv programs/bin recipes/kubernetes-programs";
-    guide::shell(&sandbox, programs).wait_within(LIMIT).success();
+    let sandbox = with_kubernetes();
     let mut recipes: Vec<_> =
         fs_err::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../recipes")).unwrap().flatten().collect();
     recipes.sort_by_key(fs_err::DirEntry::file_name);
