@@ -19,6 +19,8 @@ files:
 roles:
   master:
     description: RabbitMQ with the tasks, Redis with their results, and the REST interface
+    vars:
+      retries: { type: number, default: 0, min: 0, max: 20, help: how often a failed task is repeated }
     data:
       tasks:
         find: |
@@ -31,6 +33,9 @@ roles:
           redis-cli info keyspace 2>/dev/null | sed -n 's/^\(db[0-9]*\):.*/the database \1 of Redis/p; s/^NOAUTH.*/a Redis with a password/p'
     packages: [rabbitmq-server, redis-server]
     ports: ["{{ vars.port }}", 5672, 6379]
+    without_login:
+      - { port: "{{ vars.port }}", what: "running programs on all workers, and reading their results" }
+      - { port: 4369, what: the names and ports of Erlang's nodes }
     files:
       /etc/rabbitmq/rabbitmq.conf: { template: rabbitmq.conf.j2, mode: "0640", owner: "root:rabbitmq" }
       /etc/rabbitmq/definitions.json: { template: definitions.json.j2, mode: "0640", owner: "root:rabbitmq" }
