@@ -1,8 +1,7 @@
 //! The recipe `gislab`: a cluster whose members are Muster's own agents with the event handlers of GIS.lab.
 
 use muster_testkit::PATIENCE;
-use muster_testkit::guide::blocks;
-use muster_testkit::{Output, Sandbox, Traces, require_nodes, wait_for};
+use muster_testkit::{Output, Sandbox, Traces, guide, require_nodes, wait_for};
 
 const CLUSTER: &str = "cluster: lab
 vars:
@@ -78,22 +77,6 @@ fn machines_follow_the_events_of_gis_lab() {
 #[test]
 fn the_commands_of_the_guide_work() {
     require_nodes();
-    let [on_a_member, file, on_the_owner] = &blocks(include_str!("../../../../docs/guides/serf.md"))[..] else {
-        panic!("the page has a block that this test does not run");
-    };
     let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images();
-    sandbox.write("cluster.yaml", &file.text);
-    let run = |line: &str| {
-        let words: Vec<&str> = line.split_whitespace().skip(1).map(|word| word.trim_matches('"')).collect();
-        sandbox.muster(&words).success();
-    };
-    let (up, others) = on_the_owner.text.split_once('\n').unwrap();
-    run(up);
-    until(&sandbox, ALIVE, "client-1 client-2");
-    // The recipe has created the links on nodes.
-    let (links, commands) = on_a_member.text.split_once('\n').unwrap();
-    run(&links.split('#').next().unwrap().replace("/usr/local/bin", "."));
-    let printed = on(&sandbox, "server-1", &format!("set -e\n{commands}")).success().stdout;
-    assert!(printed.contains("Response from 'client-2'"), "{printed}");
-    others.lines().for_each(run);
+    guide::run(&sandbox, include_str!("../../../../docs/guides/serf.md"));
 }
