@@ -4,7 +4,7 @@
 #   restore < FILE    on all managers; then run `muster up`
 set -euo pipefail
 umask 077
-keep='' address='' url_host='' is_first=''
+keep='' address='' url_host='' managers=''
 # shellcheck source=/dev/null
 . /etc/docker/swarm-backup-settings
 data=/var/lib/docker backups=/var/backups/swarm warning=/run/muster/warnings/swarm-backup
@@ -37,20 +37,31 @@ daily() {
   printf '%s\n' $backups/20*.tar.gz | head -n "-$keep" | xargs -r rm
 }
 
-# The first manager continues alone with the backup. The others forget their swarm, and join again.
+# One manager continues alone with the backup. The others forget their swarm, and join again.
 restore() {
-  local previous attempt
+  local previous attempt saved founder is_founder=false
   work=$(mktemp -d -p $data)
   trap 'rm -rf "$work"' EXIT
   if ! tar -C "$work" -xz || [ ! -d "$work/swarm/raft" ]; then
     echo "nothing was changed, since this is not a complete backup" >&2
     exit 1
   fi
+  # Docker keeps the address of the manager that made the backup. Another manager with that address would get the founder's messages.
+  saved=$(sed -n 's/.*"AdvertiseAddr":"\([^"]*\):2377".*/\1/p' "$work/swarm/docker-state.json")
+  if [[ " $managers " == *" $saved "* ]]; then
+    founder=$saved
+  elif [[ $managers == *" "* ]]; then
+    founder=${managers%% *}
+  else
+    echo "nothing was changed: the backup needs a manager with the address $saved, or three managers" >&2
+    exit 1
+  fi
+  [ "$founder" != "$url_host" ] || is_founder=true
   previous=$data/swarm-previous-$(date +%s)
   touch $data/swarm-restored
   systemctl stop docker.socket docker
   [ ! -e $data/swarm ] || mv $data/swarm "$previous"
-  if $is_first; then
+  if $is_founder; then
     sed -i -E -e 's/("RemoteAddr":")[^"]*/\1/' -e 's/("LocalAddr":")[^"]*/\1'"$address/" \
       -e 's/("AdvertiseAddr":")[^"]*/\1'"$url_host:2377/" "$work/swarm/docker-state.json"
     # The tasks of the node that made the backup, and the addresses of its managers.
@@ -59,15 +70,39 @@ restore() {
   fi
   systemctl reset-failed docker.socket docker
   systemctl start docker
-  if $is_first; then
+  systemctl stop swarm-redirect 2>/dev/null || true
+  if ! $is_founder && [ "$founder" != "$saved" ]; then
+    systemd-run --quiet --collect --unit swarm-redirect /usr/local/sbin/swarm-backup redirect "$saved" "$founder"
+  fi
+  if $is_founder; then
     for attempt in {1..10}; do
       docker swarm init --force-new-cluster --advertise-addr "$address" >/dev/null && break
       [ "$attempt" != 10 ] || exit 1
       sleep 2
     done
+    # A manager that joins removes the entries with its name, which may be that of the backup.
+    for attempt in {1..60}; do
+      [ "$(docker node inspect --format '{{.Description.Hostname}}' self)" != "$HOSTNAME" ] || break
+      sleep 1
+    done
   fi
   echo "Restored; the previous data is in $previous. Now run: muster up"
+  if $is_founder && [ "$founder" != "$saved" ]; then
+    echo "The swarm knows this node by the address $saved. After \`up\`, run: muster node replace $HOSTNAME --allow-destroy=$HOSTNAME"
+  fi
 }
+
+# Sends this manager's connections for the address $1 to the founder at $2, until no manager is known by that address.
+redirect() {
+  local list
+  tool=iptables rule=(OUTPUT --table nat --destination "${1//[][]/}" --protocol tcp --dport 2377 --jump DNAT --to-destination "$2:2377")
+  [[ $1 != *:* ]] || tool=ip6tables
+  $tool --append "${rule[@]}"
+  trap '$tool --delete "${rule[@]}"' EXIT
+  until list=$(manager_addresses 2>/dev/null) && ! grep -qxF "$1:2377" <<<"$list"; do sleep 2; done
+}
+
+manager_addresses() { docker node ls --quiet | xargs docker node inspect --format '{{with .ManagerStatus}}{{.Addr}}{{end}}'; }
 
 # A node that has joined the restored swarm anew takes over the labels of its entry in the backup, which is removed.
 merge_nodes() {
@@ -85,6 +120,7 @@ merge_nodes() {
 
 case ${1-} in
   save | daily | restore) "$1" ;;
+  redirect) "$@" ;;
   merge-nodes) merge_nodes ;;
   *) sed -n 's/^#   //p' "$0" >&2; exit 64 ;;
 esac

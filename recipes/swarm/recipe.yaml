@@ -77,7 +77,7 @@ roles:
       token: { command: docker swarm join-token --quiet worker }
     health:
       # After a restore, `up` must publish the token again.
-      command: "docker node inspect --pretty self{{ ' && test ! -e /var/lib/docker/swarm-restored' if vars.backups else '' }}"
+      command: "{{ 'test ! -e /var/lib/docker/swarm-restored && ' if vars.backups else '' }}docker node inspect --pretty self"
       timeout: 2m
     cluster_health:
       command: |
