@@ -14,6 +14,8 @@ mod inventories;
 mod operation;
 #[path = "recipes/playbooks.rs"]
 mod playbooks;
+#[path = "recipes/site.rs"]
+mod site;
 #[path = "recipes/systems.rs"]
 mod systems;
 #[path = "recipes/tools.rs"]

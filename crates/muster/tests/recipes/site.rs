@@ -1,0 +1,138 @@
+//! The proxy, monitoring and Galaxy, alone and in `examples/site.yaml`, and the ports that plans name.
+
+use muster_testkit::{Qemu, Sandbox, guide, require_nodes};
+use serde_json::json;
+
+use super::administration::{assert_says, shell};
+
+const MONITOR: &str = "cluster: lab\ngossip: { metrics_port: 9400 }\nvars: { VARS }\ngroups:\n  \
+                       monitor: { recipe: [RECIPES], image: debian-12 }\n  front: { recipe: proxy/server, image: debian-12 }\n";
+const ROUTE: &str = "{ host: Lab.example, group: monitor, port: 9090 }";
+const GUARDED: &str = "proxy/backend, monitoring/server";
+
+fn new_sandbox() -> Sandbox {
+    require_nodes();
+    Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images()
+}
+
+fn write_monitor(sandbox: &Sandbox, vars: &str, recipes: &str) {
+    sandbox.write("cluster.yaml", &MONITOR.replace("VARS", vars).replace("RECIPES", recipes));
+}
+
+fn project_file(path: &str) -> String {
+    fs_err::read_to_string(format!("{}/../../{path}", env!("CARGO_MANIFEST_DIR"))).unwrap()
+}
+
+/// Runs a script of the folder `site`, after the functions that they share.
+fn run_script(sandbox: &Sandbox, name: &str) {
+    let [functions, script] =
+        ["functions", name].map(|name| project_file(&format!("crates/muster/tests/recipes/site/{name}.sh")));
+    shell(sandbox, &(functions + &script)).success();
+}
+
+#[test]
+fn the_plan_names_ports_without_a_login_unless_the_proxy_closes_them() {
+    let sandbox = new_sandbox();
+    sandbox.muster(&["ca", "create", "proxy"]).success();
+    let open_ports = |vars: &str, recipes| {
+        write_monitor(&sandbox, vars, recipes);
+        let plan = sandbox.muster(&["plan", "--json"]).success().json();
+        let ports = plan["open_ports"].as_array().unwrap().iter().filter(|open| open["port"] != 9400);
+        json!(ports.map(|open| json!([open["group"], open["port"]])).collect::<Vec<_>>())
+    };
+    let routes = |more: &str| format!("routes: [{}]", ROUTE.replace(" }", more));
+    assert_eq!(open_ports(&routes(" }"), GUARDED), json!([["front", 80]]));
+    assert_eq!(open_ports(&routes(", login: false }"), GUARDED), json!([["front", 80], ["front", 443]]));
+    assert_eq!(open_ports(&routes(", direct: true }"), "monitoring/server"), json!([["monitor", 9090], ["front", 80]]));
+    let text = sandbox.muster(&["plan"]).success();
+    assert_says(&text, "@monitor port 9090: all measurements");
+    assert_says(&text, "@front port 9400: the metrics of the agent");
+}
+
+#[test]
+fn settings_that_would_leave_a_port_open_or_an_alert_unsent_are_refused() {
+    let sandbox = new_sandbox();
+    let routes = |more: &str| format!("routes: [{}]", ROUTE.replace(" }", more));
+    for (vars, recipes, message) in [
+        (routes(" }"), "monitoring/server", "clients could bypass the route lab.example"),
+        (String::new(), GUARDED, "no route leads to `monitor`"),
+        (routes(", users: [eva] }"), GUARDED, "admits `eva`, which is no login"),
+        (routes(", users: [admin], login: false }"), GUARDED, "has `users`, but no login"),
+        (format!("routes: [{ROUTE}, {}]", ROUTE.to_lowercase()), GUARDED, "there are two routes for lab.example"),
+        (routes(" }") + ", logins: [{ name: eva, secret: eva }]", GUARDED, "the login `eva` needs one password"),
+        (String::new(), "monitoring/server, monitoring/alerts", "no alert would reach anybody"),
+        ("webhooks: [chat]".to_owned(), "monitoring/server, monitoring/alerts", "there is no secret `chat`"),
+        (String::new(), "monitoring/usage", "add `monitoring/node`"),
+        (String::new(), "galaxy/server] }\n  editor: { recipe: [galaxy/editor", "put `proxy/backend` before"),
+    ] {
+        write_monitor(&sandbox, &vars, recipes);
+        assert_says(&sandbox.muster(&["validate"]).exits(65), message);
+    }
+}
+
+#[test]
+fn the_plan_names_the_ports_of_exported_volumes() {
+    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let file = "cluster: lab\nprovider: qemu\ngroups: { store: {}, compute: {}, other: {} }\n\
+                volumes: { data: { node: store-1, size: 1G, mount: /srv/data, export: [compute] } }\n";
+    sandbox.write("cluster.yaml", file);
+    let plan = sandbox.muster(&["plan", "--json"]).success().json();
+    let ports: Vec<_> =
+        plan["open_ports"].as_array().unwrap().iter().map(|open| json!([open["group"], open["port"]])).collect();
+    assert_eq!(json!(ports), json!([["store", null], ["store", 111], ["store", 2049], ["compute", 111]]));
+}
+
+#[test]
+fn grafana_gets_its_data_source_and_dashboards() {
+    let sandbox = new_sandbox();
+    write_monitor(&sandbox, "", "monitoring/server, monitoring/grafana");
+    let rendered = sandbox.muster(&["file", "render", "--any-address", "10.0.0.7,10.0.0.7"]).success();
+    for text in ["url: http://10.0.0.7:9090", "muster-nodes", "muster-workloads", "GF_SECURITY_ADMIN_PASSWORD="] {
+        assert_says(&rendered, text);
+    }
+}
+
+#[test]
+#[ignore = "soak site"]
+fn the_site_is_operated_from_outside() {
+    let sandbox = new_sandbox();
+    sandbox.write("examples/site.yaml", &project_file("examples/site.yaml"));
+    for name in ["nodes", "workloads"] {
+        sandbox.write(
+            &format!("dashboards/{name}.json"),
+            &project_file(&format!("recipes/monitoring/dashboards/{name}.json")),
+        );
+    }
+    let page = project_file("docs/guides/site.md");
+    let (operation, removal) = page.split_once("## Remove it").unwrap();
+    guide::run(&sandbox, operation);
+    for script in ["ports", "galaxy", "metrics"] {
+        run_script(&sandbox, script);
+    }
+    guide::run(&sandbox, removal);
+}
+
+#[test]
+#[ignore = "soak site"]
+fn routes_follow_paths_logins_and_healthy_nodes() {
+    run_script(&new_sandbox(), "routes");
+}
+
+#[test]
+#[ignore = "soak site"]
+fn the_proxy_gets_its_certificate_from_pebble() {
+    run_script(&new_sandbox(), "acme");
+}
+
+#[test]
+#[ignore = "soak site"]
+fn applications_of_other_recipes_work_only_through_the_proxy() {
+    run_script(&new_sandbox(), "applications");
+}
+
+#[test]
+#[ignore = "soak site"]
+fn containers_have_their_limits_and_metrics_in_a_virtual_machine() {
+    let qemu = Qemu::unpacked();
+    run_script(&new_sandbox().with_variable("PATH", qemu.path()), "limits");
+}
