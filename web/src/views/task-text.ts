@@ -6,10 +6,7 @@ import { between, bytes, duration, plural } from "../format";
 import { toneOf } from "../parts/basics";
 
 /** A task that no worker can run waits until somebody helps. */
-export const taskTone = ({ state, reason }: Task) =>
-  state === "waiting" && /none of \d+ workers|no worker is connected|was drained or stopped/.test(reason ?? "")
-    ? "warn"
-    : toneOf(state);
+export const taskTone = ({ state, lacks_worker }: Task) => (lacks_worker ? "warn" : toneOf(state));
 
 export const commandOf = ({ command = [], container }: Api["TaskSpec"]) =>
   (container ? `[${container.image}] ` : "") + command.map(quote).join(" ");

@@ -113,6 +113,7 @@ fn view(row: &Row<'_>) -> Result<TaskView, Fault> {
         worker: None,
         items: is_array.then_some(counts),
         reason: row.get(3)?,
+        lacks_worker: false,
     })
 }
 
@@ -151,6 +152,9 @@ pub(crate) fn add_live(view: &mut TaskView, live: Live) {
     view.items = view.items.map(|_| progress.counts);
     view.worker = live.worker;
     if !progress.is_ending {
+        let is_without_worker =
+            matches!(live.wait, Some(Wait::NoWorker | Wait::Left { .. } | Wait::NoSuchWorker { .. }));
+        view.lacks_worker = is_without_worker && view.state == TaskState::Waiting;
         view.reason = live.wait.map(|wait| match &wait {
             // The queue only counts the dependencies; the specification names them.
             Wait::Others { .. } => {

@@ -407,9 +407,11 @@ async fn a_worker_that_leaves_is_not_taken_for_a_free_one() {
     for _ in 0..2 {
         let why = bench.view(1).await.reason.unwrap();
         assert!(why.starts_with("w1, which could take it, was drained or stopped"), "{why}");
+        assert!(bench.view(1).await.lacks_worker);
         // It is remembered after its lease has expired.
         bench.passed_ms.fetch_add(70_000, Ordering::Relaxed);
     }
     bench.worker().await;
-    assert!(!bench.view(1).await.reason.unwrap().contains("drained"));
+    let view = bench.view(1).await;
+    assert!(!view.lacks_worker && !view.reason.unwrap().contains("drained"));
 }

@@ -70,6 +70,9 @@ pub struct TaskView {
     /// Why it was cancelled, or why it waits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
+    /// It waits, and no connected worker can run it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_worker: bool,
 }
 
 /// Statistics of one queue.
