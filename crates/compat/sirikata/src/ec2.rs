@@ -60,7 +60,12 @@ pub(crate) fn create(
         "tags": { "username": "ubuntu", "sirikata_path": sirikata, "default_working_path": HOME, "workspace_path": HOME },
         "cloud_init": { "runcmd": ["id ubuntu || useradd --create-home --shell /bin/bash ubuntu"] },
     });
-    let description = json!({ "cluster": cluster.0, "provider": "ec2", "ec2": ec2, "groups": { "node": node } });
+    let mut description = json!({ "cluster": cluster.0, "provider": "ec2", "ec2": ec2, "groups": { "node": node } });
+    if count == 2 {
+        // Services on two nodes need this choice.
+        description["failover"] = json!({ "prefer": "safety" });
+        printer.note("With two nodes, services stop while the first one is down. With three, any node may fail.");
+    }
     let (file, text) = (cluster.file()?, format!("{description:#}\n"));
     match fs_err::read_to_string(&file) {
         Ok(found) if found != text => {
