@@ -37,5 +37,7 @@ cat serve.log
 kill $controller
 wait $controller
 muster down fuzz --yes
-wc -c <requests
+# This fails if no request has started an operation.
+operations=$(grep -c 202 requests)
+echo "$(wc -l <requests), of which $operations started operations"
 exit $status

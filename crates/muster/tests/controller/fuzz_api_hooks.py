@@ -31,6 +31,6 @@ def before_call(context, case, kwargs):
 @schemathesis.hook
 def after_call(context, case, response):
     with open("requests", "a") as requests:
-        requests.write(".")
+        requests.write(f"{response.status_code}\n")
     if response.status_code == 202:
         operations.append(response.json()["id"])

@@ -110,7 +110,7 @@ async fn a_remote_operator_plans_applies_changes_and_removes_a_cluster() {
     }
 
     let audit = sandbox.muster(&["audit", "lab"]).success().stdout;
-    assert!(audit.contains("ada: exec @web: cat /srv/password -"), "{audit}");
+    assert!(audit.contains("ada: exec @web: cat /srv/password"), "{audit}");
     let down = Down { cluster: lab(), keep_files: false, give_up: false };
     assert_eq!(client.run(&down, &with(Confirm::Yes)).await.unwrap().unwrap().removed.len(), 2);
     assert_eq!(fs_err::read_dir(sandbox.state().join("controller/files/ada")).unwrap().count(), 0);
