@@ -105,10 +105,7 @@ pub async fn apply(mut request: ApplyRequest, cluster: &ClusterFile, context: &C
     let Planned { plan: of_file, certificates, services } =
         planning::plan(&engine, cluster, request.extent, hosts.as_ref(), context).await?;
     // `muster plan` has no `--expires`, so a reviewed plan is compared without it.
-    let plan = match options.expires {
-        Some(time) => engine.expire_after(time).await,
-        None => of_file.clone(),
-    };
+    let plan = if let Some(time) = options.expires { engine.expire_after(time).await } else { of_file.clone() };
     let consent = plan.consent(&asked.expendable);
     let has_question = consent.question.is_some();
     reporter.report(Report::Planned { plan: &plan, has_question, usually: usual_duration(&plan, context) });

@@ -50,7 +50,9 @@ impl Reporter for EventReporter {
             Report::Failed(failure) => add(EventKind::Warning, &failure.message()),
             Report::Progress { state, .. } => add(EventKind::Progress, state),
             Report::Diagnostics { diagnostics, sources } => {
-                diagnostics.iter().for_each(|diagnostic| add(EventKind::Warning, &diagnostic.explained(sources)));
+                for diagnostic in diagnostics {
+                    add(EventKind::Warning, &diagnostic.explained(sources));
+                }
             }
             Report::Planned { plan, .. } => {
                 self.runner.set_cluster(plan.cluster());

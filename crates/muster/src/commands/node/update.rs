@@ -66,7 +66,9 @@ pub(super) async fn run(args: Args, context: &CommandContext) -> Result<ExitStat
         printer.json(&PendingUpdates { version: VERSION, nodes })?;
         return Ok(ExitStatus::DONE);
     } else {
-        nodes.iter().for_each(|update| context.reporter.detail(&describe(update)));
+        for update in &nodes {
+            context.reporter.detail(&describe(update));
+        }
     }
     let nodes: Vec<_> = nodes.into_iter().filter(PendingUpdate::has_work).collect();
     if !nodes.is_empty() && !context.confirm("Drain and update these nodes, and reboot those that need it?")? {
