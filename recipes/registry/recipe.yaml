@@ -17,6 +17,9 @@ secrets:
 roles:
   server:
     description: stores images
+    vars:
+      allow_delete: { type: bool, default: true, help: whether clients may delete images }
+      cleanup: { type: text, default: "", pattern: "[A-Za-z0-9 ,.:*/~+-]*", help: "when the space of deleted images is freed, as in `Sun 03:00`" }
     data:
       images:
         paths: [/var/lib/docker-registry, /etc/docker/registry/htpasswd]
@@ -29,12 +32,22 @@ roles:
       /etc/docker/registry/node.crt: { template: node.crt.j2 }
       /etc/docker/registry/node.key: { template: node.key.j2, mode: "0640", owner: "root:docker-registry" }
       /etc/docker/registry/password: { template: password.j2, mode: "0600" }
+      /usr/local/sbin/registry-cleanup: { source: cleanup.sh, mode: "0755", when: cleanup }
+      /etc/systemd/system/registry-cleanup.service: { source: cleanup.service, when: cleanup }
+      /etc/systemd/system/registry-cleanup.timer: { template: cleanup.timer.j2, when: cleanup }
+      /etc/systemd/system/docker-registry.service.d/cleanup.conf: { source: cleanup.conf, when: cleanup }
     units:
       docker-registry:
         files: [/etc/docker/registry/config.yml, /etc/docker/registry/node.crt, /etc/docker/registry/password]
         before: |
           install -m 640 -g docker-registry /dev/null /etc/docker/registry/htpasswd
           htpasswd -inB {{ vars.user }} < /etc/docker/registry/password > /etc/docker/registry/htpasswd
+    reload:
+      - name: registry-cleanup
+        files: [/etc/systemd/system/registry-cleanup.timer]
+        command: >-
+          systemd-analyze calendar {{ vars.cleanup | quote }} && systemctl daemon-reload &&
+          systemctl enable --quiet registry-cleanup.timer && systemctl restart registry-cleanup.timer
     health: { ports: ["{{ vars.port }}"] }
 
   mirror:
@@ -46,6 +59,7 @@ roles:
       upstream: { type: text, default: "https://registry-1.docker.io", pattern: "https?://\\S+", help: the public registry }
     packages: [docker-registry]
     ports: ["{{ vars.port }}"]
+    without_login: [{ port: "{{ vars.port }}", what: pulling public images }]
     files:
       /etc/docker/registry/config.yml: { template: mirror.yml.j2 }
       /etc/docker/registry/node.crt: { template: node.crt.j2 }
