@@ -87,7 +87,7 @@ fn grafana_gets_its_data_source_and_dashboards() {
     let sandbox = new_sandbox();
     write_monitor(&sandbox, "", "monitoring/server, monitoring/grafana");
     let rendered = sandbox.muster(&["file", "render", "--any-address", "10.0.0.7,10.0.0.7"]).success();
-    for text in ["url: http://10.0.0.7:9090", "muster-nodes", "muster-workloads", "GF_SECURITY_ADMIN_PASSWORD="] {
+    for text in ["url: http://10.0.0.7:9090", "path: /etc/grafana/muster/nodes.json", "GF_SECURITY_ADMIN_PASSWORD="] {
         assert_says(&rendered, text);
     }
 }
