@@ -145,7 +145,7 @@ impl TaskQueue {
     /// The forecast, and the CPUs of all current workers in thousandths.
     pub async fn forecast(&self, queue: Option<String>) -> Result<(Forecast, u64), QueueError> {
         self.query(move |tasks, _| {
-            let cpus_milli = tasks.workers().map(|(_, attach)| attach.total.cpu_milli).sum();
+            let cpus_milli = tasks.workers().map(|(_, attach)| attach.total.cpu_milli).fold(0, u64::saturating_add);
             (tasks.forecast(queue.as_deref()), cpus_milli)
         })
         .await

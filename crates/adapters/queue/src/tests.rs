@@ -415,3 +415,13 @@ async fn a_worker_that_leaves_is_not_taken_for_a_free_one() {
     let view = bench.view(1).await;
     assert!(!view.lacks_worker && !view.reason.unwrap().contains("drained"));
 }
+
+#[tokio::test]
+async fn workers_that_claim_any_number_of_cpus_do_not_stop_the_queue() {
+    let bench = Bench::new();
+    for name in ["w1", "w2"] {
+        let total = Resources { cpu_milli: u64::MAX, ..Resources::default() };
+        bench.queue().attach(&Attach { name: name.into(), total, ..Attach::default() }).await.unwrap();
+    }
+    assert_eq!(bench.queue().forecast(None).await.unwrap().1, u64::MAX);
+}

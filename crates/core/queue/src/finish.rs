@@ -61,7 +61,7 @@ impl Queue {
         }
         total.durations.observe(Duration::from_micros(ended.duration_us));
         let due_steady_ms = match verdict {
-            Verdict::Again { pause_ms } if pause_ms > 0 => Some(now.steady_ms + pause_ms),
+            Verdict::Again { pause_ms } if pause_ms > 0 => Some(now.steady_ms.saturating_add(pause_ms)),
             _ => None,
         };
         if let Some(due_ms) = due_steady_ms {
@@ -122,7 +122,7 @@ fn pause_ms(rules: &[RetryRule], failure: Failure, failures: u32, run: RunId) ->
     };
     let pause_ms = rule.pause_after(failures)?;
     // Up to a quarter less, so that runs that failed together are not retried together.
-    Some(pause_ms - pause_ms / 4 * spread(run) / 1024)
+    Some(pause_ms - (pause_ms / 4).saturating_mul(spread(run)) / 1024)
 }
 
 /// Returns 0 to 1023, different for each run.

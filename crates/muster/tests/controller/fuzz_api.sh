@@ -27,12 +27,13 @@ done
 # This role cannot use the controller's files or its storage systems, and no worker runs the tasks.
 token=$(muster operator add fuzzer --role operate)
 
+# Retries: after it has refused a request without reading its body, the server may close the connection.
 status=0
 SCHEMATHESIS_HOOKS=$tests/fuzz_api_hooks.py "$python" -B -m schemathesis.cli run openapi.json \
   --url https://127.0.0.1:7377 --tls-verify "$XDG_STATE_HOME/muster/controller/pki/ca.crt" \
   --header "Authorization: Bearer $token" --max-time "$seconds" --seed 1 --request-timeout 60 --no-color \
   --checks not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance \
-  --suppress-health-check all || status=$?
+  --request-retries 2 --suppress-health-check all || status=$?
 cat serve.log
 kill $controller
 wait $controller

@@ -18,6 +18,9 @@ def before_call(context, case, kwargs):
             fields["wait_ms"] = 1
     if "follow" in query:
         query["follow"] = "false"
+    # schemathesis finds this name in responses, and later requests need the cluster.
+    if case.path.endswith("/down") and isinstance(body, dict) and body.get("cluster") == "fuzz":
+        body["cluster"] = "other"
     if choose.random() < 0.5:
         return
     known = {"name": "fuzz", "node": "web-1", "ids": "last", "id": "1"}
