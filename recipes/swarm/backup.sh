@@ -113,7 +113,8 @@ merge_nodes() {
     if [ "$state" = Ready ] || [ -z "$new" ]; then continue; fi
     labels=$(docker node inspect --format '{{range $key, $value := .Spec.Labels}}--label-add={{$key}}={{$value}}{{println}}{{end}}' "$old")
     [ -z "$labels" ] || xargs -d '\n' docker node update "$new" <<<"$labels" >/dev/null
-    docker node demote "$old" >/dev/null
+    # Docker cannot demote a manager that is no longer in the quorum, and need not.
+    docker node demote "$old" >/dev/null 2>&1 || true
     docker node rm --force "$old" >/dev/null
   done <<<"$list"
 }
