@@ -123,7 +123,7 @@ test:
   write:
     on: manager-1
     command: |
-      tar -C /bin -c busybox | docker import - registry-1:5000/web:1
+      docker image inspect registry-1:5000/web:1 >/dev/null 2>&1 || tar -C /bin -c busybox | docker import - registry-1:5000/web:1
       docker push registry-1:5000/web:1
       docker service inspect web >/dev/null 2>&1 || docker service create --detach --name web --with-registry-auth \
         --mode global --constraint node.role==worker --endpoint-mode dnsrr --publish mode=host,published=8080,target=80 \
