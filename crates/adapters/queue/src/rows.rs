@@ -183,7 +183,8 @@ pub(crate) fn find_request(connection: &Connection, key: &Key) -> Result<Option<
     let sql = "SELECT tasks, digest IS NULL OR digest = ?2 FROM request WHERE key = ?1";
     let mut statement = connection.prepare_cached(sql)?;
     let found = statement.query_row(params![key.text, key.digest], |row| Ok((row.get::<_, String>(0)?, row.get(1)?)));
-    Ok(found.optional()?.and_then(|(tasks, is_same)| Some((tasks.parse().ok()?, is_same))))
+    // A request without tasks has left an empty text, which is no list of numbers.
+    Ok(found.optional()?.map(|(tasks, is_same)| (tasks.parse().unwrap_or_default(), is_same)))
 }
 
 /// Makes the unsuccessful items of an ended task wait again. Returns whether the task exists.

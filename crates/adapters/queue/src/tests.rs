@@ -425,3 +425,12 @@ async fn workers_that_claim_any_number_of_cpus_do_not_stop_the_queue() {
     }
     assert_eq!(bench.queue().forecast(None).await.unwrap().1, u64::MAX);
 }
+
+#[tokio::test]
+async fn a_request_without_tasks_can_be_repeated_with_its_key() {
+    let bench = Bench::new();
+    for _ in 0..2 {
+        let batch = Submission::new(Vec::new(), Some("nothing".to_owned())).unwrap();
+        assert!(bench.queue().submit(batch).await.unwrap().is_empty());
+    }
+}
