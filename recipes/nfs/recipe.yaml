@@ -41,6 +41,10 @@ roles:
         find: grep -lsE '^\s*(EXPORT\b|%include|/)' /etc/ganesha/ganesha.conf /etc/exports /etc/exports.d/*.exports | sed 's/^/the exports in /'
     packages: "{{ system.server }}"
     ports: [2049, 2050]
+    without_login:
+      - { port: 2049, what: "all files, for the addresses of the clients" }
+      - { port: 111, what: the list of RPC services }
+      - { what: the status of NFS locks }
     disks: [/srv/nfs]
     files:
       /etc/ganesha/ganesha.conf: { template: ganesha.conf.j2 }
@@ -61,6 +65,7 @@ roles:
     data:
       mount_point: { kind: disposable, paths: "{{ vars.mount_point }}" }
     needs: [server]
+    without_login: [{ port: 111, what: the list of RPC services }]
     packages: "{{ system.client }}"
     files:
       /etc/nfs-share/mount: { template: mount.sh.j2, mode: "0755" }
