@@ -19,6 +19,5 @@ pub mod open;
 pub mod registry;
 pub mod remove;
 pub mod run;
-pub mod schedules;
 pub mod select;
 pub mod state;

@@ -21,7 +21,6 @@ mod redact;
 mod report;
 mod resources;
 mod run;
-pub mod schedules;
 
 pub use agents::link::{AgentLink, AgentLinks, Invitation, LinkError, LinkStream, RunEvent};
 pub use agents::output::{Output, output};
@@ -48,6 +47,7 @@ pub use report::explain::{EXPLANATION_VERSION, Explanation};
 pub use report::file_changes::FileChange;
 pub use report::status::FAILED_CHECK;
 pub use resources::expiry::has_unknown_length;
+pub use resources::schedules;
 pub use run::adopt::Adopted;
 pub use run::node_operations::{NodeOperation, NodeOrder, Refused, Rounds};
 pub use run::outcome::{Counts, Exit, NodeOutcome, Outcome};

@@ -75,7 +75,7 @@ async fn ask(
     services::add(&mut status, opened, context).await;
     let of_certificates = certificates::conditions(&status, opened, context).await;
     status.conditions.extend(of_certificates);
-    status.conditions.extend(crate::schedules::conditions(&opened.name, context));
+    status.conditions.extend(crate::run::schedules::conditions(&opened.name, context));
     let now = Timestamp::now();
     status.conditions.push(deadlines::of_cluster_ca(opened.authority.as_deref(), now));
     status.conditions.extend(deadlines::of_controller(context, now));

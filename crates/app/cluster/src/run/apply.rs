@@ -23,10 +23,10 @@ use crate::open::{EngineOptions, Opened, Ready};
 use crate::run::plan_file::{Made, PlanFile};
 use crate::run::planning::{self, Planned};
 use crate::run::scale::{Wanted, resolve};
-use crate::run::services;
+use crate::run::{schedules, services};
 use crate::select::choose_with_hosts;
 use crate::state::outdated;
-use crate::{certificates, lease, remove, schedules};
+use crate::{certificates, lease, remove};
 
 /// How a plan is carried out.
 #[derive(Debug)]
@@ -116,7 +116,8 @@ pub async fn apply(mut request: ApplyRequest, cluster: &ClusterFile, context: &C
     if options.expect_plan.as_ref().is_some_and(|hash| !hash.eq_ignore_ascii_case(of_file.hash())) {
         return Err(changed_since_review());
     }
-    check_protected(&plan, &consent.allow_destroy, &asked)?;
+    Box::pin(refuse_protected(check_protected(&plan, &consent.allow_destroy, &asked), &engine, opened, context))
+        .await?;
     options.check_losses(&plan, &asked)?;
     Box::pin(engine.hazard(compiled)).await.map_or(Ok(()), Err)?;
     // A saved plan was already reviewed by the user.
@@ -165,6 +166,23 @@ pub async fn apply(mut request: ApplyRequest, cluster: &ClusterFile, context: &C
 fn changed_since_review() -> Failure {
     let message = "the plan has changed since it was reviewed, so nothing was done";
     Failure::new(message, "review the new plan: `muster plan`", ExitStatus::FAILED)
+}
+
+/// Hosts have data also if they are nodes of a cluster whose state was lost. That is then the error, since `--allow-destroy` would
+/// not help, and no new keys may remain that keep a backup from being restored.
+async fn refuse_protected(
+    checked: Result<(), EngineError>,
+    engine: &Engine,
+    opened: &Opened,
+    context: &Context,
+) -> Result<(), Failure> {
+    let Err(protected) = checked else { return Ok(()) };
+    if opened.providers.existing_hosts().is_none() {
+        return Err(protected.into());
+    }
+    let error = engine.obstacle().await.unwrap_or(protected);
+    remove_unrecorded_folder(opened, context).await;
+    Err(error.into())
 }
 
 /// Deletes the folder of a cluster that was refused before it was recorded. The lease is still held.

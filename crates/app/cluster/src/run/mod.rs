@@ -6,4 +6,5 @@ pub mod node_operations;
 pub mod plan_file;
 pub mod planning;
 pub mod scale;
+pub mod schedules;
 pub mod services;

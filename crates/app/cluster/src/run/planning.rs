@@ -51,7 +51,7 @@ pub async fn plan(
     changes.extend(certificates.iter().flat_map(|certificates| certificates.changes.clone()));
     if extent != Extent::Nodes {
         changes.extend(Box::pin(hosts::recognition::changes(cluster, &nodes)).await?);
-        changes.extend(crate::schedules::changes(compiled, context)?);
+        changes.extend(super::schedules::changes(compiled, context)?);
         changes.extend(file_edits::changes(applied.as_ref(), cluster, &nodes));
         changes.extend(secrets::changed(compiled, context)?.keys().map(|name| file_edits::of_secret(name)));
         engine.name_open_ports(compiled.open_ports()).await;

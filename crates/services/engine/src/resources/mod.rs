@@ -8,6 +8,7 @@ mod data;
 pub(crate) mod expiry;
 mod firewall;
 pub(crate) mod network_boot;
+pub mod schedules;
 mod volumes;
 
 use std::time::Duration;

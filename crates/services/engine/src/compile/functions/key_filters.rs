@@ -1,9 +1,11 @@
 //! Template filters for secrets that are keys: `derived_ssh_key`, `ssh_public_key`, `ca_certificate`, `certificate` and `private_key`.
 
-use muster_doc::template::{Environment, TemplateError};
+use muster_doc::template::{Environment, TemplateError, TemplateErrorKind};
 use muster_pki::{PkiError, RecipeAuthority};
 
-use crate::compile::functions::error;
+fn error(message: String) -> TemplateError {
+    TemplateError::new(TemplateErrorKind::InvalidOperation, message)
+}
 
 pub(in crate::compile) fn add(environment: &mut Environment<'static>) {
     environment.add_filter("derived_ssh_key", |secret: &str, purpose: &str| {
