@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Unpack
 
+from muster import _signals
 from muster._client import Client, TemporaryOptions, connect
 from muster._cluster import Cluster, Plan
 from muster._errors import (
@@ -55,5 +56,5 @@ __all__ = [
 @contextmanager
 def temporary(file: StrPath = "cluster.yaml", **options: Unpack[TemporaryOptions]) -> Iterator[Cluster]:
     """`Client.temporary` in the current context."""
-    with connect() as client, client.temporary(file, **options) as cluster:
+    with _signals.as_exceptions(), connect() as client, client.temporary(file, **options) as cluster:
         yield cluster

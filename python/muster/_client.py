@@ -1,22 +1,26 @@
 """Connects to a controller or to this machine, and creates clusters."""
 
 import os
+import time
 import uuid
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from dataclasses import replace as replaced
 from pathlib import Path
 from typing import Self, TypedDict, Unpack
 from urllib.parse import urlsplit
 
-from muster import _local, _operation
+from muster import _local, _operation, _signals
 from muster._cluster import ApplyOptions, Cluster, Plan, Source
 from muster._connection import Connection, SocketConnection, TlsConnection, segment
 from muster._errors import Error, Json, NotFound
 from muster._files import StrPath
-from muster._operation import OnEvent, Operation
+from muster._operation import Event, OnEvent, Operation
 from muster._tasks import Tasks
 
 CONTROLLER_PORT = 7377
+# How long the removal of a temporary cluster waits for other changes of it.
+LOCKED_SECONDS = 600
 
 
 class SourceOptions(TypedDict, total=False):
@@ -100,31 +104,60 @@ class Client:
 
         It gets a name of its own, so that the cluster which the file names is never touched.
         """
+        is_ours = "name" not in options
         name = options.setdefault("name", f"tmp-{uuid.uuid4().hex[:10]}")
-        if self._exists(name):
-            raise Error("exists", f"cluster {name} exists already", "choose another `name`, or none")
-        expires = options.pop("expires", None)
-        source = self._source(file, options)
+        apply = {"expires": options.pop("expires", None)}
+        source, process = self._source(file, options), os.getpid()
+        if not is_ours:
+            # Others may choose this name too. If they create the cluster after these checks, the plan changes.
+            self._require_absent(name)
+            apply["expect_plan"] = Plan(replaced(source, on_event=None)).hash
+        self._require_absent(name)
         cluster = Cluster(self._connection, name, source.on_event)
         cluster.always_yes = True
-        try:
-            source.up({"expires": expires}, yes=False)
-            yield cluster
-        finally:
-            self._remove(name)
 
-    def _exists(self, name: str) -> bool:
-        return any(cluster.name.lower() == name.lower() for cluster in self.clusters())
+        def notice(event: Event) -> None:
+            nonlocal is_ours
+            is_ours = is_ours or event.kind == "run"
+
+        with _signals.as_exceptions():
+            try:
+                replaced(source, observer=notice).up(apply, yes=False)
+                is_ours = True
+                yield cluster
+            finally:
+                # After a fork, the cluster still belongs to the parent.
+                if is_ours and os.getpid() == process:
+                    with _signals.postponed():
+                        self._remove(name)
+
+    def _require_absent(self, name: str) -> None:
+        if any(cluster.name.lower() == name.lower() for cluster in self.clusters()):
+            raise Error("exists", f"cluster {name} exists already", "choose another `name`, or none")
 
     def _remove(self, name: str) -> None:
         """Without the caller's `on_event`, whose exception would stop the removal."""
-        try:
-            Cluster(self._connection, name, None).down()
-        except Error as error:
-            # Otherwise it was never created, or has been removed already.
-            if error.code != "no_cluster":
-                error.add_note(f"the temporary cluster may be left; remove it with `muster down {name}`")
-                raise
+        deadline = time.monotonic() + LOCKED_SECONDS
+        cancelled: set[str] = set()
+        while True:
+            try:
+                Cluster(self._connection, name, None).down()
+                return
+            except BaseException as error:
+                code = error.code if isinstance(error, Error) else None
+                # It was never created, or has been removed already.
+                if code == "no_cluster":
+                    return
+                if code not in ["locked", "busy"] or time.monotonic() > deadline:
+                    error.add_note(f"the temporary cluster may be left; remove it with `muster down {name}`")
+                    raise
+            with suppress(Error):
+                for operation in self.operations():
+                    is_in_the_way = operation.raw["cluster"] == name and operation.raw["kind"] != "down"
+                    if is_in_the_way and operation.state in ["running", "asking"] and operation.id not in cancelled:
+                        operation.cancel()
+                        cancelled.add(operation.id)
+            time.sleep(1)
 
     def start(self, kind: str, request: Json, *, key: str | None = None) -> Operation:
         """Starts any operation of the HTTP API, and returns at once. A repeated `key` returns the first operation."""

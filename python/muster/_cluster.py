@@ -213,6 +213,7 @@ class Source:
     files: Iterable[StrPath]
     secrets: Mapping[str, str] = field(repr=False)
     on_event: OnEvent | None
+    observer: OnEvent | None = None
 
     def run(self, kind: str, request: Json) -> Json:
         if self.connection.is_local:
@@ -223,7 +224,7 @@ class Source:
             files = _files.of_cluster_file(self.file, self.files, self.fields, with_secrets=kind == "up")
             source = {"file": _files.remote_path(self.file), **self.fields}
             where = {"source": source, "files": files, "secrets": dict(self.secrets)}
-        return run(self.connection, kind, {**where, **request}, self.on_event)
+        return run(self.connection, kind, {**where, **request}, self.on_event, self.observer)
 
     def up(self, apply: Mapping[str, object], yes: bool) -> Cluster:
         name = self.run("up", {"apply": apply, **confirm(yes)})["run"]["cluster"]

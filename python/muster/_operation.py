@@ -9,8 +9,9 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 
+from muster import _signals
 from muster._connection import Connection, segment
-from muster._errors import Error, Json, of_operation
+from muster._errors import Error, Json, Unreachable, of_operation
 
 WAIT_SECONDS = 20
 SURROGATE = re.compile("[\udc80-\udcff]")
@@ -101,7 +102,10 @@ class Operation:
 
 def start(connection: Connection, kind: str, request: Json, key: str | None = None) -> Operation:
     if connection.is_local and not request.get("files"):
-        request = {"folder": os.getcwd(), "environment": _environment(), **request}
+        request = {"environment": _environment(), **request}
+        # The current folder may have been deleted.
+        with suppress(FileNotFoundError):
+            request = {"folder": os.getcwd(), **request}
     return Operation(connection, connection.post(f"operations/{segment(kind)}", request, key or uuid.uuid4().hex))
 
 
@@ -110,16 +114,33 @@ def _environment() -> dict[str, str]:
     return {name: value for name, value in os.environ.items() if not SURROGATE.search(name + value)}
 
 
-def run(connection: Connection, kind: str, request: Json, on_event: OnEvent | None) -> Json:
-    """Like a command, the operation is stopped by Ctrl-C, or by an exception of `on_event`."""
-    operation = start(connection, kind, request)
+def run(
+    connection: Connection, kind: str, request: Json, on_event: OnEvent | None, observer: OnEvent | None = None
+) -> Json:
+    """Like a command, the operation is stopped by Ctrl-C, or by an exception of `on_event`.
+
+    `observer` also gets the events after that.
+    """
+
+    def report(event: Event) -> None:
+        for receiver in [observer, on_event]:
+            if receiver is not None:
+                receiver(event)
+
+    operation = None
     try:
-        return operation.wait(on_event)
+        # Without the response, an operation that has started could not be stopped.
+        with _signals.postponed():
+            operation = start(connection, kind, request)
+        return operation.wait(report)
     except BaseException as error:
-        if operation.state == "running" and not isinstance(error, Error):
+        if operation is not None and not isinstance(error, Unreachable):
             with suppress(Error):
-                operation.cancel()
-                operation.wait()
+                if operation.state == "running":
+                    operation.cancel()
+                for event in operation.events():
+                    if observer is not None:
+                        observer(event)
         raise
 
 

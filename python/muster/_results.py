@@ -52,6 +52,7 @@ class ExecResult:
     node: str
     # 255 if the node could not be reached, 124 after the time limit.
     exit_code: int
+    # Bytes that are not UTF-8 are replaced by U+FFFD.
     stdout: str
     stderr: str
     # Why the command has no exit code of its own.

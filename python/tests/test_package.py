@@ -89,6 +89,38 @@ with muster.temporary() as cluster:
         assert b"KeyboardInterrupt" in process.communicate()[1]
 
 
+@pytest.mark.parametrize(
+    ("block", "code"),
+    [
+        ("os.kill(os.getpid(), signal.SIGTERM); time.sleep(100)", -signal.SIGTERM),
+        ("os.mkdir('gone'); os.chdir('gone'); os.rmdir('../gone')", 0),
+        ("os.fork() or sys.exit(); os.wait(); cluster.exec('*', ['true'], check=True)", 0),
+        ("next(client.start('scale', {'cluster': cluster.name, 'groups': {'web': 3}}).events())", 0),
+    ],
+    ids=["terminated", "without a folder", "with a child", "during a change"],
+)
+def test_a_temporary_cluster_lasts_as_long_as_its_block(block, code):
+    program = f"""import muster, os, signal, sys, time
+with muster.connect() as client, client.temporary(name="chosen") as cluster:
+    {block}
+"""
+    assert subprocess.run([sys.executable, "-c", program]).returncode == code
+
+
+def test_a_temporary_cluster_spares_one_that_takes_its_name_meanwhile(monkeypatch):
+    up = muster._cluster.Source.up
+
+    def after_another(*arguments, **options):
+        command("up", "cluster.yaml")
+        return up(*arguments, **options)
+
+    monkeypatch.setattr(muster._cluster.Source, "up", after_another)
+    with pytest.raises(muster.OperationFailed, match="plan has changed"), muster.temporary(name="lab"):
+        pass
+    assert names() == ["lab"]
+    command("down", "--yes", "lab")
+
+
 def test_an_operation_continues_without_its_client(muster_cluster):
     cluster = muster_cluster()
     request = {"cluster": cluster.name, "nodes": "*", "command": ["sh", "-c", "until test -e /go; do sleep 0.1; done"]}
