@@ -43,6 +43,14 @@ fn parse(arguments: &Arguments) -> Result<commands::Command, String> {
     }
 }
 
+/// The query of a URL may be a signature, and its user may have a password.
+fn without_credentials(target: &str) -> String {
+    let target = target.split('?').next().unwrap_or_default();
+    let Some((scheme, rest)) = target.split_once("://") else { return target.to_owned() };
+    let authority = rest.split('/').next().unwrap_or_default();
+    format!("{scheme}://{}", &rest[authority.rfind('@').map_or(0, |at| at + 1)..])
+}
+
 pub(crate) fn examine(request: &AnyRequest) -> Result<Requirements, String> {
     let arguments = Arguments::of(request, None)?;
     let declared = parse(&arguments)?.execution().route.permission();
@@ -55,9 +63,8 @@ pub(crate) fn examine(request: &AnyRequest) -> Result<Requirements, String> {
     // Storage systems are reached with the credentials of the controller's machine, as by `copy --background`.
     let permission =
         if uses_storage || declared == Some(Permission::Admin) { Permission::Admin } else { Permission::Operate };
-    // The query of a URL may be a signature.
-    let targets = arguments.targets.iter().filter_map(|target| target.split('?').next());
-    let summary = std::iter::once(arguments.command.as_str()).chain(targets).collect::<Vec<_>>().join(" ");
+    let targets = arguments.targets.iter().map(String::as_str).map(without_credentials);
+    let summary = std::iter::once(arguments.command.clone()).chain(targets).collect::<Vec<_>>().join(" ");
     let summary = summary.chars().take(SUMMARY_CHARS_MAX).collect();
     Ok(Requirements { permission, cluster: arguments.cluster, summary, has_paths })
 }

@@ -109,6 +109,12 @@ fn a_request_needs_the_permission_of_its_command() {
 }
 
 #[test]
+fn a_summary_has_no_credentials() {
+    let fields = json!({ "sources": ["https://ada:secret@example.org/a@b?signature=1"], "target": "@web:/b" });
+    assert_eq!(examine(&request("copy", fields)).unwrap().summary, "copy https://example.org/a@b @web:/b");
+}
+
+#[test]
 fn values_do_not_become_options_and_fields_that_do_not_apply_are_refused() {
     for (kind, fields) in [
         ("exec", json!({ "nodes": "--hosts=n1", "command": ["true"] })),

@@ -207,6 +207,9 @@ async fn an_operator_copies_only_its_own_files() {
     let of_owner = Plan { source: Source::file(sandbox.work().join("cluster.yaml").to_str().unwrap()), diff: false };
     assert_eq!(client.run(&of_owner, &plain).await.unwrap_err().code(), "usage");
     assert_eq!(owner(&serving).run(&of_owner, &plain).await.unwrap().cluster, lab());
+    let of_admin = owner(&serving).start(&copy(&url, "web-1:/tmp/"), &plain, "url").await.unwrap().id;
+    ended(&owner(&serving), &of_admin).await;
+    assert!(client.operations().await.unwrap().iter().all(|listed| listed.id != of_admin));
     serving.end().success();
 }
 

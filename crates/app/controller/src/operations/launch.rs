@@ -100,7 +100,7 @@ impl Launch {
         if let AnyRequest::CopyFiles(copy) = &self.request
             && self.is_confined()
             && copy.sources.len() > 1
-            && !copy.target.split('/').next().is_some_and(|first| first.ends_with(':') || first.contains(":~"))
+            && !is_elsewhere(&copy.target)
         {
             return Some("a copy into the result takes one source".to_owned());
         }
@@ -154,6 +154,20 @@ impl Launch {
     }
 }
 
+/// Whether `muster copy` takes this for a URL or for a path on nodes.
+fn is_elsewhere(target: &str) -> bool {
+    let is_scheme = |scheme: &str| {
+        scheme.starts_with(|first: char| first.is_ascii_alphabetic())
+            && scheme.chars().all(|letter| letter.is_ascii_alphanumeric() || "+-".contains(letter))
+    };
+    match target.trim_start().split_once("://").filter(|(scheme, _)| is_scheme(scheme)) {
+        Some((scheme, _)) => !scheme.eq_ignore_ascii_case("file"),
+        None => target
+            .rsplit_once(':')
+            .is_some_and(|(nodes, path)| path.starts_with(['/', '~']) && !nodes.is_empty() && !nodes.contains('/')),
+    }
+}
+
 pub(super) fn upload_folder(caller: &Caller, id: &str, context: &Context) -> PathBuf {
     ControllerDir::of(&context.paths).files().join(&caller.name).join(format!("{FOLDER}{id}"))
 }
@@ -167,6 +181,21 @@ pub(crate) fn remove_unused_uploads(context: &Context) {
         let record = name.to_string_lossy().strip_prefix(FOLDER).map_or(Ok(None), |id| store.get(id));
         if record.is_ok_and(|record| record.is_none_or(|record| record.operation.state.has_ended())) {
             fs_err::remove_dir_all(upload.path()).ok();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_colon_alone_does_not_make_a_target_remote() {
+        for target in ["web-1:/srv/", "lab:@web:~/x", "s3://lab/", "davs://example.org:8443/a"] {
+            assert!(is_elsewhere(target), "{target}");
+        }
+        for target in ["./", ":/", "a:/b:c/", "./a:/b", "://a", "file:///a"] {
+            assert!(!is_elsewhere(target), "{target}");
         }
     }
 }

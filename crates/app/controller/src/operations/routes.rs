@@ -224,11 +224,16 @@ pub(super) struct ListQuery {
     limit: Option<usize>,
 }
 
-async fn list(State(operations): Shared, Query(query): Query<ListQuery>) -> Result<Json<OperationList>, Problem> {
+async fn list(
+    State(operations): Shared,
+    Extension(caller): Extension<Caller>,
+    Query(query): Query<ListQuery>,
+) -> Result<Json<OperationList>, Problem> {
     blocking(move || {
         let ids = stored(operations.store.ids())?;
         let older = ids.iter().rev().filter(|id| query.before.as_ref().is_none_or(|before| *id < before));
         let found = older.take(LISTED_MAX).filter_map(|id| operations.store.get(id).transpose());
+        let found = found.filter(|found| found.as_ref().map_or(true, |record| caller.role.may(record.permission)));
         let is_wanted = |operation: &Operation| query.cluster.is_none() || operation.cluster == query.cluster;
         let found = found.map(|record| record.map(|record| record.operation));
         let wanted = found.filter(|found| found.as_ref().map_or(true, is_wanted)).take(query.limit.unwrap_or(100));
