@@ -16,6 +16,7 @@ use muster_engine::{Drain, EngineError, HealthDecision, NodeOperation, NodeOrder
 use muster_plan::Policy;
 use muster_plan::healing::{Moment, RepairAction, Rules};
 use muster_server::{Controller, Next};
+use muster_store::IntentAction;
 use muster_types::{ClusterName, NodeName, Phase};
 use parking_lot::Mutex;
 
@@ -64,6 +65,21 @@ fn failed_repairs(events: &[Event]) -> BTreeSet<NodeName> {
     left
 }
 
+/// A node that a run removes loses its machine before its record, which is no failure to log.
+async fn omit_removed(judgements: &mut Vec<HealthDecision>, opened: &Opened) -> Result<(), Failure> {
+    if judgements.is_empty() {
+        return Ok(());
+    }
+    // In this order: the intent is closed when the record is deleted.
+    let intents = opened.store.open_intents(&opened.name).await?;
+    let records = opened.store.nodes(&opened.name).await?;
+    judgements.retain(|HealthDecision { node, .. }| {
+        records.iter().any(|record| record.name == *node)
+            && !intents.iter().any(|intent| intent.node == *node && intent.action == IntentAction::Remove)
+    });
+    Ok(())
+}
+
 #[async_trait]
 impl ClusterReconciler for Healing {
     fn name(&self) -> &'static str {
@@ -95,6 +111,7 @@ impl ClusterReconciler for Healing {
         let cluster_health = engine.cluster_health(name, &helping).await?;
         let now = self.now();
         let (mut judgements, mut helps) = self.with_state(name, |state| state.judge(now, &cluster_health, &rules));
+        omit_removed(&mut judgements, &opened).await?;
         if was_interrupted_by_us(&events) {
             for node in &cluster_health.unfinished {
                 let reason = "the controller stopped while it was working on this node".to_owned();
