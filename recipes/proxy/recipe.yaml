@@ -90,17 +90,19 @@ roles:
     description: closes the ports of its group's routes to all machines except the proxies
     optional: true
     vars:
-      close: { type: list, items: { type: number, min: 1, max: 65535 }, default: [], help: further TCP ports to close }
+      close: { type: list, items: { type: number, min: 1, max: 65535 }, default: [], help: further ports to close for TCP and UDP }
       admit: { type: list, items: { type: group }, default: [], help: groups that may reach the closed ports directly }
     packages: [nftables]
     closes: '{{ vars.routes | selectattr("group", "eq", group.name) | rejectattr("direct") | map(attribute="port") | list + vars.close }}'
     files:
       /etc/muster/proxy/backend.nft: { template: backend.nft.j2 }
       /etc/systemd/system/proxy-backend.service: { source: backend.service }
+      /etc/systemd/system/nftables.service.d/proxy-backend.conf: { source: nftables.conf }
     units:
       proxy-backend:
     reload:
       - { name: proxy-backend, files: [/etc/muster/proxy/backend.nft], command: nft --file /etc/muster/proxy/backend.nft }
+      - { name: proxy-nftables, files: [/etc/systemd/system/nftables.service.d/proxy-backend.conf], command: systemctl daemon-reload }
     health: { command: nft list table inet muster_proxy }
 
 test:
@@ -129,6 +131,7 @@ test:
         for round in 1 2 3 4 5 6; do get /hostname; done | sort -u > /tmp/served
         printf '%s\n' $MUSTER_NODES | grep web | sort | diff - /tmp/served
     - { on: front-1, command: "curl -si --cacert /etc/caddy/tls/ca.pem https://front-1/hostname | grep '^HTTP/2 401'" }
+    - { on: web-2, command: "for verb in start reload stop; do systemctl $verb nftables && nft list table inet muster_proxy || exit; done" }
     - { on: web-1, command: "curl -fsS web-1:8000/hostname; curl -sS web-2:8000/hostname 2>&1 | grep 'Failed to connect'" }
   load: { on: front-1, command: "curl -fsS --cacert /etc/caddy/tls/ca.pem https://front-1/public/hostname" }
   foreign_write: { on: front-1, command: "echo ':8081' >> /etc/caddy/Caddyfile" }
