@@ -23,6 +23,15 @@ files:
   /var/lib/glusterd/secure-access: { source: secure-access }
   /etc/glusterfs/settings: { template: settings.j2 }
   /etc/systemd/system/gluster-mount.service: { template: mount.service.j2 }
+  /usr/local/sbin/gluster-follow: { source: follow.sh, mode: "0755" }
+reload:
+  # In the background, since the pool may forget a removed server only later.
+  - name: gluster-follow
+    files: [/etc/glusterfs/settings]
+    command: >-
+      systemctl stop gluster-follow 2>/dev/null;
+      systemd-run --quiet --collect --unit gluster-follow
+      /usr/local/sbin/gluster-follow {{ vars.mount_point }} {{ role_nodes("server") | map(attribute="name") | join(" ") }}
 
 roles:
   server:
