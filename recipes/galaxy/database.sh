@@ -1,10 +1,16 @@
 #!/bin/sh
 # Creates the account and the database of Galaxy in PostgreSQL. It refuses those that it has not created.
+# With the argument `keep`, it only refuses a change to an empty SQLite database.
 set -eu
 cd /
+if [ "${1-}" = keep ]; then
+  if [ -e /var/lib/galaxy/galaxy.sqlite ] || grep -q '^ *database_connection: postgresql' /etc/galaxy/galaxy.yml; then exit 0; fi
+  echo "The accounts and histories are in PostgreSQL, and are not converted. Set the variable \`postgresql\` again." >&2
+  exit 1
+fi
 if [ -e /var/lib/galaxy/galaxy.sqlite ]; then
   echo "The accounts and histories are in /var/lib/galaxy/galaxy.sqlite, and are not converted." >&2
-  echo "Remove the variable \`postgresql\` to keep them, or move that file away to begin without them." >&2
+  echo "Remove the variable \`postgresql\` to keep them, or replace the node to begin without them." >&2
   exit 1
 fi
 until pg_isready --quiet; do sleep 1; done
