@@ -106,7 +106,15 @@ roles:
       /etc/prometheus/alertmanager.yml: { template: alertmanager.yml.j2, mode: "0640", owner: "root:prometheus" }
     units:
       prometheus-alertmanager: { files: [/etc/default/prometheus-alertmanager, /etc/prometheus/alertmanager.yml] }
-    health: { urls: ["http://127.0.0.1:9093/-/ready"] }
+    health:
+      urls: ["http://127.0.0.1:9093/-/ready"]
+      # The alert about failed messages takes the same way as they do.
+      command: |
+        mkdir -p /run/muster/warnings
+        curl --silent --noproxy '*' --max-time 5 http://127.0.0.1:9093/metrics | awk '
+          /^alertmanager_notifications_failed_total/ { failed += $NF }
+          END { if (failed) print "Alertmanager has failed to send messages\n`journalctl -u prometheus-alertmanager` shows why; restart that unit afterwards" }
+        ' > /run/muster/warnings/alerts
 
   usage:
     description: adds containers, services, tasks and certificates to the metrics of its node
