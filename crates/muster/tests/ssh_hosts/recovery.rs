@@ -27,6 +27,19 @@ fn a_backup_is_restored_under_another_path() {
 }
 
 #[test]
+fn up_without_the_state_names_the_owner_of_data_and_does_not_hinder_a_restore() {
+    let lab = lab_with_recipe(1, "text\n");
+    lab.sandbox.write("recipes/ledger/recipe.yaml", &format!("{RECIPE}data: {{ tables: {{ paths: /srv/tables }} }}\n"));
+    lab.describe("hosts: [a1], recipe: ledger");
+    lab.muster("up").success();
+    lab.muster("state backup saved").success();
+    lab.sandbox.use_state_home("other");
+    assert_says(&lab.muster("up --yes").exits(1), &["muster state adopt"]);
+    lab.muster("state restore saved").success();
+    lab.muster("down --yes").success();
+}
+
+#[test]
 fn hosts_that_a_backup_lacks_are_found_and_the_old_copy_cannot_remove_them() {
     let lab = Lab::new(1);
     lab.describe("hosts: [a1]");
