@@ -170,7 +170,7 @@ files:
   /etc/munge/munge.key: { template: munge.key.j2, mode: "0400", owner: "munge:munge" }
   /etc/slurm/srun_prolog: { template: scripts/srun_prolog.j2, mode: "0755", when: srun_prolog }
   /etc/slurm/srun_epilog: { template: scripts/srun_epilog.j2, mode: "0755", when: srun_epilog }
-  /usr/local/sbin/slurm-check: { source: slurm-check.sh, mode: "0755" }
+  /usr/local/sbin/slurm-check: { template: slurm-check.sh.j2, mode: "0755" }
   /etc/slurm/settings: { template: production/settings.j2, when: production }
   /etc/systemd/system/slurm-upkeep.service: { source: production/upkeep.service, when: production }
   /usr/local/sbin/slurm-node: { source: production/slurm-node.sh, mode: "0755", when: production }

@@ -142,6 +142,12 @@ write_metrics() {
 upkeep() {
   configure
   while sleep 10; do
+    # It keeps running, since `up` would start the unit again.
+    if ! grep -qx '# In use: production' /usr/local/sbin/slurm-check; then
+      slurm-logins remove
+      rm -f /run/muster/warnings/slurm-cgroups /run/muster/warnings/slurm-groups /var/lib/prometheus/node-exporter/slurm.prom
+      continue
+    fi
     if has_role compute && systemctl is-active --quiet slurmd; then check_health; fi
     if has_role head && systemctl is-active --quiet slurmdbd; then slurm-limits; fi
     if has_role head || has_role backup; then write_metrics; fi

@@ -3,6 +3,7 @@
 # slurm-shares start:        applies the settings in the unit, and waits for the server.
 # slurm-shares check [PATH]: whether all folders, or the one with this path, are in place and answer.
 # slurm-shares wait:         ends when all folders are mounted, so that no job writes to the local disk instead.
+# slurm-shares end:          unmounts and unexports everything for good, once the cluster file has no `shared`.
 # slurm-shares apply|watch|stop are the commands of the unit.
 set -u
 protocol='' server='' is_server='' is_head='' users='' clients='' client_key='' host_key='' folders=''
@@ -259,12 +260,20 @@ stop() {
   fi
 }
 
+# The unit stays idle, since `up` would start it again.
+end() {
+  if grep -qx '# In use: shared' /usr/local/sbin/slurm-check; then fail "remove \`shared\` from the cluster file, and run \`muster up\` first"; fi
+  rm -f /etc/slurm/shares
+  systemctl restart slurm-shares
+}
+
 case ${1:-} in
 start) start ;;
 apply) apply ;;
-watch) while :; do apply; sleep 10; done ;;
-check) check "${2:-}" ;;
+watch) while :; do [ ! -e /etc/slurm/shares ] || apply; sleep 10; done ;;
+check) [ ! -e /etc/slurm/shares ] || check "${2:-}" ;;
+end) end ;;
 wait) wait_for_mounts ;;
 stop) stop ;;
-*) echo "usage: slurm-shares start | check [PATH]" >&2; exit 2 ;;
+*) echo "usage: slurm-shares start | check [PATH] | end" >&2; exit 2 ;;
 esac

@@ -37,8 +37,15 @@ fn research_jobs_are_requeued_after_a_failed_start_and_after_the_loss_of_their_m
     let job = "sbatch --output=/dev/null --wrap 'test $SLURM_RESTART_COUNT = 2 || sleep 1000'";
     as_root(&sandbox, "head-1", &format!("cd /; {job}")).success();
     wait_until_printed(&sandbox, "sinfo -hR -o '%N %E'", "compute-1 its start has failed");
+    wait_until_printed(
+        &sandbox,
+        "slurm-power list | head -n 1; cut -c 1-2 /var/lib/slurm/pauses/*",
+        "compute-1 held\n60",
+    );
     as_root(&sandbox, "head-1", "scontrol update jobid=1 excnodelist=compute-1").success();
     wait_until_printed(&sandbox, "squeue -h -o '%T %N'", "RUNNING compute-2");
+    let suspended = "scontrol suspend 1; slurm-power list | tail -n 1; scontrol resume 1";
+    assert_eq!(as_root(&sandbox, "head-1", suspended).success().stdout, "compute-2 busy\n");
     jobs::end(controller, Signal::SIGTERM);
     sandbox.muster(&["node", "replace", "compute-2", "--no-drain", "--yes"]).success();
     let controller = jobs::serve(&sandbox);

@@ -83,6 +83,17 @@ fn a_cluster_in_use_gets_the_settings_and_keeps_its_jobs_and_homes() {
     wait_until_printed(&sandbox, "sinfo -h -o %T", "idle");
     let limits = "sacctmgr -nP show assoc account=physics format=share,grptres | head -n 1";
     wait_until_printed(&sandbox, limits, "3|cpu=2,gres/gpu=1");
+
+    let key =
+        as_root(&sandbox, "head-1", "ssh-keygen -qt ed25519 -N '' -f /root/id; cat /root/id.pub").success().stdout;
+    up(&sandbox, &file.replace("uid: 2001", &format!("uid: 2001, ssh_authorized_keys: ['{}']", key.trim()))).success();
+    let log_in = format!("{SSH} -i /root/id student@localhost true");
+    as_root(&sandbox, "head-1", &log_in).success();
+    up(&sandbox, SMALL).success();
+    as_root(&sandbox, "head-1", &log_in).exits(255);
+    sandbox.muster(&["exec", "*", "--", "slurm-shares", "end"]).success();
+    up(&sandbox, SMALL).success();
+    as_root(&sandbox, "compute-2", "! mountpoint /scratch").success();
 }
 
 #[test]
