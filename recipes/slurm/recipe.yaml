@@ -166,6 +166,7 @@ packages: "{{ system.common + (system.mpi if vars.mpi else []) + (system.modules
   + (system.nfs_client if vars.shared and provider not in ['local', 'docker'] else []) }}"
 shared_folders:
   /home: { when: shared_home }
+without_login: [{ port: 111, what: "{{ 'the list of RPC services' if vars.shared and provider not in ['local', 'docker'] }}" }]
 files:
   /etc/munge/munge.key: { template: munge.key.j2, mode: "0400", owner: "munge:munge" }
   /etc/slurm/srun_prolog: { template: scripts/srun_prolog.j2, mode: "0755", when: srun_prolog }
@@ -230,6 +231,12 @@ roles:
       + (system.nfs_server if vars.shared | rejectattr('from') | list and not role_nodes('storage')
       and (vars.shared_protocol == 'nfs' or vars.shared_protocol == 'auto' and provider not in ['local', 'docker']) else []) }}"
     ports: [6817, 6819]
+    without_login:
+      - port: 2049
+        what: "{{ 'the shared folders, for the addresses of the nodes' if not role_nodes('storage') and vars.shared | rejectattr('from') | list
+          and (vars.shared_protocol == 'nfs' or vars.shared_protocol == 'auto' and provider not in ['local', 'docker']) }}"
+      - what: "{{ 'the exports and locks of NFS' if not role_nodes('storage') and vars.shared | rejectattr('from') | list
+          and (vars.shared_protocol == 'nfs' or vars.shared_protocol == 'auto' and provider not in ['local', 'docker']) }}"
     files:
       /etc/slurm/slurm.conf: { template: slurm.conf.j2 }
       /etc/slurm/cgroup.conf: { template: cgroup.conf.j2 }
@@ -316,6 +323,12 @@ roles:
     optional: true
     data:
       folders: { find: "true" }
+    without_login:
+      - port: 2049
+        what: "{{ 'the shared folders, for the addresses of the nodes' if vars.shared | rejectattr('from') | list
+          and (vars.shared_protocol == 'nfs' or vars.shared_protocol == 'auto' and provider not in ['local', 'docker']) }}"
+      - what: "{{ 'the exports and locks of NFS' if vars.shared | rejectattr('from') | list
+          and (vars.shared_protocol == 'nfs' or vars.shared_protocol == 'auto' and provider not in ['local', 'docker']) }}"
     packages: "{{ (system.nfs_server if vars.shared | rejectattr('from') | list and
       (vars.shared_protocol == 'nfs' or vars.shared_protocol == 'auto' and provider not in ['local', 'docker']) else []) }}"
     health:
