@@ -24,3 +24,10 @@ if [ "${owner:-galaxy}" != galaxy ] || [ "${account:-$mark}" != "$mark" ]; then
 fi
 [ -n "$account" ] || sql "CREATE ROLE galaxy LOGIN; COMMENT ON ROLE galaxy IS '$mark'"
 [ -n "$owner" ] || sql "CREATE DATABASE galaxy OWNER galaxy ENCODING 'UTF8' LOCALE 'C.UTF-8' TEMPLATE template0"
+# A volume outlasts the machine and its database. An empty database numbers its datasets from 1 again.
+if mountpoint --quiet /srv/galaxy && [ -n "$(find /srv/galaxy/shared/datasets -type f -print -quit 2>/dev/null)" ] &&
+  [ -z "$(/usr/sbin/runuser -u postgres -- psql --no-psqlrc --tuples-only --no-align --command "SELECT to_regclass('dataset')" galaxy)" ]; then
+  echo "The database is empty, so new datasets would overwrite those in /srv/galaxy/shared/datasets." >&2
+  echo "Restore the database, or move that folder away. Then run \`muster up\`." >&2
+  exit 1
+fi

@@ -185,6 +185,9 @@ files:
   /etc/ssh/sshd_config.d/60-slurm-ldap.conf: { source: access/sshd-ldap.conf, when: ldap }
   /etc/sssd/sssd.conf: { template: access/sssd.conf.j2, mode: "0600", when: ldap }
   /etc/slurm/ldap-ca.crt: { template: access/ldap-ca.crt.j2, when: ldap }
+  /etc/systemd/system/sssd.service.d/slurm.conf: { source: access/sssd-condition.conf, when: ldap }
+  /etc/systemd/system/slurm-ldap.path: { source: access/ldap.path, when: ldap }
+  /etc/systemd/system/slurm-ldap.service: { source: access/ldap.service, when: ldap }
   /etc/profile.d/slurm-modules.sh: { template: modules.sh.j2, when: modules }
 cloud_init:
   # With shared homes, the keys are in /etc/slurm/keys.
@@ -195,11 +198,12 @@ reload:
     files: [/etc/munge/munge.key]
     command: systemctl restart munge{{ " && systemctl enable munge" if system.plain_units }}
   - name: slurm-ldap
-    files: [/etc/sssd/sssd.conf, /etc/slurm/ldap-ca.crt]
+    files: [/etc/sssd/sssd.conf, /etc/slurm/ldap-ca.crt, /etc/systemd/system/slurm-ldap.path]
     # sssd starts its responders itself, and their sockets would fail.
     command: >-
       systemctl disable --now sssd-nss.socket sssd-pam.socket sssd-pam-priv.socket sssd-ssh.socket 2>/dev/null; systemctl reset-failed 'sssd*';
-      {{ "authselect select sssd && " if system.plain_units }}systemctl enable sssd && systemctl restart sssd
+      {{ "authselect select sssd && " if system.plain_units }}systemctl daemon-reload && systemctl enable --now slurm-ldap.path
+      && systemctl enable sssd && systemctl restart sssd
   - name: slurm-sshd
     files: [/etc/ssh/sshd_config.d/60-slurm-ldap.conf, /etc/ssh/sshd_config.d/61-slurm-keys.conf]
     command: "! systemctl is-active --quiet sshd || systemctl reload sshd"

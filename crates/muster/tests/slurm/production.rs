@@ -170,4 +170,8 @@ fn research_users_of_a_directory_reach_compute_nodes_only_with_a_job() {
     wait_for("the log-in", PATIENCE, || (as_ada("compute-1", "pwd").stdout == "/home/ada\n").then_some(()));
     // Administrators need no job.
     as_root(&sandbox, "compute-1", "PAM_USER=eva slurm-logins restricts").exits(1);
+    let (start, end) = (DIRECTORY.find("  ldap:").unwrap(), DIRECTORY.find("  accounts:").unwrap());
+    up(&sandbox, &[&DIRECTORY[..start], &DIRECTORY[end..]].concat()).success();
+    wait_for("the end of the log-ins", PATIENCE, || (as_ada("head-1", "true").code == 255).then_some(()));
+    as_root(&sandbox, "head-1", "systemctl start sssd; ! systemctl is-active sssd").success();
 }
