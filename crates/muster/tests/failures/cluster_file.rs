@@ -29,7 +29,7 @@ const INSTEAD_OF: [(&str, &str); 4] =
     [("source", "content"), ("template", "content"), ("unit", "command"), ("ocf", "command")];
 
 /// Those in groups are entries of a group.
-const PLACES: [KeyContext; 29] = [
+const PLACES: [KeyContext; 30] = [
     place("Top level", "@", &["cluster: demo", "groups: { web: {} }"]),
     place("`healing`", "cluster: demo\ngroups: { web: {} }\nhealing: { @ }", &[]),
     place("`secrets.*`", "cluster: demo\ngroups: { web: {} }\nsecrets: { token: { @ } }", &[]),
@@ -49,6 +49,11 @@ const PLACES: [KeyContext; 29] = [
         &["mount: /srv/work"],
     ),
     place("`vpn`", "cluster: demo\ngroups: { gate: {} }\nvpn: { @ }", &["hub: gate"]),
+    place(
+        "`schedules.*`",
+        "cluster: demo\ngroups: { web: {} }\nschedules: { nightly: { @ } }",
+        &["cron: '@daily'", "command: make"],
+    ),
     place("`groups.*`", "@", &[]),
     place("`groups.*.size`", "size: { @ }", &[]),
     place("`groups.*.cloud_init`", "cloud_init: { @ }", &[]),
