@@ -108,7 +108,8 @@ impl Engine {
 
 fn check(line: &[u8]) -> Result<(), ContainerError> {
     let said = serde_json::from_slice::<Value>(line).unwrap_or_default();
-    match said.get("error").and_then(Value::as_str) {
+    // Version 1.48 of the API deprecates `error`.
+    match said["errorDetail"]["message"].as_str().or(said["error"].as_str()) {
         Some(message) => Err(ContainerError::Refused { status: StatusCode::BAD_GATEWAY, message: message.to_owned() }),
         None => Ok(()),
     }
@@ -117,6 +118,14 @@ fn check(line: &[u8]) -> Result<(), ContainerError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn errors_are_read_from_either_field() {
+        for line in [r#"{"error":"denied"}"#, r#"{"errorDetail":{"message":"denied"}}"#] {
+            assert_eq!(check(line.as_bytes()).unwrap_err().to_string(), "denied");
+        }
+        check(br#"{"status":"Pulling"}"#).unwrap();
+    }
 
     #[test]
     fn image_names_are_split() {

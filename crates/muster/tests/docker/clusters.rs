@@ -48,6 +48,23 @@ fn a_cluster_of_containers_is_made_changed_and_removed_without_a_trace() {
 }
 
 #[test]
+fn a_stopped_cluster_starts_with_its_data_after_its_network_was_pruned() {
+    let bench = bench(Kind::Docker);
+    let sandbox = bench.sandbox();
+    sandbox.write("cluster.yaml", FILE);
+    for words in [&["up", "--yes"][..], &["exec", "web-1", "--", "touch", "/kept"], &["stop", "--yes"]] {
+        sandbox.muster(words).success();
+    }
+    block_on(async {
+        bench.engine().await.order(muster_containers::Call::post("prune", "/networks/prune")).await.unwrap()
+    });
+    sandbox.muster(&["start"]).success();
+    sandbox.muster(&["exec", "web-1", "--", "sh", "-c", "test -e /kept && ping -c1 web-2"]).success();
+    sandbox.muster(&["down", "--yes"]).success();
+    assert_eq!(bench.left("boxes"), Vec::<String>::new());
+}
+
+#[test]
 fn a_kill_for_lack_of_memory_is_reported_whether_or_not_something_fails() {
     let bench = bench(Kind::Docker);
     let sandbox = bench.sandbox();

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
+use hyper::StatusCode;
 use ipnet::{IpNet, Ipv4Net};
 use muster_containers::{Call, ContainerError, Engine};
 use muster_stdx::percent_encode;
@@ -17,6 +18,8 @@ use crate::scope::Scope;
 const POOL: Ipv4Addr = Ipv4Addr::new(10, 112, 0, 0);
 const POOL_PREFIX: u8 = 12;
 const PREFIX: u8 = 22;
+/// For machines whose routes cover the pool, as those of a VPN may.
+const FALLBACKS: [(Ipv4Addr, u8); 2] = [(Ipv4Addr::new(172, 24, 0, 0), 13), (Ipv4Addr::new(192, 168, 128, 0), 17)];
 /// The number of networks to try if the first ones are in use.
 const TRIES_MAX: u32 = 64;
 
@@ -53,6 +56,11 @@ impl Subnet {
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let IpNet::V4(net) = parse_network(text)? else { return None };
         ((16..=29).contains(&net.prefix_len()) && net.addr().is_private() && net == net.trunc()).then_some(Self(net))
+    }
+
+    /// The subnet that was chosen for a scope in which a container has this address.
+    pub(crate) fn around(address: Ipv4Addr) -> Self {
+        Self(Ipv4Net::new_assert(address, PREFIX).trunc())
     }
 
     pub(crate) fn contains(self, address: IpAddr) -> bool {
@@ -100,9 +108,10 @@ pub(crate) async fn ensure(engine: &Engine, scope: &Scope, wanted: Option<Subnet
     let routes = if engine.host().is_local() { routes() } else { Vec::new() };
     let candidates: Vec<Subnet> = match wanted {
         Some(wanted) => vec![wanted],
-        None => candidates(&scope.id).filter(|subnet| !routes.iter().any(|route| route.overlaps(*subnet))).collect(),
+        None => unrouted(&scope.id, &routes),
     };
-    let mut refusal = ContainerError::Answer("make a network");
+    let message = "this machine has routes to all private networks; name one with `docker: { subnet: … }`".to_owned();
+    let mut refusal = ContainerError::Refused { status: StatusCode::CONFLICT, message };
     for subnet in candidates {
         let wanted = json!({
             "Name": scope.shared_name(),
@@ -162,6 +171,14 @@ fn candidates(id: &str) -> impl Iterator<Item = Subnet> {
     })
 }
 
+/// The subnets to try, in order.
+fn unrouted(id: &str, routes: &[Subnet]) -> Vec<Subnet> {
+    let pools =
+        FALLBACKS.into_iter().flat_map(|(address, prefix)| Ipv4Net::new_assert(address, prefix).subnets(PREFIX));
+    let all = candidates(id).chain(pools.flatten().map(Subnet));
+    all.filter(|subnet| !routes.iter().any(|route| route.overlaps(*subnet))).collect()
+}
+
 /// The networks that this machine has a route to, except the default route.
 fn routes() -> Vec<Subnet> {
     parse_routes(&fs_err::read_to_string("/proc/net/route").unwrap_or_default())
@@ -203,6 +220,7 @@ mod tests {
         let routes = parse_routes(table);
         assert_eq!(routes, [Subnet("10.112.0.0/12".parse().unwrap())]);
         assert!(candidates("demo-000003ff").all(|subnet| subnet.overlaps(routes[0])));
+        assert_eq!(unrouted("demo-000003ff", &routes)[0].to_string(), "172.24.0.0/22");
         let first: Vec<String> = candidates("demo-000003ff").take(2).map(|subnet| subnet.to_string()).collect();
         assert_eq!(first, ["10.127.252.0/22", "10.112.0.0/22"]);
     }

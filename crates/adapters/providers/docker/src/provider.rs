@@ -22,7 +22,7 @@ use crate::dialer::NetworkDialer;
 use crate::errors::{failed, failed_for};
 use crate::images::Images;
 use crate::machine::{INIT, Listed, MACHINE, NAME, SCOPE, find, list};
-use crate::network::{self, Network};
+use crate::network::{self, Network, Subnet};
 use crate::program::Program;
 use crate::request;
 use crate::scope::Scope;
@@ -86,6 +86,17 @@ impl Docker {
             engine.unpause(id.as_str()).await.map_err(failed_for(operation, id))?;
         }
         Ok((engine, found))
+    }
+
+    /// `docker network prune` removes the network of stopped containers, which then refer to an id that does not exist.
+    async fn restore_network(&self, engine: &Engine, id: &MachineId, found: &Listed) -> Result<(), ProviderError> {
+        let subnet = self.settings.subnet.or(found.address().map(Subnet::around));
+        {
+            let mut known = self.network.lock().await;
+            *known = Some(network::ensure(engine, self.scope(), subnet).await.map_err(failed("make a network"))?);
+        }
+        self.cut_off(id).await?;
+        self.heal(id).await
     }
 
     /// Removes what machines shared, and helper containers that an interrupted command has left.
@@ -190,7 +201,13 @@ impl Provider for Docker {
         let (engine, found) = self.machine("start", id).await?;
         let copied = self.program.ensure(engine, self.scope(), &found.image).await;
         copied.map_err(failed("copy the program"))?;
-        engine.start(id.as_str()).await.map_err(failed_for("start", id))
+        match engine.start(id.as_str()).await {
+            Err(error) if error.to_string().contains("network") && error.to_string().contains("not found") => {
+                self.restore_network(engine, id, &found).await?;
+                engine.start(id.as_str()).await.map_err(failed_for("start", id))
+            }
+            started => started.map_err(failed_for("start", id)),
+        }
     }
 
     async fn reboot(&self, id: &MachineId) -> Result<(), ProviderError> {
