@@ -4,8 +4,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{WebPkiServerVerifier, verify_server_name};
 use rustls::crypto::{CryptoProvider, aws_lc_rs, verify_tls12_signature, verify_tls13_signature};
-use rustls::{ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::server::ParsedCertificate;
+use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 
@@ -15,7 +17,7 @@ use crate::HttpError;
 pub enum Trust {
     /// The authorities that this machine trusts; `$SSL_CERT_FILE` names others.
     System,
-    /// Those in these files of PEM, and no others.
+    /// Those in these files of PEM, and no others. A file may also have the server's own, self-signed certificate.
     Files(Vec<PathBuf>),
     /// Every server, so that anybody on the way can read and change what is sent.
     Anyone,
@@ -50,7 +52,7 @@ fn make(trust: &Trust, certificate: Option<&ClientCertificate>) -> Result<Client
     let provider = Arc::new(aws_lc_rs::default_provider());
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
     let builder = builder.with_safe_default_protocol_versions().map_err(failed)?;
-    let verifier = |pin| Arc::new(WithoutAuthority { provider, pin });
+    let verifier = |pin| Arc::new(WithoutAuthority { provider: Arc::clone(&provider), pin });
     let builder = match trust {
         Trust::Anyone => builder.dangerous().with_custom_certificate_verifier(verifier(None)),
         Trust::Pinned(pin) => builder.dangerous().with_custom_certificate_verifier(verifier(Some(Arc::clone(pin)))),
@@ -63,13 +65,16 @@ fn make(trust: &Trust, certificate: Option<&ClientCertificate>) -> Result<Client
             builder.with_root_certificates(roots)
         }
         Trust::Files(paths) => {
-            let mut roots = RootCertStore::empty();
+            let (mut roots, mut listed) = (RootCertStore::empty(), Vec::new());
             for path in paths {
                 for authority in certificates(path)? {
-                    roots.add(authority).map_err(|source| unusable(path, source))?;
+                    roots.add(authority.clone()).map_err(|source| unusable(path, source))?;
+                    listed.push(authority);
                 }
             }
-            builder.with_root_certificates(roots)
+            let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider)).build();
+            let usual = usual.map_err(|_| HttpError::Roots)?;
+            builder.dangerous().with_custom_certificate_verifier(Arc::new(WithOwnCertificates { usual, listed }))
         }
     };
     let Some(ClientCertificate { certificate, key }) = certificate else { return Ok(builder.with_no_client_auth()) };
@@ -90,6 +95,56 @@ fn unusable(path: &Path, source: impl Into<Box<dyn std::error::Error + Send + Sy
     HttpError::CertificateFile { path: path.to_owned(), source: source.into() }
 }
 
+/// `openssl req -x509` marks a certificate as that of a CA, which the usual verifier refuses for a server even if it is trusted.
+#[derive(Debug)]
+struct WithOwnCertificates {
+    usual: Arc<WebPkiServerVerifier>,
+    listed: Vec<CertificateDer<'static>>,
+}
+
+impl ServerCertVerifier for WithOwnCertificates {
+    fn verify_server_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        server_name: &ServerName<'_>,
+        ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let is_listed = self.listed.iter().any(|listed| listed[..] == end_entity[..]);
+        match self.usual.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now) {
+            // Its dates are checked before that mark, and have errors of their own.
+            Err(Error::InvalidCertificate(CertificateError::Other(_))) if is_listed => {
+                verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;
+                Ok(ServerCertVerified::assertion())
+            }
+            result => result,
+        }
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.usual.verify_tls12_signature(message, certificate, signed)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.usual.verify_tls13_signature(message, certificate, signed)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.usual.supported_verify_schemes()
+    }
+}
+
 #[derive(Debug)]
 struct WithoutAuthority {
     provider: Arc<CryptoProvider>,
@@ -106,7 +161,7 @@ impl ServerCertVerifier for WithoutAuthority {
         _now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         if self.pin.as_ref().is_some_and(|pin| !pin.accepts(end_entity)) {
-            return Err(rustls::CertificateError::ApplicationVerificationFailure.into());
+            return Err(CertificateError::ApplicationVerificationFailure.into());
         }
         Ok(ServerCertVerified::assertion())
     }

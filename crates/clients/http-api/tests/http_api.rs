@@ -188,6 +188,28 @@ async fn connections_are_kept_and_renewed() {
 }
 
 #[tokio::test]
+async fn a_self_signed_certificate_of_a_ca_is_trusted_for_its_own_names_only() {
+    let (files, key) = (Certificates::new(), KeyPair::generate().unwrap());
+    let mut parameters = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
+    parameters.is_ca = IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let own = parameters.self_signed(&key).unwrap();
+    fs_err::write(files.file("own.pem"), own.pem()).unwrap();
+    let builder = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
+    let builder = builder.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+    let config =
+        builder.with_single_cert(vec![own.der().clone()], PrivateKeyDer::try_from(key.serialize_der()).unwrap());
+    let server = Server::start(Vec::new(), Some(TlsAcceptor::from(Arc::new(config.unwrap())))).await;
+    for (file, host, is_accepted) in
+        [("own.pem", "localhost", true), ("own.pem", "127.0.0.1", false), ("ca.pem", "localhost", false)]
+    {
+        let client =
+            HttpClient::new(ClientSettings { trust: Trust::Files(vec![files.file(file)]), ..Default::default() });
+        let answer = client.send(get(&format!("https://{host}:{}/", server.address.port()))).await;
+        assert_eq!(answer.is_ok(), is_accepted, "{file}, {host}");
+    }
+}
+
+#[tokio::test]
 async fn only_servers_of_trusted_authorities_are_spoken_to() {
     let certificates = Certificates::new();
     let server = Server::start(Vec::new(), Some(certificates.acceptor(false))).await;
