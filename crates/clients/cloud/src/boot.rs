@@ -48,6 +48,8 @@ pub(crate) struct Boots {
 struct Progress {
     sshd_since: Option<Instant>,
     logins: Backoff,
+    /// For refused keys. OpenSSH counts five seconds for each, and blocks an address that owes fifteen.
+    refusals: Backoff,
 }
 
 impl Boots {
@@ -68,7 +70,7 @@ impl Boots {
 
     async fn reach(&self, id: &MachineId) -> Result<Machine> {
         let logins = Backoff::from_millis(250, 5000);
-        let mut progress = Progress { sshd_since: None, logins };
+        let mut progress = Progress { sshd_since: None, logins, refusals: Backoff::from_millis(1000, 5000) };
         let mut running_since = None;
         self.set_reason(id, "the cloud to start it".to_owned());
         loop {
@@ -128,12 +130,13 @@ impl Boots {
             // cloud-init may still replace the host key of the image.
             if_exists(fs_err::remove_file(self.routes.logins.host_key(id)))?;
             self.set_reason(id, "cloud-init to run its user data".to_owned());
+            progress.refusals.wait().await;
         } else if error.problem.is_temporary() {
             self.set_reason(id, format!("a log-in: {}", error.problem));
+            progress.logins.wait().await;
         } else {
             return Err(self.failed(id, error));
         }
-        progress.logins.wait().await;
         Ok(false)
     }
 

@@ -7,6 +7,7 @@ mod boot;
 mod leftovers;
 mod listing;
 mod logins;
+mod open_ports;
 mod preflight;
 mod routes;
 mod scope;
@@ -19,6 +20,7 @@ pub use auth_data::AuthData;
 pub use boot::Mirror;
 pub use leftovers::{Leftovers, remove_all};
 pub use listing::{CloudMachine, Listing, Source};
+pub use open_ports::{OPEN_TAG, OpenPorts};
 pub use preflight::{clock, report};
 pub use scope::{NAME_TAG, SCOPE_DOCUMENT, SCOPE_TAG, Scope, TOKEN_TAG};
 #[cfg(feature = "simulation")]

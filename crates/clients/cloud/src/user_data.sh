@@ -3,6 +3,9 @@ set -e
 umask 022
 hostname "$name" 2>/dev/null || echo "$name" >/proc/sys/kernel/hostname
 echo "$name" >/etc/hostname
+# Not a loopback address, since services listen on the address of this name.
+own=$(hostname -I 2>/dev/null | cut -d ' ' -f 1)
+if [ -n "$own" ] && ! grep -qsw -e "$name" /etc/hosts; then echo "$own $name # muster-own-name" >>/etc/hosts || true; fi
 if [ -d /etc/cloud/cloud.cfg.d ]; then
     # Otherwise cloud-init resets both at each boot.
     printf 'preserve_hostname: true\nmanage_etc_hosts: false\n' >/etc/cloud/cloud.cfg.d/99-muster.cfg

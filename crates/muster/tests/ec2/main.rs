@@ -11,6 +11,7 @@ mod jobs;
 mod occopus;
 mod simulated;
 mod sirikata;
+mod updates;
 
 use muster_testkit::PATIENCE;
 use muster_testkit::ec2::Ec2Server;

@@ -139,3 +139,19 @@ async fn a_cluster_stays_with_its_cloud_and_project() {
     cloud.documents.put("cloud.json", record.replace(project(), "earlier")).unwrap();
     refused(cloud.provider("").list(&Tags::new()).await, &["the cluster is in the project research (earlier)"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_variables_choose_a_region_with_its_values_and_name_the_ca() {
+    let region = |name| format!("{{ name: {name}, values: {{ auth: {{ auth_url: 'https://{name}.invalid/v3' }} }} }}");
+    let auth = "auth: { username: member, password: right, project_name: research }";
+    let clouds = format!("clouds: {{ lab: {{ {auth}, regions: [{}, {}] }} }}", region("north"), region("south"));
+    for (variables, settings, host) in
+        [("", "", "north"), ("OS_REGION_NAME=south", "", "south"), ("OS_REGION_NAME=north", "region: south", "south")]
+    {
+        let cloud = with_clouds(&format!("OS_CACERT=/ca.pem {variables}"), &clouds);
+        // The server has neither region, which shows after the login.
+        cloud.provider(settings).list(&Tags::new()).await.ok();
+        assert_eq!(cloud.server.logins.lock().pop().unwrap().0, format!("https://{host}.invalid/v3/auth/tokens"));
+        assert!(matches!(&cloud.client.lock().trust, Trust::Files(files) if files[0].ends_with("ca.pem")));
+    }
+}

@@ -256,3 +256,33 @@ async fn added_disks_exist_once_despite_late_requests_and_kills_and_end_with_the
         assert_eq!(counts(&cloud), [0; 4], "step {step}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn open_ports_belong_to_one_group_and_change_on_its_servers() {
+    let cloud = Simulated::new();
+    let provider = cloud.provider("");
+    let (before, after) = (block("open: { 443: 192.0.2.0/24 }"), block("open: { 53/udp: 192.0.2.0/24 }"));
+    let id = provider.create(&MachineRequest { settings: Some(before), ..request(1) }).await.unwrap().id;
+    let machine = provider.wait_running(&id).await.unwrap();
+    running(&*provider, 2).await;
+    let ports_with = |number: u16| {
+        let mut state = cloud.server.state();
+        let rule = state.all("security_group_rules").iter().find(|rule| rule["port_range_min"] == number);
+        let group = rule.map(|rule| rule["security_group_id"].clone()).unwrap_or_default();
+        let has_group =
+            |port: &&serde_json::Value| port["security_groups"].as_array().is_some_and(|all| all.contains(&group));
+        state.all("ports").iter().filter(has_group).count()
+    };
+    assert_eq!([22, 443, 53].map(ports_with), [2, 1, 0]);
+
+    let resources = provider.capabilities().cloud_resources.unwrap();
+    assert_eq!(resources.difference(&machine, Some(&after)).unwrap().changes, ["open only UDP 53 to 192.0.2.0/24"]);
+    resources.update(&id, Some(&after)).await.unwrap();
+    assert_eq!([22, 443, 53].map(ports_with), [2, 0, 1]);
+    for machine in provider.list(&Tags::new()).await.unwrap() {
+        assert!(resources.difference(&machine, (machine.id == id).then_some(&after)).unwrap().changes.is_empty());
+        provider.destroy(&machine.id).await.unwrap();
+    }
+    provider.release().await.unwrap();
+    assert_eq!(cloud.count("security_groups"), 0);
+}

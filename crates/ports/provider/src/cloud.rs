@@ -5,9 +5,10 @@
 use std::collections::BTreeSet;
 
 use async_trait::async_trait;
+use muster_doc::Tree;
 use muster_types::MachineId;
 
-use crate::{MachineBatch, ProviderError, Resource, Tags};
+use crate::{Machine, MachineBatch, ProviderError, Resource, Tags};
 
 /// Allows incoming traffic.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -69,6 +70,16 @@ pub struct MachineChoice {
     pub security_groups: Vec<String>,
 }
 
+/// How an existing machine differs from settings whose change does not replace it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct MachineDifference {
+    /// What `CloudResources::update` would do, as in `set the tag team=7`.
+    pub changes: Vec<String>,
+    pub opens_access: bool,
+    /// What it cannot do.
+    pub warning: Option<String>,
+}
+
 /// Something that was created for a machine that no longer exists.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Abandoned {
@@ -88,6 +99,25 @@ pub trait CloudResources: Send + Sync {
     async fn location(&self) -> Result<CloudLocation, ProviderError>;
 
     async fn choice_for(&self, batch: &MachineBatch) -> Result<MachineChoice, ProviderError>;
+
+    /// The image that the settings name instead of the group's `image`.
+    fn image_in(&self, _settings: Option<&Tree>) -> Option<String> {
+        None
+    }
+
+    fn has_jump_host(&self) -> bool;
+
+    /// What would cost more than expected, or fail later. The batches are those of `security_groups`. What cannot be checked is left
+    /// out: the preflight check reports wrong settings.
+    async fn warnings(&self, _all: &[MachineBatch], _new: &[MachineBatch], _expires: bool) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Compares a listed machine with the settings of its group. Makes no request.
+    fn difference(&self, machine: &Machine, settings: Option<&Tree>) -> Result<MachineDifference, ProviderError>;
+
+    /// Makes the changes of `difference`. Idempotent.
+    async fn update(&self, machine: &MachineId, settings: Option<&Tree>) -> Result<(), ProviderError>;
 
     /// From now on, the group of all machines is to have the rules `FirewallRule::of_hub` for this port.
     fn set_hub_port(&self, _port: Option<u16>) {}

@@ -177,6 +177,11 @@ pub trait ImageBuilder: Send + Sync {
     /// Removes an image that is not in use; otherwise the error says what uses it.
     async fn remove(&self, id: &ImageId) -> Result<(), ProviderError>;
 
+    /// The images that `prune` is certain to remove.
+    async fn unused(&self) -> Result<Vec<BuiltImage>, ProviderError> {
+        Ok(self.list().await?.into_iter().filter(|image| image.used_by.is_empty()).collect())
+    }
+
     /// Removes all images that are not in use, and the remains of failed or interrupted builds; returns the images.
     async fn prune(&self) -> Result<Vec<BuiltImage>, ProviderError>;
 }

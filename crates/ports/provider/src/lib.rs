@@ -31,7 +31,8 @@ pub use capabilities::{
     PortForwarding, PowerOff, Progress, Resize, Throttle,
 };
 pub use cloud::{
-    Abandoned, AbandonedPurpose, CloudLocation, CloudResources, FirewallRule, MachineChoice, SecurityGroup,
+    Abandoned, AbandonedPurpose, CloudLocation, CloudResources, FirewallRule, MachineChoice, MachineDifference,
+    SecurityGroup,
 };
 pub use diagnosis::{Finding, Verdict};
 pub use disks::{Disk, Disks};
@@ -87,6 +88,12 @@ pub trait Factory: Send + Sync {
 
     /// The keys of the cluster's settings that say how to reach machines, not what they are: a change replaces none.
     fn access_keys(&self) -> &'static [&'static str] {
+        &[]
+    }
+
+    /// The keys of the cluster's or a group's settings whose change replaces no machine: `CloudResources::update` applies it, or it
+    /// concerns only new machines.
+    fn updatable_keys(&self) -> &'static [&'static str] {
         &[]
     }
 

@@ -174,6 +174,11 @@ impl Catalog {
     }
 }
 
+/// Whether instances of this type have CPU credits, such as `t3.small`, unlike `trn1.2xlarge`.
+pub(crate) fn is_burstable(instance_type: &str) -> bool {
+    instance_type.strip_prefix('t').is_some_and(|rest| rest.starts_with(|next: char| ('2'..='9').contains(&next)))
+}
+
 pub(crate) fn image_name<'a>(settings: &'a Settings, general: Option<&'a str>) -> &'a str {
     settings.image.as_deref().or(general).unwrap_or(DEFAULT_IMAGE)
 }

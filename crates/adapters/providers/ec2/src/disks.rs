@@ -9,6 +9,7 @@ use muster_types::{ByteSize, MachineId, Timestamp};
 use crate::Result;
 use crate::api::until_visible;
 use crate::errors::ApiError;
+use crate::instances::ENCRYPTED_TAG;
 use crate::notes::short;
 use crate::query::{Query, tags_of};
 use crate::region::Region;
@@ -65,10 +66,10 @@ impl Region {
         }
     }
 
-    async fn instance(&self, id: &MachineId) -> Result<Xml> {
+    pub(crate) async fn instance(&self, id: &MachineId) -> Result<Xml> {
         let instances = self.api.instances(self.own("DescribeInstances").filter("instance-id", &[id])).await?;
         let instance = instances.into_iter().find(|instance| instance.text("instanceId") == id.as_str());
-        instance.ok_or_else(|| ProviderError::temporary(ATTACH, "the machine is not listed").machine(id))
+        instance.ok_or_else(|| ProviderError::temporary("find", "the machine is not listed").machine(id))
     }
 
     async fn delete_on_termination(&self, id: &MachineId, volume: &Xml, deletes: bool) -> Result<()> {
@@ -108,14 +109,15 @@ impl Region {
         Ok(unless_unsupported(listed)?.into_iter().filter_map(abandoned).collect())
     }
 
-    async fn create_volume(&self, id: &MachineId, name: &str, size: ByteSize, zone: &str) -> Result<()> {
+    async fn create_volume(&self, id: &MachineId, name: &str, size: ByteSize, instance: &Xml) -> Result<()> {
         let token =
             self.notes.get(&note(id, name)).unwrap_or_else(|| short(&format!("{id} {name} {}", Timestamp::now())));
         self.notes.set(&note(id, name), &token)?;
         let mut tags = self.tags();
         tags.extend([(MACHINE_TAG.to_owned(), id.to_string()), (DISK_TAG.to_owned(), name.to_owned())]);
         let query = Query::new("CreateVolume")
-            .with("AvailabilityZone", zone)
+            .with("AvailabilityZone", instance.text("placement/availabilityZone"))
+            .with_some("Encrypted", tags_of(instance).remove(ENCRYPTED_TAG))
             .with("Size", size.0.div_ceil(1 << 30))
             .with("VolumeType", "gp3")
             .with("ClientToken", token)
@@ -154,7 +156,7 @@ impl Disks for Region {
     async fn attach_disk(&self, id: &MachineId, name: &str, size: ByteSize) -> Result<Disk> {
         let instance = self.instance(id).await?;
         if self.volume(id, name).await?.is_none() {
-            self.create_volume(id, name, size, instance.text("placement/availabilityZone")).await?;
+            self.create_volume(id, name, size, &instance).await?;
         }
         let mut volume = self.settled(id, name, is_idle).await?;
         if !is_attached(&volume) {

@@ -121,6 +121,9 @@ pub(crate) fn classify(result: &Result<Response, HttpError>) -> Verdict {
 
 fn hint(code: &str, action: &str, message: &str) -> String {
     match code {
+        "UnauthorizedOperation" if action == "RunInstances" => {
+            "allow `ec2:RunInstances` in the policy of these credentials; an organisation may also require `encrypted: true`, or tags"
+        }
         "UnauthorizedOperation" => return format!("allow `ec2:{action}` in the policy of these credentials"),
         "VcpuLimitExceeded" | "InstanceLimitExceeded" | "MaxSpotInstanceCountExceeded" => {
             "use fewer or smaller machines, or request a higher quota in the console of Service Quotas"

@@ -93,6 +93,10 @@ impl Factory for Ec2Factory {
         &settings::OF_THE_CLUSTER
     }
 
+    fn updatable_keys(&self) -> &'static [&'static str] {
+        &["tags", "encrypted", "cpu_credits", "open"]
+    }
+
     async fn open(&self, context: OpenContext) -> Result<Arc<dyn Provider>> {
         Ok(Arc::new(self.provider(context, None)?.0))
     }

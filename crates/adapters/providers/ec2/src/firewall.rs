@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use muster_api::AGENT_PORT;
 use muster_aws::Xml;
+use muster_cloud::OpenPorts;
 use muster_provider::{FirewallRule, ProviderError, SecurityGroup};
 use tokio::sync::Mutex;
 
@@ -32,35 +33,63 @@ pub(crate) struct Firewall {
     ready: Mutex<HashMap<String, String>>,
     /// Set by `CloudResources::set_hub_port`.
     pub(crate) hub_port: parking_lot::Mutex<Option<u16>>,
+    /// The rules of the groups for the setting `open` that are in use, by purpose. Other such groups are to have none.
+    open: parking_lot::Mutex<HashMap<String, BTreeSet<FirewallRule>>>,
 }
 
 impl Firewall {
     pub(crate) fn new(region: Arc<Region>) -> Self {
-        Self { region, ready: Mutex::default(), hub_port: parking_lot::Mutex::default() }
+        let (ready, hub_port, open) = Default::default();
+        Self { region, ready, hub_port, open }
     }
 
     /// The ids of the groups for a new machine.
     pub(crate) async fn groups(&self, settings: &Settings, vpc: &str) -> Result<Vec<String>> {
-        let mut ready = self.ready.lock().await;
+        self.want(&settings.open);
         let mut ids = Vec::new();
         for purpose in purposes(settings) {
-            let name = self.name(purpose);
-            let key = note(vpc, &name);
-            if !ready.contains_key(&key) {
-                let group = self.find_or_create(vpc, &name).await?;
-                let SecurityGroup { present, wanted, .. } = self.compare(&group);
-                for rule in wanted.difference(&present) {
-                    self.add_rule(group.text("groupId"), rule).await?;
-                }
-                ready.insert(key.clone(), group.text("groupId").to_owned());
-            }
-            ids.push(ready[&key].clone());
+            ids.push(self.ensure(&purpose, vpc).await?);
         }
         Ok(ids)
     }
 
-    /// The existing groups, and those that new machines need in these networks and with these settings.
-    pub(crate) async fn observe(&self, new: &[(String, Settings)]) -> Result<Vec<SecurityGroup>> {
+    /// The id of the group with these rules, if there are any.
+    pub(crate) async fn group_for(&self, open: &OpenPorts, vpc: &str) -> Result<Option<String>> {
+        let Some(purpose) = open.name() else { return Ok(None) };
+        self.want(open);
+        self.ensure(&purpose, vpc).await.map(Some)
+    }
+
+    pub(crate) fn is_for_open_ports(&self, group: &Xml) -> bool {
+        group.text("groupName").starts_with(&self.name(OpenPorts::PREFIX))
+    }
+
+    fn want(&self, open: &OpenPorts) {
+        self.open.lock().extend(open.name().map(|purpose| (purpose, open.0.clone())));
+    }
+
+    async fn ensure(&self, purpose: &str, vpc: &str) -> Result<String> {
+        let mut ready = self.ready.lock().await;
+        let name = self.name(purpose);
+        let key = note(vpc, &name);
+        if !ready.contains_key(&key) {
+            let group = self.find_or_create(vpc, &name).await?;
+            let SecurityGroup { present, wanted, .. } = self.compare(&group);
+            for rule in wanted.difference(&present) {
+                self.add_rule(group.text("groupId"), rule).await?;
+            }
+            ready.insert(key.clone(), group.text("groupId").to_owned());
+        }
+        Ok(ready[&key].clone())
+    }
+
+    /// The existing groups, and those that new machines need in these networks and with these settings. `all` are the settings of all
+    /// machines that the cluster is to have.
+    pub(crate) async fn observe(&self, all: &[Settings], new: &[(String, Settings)]) -> Result<Vec<SecurityGroup>> {
+        self.open.lock().clear();
+        for settings in all {
+            self.want(&settings.open);
+        }
         let mut listed = if self.region.is_used()? { self.list().await? } else { Vec::new() };
         let key = |group: &Xml| note(group.text("vpcId"), group.text("groupName"));
         listed.sort_by_key(key);
@@ -69,7 +98,7 @@ impl Firewall {
         let needed = new.iter().flat_map(|(vpc, settings)| purposes(settings).map(move |purpose| (vpc, purpose)));
         let missing: BTreeSet<_> =
             needed.filter(|(vpc, purpose)| !ready.contains_key(&note(vpc, &self.name(purpose)))).collect();
-        let missing = missing.into_iter().map(|(_, purpose)| self.new_group(purpose));
+        let missing = missing.into_iter().map(|(_, purpose)| self.new_group(&purpose));
         Ok(listed.iter().map(|group| self.compare(group)).chain(missing).collect())
     }
 
@@ -141,6 +170,8 @@ impl Firewall {
         let access = |from: &str| [22, AGENT_PORT].map(|port| FirewallRule::tcp(from, port));
         let wanted = if purpose == ACCESS {
             access(ANYWHERE).into_iter().filter(|_| settings.allow_from.is_none()).collect()
+        } else if purpose.starts_with(OpenPorts::PREFIX) {
+            self.open.lock().get(purpose).cloned().unwrap_or_default()
         } else {
             let trusted = settings.trust.iter().cloned().map(Some).chain([None]);
             let trusted = trusted
@@ -153,7 +184,7 @@ impl Firewall {
 
     fn compare(&self, listed: &Xml) -> SecurityGroup {
         let id = listed.text("groupId");
-        let mut group = self.new_group(if listed.text("groupName").ends_with(ACCESS) { ACCESS } else { NODES });
+        let mut group = self.new_group(listed.text("groupName").strip_prefix(&self.name("")).unwrap_or(NODES));
         group.id = Some(id.to_owned());
         for permission in listed.items("ipPermissions") {
             let first = permission.text("fromPort");
@@ -196,8 +227,9 @@ impl Firewall {
 }
 
 /// The groups of a machine.
-fn purposes(settings: &Settings) -> impl Iterator<Item = &'static str> {
-    [NODES].into_iter().chain(settings.security_groups.is_empty().then_some(ACCESS))
+fn purposes(settings: &Settings) -> impl Iterator<Item = String> {
+    let shared = [NODES].into_iter().chain(settings.security_groups.is_empty().then_some(ACCESS));
+    shared.map(str::to_owned).chain(settings.open.name())
 }
 
 /// A group that one call lists may still be unknown to another.

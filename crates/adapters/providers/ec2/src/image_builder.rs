@@ -30,6 +30,8 @@ const OPERATION: &str = "build the image";
 const BUILD_TIMEOUT: Duration = Duration::from_hours(1);
 /// Begins the scope and the folder of each build.
 const BUILD: &str = "image-";
+/// On built images: the computer and the cache folder that they were built from, as a scope.
+const BUILDER_TAG: &str = "muster.builder";
 const TAG_LENGTH_MAX: usize = 256;
 
 pub(crate) struct Ec2ImageBuilder {
@@ -42,6 +44,7 @@ struct Build<'a> {
     provider: &'a Ec2Provider,
     access: &'a SshAccess,
     request: &'a ImageRequest,
+    builder: &'a str,
     progress: &'a (dyn Fn(BuildProgress) + Send + Sync),
 }
 
@@ -154,7 +157,8 @@ impl Build<'_> {
         }
         let mut tags = self.provider.region.settings.tags.clone();
         tags.extend(
-            [(BASE_TAG, self.base()), (AGENT_TAG, VERSION)].map(|(key, value)| (key.to_owned(), value.to_owned())),
+            [(BASE_TAG, self.base()), (AGENT_TAG, VERSION), (BUILDER_TAG, self.builder)]
+                .map(|(key, value)| (key.to_owned(), value.to_owned())),
         );
         tags.extend(lists.into_iter().zip(1..).map(|(list, number)| (format!("{PACKAGES_TAG}{number}"), list)));
         tags
@@ -217,11 +221,12 @@ impl ImageBuilder for Ec2ImageBuilder {
         request: &ImageRequest,
         progress: &(dyn Fn(BuildProgress) + Send + Sync),
     ) -> Result<Option<BuiltImage>> {
-        let region = self.account(request.settings.as_ref())?.region.api.region.clone();
+        let account = self.account(request.settings.as_ref())?.region;
+        let region = &account.api.region;
         let scope =
             format!("{BUILD}{}", &short(&format!("{region} {:?} {:?}", request.image, request.content.packages))[..8]);
         let (provider, access) = self.open(&scope, request.settings.as_ref())?;
-        let build = Build { provider: &provider, access: &access, request, progress };
+        let build = Build { provider: &provider, access: &access, request, builder: account.scope.id(), progress };
         let _lock = loop {
             if let Some(lock) = self.lock(&scope)? {
                 break lock;
@@ -273,6 +278,16 @@ impl ImageBuilder for Ec2ImageBuilder {
         }
     }
 
+    /// Colleagues share the account, so only images that were built from here.
+    async fn unused(&self) -> Result<Vec<BuiltImage>> {
+        let region = self.account(None)?.region;
+        let mut built = region.api.items(&own("DescribeImages"), "imagesSet").await?;
+        built.retain(|image| tags_of(image).get(BUILDER_TAG).is_some_and(|builder| builder == region.scope.id()));
+        let mut unused = self.list().await?;
+        unused.retain(|image| image.used_by.is_empty() && built.iter().any(|own| own.text("imageId") == image.id.0));
+        Ok(unused)
+    }
+
     async fn prune(&self) -> Result<Vec<BuiltImage>> {
         let entries = fs_err::read_dir(self.folder()).into_iter().flatten().flatten();
         let scopes: BTreeSet<String> = entries
@@ -285,8 +300,7 @@ impl ImageBuilder for Ec2ImageBuilder {
                 clean_up(&self.open(&scope, None)?.0).await?;
             }
         }
-        let mut unused = self.list().await?;
-        unused.retain(|image| image.used_by.is_empty());
+        let unused = self.unused().await?;
         for image in &unused {
             self.remove(&image.id).await?;
         }

@@ -21,4 +21,5 @@ fi
 ensure_init; stop_agent
 rm -rf "$data" /var/lib/muster-ssh/.ssh /etc/ssh/ssh_host_* /var/lib/cloud/scripts/per-boot/muster-expiry
 if command -v cloud-init >/dev/null; then cloud-init clean --logs; fi
+others=$(grep -v '# muster-own-name$' /etc/hosts) && printf '%s\n' "$others" >/etc/hosts
 if [ -w /etc/machine-id ]; then : >/etc/machine-id; fi

@@ -20,6 +20,10 @@ use crate::region::Region;
 pub(crate) const AGENT_TAG: &str = "muster.agent";
 /// On spot instances.
 pub(crate) const SPOT_TAG: &str = "muster.spot";
+/// On instances whose settings have `cpu_credits`: its value.
+pub(crate) const CREDITS_TAG: &str = "muster.cpu-credits";
+/// On instances that were launched with encrypted volumes.
+pub(crate) const ENCRYPTED_TAG: &str = "muster.encrypted";
 /// The detail of a machine that cannot be started yet.
 pub(crate) const STOPPING: &str = "it is still shutting down";
 

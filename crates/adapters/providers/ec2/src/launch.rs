@@ -3,15 +3,16 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use muster_aws::Xml;
-use muster_cloud::{CloudMachine, Extras, NAME_TAG, TOKEN_TAG};
+use muster_cloud::{CloudMachine, Extras, NAME_TAG, OPEN_TAG, TOKEN_TAG};
 use muster_provider::{MachineBatch, MachineRequest, ProviderError, Tags};
 
 use crate::Result;
 use crate::api::{Answer, until_visible};
+use crate::catalog::is_burstable;
 use crate::errors::ApiError;
 use crate::expiry::{self, EXPIRES_TAG};
 use crate::firewall::is_new_group;
-use crate::instances::{AGENT_TAG, SPOT_TAG, has_ended, machine};
+use crate::instances::{AGENT_TAG, CREDITS_TAG, ENCRYPTED_TAG, SPOT_TAG, has_ended, machine};
 use crate::notes::{UNSEEN_MACHINE, short};
 use crate::provider::Ec2Provider;
 use crate::query::{Query, tags_of};
@@ -87,6 +88,7 @@ impl Ec2Provider {
     /// Stores what later commands need to know, and returns the encoded user data.
     async fn prepare(&self, request: &MachineRequest, settings: &Settings) -> Result<String> {
         self.region.remember().await?;
+        self.remember_tag_keys(&settings.tags)?;
         if settings.spot && self.region.notes.get(SPOT_NOTE).is_none() {
             self.region.notes.mark(SPOT_NOTE)?;
         }
@@ -106,6 +108,9 @@ impl Ec2Provider {
             (TOKEN_TAG, Some(request.token.to_string())),
             (AGENT_TAG, tags_of(image).remove(AGENT_TAG)),
             (SPOT_TAG, settings.spot.then(|| "true".to_owned())),
+            (ENCRYPTED_TAG, self.region.encrypts(settings).then(|| "true".to_owned())),
+            (CREDITS_TAG, settings.cpu_credits.map(str::to_owned)),
+            (OPEN_TAG, settings.open.name()),
             (EXPIRES_TAG, self.expiry.for_new_machine()?),
         ];
         let own = own.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?)));
@@ -179,6 +184,9 @@ impl Launch<'_> {
                 .with("MetadataOptions.InstanceMetadataTags", "enabled")
                 .with("InstanceInitiatedShutdownBehavior", "terminate");
         }
+        if is_burstable(self.instance_type) {
+            query = query.with_some("CreditSpecification.CpuCredits", settings.cpu_credits);
+        }
         if settings.spot {
             // A persistent request would start another instance for each one that is terminated.
             query = query
@@ -214,6 +222,7 @@ impl Launch<'_> {
                 .with(format!("{key}.DeviceName"), device)
                 .with(format!("{key}.Ebs.DeleteOnTermination"), true)
                 .with_some(&format!("{key}.Ebs.VolumeSize"), size_gib)
+                .with_some(&format!("{key}.Ebs.Encrypted"), self.tags.get(ENCRYPTED_TAG))
         })
     }
 }

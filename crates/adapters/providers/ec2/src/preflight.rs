@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use muster_aws::Xml;
-use muster_provider::{Finding, MachineBatch, MachineState, ProviderError};
+use muster_provider::{Finding, MachineBatch, MachineState, ProviderError, Tags};
 
 use crate::Result;
 use crate::catalog::InstanceType;
 use crate::firewall::ANYWHERE;
-use crate::instances::AGENT_TAG;
+use crate::instances::{AGENT_TAG, ENCRYPTED_TAG};
 use crate::launch::Launch;
 use crate::provider::{Ec2Provider, NO_SHARED_FOLDERS, USE_NFS};
 use crate::query::{Query, tags_of};
@@ -153,7 +153,8 @@ impl Ec2Provider {
         let market = if settings.spot { " (spot)" } else { "" };
         report.add("instance type", Ok(format!("{}{market} in {}", kind.name, subnet.text("availabilityZone"))));
         let groups = groups?.iter().map(|group| group.text("groupId").to_owned()).collect();
-        let tags = self.region.tags().into_iter().chain(settings.tags.clone()).collect();
+        let mut tags: Tags = self.region.tags().into_iter().chain(settings.tags.clone()).collect();
+        tags.extend(self.region.encrypts(settings).then(|| (ENCRYPTED_TAG.to_owned(), "true".to_owned())));
         let image = &image.filter(|_| kind.architecture == architecture)?;
         let launch = Launch { settings, instance_type: &kind.name, image, subnet, groups, tags };
         Some([launch.query(), self.firewall.creation(subnet.text("vpcId"), "muster-check")])

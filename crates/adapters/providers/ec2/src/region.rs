@@ -28,6 +28,9 @@ struct StoredRegion {
     /// A hash of the endpoint and the access key that were last used in this account.
     #[serde(default)]
     key: Option<String>,
+    /// The default of `encrypted`. The credentials of older clusters may not allow encryption.
+    #[serde(default)]
+    encrypts: bool,
 }
 
 pub(crate) struct Region {
@@ -69,7 +72,11 @@ impl Region {
             let message = format!("the cluster is in {}, and cannot move to {region}", earlier.region);
             return Err(ProviderError::permanent("open", message).hint("remove it with `muster down` first"));
         }
+        let encrypts = earlier.as_ref().is_none_or(|earlier| earlier.encrypts);
         let endpoint = settings.endpoint.as_deref().map(url).or(earlier.map(|place| place.endpoint));
+        if endpoint.is_none() {
+            check_name(&region)?;
+        }
         let endpoint = endpoint.unwrap_or_else(|| config.endpoint("ec2", &region));
         let mut credentials = Credentials::new(config.clone(), &region);
         if let Some(auth_data) = &auth_data {
@@ -88,6 +95,7 @@ impl Region {
             jump,
             account: None,
             key: None,
+            encrypts,
         };
         let api =
             Api { transport, config, credentials, region, endpoint, rates: Mutex::default(), clock: Mutex::default() };
@@ -96,6 +104,11 @@ impl Region {
 
     pub(crate) async fn account(&self) -> Option<&str> {
         self.account.get_or_init(|| self.api.account()).await.as_deref()
+    }
+
+    /// Whether new machines with these settings get encrypted volumes. Files of Occopus are also used with other clouds.
+    pub(crate) fn encrypts(&self, settings: &Settings) -> bool {
+        settings.encrypted.unwrap_or(self.place.encrypts && !settings.is_occopus)
     }
 
     /// Whether anything may have been created.
@@ -153,6 +166,16 @@ impl Region {
         tags.insert(SCOPE_TAG.to_owned(), self.scope.id().to_owned());
         tags
     }
+}
+
+/// The name becomes a part of the host that gets the signed requests.
+fn check_name(region: &str) -> Result<()> {
+    let is_word = |word: &str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    if region.len() <= 63 && region.split('-').all(is_word) {
+        return Ok(());
+    }
+    let error = ProviderError::permanent("read the settings of AWS", format!("`{region}` is not the name of a region"));
+    Err(error.hint("write one such as eu-central-1, in `region`, AWS_REGION or the profile"))
 }
 
 fn url(endpoint: &str) -> String {

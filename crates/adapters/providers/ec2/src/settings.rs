@@ -1,14 +1,16 @@
 //! Reads the settings `ec2:` of a cluster or group. They may be a resource section of Occopus, whose keys are accepted too.
 
-use muster_cloud::AuthData;
+use muster_cloud::{AuthData, OpenPorts};
 use muster_doc::read::{Field, Findings, MapReader};
 use muster_doc::{Diagnostic, Tree, codes};
-use muster_provider::SettingKind::{Flag, Mapping, Number, Text, Texts};
+use muster_provider::SettingKind::{Choice, Flag, Mapping, Number, Text, Texts};
 use muster_provider::{ProviderError, Tags};
 use muster_provider::{Setting, SettingKeys};
 use muster_types::{ByteSize, parse_network};
 
 use crate::Result;
+
+const CPU_CREDITS: [&str; 2] = ["standard", "unlimited"];
 
 pub(crate) const KEYS: SettingKeys = SettingKeys {
     documented: &[
@@ -30,6 +32,14 @@ pub(crate) const KEYS: SettingKeys = SettingKeys {
         Setting::new("zone", Texts, r#""eu-central-1a""#, "Availability zones, in order of preference"),
         Setting::new("image", Text, r#""debian-12""#, "Replaces the group's `image` on this provider"),
         Setting::new("disk", Text, r#""30G""#, "The size of the root volume"),
+        Setting::new("encrypted", Flag, "false", "Whether the volumes of new machines are encrypted"),
+        Setting::new(
+            "cpu_credits",
+            Choice(&CPU_CREDITS),
+            r#""standard""#,
+            "Whether a busy machine of a T type is slowed down, or costs more",
+        ),
+        OpenPorts::SETTING,
         Setting::new("public_ip", Flag, "false", "Whether machines get a public address"),
         Setting::new("security_groups", Texts, r#"["web"]"#, "Security groups besides the cluster's own"),
         Setting::new("spot", Flag, "true", "Whether machines are spot instances"),
@@ -69,6 +79,11 @@ pub(crate) struct Settings {
     pub(crate) spot: bool,
     pub(crate) max_price: Option<f64>,
     pub(crate) disk: Option<ByteSize>,
+    /// `None`: as `Region::encrypts` decides.
+    pub(crate) encrypted: Option<bool>,
+    /// `None`: the account's default.
+    pub(crate) cpu_credits: Option<&'static str>,
+    pub(crate) open: OpenPorts,
     pub(crate) key_name: Option<String>,
     pub(crate) instance_profile: Option<String>,
     pub(crate) tags: Tags,
@@ -131,6 +146,9 @@ fn read_map(mut map: MapReader<'_>, out: &mut Findings) -> Settings {
         spot: one(field("spot"), out).unwrap_or(max_price.is_some()),
         max_price,
         disk: field("disk").and_then(|field| disk(&field, out)),
+        encrypted: one(field("encrypted"), out),
+        cpu_credits: field("cpu_credits").and_then(|field| field.choice(&CPU_CREDITS.map(|word| (word, word)), out)),
+        open: field("open").map(|field| OpenPorts::read(field.tree, out)).unwrap_or_default(),
         key_name: one(field("key_name"), out),
         instance_profile: one(field("instance_profile"), out),
         tags: field("tags").map(|field| tags(&field, out)).unwrap_or_default(),

@@ -54,6 +54,10 @@ impl Factory for OpenStackFactory {
         &settings::CLUSTER_KEYS
     }
 
+    fn updatable_keys(&self) -> &'static [&'static str] {
+        &["open"]
+    }
+
     async fn open(&self, context: OpenContext) -> Result<Arc<dyn Provider>, ProviderError> {
         static LOGINS: LazyLock<Arc<LoginCache>> = LazyLock::new(Arc::default);
         let scope = Scope::open(&context.scope, &context.data_dir, context.documents.clone())?;

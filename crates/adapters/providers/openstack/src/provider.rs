@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::{StreamExt as _, stream};
-use muster_cloud::{Access, CloudMachine, Extras, Listing, SCOPE_TAG, Scope, Source};
+use muster_cloud::{Access, CloudMachine, Extras, Listing, OPEN_TAG, OpenPorts, SCOPE_TAG, Scope, Source};
 use muster_doc::Tree;
 use muster_provider::{
     Account, AgentUpdate, Capabilities, Dialer, Finding, Machine, MachineBatch, MachineRequest, PowerOff, Progress,
@@ -161,10 +161,13 @@ impl OpenStack {
 
     /// Warns of restrictions that Neutron does not enforce.
     fn port_security(&self, template: &Template) -> Option<Finding> {
-        let is_restricted = self.settings.allow_from.is_some() || !template.security_groups.is_empty();
+        let is_restricted = self.settings.allow_from.is_some()
+            || !template.security_groups.is_empty()
+            || !template.settings.open.0.is_empty();
         let network = template.networks.iter().find(|network| is_restricted && !network.has_port_security())?;
         let found = format!("the network `{}` has no port security", network.named.name);
-        let finding = Finding::gap("firewall", found, "`allow_from` and `security_groups` have no effect there");
+        let finding =
+            Finding::gap("firewall", found, "`open`, `allow_from` and `security_groups` have no effect there");
         Some(finding.remedy("choose another network, or run `openstack network set --enable-port-security`"))
     }
 
@@ -177,11 +180,18 @@ impl OpenStack {
                 Some(id) => id.clone(),
                 None => {
                     let wanted = security_group::rules(&self.allow_from(&template.settings), *self.hub_port.lock());
-                    security_group::ensure(&self.project, self.scope.id(), &wanted).await?
+                    security_group::ensure(&self.project, &security_group::label(self.scope.id()), &wanted).await?
                 }
             });
+            groups.extend(self.group_for(&template.settings.open).await?);
         }
         Ok(groups)
+    }
+
+    /// The id of the security group with these rules, if there are any. The caller holds the lock of `planned_group`.
+    async fn group_for(&self, open: &OpenPorts) -> Result<Option<String>> {
+        let Some(label) = security_group::label_for(self.scope.id(), open) else { return Ok(None) };
+        Ok(Some(Box::pin(security_group::ensure(&self.project, &label, &open.0)).await?))
     }
 
     fn lock_of(&self, token: &ClientToken) -> Arc<AsyncMutex<()>> {
@@ -266,11 +276,13 @@ impl Provider for OpenStack {
         let template = template.map_err(|mut problems| problems.remove(0))?;
         self.scope.remember(&self.project.api.session().await?.location)?;
         let (node, token) = (request.name.to_string(), request.token.to_string());
+        let mut tags = request.tags.clone();
+        tags.extend(template.settings.open.name().map(|name| (OPEN_TAG.to_owned(), name)));
         let creation = Creation {
             project: &self.project,
             template: &template,
             label: Label { scope: self.scope.id().to_owned(), node, token },
-            tags: &request.tags,
+            tags: &tags,
             user_data: self.access.user_data(request, &Extras::default()).await?,
             security_groups: self.security_group_ids(&template).await?,
         };

@@ -1,8 +1,10 @@
-//! Maintains the cluster's security group: all traffic between its nodes, and ssh and the agent's port from outside.
+//! Maintains the cluster's security group, which allows all traffic between its nodes, and ssh and the agent's port from outside;
+//! and the groups for the setting `open`.
 
 use std::collections::BTreeSet;
 
 use muster_api::AGENT_PORT;
+use muster_cloud::OpenPorts;
 use muster_provider::{FirewallRule, SecurityGroup};
 use serde_json::{Value, json};
 
@@ -16,19 +18,19 @@ const POSTS_MAX: u32 = 3;
 
 type Rules = BTreeSet<FirewallRule>;
 
-async fn find(api: &Api, scope: &str) -> Result<Option<Item>, ApiError> {
-    let groups = resources::list(api, &[Kind::SecurityGroup], Some(&label(scope))).await?;
+async fn find(api: &Api, label: &Label) -> Result<Option<Item>, ApiError> {
+    let groups = resources::list(api, &[Kind::SecurityGroup], Some(label)).await?;
     // A very late request may have created a second group, which never gets rules.
     Ok(groups.into_iter().max_by_key(|group| (group.security_group_rules.len(), group.id.clone())))
 }
 
 /// Creates the group and its rules as far as they are missing. Returns its id.
-pub(crate) async fn ensure(project: &Project, scope: &str, wanted: &Rules) -> Result<String, ApiError> {
+pub(crate) async fn ensure(project: &Project, label: &Label, wanted: &Rules) -> Result<String, ApiError> {
     let api = &project.api;
-    project.await_request(&label(scope)).await?;
-    let group = match find(api, scope).await? {
+    project.await_request(label).await?;
+    let group = match find(api, label).await? {
         Some(group) => group,
-        None => project.create(Kind::SecurityGroup, &label(scope), json!({})).await?,
+        None => project.create(Kind::SecurityGroup, label, json!({})).await?,
     };
     for rule in wanted.iter().filter(|rule| !has_rule(&group, rule)) {
         add_rule(api, &group.id, rule).await?;
@@ -43,8 +45,25 @@ pub(crate) fn missing(wanted: Rules) -> SecurityGroup {
 
 /// Compares the existing group with one that has exactly these rules.
 pub(crate) async fn observe(api: &Api, scope: &str, wanted: &Rules) -> Result<Option<SecurityGroup>, ApiError> {
-    let Some(found) = find(api, scope).await? else { return Ok(None) };
-    let group = missing(wanted.clone());
+    Ok(find(api, &label(scope)).await?.map(|found| compare(found, missing(wanted.clone()))))
+}
+
+/// The groups for open ports that exist. Those that are not among the `wanted` are to have no rules.
+pub(crate) async fn observe_open(api: &Api, scope: &str, wanted: &[OpenPorts]) -> Result<Vec<SecurityGroup>, ApiError> {
+    let mut groups = Vec::new();
+    for found in resources::of_scope(api, &[Kind::SecurityGroup], scope).await? {
+        let Some(name) = found.label().map(|label| label.token).filter(|name| name.starts_with(OpenPorts::PREFIX))
+        else {
+            continue;
+        };
+        let rules = wanted.iter().find(|open| open.name().as_ref() == Some(&name)).map(|open| open.0.clone());
+        groups.push(compare(found, SecurityGroup { name, ..missing(rules.unwrap_or_default()) }));
+    }
+    groups.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(groups)
+}
+
+fn compare(found: Item, group: SecurityGroup) -> SecurityGroup {
     let own = found.security_group_rules.iter().filter(|rule| rule["description"] == OURS).filter_map(|rule| {
         let port = rule["port_range_min"].as_u64()?.try_into().ok()?;
         Some(FirewallRule {
@@ -53,11 +72,12 @@ pub(crate) async fn observe(api: &Api, scope: &str, wanted: &Rules) -> Result<Op
         })
     });
     let present = own.chain(group.wanted.iter().cloned()).filter(|rule| has_rule(&found, rule)).collect();
-    Ok(Some(SecurityGroup { id: Some(found.id), present, ..group }))
+    SecurityGroup { id: Some(found.id), present, ..group }
 }
 
-pub(crate) async fn remove_rule(api: &Api, scope: &str, rule: &FirewallRule) -> Result<(), ApiError> {
-    let Some(group) = find(api, scope).await? else { return Ok(()) };
+pub(crate) async fn remove_rule(api: &Api, scope: &str, group: &str, rule: &FirewallRule) -> Result<(), ApiError> {
+    let groups = resources::of_scope(api, &[Kind::SecurityGroup], scope).await?;
+    let Some(group) = groups.into_iter().find(|found| found.id == group) else { return Ok(()) };
     let meant = neutron_rules(&group.id, rule);
     let is_meant = |rule: &&Value| rule["description"] == OURS && meant.iter().any(|meant| matches(rule, meant));
     let ids: Vec<&str> =
@@ -68,8 +88,14 @@ pub(crate) async fn remove_rule(api: &Api, scope: &str, rule: &FirewallRule) -> 
     Ok(())
 }
 
-fn label(scope: &str) -> Label {
+pub(crate) fn label(scope: &str) -> Label {
     Label { scope: scope.to_owned(), ..Label::default() }
+}
+
+/// `None` without rules.
+pub(crate) fn label_for(scope: &str, open: &OpenPorts) -> Option<Label> {
+    let name = open.name()?;
+    Some(Label { scope: scope.to_owned(), node: name.clone(), token: name })
 }
 
 pub(crate) fn rules(allow_from: &[String], hub_port: Option<u16>) -> Rules {

@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 
-use muster_cloud::AuthData;
+use muster_cloud::{AuthData, OpenPorts};
 use muster_doc::read::{Field, Findings, MapReader, Read, int};
 use muster_doc::{Diagnostic, Tree, codes, scalar};
 use muster_provider::SettingKind::{Flag, Text, Texts};
@@ -22,6 +22,7 @@ pub(crate) const KEYS: SettingKeys = SettingKeys {
         Setting::new("floating_ip", Text, r#""reuse""#, "`true`, `false`, `reuse`, or an address of the project"),
         Setting::new("floating_ip_pool", Text, r#""public""#, "The external network"),
         Setting::new("security_groups", Texts, r#"["web"]"#, "Security groups besides the cluster's own"),
+        OpenPorts::SETTING,
         Setting::new("key_name", Text, r#""ops""#, "A key pair for your own log-ins"),
         Setting::new("availability_zone", Text, r#""nova""#, "The availability zone"),
         Setting::new("config_drive", Flag, "true", "For networks without a metadata service"),
@@ -80,6 +81,7 @@ pub(crate) struct ServerSettings {
     /// The node's address is in the first one.
     pub(crate) networks: Vec<String>,
     pub(crate) security_groups: Vec<String>,
+    pub(crate) open: OpenPorts,
     pub(crate) key_name: Option<String>,
     pub(crate) availability_zone: Option<String>,
     pub(crate) config_drive: bool,
@@ -173,6 +175,7 @@ impl<'t> Reader<'t> {
             image: self.value("image").or(self.occopus("image_id")),
             flavor: self.value("flavor").or(self.occopus("flavor_name")),
             networks,
+            open: self.field("open").map(|field| OpenPorts::read(field.tree, &mut self.out)).unwrap_or_default(),
             key_name: self.value("key_name"),
             availability_zone: self.value("availability_zone"),
             config_drive: self.value("config_drive").unwrap_or(false),

@@ -13,7 +13,7 @@ use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
 /// The process may run for a long time, so it gets only these variables, and no passwords from the environment.
-const ENVIRONMENT: [&str; 22] = [
+const ENVIRONMENT: [&str; 23] = [
     "AWS_CA_BUNDLE",
     "AWS_CONFIG_FILE",
     "AWS_EC2_METADATA_DISABLED",
@@ -25,6 +25,7 @@ const ENVIRONMENT: [&str; 22] = [
     "MUSTER_FROM_ELSEWHERE",
     "MUSTER_IMAGES",
     "MUSTER_LOG",
+    "OS_CACERT",
     "OS_CLIENT_CONFIG_FILE",
     "PATH",
     "SSH_AUTH_SOCK",

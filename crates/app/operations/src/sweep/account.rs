@@ -7,7 +7,7 @@ use muster_app::error::Failure;
 use muster_cluster::context::Context;
 use muster_doc::SourceMap;
 use muster_pki::Secrets;
-use muster_provider::{Account, Provider};
+use muster_provider::{Account, CloudLocation, Provider};
 use muster_store::Store;
 use muster_types::ClusterName;
 
@@ -34,8 +34,17 @@ impl AccountSearch {
     /// Clusters from other machines may be in use by colleagues, so they are only mentioned unless they are named.
     pub(super) async fn find(&self, context: &Context, store: &dyn Store) -> Result<Vec<Found>, Failure> {
         let mut scopes: BTreeMap<String, Vec<String>> = BTreeMap::new();
-        for resource in account(&*self.open(context, NO_CLUSTER).await?)?.resources().await? {
+        let provider = self.open(context, NO_CLUSTER).await?;
+        for resource in account(&*provider)?.resources().await? {
             scopes.entry(resource.scope.clone()).or_default().push(resource.to_string());
+        }
+        let cloud = provider.capabilities().cloud_resources;
+        if let Some(cloud) = cloud
+            && let CloudLocation { region: Some(region), .. } = cloud.location().await?
+        {
+            context
+                .reporter
+                .notice(&format!("searched the region {region}; `--settings '{{ region: NAME }}'` selects another"));
         }
         let mut found = Vec::new();
         for (scope, resources) in scopes {

@@ -36,7 +36,10 @@ impl Ec2 {
             return Err("InsufficientInstanceCapacity".to_owned());
         }
         let (now, private, public) = (self.now, self.address(92), self.public_address(request));
+        let (vpc, groups) = (self.find(&subnet)?.get("vpcId").to_owned(), self.group_set(&request.security_groups())?);
         let instance = self.add("instance", "i", request);
+        instance.set("vpcId", &vpc).set("groupSet", &groups);
+        instance.set("cpuCredits", request.get("CreditSpecification.CpuCredits"));
         (instance.request, instance.changed) = (request.clone(), now);
         instance.set(STATE, "pending").set("clientToken", token).set("placement/availabilityZone", &zone);
         instance.set("imageId", request.get("ImageId")).set("instanceType", request.get("InstanceType"));
@@ -54,6 +57,25 @@ impl Ec2 {
             self.add("spot-instances-request", "sir", request).set("instanceId", &id).set("state", "active");
         }
         Ok(answer)
+    }
+
+    fn group_set(&mut self, ids: &[&str]) -> Answer {
+        let mut items = String::new();
+        for id in ids {
+            items +=
+                &element("item", &(element("groupId", id) + &element("groupName", self.find(id)?.get("groupName"))));
+        }
+        Ok(items)
+    }
+
+    /// Replaces the security groups of an instance, also in its request.
+    pub(super) fn set_groups(&mut self, request: &Parameters) -> Answer {
+        let ids = request.list("GroupId.#");
+        let groups = self.group_set(&ids)?;
+        let launch = &mut self.find(request.get("InstanceId"))?.set("groupSet", &groups).request.0;
+        launch.retain(|key, _| !key.contains("SecurityGroupId."));
+        launch.extend(ids.iter().zip(1..).map(|(id, number)| (format!("SecurityGroupId.{number}"), (*id).to_owned())));
+        Ok(String::new())
     }
 
     /// Carries out `StartInstances`, `StopInstances`, `RebootInstances` or `TerminateInstances`.

@@ -15,6 +15,11 @@ impl Ec2 {
             "ModifyInstanceAttribute" if !request.get("BlockDeviceMapping.1.DeviceName").is_empty() => {
                 return self.modify_mapping(request);
             }
+            "ModifyInstanceAttribute" if !request.get("GroupId.1").is_empty() => return self.set_groups(request),
+            "ModifyInstanceCreditSpecification" => {
+                let field = |name: &str| request.get(&format!("InstanceCreditSpecification.1.{name}"));
+                self.find(field("InstanceId"))?.set("cpuCredits", field("CpuCredits"));
+            }
             "ModifyInstanceAttribute" => {
                 self.find(instance)?.set("shutdown", request.get("InstanceInitiatedShutdownBehavior.Value"));
             }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The action after `Describe`, the kind, the list in the response, and the element with the id.
-pub(super) const KINDS: [[&str; 4]; 11] = [
+pub(super) const KINDS: [[&str; 4]; 12] = [
     ["Instances", "instance", "reservationSet", "instanceId"],
     ["Volumes", "volume", "volumeSet", "volumeId"],
     ["NetworkInterfaces", "network-interface", "networkInterfaceSet", "networkInterfaceId"],
@@ -14,6 +14,7 @@ pub(super) const KINDS: [[&str; 4]; 11] = [
     ["KeyPairs", "key-pair", "keySet", "keyPairId"],
     ["Images", "image", "imagesSet", "imageId"],
     ["Subnets", "subnet", "subnetSet", "subnetId"],
+    ["RouteTables", "route-table", "routeTableSet", "routeTableId"],
     ["InstanceTypes", "type", "instanceTypeSet", "instanceType"],
     ["InstanceTypeOfferings", "offering", "instanceTypeOfferingSet", "instanceType"],
 ];

@@ -203,6 +203,11 @@ async fn remove(ids: &[String], provider: &OnProvider, context: &CommandContext)
 async fn prune(provider: &OnProvider, context: &CommandContext) -> Result<ExitStatus, Failure> {
     permitted(&provider.provider, context)?;
     let image_builder = image_builder(&provider.provider, context)?;
+    if !context.yes {
+        for image in image_builder.unused().await? {
+            context.printer.note(&format!("unused: {} ({}, {})", image.id, image.image, bytes(image.bytes)));
+        }
+    }
     if !context.confirm("Remove all unused images?")? {
         context.printer.note("Nothing was changed.");
         return Ok(ExitStatus::FAILED);

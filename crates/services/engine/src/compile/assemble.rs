@@ -159,7 +159,8 @@ pub(super) fn reading(options: &Options<'_>) -> Reading {
 pub(super) fn with_options(choice: Placement, options: &Options<'_>) -> Placement {
     let image = options.image.map(str::to_owned).or(choice.image);
     let access_keys = factory(options, &choice.provider).map(Factory::access_keys).unwrap_or_default();
-    Placement { image, access_keys, ..choice }
+    let updatable_keys = factory(options, &choice.provider).map(Factory::updatable_keys).unwrap_or_default();
+    Placement { image, access_keys, updatable_keys, ..choice }
 }
 
 /// Checks the compiled file by a trial rendering.

@@ -17,6 +17,8 @@ pub(super) struct Placement {
     pub(super) settings: Option<Tree>,
     /// See `Factory::access_keys`.
     pub(super) access_keys: &'static [&'static str],
+    /// See `Factory::updatable_keys`.
+    pub(super) updatable_keys: &'static [&'static str],
     pub(super) tags: BTreeMap<String, String>,
     pub(super) cloud_init: Vec<CloudInit>,
     pub(super) health: Vec<Tree>,
@@ -65,6 +67,7 @@ fn choice(group: &GroupSpec, variant: Option<&Variant>, provider: String) -> Pla
         image: variant.and_then(|variant| variant.image.clone()).or_else(|| group.image.clone()),
         size: if size.is_empty() { group.size.clone() } else { size },
         access_keys: &[],
+        updatable_keys: &[],
         tags,
         cloud_init: cloud_init.into_iter().flatten().collect(),
         health: health.into_iter().flatten().collect(),

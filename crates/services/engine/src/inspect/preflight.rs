@@ -147,16 +147,20 @@ fn batches<'a>(providers: &Providers, plan: &Plan, desired: &'a [DesiredNode]) -
 
 /// Counts a node's machine with others of its kind.
 pub(crate) fn add_to_batches(batches: &mut Vec<MachineBatch>, node: &DesiredNode, count: usize) {
-    let batch = MachineBatch {
+    let batch = batch_of(node, count);
+    match batches.iter_mut().find(|known| MachineBatch { count: batch.count, ..(*known).clone() } == batch) {
+        Some(known) => known.count += batch.count,
+        None => batches.push(batch),
+    }
+}
+
+pub(crate) fn batch_of(node: &DesiredNode, count: usize) -> MachineBatch {
+    MachineBatch {
         count,
         image: node.image.clone(),
         size: node.size.clone(),
         packages: node.packages.clone(),
         shared_folders: node.shared_folders.clone(),
         settings: node.settings.clone(),
-    };
-    match batches.iter_mut().find(|known| MachineBatch { count: batch.count, ..(*known).clone() } == batch) {
-        Some(known) => known.count += batch.count,
-        None => batches.push(batch),
     }
 }

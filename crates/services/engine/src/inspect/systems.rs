@@ -37,7 +37,9 @@ pub(crate) async fn observe(config: &EngineConfig, prepared: &Prepared) -> BTree
 /// A host that does not answer now is checked before it is configured.
 async fn of_new_machine(config: &EngineConfig, node: &DesiredNode) -> Option<System> {
     let Some((hosts, host)) = config.providers.existing_hosts().zip(host_of(node)) else {
-        return System::of_image(node.image.as_deref()?);
+        let provider = config.providers.named(&node.provider).ok()?;
+        let named = provider.capabilities().cloud_resources.and_then(|cloud| cloud.image_in(node.settings.as_ref()));
+        return System::of_image(named.as_deref().or(node.image.as_deref())?);
     };
     System::of_fact(&tokio::time::timeout(config.limits.list, hosts.run(host, ASK)).await.ok()?.ok()?)
 }

@@ -4,6 +4,7 @@ use muster_provider::{Machine, Size, Tags};
 use muster_spec::is_memory;
 
 use crate::compile::DesiredNode;
+use crate::inspect::made_from::{is_as_wanted, made_from};
 use crate::inspect::observe::MADE_FROM_TAG;
 use crate::node::context::NodeRun;
 use crate::run::fault::Stop;
@@ -16,23 +17,6 @@ pub(crate) fn other_size<'a>(node: &DesiredNode, machine: Option<&'a Machine>, r
         || is_as_wanted(node, machine, recorded)
         || made_from(machine, recorded).any(|hash| hash == made_so);
     is_all.then_some(size)
-}
-
-/// Whether a machine matches the file.
-pub(crate) fn is_as_wanted(node: &DesiredNode, machine: Option<&Machine>, recorded: &str) -> bool {
-    // The hash of an existing host covers only its entry in the file.
-    if let Some(place) = machine.and_then(|machine| machine.tags.get(muster_provider::LISTED_AS_TAG)) {
-        return node.settings.as_ref().and_then(muster_provider::listed_as).as_ref() == Some(place);
-    }
-    let before = node.parts.released_hash(&node.size);
-    made_from(machine, recorded).any(|hash| hash == node.machine_hash || Some(hash) == before.as_deref())
-}
-
-/// The hashes of the machine's definition in its record and in its tag. After a crash between the provider call and the
-/// update of the record, only the tag is correct.
-fn made_from<'a>(machine: Option<&'a Machine>, recorded: &'a str) -> impl Iterator<Item = &'a str> {
-    let tag = machine.and_then(|machine| machine.tags.get(MADE_FROM_TAG));
-    std::iter::once(recorded).chain(tag.map(String::as_str))
 }
 
 /// `512M and 2 CPUs`

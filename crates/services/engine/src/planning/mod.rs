@@ -15,9 +15,10 @@ use crate::EngineError;
 use crate::compile::DesiredNode;
 use crate::inspect::affected::concerned;
 use crate::inspect::facts::{FactInputs, facts, forget_left, leaving, members};
+use crate::inspect::made_from::is_as_wanted;
 use crate::inspect::observe::Observation;
 use crate::members::state::InitialState;
-use crate::node::resize::{describe, is_as_wanted, other_size};
+use crate::node::resize::{describe, other_size};
 use crate::run::rollback::RolledBack;
 
 /// How to plan.

@@ -1,19 +1,23 @@
-//! Plans and changes what a cluster has in clouds besides machines: firewall rules, addresses, and the remains of lost machines.
+//! Plans and changes what a cluster has in clouds besides machines: firewall rules, addresses, tags, and the remains of lost machines.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use muster_doc::Tree;
 use muster_plan::{CloudSummary, MachineCount, ResourceChange, ResourceVerb, Risk, Verb};
 use muster_provider::{
     Abandoned, AbandonedPurpose, CloudLocation, CloudResources, FirewallRule, MachineBatch, MachineChoice,
-    ProviderError, SecurityGroup,
+    MachineDifference, ProviderError, SecurityGroup, Tags,
 };
-use muster_types::{NodeName, ResourceKind};
+use muster_types::{MachineId, NodeName, ResourceKind, fold_names};
 
 use crate::compile::DesiredNode;
+use crate::inspect::made_from::is_as_wanted;
+use crate::inspect::observe::MADE_FROM_TAG;
 use crate::inspect::preflight::{add_to_batches, is_selected};
 use crate::planning::extent::Extent;
 use crate::planning::prepared::Prepared;
+use crate::resources::cloud_routes;
 use crate::resources::firewall::{self, FirewallOrder};
 use crate::run::RunContext;
 use crate::{EngineConfig, EngineError};
@@ -26,6 +30,7 @@ pub(super) struct CloudPlan {
     pub(super) changes: Vec<ResourceChange>,
     pub(super) summaries: Vec<CloudSummary>,
     pub(super) orders: Vec<CloudOrder>,
+    pub(super) warnings: Vec<String>,
 }
 
 pub(crate) struct CloudOrder {
@@ -42,6 +47,13 @@ enum CloudCall {
         group: String,
         rule: FirewallRule,
     },
+    Update {
+        /// The provider's own id.
+        machine: MachineId,
+        settings: Option<Tree>,
+        /// Set first: the hash of an earlier version is recognised only by the tags that are about to change.
+        tags: Tags,
+    },
     /// An error: they could not be listed, which the run reports.
     RemoveAbandoned(Result<Vec<Abandoned>, ProviderError>),
     /// A disk with the data of a volume.
@@ -56,10 +68,11 @@ struct Target<'a> {
     provider: &'a str,
     cloud: &'a dyn CloudResources,
     has_machines: bool,
+    expires: bool,
     extent: Extent,
 }
 
-pub(super) async fn plan(config: &EngineConfig, prepared: &Prepared) -> Result<CloudPlan, EngineError> {
+pub(super) async fn plan(config: &EngineConfig, prepared: &Prepared, expires: bool) -> Result<CloudPlan, EngineError> {
     let mut plan = CloudPlan::default();
     for selected in config.providers.each() {
         let Some(cloud) =
@@ -70,9 +83,13 @@ pub(super) async fn plan(config: &EngineConfig, prepared: &Prepared) -> Result<C
         let provider = selected.name();
         cloud.set_hub_port(prepared.vpn.hub_port(provider, &prepared.desired));
         let has_machines = prepared.observation.machines.keys().any(|id| config.providers.of(id).name() == provider);
-        let target = Target { provider, cloud, has_machines, extent: prepared.overrides.extent };
+        let target = Target { provider, cloud, has_machines, expires, extent: prepared.overrides.extent };
         let planned = within(config.limits.provider_call, Box::pin(plan.add(target, prepared))).await;
         planned.map_err(failed(provider, "report its account and its firewall rules"))?;
+        if target.extent != Extent::Nodes {
+            plan.add_updates(config, target, prepared)
+                .map_err(failed(provider, "compare its machines with the file"))?;
+        }
     }
     // Access that both the old and the new rules allow is never closed in between.
     plan.orders.sort_by_key(CloudOrder::closes_access);
@@ -90,7 +107,53 @@ impl CloudPlan {
         if !new.is_empty() {
             self.add_machines(target, &new).await?;
         }
+        let mut warnings = target.cloud.warnings(&all, &new, target.expires).await;
+        if !target.has_machines {
+            warnings.extend(
+                cloud_routes::unreachable_first(target.provider, target.cloud, &prepared.plan, &prepared.desired).await,
+            );
+        }
+        let distinct: BTreeSet<String> = warnings.into_iter().collect();
+        self.warnings.extend(distinct.into_iter().map(|warning| format!("{}: {warning}", target.provider)));
         self.add_abandoned(target, within(ABANDONED_TIMEOUT, target.cloud.abandoned()).await);
+        Ok(())
+    }
+
+    /// For the machines that stay.
+    fn add_updates(
+        &mut self,
+        config: &EngineConfig,
+        target: Target<'_>,
+        prepared: &Prepared,
+    ) -> Result<(), ProviderError> {
+        let leaving = prepared.plan.actions().iter().filter(|action| action.verb.is_destructive());
+        let leaving: BTreeSet<&NodeName> = leaving.map(|action| &action.node).collect();
+        let mut warned: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+        for node in prepared.desired.iter().filter(|node| config.policy.asks_for(&node.name)) {
+            let Some(machine) = prepared.observation.machine(&node.name) else { continue };
+            let selected = config.providers.of(&machine.id);
+            if selected.name() != target.provider || node.provider != target.provider || leaving.contains(&node.name) {
+                continue;
+            }
+            let MachineDifference { changes, opens_access, warning } =
+                target.cloud.difference(machine, node.settings.as_ref())?;
+            if let Some(warning) = warning {
+                warned.entry(warning).or_default().push(node.name.as_str());
+            }
+            let recorded = prepared.observation.records.get(&node.name).map_or("", |record| &record.machine_hash);
+            // A machine whose replacement is held back must not seem to match the file afterwards.
+            if changes.is_empty() || !is_as_wanted(node, Some(machine), recorded) {
+                continue;
+            }
+            let change =
+                ResourceChange::new(ResourceVerb::Update, ResourceKind::Node, node.name.as_str(), changes.join("; "));
+            self.changes.push(change.with_risk(Risk::OPENS_ACCESS.only_if(opens_access)));
+            let tags = Tags::from([(MADE_FROM_TAG.to_owned(), node.machine_hash.clone())]);
+            let call =
+                CloudCall::Update { machine: selected.own_id(&machine.id), settings: node.settings.clone(), tags };
+            self.orders.push(CloudOrder { provider: target.provider.to_owned(), call });
+        }
+        self.warnings.extend(warned.into_iter().map(|(warning, nodes)| format!("{}: {warning}", fold_names(nodes))));
         Ok(())
     }
 
@@ -200,6 +263,13 @@ pub(crate) async fn carry_out(context: RunContext<'_>, orders: Vec<CloudOrder>) 
             CloudCall::RemoveRule { group, rule } => {
                 let removed = within(limit, cloud.remove_rule(&group, &rule)).await;
                 removed.map_err(failed(&provider, "remove a firewall rule"))?;
+            }
+            CloudCall::Update { machine, settings, tags } => {
+                let update = async {
+                    cloud.tag(&machine, &tags).await?;
+                    cloud.update(&machine, settings.as_ref()).await
+                };
+                within(limit, update).await.map_err(failed(&provider, "update a machine"))?;
             }
             CloudCall::ReportKept(Abandoned { resource, .. }) => {
                 let message = format!(

@@ -4,6 +4,7 @@
 
 mod access;
 pub(crate) mod cloud;
+mod cloud_routes;
 mod data;
 pub(crate) mod expiry;
 mod firewall;
@@ -74,7 +75,10 @@ impl Engine {
         prepared.systems = systems::observe(&self.config, &prepared).await;
         prepared.warnings = systems::check_plan(&prepared)?;
         let of_vpn = Box::pin(vpn::plan::changes(&self.config, desired_state, &mut prepared)).await?;
-        let cloud::CloudPlan { mut changes, summaries, mut orders } = cloud::plan(&self.config, &prepared).await?;
+        let expires = expiries(&prepared).1.is_some_and(|expiry| expiry.ends_at.is_some());
+        let cloud::CloudPlan { mut changes, summaries, mut orders, warnings } =
+            Box::pin(cloud::plan(&self.config, &prepared, expires)).await?;
+        prepared.warnings.extend(warnings);
         let of_hosts = Box::pin(firewall::plan(&self.config, &prepared)).await;
         changes.extend(of_vpn.into_iter().chain(of_hosts.changes));
         orders.extend(of_hosts.orders.into_iter().map(cloud::CloudOrder::of_host));

@@ -83,11 +83,12 @@ impl Environment {
 }
 
 impl CloudConfig {
-    /// `earlier` is where the credentials were when the cluster was created.
+    /// `earlier` is where the credentials were when the cluster was created, and `region` the one that the cluster has or asks for.
     pub(crate) fn find(
         environment: &Environment,
         account: &AccountSettings,
         earlier: &Origin,
+        region: Option<&str>,
     ) -> Result<Self, ProviderError> {
         if let (Some(auth_data), None) = (&account.auth_data, &account.cloud) {
             return Self::of_occopus(account, auth_data);
@@ -103,10 +104,11 @@ impl CloudConfig {
                 }
             }
         } else {
-            config.read_files(environment, name, earlier)?;
+            config.read_files(environment, name, earlier, region)?;
         }
         // Files from the dashboard contain no password, and the `openstack` command takes it from the variable.
-        for (key, variable) in [("password", "OS_PASSWORD"), ("region_name", "OS_REGION_NAME")] {
+        for (key, variable) in [("password", "OS_PASSWORD"), ("region_name", "OS_REGION_NAME"), ("cacert", "OS_CACERT")]
+        {
             if let (None, Some(value)) = (config.get(key), environment.get(variable)) {
                 config.set(key, value);
             }
@@ -163,6 +165,7 @@ impl CloudConfig {
         environment: &Environment,
         name: Option<&str>,
         earlier: &Origin,
+        region: Option<&str>,
     ) -> Result<(), ProviderError> {
         let named = |variable| environment.get(variable).map(|text| environment.path(text));
         let clouds_file =
@@ -190,23 +193,34 @@ impl CloudConfig {
         let Some(cloud) = clouds.as_ref().and_then(|clouds| clouds.get(name)) else {
             return Err(invalid(format!("{file} has no cloud `{name}`")).hint(suggest::hint(name, &names, "clouds")));
         };
+        let mut regions = cloud.get("regions").cloned();
         if let Some(profile) = cloud.get("profile").or(cloud.get("cloud")).and_then(Tree::as_str) {
             let profiles = section(environment.file("clouds-public", None).as_deref(), "public-clouds")?;
             if let Some(profile) = profiles.as_ref().and_then(|profiles| profiles.get(profile)) {
                 self.extend(profile);
+                regions = regions.or_else(|| profile.get("regions").cloned());
             }
         }
         self.extend(cloud);
+        let chosen = region.or(self.get("region_name")).or(environment.get("OS_REGION_NAME")).map(str::to_owned);
+        self.enter_region(regions.as_ref().and_then(Tree::as_seq).unwrap_or_default(), chosen.as_deref());
         self.place = format!("the cloud `{name}` of {file}");
         self.origin = Origin { cloud: Some(name.to_owned()), clouds_file, secure_file };
         Ok(())
     }
 
-    fn extend(&mut self, cloud: &Tree) {
-        let region = cloud.get("regions").and_then(Tree::as_seq).and_then(<[Tree]>::first);
-        if let Some(name) = region.and_then(|region| region.get("name").unwrap_or(region).as_str()) {
-            self.set("region_name", name);
+    /// Applies the `values` of the chosen region of the list, or else of its first one.
+    fn enter_region(&mut self, regions: &[Tree], chosen: Option<&str>) {
+        let mut named =
+            regions.iter().filter_map(|region| Some((region.get("name").unwrap_or(region).as_str()?, region)));
+        let Some((name, region)) = named.find(|(name, _)| chosen.is_none_or(|chosen| chosen == *name)) else { return };
+        if let Some(values) = region.get("values") {
+            self.extend(values);
         }
+        self.set("region_name", name);
+    }
+
+    fn extend(&mut self, cloud: &Tree) {
         for (key, value) in cloud.get("auth").into_iter().chain([cloud]).filter_map(Tree::as_map).flatten() {
             if let Some(text) = value.as_str().filter(|_| !value.is_null()) {
                 self.set(&key.text, text);

@@ -15,7 +15,8 @@ pub async fn log_in_to_swift(
     cloud: Option<String>,
 ) -> Result<(HttpClient, String, HeaderValue), ProviderError> {
     let account = AccountSettings { cloud, ..AccountSettings::default() };
-    let settings = CloudConfig::find(&environment, &account, &Origin::default())?.client_settings(&environment)?;
+    let settings =
+        CloudConfig::find(&environment, &account, &Origin::default(), None)?.client_settings(&environment)?;
     let connect: Connect = Arc::new(|settings| Arc::new(HttpClient::new(settings)));
     let login = Login { environment, connect, cache: Arc::default(), account, earlier: None };
     let mut session = Box::pin(login.run()).await?;

@@ -77,7 +77,8 @@ impl Login {
     /// Reads the files each time, so that a controller uses a changed password without a restart.
     pub(crate) async fn run(&self) -> Result<Session, ApiError> {
         let origin = self.earlier.as_ref().map(|earlier| earlier.origin.clone()).unwrap_or_default();
-        let config = CloudConfig::find(&self.environment, &self.account, &origin)?;
+        let region = self.account.region.as_deref().or_else(|| self.earlier.as_ref()?.region.as_deref());
+        let config = CloudConfig::find(&self.environment, &self.account, &origin, region)?;
         let transport = (self.connect)(config.client_settings(&self.environment)?);
         let failed = |error| ApiError::of_transport(LOG_IN, &error);
         let url = keystone::login_url(&config)?;

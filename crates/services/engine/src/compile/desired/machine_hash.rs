@@ -1,14 +1,21 @@
 //! Hashes the definition of a machine. A machine whose hash differs from that of the file is replaced.
 
+use std::sync::Arc;
+
 use muster_doc::Tree;
-use muster_provider::Size;
+use muster_provider::{Size, Tags};
 use sha2::{Digest, Sha256};
+
+use super::earlier_hashes::{self, Blocks};
 
 /// The definition of a machine without its size, in the form in which it is hashed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MachineParts {
     pub(in crate::compile) before_size: String,
-    pub(in crate::compile) after_size: String,
+    pub(in crate::compile) settings: String,
+    pub(in crate::compile) folders: String,
+    /// The settings with their `tags`, if earlier versions hashed those.
+    pub(super) earlier_settings: Option<Arc<Blocks>>,
     /// The text in the file if the size is only an amount of memory, as in `size: 64M`.
     pub(in crate::compile) size_text: Option<String>,
     /// `size` has no effect.
@@ -37,12 +44,22 @@ impl MachineParts {
 
     /// SHA-256 over the definition of a machine with this size.
     pub fn hash(&self, size: &Size) -> String {
+        self.hash_with(size, &self.settings)
+    }
+
+    /// The hashes that an earlier version may have given a machine with this definition and these tags.
+    pub fn hashes_with_tags(&self, size: &Size, tags: &Tags) -> impl Iterator<Item = String> {
+        let candidates = self.earlier_settings.as_ref().map(|blocks| earlier_hashes::candidates(blocks, tags));
+        candidates.into_iter().flatten().map(move |blocks| self.hash_with(size, &settings_text(&blocks)))
+    }
+
+    fn hash_with(&self, size: &Size, settings: &str) -> String {
         let size = if self.has_fixed_size { &Size::default() } else { size };
         let mut text = self.before_size.clone();
         part(&mut text, "size", size.name.clone());
         part(&mut text, "memory", size.memory.map(|memory| memory.0.to_string()));
         part(&mut text, "cpus", size.cpus.map(|cpus| cpus.to_string()));
-        hex::encode(Sha256::digest(text + &self.after_size))
+        hex::encode(Sha256::digest(text + settings + &self.folders))
     }
 
     /// The hash of earlier versions, which took `size: 64M` for a machine type. Their machines are not replaced.
@@ -50,6 +67,13 @@ impl MachineParts {
         let name = self.size_text.clone()?;
         Some(self.hash(&Size { name: Some(name), memory: None, cpus: size.cpus }))
     }
+}
+
+pub(super) fn settings_text(blocks: &Blocks) -> String {
+    let (mut text, [group, cluster]) = (String::new(), blocks);
+    part(&mut text, "settings", group.as_ref().filter(|block| !block.is_null()).map(super::canonical));
+    part(&mut text, "cluster", cluster.as_ref().map(super::canonical));
+    text
 }
 
 /// Appends a part with its name and length, so that different definitions never give the same text.

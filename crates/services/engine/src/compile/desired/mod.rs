@@ -1,5 +1,6 @@
 //! Computes the desired nodes of a cluster file.
 
+mod earlier_hashes;
 pub(super) mod machine_hash;
 pub(super) mod ports;
 pub(super) mod volumes;
@@ -98,10 +99,18 @@ impl Compiled {
         let mut parts = MachineParts { size_text, ..MachineParts::default() };
         part(&mut parts.before_size, "provider", Some(choice.provider.clone()));
         part(&mut parts.before_size, "image", choice.image.clone());
-        let after = &mut parts.after_size;
-        part(after, "settings", settings.map(canonical));
         let cluster = self.spec.blocks.get(&choice.provider).and_then(|block| without(block, choice.access_keys));
-        part(after, "cluster", cluster.as_ref().map(canonical));
+        let blocks = [settings.cloned(), cluster];
+        let lacking = |keys: &[&str]| blocks.each_ref().map(|block| without_present(block.as_ref()?, keys));
+        parts.settings = machine_hash::settings_text(&lacking(choice.updatable_keys));
+        if choice.updatable_keys.contains(&"tags") {
+            let newer: Vec<&str> = choice.updatable_keys.iter().copied().filter(|key| *key != "tags").collect();
+            let mut earlier = lacking(newer.as_slice());
+            // The blocks may have had nothing but tags.
+            earlier[0].get_or_insert_with(|| Tree::null(self.spec.name.span));
+            parts.earlier_settings = Some(Arc::new(earlier));
+        }
+        let after = &mut parts.folders;
         for folder in shared_folders {
             part(after, "shared folder", Some(folder.to_string_lossy().into_owned()));
         }
@@ -177,6 +186,11 @@ fn without(block: &Tree, keys: &[&str]) -> Option<Tree> {
     let Some(entries) = block.as_map().filter(|_| !keys.is_empty()) else { return Some(block.clone()) };
     let kept: Vec<_> = entries.iter().filter(|(key, _)| !keys.contains(&key.text.as_str())).cloned().collect();
     (!kept.is_empty()).then_some(Tree { node: Node::Map(kept), span: block.span })
+}
+
+/// Like `without`, but an empty block stays.
+fn without_present(block: &Tree, keys: &[&str]) -> Option<Tree> {
+    if keys.iter().any(|key| block.get(key).is_some()) { without(block, keys) } else { Some(block.clone()) }
 }
 
 fn sorted(tree: &Tree) -> Tree {

@@ -1,8 +1,13 @@
-//! Reports the account, the instance types and the security groups for plans, and changes the rules that a plan lists.
+//! Reports the account, the instance types and the security groups for plans, and makes the changes that a plan lists.
+
+mod updates;
+mod warnings;
 
 use async_trait::async_trait;
+use muster_doc::Tree;
 use muster_provider::{
-    Abandoned, CloudLocation, CloudResources, FirewallRule, MachineBatch, MachineChoice, SecurityGroup, Tags,
+    Abandoned, CloudLocation, CloudResources, FirewallRule, Machine, MachineBatch, MachineChoice, MachineDifference,
+    SecurityGroup, Tags,
 };
 use muster_types::MachineId;
 
@@ -30,7 +35,7 @@ impl CloudResources for Ec2Provider {
         })
     }
 
-    async fn security_groups(&self, _all: &[MachineBatch], new: &[MachineBatch]) -> Result<Vec<SecurityGroup>> {
+    async fn security_groups(&self, all: &[MachineBatch], new: &[MachineBatch]) -> Result<Vec<SecurityGroup>> {
         let mut placed = Vec::new();
         for batch in new {
             let settings = self.settings_of(batch.settings.as_ref())?;
@@ -40,7 +45,38 @@ impl CloudResources for Ec2Provider {
                 subnets => placed.push((subnets?[0].text("vpcId").to_owned(), settings)),
             }
         }
-        self.firewall.observe(&placed).await
+        let all = all.iter().map(|batch| self.settings_of(batch.settings.as_ref())).collect::<Result<Vec<_>>>()?;
+        self.firewall.observe(&all, &placed).await
+    }
+
+    fn image_in(&self, settings: Option<&Tree>) -> Option<String> {
+        self.settings_of(settings).ok()?.image
+    }
+
+    fn has_jump_host(&self) -> bool {
+        self.region.settings.jump.is_some()
+    }
+
+    async fn warnings(&self, all: &[MachineBatch], new: &[MachineBatch], expires: bool) -> Vec<String> {
+        let mut found = Vec::new();
+        for batch in all {
+            if let (true, Ok(settings)) = (expires, self.settings_of(batch.settings.as_ref())) {
+                found.extend(warnings::unusable_tag_keys(&settings));
+            }
+        }
+        for batch in new {
+            found.extend(Box::pin(self.warnings_for(batch)).await.unwrap_or_default());
+        }
+        found
+    }
+
+    fn difference(&self, machine: &Machine, settings: Option<&Tree>) -> Result<MachineDifference> {
+        self.compare(machine, &self.settings_of(settings)?)
+    }
+
+    async fn update(&self, machine: &MachineId, settings: Option<&Tree>) -> Result<()> {
+        let settings = self.settings_of(settings)?;
+        Box::pin(self.update_instance(machine, &settings)).await
     }
 
     fn set_hub_port(&self, port: Option<u16>) {

@@ -1,0 +1,77 @@
+//! Warnings of plans, encrypted volumes, and settings that change without new machines.
+
+use muster_testkit::ec2::Resource;
+
+use crate::{User, assert_says, new_sandbox};
+
+#[test]
+fn plans_warn_of_files_that_cannot_work_or_cost_more() {
+    let user = User::new();
+    let table = |target: &str| {
+        let route = format!("<destinationCidrBlock>0.0.0.0/0</destinationCidrBlock>{target}");
+        let fields = [("vpcId", "vpc-1"), ("associationSet/item/main", "true"), ("routeSet/item", route.as_str())];
+        Resource::given("route-table", "rtb-1", &fields)
+    };
+    let arm = Resource::given("type", "t4g.small", &[("processorInfo/supportedArchitectures/item", "arm64")]);
+    user.cloud.model().resources.extend([arm, table("<gatewayId>igw-1</gatewayId>")]);
+    let private = "ec2: { public_ip: false, cpu_credits: standard }\ngroups: { head: { recipe: slurm/head } }";
+    for (file, warning) in [
+        (private, "no route leads to a NAT"),
+        ("ec2: { image: 'amazon/al2023-ami-2023*' }\ngroups: { head: { recipe: slurm/head } }", "tested on debian-12"),
+        ("expires: 8h\nec2: { tags: { Cost Center: '7' } }\ngroups: { web: }", "refuses the tag key `Cost"),
+        ("groups: { db: { ec2: { public_ip: false } }, web: { needs: [db] } }", "db must be ready before web"),
+        ("ec2: { instance_type: [t3.small, t4g.small] }\ngroups: { web: }", "t4g.small no agent for aarch64"),
+        ("groups: { web: }", "t3.small has unlimited CPU credits"),
+        ("ec2: { region: eu central }\ngroups: { web: }", "`eu central` is not the name of a region"),
+    ] {
+        user.file(file);
+        assert_says(&user.muster("plan"), warning);
+    }
+    *user.cloud.model().resources.last_mut().unwrap() = table("<natGatewayId>nat-1</natGatewayId>");
+    user.file(private);
+    let plan = user.muster("plan");
+    assert!(
+        plan.stdout.contains("head-1") && !plan.stderr.contains("NAT") && !plan.stderr.contains("credits"),
+        "{plan}"
+    );
+}
+
+#[test]
+fn tags_credits_and_open_ports_change_on_the_same_encrypted_machine() {
+    let user = User::with_image();
+    let file = |settings: &str| user.file(&format!("groups: {{ web: {{ ec2: {{ {settings} }} }}, db: }}"));
+    let is_open = |node: &str, port: &str| {
+        let (launch, model) = (user.instance(node).request, user.cloud.model());
+        let groups = model.resources.iter().filter(|found| launch.security_groups().contains(&found.id.as_str()));
+        groups.flat_map(|group| &group.rules).any(|rule| rule.contains("192.0.2.0/24") && rule.contains(port))
+    };
+    file("tags: { team: a, old: b }, open: { 443: 192.0.2.0/24 }");
+    user.muster("up --yes").success();
+    let first = user.instance("web-1");
+    assert_eq!(first.request.get("BlockDeviceMapping.1.Ebs.Encrypted"), "true");
+    assert!(is_open("web-1", ">443<") && !is_open("db-1", ">443<"));
+
+    file("tags: { team: c }, open: { 53/udp: 192.0.2.0/24 }, cpu_credits: standard, encrypted: false");
+    assert_says(&user.muster("plan"), "web-1 team=c; old; standard; UDP 53");
+    user.muster("up --yes").success();
+    let changed = user.instance("web-1");
+    assert_eq!((&changed.id, changed.get("cpuCredits")), (&first.id, "standard"));
+    assert!(changed.tags["team"] == "c" && !changed.tags.contains_key("old"), "{:?}", changed.tags);
+    assert!(is_open("web-1", ">53<") && !is_open("web-1", ">443<"));
+    user.muster("plan --detailed-exitcode").success();
+    user.muster("down --yes").success();
+    user.assert_nothing_left();
+}
+
+#[test]
+fn prune_keeps_the_images_of_colleagues_and_sweep_names_its_region() {
+    let user = User::new();
+    user.muster("image build --provider ec2").success();
+    let colleague = new_sandbox();
+    user.cloud.configure(&colleague);
+    assert_says(&colleague.muster(&["image", "prune", "--provider", "ec2", "--yes"]).success(), "0 images removed");
+    assert_says(&user.muster("sweep --provider ec2 --dry-run").success(), "searched the region test-1;");
+    assert_says(&user.muster("image prune --provider ec2"), "unused: (debian-12");
+    user.muster("image prune --provider ec2 --yes").success();
+    user.assert_nothing_left();
+}
