@@ -13,6 +13,7 @@ use muster_compat_occopus::OccopusFormat;
 use muster_console::output::{Format, Printer};
 use muster_console::startup::with_runtime;
 use muster_provider::{Factory, Helper, find_helper};
+use muster_provider_plugin::PluginFactory;
 use muster_supervisor::MachineType;
 
 pub(crate) const REGISTRY: Registry = Registry { providers: factories, formats: &[&OccopusFormat] };
@@ -22,6 +23,24 @@ pub(crate) const MACHINE_TYPES: &[MachineType] =
     &[muster_provider_local::SANDBOX_NODES, muster_provider_qemu::VIRTUAL_MACHINES];
 
 fn factories(paths: &Paths) -> Result<Vec<Arc<dyn Factory>>, Failure> {
+    let mut all = built_in(paths)?;
+    all.extend(plugins(paths)?.into_iter().map(|factory| Arc::new(factory) as Arc<dyn Factory>));
+    Ok(all)
+}
+
+/// The plug-ins in `PATH`. None replaces a built-in provider.
+pub(crate) fn plugins(paths: &Paths) -> Result<Vec<PluginFactory>, Failure> {
+    let (taken, program) = (built_in(paths)?, std::env::current_exe()?);
+    let found = muster_provider_plugin::installed().filter(|plugin| taken.iter().all(|own| own.name() != plugin.name));
+    let factory = |plugin| PluginFactory {
+        plugin,
+        program: program.clone(),
+        ssh_config: std::env::var_os(SSH_CONFIG).map(Into::into),
+    };
+    Ok(found.map(factory).collect())
+}
+
+fn built_in(paths: &Paths) -> Result<Vec<Arc<dyn Factory>>, Failure> {
     // The running program, even if its file has been replaced by a newer version.
     let program = std::env::current_exe()?;
     let images = paths.images().images_dir;
@@ -80,7 +99,7 @@ mod tests {
 
     #[test]
     fn the_schema_has_the_settings_that_each_provider_accepts() {
-        for factory in factories(&Paths::from_environment().unwrap()).unwrap() {
+        for factory in built_in(&Paths::from_environment().unwrap()).unwrap() {
             let keys = factory.setting_keys();
             let mut entries: Vec<String> =
                 keys.documented.iter().map(|one| format!("{}: {}", one.key, one.example)).collect();

@@ -32,7 +32,8 @@ impl Context {
     pub fn factory(&self, name: &str) -> Result<Arc<dyn Factory>, Failure> {
         let factories = self.factories()?;
         let names: Vec<&str> = factories.iter().map(|factory| factory.name()).collect();
-        let hint = format!("available providers: {}", names.join(", "));
+        let hint =
+            format!("available providers: {}; a plug-in needs `muster-provider-{name}` in PATH", names.join(", "));
         factories
             .iter()
             .find(|factory| factory.name() == name)

@@ -41,6 +41,7 @@ pub(crate) mod open;
 pub(crate) mod operator;
 pub(crate) mod plan;
 pub(crate) mod play;
+pub(crate) mod provider;
 pub(crate) mod query;
 pub(crate) mod reachability;
 pub(crate) mod reaper;
@@ -204,6 +205,7 @@ commands! {
     Context(context),
     Ca(ca),
     Worker(worker),
+    Provider(provider),
     SetupLinks(setup_links),
     Occopus(occopus),
     Reaper(reaper),

@@ -138,6 +138,17 @@ async fn on_this_machine(context: &Context, store: &dyn Store) -> Result<Vec<Str
 async fn unknown(context: &Context, cluster: &ClusterName) -> Result<Vec<Stray>, Failure> {
     let mut strays = Vec::new();
     let factories = context.factories()?;
+    // Without its plug-in, nobody can say whether a cloud still has machines of the cluster.
+    for document in context.documents_of(cluster).names()? {
+        if let Some(provider) = document.strip_suffix("/cloud.json")
+            && factories.iter().all(|factory| factory.name() != provider)
+        {
+            context
+                .reporter
+                .notice(&format!("{cluster}: not searched, since `muster-provider-{provider}` is not in PATH"));
+            return Ok(strays);
+        }
+    }
     // A provider may keep machines in the folder of one that is listed before it.
     for factory in factories.iter().rev() {
         let folder = context.paths.provider(cluster, factory.name());
