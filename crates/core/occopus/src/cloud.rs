@@ -11,7 +11,7 @@ impl Resource {
     /// The keys that select its cloud. `None`: the plug-in is not for a cloud that has a provider.
     pub fn cloud(&self) -> Option<Tree> {
         let present = |key| Some((key, self.tree.get(key).filter(|value| !value.is_null())?.clone()));
-        matches!(self.plugin, Plugin::Ec2 | Plugin::Nova)
+        matches!(self.plugin, Plugin::Ec2 | Plugin::Nova | Plugin::CloudSigma)
             .then(|| Tree::map(CLOUD_KEYS.into_iter().filter_map(present), self.span))
     }
 

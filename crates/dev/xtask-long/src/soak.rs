@@ -47,7 +47,7 @@ enum Work {
     Upgrade,
 }
 
-const SOAKS: [Soak; 37] = [
+const SOAKS: [Soak; 38] = [
     Soak {
         name: "kills",
         what: "Kills `up`, `scale`, `up --replace` and `down` of the real program on sandbox nodes (SIGKILL) at a \
@@ -354,6 +354,13 @@ const SOAKS: [Soak; 37] = [
                the engine in simulated time, while requests are lost, throttled, or take effect after a 504. No node may \
                have two servers, and no server, port, address, volume or security group may be left.",
         work: Work::Tests(&["--workspace", "--test", "openstack"]),
+    },
+    Soak {
+        name: "plugins",
+        what: "Kills the engine and a simulated plug-in whose cloud has no client tokens and lists late: no node may have two \
+               machines, and nothing may be left. Runs the contract suite and the [guide](guides/plugins.md) against libvirt's \
+               daemon with virtual machines, and the contract suite against a local server for CloudSigma.",
+        work: Work::Tests(&["--workspace", "--test", "plugins"]),
     },
     Soak {
         name: "install",

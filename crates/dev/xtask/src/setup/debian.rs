@@ -76,6 +76,7 @@ const INSTALLED: Needs = &[
             Need { program: "qemu-img", package: "qemu-utils", why: "creates disks of virtual machines" },
             Need { program: "lz4", package: "lz4", why: "unpacks the kernel of the small guest" },
             Need { program: "mke2fs", package: "e2fsprogs", why: "creates the disk of the small guest" },
+            Need { program: "dnsmasq", package: "dnsmasq-base", why: "is the DHCP server of libvirt" },
         ],
     ),
     (
@@ -174,6 +175,15 @@ const PEERS: Needs = &[
                   libpixman-1-0 libpmem1 libpng16-16 librdmacm1 libslirp0 libvdeplug2 libaio1 libnuma1 liburing2 \
                   linux-image-cloud-amd64+",
             why: "runs virtual machines; installing it would remove a newer qemu-utils",
+        }],
+    ),
+    (
+        &[Vms],
+        &[Need {
+            program: "libvirtd",
+            package: "libvirt-daemon libvirt-daemon-driver-qemu libvirt-clients libvirt0 genisoimage libapparmor1 libcurl3-gnutls \
+                  libdevmapper1.02.1 libmagic1 libparted2 libpcap0.8 libpciaccess0 libssh-4 libssh2-1 libxml2 libyajl2",
+            why: "runs the machines of the plug-in for libvirt",
         }],
     ),
     (

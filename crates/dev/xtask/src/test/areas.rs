@@ -79,6 +79,9 @@ const RULES: &[Rule] = &[
     user(Basic, "muster::ec2", &["credentials::", "simulated::"]),
     root(Clouds, "muster::openstack", ALL),
     user(Basic, "muster::openstack", &["crashes::", "credentials::", "variations::"]),
+    root(Clouds, "muster::plugins", ALL),
+    user(Basic, "muster::plugins", &["failures::", "simulated::"]),
+    root(Vms, "muster::plugins", &["libvirt::"]),
     user(Data, "muster::data", ALL),
     root(
         Data,

@@ -1,0 +1,87 @@
+//! Plug-ins that hang, crash or print nonsense, and commands that must run none.
+
+use std::process::Command;
+
+use muster_testkit::{PATIENCE, Sandbox, wait_for};
+use tempfile::TempDir;
+
+use crate::{assert_says, sandbox_with, write_program};
+
+const DESCRIBE: &str = r#"[ "$1" != describe ] || exec echo '{"protocol": 1, "visible_within_s": 0}'"#;
+const SWEEP: [&str; 6] = ["state", "sweep", "--provider", "odd", "--dry-run", "--settings"];
+
+/// The plug-in `odd`, whose script runs in its own folder.
+fn plugin(script: &str) -> (TempDir, Sandbox) {
+    let folder = tempfile::tempdir().unwrap();
+    write_program(folder.path(), "muster-provider-odd", &format!("cd '{}'\n{script}", folder.path().display()));
+    let sandbox = sandbox_with(folder.path());
+    (folder, sandbox)
+}
+
+fn sweep(settings: &str) -> Vec<&str> {
+    SWEEP.into_iter().chain([settings]).collect()
+}
+
+#[test]
+fn only_a_valid_answer_counts_as_an_empty_list() {
+    let (folder, sandbox) = plugin(&format!("{DESCRIBE}\n. ./list"));
+    let answer = |script: &str| {
+        fs_err::write(folder.path().join("list"), script).unwrap();
+        sandbox.muster(&sweep("{}"))
+    };
+    let empty = r#"echo '{"account": "a", "machines": []}'"#;
+    assert_says(&answer(empty).success(), "Nothing to remove.");
+    let fails_afterwards = format!("{empty}; exit 3");
+    for (script, expected) in [
+        ("true", "muster-provider-odd is invalid"),
+        ("echo '[]'", "not an object of JSON"),
+        ("echo '{}'", "missing field `account`"),
+        (r#"echo '{"account": "a"}'"#, "missing field `machines`"),
+        (r#"echo '{"account": "a", "machines": [{"id": "1", "name": "n", "state": "up"}]}'"#, "unknown variant `up`"),
+        (r#"echo '{"error": {"message": "no quota", "hint": "ask for more"}}'"#, "no quota\nask for more"),
+        (fails_afterwards.as_str(), "ended with the code 3"),
+        ("echo 'the last words' >&2; kill -s KILL $$", "code 137: the last"),
+        ("yes", "prints more than 32 MiB"),
+    ] {
+        let failed = answer(script);
+        assert!(failed.code != 0 && !failed.stderr.contains("Nothing to remove"), "{failed}");
+        assert_says(&failed, expected);
+    }
+}
+
+#[test]
+fn another_version_of_the_protocol_is_refused() {
+    let (_folder, sandbox) = plugin(r#"echo '{"protocol": 2}'"#);
+    assert_says(&sandbox.muster(&sweep("{}")), "uses version 2 of the protocol");
+}
+
+#[test]
+fn a_plugin_that_hangs_ends_with_its_children_at_the_limit_and_with_muster() {
+    let (folder, sandbox) = plugin(&format!("{DESCRIBE}\nflock lock sh -c ': >started; sleep 600' & wait"));
+    let assert_ended = || {
+        let free = Command::new("flock").args(["-w", "60"]).arg(folder.path().join("lock")).arg("true").status();
+        assert!(free.unwrap().success(), "a process of the plug-in is left");
+    };
+    let running = sandbox.start(&sweep("{}"));
+    wait_for("the plug-in", PATIENCE, || folder.path().join("started").exists().then_some(()));
+    running.kill();
+    assert_ended();
+    assert_says(&sandbox.muster(&sweep("{ timeout: 1s }")), "muster-provider-odd has not answered within 1s");
+    assert_ended();
+}
+
+#[test]
+fn reading_a_file_and_an_unconfirmed_test_run_no_plugin() {
+    let (folder, sandbox) = plugin(": >ran");
+    sandbox.write(
+        "cluster.yaml",
+        "cluster: demo\nprovider: odd\nodd: { any: key }\ngroups: { web: { odd: { more: 1 } } }\n",
+    );
+    sandbox.muster(&["validate"]).success();
+    sandbox.muster(&["file", "render"]).success();
+    assert_says(&sandbox.muster(&["provider", "test", "odd"]), "This creates real machines");
+    assert_says(&sandbox.muster(&["provider", "test", "ec2", "--yes"]).exits(64), "there is no plug-in `ec2`");
+    assert!(!folder.path().join("ran").exists());
+    sandbox.write("cluster.yaml", "cluster: demo\nprovider: odd\nodd: { timeout: 1h }\ngroups: { web: }\n");
+    assert_says(&sandbox.muster(&["validate"]).exits(65), "at most 9m");
+}

@@ -1,0 +1,69 @@
+//! The plug-in for libvirt with the real daemon, whose machines boot Debian with cloud-init. Takes an hour without KVM.
+
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use muster_testkit::{Network, PATIENCE, Qemu, Running, Sandbox, guide, images, require_networks, skipped};
+
+use crate::{PLUGINS, sandbox_with, write_program};
+
+const GUIDE: &str = include_str!("../../../../docs/guides/plugins.md");
+const DAEMON: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/plugins/libvirt.sh");
+const TOOLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/tools");
+const IMAGE: &str = "debian-12.qcow2";
+
+/// Runs a test in a network of its own, with a daemon that must have only the image afterwards.
+fn with_daemon(test: impl FnOnce(&Sandbox)) {
+    require_networks();
+    if !Path::new(TOOLS).join("usr/sbin/libvirtd").exists() {
+        skipped("libvirt is not unpacked; `cargo xtask setup` does it");
+    }
+    let (qemu, folder) = (Qemu::unpacked(), tempfile::tempdir().unwrap());
+    let builder = sandbox_with(&qemu.program().with_file_name("")).with_images();
+    let packages = "openssh-server,sudo,ifupdown,isc-dhcp-client";
+    let build = builder.start(&["image", "build", "debian-12", "--provider", "qemu", "--with", packages, "--json"]);
+    let built = build.wait_within(Duration::from_mins(20)).success().json();
+    let disk =
+        images().join("images/qemu/layers").join(built["images"][0]["id"].as_str().unwrap()).join("root/disk.qcow2");
+
+    let network = Network::new();
+    let _inside = network.enter();
+    let mut start = Command::new("unshare");
+    start.args(["--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", DAEMON, TOOLS]);
+    start.arg(folder.path()).arg(disk).arg(IMAGE);
+    let mut daemon = Running::start(start);
+    assert!(daemon.wait_line(PATIENCE, |line| line.trim() == "ready").is_some(), "{}", daemon.stderr());
+    let enter = format!("exec nsenter --mount=/proc/{0}/ns/mnt --pid=/proc/{0}/ns/pid_for_children", daemon.pid());
+    for program in ["virsh", "genisoimage"] {
+        write_program(folder.path(), program, &format!("{enter} /usr/bin/{program} \"$@\""));
+    }
+    write_program(
+        folder.path(),
+        "muster-provider-libvirt",
+        &format!("exec '{PLUGINS}/muster-provider-libvirt' \"$@\""),
+    );
+
+    let sandbox = sandbox_with(folder.path());
+    test(&sandbox);
+    let list = "virsh -q -c qemu:///system 'list --all --name; vol-list default' | awk 'NF { print $1 }'";
+    assert_eq!(guide::shell(&sandbox, list).wait().success().stdout.trim(), IMAGE);
+}
+
+#[test]
+#[ignore = "soak plugins"]
+fn the_guide_makes_a_virtual_machine_a_ready_node() {
+    with_daemon(|sandbox| drop(guide::run(sandbox, GUIDE)));
+}
+
+#[test]
+#[ignore = "soak plugins"]
+fn the_contract_holds() {
+    with_daemon(|sandbox| {
+        let test = sandbox.start(&["provider", "test", "libvirt", "--image", IMAGE, "--yes", "--json"]);
+        let result = test.wait_within(Duration::from_hours(3)).success().json();
+        let passed = result["cases"].as_array().unwrap().iter().filter(|case| case["result"] == "passed");
+        // The others need injected faults, shared folders, or a probe that stores data.
+        assert_eq!(passed.count(), 19, "{result}");
+    });
+}
