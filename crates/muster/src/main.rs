@@ -1,6 +1,7 @@
 //! The `muster` program: parses the command line and runs the command.
 
 mod audit;
+mod backups;
 mod cli;
 mod commands;
 mod declaration;

@@ -5,8 +5,8 @@ use std::ops::RangeInclusive;
 
 use muster_queue::Now;
 use muster_queue_port::QueueError;
+use muster_sql::{Connection, params};
 use muster_task::{TaskId, TaskSet};
-use rusqlite::{Connection, OptionalExtension as _};
 
 use crate::driver::Driver;
 use crate::error::Fault;
@@ -124,12 +124,12 @@ impl Driver {
     fn forget(&mut self, range: &Range, limit: usize) -> Result<Piece, Fault> {
         let (start, end) = (integer(*range.start()), integer(*range.end()));
         let sql = "SELECT id FROM task WHERE id BETWEEN ?1 AND ?2 ORDER BY id LIMIT 1 OFFSET ?3";
-        let mut statement = self.connection.prepare_cached(sql)?;
-        let last: Option<i64> =
-            statement.query_row((start, end, integer(limit as u64)), |row| row.get(0)).optional()?;
+        let last = self.connection.first(sql, params![start, end, limit as u64])?;
+        let last: Option<i64> = last.map(|row| row.get(0)).transpose()?;
         // Tasks that have not ended are deleted as soon as they end.
-        let sql = "UPDATE task SET keep_ms = 0, forget_ms = iif(state IS NULL, NULL, 0) WHERE id BETWEEN ?1 AND ?2";
-        let tasks = self.connection.prepare_cached(sql)?.execute((start, last.unwrap_or(end)))?;
+        let sql = "UPDATE task SET keep_ms = 0, forget_ms = CASE WHEN state IS NOT NULL THEN 0 END
+                   WHERE id BETWEEN ?1 AND ?2";
+        let tasks = self.connection.change(sql, params![start, last.unwrap_or(end)])?;
         // Few of them have been removed from disk when this is answered.
         self.upkeep_at_ms = 0;
         Ok(Piece { tasks, until: last.map(natural) })
@@ -137,10 +137,8 @@ impl Driver {
 }
 
 fn unsuccessful(connection: &Connection, range: &Range, limit: usize) -> Result<Vec<TaskId>, Fault> {
-    let sql = "SELECT id FROM task WHERE id BETWEEN ?1 AND ?2 AND state != 'succeeded' AND forget_ms IS NOT 0
+    let sql = "SELECT id FROM task WHERE id BETWEEN ?1 AND ?2 AND state != 'succeeded' AND forget_ms IS DISTINCT FROM 0
                ORDER BY id LIMIT ?3";
-    let mut statement = connection.prepare_cached(sql)?;
-    let within = (integer(*range.start()), integer(*range.end()), integer(limit as u64));
-    let rows = statement.query_map(within, |row| row.get::<_, i64>(0))?;
-    rows.map(|id| Ok(TaskId(natural(id?)))).collect()
+    let rows = connection.query(sql, params![range.start(), range.end(), limit as u64])?;
+    rows.iter().map(|row| Ok(TaskId(natural(row.get(0)?)))).collect()
 }

@@ -1,15 +1,15 @@
-//! The thread that owns the queue and its file. Requests that wait at the same time share a transaction; responses are sent
+//! The thread that owns the queue and its database. Requests that wait at the same time share a transaction; responses are sent
 //! after it has been committed. Queries are answered from committed data, even while the disk accepts no writes.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use muster_queue::{Change, Now, Queue, Settings};
 use muster_queue_port::QueueError;
+use muster_sql::Connection;
+use muster_store::Durability;
 use muster_task::{TaskId, TaskSet, WorkerId};
-use rusqlite::Connection;
 use tokio::sync::mpsc;
 
 use crate::bulk::PendingChange;
@@ -17,6 +17,7 @@ use crate::error::Fault;
 use crate::load::Start;
 use crate::long_poll::WaitingWorker;
 use crate::outputs::Outputs;
+use crate::place::{Place, QUEUE_FILE};
 use crate::request::{Answer, Request, Update};
 use crate::reserve::Reserve;
 use crate::schedules::Schedules;
@@ -30,14 +31,14 @@ const UPKEEP: Duration = Duration::from_secs(1);
 /// How often unused memory is returned to the system.
 const GIVE_BACK_MS: u64 = 60_000;
 /// The pause after a disk error.
-const PAUSE: Duration = Duration::from_secs(1);
+const PAUSE_MS: u64 = 1000;
 
 pub(crate) type Clock = Arc<dyn Fn() -> Now + Send + Sync>;
 /// Sends a response, or reports that the disk failed.
 type Reply = Box<dyn FnOnce(Result<(), Arc<Fault>>) + Send>;
 
 pub(crate) struct Config {
-    pub(crate) path: PathBuf,
+    pub(crate) place: Place,
     pub(crate) settings: Settings,
     pub(crate) boot_id: String,
     pub(crate) clock: Clock,
@@ -63,7 +64,10 @@ pub(crate) struct Driver {
     over: Vec<TaskId>,
     start: Start,
     trouble: Option<DiskOutage>,
-    reserve: Reserve,
+    /// Whether the core may differ from the database, because that could not be read after an error.
+    is_stale: bool,
+    /// Only for a file.
+    reserve: Option<Reserve>,
 }
 
 /// The disk has failed, and nothing was written since.
@@ -75,16 +79,22 @@ struct DiskOutage {
 
 impl Driver {
     pub(crate) fn open(config: Config, outputs: Arc<Outputs>) -> Result<Self, QueueError> {
-        let disk = |source| QueueError::Disk(Box::new(source));
-        let connection = muster_sqlite::open(&config.path, crate::FILE).map_err(disk)?;
-        upkeep::enable_shrinking(&connection);
+        let connection = config.place.connect()?;
+        if let Some(file) = connection.file() {
+            upkeep::enable_shrinking(file);
+        }
         let now = (config.clock)();
-        let start = Start::count(&connection, &config.boot_id)?;
+        let start = connection.transaction(Durability::PowerFailure, || Start::count(&connection, &config.boot_id))?;
         let queue = load::load(&connection, now, config.settings.clone(), &start)?;
         let mut schedules = Schedules::load(&connection)?;
         schedules.start_reboot_schedules(&connection, now, &config.boot_id)?;
+        let reserve = match &config.place {
+            Place::Folder(folder) => Some(Reserve::beside(&folder.join(QUEUE_FILE))),
+            Place::Server(_) => None,
+        };
         let mut driver = Self {
-            reserve: Reserve::beside(&config.path),
+            reserve,
+            is_stale: false,
             config,
             connection,
             queue,
@@ -127,11 +137,11 @@ impl Driver {
                     Request::Update(update) => updates.push(update),
                 }
             }
-            self.change(now, updates).await;
+            self.change(now, updates);
             for query in queries {
                 query(&mut self, now);
             }
-            self.send_replies(&Ok(()));
+            self.send_replies(&self.readable());
         }
     }
 
@@ -149,10 +159,23 @@ impl Driver {
         next.map_or(UPKEEP, Duration::from_millis).min(UPKEEP)
     }
 
-    async fn change(&mut self, now: Now, mut updates: Vec<Update>) {
-        if let Some(trouble) = self.trouble.as_ref().filter(|trouble| trouble.until_ms > now.steady_ms) {
+    /// Whether queries can be answered from the core.
+    fn readable(&self) -> Result<(), Arc<Fault>> {
+        self.trouble.as_ref().filter(|_| self.is_stale).map_or(Ok(()), |trouble| Err(Arc::clone(&trouble.fault)))
+    }
+
+    fn change(&mut self, now: Now, mut updates: Vec<Update>) {
+        if self.is_stale
+            && let Some(fault) =
+                self.trouble.as_ref().filter(|it| it.until_ms <= now.steady_ms).map(|it| Arc::clone(&it.fault))
+        {
+            self.reload(fault, 0);
+        }
+        if let Some(trouble) = self.trouble.as_ref().filter(|trouble| self.is_stale || trouble.until_ms > now.steady_ms)
+        {
             let fault = Arc::clone(&trouble.fault);
-            let (urgent, others): (Vec<_>, Vec<_>) = updates.into_iter().partition(Update::may_free_space);
+            let is_urgent = |update: &Update| update.may_free_space() && !self.is_stale;
+            let (urgent, others): (Vec<_>, Vec<_>) = updates.into_iter().partition(is_urgent);
             for update in others {
                 self.refuse(now, update, &fault);
             }
@@ -161,9 +184,11 @@ impl Driver {
             }
             updates = urgent;
         }
-        if updates.iter().any(Update::may_free_space) {
-            self.reserve.release_if_needed();
+        if let Some(reserve) = self.reserve.as_mut().filter(|_| updates.iter().any(Update::may_free_space)) {
+            reserve.release_if_needed();
         }
+        // Reloading may have taken a while.
+        let now = if self.trouble.is_some() { (self.config.clock)() } else { now };
         let has_written = updates.iter().any(Update::is_lasting);
         let mut updates = updates.into_iter();
         match self.turn(now, &mut updates) {
@@ -176,7 +201,7 @@ impl Driver {
             Err(fault) => {
                 let fault = Arc::new(fault);
                 self.send_replies(&Err(Arc::clone(&fault)));
-                self.recover(&fault).await;
+                self.recover(&fault);
                 for update in updates {
                     self.refuse(now, update, &fault);
                 }
@@ -187,11 +212,7 @@ impl Driver {
     /// Runs one transaction. Returns whether any task was changed.
     fn turn(&mut self, now: Now, updates: &mut std::vec::IntoIter<Update>) -> Result<bool, Fault> {
         let is_lasting = updates.as_slice().iter().any(Update::is_lasting) || !self.orders.is_empty();
-        // FULL flushes each commit, NORMAL only at checkpoints. It cannot change within a transaction.
-        self.connection
-            .prepare_cached(if is_lasting { "PRAGMA synchronous = 2" } else { "PRAGMA synchronous = 1" })?
-            .execute(())?;
-        self.connection.execute_batch("BEGIN")?;
+        self.connection.begin(if is_lasting { Durability::PowerFailure } else { Durability::ProcessCrash })?;
         self.queue.tick(now);
         for update in updates {
             self.handle(now, update)?;
@@ -204,7 +225,7 @@ impl Driver {
         if self.upkeep_at_ms <= now.steady_ms {
             self.upkeep(now)?;
         }
-        self.connection.execute_batch("COMMIT")?;
+        self.connection.commit()?;
         let has_changed = std::mem::take(&mut self.has_changed);
         if has_changed {
             self.outputs.arrived();
@@ -226,7 +247,7 @@ impl Driver {
 
     /// Rejects an update. Workers keep their runs: without any response, they would end them when their lease expires.
     fn refuse(&mut self, now: Now, update: Update, fault: &Arc<Fault>) {
-        let refused = || QueueError::Disk(Box::new(Shared(Arc::clone(fault))));
+        let refused = || refusal(Arc::clone(fault));
         match update {
             Update::Exchange { worker, request, answer } => {
                 let error =
@@ -268,9 +289,8 @@ impl Driver {
     /// Queues a response to be sent after the commit.
     pub(crate) fn reply<T: Send + 'static>(&mut self, answer: Answer<T>, result: Result<T, QueueError>) {
         self.replies.push(Box::new(move |written| {
-            let broken = |fault| QueueError::Disk(Box::new(Shared(fault)));
             // The caller may have gone.
-            drop(answer.send(written.map_err(broken).and(result)));
+            drop(answer.send(written.map_err(refusal).and(result)));
         }));
     }
 
@@ -291,12 +311,12 @@ impl Driver {
     /// Removes expired data, piece by piece.
     fn upkeep(&mut self, now: Now) -> Result<(), Fault> {
         self.start.remember_boot(&self.connection, &self.queue, now, &self.config.boot_id)?;
-        self.reserve.restore();
+        self.reserve.iter_mut().for_each(Reserve::restore);
         let (forgotten, mut is_more) = rows::forget(&self.connection, now.wall_ms)?;
         for id in forgotten {
-            self.outputs.remove(id)?;
+            self.outputs.remove(&self.connection, id)?;
         }
-        is_more = is_more || upkeep::shrink(&self.connection)?;
+        is_more = is_more || self.connection.file().map_or(Ok(false), upkeep::shrink)?;
         if !is_more && self.give_back_at_ms <= now.steady_ms {
             muster_sys::memory::give_back();
             self.give_back_at_ms = now.steady_ms + GIVE_BACK_MS;
@@ -306,48 +326,72 @@ impl Driver {
         Ok(())
     }
 
-    /// Rebuilds the core from the stored data, after a failed transaction left it with more. Nothing of the difference was
-    /// reported to anyone. Callers that wait for tasks keep waiting.
-    async fn recover(&mut self, fault: &Arc<Fault>) {
+    /// Called after a failed transaction has left the core with more than the database. Nothing of the difference was reported to
+    /// anyone.
+    fn recover(&mut self, fault: &Arc<Fault>) {
         if self.trouble.is_none() {
-            let place = self.config.path.display();
-            tracing::error!(error = muster_stdx::chain(&**fault), "cannot write tasks and results to {place}");
+            tracing::error!(
+                error = muster_stdx::chain(&**fault),
+                "cannot write tasks and results to {}",
+                self.config.place
+            );
         }
         while let Some(ordered) = self.orders.pop_front() {
-            ordered.refuse(QueueError::Disk(Box::new(Shared(Arc::clone(fault)))));
+            ordered.refuse(refusal(Arc::clone(fault)));
         }
         self.specs = Specs::default();
         self.has_changed = false;
         self.over.clear();
-        let began = std::time::Instant::now();
         self.start.answers = self.start.answers.max(self.queue.last_answer() + 1);
-        loop {
-            if !self.connection.is_autocommit() {
-                drop(self.connection.execute_batch("ROLLBACK"));
-            }
-            // Moves the write-ahead log into the database as far as there is space, so that small changes fit into the log.
-            drop(self.connection.query_row("PRAGMA wal_checkpoint(RESTART)", (), |_| Ok(())));
-            let now = (self.config.clock)();
-            let loaded = load::load(&self.connection, now, self.config.settings.clone(), &self.start);
-            match loaded.and_then(|queue| Ok((queue, Schedules::load(&self.connection)?))) {
-                Ok((queue, mut schedules)) => {
-                    schedules.knows_clusters = self.schedules.knows_clusters;
-                    (self.queue, self.schedules) = (queue, schedules);
-                    // Reading a million tasks takes seconds, during which no request is answered.
-                    let pause = PAUSE.max(began.elapsed() * 4);
-                    let until_ms = now.steady_ms + u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
-                    self.trouble = Some(DiskOutage { fault: Arc::clone(fault), until_ms });
-                    break;
-                }
-                Err(fault) => tracing::error!(error = muster_stdx::chain(&fault), "tasks cannot be read"),
-            }
-            tokio::time::sleep(PAUSE).await;
-        }
-        for (ids, answer) in std::mem::take(&mut self.waiters).into_values().flatten() {
-            self.wait_for(ids, answer);
-        }
-        self.send_replies(&Ok(()));
+        self.reload(Arc::clone(fault), PAUSE_MS);
     }
+
+    /// Rebuilds the core from the stored data, and refuses most updates for at least `pause_ms`. Callers that wait for tasks keep
+    /// waiting.
+    fn reload(&mut self, fault: Arc<Fault>, pause_ms: u64) {
+        let began = std::time::Instant::now();
+        let loaded = self.load();
+        let (was_stale, now) = (std::mem::replace(&mut self.is_stale, loaded.is_err()), (self.config.clock)());
+        match loaded {
+            Ok((queue, mut schedules)) => {
+                schedules.knows_clusters = self.schedules.knows_clusters;
+                (self.queue, self.schedules) = (queue, schedules);
+                // Reading a million tasks takes seconds, during which no request is answered.
+                let busy_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+                let pause_ms =
+                    if self.connection.is_shared() { pause_ms } else { pause_ms.max(busy_ms.saturating_mul(4)) };
+                self.trouble = Some(DiskOutage { fault, until_ms: now.steady_ms.saturating_add(pause_ms) });
+                for (ids, answer) in std::mem::take(&mut self.waiters).into_values().flatten() {
+                    self.wait_for(ids, answer);
+                }
+            }
+            Err(fault) => {
+                if !was_stale {
+                    tracing::error!(error = muster_stdx::chain(&fault), "tasks cannot be read");
+                }
+                self.trouble = Some(DiskOutage { fault: Arc::new(fault), until_ms: now.steady_ms + PAUSE_MS });
+                // The error renews their leases.
+                self.release_waiting_workers();
+            }
+        }
+        self.send_replies(&self.readable());
+    }
+
+    fn load(&self) -> Result<(Queue, Schedules), Fault> {
+        self.connection.rollback();
+        // Moves the write-ahead log into the database as far as there is space, so that small changes fit into the log.
+        drop(self.connection.checkpoint("RESTART"));
+        // A commit whose outcome is unknown has ended when a server grants the lock again.
+        self.connection.begin(Durability::ProcessCrash)?;
+        self.connection.rollback();
+        let queue = load::load(&self.connection, (self.config.clock)(), self.config.settings.clone(), &self.start)?;
+        Ok((queue, Schedules::load(&self.connection)?))
+    }
+}
+
+fn refusal(fault: Arc<Fault>) -> QueueError {
+    let kind = if fault.keeps_assignments() { QueueError::Disk } else { QueueError::Unavailable };
+    kind(Box::new(Shared(fault)))
 }
 
 /// The error of a transaction, reported to all its callers.

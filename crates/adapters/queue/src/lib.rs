@@ -1,6 +1,6 @@
-//! The task queue in an `SQLite` file: connects `core/queue` with a disk and clocks.
+//! The task queue in an `SQLite` file or in `PostgreSQL`: connects `core/queue` with a disk and clocks.
 //!
-//! One thread owns the core and the file. Requests that arrive at the same time share a transaction; their responses are
+//! One thread owns the core and the database. Requests that arrive at the same time share a transaction; their responses are
 //! sent after it has been committed.
 
 mod bulk;
@@ -10,6 +10,7 @@ mod load;
 mod long_poll;
 mod metrics;
 mod outputs;
+mod place;
 mod queue;
 mod read;
 mod request;
@@ -23,21 +24,11 @@ mod upkeep;
 
 pub use metrics::QueueMetrics;
 pub use muster_queue::{Forecast, Load, Now, Scaler, Settings, WorkerCounts};
+pub use place::{Place, QUEUE, QUEUE_FILE, has_entries, move_queue};
 pub use queue::TaskQueue;
 pub use read::Filter;
 pub use request::{Refused, Submission};
 pub use schedules::{ScheduleEntry, stored_schedules};
-
-use muster_sqlite::FileKind;
-
-/// The database in the folder of the queue.
-pub(crate) const DATABASE: &str = "tasks.db";
-
-/// `MuTq`.
-pub(crate) const FILE: FileKind = FileKind {
-    application_id: 0x4d75_5471,
-    migrations: &[include_str!("../schema/1.sql"), include_str!("../schema/2.sql"), include_str!("../schema/3.sql")],
-};
 
 #[cfg(test)]
 mod tests;

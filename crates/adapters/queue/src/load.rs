@@ -1,14 +1,17 @@
 //! Restores the queue's core from the stored data.
 
 use muster_queue::{Now, PastState, Queue, Settings, Stored, StoredItem, Where};
+use muster_sql::{Connection, Row, params};
 use muster_task::{Attach, DependsOn, TaskId, TaskState, WorkerId};
-use rusqlite::{Connection, OptionalExtension as _};
 
 use crate::error::Fault;
-use crate::rows::{self, Text, fact, integer, natural, set_fact};
+use crate::rows::{self, Text, fact, natural, set_fact};
 
 /// How many tasks are read at once, so that a million tasks with their specifications are never in memory together.
-const PAGE: i64 = 1000;
+const PAGE: i64 = 200;
+/// What `restore_row` needs. Few tasks have values or items, so these are read separately.
+const COLUMNS: &str = "id, accepted_ms, ending, reason, spec, item_values IS NOT NULL,
+                       EXISTS (SELECT 1 FROM item WHERE item.task = task.id)";
 
 /// What the controller has to know about its previous runs.
 pub(crate) struct Start {
@@ -22,11 +25,15 @@ impl Start {
     pub(crate) fn count(connection: &Connection, boot_id: &str) -> Result<Self, Fault> {
         let starts = fact::<u32>(connection, "starts")?.unwrap_or(0) + 1;
         set_fact(connection, "starts", starts)?;
+        if fact::<Vec<u8>>(connection, "secret")?.is_none() {
+            set_fact(connection, "secret", rand::random::<[u8; 32]>().to_vec())?;
+        }
         let last_boot: Option<String> = fact(connection, "boot_id")?;
         if last_boot.is_none() {
             set_fact(connection, "boot_id", boot_id)?;
         }
-        let is_uncertain = last_boot.is_some_and(|last_boot| last_boot != boot_id);
+        // A server makes every commit durable.
+        let is_uncertain = !connection.is_shared() && last_boot.is_some_and(|last_boot| last_boot != boot_id);
         Ok(Self { answers: u64::from(starts) << 32, is_uncertain })
     }
 
@@ -49,13 +56,9 @@ impl Start {
 /// Writes nothing, so that it succeeds on a full disk.
 pub(crate) fn load(connection: &Connection, now: Now, settings: Settings, start: &Start) -> Result<Queue, Fault> {
     let mut queue = Queue::new(settings);
-    let mut statement = connection.prepare("SELECT id, attach, patience_ms FROM worker ORDER BY id")?;
-    let workers =
-        statement.query_map((), |row| Ok((row.get::<_, i64>(0)?, row.get::<_, String>(1)?, row.get::<_, i64>(2)?)))?;
-    for worker in workers {
-        let (id, attach, silence_max_ms) = worker?;
-        let attach: Attach = serde_json::from_str(&attach)?;
-        queue.restore_worker(now, start.answers, WorkerId(natural(id)), attach, natural(silence_max_ms));
+    for row in connection.query("SELECT id, attach, patience_ms FROM worker ORDER BY id", &[])? {
+        let attach: Attach = serde_json::from_str(row.text(1)?)?;
+        queue.restore_worker(now, start.answers, WorkerId(natural(row.get(0)?)), attach, natural(row.get(2)?));
     }
     let number = |name| Ok::<_, Fault>(natural(fact(connection, name)?.unwrap_or(0)));
     queue.skip_to(TaskId(number("last_task")?), WorkerId(number("last_worker")?));
@@ -72,47 +75,48 @@ pub(crate) fn load(connection: &Connection, now: Now, settings: Settings, start:
 
 /// Returns the last id; `None` after the last page.
 fn load_page(connection: &Connection, now: Now, queue: &mut Queue, after: i64) -> Result<Option<i64>, Fault> {
-    let sql = "SELECT id FROM task WHERE state IS NULL AND id > ?1 ORDER BY id LIMIT ?2";
-    let mut statement = connection.prepare_cached(sql)?;
-    let ids = statement.query_map((after, PAGE), |row| row.get(0))?.collect::<Result<Vec<i64>, _>>()?;
-    for id in &ids {
-        restore(connection, now, queue, TaskId(natural(*id)))?;
+    let sql = format!("SELECT {COLUMNS} FROM task WHERE state IS NULL AND id > ?1 ORDER BY id LIMIT ?2");
+    let rows = connection.query(&sql, params![after, PAGE])?;
+    for row in &rows {
+        restore_row(connection, now, queue, row)?;
     }
-    Ok(ids.last().copied())
+    Ok(rows.last().map(|row| row.get(0)).transpose()?)
 }
 
 /// Passes one unfinished task to the core.
 pub(crate) fn restore(connection: &Connection, now: Now, queue: &mut Queue, id: TaskId) -> Result<(), Fault> {
-    let key = integer(id.0);
-    let mut statement = connection.prepare_cached("SELECT accepted_ms, ending, reason FROM task WHERE id = ?1")?;
-    let (accepted_ms, ending, reason) = statement.query_row([key], |row| {
-        Ok((row.get::<_, i64>(0)?, row.get::<_, Option<String>>(1)?, row.get::<_, Option<String>>(2)?))
-    })?;
-    let spec = Text::read(connection, id)?.parse()?;
-    let ending = ending.map(|ending| rows::state(&ending)).transpose()?;
+    let row = connection.one(&format!("SELECT {COLUMNS} FROM task WHERE id = ?1"), params![id.0])?;
+    restore_row(connection, now, queue, &row)
+}
+
+fn restore_row(connection: &Connection, now: Now, queue: &mut Queue, row: &Row) -> Result<(), Fault> {
+    let (id, has_values, has_items) = (TaskId(natural(row.get(0)?)), row.get::<bool>(5)?, row.get::<bool>(6)?);
+    let text = if has_values { Text::read(connection, id)? } else { Text { spec: row.get(4)?, values: None } };
+    let (spec, reason) = (text.parse()?, row.get::<Option<String>>(3)?);
+    let ending = row.get::<Option<String>>(2)?.map(|ending| rows::state(&ending)).transpose()?;
     let ending: Option<(TaskState, String)> = ending.map(|state| (state, reason.unwrap_or_default()));
-    let mut stored = Stored { ending, ..Stored::new(id, &spec, accepted_ms) };
-    let sql = "SELECT max(item), sum(result = 1), sum(result = 2) FROM item WHERE task = ?1";
-    let (last, succeeded, failed) = connection.prepare_cached(sql)?.query_row([key], |row| {
-        Ok((row.get::<_, Option<i64>>(0)?, row.get::<_, Option<i64>>(1)?, row.get::<_, Option<i64>>(2)?))
-    })?;
-    stored.next = last.map_or(0, |last| natural(last) + 1);
-    (stored.succeeded, stored.failed) = (natural(succeeded.unwrap_or(0)), natural(failed.unwrap_or(0)));
-    if stored.next > 0 {
-        let sql = "SELECT item, attempt, failures, worker, due_ms FROM item WHERE task = ?1 AND result IS NULL";
-        let mut statement = connection.prepare_cached(sql)?;
-        let items = statement.query_map([key], |row| {
-            let at = match row.get::<_, Option<i64>>(3)? {
-                Some(worker) => Where::Worker(WorkerId(natural(worker))),
-                None => Where::Due { wall_ms: row.get::<_, Option<i64>>(4)?.unwrap_or(0) },
-            };
-            Ok(StoredItem { item: natural(row.get(0)?), attempt: row.get(1)?, failures: row.get(2)?, at })
-        })?;
-        stored.items = items.collect::<Result<_, _>>()?;
+    let mut stored = Stored { ending, ..Stored::new(id, &spec, row.get(1)?) };
+    if has_items {
+        let sql = "SELECT max(item), count(*) FILTER (WHERE result = 1), count(*) FILTER (WHERE result = 2) FROM item
+                   WHERE task = ?1";
+        let counts = connection.one(sql, params![id.0])?;
+        stored.next = natural(counts.get(0)?) + 1;
+        (stored.succeeded, stored.failed) = (natural(counts.get(1)?), natural(counts.get(2)?));
+        let sql =
+            "SELECT item, attempt, failures, worker, due_ms FROM item WHERE task = ?1 AND result IS NULL ORDER BY item";
+        stored.items = connection.query(sql, params![id.0])?.iter().map(stored_item).collect::<Result<_, _>>()?;
     }
     let mut failure = None;
     queue.restore(now, &stored, &mut |on| past(connection, on, &mut failure));
     failure.map_or(Ok(()), Err)
+}
+
+fn stored_item(row: &Row) -> Result<StoredItem, Fault> {
+    let at = match row.get::<Option<i64>>(3)? {
+        Some(worker) => Where::Worker(WorkerId(natural(worker))),
+        None => Where::Due { wall_ms: row.get::<Option<i64>>(4)?.unwrap_or(0) },
+    };
+    Ok(StoredItem { item: natural(row.get(0)?), attempt: row.get(1)?, failures: row.get(2)?, at })
 }
 
 /// The result of tasks that have ended. The core expects no error here, so it is stored in `failure`.
@@ -124,16 +128,16 @@ pub(crate) fn past(connection: &Connection, on: &DependsOn, failure: &mut Option
 }
 
 fn load_past_state(connection: &Connection, on: &DependsOn) -> Result<PastState, Fault> {
-    let found: Option<bool> = match on {
+    let row = match on {
         DependsOn::Task(id) => {
-            let sql = "SELECT state IS NULL OR state = 'succeeded' FROM task WHERE id = ?1";
-            connection.prepare_cached(sql)?.query_row([integer(id.0)], |row| row.get(0)).optional()?
+            connection.first("SELECT state IS NULL OR state = 'succeeded' FROM task WHERE id = ?1", params![id.0])?
         }
         DependsOn::Group(name) => {
-            let sql = "SELECT min(state IS NULL OR state = 'succeeded') FROM task WHERE grp = ?1";
-            connection.prepare_cached(sql)?.query_row([name], |row| row.get(0))?
+            let sql = "SELECT min(CASE WHEN state != 'succeeded' THEN 0 ELSE 1 END) FROM task WHERE grp = ?1";
+            connection.first(sql, params![name])?
         }
     };
+    let found: Option<bool> = row.map_or(Ok(None), |row| row.get(0))?;
     Ok(match found {
         None => PastState::Unknown,
         Some(true) => PastState::Succeeded,

@@ -91,6 +91,13 @@ impl Driver {
         Ok(())
     }
 
+    /// Answers all waiting workers without news.
+    pub(crate) fn release_waiting_workers(&mut self) {
+        for parked in std::mem::take(&mut self.parked).into_values() {
+            self.reply(parked.answer, Ok(Reply::default()));
+        }
+    }
+
     /// Adds the specifications of the tasks.
     fn add_specs(&mut self, next: Next) -> Result<Reply, Fault> {
         let mut reply = Reply { number: next.number, stop: next.stop, ..Reply::default() };

@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 
 use muster_queue::{Forecast, Load, Now, Queue, Settings};
 use muster_queue_port::QueueError;
+use muster_sql::Connection;
 use muster_task::{
     Attach, ItemCounts, OutputChunk, Progress, QueueStats, RunId, RunView, Stream, TaskId, TaskSet, TaskState,
     TaskView, WorkerId,
 };
 use muster_types::Timestamp;
 use parking_lot::Mutex;
-use rusqlite::Connection;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::bulk::BulkAction;
@@ -22,6 +22,7 @@ use crate::driver::{Clock, Config, Driver};
 use crate::error::Fault;
 use crate::metrics::{Figures, QueueMetrics};
 use crate::outputs::Outputs;
+use crate::place::Place;
 use crate::read::{self, Filter};
 use crate::request::{Answer, Query, Request, Submission, Update};
 use crate::request_handlers::live;
@@ -52,23 +53,27 @@ struct Shared {
 impl TaskQueue {
     /// Opens the queue in this folder, and creates it if necessary. Blocks while it reads unfinished tasks.
     pub fn open(folder: &Path, settings: Settings) -> Result<Self, QueueError> {
+        Self::open_at(Place::Folder(folder.to_owned()), settings)
+    }
+
+    /// The same anywhere. The caller must make sure that no other process has the queue open.
+    pub fn open_at(place: Place, settings: Settings) -> Result<Self, QueueError> {
         let start = Instant::now();
         let clock = move || Now {
             steady_ms: u64::try_from(start.elapsed().as_millis()).unwrap_or(u64::MAX),
             wall_ms: Timestamp::now().as_millisecond(),
         };
         let boot_id = muster_sys::process::boot_id().map_err(Fault::from)?;
-        Self::open_with(folder, settings, Arc::new(clock), boot_id)
+        Self::open_with(place, settings, Arc::new(clock), boot_id)
     }
 
     /// The same with the caller's clocks and boot id.
-    pub fn open_with(folder: &Path, settings: Settings, clock: Clock, boot_id: String) -> Result<Self, QueueError> {
-        let path = folder.join(crate::DATABASE);
+    pub fn open_with(place: Place, settings: Settings, clock: Clock, boot_id: String) -> Result<Self, QueueError> {
         let figures = Arc::new(Mutex::new(Figures::default()));
-        let outputs = Arc::new(Outputs::new(folder.join("output")));
-        let config = Config { path: path.clone(), settings, boot_id, clock };
+        let outputs = Arc::new(Outputs::new(place.clone()));
+        let config = Config { place, settings, boot_id, clock };
         let driver = Driver::open(config, Arc::clone(&outputs))?;
-        let reader = muster_sqlite::open(&path, crate::FILE).map_err(|error| QueueError::Disk(error.into()))?;
+        let reader = driver.config.place.connect()?;
         let (requests, waiting) = mpsc::channel(WAITING_MAX);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().map_err(Fault::from)?;
         let thread = std::thread::Builder::new()
@@ -176,7 +181,7 @@ impl TaskQueue {
         let held = held.await?;
         chunks.retain(|chunk| held.contains(&chunk.run));
         let outputs = Arc::clone(&self.shared.outputs);
-        self.blocking(move || Ok(outputs.append(&chunks)?)).await
+        self.blocking(move || outputs.append(&chunks)).await
     }
 
     /// Returns the schedule with its next time.
@@ -258,7 +263,7 @@ impl TaskQueue {
         limit: u64,
     ) -> Result<Option<Vec<u8>>, QueueError> {
         let outputs = Arc::clone(&self.shared.outputs);
-        self.blocking(move || Ok(outputs.read(run, stream, from, limit)?)).await
+        self.blocking(move || outputs.read(run, stream, from, limit)).await
     }
 
     /// Changes whenever output was uploaded, and when runs started or ended.

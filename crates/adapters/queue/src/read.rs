@@ -1,15 +1,15 @@
-//! Reads tasks for display: rows of the file, and for unfinished tasks the live state of the queue.
+//! Reads tasks for display: rows of the database, and for unfinished tasks the live state of the queue.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
 
 use muster_queue::Wait;
+use muster_sql::{Connection, Row, params};
 use muster_task::{
     Dependency, DependsOn, ItemCounts, Output, Progress, QueueName, RunId, RunView, TaskId, TaskSet, TaskSpec,
     TaskState, TaskView,
 };
 use muster_types::Timestamp;
-use rusqlite::{Connection, OptionalExtension as _, Row};
 
 use crate::error::Fault;
 use crate::request::Live;
@@ -35,9 +35,12 @@ pub struct Filter {
 const RANGES_MAX: usize = 500;
 
 pub(crate) fn list(connection: &Connection, filter: &Filter, limit: usize) -> Result<Vec<TaskView>, Fault> {
-    let mut sql = "SELECT id, spec, accepted_ms, reason, state, ended_ms, total, succeeded, failed FROM task
-                   WHERE id < ?1 AND forget_ms IS NOT 0 AND (?2 IS NULL OR queue = ?2) AND (?3 IS NULL OR instr(name, ?3) > 0)"
-        .to_owned();
+    let position = if connection.is_shared() { "strpos" } else { "instr" };
+    let mut sql = format!(
+        "SELECT id, spec, accepted_ms, reason, state, ended_ms, total, succeeded, failed FROM task
+         WHERE id < ?1 AND forget_ms IS DISTINCT FROM 0 AND (CAST(?2 AS text) IS NULL OR queue = ?2)
+         AND (CAST(?3 AS text) IS NULL OR {position}(name, ?3) > 0)"
+    );
     match filter.state {
         Some(state) if state.is_final() => write!(sql, " AND state = '{}'", state.as_str()).expect("a string takes it"),
         Some(_) => sql.push_str(" AND state IS NULL"),
@@ -54,17 +57,17 @@ pub(crate) fn list(connection: &Connection, filter: &Filter, limit: usize) -> Re
         write!(sql, " AND accepted_ms < {}", until.as_millisecond()).expect("a string takes it");
     }
     if let Some(ids) = &filter.ids {
-        let between =
-            |range: &std::ops::RangeInclusive<u64>| format!("id BETWEEN {} AND {}", range.start(), range.end());
+        let between = |range: &std::ops::RangeInclusive<u64>| {
+            format!("id BETWEEN {} AND {}", integer(*range.start()), integer(*range.end()))
+        };
         let ranges: Vec<String> = ids.ranges().iter().rev().take(RANGES_MAX).map(between).collect();
         write!(sql, " AND ({})", ranges.join(" OR ")).expect("a string takes it");
     }
     sql.push_str(" ORDER BY id DESC LIMIT ?4");
     let before = filter.before.map_or(i64::MAX, |before| integer(before.0));
     let queue = filter.queue.as_ref().map(QueueName::as_str);
-    let mut statement = connection.prepare(&sql)?;
-    let rows = statement.query_map((before, queue, &filter.name, integer(limit as u64)), |row| Ok(view(row)))?;
-    let mut views = rows.map(|row| row.map_err(Fault::from).and_then(|view| view)).collect::<Result<Vec<_>, _>>()?;
+    let rows = connection.query_once(&sql, params![before, queue, filter.name, limit as u64])?;
+    let mut views = rows.iter().map(view).collect::<Result<Vec<_>, _>>()?;
     for view in &mut views {
         add_run(connection, view)?;
     }
@@ -73,15 +76,14 @@ pub(crate) fn list(connection: &Connection, filter: &Filter, limit: usize) -> Re
 
 /// The progress of tasks that have ended.
 pub(crate) fn progress(connection: &Connection, ids: &TaskSet) -> Result<Progress, Fault> {
-    let sql = "SELECT count(*), sum(state != 'succeeded'), sum(total), sum(succeeded), sum(failed) FROM task
-               WHERE id BETWEEN ?1 AND ?2 AND state IS NOT NULL AND forget_ms IS NOT 0";
-    let mut statement = connection.prepare_cached(sql)?;
+    let sql = "SELECT count(*), count(*) FILTER (WHERE state != 'succeeded'), CAST(sum(total) AS bigint),
+               CAST(sum(succeeded) AS bigint), CAST(sum(failed) AS bigint) FROM task
+               WHERE id BETWEEN ?1 AND ?2 AND state IS NOT NULL AND forget_ms IS DISTINCT FROM 0";
     let mut progress = Progress::default();
     for range in ids.ranges() {
-        let sums = statement.query_row((integer(*range.start()), integer(*range.end())), |row| {
-            let sum = |column| row.get::<_, Option<i64>>(column).map(|sum| natural(sum.unwrap_or(0)));
-            Ok([sum(0)?, sum(1)?, sum(2)?, sum(3)?, sum(4)?])
-        })?;
+        let row = connection.one(sql, params![range.start(), range.end()])?;
+        let sum = |column: usize| row.get::<Option<i64>>(column).map(|sum| natural(sum.unwrap_or(0)));
+        let sums = [sum(0)?, sum(1)?, sum(2)?, sum(3)?, sum(4)?];
         progress.tasks += sums[0];
         progress.over += sums[0];
         progress.unsuccessful += sums[1];
@@ -92,8 +94,8 @@ pub(crate) fn progress(connection: &Connection, ids: &TaskSet) -> Result<Progres
     Ok(progress)
 }
 
-fn view(row: &Row<'_>) -> Result<TaskView, Fault> {
-    let spec: TaskSpec = serde_json::from_str(&row.get::<_, String>(1)?)?;
+fn view(row: &Row) -> Result<TaskView, Fault> {
+    let spec: TaskSpec = serde_json::from_str(row.text(1)?)?;
     let counts = ItemCounts {
         total: natural(row.get(6)?),
         running: 0,
@@ -103,11 +105,11 @@ fn view(row: &Row<'_>) -> Result<TaskView, Fault> {
     let is_array = counts.total > 1 || spec.items.is_some();
     Ok(TaskView {
         id: TaskId(natural(row.get(0)?)),
-        state: row.get::<_, Option<String>>(4)?.map_or(Ok(TaskState::Waiting), |text| state(&text))?,
+        state: row.get::<Option<String>>(4)?.map_or(Ok(TaskState::Waiting), |text| state(&text))?,
         spec: Arc::new(spec),
         submitted_at: timestamp(row.get(2)?),
         started_at: None,
-        ended_at: row.get::<_, Option<i64>>(5)?.map(timestamp),
+        ended_at: row.get::<Option<i64>>(5)?.map(timestamp),
         outcome: None,
         attempts: 0,
         worker: None,
@@ -122,23 +124,21 @@ fn add_run(connection: &Connection, view: &mut TaskView) -> Result<(), Fault> {
     let failed = view.items.map(|items| items.failed);
     let sql = match failed {
         None | Some(0) => "SELECT attempt, outcome, started_ms, ran_on FROM item WHERE task = ?1 AND item = 0",
-        Some(_) => "SELECT attempt, outcome, started_ms, ran_on FROM item WHERE task = ?1 AND result = 2 LIMIT 1",
+        Some(_) => {
+            "SELECT attempt, outcome, started_ms, ran_on FROM item WHERE task = ?1 AND result = 2 ORDER BY item LIMIT 1"
+        }
     };
-    let run = connection.prepare_cached(sql)?.query_row([integer(view.id.0)], |row| {
-        let (attempt, outcome): (u32, Option<String>) = (row.get(0)?, row.get(1)?);
-        Ok((attempt, outcome, row.get::<_, Option<i64>>(2)?, row.get::<_, Option<String>>(3)?))
-    });
-    let Some((attempts, outcome, started_ms, ran_on)) = run.optional()? else { return Ok(()) };
-    view.attempts = attempts;
-    view.started_at = started_ms.map(timestamp);
+    let Some(row) = connection.first(sql, params![view.id.0])? else { return Ok(()) };
+    view.attempts = row.get(0)?;
+    view.started_at = row.get::<Option<i64>>(2)?.map(timestamp);
     if failed.is_some_and(|failed| failed > 0) {
         // The array started with its first item, not with the one that failed.
         let first = runs(connection, view.id, 0, 1)?.pop().map(|run| run.started_at);
         view.started_at = first.filter(|first| *first != Timestamp::UNIX_EPOCH).or(view.started_at);
     }
     if failed != Some(0) {
-        view.outcome = outcome.map(|outcome| serde_json::from_str(&outcome)).transpose()?;
-        view.worker = ran_on;
+        view.outcome = row.get::<Option<String>>(1)?.map(|outcome| serde_json::from_str(&outcome)).transpose()?;
+        view.worker = row.get(3)?;
     }
     Ok(())
 }
@@ -179,28 +179,23 @@ pub(crate) fn failed_runs(
     limit: usize,
 ) -> Result<Vec<RunView>, Fault> {
     let sql = "SELECT item FROM item WHERE task = ?1 AND item >= ?2 AND result = 2 ORDER BY item LIMIT ?3";
-    let mut statement = connection.prepare_cached(sql)?;
     let mut failed = Vec::new();
-    for item in statement.query_map((integer(task.0), integer(from), integer(limit as u64)), |row| row.get(0))? {
-        failed.extend(runs(connection, task, natural(item?), 1)?);
+    for row in connection.query(sql, params![task.0, from, limit as u64])? {
+        failed.extend(runs(connection, task, natural(row.get(0)?), 1)?);
     }
     Ok(failed)
 }
 
 /// Runs of a task, starting with item `from`.
 pub(crate) fn runs(connection: &Connection, task: TaskId, from: u64, limit: usize) -> Result<Vec<RunView>, Fault> {
-    let mut statement = connection.prepare_cached(
-        "SELECT item, attempt, outcome, ran_on, started_ms, duration_us, cpu_us, memory_bytes_max, stdout, stderr,
-         stdout_bytes, stderr_bytes, failed_items, result FROM item WHERE task = ?1 AND item >= ?2 ORDER BY item LIMIT ?3",
-    )?;
-    let rows =
-        statement.query_map((integer(task.0), integer(from), integer(limit as u64)), |row| Ok(run(task, row)))?;
-    rows.map(|row| row.map_err(Fault::from).and_then(|run| run)).collect()
+    let sql = "SELECT item, attempt, outcome, ran_on, started_ms, duration_us, cpu_us, memory_bytes_max, stdout, stderr,
+         stdout_bytes, stderr_bytes, failed_items, result FROM item WHERE task = ?1 AND item >= ?2 ORDER BY item LIMIT ?3";
+    connection.query(sql, params![task.0, from, limit as u64])?.iter().map(|row| run(task, row)).collect()
 }
 
-fn run(task: TaskId, row: &Row<'_>) -> Result<RunView, Fault> {
-    let number = |column: usize| row.get::<_, Option<i64>>(column).map(|number| natural(number.unwrap_or(0)));
-    let output = |column: usize| row.get::<_, Option<Vec<u8>>>(column).map(|bytes| Output(bytes.unwrap_or_default()));
+fn run(task: TaskId, row: &Row) -> Result<RunView, Fault> {
+    let number = |column: usize| row.get::<Option<i64>>(column).map(|number| natural(number.unwrap_or(0)));
+    let output = |column: usize| row.get::<Option<Vec<u8>>>(column).map(|bytes| Output(bytes.unwrap_or_default()));
     let (mut stdout, mut stderr) = (output(8)?, output(9)?);
     let (stdout_bytes, stderr_bytes) = (number(10)?.max(stdout.0.len() as u64), number(11)?.max(stderr.0.len() as u64));
     let (stdout_truncated, stderr_truncated) = (cut(&mut stdout, stdout_bytes), cut(&mut stderr, stderr_bytes));
@@ -209,9 +204,9 @@ fn run(task: TaskId, row: &Row<'_>) -> Result<RunView, Fault> {
     Ok(RunView {
         run: RunId { task, item: number(0)?, attempt: row.get(1)? },
         outcome: outcome.map(|outcome| serde_json::from_str(&outcome)).transpose()?,
-        is_over: row.get::<_, Option<i64>>(13)?.is_some(),
-        worker: row.get::<_, Option<String>>(3)?.unwrap_or_default(),
-        started_at: timestamp(row.get::<_, Option<i64>>(4)?.unwrap_or(0)),
+        is_over: row.get::<Option<i64>>(13)?.is_some(),
+        worker: row.get::<Option<String>>(3)?.unwrap_or_default(),
+        started_at: timestamp(row.get::<Option<i64>>(4)?.unwrap_or(0)),
         duration_us: number(5)?,
         cpu_us: number(6)?,
         memory_bytes_max: number(7)?,

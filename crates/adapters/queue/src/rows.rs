@@ -1,8 +1,8 @@
 //! Stores the changes that the queue's core reports, in the current transaction.
 
 use muster_queue::{Accepted, Change};
+use muster_sql::{Connection, FromValue, ToParameter, params};
 use muster_task::{Attach, Ended, Items, Output, TaskId, TaskSet, TaskSpec, TaskState, WorkerId};
-use rusqlite::{Connection, OptionalExtension as _, ToSql, params};
 
 use crate::error::Fault;
 use crate::request::Key;
@@ -41,8 +41,8 @@ impl Text {
     }
 
     pub(crate) fn read(connection: &Connection, id: TaskId) -> Result<Self, Fault> {
-        let mut statement = connection.prepare_cached("SELECT spec, item_values FROM task WHERE id = ?1")?;
-        Ok(statement.query_row([integer(id.0)], |row| Ok(Self { spec: row.get(0)?, values: row.get(1)? }))?)
+        let row = connection.one("SELECT spec, item_values FROM task WHERE id = ?1", params![id.0])?;
+        Ok(Self { spec: row.get(0)?, values: row.get(1)? })
     }
 }
 
@@ -52,23 +52,24 @@ pub(crate) fn insert_task(
     spec: &TaskSpec,
     text: &Text,
 ) -> Result<(), Fault> {
-    let mut statement = connection.prepare_cached(
-        "INSERT INTO task (id, spec, item_values, total, queue, name, grp, accepted_ms, keep_ms)
-         VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)",
-    )?;
+    let sql = "INSERT INTO task (id, spec, item_values, total, queue, name, grp, accepted_ms, keep_ms)
+         VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)";
     let keep_ms = integer(spec.keep_ms.unwrap_or(KEEP_MS));
     let queue = spec.queue.as_str();
-    statement.execute(params![
-        integer(accepted.id.0),
-        text.spec,
-        text.values,
-        integer(spec.count()),
-        queue,
-        spec.name,
-        spec.group,
-        accepted.accepted_ms,
-        keep_ms
-    ])?;
+    connection.execute(
+        sql,
+        params![
+            integer(accepted.id.0),
+            text.spec,
+            text.values,
+            integer(spec.count()),
+            queue,
+            spec.name,
+            spec.group,
+            accepted.accepted_ms,
+            keep_ms
+        ],
+    )?;
     Ok(())
 }
 
@@ -76,14 +77,12 @@ pub(crate) fn insert_task(
 pub(crate) fn apply(connection: &Connection, now_ms: i64, ran_on: &str, change: &Change) -> Result<(), Fault> {
     match change {
         Change::Begun { run, worker, failures } => {
-            let mut statement = connection.prepare_cached(
-                "INSERT INTO item (task, item, attempt, failures, worker, ran_on, started_ms) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)
+            let sql = "INSERT INTO item (task, item, attempt, failures, worker, ran_on, started_ms) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)
                  ON CONFLICT (task, item) DO UPDATE SET
                  attempt = ?3, failures = ?4, worker = ?5, ran_on = ?6, started_ms = ?7, due_ms = NULL, result = NULL,
-                 outcome = NULL, stdout = NULL, stderr = NULL, stdout_bytes = NULL, stderr_bytes = NULL",
-            )?;
+                 outcome = NULL, stdout = NULL, stderr = NULL, stdout_bytes = NULL, stderr_bytes = NULL";
             let (task, item) = (integer(run.task.0), integer(run.item));
-            statement.execute(params![task, item, run.attempt, failures, integer(worker.0), ran_on, now_ms])?;
+            connection.execute(sql, params![task, item, run.attempt, failures, integer(worker.0), ran_on, now_ms])?;
         }
         Change::Again { ended, failures, due_ms } => end_run(connection, ended, None, Some((*failures, *due_ms)))?,
         Change::Ended { ended } => {
@@ -95,18 +94,17 @@ pub(crate) fn apply(connection: &Connection, now_ms: i64, ran_on: &str, change: 
             end_run(connection, ended, Some(result), None)?;
         }
         Change::Ending { task, state, reason } => {
-            let mut statement = connection.prepare_cached("UPDATE task SET ending = ?2, reason = ?3 WHERE id = ?1")?;
-            statement.execute(params![integer(task.0), state.as_str(), reason])?;
+            let sql = "UPDATE task SET ending = ?2, reason = ?3 WHERE id = ?1";
+            connection.execute(sql, params![integer(task.0), state.as_str(), reason])?;
         }
         Change::Over { task, state, reason, succeeded, failed } => {
-            let mut statement = connection.prepare_cached(
-                "UPDATE task SET state = ?2, reason = ?3, succeeded = ?4, failed = ?5, ended_ms = ?6,
-                 forget_ms = ?6 + keep_ms WHERE id = ?1",
-            )?;
-            statement.execute(params![integer(task.0), state.as_str(), reason, succeeded, failed, now_ms])?;
+            // An overflow would fail the transaction on a server.
+            let sql = "UPDATE task SET state = ?2, reason = ?3, succeeded = ?4, failed = ?5, ended_ms = ?6,
+                 forget_ms = CASE WHEN keep_ms < 1000000000000000000 THEN ?6 + keep_ms ELSE keep_ms END WHERE id = ?1";
+            connection.execute(sql, params![integer(task.0), state.as_str(), reason, succeeded, failed, now_ms])?;
         }
         Change::WorkerGone { worker } => {
-            connection.prepare_cached("DELETE FROM worker WHERE id = ?1")?.execute([integer(worker.0)])?;
+            connection.execute("DELETE FROM worker WHERE id = ?1", params![worker.0])?;
         }
     }
     Ok(())
@@ -118,31 +116,33 @@ fn end_run(
     result: Option<i64>,
     again: Option<(u32, i64)>,
 ) -> Result<(), Fault> {
-    let mut statement = connection.prepare_cached(
+    let sql =
         "UPDATE item SET worker = NULL, result = ?3, due_ms = ?4, failures = coalesce(?5, failures), outcome = ?6,
          started_ms = ?7, duration_us = ?8, cpu_us = ?9, memory_bytes_max = ?10, stdout = ?11, stderr = ?12,
-         stdout_bytes = ?13, stderr_bytes = ?14, failed_items = ?15 WHERE task = ?1 AND item = ?2",
-    )?;
+         stdout_bytes = ?13, stderr_bytes = ?14, failed_items = ?15 WHERE task = ?1 AND item = ?2";
     let bytes = |output: &Output| (!output.is_empty()).then(|| output.0.clone());
     let failed_items =
         (!ended.failed_items.is_empty()).then(|| serde_json::to_string(&ended.failed_items)).transpose()?;
-    statement.execute(params![
-        integer(ended.run.task.0),
-        integer(ended.run.item),
-        result,
-        again.map(|(_, due_ms)| due_ms),
-        again.map(|(failures, _)| failures),
-        serde_json::to_string(&ended.outcome)?,
-        ended.started_at.as_millisecond(),
-        integer(ended.duration_us),
-        integer(ended.cpu_us),
-        integer(ended.memory_bytes_max),
-        bytes(&ended.stdout),
-        bytes(&ended.stderr),
-        integer(ended.stdout_bytes),
-        integer(ended.stderr_bytes),
-        failed_items,
-    ])?;
+    connection.execute(
+        sql,
+        params![
+            integer(ended.run.task.0),
+            integer(ended.run.item),
+            result,
+            again.map(|(_, due_ms)| due_ms),
+            again.map(|(failures, _)| failures),
+            serde_json::to_string(&ended.outcome)?,
+            ended.started_at.as_millisecond(),
+            integer(ended.duration_us),
+            integer(ended.cpu_us),
+            integer(ended.memory_bytes_max),
+            bytes(&ended.stdout),
+            bytes(&ended.stderr),
+            integer(ended.stdout_bytes),
+            integer(ended.stderr_bytes),
+            failed_items,
+        ],
+    )?;
     Ok(())
 }
 
@@ -153,51 +153,47 @@ pub(crate) fn insert_worker(
     silence_max_ms: u64,
 ) -> Result<(), Fault> {
     let sql = "INSERT INTO worker (id, attach, patience_ms) VALUES (?1, ?2, ?3)";
-    let row = params![integer(id.0), serde_json::to_string(attach)?, integer(silence_max_ms)];
-    connection.prepare_cached(sql)?.execute(row)?;
+    connection.execute(sql, params![id.0, serde_json::to_string(attach)?, silence_max_ms])?;
     set_fact(connection, "last_worker", integer(id.0))
 }
 
-pub(crate) fn set_fact(connection: &Connection, name: &str, value: impl ToSql) -> Result<(), Fault> {
-    let mut statement = connection.prepare_cached(
-        "INSERT INTO fact (name, value) VALUES (?1, ?2) ON CONFLICT (name) DO UPDATE SET value = ?2 WHERE value IS NOT ?2",
-    )?;
-    statement.execute(params![name, value])?;
-    Ok(())
+pub(crate) fn set_fact(connection: &Connection, name: &str, value: impl ToParameter) -> Result<(), Fault> {
+    let sql = "INSERT INTO fact (name, value) VALUES (?1, ?2)
+               ON CONFLICT (name) DO UPDATE SET value = excluded.value WHERE fact.value IS DISTINCT FROM excluded.value";
+    Ok(connection.execute(sql, params![name, value])?)
 }
 
-pub(crate) fn fact<T: rusqlite::types::FromSql>(connection: &Connection, name: &str) -> Result<Option<T>, Fault> {
-    let mut statement = connection.prepare_cached("SELECT value FROM fact WHERE name = ?1")?;
-    Ok(statement.query_row([name], |row| row.get(0)).optional()?)
+pub(crate) fn fact<T: FromValue>(connection: &Connection, name: &str) -> Result<Option<T>, Fault> {
+    let row = connection.first("SELECT value FROM fact WHERE name = ?1", params![name])?;
+    Ok(row.map(|row| row.get(0)).transpose()?)
 }
 
 pub(crate) fn remember_request(connection: &Connection, key: &Key, tasks: &TaskSet, now_ms: i64) -> Result<(), Fault> {
     let sql = "INSERT INTO request (key, digest, tasks, forget_ms) VALUES (?1, ?2, ?3, ?4)";
-    let row = params![key.text, key.digest, tasks.to_string(), now_ms + integer(KEEP_MS)];
-    connection.prepare_cached(sql)?.execute(row)?;
+    connection.execute(sql, params![key.text, key.digest, tasks.to_string(), now_ms + integer(KEEP_MS)])?;
     Ok(())
 }
 
 /// The tasks of an earlier request with this key, and whether the request was the same.
 pub(crate) fn find_request(connection: &Connection, key: &Key) -> Result<Option<(TaskSet, bool)>, Fault> {
-    let sql = "SELECT tasks, digest IS NULL OR digest = ?2 FROM request WHERE key = ?1";
-    let mut statement = connection.prepare_cached(sql)?;
-    let found = statement.query_row(params![key.text, key.digest], |row| Ok((row.get::<_, String>(0)?, row.get(1)?)));
+    let sql = "SELECT tasks, digest FROM request WHERE key = ?1";
+    let Some(row) = connection.first(sql, params![key.text])? else { return Ok(None) };
+    let is_same = row.get::<Option<Vec<u8>>>(1)?.is_none_or(|digest| digest == key.digest);
     // A request without tasks has left an empty text, which is no list of numbers.
-    Ok(found.optional()?.map(|(tasks, is_same)| (tasks.parse().unwrap_or_default(), is_same)))
+    Ok(Some((row.text(0)?.parse().unwrap_or_default(), is_same)))
 }
 
 /// Makes the unsuccessful items of an ended task wait again. Returns whether the task exists.
 pub(crate) fn reopen(connection: &Connection, id: TaskId, now_ms: i64) -> Result<bool, Fault> {
+    let sql = "SELECT spec FROM task WHERE id = ?1 AND state != 'succeeded'";
+    let Some(row) = connection.first(sql, params![id.0])? else { return Ok(false) };
     // Its deadline would end it again immediately.
-    let sql = "UPDATE task SET state = NULL, ending = NULL, reason = NULL, ended_ms = NULL, forget_ms = NULL,
-               spec = json_remove(spec, '$.deadline')
-               WHERE id = ?1 AND state IS NOT NULL AND state != 'succeeded'";
-    if connection.prepare_cached(sql)?.execute([integer(id.0)])? == 0 {
-        return Ok(false);
-    }
+    let spec = TaskSpec { deadline: None, ..serde_json::from_str(row.text(0)?)? };
+    let sql = "UPDATE task SET state = NULL, ending = NULL, reason = NULL, ended_ms = NULL, forget_ms = NULL, spec = ?2
+               WHERE id = ?1";
+    connection.execute(sql, params![id.0, serde_json::to_string(&spec)?])?;
     let sql = "UPDATE item SET result = NULL, worker = NULL, due_ms = ?2, failures = 0 WHERE task = ?1 AND result != 1";
-    connection.prepare_cached(sql)?.execute(params![integer(id.0), now_ms])?;
+    connection.execute(sql, params![id.0, now_ms])?;
     Ok(true)
 }
 
@@ -205,25 +201,27 @@ pub(crate) fn reopen(connection: &Connection, id: TaskId, now_ms: i64) -> Result
 pub(crate) fn forget(connection: &Connection, now_ms: i64) -> Result<(Vec<TaskId>, bool), Fault> {
     const TASKS: usize = 2000;
     const ITEMS: usize = 5000;
-    connection.prepare_cached("DELETE FROM request WHERE forget_ms <= ?1")?.execute([now_ms])?;
-    let mut statement =
-        connection.prepare_cached("SELECT id FROM task WHERE forget_ms <= ?1 ORDER BY forget_ms LIMIT ?2")?;
-    let ids: Vec<i64> =
-        statement.query_map((now_ms, integer(TASKS as u64)), |row| row.get(0))?.collect::<Result<_, _>>()?;
+    connection.execute("DELETE FROM request WHERE forget_ms <= ?1", params![now_ms])?;
+    let sql = "SELECT id, total FROM task WHERE forget_ms <= ?1 ORDER BY forget_ms LIMIT ?2";
+    let tasks = connection.query(sql, params![now_ms, TASKS as u64])?;
     let mut forgotten = Vec::new();
     let mut left = ITEMS;
-    for id in &ids {
-        let sql = "DELETE FROM item WHERE task = ?1 AND item IN (SELECT item FROM item WHERE task = ?1 LIMIT ?2)";
-        let removed = connection.prepare_cached(sql)?.execute(params![id, integer(left as u64)])?;
-        left -= removed;
-        if left == 0 {
-            return Ok((forgotten, true));
+    for task in &tasks {
+        let (id, total): (i64, i64) = (task.get(0)?, task.get(1)?);
+        if total <= 1 {
+            // The number of rows is not worth waiting for a server.
+            connection.execute("DELETE FROM item WHERE task = ?1", params![id])?;
+        } else {
+            let sql = "DELETE FROM item WHERE task = ?1 AND item IN (SELECT item FROM item WHERE task = ?1 LIMIT ?2)";
+            left -= connection.change(sql, params![id, left as u64])?;
+            if left == 0 {
+                return Ok((forgotten, true));
+            }
         }
-        connection.prepare_cached("DELETE FROM task WHERE id = ?1")?.execute([id])?;
-        forgotten.push(TaskId(natural(*id)));
+        connection.execute("DELETE FROM task WHERE id = ?1", params![id])?;
+        forgotten.push(TaskId(natural(id)));
     }
-    let is_more = ids.len() == TASKS;
-    Ok((forgotten, is_more))
+    Ok((forgotten, tasks.len() == TASKS))
 }
 
 pub(crate) fn state(text: &str) -> Result<TaskState, Fault> {

@@ -1,16 +1,16 @@
 //! Submits recurring tasks by their schedules.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 
 use muster_queue::{Due, Now, Overlap, Schedule};
 use muster_queue_port::QueueError;
+use muster_sql::{Connection, Row, params};
 use muster_task::{ScheduleRequest, TaskId, TaskSet, TaskSpec, TaskState};
 use muster_types::Timestamp;
-use rusqlite::{Connection, OptionalExtension as _, params};
 
 use crate::driver::Driver;
 use crate::error::Fault;
+use crate::place::{Place, QUEUE, QUEUE_FILE};
 use crate::request::Submission;
 use crate::rows::{fact, integer, natural, set_fact, state};
 
@@ -66,6 +66,10 @@ struct TooMany;
 #[error("this schedule belongs to cluster {0}: change its file, and run `muster up`")]
 struct OfCluster(String);
 
+#[derive(Debug, thiserror::Error)]
+#[error("`@reboot` has no meaning for a queue in PostgreSQL, which belongs to no machine")]
+struct NoMachine;
+
 impl Schedules {
     pub(crate) fn load(connection: &Connection) -> Result<Self, Fault> {
         let mut schedules = Self::default();
@@ -85,14 +89,16 @@ impl Schedules {
         now: Now,
         boot_id: &str,
     ) -> Result<(), Fault> {
-        if fact::<String>(connection, BOOT)?.is_some_and(|known| known == boot_id) {
+        if connection.is_shared() || fact::<String>(connection, BOOT)?.is_some_and(|known| known == boot_id) {
             return Ok(());
         }
-        for (_, entry) in self.entries.values_mut().filter(|(schedule, _)| schedule.is_at_boot()) {
-            entry.next_ms = Some(now.wall_ms);
-            write(connection, entry)?;
-        }
-        set_fact(connection, BOOT, boot_id)
+        connection.transaction(muster_store::Durability::PowerFailure, || {
+            for (_, entry) in self.entries.values_mut().filter(|(schedule, _)| schedule.is_at_boot()) {
+                entry.next_ms = Some(now.wall_ms);
+                write(connection, entry)?;
+            }
+            set_fact(connection, BOOT, boot_id)
+        })
     }
 
     pub(crate) fn wait_ms(&self, now: Now) -> Option<u64> {
@@ -146,6 +152,9 @@ impl Schedules {
             Ok(schedule) => schedule,
             Err(error) => return Ok(Err(QueueError::Refused(error))),
         };
+        if schedule.is_at_boot() && connection.is_shared() {
+            return Ok(Err(QueueError::Refused(NoMachine.into())));
+        }
         if self.entries.len() >= SCHEDULES_MAX && !self.entries.contains_key(&entry.name) {
             return Ok(Err(QueueError::Refused(TooMany.into())));
         }
@@ -168,7 +177,7 @@ impl Schedules {
     }
 
     fn delete(&mut self, connection: &Connection, name: &str) -> Result<Option<ScheduleEntry>, Fault> {
-        connection.prepare_cached("DELETE FROM schedule WHERE name = ?1")?.execute([name])?;
+        connection.execute("DELETE FROM schedule WHERE name = ?1", params![name])?;
         Ok(self.entries.remove(name).map(|(_, entry)| entry))
     }
 }
@@ -211,49 +220,52 @@ fn parse(entry: &ScheduleEntry) -> Result<Schedule, Box<dyn std::error::Error + 
 }
 
 fn write(connection: &Connection, entry: &ScheduleEntry) -> Result<(), Fault> {
-    let mut statement = connection.prepare_cached(
-        "INSERT OR REPLACE INTO schedule (name, cron, overlap, spec, next_ms, last_task, delay_ms, deadline_ms, cluster)
-         VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)",
-    )?;
+    let sql = "INSERT INTO schedule (name, cron, overlap, spec, next_ms, last_task, delay_ms, deadline_ms, cluster)
+         VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)";
     let ScheduleEntry { name, schedule, cluster, next_ms, last_task } = entry;
     let ScheduleRequest { cron, overlap, delay_ms, deadline_ms, task } = schedule;
     let [last_task, delay_ms, deadline_ms] =
         [last_task.map(|task| task.0), *delay_ms, *deadline_ms].map(|number| number.map(integer));
     let spec = serde_json::to_string(task)?;
-    statement.execute(params![name, cron, overlap, spec, next_ms, last_task, delay_ms, deadline_ms, cluster])?;
+    connection.execute("DELETE FROM schedule WHERE name = ?1", params![name])?;
+    connection.execute(sql, params![name, cron, overlap, spec, next_ms, last_task, delay_ms, deadline_ms, cluster])?;
     Ok(())
 }
 
 pub(crate) fn read(connection: &Connection) -> Result<Vec<ScheduleEntry>, Fault> {
-    let mut statement = connection.prepare_cached(
-        "SELECT name, cron, overlap, spec, next_ms, last_task, delay_ms, deadline_ms, cluster FROM schedule ORDER BY name",
-    )?;
-    let entries = statement.query_and_then((), |row| {
-        let number = |column: usize| row.get::<_, Option<i64>>(column).map(|number| number.map(natural));
-        let (cron, overlap, task) = (row.get(1)?, row.get(2)?, serde_json::from_str(&row.get::<_, String>(3)?)?);
-        let schedule = ScheduleRequest { cron, overlap, delay_ms: number(6)?, deadline_ms: number(7)?, task };
-        let (name, next_ms, last_task) = (row.get(0)?, row.get(4)?, number(5)?.map(TaskId));
-        Ok::<_, Fault>(ScheduleEntry { name, schedule, cluster: row.get(8)?, next_ms, last_task })
-    })?;
-    entries.collect()
+    let sql = "SELECT name, cron, overlap, spec, next_ms, last_task, delay_ms, deadline_ms, cluster FROM schedule ORDER BY name";
+    connection.query(sql, &[])?.iter().map(entry_of).collect()
 }
 
-/// The schedules of the queue in this folder, which another process may be running. Each comes with the result of its last task,
-/// if that has ended and is still known.
-pub fn stored_schedules(folder: &Path) -> Result<Vec<(ScheduleEntry, Option<TaskState>)>, QueueError> {
-    let path = folder.join(crate::DATABASE);
-    if !path.try_exists().map_err(Fault::from)? {
-        return Ok(Vec::new());
-    }
-    let connection = muster_sqlite::existing(&path).map_err(|error| QueueError::Disk(error.into()))?;
-    if muster_sqlite::version_of(&connection).map_err(Fault::from)?.0 < VERSION_WITH_CLUSTERS {
+fn entry_of(row: &Row) -> Result<ScheduleEntry, Fault> {
+    let number = |column: usize| row.get::<Option<i64>>(column).map(|number| number.map(natural));
+    let (cron, overlap, task) = (row.get(1)?, row.get(2)?, serde_json::from_str(row.text(3)?)?);
+    let schedule = ScheduleRequest { cron, overlap, delay_ms: number(6)?, deadline_ms: number(7)?, task };
+    let (name, next_ms, last_task) = (row.get(0)?, row.get(4)?, number(5)?.map(TaskId));
+    Ok(ScheduleEntry { name, schedule, cluster: row.get(8)?, next_ms, last_task })
+}
+
+/// The schedules of a queue that another process may be running. Each comes with the result of its last task, if that has ended
+/// and is still known.
+pub fn stored_schedules(place: &Place) -> Result<Vec<(ScheduleEntry, Option<TaskState>)>, QueueError> {
+    let connection = match place {
+        Place::Server(_) => place.connect()?,
+        Place::Folder(folder) if folder.join(QUEUE_FILE).try_exists().map_err(Fault::from)? => {
+            Connection::existing(&folder.join(QUEUE_FILE), &QUEUE).map_err(|error| QueueError::Disk(error.into()))?
+        }
+        Place::Folder(_) => return Ok(Vec::new()),
+    };
+    let version = connection.file().map(muster_sql::version_of).transpose().map_err(Fault::from)?;
+    if version.is_some_and(|(version, _)| version < VERSION_WITH_CLUSTERS) {
         return Ok(Vec::new());
     }
     let with_result = |entry: ScheduleEntry| -> Result<_, Fault> {
-        let mut statement = connection.prepare_cached("SELECT state FROM task WHERE id = ?1 AND state IS NOT NULL")?;
-        let task = entry.last_task.map(|task| integer(task.0));
-        let result: Option<String> = statement.query_row([task], |row| row.get(0)).optional()?;
-        Ok((entry, result.as_deref().map(state).transpose()?))
+        let sql = "SELECT state FROM task WHERE id = ?1 AND state IS NOT NULL";
+        let result = match connection.first(sql, params![entry.last_task.map(|task| task.0)])? {
+            Some(row) => Some(state(row.text(0)?)?),
+            None => None,
+        };
+        Ok((entry, result))
     };
     Ok(read(&connection)?.into_iter().map(with_result).collect::<Result<_, _>>()?)
 }

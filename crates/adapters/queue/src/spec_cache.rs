@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use muster_sql::Connection;
 use muster_task::{Items, TaskId, TaskSpec};
-use rusqlite::Connection;
 
 use crate::error::Fault;
 use crate::rows::Text;

@@ -1,5 +1,6 @@
-//! Tests the queue on a real disk, with simulated workers.
+//! Tests the queue on a real disk and on a real server, with simulated workers.
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -10,16 +11,64 @@ use muster_task::{
     Attach, Ended, Exchange, Items, Outcome, Output, OutputChunk, Reply, Resources, RunId, Stream, TaskId, TaskSet,
     TaskSpec, TaskState, WorkerId,
 };
+use muster_testkit::Postgres;
 use muster_types::Timestamp;
 use parking_lot::Mutex;
 use tempfile::TempDir;
 
-use crate::{Filter, ScheduleEntry, Submission, TaskQueue};
+use crate::{Filter, Place, ScheduleEntry, Submission, TaskQueue};
 
 const START_MS: i64 = 1_700_000_000_000;
 
+thread_local! {
+    /// Whether the test of this thread uses a server.
+    static IS_SHARED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Runs the tests again that do not depend on the boots of a machine.
+macro_rules! on_postgres {
+    ($($test:ident,)*) => {
+        mod on_postgres {$(
+            #[test]
+            fn $test() {
+                super::IS_SHARED.set(true);
+                super::$test();
+            }
+        )*
+
+            #[tokio::test]
+            async fn workers_keep_their_runs_through_an_outage_and_on_another_machine() {
+                super::IS_SHARED.set(true);
+                super::outlast_an_outage().await;
+            }
+        }
+    };
+}
+
+on_postgres! {
+    a_task_goes_from_its_sender_to_a_worker_and_its_result_back,
+    a_restart_changes_nothing_for_workers,
+    a_worker_keeps_its_granted_lease_when_the_next_start_has_a_shorter_one,
+    nothing_is_given_to_a_worker_that_went_away_while_it_waited,
+    several_tasks_are_accepted_together_or_not_at_all,
+    failed_tasks_are_run_again_with_what_succeeded_kept,
+    a_waiting_worker_hears_of_work_and_of_its_own_later_request,
+    output_is_kept_once_however_often_it_comes,
+    a_client_cannot_act_for_the_worker_of_another,
+    other_programs_know_tasks_by_their_long_names,
+    other_programs_get_all_of_a_long_output,
+    schedules_of_clusters_wait_for_their_list_and_leave_those_of_users_alone,
+    schedules_submit_when_they_are_due,
+    a_bulk_request_does_not_delay_others,
+    a_text_is_cut_between_letters_and_says_so,
+    a_worker_that_leaves_is_not_taken_for_a_free_one,
+    workers_that_claim_any_number_of_cpus_do_not_stop_the_queue,
+    a_request_without_tasks_can_be_repeated_with_its_key,
+    no_input_makes_the_database_fail,
+}
+
 struct Bench {
-    folder: TempDir,
+    place: Place,
     passed_ms: Arc<AtomicU64>,
     queue: Option<TaskQueue>,
     turn: u64,
@@ -27,13 +76,19 @@ struct Bench {
     settings: Settings,
     /// While it is locked, the queue does nothing.
     gate: Arc<Mutex<()>>,
+    postgres: Option<Postgres>,
+    _folder: TempDir,
 }
 
 impl Bench {
     fn new() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let (passed_ms, settings) = (Arc::new(AtomicU64::new(0)), Settings::default());
-        let mut bench = Self { folder, passed_ms, queue: None, turn: 0, seen: 0, settings, gate: Arc::default() };
+        let (postgres, gate) = (IS_SHARED.get().then(Postgres::start), Arc::default());
+        let place =
+            postgres.as_ref().map_or_else(|| Place::Folder(folder.path().to_owned()), |it| Place::Server(it.open()));
+        let mut bench =
+            Self { place, passed_ms, queue: None, turn: 0, seen: 0, settings, gate, postgres, _folder: folder };
         bench.open("boot 1");
         bench
     }
@@ -46,7 +101,7 @@ impl Bench {
             let steady_ms = passed.load(Ordering::Relaxed);
             Now { steady_ms, wall_ms: START_MS + i64::try_from(steady_ms).unwrap() }
         };
-        let queue = TaskQueue::open_with(self.folder.path(), self.settings.clone(), Arc::new(clock), boot.to_owned());
+        let queue = TaskQueue::open_with(self.place.clone(), self.settings.clone(), Arc::new(clock), boot.to_owned());
         self.queue = Some(queue.unwrap());
     }
 
@@ -364,8 +419,8 @@ async fn a_bulk_request_does_not_delay_others() {
     let left = bench.queue().list(Filter::default(), 9).await.unwrap();
     assert_eq!(left.iter().map(|task| task.id.0).collect::<Vec<_>>(), [12_001]);
     assert_eq!(bench.queue().progress(all).await.unwrap().tasks, 0);
-    let file = muster_sqlite::open(&bench.folder.path().join("tasks.db"), crate::FILE).unwrap();
-    let rows = || file.query_row("SELECT count(*) FROM task", (), |row| row.get::<_, i64>(0)).unwrap();
+    let database = bench.place.connect().unwrap();
+    let rows = || database.one("SELECT count(*) FROM task", &[]).unwrap().get::<i64>(0).unwrap();
     muster_testkit::wait_for("the tasks to be removed", Duration::from_secs(40), || (rows() == 1).then_some(()));
 }
 
@@ -433,4 +488,51 @@ async fn a_request_without_tasks_can_be_repeated_with_its_key() {
         let batch = Submission::new(Vec::new(), Some("nothing".to_owned())).unwrap();
         assert!(bench.queue().submit(batch).await.unwrap().is_empty());
     }
+}
+
+#[tokio::test]
+async fn no_input_makes_the_database_fail() {
+    let mut bench = Bench::new();
+    let name = "a\u{1}b";
+    let task = TaskSpec { keep_ms: Some(u64::MAX), ..spec("true") };
+    let key: String = (0..2000_u32).map(|number| format!("{:x}\0", number.wrapping_mul(2_654_435_761))).collect();
+    let submit = || Submission::new(vec![task.clone()], Some(key.clone())).unwrap();
+    let ids = bench.queue().submit(submit()).await.unwrap();
+    assert_eq!(bench.queue().submit(submit()).await.unwrap(), ids);
+    let total = Resources { cpu_milli: 2000, ..Resources::default() };
+    let worker =
+        bench.queue().attach(&Attach { name: format!("{name}\0"), total, ..Attach::default() }).await.unwrap().worker;
+    let run = bench.exchange(worker, Vec::new()).await.unwrap().runs[0].id;
+    bench.exchange(worker, vec![ended(run, 0, "\0")]).await.unwrap();
+    let view = bench.view(1).await;
+    assert_eq!((view.state, view.worker), (TaskState::Succeeded, Some(format!("{name}\0"))));
+    let beyond = Filter { ids: Some([TaskId(u64::MAX - 1)].into_iter().collect()), ..Filter::default() };
+    assert!(bench.queue().list(beyond, 9).await.unwrap().is_empty());
+}
+
+async fn outlast_an_outage() {
+    let mut bench = Bench::new();
+    bench.submit(vec![spec("true")]).await;
+    let worker = bench.worker().await;
+    let run = bench.exchange(worker, Vec::new()).await.unwrap().runs[0].id;
+    bench.postgres.as_mut().unwrap().stop();
+    for _ in 0..3 {
+        assert!(matches!(
+            bench.exchange(worker, Vec::new()).await,
+            Err(QueueError::Disk(_) | QueueError::Unavailable(_))
+        ));
+        bench.passed_ms.fetch_add(40_000, Ordering::Relaxed);
+    }
+    assert!(matches!(bench.exchange(worker, Vec::new()).await, Err(QueueError::Disk(_))));
+    assert!(bench.queue().stats().await.is_err());
+    bench.postgres.as_mut().unwrap().start_again();
+    muster_testkit::wait_for("the connection", muster_testkit::PATIENCE, || {
+        bench.place.connect().ok()?.one("SELECT 1", &[]).ok()
+    });
+    bench.passed_ms.fetch_add(1000, Ordering::Relaxed);
+    bench.exchange(worker, Vec::new()).await.unwrap();
+    bench.open("boot of another machine");
+    bench.exchange(worker, vec![ended(run, 0, "")]).await.unwrap();
+    let view = bench.view(1).await;
+    assert_eq!((view.state, view.attempts), (TaskState::Succeeded, 1));
 }

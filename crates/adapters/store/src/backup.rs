@@ -5,7 +5,7 @@ use std::io::{self, Read as _, Write as _};
 use std::path::Path;
 
 use fs_err::os::unix::fs::OpenOptionsExt as _;
-use muster_sqlite::{Cause, existing, open_error};
+use muster_sql::{Cause, existing, open_error};
 use muster_store::StoreError;
 use rusqlite::{Connection, OpenFlags, params};
 
@@ -91,15 +91,6 @@ pub fn extract_queue(backup: &Path, to: &Path) -> Result<bool, StoreError> {
         file.write_all(&part.map_err(sql(backup))?).map_err(unwritable)?;
     }
     file.sync_all().map(|()| true).map_err(unwritable)
-}
-
-/// Whether a task queue exists, and contains tasks or schedules.
-pub fn queue_has_entries(path: &Path) -> Result<bool, StoreError> {
-    if !path.exists() {
-        return Ok(false);
-    }
-    let query = "SELECT EXISTS (SELECT 1 FROM task) OR EXISTS (SELECT 1 FROM schedule)";
-    existing(path)?.query_row(query, (), |row| row.get(0)).map_err(sql(path))
 }
 
 fn sql(path: &Path) -> impl Fn(rusqlite::Error) -> StoreError {

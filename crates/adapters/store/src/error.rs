@@ -1,13 +1,13 @@
-//! Translates errors of `SQLite` into those of the store.
+//! Translates errors of the databases into those of the store.
 
-use muster_sqlite::{Cause, DAMAGED};
+use muster_sql::DAMAGED;
 use muster_store::StoreError;
 
 /// An error inside one request.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Fault {
-    #[error("the database failed")]
-    Sql(#[from] rusqlite::Error),
+    #[error(transparent)]
+    Sql(#[from] muster_sql::Error),
     #[error("{DAMAGED}")]
     Json(#[from] serde_json::Error),
     #[error("the number {0} is out of range for the state")]
@@ -16,11 +16,17 @@ pub(crate) enum Fault {
     Store(#[from] StoreError),
 }
 
+impl From<rusqlite::Error> for Fault {
+    fn from(error: rusqlite::Error) -> Self {
+        Self::Sql(error.into())
+    }
+}
+
 impl Fault {
     pub(crate) fn during(self, operation: &'static str) -> StoreError {
         match self {
             Self::Store(error) => error,
-            Self::Sql(error) => StoreError::Io { operation, source: Box::new(Cause::of(error)) },
+            Self::Sql(error) => error.during(operation),
             other => StoreError::Io { operation, source: Box::new(other) },
         }
     }

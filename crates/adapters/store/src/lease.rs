@@ -1,11 +1,13 @@
 //! The lease of a cluster: ensures a single writer, with a fencing number that only grows.
 
-use muster_store::{Lease, LeaseHolder, StoreError};
+use muster_sql::{Connection, Server, params};
+use muster_store::{Durability, Lease, LeaseHolder, StoreError};
 use muster_types::{ClusterName, Generation, SignedDuration, Timestamp};
-use rusqlite::{Connection, OptionalExtension as _, params};
+use serde::{Deserialize, Serialize};
 
 use crate::error::Fault;
-use crate::rows::{integer, natural};
+use crate::rows::{integer, natural, parse};
+use crate::schema::RECORDS;
 
 /// Leases are renewed while their holder is running, so a long one only means a long wait after a crash.
 const TTL_MS_MAX: u64 = 24 * 60 * 60 * 1000;
@@ -13,7 +15,25 @@ const TTL_MS_MAX: u64 = 24 * 60 * 60 * 1000;
 struct Row {
     generation: Generation,
     /// `None` for a released lease; the row keeps its number.
-    held: Option<Lease>,
+    held: Option<Held>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Held {
+    /// Its times are by the clock of its holder.
+    #[serde(flatten)]
+    lease: Lease,
+    /// Only in a shared database, whose users may have different clocks and equal host names.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    shared: Option<SharedTerms>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct SharedTerms {
+    /// By the clock of the database.
+    expires_ms: i64,
+    /// The processes among which the holder's id is valid, if that is known.
+    namespace: Option<String>,
 }
 
 /// Called first in every write: a writer that lost its lease must not modify what its successor works on.
@@ -28,13 +48,14 @@ pub(crate) fn acquire(
     ttl_ms: u64,
     now: Timestamp,
 ) -> Result<Lease, Fault> {
-    let row = find(connection, cluster)?;
+    let (row, shared_ms) = (find(connection, cluster)?, connection.shared_clock_ms()?);
     let last = row.as_ref().map_or(0, |row| row.generation.0);
-    if let Some(lease) = row.and_then(|row| row.held)
-        && !is_free(&lease, &holder, now)
+    if let Some(held) = row.and_then(|row| row.held)
+        && !held.is_free(&holder, now, shared_ms)
     {
-        return Err(StoreError::Leased { lease: Box::new(lease) }.into());
+        return Err(StoreError::Leased { lease: Box::new(held.lease) }.into());
     }
+    let terms = |now_ms: i64| SharedTerms { expires_ms: now_ms + limited(ttl_ms), namespace: namespace() };
     let lease = Lease {
         cluster: cluster.clone(),
         generation: Generation(last + 1),
@@ -42,8 +63,7 @@ pub(crate) fn acquire(
         acquired_at: now,
         expires_at: end(now, ttl_ms),
     };
-    write(connection, &lease)?;
-    Ok(lease)
+    write(connection, Held { lease, shared: shared_ms.map(terms) })
 }
 
 pub(crate) fn generation(connection: &Connection, cluster: &ClusterName) -> Result<Generation, Fault> {
@@ -51,18 +71,19 @@ pub(crate) fn generation(connection: &Connection, cluster: &ClusterName) -> Resu
 }
 
 pub(crate) fn renew(connection: &Connection, lease: &Lease, ttl_ms: u64, now: Timestamp) -> Result<Lease, Fault> {
-    let found = held(connection, &lease.cluster, lease.generation)?;
+    let mut found = held(connection, &lease.cluster, lease.generation)?;
     // A delayed response to an early renewal must not shorten the lease after a later one.
-    let renewed = Lease { expires_at: end(now, ttl_ms).max(found.expires_at), ..found };
-    write(connection, &renewed)?;
-    Ok(renewed)
+    found.lease.expires_at = found.lease.expires_at.max(end(now, ttl_ms));
+    if let (Some(terms), Some(now_ms)) = (&mut found.shared, connection.shared_clock_ms()?) {
+        terms.expires_ms = terms.expires_ms.max(now_ms + limited(ttl_ms));
+    }
+    write(connection, found)
 }
 
 pub(crate) fn raise(connection: &Connection, lease: &Lease, newest: Generation) -> Result<Lease, Fault> {
-    let found = held(connection, &lease.cluster, lease.generation)?;
-    let raised = Lease { generation: found.generation.max(Generation(newest.0.saturating_add(1))), ..found };
-    write(connection, &raised)?;
-    Ok(raised)
+    let mut found = held(connection, &lease.cluster, lease.generation)?;
+    found.lease.generation = found.lease.generation.max(Generation(newest.0.saturating_add(1)));
+    write(connection, found)
 }
 
 /// Releasing twice is allowed; releasing a lease that another process holds now is not.
@@ -71,9 +92,48 @@ pub(crate) fn release(connection: &Connection, lease: &Lease) -> Result<(), Faul
     if row.is_none_or(|row| row.generation != lease.generation) {
         return Err(fenced(&lease.cluster, lease.generation));
     }
-    let mut statement = connection.prepare_cached("UPDATE lease SET holder = NULL WHERE cluster = ?1")?;
-    statement.execute([lease.cluster.as_str()])?;
-    Ok(())
+    Ok(connection.execute("UPDATE lease SET holder = NULL WHERE cluster = ?1", params![lease.cluster.as_str()])?)
+}
+
+/// The leases that the process `me` could not take.
+pub fn held_leases(connection: &Connection, me: &LeaseHolder) -> Result<Vec<Lease>, StoreError> {
+    let shared_ms = connection.shared_clock_ms()?;
+    let all = unreleased(connection).map_err(|fault| fault.during("read the leases"))?;
+    Ok(all.into_iter().filter(|held| !held.is_free(me, Timestamp::now(), shared_ms)).map(|held| held.lease).collect())
+}
+
+/// For a process that is about to end, which other machines cannot see.
+pub fn release_own_leases(server: &Server, me: &LeaseHolder) -> Result<(), StoreError> {
+    let connection = server.connection(&RECORDS)?;
+    let release_all = || -> Result<(), Fault> {
+        for held in unreleased(&connection)? {
+            if held.is_visible() && (held.lease.holder.pid, held.lease.holder.start_ticks) == (me.pid, me.start_ticks) {
+                connection.transaction(Durability::ProcessCrash, || release(&connection, &held.lease))?;
+            }
+        }
+        Ok(())
+    };
+    release_all().map_err(|fault| fault.during("release a lease"))
+}
+
+impl Held {
+    fn is_free(&self, wanted_by: &LeaseHolder, now: Timestamp, shared_ms: Option<i64>) -> bool {
+        let Some((terms, now_ms)) = self.shared.as_ref().zip(shared_ms) else {
+            return is_free(&self.lease, wanted_by, now);
+        };
+        let LeaseHolder { pid, start_ticks, .. } = self.lease.holder;
+        now_ms >= terms.expires_ms || (self.is_visible() && !muster_sys::process::is_alive(pid, start_ticks))
+    }
+
+    /// Whether this process can look up the holder of a lease in a shared database.
+    fn is_visible(&self) -> bool {
+        self.shared.as_ref().is_some_and(|terms| terms.namespace.is_some() && terms.namespace == namespace())
+            && muster_sys::process::boot_id().is_ok_and(|boot_id| boot_id == self.lease.holder.boot_id)
+    }
+}
+
+fn namespace() -> Option<String> {
+    muster_sys::process::pid_namespace().ok()
 }
 
 /// A lease is free if it has expired, if its holder was a process of this boot of this host and has ended, or if this
@@ -94,34 +154,36 @@ pub(crate) fn is_free(lease: &Lease, wanted_by: &LeaseHolder, now: Timestamp) ->
     here && !muster_sys::process::is_alive(holder.pid, holder.start_ticks)
 }
 
-fn held(connection: &Connection, cluster: &ClusterName, under: Generation) -> Result<Lease, Fault> {
+fn held(connection: &Connection, cluster: &ClusterName, under: Generation) -> Result<Held, Fault> {
     let row = find(connection, cluster)?.filter(|row| row.generation == under);
     row.and_then(|row| row.held).ok_or_else(|| fenced(cluster, under))
 }
 
 fn find(connection: &Connection, cluster: &ClusterName) -> Result<Option<Row>, Fault> {
-    let mut statement = connection.prepare_cached("SELECT generation, holder FROM lease WHERE cluster = ?1")?;
-    let row = statement
-        .query_row([cluster.as_str()], |row| Ok((row.get::<_, i64>(0)?, row.get::<_, Option<String>>(1)?)))
-        .optional()?;
-    let Some((generation, held)) = row else { return Ok(None) };
-    let held = held.map(|text| serde_json::from_str(&text)).transpose()?;
-    Ok(Some(Row { generation: Generation(natural(generation)?), held }))
+    let sql = "SELECT generation, holder FROM lease WHERE cluster = ?1";
+    let Some(row) = connection.first(sql, params![cluster.as_str()])? else { return Ok(None) };
+    let held = row.get::<Option<String>>(1)?.map(|text| serde_json::from_str(&text)).transpose()?;
+    Ok(Some(Row { generation: Generation(natural(row.get(0)?)?), held }))
 }
 
-fn write(connection: &Connection, lease: &Lease) -> Result<(), Fault> {
-    let mut statement = connection.prepare_cached(
-        "INSERT INTO lease (cluster, generation, holder) VALUES (?1, ?2, ?3)
-         ON CONFLICT (cluster) DO UPDATE SET generation = excluded.generation, holder = excluded.holder",
-    )?;
-    let text = serde_json::to_string(lease)?;
-    statement.execute(params![lease.cluster.as_str(), integer(lease.generation.0)?, text])?;
-    Ok(())
+fn unreleased(connection: &Connection) -> Result<Vec<Held>, Fault> {
+    connection.query("SELECT holder FROM lease WHERE holder IS NOT NULL", &[])?.iter().map(parse).collect()
+}
+
+fn write(connection: &Connection, held: Held) -> Result<Lease, Fault> {
+    let sql = "INSERT INTO lease (cluster, generation, holder) VALUES (?1, ?2, ?3)
+               ON CONFLICT (cluster) DO UPDATE SET generation = excluded.generation, holder = excluded.holder";
+    let (text, lease) = (serde_json::to_string(&held)?, held.lease);
+    connection.execute(sql, params![lease.cluster.as_str(), integer(lease.generation.0)?, text])?;
+    Ok(lease)
+}
+
+fn limited(ttl_ms: u64) -> i64 {
+    i64::try_from(ttl_ms.min(TTL_MS_MAX)).expect("a day in milliseconds")
 }
 
 fn end(now: Timestamp, ttl_ms: u64) -> Timestamp {
-    let ttl = i64::try_from(ttl_ms.min(TTL_MS_MAX)).expect("a day in milliseconds");
-    now.checked_add(SignedDuration::from_millis(ttl)).unwrap_or(Timestamp::MAX)
+    now.checked_add(SignedDuration::from_millis(limited(ttl_ms))).unwrap_or(Timestamp::MAX)
 }
 
 fn fenced(cluster: &ClusterName, held: Generation) -> Fault {

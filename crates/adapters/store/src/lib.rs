@@ -1,4 +1,4 @@
-//! The state store in an `SQLite` file: records of clusters, and leases that give each cluster a single writer.
+//! The state store in an `SQLite` file or in `PostgreSQL`: records of clusters, and leases that give each cluster a single writer.
 //!
 //! One thread owns the connection. Writes that wait at the same time share one transaction, so that a hundred nodes
 //! cost a few disk flushes and not a hundred. Each has its own savepoint, so that a failed write does not
@@ -7,18 +7,22 @@
 mod backup;
 mod change_watch;
 mod documents;
+pub mod encrypted_file;
 mod error;
 mod lease;
 mod old_format;
 mod rows;
+mod schema;
 mod store;
 mod worker;
 
-pub use backup::{KeptFile, add_queue, back_up, extract_queue, kept_files, queue_has_entries, snapshot};
+pub use backup::{KeptFile, add_queue, back_up, extract_queue, kept_files, snapshot};
 pub use change_watch::CommitWatcher;
-pub use documents::{SqliteDocuments, documents};
+pub use documents::{SqlDocuments, documents};
+pub use lease::{held_leases, release_own_leases};
 pub use old_format::leases_of_old_format;
-pub use store::{Clock, SqliteStore};
+pub use schema::{DOCUMENTS, DOCUMENTS_FILE, RECORDS};
+pub use store::{Clock, SqlStore};
 
 #[cfg(test)]
 mod tests;

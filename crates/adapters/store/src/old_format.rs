@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use muster_sqlite::{existing, version_of};
+use muster_sql::{existing, version_of};
 use muster_store::{Lease, LeaseHolder, StoreError};
 use muster_types::Timestamp;
 

@@ -1,41 +1,35 @@
 //! The shared handle to the state, and its implementation of the `Store` trait.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::JoinHandle;
 
 use async_trait::async_trait;
 use muster_api::Event;
-use muster_sqlite::{Cause, FileKind, open_error};
+use muster_sql::{Cause, Connection, Schema, Server, open_error};
 use muster_store::{
     ClusterRecord, Documents, Intent, IntentId, Lease, LeaseHolder, NodeRecord, Revision, Store, StoreError,
 };
 use muster_types::{ClusterName, Generation, NodeName, Timestamp};
-use rusqlite::Connection;
 use tokio::sync::mpsc;
 
+use crate::documents::SqlDocuments;
 use crate::error::Fault;
+use crate::schema::RECORDS;
 use crate::worker::{Kind, Request, Typed, WAITING_MAX};
 use crate::{lease, rows, worker};
-
-/// `Must`.
-const STATE: FileKind = FileKind {
-    application_id: 0x4d75_7374,
-    migrations: &[include_str!("../schema/1.sql"), include_str!("../schema/2.sql"), include_str!("../schema/3.sql")],
-};
 
 /// The clock for the expiry of leases.
 pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 
-/// The state in one file. Cheap to clone; the file is closed when the last clone goes.
+/// The state in one file, or on a server. Cheap to clone; a file is closed when the last clone goes.
 #[derive(Clone)]
-pub struct SqliteStore {
+pub struct SqlStore {
     shared: Arc<Shared>,
 }
 
 struct Shared {
-    path: PathBuf,
     documents: Documents,
     clock: Clock,
     /// `None` only while it is dropped.
@@ -44,7 +38,7 @@ struct Shared {
     transactions: Arc<AtomicU64>,
 }
 
-impl SqliteStore {
+impl SqlStore {
     /// Opens the file at `path`, and creates it with its folder if necessary. Blocks while another
     /// process has the file locked, for at most ten seconds.
     pub fn open(path: &Path) -> Result<Self, StoreError> {
@@ -53,31 +47,24 @@ impl SqliteStore {
 
     /// The same with the caller's clock.
     pub fn open_with_clock(path: &Path, clock: Clock) -> Result<Self, StoreError> {
-        let connection = muster_sqlite::open(path, STATE)?;
-        // Rendered documents contain secrets, so deleted data is overwritten.
-        let overwrite = connection.pragma_update(None, "secure_delete", "ON");
-        overwrite.map_err(|source| open_error(path, Cause::of(source)))?;
+        Self::start(open_file(path, &RECORDS)?, crate::documents::documents(path.parent().unwrap_or(path)), clock)
+    }
+
+    /// Leases expire by the clock of the server. `clock` gives only the times that their holders see.
+    pub fn on_server(server: &Server, clock: Clock) -> Result<Self, StoreError> {
+        Self::start(server.connection(&RECORDS)?, Documents::new(Arc::new(SqlDocuments::on_server(server))), clock)
+    }
+
+    fn start(connection: Connection, documents: Documents, clock: Clock) -> Result<Self, StoreError> {
         let (requests, waiting) = mpsc::channel(WAITING_MAX);
         let transactions = Arc::new(AtomicU64::new(0));
         let counter = Arc::clone(&transactions);
         let thread = std::thread::Builder::new()
             .name("muster-store".to_owned())
-            .spawn(move || worker::work(connection, waiting, &counter))
-            .map_err(|source| StoreError::Open { path: path.display().to_string(), source: Box::new(source) })?;
-        let documents = crate::documents::documents(path.parent().unwrap_or(path));
-        let shared = Shared {
-            path: path.to_owned(),
-            documents,
-            clock,
-            requests: Some(requests),
-            thread: Some(thread),
-            transactions,
-        };
+            .spawn(move || worker::work(&connection, waiting, &counter))
+            .map_err(|source| StoreError::Io { operation: "start a thread", source: Box::new(source) })?;
+        let shared = Shared { documents, clock, requests: Some(requests), thread: Some(thread), transactions };
         Ok(Self { shared: Arc::new(shared) })
-    }
-
-    pub fn path(&self) -> &Path {
-        &self.shared.path
     }
 
     /// The number of transactions so far; writes that waited at the same time share one.
@@ -119,6 +106,14 @@ impl SqliteStore {
     }
 }
 
+/// Rendered documents contain secrets, so deleted data is overwritten.
+pub(crate) fn open_file(path: &Path, schema: &Schema) -> Result<Connection, StoreError> {
+    let connection = Connection::open(path, schema)?;
+    let overwrite = connection.file().map_or(Ok(()), |file| file.pragma_update(None, "secure_delete", "ON"));
+    overwrite.map_err(|source| open_error(path, Cause::of(source)))?;
+    Ok(connection)
+}
+
 impl Drop for Shared {
     /// Waits until all queued requests are on disk, so that the file is complete when it is opened again.
     fn drop(&mut self) {
@@ -131,7 +126,7 @@ impl Drop for Shared {
 }
 
 #[async_trait]
-impl Store for SqliteStore {
+impl Store for SqlStore {
     fn documents(&self) -> Documents {
         self.shared.documents.clone()
     }
@@ -163,10 +158,7 @@ impl Store for SqliteStore {
         .await?;
         // The log next to the file still contains the deleted data. If another process is reading, it is removed when the last
         // process closes the file.
-        self.read("empty the log", |connection| {
-            Ok(connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", (), |_| Ok(()))?)
-        })
-        .await
+        self.read("empty the log", |connection| Ok(connection.checkpoint("TRUNCATE")?)).await
     }
 
     async fn nodes(&self, cluster: &ClusterName) -> Result<Vec<NodeRecord>, StoreError> {

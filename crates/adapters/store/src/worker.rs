@@ -1,12 +1,10 @@
 //! The thread that owns the connection, and the transactions that concurrent writes share.
 
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use muster_sqlite::Cause;
-use muster_store::StoreError;
-use rusqlite::{Connection, Transaction, TransactionBehavior};
+use muster_sql::{Connection, Error, Server};
+use muster_store::{Durability, StoreError};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::change_watch;
@@ -35,7 +33,7 @@ pub(crate) trait Job: Send {
     fn run(&mut self, connection: &Connection) -> bool;
 
     /// Sends the stored result, or the error of the whole transaction.
-    fn reply(self: Box<Self>, transaction: Result<(), Arc<rusqlite::Error>>);
+    fn reply(self: Box<Self>, transaction: Result<(), Error>);
 }
 
 /// A job with a typed result.
@@ -71,13 +69,16 @@ where
         good
     }
 
-    fn reply(self: Box<Self>, transaction: Result<(), Arc<rusqlite::Error>>) {
+    fn reply(self: Box<Self>, transaction: Result<(), Error>) {
         let operation = self.operation;
         let result = match (transaction, self.result) {
             (Ok(()), Some(result)) => result,
             // The job's own error is the better response: it would have been the same in any transaction.
             (Err(_), Some(Err(refusal))) => Err(refusal),
-            (Err(error), _) => Err(StoreError::Io { operation, source: Box::new(SharedCause(error)) }),
+            (Err(error @ (Error::Sqlite(_) | Error::Aborted)), _) => {
+                Err(StoreError::Io { operation, source: Box::new(RolledBack(error)) })
+            }
+            (Err(error), _) => Err(error.during(operation)),
             (Ok(()), None) => Err(StoreError::Closed),
         };
         // The caller may have gone; the work is done in any case.
@@ -87,59 +88,39 @@ where
 
 /// The error of a transaction, reported to all its callers.
 #[derive(Debug, thiserror::Error)]
-#[error("the transaction was rolled back: {}", explain(.0))]
-struct SharedCause(Arc<rusqlite::Error>);
+#[error("the transaction was rolled back")]
+struct RolledBack(#[source] Error);
 
-/// `SQLite`'s error cannot be cloned, so this formats it as text instead of using it as a source.
-fn explain(error: &rusqlite::Error) -> String {
-    match error {
-        rusqlite::Error::SqliteFailure(code, text) => {
-            muster_stdx::chain(&Cause::of(rusqlite::Error::SqliteFailure(*code, text.clone())))
-        }
-        other => other.to_string(),
-    }
-}
-
-/// Processes requests until all handles are closed, and then closes the file.
-pub(crate) fn work(mut connection: Connection, mut requests: mpsc::Receiver<Request>, transactions: &AtomicU64) {
+/// Processes requests until all handles are closed.
+pub(crate) fn work(connection: &Connection, mut requests: mpsc::Receiver<Request>, transactions: &AtomicU64) {
     let mut waiting = Vec::with_capacity(BATCH_MAX);
     while requests.blocking_recv_many(&mut waiting, BATCH_MAX) > 0 {
         let (reads, writes): (Vec<_>, Vec<_>) = waiting.drain(..).partition(|request| request.kind == Kind::Read);
         // Reads go first, so that they see only committed data, and never wait for the disk.
         for mut read in reads {
-            read.job.run(&connection);
+            read.job.run(connection);
             read.job.reply(Ok(()));
         }
         if !writes.is_empty() {
             let mut jobs: Vec<_> = writes.into_iter().map(|request| request.job).collect();
-            let result = commit(&mut connection, &mut jobs).map_err(Arc::new);
+            let result = commit(connection, &mut jobs);
             transactions.fetch_add(1, Ordering::Relaxed);
             for job in jobs {
                 job.reply(result.clone());
             }
-            if let Some(path) = connection.path().filter(|_| result.is_ok()) {
+            if let Some(path) = connection.file().and_then(rusqlite::Connection::path).filter(|_| result.is_ok()) {
                 change_watch::notify(Path::new(path));
             }
         }
     }
 }
 
-fn commit(connection: &mut Connection, jobs: &mut [Box<dyn Job>]) -> rusqlite::Result<()> {
-    let mut transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
-    for job in jobs {
-        let settled = run_in_savepoint(&mut transaction, job.as_mut());
-        // A full disk and similar errors roll back the whole transaction immediately. Further writes would be outside of it.
-        if transaction.is_autocommit() {
-            let code = rusqlite::ffi::Error::new(rusqlite::ffi::SQLITE_ABORT_ROLLBACK);
-            return Err(settled.err().unwrap_or(rusqlite::Error::SqliteFailure(code, None)));
+/// Each job has its own savepoint: if it fails, only its own writes are rolled back.
+fn commit(connection: &Connection, jobs: &mut [Box<dyn Job>]) -> Result<(), Error> {
+    connection.transaction(Durability::PowerFailure, || {
+        for job in jobs {
+            connection.savepoint(|| job.run(connection))?;
         }
-        settled?;
-    }
-    transaction.commit()
-}
-
-/// Runs a job in its own savepoint: if it fails, only its own writes are rolled back.
-fn run_in_savepoint(transaction: &mut Transaction<'_>, job: &mut dyn Job) -> rusqlite::Result<()> {
-    let savepoint = transaction.savepoint()?;
-    if job.run(&savepoint) { savepoint.commit() } else { savepoint.finish() }
+        if connection.is_shared() { Server::announce(connection) } else { Ok(()) }
+    })
 }

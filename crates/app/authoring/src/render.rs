@@ -82,7 +82,7 @@ async fn members(
     let mut known: BTreeMap<NodeName, NodeRecord> = BTreeMap::new();
     let mut existing: BTreeMap<GroupName, BTreeSet<NodeName>> = BTreeMap::new();
     let mut scaled = BTreeMap::new();
-    if context.paths.database().exists() {
+    if context.has_state() {
         let (store, cluster) = (context.store()?, &compiled.spec.name.value);
         scaled = store.cluster(cluster).await?.map(|record| record.scaled).unwrap_or_default();
         for record in store.nodes(cluster).await? {

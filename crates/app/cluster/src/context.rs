@@ -8,12 +8,14 @@ use muster_app::paths::Paths;
 use muster_app::report::Reporter;
 use muster_engine::certificates::NodeCertificates;
 use muster_engine::compile::Reach;
+use muster_queue_sql::Place;
+use muster_sql::Server;
 use muster_store::{Documents, Store};
-use muster_store_sqlite::SqliteStore;
-use muster_types::ClusterName;
+use muster_store_sql::SqlStore;
+use muster_types::{ClusterName, Timestamp};
 
 use crate::registry::Registry;
-use crate::state::migration;
+use crate::state::{backend, migration};
 
 #[derive(Clone)]
 pub struct Context {
@@ -102,9 +104,26 @@ impl Context {
         Ok(!self.documents_of(cluster).at(provider).is_empty()? || self.paths.provider(cluster, provider).exists())
     }
 
+    /// The database, if the state is in one that several machines may share.
+    pub fn shared(&self) -> Result<Option<Server>, Failure> {
+        Ok(backend::server(&self.paths)?)
+    }
+
+    /// If not, there are no clusters, and `store` would create an empty state.
+    pub fn has_state(&self) -> bool {
+        backend::exists(&self.paths)
+    }
+
+    pub fn queue_place(&self) -> Result<Place, Failure> {
+        Ok(self.shared()?.map_or_else(|| Place::Folder(self.paths.tasks()), Place::Server))
+    }
+
     pub fn store(&self) -> Result<Arc<dyn Store>, Failure> {
+        if let Some(server) = self.shared()? {
+            return Ok(Arc::new(SqlStore::on_server(&server, Arc::new(Timestamp::now))?));
+        }
         muster_stdx::create_private_dir(&self.paths.state)?;
         migration::run(&self.paths)?;
-        Ok(Arc::new(SqliteStore::open(&self.paths.database())?))
+        Ok(Arc::new(SqlStore::open(&self.paths.database())?))
     }
 }

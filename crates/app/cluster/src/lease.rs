@@ -1,6 +1,7 @@
 //! Takes a cluster's lease for commands of users. The controller yields to them.
 
 use muster_app::error::Failure;
+use muster_app::exit::ExitStatus;
 use muster_engine::{Engine, EngineError};
 use muster_transport::ControllerClient;
 use muster_types::ClusterName;
@@ -8,11 +9,27 @@ use serde::de::IgnoredAny;
 
 use crate::context::Context;
 use crate::controller_dir::{ControllerDir, HOLDER};
+use crate::state::rollback;
 
 /// Takes the lease and holds it until the engine is dropped.
 pub async fn take(engine: &Engine, cluster: &ClusterName, context: &Context) -> Result<(), Failure> {
+    acquire(engine, cluster, context).await?;
+    // From now on, a database that goes back in time also loses the lease.
+    if context.shared()?.is_some() {
+        rollback::check(&*context.store()?, context).await?;
+    }
+    Ok(())
+}
+
+async fn acquire(engine: &Engine, cluster: &ClusterName, context: &Context) -> Result<(), Failure> {
     match engine.lease(cluster).await {
         Err(EngineError::Locked { lease }) if lease.holder.command == HOLDER => {
+            if context.shared()?.is_some() && !ControllerDir::of(&context.paths).socket.exists() {
+                let message = format!("the controller on {} is working on cluster {cluster}", lease.holder.host);
+                let hint =
+                    "try again later, or send the command to the controller, which then yields: see `muster context`";
+                return Err(Failure::new(message, hint, ExitStatus::LOCKED));
+            }
             context.reporter.notice("The controller is working on this cluster and yields to this command.");
             let client = ControllerClient::local(ControllerDir::of(&context.paths).socket);
             let path = format!("/api/v1/clusters/{cluster}/aside");

@@ -30,7 +30,7 @@ use crate::file::secrets;
 use crate::hosts::invited;
 pub use crate::state::holder::holder;
 use crate::state::unrecovered::Unrecovered;
-use crate::state::{lost_keys, orphans, removed};
+use crate::state::{home, lost_keys, orphans, removed};
 
 /// Capacity of the event channel; a slow terminal slows down the run, but loses no events.
 const EVENTS_MAX: usize = 1024;
@@ -180,6 +180,7 @@ impl Context {
         // A stored value is replaced only when a plan is approved.
         let (known, brought): (BTreeMap<_, _>, _) =
             brought.into_iter().partition(|(name, _)| stored.get(name).is_some());
+        home::claim(&opened.name, &providers_in(compiled), self)?;
         muster_stdx::create_private_dir(&opened.folder)?;
         if opened.authority.is_none() {
             opened.authority = Some(Arc::new(Authority::open_or_create(&pki, &opened.name)?));
@@ -252,6 +253,9 @@ impl Context {
         secrets: &Secrets,
     ) -> Result<Arc<dyn Provider>, Failure> {
         let factory = self.factory(name)?;
+        if !factory.works_from_any_machine() {
+            home::require_here(cluster, self)?;
+        }
         let named = factory.credentials(settings.as_ref()).into_iter();
         let context = OpenContext {
             scope: cluster.to_string(),

@@ -1,4 +1,4 @@
-//! Environment variables: those that a controller sets for the commands that it runs for clients, and the configuration of ssh.
+//! Environment variables: those that a controller sets for the commands that it runs for clients, and settings of the user.
 
 /// The operator on whose behalf the command runs, if that is not the controller's own user.
 pub const CALLER: &str = "MUSTER_CALLER";
@@ -11,3 +11,7 @@ pub const FORWARDED_VARIABLES: [&str; 6] =
     ["TERM", "NO_COLOR", "LANG", "MUSTER_CLUSTER", "MUSTER_PROFILE", "MUSTER_LOG"];
 /// The configuration file of ssh, instead of `~/.ssh/config`.
 pub const SSH_CONFIG: &str = "MUSTER_SSH_CONFIG";
+/// The URL of the database with the state, or `sqlite`.
+pub const STORE: &str = "MUSTER_STORE";
+/// The file with the key that encrypts the state in a database.
+pub const STORE_KEY_FILE: &str = "MUSTER_STORE_KEY_FILE";

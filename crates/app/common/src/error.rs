@@ -74,9 +74,11 @@ impl From<muster_store::StoreError> for Failure {
             ),
             muster_store::StoreError::Leased { .. } => ("wait until that command has ended", ExitStatus::LOCKED),
             muster_store::StoreError::Newer { .. } => ("use the newer version of muster", ExitStatus::FAILED),
+            muster_store::StoreError::Unavailable { .. } => ("", ExitStatus::UNREACHABLE),
             _ => ("check that the state folder can be written and is not full", ExitStatus::FAILED),
         };
-        Self::Error { error: error.into(), hint: hint.to_owned(), status }
+        let hint = error.hint().unwrap_or(hint).to_owned();
+        Self::Error { error: error.into(), hint, status }
     }
 }
 

@@ -68,6 +68,14 @@ impl Paths {
     }
 }
 
+/// The folder with the user's settings.
+pub fn config_folder() -> Option<PathBuf> {
+    let absolute = |name: &str| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
+    let folder = absolute("XDG_CONFIG_HOME").or_else(|| absolute("HOME").map(|home| home.join(".config")));
+    let root = || nix::unistd::geteuid().is_root().then(|| PathBuf::from("/root/.config"));
+    folder.or_else(root).map(|folder| folder.join("muster"))
+}
+
 /// The file in the current folder that commands read when none is given.
 pub const DEFAULT_FILE: &str = "cluster.yaml";
 

@@ -255,6 +255,7 @@ pub(crate) fn environment(
         env.remove(name);
         env.extend(std::env::var(name).ok().map(|value| (name.to_owned(), value)));
     }
+    muster_cluster::state::backend::pass_on(&mut env);
     env.insert(DIRECT.to_owned(), "true".to_owned());
     env
 }

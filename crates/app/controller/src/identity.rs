@@ -69,7 +69,7 @@ fn certificate(authority: &Authority, endpoint: &Endpoint) -> Result<ServerCerti
 /// The names and addresses by which clients may connect to this machine.
 fn names(endpoint: &Endpoint) -> Result<BTreeSet<String>, Failure> {
     let mut names: BTreeSet<String> = ["localhost", "127.0.0.1", "::1"].map(str::to_owned).into();
-    names.extend(endpoint.names.iter().cloned());
+    names.extend(endpoint.names.iter().chain(&endpoint.advertised).cloned());
     let host = nix::unistd::gethostname().map_err(std::io::Error::from)?;
     names.extend(host.into_string().ok().filter(|host| !host.is_empty()));
     if !endpoint.listen.ip().is_unspecified() {
@@ -101,7 +101,8 @@ mod tests {
         let tls = ServerTls::open_to_all(authority.ca_pem(), old).unwrap();
         let is_valid = || certificate_validity(&tls.certificate_der()).unwrap().1 > Timestamp::now();
         assert!(!is_valid());
-        let endpoint = Endpoint { listen: ([127, 0, 0, 1], 0).into(), names: Vec::new(), group: None };
+        let endpoint =
+            Endpoint { listen: ([127, 0, 0, 1], 0).into(), names: Vec::new(), advertised: None, group: None };
         tokio::time::timeout(RENEWAL_INTERVAL * 2, renew(&authority, &endpoint, &tls)).await.unwrap_err();
         assert!(is_valid());
     }

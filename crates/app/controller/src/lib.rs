@@ -14,6 +14,7 @@ pub mod openapi;
 pub mod operations;
 mod reconcilers;
 mod schedules;
+mod standby;
 mod state_watch;
 mod tasks;
 mod web_socket;
@@ -30,6 +31,7 @@ use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
 use muster_cluster::controller_dir::{ControllerDir, Served};
+use muster_cluster::state::backend;
 use muster_server::{Controller, ListenError, Listening};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -41,6 +43,9 @@ use crate::operations::Examine;
 
 pub use crate::notify::NotifyOptions;
 
+/// Before a controller that could not start with a shared database tries again.
+const RESTART_PAUSE: Duration = Duration::from_secs(1);
+
 /// How the controller is reached.
 #[derive(Debug, Clone)]
 pub struct Endpoint {
@@ -48,6 +53,8 @@ pub struct Endpoint {
     pub listen: SocketAddr,
     /// Additional names by which clients connect to this machine.
     pub names: Vec<String>,
+    /// The name or address by which other controllers connect.
+    pub advertised: Option<String>,
     /// The group whose members may use the Unix socket.
     pub group: Option<String>,
 }
@@ -74,6 +81,13 @@ pub enum Announced<'a> {
         address: SocketAddr,
         /// The fingerprint of the CA certificate that signs the controller's certificate.
         fingerprint: &'a str,
+    },
+    /// Another controller of a shared state is active. `serving` follows when this one takes over.
+    Waiting {
+        v: u32,
+        /// Connections to it are forwarded to the active controller.
+        address: SocketAddr,
+        active: &'a str,
     },
 }
 
@@ -121,11 +135,47 @@ async fn add_parts(
 /// Serves until interrupted.
 pub async fn serve(options: Options, program: Program<'_>, context: &Context) -> Result<ExitStatus, Failure> {
     let dir = ControllerDir::of(&context.paths);
-    // An old state is converted only while no controller holds the lock.
-    context.store()?;
-    let _lock = dir.lock()?;
     let interrupt = context.reporter.resumable("muster serve")?;
+    // An old state is converted only while no controller holds the lock.
+    if !standby::wait_for_state(&interrupt.token, context).await? {
+        return Ok(ExitStatus::DONE);
+    }
+    let _lock = dir.lock()?;
+    let Some(server) = context.shared()? else {
+        return Box::pin(serve_actively(options, None, program, &interrupt.token, context)).await;
+    };
+    let result = match standby::wait_for_turn(&server, &options.endpoint, program, &interrupt.token, context).await {
+        Ok(None) => Ok(ExitStatus::DONE),
+        Ok(elected) => Box::pin(serve_actively(options, elected, program, &interrupt.token, context)).await,
+        Err(failure) => Err(failure),
+    };
+    match result {
+        Err(failure) if backend::is_outage(&failure) && !interrupt.token.is_cancelled() => {
+            tokio::time::sleep(RESTART_PAUSE).await;
+            Err(standby::restart(&failure.message()).into())
+        }
+        result => result,
+    }
+}
+
+/// `elected` is `None` unless the state is shared.
+async fn serve_actively(
+    mut options: Options,
+    elected: Option<standby::Elected>,
+    program: Program<'_>,
+    token: &CancellationToken,
+    context: &Context,
+) -> Result<ExitStatus, Failure> {
+    let dir = ControllerDir::of(&context.paths);
     let mut controller = Controller::new(dir.operators());
+    // The turn lasts until all services have stopped.
+    let (_turn, reserved) = elected
+        .map(|standby::Elected { turn, listener, address }| {
+            options.endpoint.listen = address;
+            standby::add(&mut controller, turn.clone());
+            (turn, listener)
+        })
+        .unzip();
     let nodes = add_parts(&mut controller, context, &options, program).await?;
     let identity = identity::open(&dir.authority()?, &options.endpoint)?;
     identity::publish(&mut controller, &dir.authority()?);
@@ -134,12 +184,13 @@ pub async fn serve(options: Options, program: Program<'_>, context: &Context) ->
         let hint = "choose another address with `--listen`, or stop the program that uses it";
         Failure::new(muster_stdx::chain(&error), hint, ExitStatus::FAILED)
     };
+    drop(reserved);
     let (https, address) = Listening::bind_tls(options.endpoint.listen, identity.tls).await.map_err(failed)?;
     let socket = socket(&dir, options.endpoint.group.as_deref(), context)?;
     Served::new(address, &options.endpoint.names).write(&dir.folder)?;
     let (v, fingerprint) = (EVENT_VERSION, identity.fingerprint.as_str());
     (program.on_ready)(&Announced::Serving { v, socket: &dir.socket, address, fingerprint })?;
-    let result = controller.run(vec![socket, https, nodes], interrupt.token.clone()).await;
+    let result = controller.run(vec![socket, https, nodes], token.clone()).await;
     // Removes the socket, so that clients notice immediately that there is no controller.
     fs_err::remove_file(&dir.socket).ok();
     result.map_err(anyhow::Error::from)?;

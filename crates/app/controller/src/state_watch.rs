@@ -9,7 +9,7 @@ use muster_app::error::Failure;
 use muster_cluster::context::Context;
 use muster_server::Controller;
 use muster_store::Store;
-use muster_store_sqlite::CommitWatcher;
+use muster_store_sql::CommitWatcher;
 use tokio::sync::watch;
 
 #[derive(Clone)]
@@ -23,6 +23,9 @@ pub(super) struct Watched {
 
 pub(super) fn add(controller: &mut Controller, context: &Context) -> Result<Watched, Failure> {
     let store = context.store()?;
+    if let Some(server) = context.shared()? {
+        return Ok(Watched { store, written: server.changes() });
+    }
     let path = context.paths.database();
     let (sender, written) = watch::channel(());
     controller.service("state watch", move |token| async move {

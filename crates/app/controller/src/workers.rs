@@ -11,8 +11,9 @@ use muster_app::error::Failure;
 use muster_cluster::context::Context;
 use muster_cluster::file::saved_files;
 use muster_cluster::open::Opened;
+use muster_cluster::state::home;
 use muster_engine::TransportLinks;
-use muster_queue_sqlite::TaskQueue;
+use muster_queue_sql::TaskQueue;
 use muster_server::{ConnectionSender, Controller, Listening};
 use muster_spec::WorkerSpec;
 use muster_stdx::{Backoff, OnError, Supervisor};
@@ -128,6 +129,10 @@ async fn update_clusters(
     working_clusters.retain(|name, _| clusters.iter().any(|cluster| cluster.name == *name && !cluster.removing));
     for record in clusters.iter().filter(|cluster| !cluster.removing) {
         let edition = (record.revision, saved_files::kept_at(&record.name, context));
+        // An outage of a shared database must not look like a new edition, which would disconnect the workers.
+        if edition.1.is_none() {
+            store.cluster(&record.name).await?;
+        }
         let known = working_clusters.get(&record.name);
         if known.is_none_or(|known| known.edition != edition || known.until < Instant::now()) {
             // Existing connections of workers are kept.
@@ -155,6 +160,9 @@ impl WorkingCluster {
     }
 
     async fn find(record: &ClusterRecord, context: &Context) -> Result<(Groups, Option<ClusterAccess>), Failure> {
+        if home::elsewhere(&record.name, context)?.is_some() {
+            return Ok((Groups::new(), None));
+        }
         let compiled = saved_files::compile(record, context)?;
         let groups = compiled.spec.groups.iter();
         let groups: Groups = groups.filter_map(|group| Some((group.name.clone(), group.worker.clone()?))).collect();

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_app::paths::Paths;
+use muster_app::paths::{Paths, config_folder};
 use muster_cluster::controller_dir::ControllerDir;
 use muster_transport::{ControllerAddress, ControllerClient, Proof};
 use muster_types::Redacted;
@@ -33,6 +33,9 @@ pub enum RemoteAccess {
     Https {
         host: String,
         port: u16,
+        /// The hosts and ports of other controllers of the same state.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        others: Vec<(String, u16)>,
         fingerprint: String,
         #[serde(flatten)]
         key: Key,
@@ -101,7 +104,12 @@ impl Contexts {
         }
         let address = server.trim_start_matches("https://").trim_end_matches('/');
         let is_there = |access: &RemoteAccess| match access {
-            RemoteAccess::Https { host, port, .. } => address == host || address == format!("{host}:{port}"),
+            RemoteAccess::Https { host, port, others, .. } => {
+                let is_named = |host: &str, port: u16| address == host || address == format!("{host}:{port}");
+                is_named(host, *port)
+                    || others.iter().any(|(host, port)| is_named(host, *port))
+                    || server == access.server()
+            }
             RemoteAccess::Socket(_) => server == access.server(),
         };
         let found = self.known.iter().find(|(_, access)| is_there(access));
@@ -123,8 +131,17 @@ impl RemoteAccess {
     /// The address in the form that `--server` takes.
     pub fn server(&self) -> String {
         match self {
-            Self::Https { host, port, .. } if host.contains(':') => format!("https://[{host}]:{port}"),
-            Self::Https { host, port, .. } => format!("https://{host}:{port}"),
+            Self::Https { host, port, others, .. } => {
+                let url = |host: &str, port: u16| {
+                    if host.contains(':') {
+                        format!("https://[{host}]:{port}")
+                    } else {
+                        format!("https://{host}:{port}")
+                    }
+                };
+                let others = others.iter().map(|(host, port)| url(host, *port));
+                std::iter::once(url(host, *port)).chain(others).collect::<Vec<_>>().join(",")
+            }
             Self::Socket(path) => format!("unix:{}", path.display()),
         }
     }
@@ -137,10 +154,10 @@ impl RemoteAccess {
     }
 
     pub fn client(&self) -> Result<ControllerClient, Failure> {
-        let (address, key) = match self {
+        let (address, others, key) = match self {
             Self::Socket(path) => return Ok(ControllerClient::local(path.clone())),
-            Self::Https { host, port, fingerprint, key } => {
-                (ControllerAddress { host: host.clone(), port: *port, fingerprint: fingerprint.clone() }, key)
+            Self::Https { host, port, others, fingerprint, key } => {
+                (ControllerAddress { host: host.clone(), port: *port, fingerprint: fingerprint.clone() }, others, key)
             }
         };
         let proof = match key {
@@ -150,16 +167,13 @@ impl RemoteAccess {
                 Proof::Certificate { certificate_pem: both.expose().clone(), key_pem: both.clone() }
             }
         };
-        Ok(ControllerClient::remote(address, proof).map_err(anyhow::Error::from)?)
+        Ok(ControllerClient::any_of(address, others, proof).map_err(anyhow::Error::from)?)
     }
 }
 
 fn path() -> Result<PathBuf, Failure> {
-    let absolute = |name: &str| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
-    let folder = absolute("XDG_CONFIG_HOME").or_else(|| absolute("HOME").map(|home| home.join(".config")));
-    let root = || nix::unistd::geteuid().is_root().then(|| PathBuf::from("/root/.config"));
-    let folder = folder.or_else(root).ok_or_else(|| {
+    let folder = config_folder().ok_or_else(|| {
         Failure::usage("no folder for settings: neither HOME nor XDG_CONFIG_HOME is set", "set HOME or XDG_CONFIG_HOME")
     })?;
-    Ok(folder.join("muster/contexts.json"))
+    Ok(folder.join("contexts.json"))
 }

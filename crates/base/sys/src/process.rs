@@ -16,6 +16,11 @@ pub fn boot_id() -> io::Result<String> {
     Ok(fs_err::read_to_string("/proc/sys/kernel/random/boot_id")?.trim().to_owned())
 }
 
+/// Identifies the processes whose ids this process can look up, within one boot.
+pub fn pid_namespace() -> io::Result<String> {
+    Ok(fs_err::read_link("/proc/self/ns/pid")?.to_string_lossy().into_owned())
+}
+
 /// The start time of a process, in clock ticks since boot; an error if it does not exist.
 pub fn start_ticks(pid: u32) -> io::Result<u64> {
     let stat = fs_err::read_to_string(format!("/proc/{pid}/stat"))?;

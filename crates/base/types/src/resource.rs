@@ -32,6 +32,8 @@ pub enum ResourceKind {
     Expiry,
     /// The cluster file as it was last applied, by which the controller repairs and scales.
     File,
+    /// The backups of the state that a controller writes on a schedule.
+    Backup,
 }
 
 impl ResourceKind {
@@ -51,6 +53,7 @@ impl ResourceKind {
             Self::Schedule => "schedule",
             Self::Expiry => "expiry",
             Self::File => "file",
+            Self::Backup => "backup",
         }
     }
 }

@@ -19,6 +19,8 @@ pub enum Trust {
     System,
     /// Those in these files of PEM, and no others. A file may also have the server's own, self-signed certificate.
     Files(Vec<PathBuf>),
+    /// The same, whatever name the certificate has.
+    Issuers(Vec<PathBuf>),
     /// Every server, so that anybody on the way can read and change what is sent.
     Anyone,
     /// A server that has the key of a certificate which this accepts. Names, dates and issuers are not checked.
@@ -64,7 +66,7 @@ fn make(trust: &Trust, certificate: Option<&ClientCertificate>) -> Result<Client
             }
             builder.with_root_certificates(roots)
         }
-        Trust::Files(paths) => {
+        Trust::Files(paths) | Trust::Issuers(paths) => {
             let (mut roots, mut listed) = (RootCertStore::empty(), Vec::new());
             for path in paths {
                 for authority in certificates(path)? {
@@ -74,7 +76,8 @@ fn make(trust: &Trust, certificate: Option<&ClientCertificate>) -> Result<Client
             }
             let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider)).build();
             let usual = usual.map_err(|_| HttpError::Roots)?;
-            builder.dangerous().with_custom_certificate_verifier(Arc::new(WithOwnCertificates { usual, listed }))
+            let verifier = WithOwnCertificates { usual, listed, checks_name: matches!(trust, Trust::Files(_)) };
+            builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
         }
     };
     let Some(ClientCertificate { certificate, key }) = certificate else { return Ok(builder.with_no_client_auth()) };
@@ -100,6 +103,7 @@ fn unusable(path: &Path, source: impl Into<Box<dyn std::error::Error + Send + Sy
 struct WithOwnCertificates {
     usual: Arc<WebPkiServerVerifier>,
     listed: Vec<CertificateDer<'static>>,
+    checks_name: bool,
 }
 
 impl ServerCertVerifier for WithOwnCertificates {
@@ -115,9 +119,15 @@ impl ServerCertVerifier for WithOwnCertificates {
         match self.usual.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now) {
             // Its dates are checked before that mark, and have errors of their own.
             Err(Error::InvalidCertificate(CertificateError::Other(_))) if is_listed => {
-                verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;
+                if self.checks_name {
+                    verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;
+                }
                 Ok(ServerCertVerified::assertion())
             }
+            // The name is checked last.
+            Err(Error::InvalidCertificate(
+                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
+            )) if !self.checks_name => Ok(ServerCertVerified::assertion()),
             result => result,
         }
     }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::future::select_ok;
 use hyper::body::Incoming;
 use hyper::header::{AUTHORIZATION, HeaderValue};
 use hyper::{Method, Request, Response};
@@ -57,7 +58,7 @@ struct Shared {
 
 enum ControllerEndpoint {
     Socket(PathBuf),
-    Https { address: ControllerAddress, tls: Arc<ClientConfig>, token: Option<Redacted<String>> },
+    Https { addresses: Vec<(String, u16)>, tls: Arc<ClientConfig>, token: Option<Redacted<String>> },
 }
 
 fn name() -> NodeName {
@@ -71,13 +72,20 @@ impl ControllerClient {
     }
 
     pub fn remote(address: ControllerAddress, proof: Proof) -> Result<Self, TransportError> {
-        let tls = Pinned::new(Some(address.fingerprint.clone())).config(Some(&proof));
+        Self::any_of(address, &[], proof)
+    }
+
+    /// `others` are the hosts and ports of further controllers of the same state. Each connection goes to the first that answers.
+    pub fn any_of(address: ControllerAddress, others: &[(String, u16)], proof: Proof) -> Result<Self, TransportError> {
+        let ControllerAddress { host, port, fingerprint } = address;
+        let addresses = std::iter::once((host, port)).chain(others.iter().cloned()).collect();
+        let tls = Pinned::new(Some(fingerprint)).config(Some(&proof));
         let tls = tls.map_err(|source| TransportError::Credentials { source })?;
         let token = match proof {
             Proof::Token(token) => Some(token),
             Proof::Certificate { .. } => None,
         };
-        Ok(Self::new(ControllerEndpoint::Https { address, tls, token }))
+        Ok(Self::new(ControllerEndpoint::Https { addresses, tls, token }))
     }
 
     /// The CA fingerprint of the server at this address, to be compared with the known one by the user.
@@ -214,13 +222,26 @@ impl ControllerClient {
                 let stream = stream.map_err(|source| TransportError::NoController { place, source })?;
                 start_http(stream, name, supervisor).await
             }
-            ControllerEndpoint::Https { address, tls, .. } => {
-                let tcp = dial(&address.host, address.port, limits).await?;
-                let tls = Box::pin(handshake(Arc::clone(tls), tcp, limits)).await?;
+            ControllerEndpoint::Https { addresses, tls, .. } => {
+                let mut attempts = Vec::new();
+                for (host, port) in addresses {
+                    attempts.push(Box::pin(connect(host, *port, Arc::clone(tls), limits)));
+                }
+                let tls = select_ok(attempts).await?.0;
                 Box::pin(start_http(tls, name, supervisor)).await
             }
         }
     }
+}
+
+/// A frozen controller still accepts TCP connections, so only the handshake shows that one answers.
+async fn connect(
+    host: &str,
+    port: u16,
+    tls: Arc<ClientConfig>,
+    limits: &Limits,
+) -> Result<tokio_rustls::client::TlsStream<TcpStream>, TransportError> {
+    handshake(tls, dial(host, port, limits).await?, limits).await
 }
 
 async fn dial(host: &str, port: u16, limits: &Limits) -> Result<TcpStream, TransportError> {

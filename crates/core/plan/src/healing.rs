@@ -182,6 +182,12 @@ impl Healer {
         self.nodes.get(node)?.missed_since
     }
 
+    /// Counts the replacements of other observers instead of its own.
+    pub fn set_replacements(&mut self, mut moments: Vec<Moment>) {
+        moments.sort_unstable();
+        self.replaced = moments.into();
+    }
+
     /// Records that a repair was started.
     pub fn record_repair(&mut self, now: Moment, node: &NodeName, Repair { help, replaces }: Repair) {
         let past = self.nodes.entry(node.clone()).or_default();

@@ -102,6 +102,45 @@ impl CloudMachines {
         shell(&self.owner, "ip route add 10.92.0.0/16 via 10.92.0.1 dev cloud onlink");
     }
 
+    /// Adds the network of another machine of the owner, which reaches what the owner does. Returns it with its address.
+    pub fn add_site(&self, number: usize) -> (Network, String) {
+        let (site, link, prefix) = (Network::new(), format!("site{number}"), format!("10.93.{number}"));
+        let lines = [
+            format!("ip link add {link} type veth peer name uplink netns {}", site.path()),
+            format!(
+                "ip addr add {prefix}.1/24 dev {link}; ip link set {link} up; echo 1 >/proc/sys/net/ipv4/ip_forward"
+            ),
+            format!("nft 'add table ip {link}; add chain ip {link} out {{ type nat hook postrouting priority 100; }}'"),
+            format!("nft 'add rule ip {link} out ip saddr {prefix}.2 oifname \"cloud\" masquerade'"),
+        ];
+        shell(&self.owner, &lines.join("\n"));
+        shell(
+            &site,
+            &format!(
+                "ip addr add {prefix}.2/24 dev uplink; ip link set uplink up; ip route add default via {prefix}.1"
+            ),
+        );
+        (site, format!("{prefix}.2"))
+    }
+
+    /// While it is not connected, packets from and to the site are dropped silently.
+    pub fn set_site_connected(&self, number: usize, is_connected: bool) {
+        let table = format!("ip cut{number}");
+        let chain = |name: &str, hook: &str, field: &str| {
+            format!(
+                "add chain {table} {name} {{ type filter hook {hook} priority 0; }}; \
+                 add rule {table} {name} ip {field} 10.93.{number}.2 drop"
+            )
+        };
+        let (sent, received) = (chain("sent", "prerouting", "saddr"), chain("received", "postrouting", "daddr"));
+        let script = if is_connected {
+            format!("delete table {table}")
+        } else {
+            format!("add table {table}; {sent}; {received}")
+        };
+        shell(&self.owner, &format!("nft '{script}'"));
+    }
+
     /// The files that an image adds to this machine's system.
     pub fn image(&self, name: Option<&str>) -> PathBuf {
         self.folder.path().join("images").join(name.unwrap_or(BASE))

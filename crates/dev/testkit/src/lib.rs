@@ -35,6 +35,7 @@ pub use qemu::Qemu;
 pub use run::{Output, Running, copy_program};
 pub use sandbox::{Sandbox, images};
 pub use scale::{count, figure, skipped};
+pub use servers::postgres::Postgres;
 pub use servers::{Certificate, Server};
 pub use ssh_hosts::SshHosts;
 pub use stripped::stripped;

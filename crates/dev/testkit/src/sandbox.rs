@@ -118,7 +118,7 @@ impl Sandbox {
 
     /// The documents of the program's state.
     pub fn documents(&self) -> muster_store::Documents {
-        muster_store_sqlite::documents(&self.state())
+        muster_store_sql::documents(&self.state())
     }
 
     /// The program's folder in `$XDG_RUNTIME_DIR`.

@@ -182,7 +182,7 @@ where
 {
     let cluster = std::env::var("MUSTER_CLUSTER").ok();
     let Ok(context) = CommandContext::new(REGISTRY, Printer::new(Format::Text), cluster) else { return Vec::new() };
-    if !context.paths.database().exists() {
+    if !context.has_state() {
         return Vec::new();
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

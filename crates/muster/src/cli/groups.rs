@@ -29,7 +29,7 @@ pub(super) const GROUPS: [Group; 4] = [
     Group {
         name: "state",
         section: Section::Manage(5),
-        about: "Back up, restore and recover the state of clusters, and remove leftovers",
+        about: "Back up, restore, recover and move the state of clusters, and remove leftovers",
         examples: "muster state backup\n  muster state sweep --dry-run",
     },
     Group {

@@ -6,7 +6,7 @@ use muster_app::document::DocumentType;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_console::context::CommandContext;
-use muster_operations::backup::{BackupResult, back_up};
+use muster_operations::backup::{BackupResult, back_up, read_key};
 
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
 
@@ -21,17 +21,21 @@ use crate::declaration::{Declaration, Execution, Route, Run, Section};
 pub(crate) struct Args {
     /// The file, which must not exist yet; default: muster-DATE.muster-backup in this folder
     file: Option<PathBuf>,
+    /// Encrypt it with this key: a file with at least 32 random characters
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
 }
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: Some(Section::Under("state", 1, "backup")),
     documents: &[&[DocumentType::of::<BackupResult>("backup")]],
     execution: |_| Execution::new(Route::HereOnly),
-    run: Run::Command(|args, context| Box::pin(run(args, context))),
+    run: Run::Command(|args, context| Box::pin(async move { run(args, context) })),
 };
 
-async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    let written = back_up(args.file, &crate::storage::transfers(context), context).await?;
+fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
+    let key = read_key(args.key_file.as_deref())?;
+    let written = back_up(args.file, key.as_ref(), &crate::storage::transfers(context), context)?;
     if !context.printer.is_text() {
         context.printer.json(&written)?;
         return Ok(ExitStatus::DONE);

@@ -55,7 +55,8 @@ enum Command {
 struct NewContext {
     /// A name for it
     name: String,
-    /// Its address; default: https and port 7377. `unix:PATH` is the socket of another user on this machine
+    /// Its address; default: https and port 7377. `unix:PATH` is the socket of another user on this machine. Separate the
+    /// addresses of controllers that share a state by commas
     #[arg(long, value_name = "URL")]
     server: String,
     /// Fingerprint of its certificate; default: shows the certificate and asks for confirmation
@@ -145,7 +146,8 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
 }
 
 async fn https(new: &NewContext, context: &CommandContext) -> Result<RemoteAccess, Failure> {
-    let (host, port) = parse_address(&new.server)?;
+    let mut others = new.server.split(',').map(|server| parse_address(server.trim())).collect::<Result<Vec<_>, _>>()?;
+    let (host, port) = others.remove(0);
     let fingerprint = match &new.fingerprint {
         Some(fingerprint) => parse_fingerprint(fingerprint)?,
         None => ask_fingerprint(&host, port, context).await?,
@@ -155,7 +157,7 @@ async fn https(new: &NewContext, context: &CommandContext) -> Result<RemoteAcces
         (None, Some(path)) => Key::Token(trimmed(&read_key(path)?)),
         (None, None) => Key::Token(ask_token()?),
     };
-    Ok(RemoteAccess::Https { host, port, fingerprint, key })
+    Ok(RemoteAccess::Https { host, port, others, fingerprint, key })
 }
 
 fn list(contexts: &Contexts, context: &CommandContext) -> Result<(), Failure> {

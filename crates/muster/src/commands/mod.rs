@@ -34,6 +34,7 @@ pub(crate) mod manual;
 pub(crate) mod members;
 pub(crate) mod metal;
 pub(crate) mod monitor;
+pub(crate) mod move_state;
 pub(crate) mod node;
 pub(crate) mod nodes;
 pub(crate) mod occopus;
@@ -60,6 +61,7 @@ pub(crate) mod service;
 pub(crate) mod setup_links;
 pub(crate) mod shell;
 pub(crate) mod start;
+pub(crate) mod state_info;
 pub(crate) mod status;
 pub(crate) mod stop;
 pub(crate) mod sweep;
@@ -189,6 +191,8 @@ commands! {
     Backup(backup),
     Restore(restore),
     Sweep(sweep),
+    StateInfo(state_info),
+    MoveState(move_state),
     Nodes(nodes),
     Image(image),
     Metal(metal),

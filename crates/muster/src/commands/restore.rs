@@ -6,7 +6,7 @@ use muster_app::document::DocumentType;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_console::context::CommandContext;
-use muster_operations::backup::{RestoreResult, restore};
+use muster_operations::backup::{RestoreResult, read_key, restore};
 use muster_types::ClusterName;
 
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
@@ -28,6 +28,9 @@ pub(crate) struct Args {
     /// Restore only this CA of `muster ca`, and only the clusters that are named
     #[arg(long, value_name = "NAME")]
     ca: Vec<String>,
+    /// The key of an encrypted backup
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
 }
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
@@ -38,7 +41,8 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 };
 
 async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    let restored = restore(&args.file, &args.clusters, &args.ca, context).await?;
+    let key = read_key(args.key_file.as_deref())?;
+    let restored = restore(&args.file, key.as_ref(), &args.clusters, &args.ca, context).await?;
     if context.printer.is_text() && restored.clusters.is_empty() && args.ca.is_empty() {
         context.printer.note("The backup contains no clusters.");
     } else if !context.printer.is_text() {

@@ -15,12 +15,15 @@ use muster_controller::interfaces::Interface;
 use muster_controller::{Announced, Endpoint, NotifyOptions, Options, Program};
 use muster_dataavenue::DataAvenue;
 
+use crate::backups::BackupArgs;
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
 use crate::remote::command_line;
 use crate::remote::queue_backend::BrokerArgs;
 use crate::storage::KeepTransfers;
 
 /// Run the controller: it manages the clusters of this user, and serves commands and programs
+///
+/// Of several controllers with the same `MUSTER_STORE`, one is active, and the others wait to take over.
 ///
 /// With `--occopus`, it serves the Occopus REST interface instead. `--cqueue` adds the interface of `CQueue`; with
 /// `--broker`, it serves only that. On loopback, these interfaces are open to root and to the account that runs them;
@@ -29,6 +32,7 @@ use crate::storage::KeepTransfers;
 #[command(
     after_help = "Examples:\n  muster serve\n  muster serve --listen 0.0.0.0:7377      accept other machines\n  \
                         muster serve --notify-webhook file:/etc/muster/webhook\n  \
+                        muster serve --backup-to s3://lab/muster/ --backup-key-file backup.key\n  \
                         muster serve --occopus --provider local\n  \
                         muster serve --cqueue --broker amqp://rabbit:5672 --results redis://redis:6379"
 )]
@@ -39,6 +43,10 @@ pub(crate) struct Args {
     /// An additional name by which clients connect; the names of this machine are included automatically
     #[arg(long = "name", value_name = "NAME")]
     names: Vec<String>,
+    /// With a shared state, the name or address by which other controllers connect to this one; default: that of `--listen`,
+    /// else the name of this machine
+    #[arg(long, value_name = "HOST")]
+    advertise: Option<String>,
     /// Allow members of this group to use the Unix socket, as operators
     #[arg(long, value_name = "GROUP")]
     group: Option<String>,
@@ -84,6 +92,8 @@ pub(crate) struct Args {
     )]
     dataavenue: Option<SocketAddr>,
     #[command(flatten)]
+    backups: BackupArgs,
+    #[command(flatten)]
     compat: CompatArgs,
     #[command(flatten)]
     broker: BrokerArgs,
@@ -106,7 +116,13 @@ fn announce(announced: &Announced<'_>, printer: &Printer) -> Result<(), Failure>
     if !printer.is_text() {
         return printer.json_line(announced);
     }
-    let Announced::Serving { socket, address, fingerprint, .. } = announced;
+    let (socket, address, fingerprint) = match announced {
+        Announced::Serving { socket, address, fingerprint, .. } => (socket, address, fingerprint),
+        Announced::Waiting { address, active, .. } => {
+            printer.note(&format!("Waiting as a standby at https://{address}; the active controller is {active}"));
+            return Ok(());
+        }
+    };
     printer.note(&format!("Serving commands of this user at {}", socket.display()));
     printer.note(&format!("Serving remote operators at https://{address}; add one with `muster operator add NAME`"));
     printer.note(&format!("The certificate is signed by {fingerprint}"));
@@ -143,7 +159,9 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
             let part = compat.map(|address| ControllerPart { args: &args.compat, address, names: &names });
             let transfers = KeepTransfers(crate::storage::transfers(context));
             let data = args.dataavenue.map(|address| DataAvenue { address, transfers: transfers.0.clone() });
+            let backups = args.backups.part(context)?;
             let mut interfaces: Vec<&dyn Interface> = vec![&transfers];
+            interfaces.extend(backups.iter().map(|backups| backups as &dyn Interface));
             interfaces.extend(part.iter().map(|part| part as &dyn Interface));
             interfaces.extend(data.iter().map(|data| data as &dyn Interface));
             let program = Program {
@@ -153,7 +171,12 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
                 on_ready: &|announced| announce(announced, &context.printer),
             };
             let options = Options {
-                endpoint: Endpoint { listen: args.listen, names: args.names, group: args.group },
+                endpoint: Endpoint {
+                    listen: args.listen,
+                    names: args.names,
+                    advertised: args.advertise,
+                    group: args.group,
+                },
                 dry_run: args.dry_run,
                 notify: NotifyOptions { webhook: args.notify_webhook, command: args.notify_command },
                 task_lease: args.task_lease,

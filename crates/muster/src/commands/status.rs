@@ -94,13 +94,13 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
     Ok(status)
 }
 
-/// Shows services and volumes, and other resources if they need attention.
+/// Shows services, volumes and backups, and other resources if they need attention.
 fn show_resources(document: &StatusDocument, printer: &Printer) {
     let is_ready =
         |name: &str| document.nodes.iter().any(|node| node.name.as_str() == name && node.phase == Phase::Ready);
     let mut shown = document.conditions.clone();
     shown.retain(|condition| match condition.kind {
-        ResourceKind::Service | ResourceKind::Volume => true,
+        ResourceKind::Service | ResourceKind::Volume | ResourceKind::Backup => true,
         // The table of nodes has the reasons of all others.
         ResourceKind::Node => condition.needs_attention() && is_ready(&condition.name),
         _ => condition.needs_attention(),

@@ -13,11 +13,8 @@ use muster_types::{ClusterName, NodeName, Redacted};
 const TOKEN: &str = "a-token-of-the-tests";
 
 pub(crate) fn authority(folder: &Path) -> Authority {
-    Authority::open_or_create(
-        &muster_store_sqlite::documents(&folder.join("pki")),
-        &ClusterName::new("contract").unwrap(),
-    )
-    .unwrap()
+    Authority::open_or_create(&muster_store_sql::documents(&folder.join("pki")), &ClusterName::new("contract").unwrap())
+        .unwrap()
 }
 
 pub(crate) fn user_data(name: &NodeName, ca: &str) -> Redacted<String> {

@@ -16,9 +16,10 @@ groups:
 const PUBLISHED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/output.schema.json");
 
 /// Commands that return immediately, in an order in which all of them succeed.
-const COMMANDS: [(&str, &str); 56] = [
+const COMMANDS: [(&str, &str); 57] = [
     ("audit", "audit"),
     ("backup", "backup kept.muster-backup"),
+    ("state-info", "state info"),
     ("ca-create", "ca create lab"),
     ("ca-issue", "ca issue lab --host www.lab.example --out www"),
     ("ca-crl", "ca crl lab"),
@@ -156,6 +157,8 @@ fn whatever_is_printed_is_as_published() {
         "restore",
         "rtt",
         "serve",
+        // In `shared`, which has a database.
+        "state-move",
         "task-logs",
         "up",
         "up-line",

@@ -67,7 +67,7 @@ impl Bench {
         let images = ImageContext { images_dir: folder.join("images"), cache_dir: folder.join("cache") };
         let context = OpenContext {
             scope: "contract".to_owned(),
-            documents: muster_store_sqlite::documents(&folder.join("state")),
+            documents: muster_store_sql::documents(&folder.join("state")),
             data_dir: folder.join("data"),
             runtime_dir: folder.join("run"),
             credentials: Credentials::new(),
@@ -161,7 +161,7 @@ pub(crate) async fn fixture_of(bench: Arc<Bench>) -> Fixture {
 fn leftovers(bench: &Bench, folder: &Path) -> Vec<String> {
     let data = folder.join("data");
     let scope = muster_provider_docker::scope_id("contract", &data);
-    let mut left = muster_store_sqlite::documents(&folder.join("state")).names().unwrap();
+    let mut left = muster_store_sql::documents(&folder.join("state")).names().unwrap();
     left.extend(bench.left(&scope));
     left
 }

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::process::Command;
 
 use muster_stdx::{FileLock, LockMode};
-use muster_store_sqlite::KeptFile;
+use muster_store_sql::KeptFile;
 use muster_testkit::{PATIENCE, Running, Sandbox, require_nodes};
 use nix::sys::signal::Signal;
 
@@ -112,7 +112,7 @@ fn a_backup_of_b4b516b_is_restored() {
     require_nodes();
     let sandbox = crate::released::new_sandbox();
     let file = sandbox.work().join("saved");
-    muster_store_sqlite::snapshot(&sandbox.state().join("muster.db"), &file).unwrap();
+    muster_store_sql::snapshot(&sandbox.state().join("muster.db"), &file).unwrap();
     let backup = rusqlite::Connection::open(file).unwrap();
     backup.execute_batch("CREATE TABLE kept_file (path TEXT PRIMARY KEY, content BLOB NOT NULL) STRICT").unwrap();
     let parts = ["clusters/old/pki", "clusters/old/made-from", "controller/pki", "controller/operators.json"];
@@ -131,7 +131,7 @@ fn a_backup_of_b4b516b_is_restored() {
 #[test]
 fn the_conversion_continues_after_it_has_stopped_at_any_file() {
     let sandbox = new_sandbox();
-    let old = muster_store_sqlite::kept_files(&sandbox.work().join("old.muster-backup")).unwrap();
+    let old = muster_store_sql::kept_files(&sandbox.work().join("old.muster-backup")).unwrap();
     says(&sandbox, "operator ls", "anna");
     let expected = contents(&sandbox);
     let copy = sandbox.state().join("before-format-3");

@@ -22,7 +22,7 @@ use muster_provider::{
     Properties, Provider, ProviderError, Tags,
 };
 use muster_store::LeaseHolder;
-use muster_store_sqlite::SqliteStore;
+use muster_store_sql::SqlStore;
 use muster_types::{ClusterName, GroupName, MachineId, NodeName, Phase};
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -185,11 +185,11 @@ async fn engine(folder: &Path, life: &Arc<Life>) -> Engine {
     let providers = providers(folder, life).await;
     let name = ClusterName::new("contract").unwrap();
     let authority =
-        Arc::new(Authority::open_or_create(&muster_store_sqlite::documents(&folder.join("pki")), &name).unwrap());
+        Arc::new(Authority::open_or_create(&muster_store_sql::documents(&folder.join("pki")), &name).unwrap());
     let ca_pem = authority.ca_pem().to_owned();
     let links = TransportLinks::new(authority, providers.dialer(), None).unwrap();
     Engine::new(EngineConfig {
-        store: Arc::new(SqliteStore::open(&folder.join("muster.db")).unwrap()),
+        store: Arc::new(SqlStore::open(&folder.join("muster.db")).unwrap()),
         providers,
         ca_pem,
         links: Arc::new(links),

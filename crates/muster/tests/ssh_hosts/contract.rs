@@ -66,7 +66,7 @@ async fn a_program_that_needs_shared_libraries_is_refused() {
 async fn open_with(program: PathBuf, folder: PathBuf, config: PathBuf) -> Result<Arc<dyn Provider>, ProviderError> {
     let context = OpenContext {
         scope: "contract".to_owned(),
-        documents: muster_store_sqlite::documents(&folder.join("state")),
+        documents: muster_store_sql::documents(&folder.join("state")),
         data_dir: folder.join("data"),
         runtime_dir: folder.join("run"),
         credentials: muster_provider::Credentials::new(),
@@ -101,7 +101,7 @@ fn leftovers(hosts: &SshHosts, state: &std::path::Path) -> Vec<String> {
     let look = "ls -d /var/lib/muster* /usr/local/lib/muster /run/muster* /etc/systemd/system/muster* 2>/dev/null; \
                 pgrep -a muster; true";
     let mut left: Vec<String> = hosts.run("a1", look).lines().map(str::to_owned).collect();
-    left.extend(muster_store_sqlite::documents(state).names().unwrap());
+    left.extend(muster_store_sql::documents(state).names().unwrap());
     left
 }
 

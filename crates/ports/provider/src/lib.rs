@@ -107,6 +107,12 @@ pub trait Factory: Send + Sync {
         false
     }
 
+    /// Whether every machine with the state and the credentials can manage its machines. If not, they depend on the processes,
+    /// the files or the network of the machine that has created them.
+    fn works_from_any_machine(&self) -> bool {
+        false
+    }
+
     fn machine_kind(&self) -> MachineKind {
         MachineKind::default()
     }

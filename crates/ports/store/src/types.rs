@@ -266,6 +266,16 @@ pub enum StoreError {
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
+    /// The server of a shared state does not answer, or refuses.
+    #[error("cannot {operation} in the state")]
+    Unavailable {
+        operation: &'static str,
+        #[source]
+        source: Box<dyn std::error::Error + Send + Sync>,
+    },
+    /// The settings lead to no state that may be used.
+    #[error("{message}")]
+    Unusable { message: String, hint: String },
     #[error("{what} was changed by another process (revision {found}, not {expected})")]
     Conflict { what: String, expected: Revision, found: Revision },
     #[error("the lease of cluster {cluster} was lost (generation {held} is no longer the newest)")]
@@ -278,6 +288,19 @@ pub enum StoreError {
     UsedByOlder { user: String },
     #[error("the store was closed")]
     Closed,
+}
+
+impl StoreError {
+    /// What the user can do about an error that is not one of the state folder.
+    pub fn hint(&self) -> Option<&str> {
+        match self {
+            Self::Unavailable { .. } => {
+                Some("clusters keep running; check the database and MUSTER_STORE, then run the command again")
+            }
+            Self::Unusable { hint, .. } => Some(hint),
+            _ => None,
+        }
+    }
 }
 
 impl From<StoreError> for std::io::Error {

@@ -100,8 +100,9 @@ impl EngineError {
             Self::Store { source, .. } if matches!(**source, StoreError::Newer { .. }) => {
                 "use the version of muster that wrote the state, or a newer one".to_owned()
             }
-            Self::Store { .. } => {
-                "check that the state folder exists, is writable and not full, then run the command again".to_owned()
+            Self::Store { source, .. } => {
+                let of_folder = "check that the state folder exists, is writable and not full, then run the command again";
+                source.hint().unwrap_or(of_folder).to_owned()
             }
             Self::Provider { source, .. } if !source.hint.is_empty() => source.hint.clone(),
             Self::Provider { provider, .. } => format!("check that provider {provider} can be reached from this machine"),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use muster_store::StoreError;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -68,7 +69,11 @@ impl Invitations {
         &self,
         is_shown: impl Fn(&Operator) -> bool,
     ) -> Result<Option<(Operator, Session)>, OperatorError> {
-        self.look()?;
+        match self.look() {
+            // Workers keep their tasks while a shared database is away, during which nobody can be removed from it.
+            Err(OperatorError::Store(StoreError::Unavailable { .. })) if self.known.borrow().iter().any(&is_shown) => {}
+            result => result?,
+        }
         let found = self.known.borrow().iter().find(|operator| is_shown(operator)).cloned();
         Ok(found.map(|operator| {
             (operator.clone(), Session { invited: Some((operator, self.known.subscribe())), browser: None })

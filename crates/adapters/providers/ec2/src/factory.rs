@@ -81,6 +81,10 @@ impl Factory for Ec2Factory {
         "ec2"
     }
 
+    fn works_from_any_machine(&self) -> bool {
+        true
+    }
+
     fn check(&self, block: Option<&Tree>) -> Vec<Diagnostic> {
         settings::read(block).1
     }

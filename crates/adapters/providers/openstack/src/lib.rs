@@ -42,6 +42,10 @@ impl Factory for OpenStackFactory {
         "openstack"
     }
 
+    fn works_from_any_machine(&self) -> bool {
+        true
+    }
+
     fn check(&self, block: Option<&Tree>) -> Vec<Diagnostic> {
         settings::read(block).1
     }

@@ -28,6 +28,10 @@ impl Factory for SshFactory {
         "ssh"
     }
 
+    fn works_from_any_machine(&self) -> bool {
+        true
+    }
+
     fn check(&self, block: Option<&Tree>) -> Vec<Diagnostic> {
         settings::read(block).1
     }

@@ -7,7 +7,7 @@ use muster_store::{NodeRecord, Store as _, StoreError};
 use muster_types::Generation;
 
 use super::{TempStore, assert_conflict, assert_fenced, demo, intent, lease, node};
-use crate::SqliteStore;
+use crate::SqlStore;
 
 /// Keeps the store's thread busy until it is released, so that later requests have to wait.
 struct Hold {
@@ -17,7 +17,7 @@ struct Hold {
 
 impl Hold {
     #[expect(clippy::disallowed_methods, reason = "a test waits for it")]
-    async fn of(store: &SqliteStore) -> Self {
+    async fn of(store: &SqlStore) -> Self {
         let (go, gone) = mpsc::channel();
         let (arrived, arrival) = tokio::sync::oneshot::channel();
         let store = store.clone();
@@ -33,7 +33,7 @@ impl Hold {
     }
 
     /// Releases the thread when this many requests are waiting.
-    async fn until(self, store: &SqliteStore, waiting: usize) {
+    async fn until(self, store: &SqlStore, waiting: usize) {
         while store.waiting() < waiting {
             tokio::task::yield_now().await;
         }

@@ -10,7 +10,7 @@ use muster_types::Redacted;
 use rusqlite::Connection;
 
 use super::{TempStore, cluster, demo, lease, node};
-use crate::SqliteStore;
+use crate::SqlStore;
 
 fn mode(path: &Path) -> u32 {
     fs_err::metadata(path).unwrap().permissions().mode() & 0o7777
@@ -18,7 +18,7 @@ fn mode(path: &Path) -> u32 {
 
 /// Opening must fail; returns the message for the user.
 fn refusal(path: &Path) -> (StoreError, String) {
-    match SqliteStore::open(path) {
+    match SqlStore::open(path) {
         Ok(_) => panic!("it was opened"),
         Err(error) => {
             let reported = chain(&error);
@@ -33,7 +33,6 @@ async fn the_folder_and_all_files_are_private() {
     let store = place.open();
     let under = lease(&store).await.generation;
     store.put_cluster(&cluster(), under).await.unwrap();
-    assert_eq!(store.path(), place.path());
     let folder = place.path().parent().unwrap().to_owned();
     assert_eq!(mode(&folder), 0o700);
     let mut names = Vec::new();
@@ -82,6 +81,7 @@ async fn commits_are_flushed_to_the_disk() {
     let store = place.open();
     let (mode, synchronous) = store
         .read("look", |connection| {
+            let connection = connection.file().expect("it is a file");
             let mode: String = connection.pragma_query_value(None, "journal_mode", |row| row.get(0))?;
             let synchronous: u8 = connection.pragma_query_value(None, "synchronous", |row| row.get(0))?;
             Ok((mode, synchronous))
@@ -117,7 +117,7 @@ async fn a_torn_file_is_refused_with_advice() {
     for part in [1, 99, 100, 4096, 5000, whole.len() / 2, whole.len() - 4096, whole.len() - 1] {
         fs_err::write(place.path(), &whole[..part]).unwrap();
         // Some damage is found immediately; damage to pages that opening the file does not need is found when they are read.
-        let reported = match SqliteStore::open(&place.path()) {
+        let reported = match SqlStore::open(&place.path()) {
             Err(error) => chain(&error),
             Ok(store) => chain(&store.nodes(&demo()).await.unwrap_err()),
         };

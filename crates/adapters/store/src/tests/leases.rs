@@ -8,7 +8,7 @@ use muster_types::{Generation, SignedDuration, Timestamp};
 use parking_lot::Mutex;
 
 use super::{LONG_MS, TempStore, assert_fenced, cluster, demo, here, lease, node};
-use crate::SqliteStore;
+use crate::SqlStore;
 
 /// A clock that tests can set.
 #[derive(Clone, Default)]
@@ -17,9 +17,9 @@ struct Hand {
 }
 
 impl Hand {
-    fn open(&self, place: &TempStore) -> SqliteStore {
+    fn open(&self, place: &TempStore) -> SqlStore {
         let hand = self.clone();
-        SqliteStore::open_with_clock(&place.path(), Arc::new(move || *hand.now.lock())).unwrap()
+        SqlStore::open_with_clock(&place.path(), Arc::new(move || *hand.now.lock())).unwrap()
     }
 
     fn pass(&self, milliseconds: i64) {
@@ -117,7 +117,7 @@ async fn a_backup_is_consistent_and_has_the_files_but_no_lease() {
     crate::back_up(&place.path(), &copy, || Ok(vec![file.clone()])).unwrap();
     store.put_node(&node(1), held.generation).await.unwrap();
     assert_eq!(crate::kept_files(&copy).unwrap(), [file]);
-    let copied = SqliteStore::open(&copy).unwrap();
+    let copied = SqlStore::open(&copy).unwrap();
     assert_eq!((copied.clusters().await.unwrap().len(), copied.nodes(&demo()).await.unwrap().len()), (1, 0));
     assert_eq!(lease(&copied).await.generation, Generation(held.generation.0 + 1));
     assert!(crate::kept_files(&place.path()).is_err(), "a state is no backup");

@@ -4,6 +4,7 @@ mod batches;
 mod events;
 mod files;
 mod leases;
+mod postgres;
 mod power;
 mod processes;
 mod records;
@@ -14,7 +15,7 @@ use muster_store::contract::fixture::{Backend, LONG_MS, assert_conflict, assert_
 use muster_store::{Lease, LeaseHolder, Store};
 use tempfile::TempDir;
 
-use crate::SqliteStore;
+use crate::SqlStore;
 
 muster_store::store_contract!(TempStore::new());
 
@@ -39,8 +40,8 @@ impl TempStore {
         self.folder.path().join("muster").join("muster.db")
     }
 
-    fn open(&self) -> SqliteStore {
-        SqliteStore::open(&self.path()).expect("the store opens")
+    fn open(&self) -> SqlStore {
+        SqlStore::open(&self.path()).expect("the store opens")
     }
 }
 
@@ -66,6 +67,6 @@ fn here() -> LeaseHolder {
     }
 }
 
-async fn lease(store: &SqliteStore) -> Lease {
+async fn lease(store: &SqlStore) -> Lease {
     store.acquire(&demo(), &here(), LONG_MS).await.expect("the lease is free")
 }

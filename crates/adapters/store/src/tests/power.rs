@@ -13,7 +13,7 @@ use muster_testkit::{count, figure, skipped};
 use muster_types::ClientToken;
 
 use super::{LONG_MS, TempStore, demo, here, intent, lease, node};
-use crate::SqliteStore;
+use crate::SqlStore;
 
 const CHILD: &str = "MUSTER_STORE_TEST_POWER";
 /// The path of this test in its binary.
@@ -49,7 +49,7 @@ enum Event {
 
 /// Writes nodes one after the other, and reports each when its write has returned.
 async fn write_nodes(path: &Path) {
-    let store = SqliteStore::open(path).unwrap();
+    let store = SqlStore::open(path).unwrap();
     let under = lease(&store).await.generation;
     tell(0);
     for index in 1..=WRITES {
@@ -233,7 +233,7 @@ async fn look(files: &Files, reported: Option<u32>) -> Result<(), String> {
     }
     let Some(reported) = reported else { return Ok(()) };
     let unreadable = |error: StoreError| muster_stdx::chain(&error);
-    let store = SqliteStore::open(&place.path()).map_err(unreadable)?;
+    let store = SqlStore::open(&place.path()).map_err(unreadable)?;
     let nodes = store.nodes(&demo()).await.map_err(unreadable)?;
     let there: Vec<u32> = nodes.iter().filter_map(|node| node.name.index()).collect();
     if let Some(missing) = (1..=reported).find(|index| !there.contains(index)) {

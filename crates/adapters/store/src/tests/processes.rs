@@ -13,7 +13,7 @@ use muster_types::ClientToken;
 use rusqlite::Connection;
 
 use super::{LONG_MS, TempStore, cluster, demo, here, intent, lease, node};
-use crate::SqliteStore;
+use crate::SqlStore;
 
 const CHILD: &str = "MUSTER_STORE_TEST_CHILD";
 
@@ -41,7 +41,7 @@ fn tell(line: &str) {
     drop(writeln!(out, "\n{line}").and_then(|()| out.flush()));
 }
 
-async fn acquire_in_turn(store: &SqliteStore) -> muster_store::Lease {
+async fn acquire_in_turn(store: &SqlStore) -> muster_store::Lease {
     loop {
         match store.acquire(&demo(), &here(), LONG_MS).await {
             Ok(lease) => return lease,
@@ -53,7 +53,7 @@ async fn acquire_in_turn(store: &SqliteStore) -> muster_store::Lease {
 
 /// Acquires the lease repeatedly and increments a counter in a record, which fails if two processes do so at once.
 async fn take_turns(path: &Path, turns: usize) {
-    let store = SqliteStore::open(path).unwrap();
+    let store = SqlStore::open(path).unwrap();
     for _ in 0..turns {
         let lease = acquire_in_turn(&store).await;
         let seen = store.cluster(&demo()).await.unwrap();
@@ -101,7 +101,7 @@ fn threads_with_stores_of_their_own_take_turns() {
 
 /// Writes five nodes in an endless loop, each after an intent, and reports each write before and after.
 async fn write_until_killed(path: &Path) {
-    let store = SqliteStore::open(path).unwrap();
+    let store = SqlStore::open(path).unwrap();
     let under = lease(&store).await.generation;
     let known = store.nodes(&demo()).await.unwrap();
     let nodes = (1..=5).map(|index| {

@@ -13,6 +13,7 @@ use muster_types::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::context::Context;
+use crate::state::rollback;
 
 /// What the user can do about a [`problem`].
 pub const REMEDY: &str = "the background process reads credentials only from files, such as ~/.aws/credentials or clouds.yaml; \
@@ -32,6 +33,12 @@ struct Check {
 
 /// Why the cluster will not be removed when it expires, or has not been.
 pub fn problem(record: &ClusterRecord, context: &Context) -> Option<String> {
+    if rollback::is_expiry_unconfirmed(record, context).unwrap_or(false) {
+        return Some(
+            "the database may have lost an extension; confirm the expiry with `muster extend` or `muster up`"
+                .to_owned(),
+        );
+    }
     let is_overdue = record.term?.ends_at.is_some_and(|end| Timestamp::now().duration_since(end) > OVERDUE_AFTER);
     let stored = stored(record, context).map_or_else(|failure| Some(failure.message()), |check| check.problem);
     stored.or_else(|| is_overdue.then(|| "its time has passed, but no process has removed it".to_owned()))
@@ -88,7 +95,7 @@ fn stored(record: &ClusterRecord, context: &Context) -> Result<Check, Failure> {
 
 /// Does not create the state again if it was deleted.
 async fn exists(record: &ClusterRecord, context: &Context) -> bool {
-    match context.paths.database().exists().then(|| context.store()) {
+    match context.has_state().then(|| context.store()) {
         Some(Ok(store)) => !matches!(store.cluster(&record.name).await, Ok(None)),
         opened => opened.is_some(),
     }

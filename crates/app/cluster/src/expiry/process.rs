@@ -12,7 +12,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
-/// The process may run for a long time, so it gets only these variables, and no passwords from the environment.
+/// The process may run for a long time, so it gets only these variables and those of a shared database, and no other passwords.
 const ENVIRONMENT: [&str; 23] = [
     "AWS_CA_BUNDLE",
     "AWS_CONFIG_FILE",
@@ -108,7 +108,9 @@ pub fn start(paths: &Paths) -> io::Result<()> {
     let mut command = std::process::Command::new(std::env::current_exe()?);
     command.arg("reaper").arg(&paths.state).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log.into_parts().0);
     let kept = std::env::vars_os().filter(|(name, _)| ENVIRONMENT.iter().any(|kept| name == kept));
-    command.env_clear().envs(kept);
+    let mut of_store = std::collections::BTreeMap::new();
+    crate::state::backend::pass_on(&mut of_store);
+    command.env_clear().envs(kept).envs(of_store);
     std::os::unix::process::CommandExt::arg0(&mut command, "muster");
     command.spawn().map(drop)
 }

@@ -32,6 +32,7 @@ use crate::expiry::process::{Identity, ensure, holder, lock_file, log_file, take
 use crate::lease;
 use crate::open::{EngineOptions, Ready};
 use crate::remove::{remove, require_control};
+use crate::state::{backend, home, rollback};
 
 /// Maximum interval for checking: timers do not run while the machine is suspended.
 const POLL_INTERVAL: Duration = Duration::from_mins(1);
@@ -82,16 +83,36 @@ async fn has_terms(context: &Context) -> Result<bool, Failure> {
 
 /// Returns the clusters with an expiry. Does not create the state again if it was deleted.
 async fn terms(context: &Context) -> Result<Vec<ClusterRecord>, Failure> {
-    if !context.paths.database().exists() {
+    if !context.has_state() {
         return Ok(Vec::new());
     }
-    let clusters = context.store()?.clusters().await?;
-    Ok(clusters.into_iter().filter(|cluster| cluster.term.is_some()).collect())
+    let mut expiring = Vec::new();
+    for cluster in context.store()?.clusters().await? {
+        if cluster.term.is_some() && home::elsewhere(&cluster.name, context)?.is_none() {
+            expiring.push(cluster);
+        }
+    }
+    Ok(expiring)
+}
+
+/// The same for the process, which outlasts an outage of a shared database.
+async fn wait_for_terms(context: &Context) -> Result<Vec<ClusterRecord>, Failure> {
+    let mut backoff = Backoff::new(Duration::from_secs(1), AGAIN_AFTER);
+    loop {
+        match terms(context).await {
+            Err(failure) if backend::is_outage(&failure) => {}
+            result => return result,
+        }
+        backoff.wait().await;
+    }
 }
 
 /// Returns why a cluster has expired; `None` if it has not.
 pub async fn due(context: &Context, record: &ClusterRecord) -> Result<Option<String>, Failure> {
     let Some(term) = record.term.filter(|term| next(term, Timestamp::now()).is_zero()) else { return Ok(None) };
+    if rollback::is_expiry_unconfirmed(record, context)? {
+        return Ok(None);
+    }
     if record.removing {
         return Ok(Some("its removal was interrupted".to_owned()));
     }
@@ -154,7 +175,7 @@ async fn watch(context: &Context, woken: &mut tokio::signal::unix::Signal) -> Re
     let mut busy: BTreeSet<ClusterName> = BTreeSet::new();
     let mut patience: BTreeMap<ClusterName, ExpiryState> = BTreeMap::new();
     loop {
-        let clusters = terms(context).await?;
+        let clusters = wait_for_terms(context).await?;
         if clusters.is_empty() && ending.is_empty() {
             return Ok(());
         }
@@ -239,6 +260,13 @@ async fn end(context: &Context, record: &ClusterRecord) -> Result<Duration, Fail
     match lease::take(&engine, name, context).await {
         Err(Failure::Error { status: ExitStatus::LOCKED, .. }) => return Ok(AGAIN_AFTER),
         taken => taken?,
+    }
+    // Taking the lease may have shown that the database has lost commits.
+    if let Some(current) = opened.store.cluster(name).await?
+        && rollback::is_expiry_unconfirmed(&current, context)?
+    {
+        engine.release().await?;
+        return Ok(AGAIN_AFTER);
     }
     // It may have been extended before this process got the lease.
     let over = engine.over(name).await;

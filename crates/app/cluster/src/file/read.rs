@@ -56,7 +56,7 @@ impl Context {
         let source = source(file, self.reach.as_ref())?;
         let mut reading = reading.clone();
         if reading.provider.is_none()
-            && self.paths.database().exists()
+            && self.has_state()
             && let Some(name) = reading.name.clone().or_else(|| self.name_in(&source))
             && let Some(record) = self.store()?.cluster(&name).await?
             && let ProviderChoice::Given(provider) = record.reading.provider

@@ -14,7 +14,7 @@ use muster_types::{ResourceKind, Timestamp};
 use crate::context::Context;
 use crate::file::saved_files;
 use crate::open::{EngineOptions, Opened};
-use crate::state::outdated;
+use crate::state::{backup_log, outdated, rollback};
 use record::Recorder;
 
 /// For larger clusters, status shows the last health results: running the checks would take longer than everything else.
@@ -38,6 +38,8 @@ pub async fn observe(opened: &Opened, checks: Checks, context: &Context) -> Resu
         Checks::RunIfSmall => opened.nodes().await?.len() <= HEALTH_NODES_MAX,
         checks => checks == Checks::Run,
     };
+    // Health must be shown even if the result cannot be stored.
+    rollback::check(&*opened.store, context).await.ok();
     let recorder = Recorder::begin(&*opened.store, &cluster).await?;
     let mut status = match Box::pin(ask(opened, &cluster, runs_checks, context)).await {
         Ok(status) => status,
@@ -81,6 +83,7 @@ async fn ask(
     status.conditions.extend(deadlines::of_controller(context, now));
     status.conditions.extend(deadlines::of_expiry(cluster, status.used_at, context));
     status.conditions.extend(outdated::condition(&context.pki(&opened.name))?);
+    status.conditions.extend(backup_log::condition(&context.documents())?);
     let redactor = opened.redactor();
     status.conditions.iter_mut().for_each(|condition| redactor.clean(&mut condition.cause));
     Ok(status)

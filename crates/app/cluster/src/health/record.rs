@@ -130,7 +130,7 @@ fn compare(previous: &[Condition], observed: &mut [Condition], now: Timestamp) -
 #[cfg(test)]
 mod tests {
     use HealthState::{Changing, Failed, Healthy, Inactive, Unknown};
-    use muster_store_sqlite::SqliteStore;
+    use muster_store_sql::SqlStore;
 
     use super::*;
 
@@ -163,7 +163,7 @@ mod tests {
     #[tokio::test]
     async fn concurrent_observers_log_once_and_a_failed_observation_clears_nothing() {
         let folder = tempfile::tempdir().unwrap();
-        let store = SqliteStore::open(&folder.path().join("muster.db")).unwrap();
+        let store = SqlStore::open(&folder.path().join("muster.db")).unwrap();
         let cluster = ClusterRecord::new("demo".parse().unwrap(), String::new(), "none".to_owned());
         let lease = store.acquire(&cluster.name, &crate::open::holder("test").unwrap(), 60_000).await.unwrap();
         store.put_cluster(&cluster, lease.generation).await.unwrap();

@@ -51,6 +51,10 @@ impl Factory for InvitedFactory {
         INVITED
     }
 
+    fn works_from_any_machine(&self) -> bool {
+        true
+    }
+
     fn check(&self, block: Option<&Tree>) -> Vec<Diagnostic> {
         let mut out = Findings::default();
         if let Some(map) = block.and_then(|block| MapReader::new(block, "the provider `invited`", &mut out)) {

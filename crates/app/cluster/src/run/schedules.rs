@@ -8,12 +8,13 @@ use muster_app::error::Failure;
 use muster_engine::compile::Compiled;
 use muster_engine::schedules::Schedules;
 use muster_plan::{ResourceChange, ResourceVerb, Risk};
-use muster_queue_sqlite::{ScheduleEntry, stored_schedules};
+use muster_queue_sql::{ScheduleEntry, stored_schedules};
 use muster_task::{ScheduleRequest, TaskState};
 use muster_types::{ClusterName, ResourceKind};
 
 use crate::context::Context;
 use crate::controller_dir::ControllerDir;
+use crate::state::controllers::Controllers;
 
 const DOCUMENT: &str = "schedules";
 
@@ -64,7 +65,7 @@ fn observe(cluster: &ClusterName, context: &Context) -> Result<Vec<Condition>, F
     if wanted.is_empty() {
         return Ok(Vec::new());
     }
-    let stored = stored_schedules(&context.paths.tasks()).map_err(anyhow::Error::from)?;
+    let stored = stored_schedules(&context.queue_place()?).map_err(anyhow::Error::from)?;
     let is_served = has_controller(context);
     let condition = |(name, schedule): (String, ScheduleRequest)| {
         let full = name_in_queue(cluster, &name);
@@ -98,5 +99,8 @@ fn name_in_queue(cluster: &ClusterName, name: &str) -> String {
 }
 
 fn has_controller(context: &Context) -> bool {
-    UnixStream::connect(ControllerDir::of(&context.paths).socket).is_ok()
+    match context.shared() {
+        Ok(Some(server)) => Controllers::read(&server).is_ok_and(|controllers| controllers.active().is_some()),
+        _ => UnixStream::connect(ControllerDir::of(&context.paths).socket).is_ok(),
+    }
 }

@@ -1,13 +1,22 @@
-//! Writes a backup: the records, every document, and the task queue.
+//! Writes a backup: the records, every document, and the task queue. Its format is the same for both kinds of store.
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use muster_app::error::Failure;
-use muster_store_sqlite::KeptFile;
+use muster_queue_sql::{QUEUE, QUEUE_FILE, has_entries};
+use muster_sql::{Connection, Key, Server};
+use muster_store::{Durability, StoreError};
+use muster_store_sql::{KeptFile, RECORDS, encrypted_file};
 
-use super::files;
+use super::{backend, files};
 use crate::context::Context;
+
+/// Begins the names of temporary folders in the state folder.
+pub const TEMPORARY: &str = ".backup-";
+/// No backup takes this long.
+const ABANDONED_AFTER: Duration = Duration::from_hours(6);
 
 /// What a backup contains.
 pub struct Written {
@@ -15,18 +24,32 @@ pub struct Written {
     pub has_queue: bool,
 }
 
-/// Other commands may run meanwhile. The file appears only when it is complete.
-pub async fn write(file: &Path, context: &Context) -> Result<Written, Failure> {
-    let clusters = context.store()?.clusters().await?.len();
+/// Other commands may run meanwhile. The file appears only when it is complete. Blocks.
+pub fn write(file: &Path, key: Option<&Key>, context: &Context) -> Result<Written, Failure> {
+    // Creates or converts the state.
+    context.store()?;
     let folder = crate::file::read::folder(file);
-    let temporary = tempfile::Builder::new().prefix(".muster-").tempdir_in(&folder)?;
-    let copy = temporary.path().join("backup");
-    muster_store_sqlite::back_up(&context.paths.database(), &copy, || entries(context))?;
-    let has_queue = muster_store_sqlite::queue_has_entries(&queue_file(context))?;
+    let beside = tempfile::Builder::new().prefix(".muster-").tempdir_in(&folder)?;
+    // What is to be encrypted never reaches the disk of the backup.
+    let private =
+        key.map(|_| tempfile::Builder::new().prefix(TEMPORARY).tempdir_in(&context.paths.state)).transpose()?;
+    let work = private.as_ref().unwrap_or(&beside).path();
+    let (records, queue) = match context.shared()? {
+        Some(server) => export(&server, work)?,
+        None => (context.paths.database(), queue_file(context)),
+    };
+    let mut copy = work.join("backup");
+    muster_store_sql::back_up(&records, &copy, || entries(context))?;
+    let has_queue = file_has_tasks(&queue)?;
     if has_queue {
-        let queue = temporary.path().join("queue");
-        muster_store_sqlite::snapshot(&queue_file(context), &queue)?;
-        muster_store_sqlite::add_queue(&copy, &queue)?;
+        muster_store_sql::snapshot(&queue, &work.join("queue"))?;
+        muster_store_sql::add_queue(&copy, &work.join("queue"))?;
+    }
+    let clusters = backend::count_clusters(&Connection::existing(&copy, &RECORDS)?)?;
+    if let Some(key) = key {
+        let encrypted = beside.path().join("encrypted");
+        encrypted_file::encrypt(key, fs_err::File::open(&copy)?, muster_stdx::append_private(&encrypted)?)?;
+        copy = encrypted;
     }
     fs_err::File::open(&copy)?.sync_all()?;
     fs_err::rename(&copy, file)?;
@@ -34,8 +57,36 @@ pub async fn write(file: &Path, context: &Context) -> Result<Written, Failure> {
     Ok(Written { clusters, has_queue })
 }
 
+/// Removes what killed backups have left in the state folder.
+pub fn remove_unfinished(context: &Context) {
+    for entry in fs_err::read_dir(&context.paths.state).into_iter().flatten().flatten() {
+        let age = entry.metadata().and_then(|found| found.modified()).ok().and_then(|at| at.elapsed().ok());
+        if entry.file_name().to_string_lossy().starts_with(TEMPORARY) && age.is_some_and(|age| age > ABANDONED_AFTER) {
+            fs_err::remove_dir_all(entry.path()).ok();
+        }
+    }
+}
+
 pub(super) fn queue_file(context: &Context) -> PathBuf {
-    context.paths.tasks().join("tasks.db")
+    context.paths.tasks().join(QUEUE_FILE)
+}
+
+/// Whether the file of a queue exists, and contains tasks or schedules.
+pub(super) fn file_has_tasks(path: &Path) -> Result<bool, StoreError> {
+    Ok(path.exists() && has_entries(&Connection::existing(path, &QUEUE)?)?)
+}
+
+/// Returns files with the records and the queue as they were at one moment.
+fn export(server: &Server, folder: &Path) -> Result<(PathBuf, PathBuf), StoreError> {
+    let (records, queue) = (folder.join("records.db"), folder.join(QUEUE_FILE));
+    let source = server.connection(&QUEUE)?;
+    source.begin_snapshot()?;
+    for (schema, path) in [(&RECORDS, &records), (&QUEUE, &queue)] {
+        let file = Connection::open(path, schema)?;
+        file.transaction(Durability::ProcessCrash, || schema.copy(&source, &file))?;
+    }
+    source.rollback();
+    Ok((records, queue))
 }
 
 fn entries(context: &Context) -> io::Result<Vec<KeptFile>> {

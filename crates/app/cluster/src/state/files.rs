@@ -36,6 +36,11 @@ const OLD: [&str; 15] = [
     "clusters/*/pki",
 ];
 
+/// The document with the history of a shared database, and that of a cluster with the folder that it is tied to. Neither is true
+/// of a restored backup.
+pub(super) const HISTORY: &str = "database-history";
+pub(super) const HOME: &str = "home";
+
 /// A copy of a document, for clients that read it there.
 pub(super) const EXPORTED: &str = "controller/pki/ca.crt";
 
@@ -69,7 +74,10 @@ pub(super) fn document_name(path: &str, content: &[u8]) -> Option<String> {
     match path.split('/').collect::<Vec<_>>()[..] {
         ["audit.jsonl" | "audit.old.jsonl"] => log("orders"),
         ["audit-tasks.jsonl" | "audit-tasks.old.jsonl"] => log("tasks"),
-        ["controller", "pki", "lock"] | ["clusters", _, "pki", "lock" | "tickets"] => None,
+        ["controller", "pki", "lock"]
+        | ["clusters", _, "pki", "lock" | "tickets"]
+        | [HISTORY]
+        | ["clusters", _, HOME] => None,
         _ => Some(path.to_owned()),
     }
 }

@@ -12,21 +12,21 @@ use std::time::{Duration, Instant};
 use muster_app::paths::Paths;
 use muster_stdx::{FileLock, LockMode, create_private_dir, write_atomic};
 use muster_store::{DocumentStore, Documents, Durability, Revision, Store as _, StoreError, StoredDocument, Write};
-use muster_store_sqlite::{SqliteDocuments, SqliteStore};
+use muster_store_sql::{SqlDocuments, SqlStore};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::files;
 use super::holder::holder;
+use super::{backend, files};
 use crate::expiry::process as reaper;
 
 /// The folder in the state folder that keeps the old state.
 pub(crate) const COPY: &str = "before-format-3";
 const REAPER_END_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The documents of a state folder, which is converted when they are first used.
+/// The documents of a state folder, which is converted when they are first used, or those of the database that it belongs to.
 pub fn documents(paths: &Paths) -> Documents {
-    let store = SqliteDocuments::new(&paths.state);
+    let store = SqlDocuments::new(&paths.state);
     Documents::new(Arc::new(Converting { paths: paths.clone(), is_current: AtomicBool::new(false), store }))
 }
 
@@ -38,7 +38,7 @@ pub(crate) fn run(paths: &Paths) -> Result<(), StoreError> {
     let folder = fs_err::File::open(&paths.state).map_err(failed)?;
     let _lock = FileLock::acquire(folder, LockMode::Exclusive).map_err(failed)?;
     let me = holder("").map_err(|failure| failed(io::Error::other(failure.message())))?;
-    if let Some(leases) = muster_store_sqlite::leases_of_old_format(&paths.database(), &me)? {
+    if let Some(leases) = muster_store_sql::leases_of_old_format(&paths.database(), &me)? {
         if controller_runs(paths).map_err(failed)? {
             return Err(StoreError::UsedByOlder { user: "the controller".to_owned() });
         }
@@ -49,7 +49,7 @@ pub(crate) fn run(paths: &Paths) -> Result<(), StoreError> {
         copy_database(paths).map_err(failed)?;
     }
     // Older programs refuse the state from here on, so the files no longer change.
-    let store = SqliteStore::open(&paths.database())?;
+    let store = SqlStore::open(&paths.database())?;
     let old = files::old(&paths.state).map_err(failed)?;
     import(&paths.state, &old, &store.documents()).map_err(failed)?;
     if old.iter().any(|path| path.ends_with("pki/ca.key")) {
@@ -78,7 +78,7 @@ fn copy_database(paths: &Paths) -> io::Result<()> {
         fs_err::remove_dir_all(&unfinished)?;
     }
     create_private_dir(&unfinished)?;
-    muster_store_sqlite::snapshot(&paths.database(), &unfinished.join("muster.db"))?;
+    muster_store_sql::snapshot(&paths.database(), &unfinished.join("muster.db"))?;
     fs_err::rename(unfinished.join("muster.db"), copy.join("muster.db"))?;
     fs_err::remove_dir(unfinished)?;
     fs_err::File::open(copy)?.sync_all()
@@ -100,7 +100,7 @@ fn import(state: &Path, old: &[PathBuf], documents: &Documents) -> io::Result<()
 }
 
 /// The old process would end at its next check, and nothing would remove the clusters that expire.
-fn replace_reaper(paths: &Paths) -> io::Result<()> {
+pub(super) fn replace_reaper(paths: &Paths) -> io::Result<()> {
     let is_needed = reaper::lock_file(paths).exists();
     if let Some(old) = reaper::holder(paths)?.filter(|old| old.pid != std::process::id()) {
         // It may have ended just now.
@@ -139,33 +139,36 @@ fn move_to_copy(state: &Path, path: &Path) -> io::Result<()> {
 struct Converting {
     paths: Paths,
     is_current: AtomicBool,
-    store: SqliteDocuments,
+    store: SqlDocuments,
 }
 
 impl Converting {
-    fn current(&self) -> Result<&SqliteDocuments, StoreError> {
+    fn with<T>(&self, work: impl FnOnce(&SqlDocuments) -> Result<T, StoreError>) -> Result<T, StoreError> {
+        if let Some(server) = backend::server(&self.paths)? {
+            return work(&SqlDocuments::on_server(&server));
+        }
         if !self.is_current.load(Ordering::Acquire) {
             run(&self.paths)?;
             self.is_current.store(true, Ordering::Release);
         }
-        Ok(&self.store)
+        work(&self.store)
     }
 }
 
 impl DocumentStore for Converting {
     fn get(&self, name: &str) -> Result<Option<StoredDocument>, StoreError> {
-        self.current()?.get(name)
+        self.with(|store| store.get(name))
     }
 
     fn list(&self, prefix: &str) -> Result<Vec<StoredDocument>, StoreError> {
-        self.current()?.list(prefix)
+        self.with(|store| store.list(prefix))
     }
 
     fn names(&self, prefix: &str) -> Result<Vec<String>, StoreError> {
-        self.current()?.names(prefix)
+        self.with(|store| store.names(prefix))
     }
 
     fn commit(&self, writes: Vec<Write>, durability: Durability) -> Result<Revision, StoreError> {
-        self.current()?.commit(writes, durability)
+        self.with(|store| store.commit(writes, durability))
     }
 }

@@ -1,12 +1,18 @@
-//! The state as a whole: its conversion from older formats, backups, and clusters of which only a part is known.
+//! The state as a whole: where it is, its conversion from older formats, backups, and clusters of which only a part is known.
 
+pub mod backend;
 pub mod backup;
+pub mod backup_log;
+pub mod controllers;
 mod files;
 pub(crate) mod holder;
+pub mod home;
 pub mod lost_keys;
 pub mod migration;
 pub mod orphans;
 pub mod outdated;
+pub mod relocation;
 pub(crate) mod removed;
 pub mod restore;
+pub mod rollback;
 pub(crate) mod unrecovered;

@@ -1,22 +1,25 @@
 //! Copies the content of a backup into the state. Overwrites nothing that is in use.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::io::Seek as _;
+use std::path::{Path, PathBuf};
 
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_pki::Authority;
 use muster_pki::named::{self, AUTHORITIES, Authorities};
-use muster_store::{CLUSTERS, ClusterRecord, NodeRecord, Store, Write};
-use muster_store_sqlite::{KeptFile, SqliteStore};
+use muster_queue_sql::{QUEUE, QUEUE_FILE, has_entries};
+use muster_sql::{CONTROL, Connection, Key, LeaseEntry, Server};
+use muster_store::{CLUSTERS, ClusterRecord, Durability, NodeRecord, Store, StoreError, Write};
+use muster_store_sql::{KeptFile, SqlStore, encrypted_file};
 use muster_types::ClusterName;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::backup::queue_file;
-use super::files;
+use super::backup::{file_has_tasks, queue_file};
 use super::holder::holder;
 use super::outdated::{self, Outdated};
+use super::{files, home};
 use crate::context::Context;
 use crate::controller_dir::ControllerDir;
 
@@ -47,13 +50,16 @@ pub enum Queue {
 }
 
 struct Backup {
-    store: SqliteStore,
+    /// The decrypted copy.
+    path: PathBuf,
+    store: SqlStore,
     entries: Vec<KeptFile>,
 }
 
 /// Restores the clusters in `wanted` and the named CAs in `cas`, or everything if both are empty.
 pub async fn restore(
     file: &Path,
+    key: Option<&Key>,
     wanted: &[ClusterName],
     cas: &[String],
     context: &Context,
@@ -61,7 +67,7 @@ pub async fn restore(
     let store = context.store()?;
     // Opens a copy, because opening a database upgrades it to the current version.
     let temporary = tempfile::Builder::new().prefix(".restore-").tempdir_in(&context.paths.state)?;
-    let backup = Backup::open(file, &temporary.path().join("muster.db"))?;
+    let backup = Backup::open(file, key, &temporary.path().join("muster.db"))?;
     if wanted.is_empty() && !cas.is_empty() {
         return Ok(Restored {
             clusters: Vec::new(),
@@ -93,18 +99,28 @@ pub async fn restore(
 }
 
 impl Backup {
-    fn open(file: &Path, copy: &Path) -> Result<Self, Failure> {
+    fn open(file: &Path, key: Option<&Key>, copy: &Path) -> Result<Self, Failure> {
         let bad = |error: &dyn std::fmt::Display| {
             let hint = "give a file written by `muster state backup`";
             Failure::new(format!("{} is not a valid backup: {error}", file.display()), hint, ExitStatus::BAD_FILE)
         };
         let mut original = fs_err::File::open(file).map_err(|error| bad(&error))?;
-        std::io::copy(&mut original, &mut muster_stdx::append_private(copy)?)?;
-        let entries = muster_store_sqlite::kept_files(copy).map_err(|error| bad(&muster_stdx::chain(&error)))?;
+        let mut plain = muster_stdx::append_private(copy)?;
+        let is_encrypted = encrypted_file::is_encrypted(&mut original).map_err(|error| bad(&error))?;
+        original.rewind()?;
+        if is_encrypted {
+            let missing = || Failure::usage(format!("{} is encrypted", file.display()), "add `--key-file FILE`");
+            encrypted_file::decrypt(key.ok_or_else(missing)?, original, &mut plain).map_err(|error| bad(&error))?;
+        } else {
+            std::io::copy(&mut original, &mut plain)?;
+        }
+        // Only `SQLite` may have the file open from now on.
+        drop(plain);
+        let entries = muster_store_sql::kept_files(copy).map_err(|error| bad(&muster_stdx::chain(&error)))?;
         if let Some(entry) = entries.iter().find(|entry| !files::is_relative(&entry.path)) {
             return Err(bad(&format!("it contains a file outside of the state folder: {}", entry.path)));
         }
-        Ok(Self { store: SqliteStore::open(copy)?, entries })
+        Ok(Self { path: copy.to_owned(), store: SqlStore::open(copy)?, entries })
     }
 
     /// Writes the chosen files that are missing, and returns the writes for the missing documents.
@@ -164,18 +180,18 @@ impl Backup {
     }
 
     fn restore_queue(&self, wanted: &[ClusterName], context: &Context) -> Result<Queue, Failure> {
-        let extracted = self.store.path().with_file_name("tasks.db");
-        if !muster_store_sqlite::extract_queue(self.store.path(), &extracted)? {
+        let extracted = self.path.with_file_name(QUEUE_FILE);
+        if !muster_store_sql::extract_queue(&self.path, &extracted)? {
             return Ok(Queue::Absent);
         }
+        if let Some(server) = context.shared()? {
+            return if wanted.is_empty() { upload_queue(&extracted, &server) } else { Ok(Queue::Skipped) };
+        }
         let lock = ControllerDir::of(&context.paths).lock();
-        if !wanted.is_empty() || muster_store_sqlite::queue_has_entries(&queue_file(context))? {
+        if !wanted.is_empty() || file_has_tasks(&queue_file(context))? {
             return Ok(Queue::Skipped);
         }
-        let _lock = lock.map_err(|_| {
-            let hint = "stop `muster serve` first, or name the clusters to restore only them";
-            Failure::new("nothing was restored: a controller is using the task queue", hint, ExitStatus::LOCKED)
-        })?;
+        let _lock = lock.map_err(|_| queue_in_use())?;
         let folder = context.paths.tasks();
         muster_stdx::create_private_dir(&folder)?;
         // The log of a lost database would damage the restored one.
@@ -205,6 +221,8 @@ impl Backup {
         let lease = store.raise(&lease, self.store.generation(name).await?).await?;
         let under = lease.generation;
         muster_stdx::create_private_dir(&context.paths.cluster(name))?;
+        let providers: Vec<String> = record.providers().map(|provider| provider.name.to_owned()).collect();
+        home::claim(name, &providers, context)?;
         let own = context.documents_of(name);
         let mut writes = self.missing(|path| path.starts_with(&own.full_name("")), context)?;
         writes.push(Write::put(own.full_name(MARK), record.owner_tag.clone()));
@@ -227,6 +245,33 @@ impl Backup {
         }
         Ok(store.release(&lease).await?)
     }
+}
+
+/// A controller needs the lock of this transaction to become active.
+fn upload_queue(file: &Path, server: &Server) -> Result<Queue, Failure> {
+    let source = Connection::open(file, &QUEUE)?;
+    let upload = || -> Result<Option<Queue>, muster_sql::Error> {
+        let target = server.connection(&QUEUE)?;
+        target.transaction(Durability::PowerFailure, || {
+            if has_entries(&target)? {
+                return Ok(Some(Queue::Skipped));
+            }
+            if LeaseEntry::list(&target, CONTROL)?.iter().any(LeaseEntry::is_held) {
+                return Ok(None);
+            }
+            // Ends the turn of a controller that is frozen, and has the old queue in its memory.
+            target.execute("DELETE FROM named_lease WHERE name = ?1", muster_sql::params![CONTROL])?;
+            QUEUE.copy(&source, &target)?;
+            // Their runs since the backup are unknown, so none of them may continue.
+            target.execute("DELETE FROM worker", &[]).map(|()| Some(Queue::Restored))
+        })
+    };
+    upload().map_err(StoreError::from)?.ok_or_else(queue_in_use)
+}
+
+fn queue_in_use() -> Failure {
+    let hint = "stop `muster serve` first, or name the clusters to restore only them";
+    Failure::new("nothing was restored: a controller is using the task queue", hint, ExitStatus::LOCKED)
 }
 
 fn choose(found: &[ClusterRecord], wanted: &[ClusterName]) -> Result<Vec<ClusterRecord>, Failure> {

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use muster_cluster::context::Context;
 use muster_cluster::controller_dir::ControllerDir;
-use muster_queue_sqlite::TaskQueue;
+use muster_queue_sql::TaskQueue;
 use muster_task::QueueStats;
 use muster_types::Timestamp;
 

@@ -174,7 +174,7 @@ pub(super) fn upload_folder(caller: &Caller, id: &str, context: &Context) -> Pat
 
 /// Deletes the uploads that killed processes have left behind. Operations outlive controllers, and keep theirs.
 pub(crate) fn remove_unused_uploads(context: &Context) {
-    let store = OperationStore::new(&context.documents());
+    let store = OperationStore::of(context);
     let entries = |folder: PathBuf| fs_err::read_dir(folder).into_iter().flatten().flatten();
     for upload in entries(ControllerDir::of(&context.paths).files()).flat_map(|caller| entries(caller.path())) {
         let name = upload.file_name();

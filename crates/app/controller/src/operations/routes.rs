@@ -49,7 +49,7 @@ type Shared = State<Arc<Operations>>;
 pub(crate) fn add(controller: &mut Controller, context: &Context, examine: Examine) {
     let operations = Arc::new(Operations {
         context: context.clone(),
-        store: OperationStore::new(&context.documents()),
+        store: OperationStore::of(context),
         examine,
         supervisor: Supervisor::new(),
         places: ConnectionLimits::new(OPERATIONS_MAX, OPERATIONS_EACH_MAX),

@@ -11,6 +11,7 @@ use muster_app::exit::ExitStatus;
 use muster_client::operation::{EventKind, OperationError, OperationEvent, OperationState, Question};
 use muster_client::request::Confirm;
 use muster_cluster::context::Context;
+use muster_sql::HeldLease;
 use muster_stdx::{Backoff, OnError, Supervisor, chain};
 use muster_types::{ClusterName, Timestamp};
 use parking_lot::Mutex;
@@ -41,6 +42,7 @@ struct Shared {
     confirm: Confirm,
     returns_files: bool,
     store: OperationStore,
+    _lease: Option<HeldLease>,
     /// The folder of the request's files. It is removed from paths, so that clients see their own.
     upload_root: Option<String>,
     progress: Mutex<Progress>,
@@ -74,7 +76,8 @@ pub(super) fn event(kind: EventKind, text: impl Into<String>) -> OperationEvent 
 impl Runner {
     /// Takes the operation over from the controller. Fails if it has been marked as interrupted meanwhile.
     pub fn claim(job: &Job, context: &Context) -> Result<Self, Failure> {
-        let (store, process) = (OperationStore::new(&context.documents()), Process::own()?);
+        let (store, process) = (OperationStore::of(context), Process::own()?);
+        let lease = store.take_lease(&job.id)?;
         let record = store.change(&job.id, |record| record.process = process.clone())?;
         let record = record.filter(|record| record.process == process);
         let record = record.ok_or_else(|| Failure::usage(format!("operation {} has ended", job.id), ""))?;
@@ -84,6 +87,7 @@ impl Runner {
             confirm: job.confirm,
             returns_files: job.returns_files,
             store,
+            _lease: lease,
             upload_root: context.reach.as_ref().map(|reach| reach.root.to_string_lossy().into_owned()),
             progress: Mutex::default(),
             cancelled: CancellationToken::new(),
@@ -111,7 +115,12 @@ impl Runner {
     /// Errors of the store are ignored: the next call tries again.
     fn synchronise(&self, signals: usize) {
         let Shared { store, id, cancelled, stops_itself, aborted, .. } = &*self.0;
-        let mut requests = store.get(id).ok().flatten().map(|record| record.cancelled_by).unwrap_or_default();
+        let record = store.get(id).ok().flatten();
+        // Another machine has taken this process for ended, and the client may have sent its request again.
+        if record.as_ref().is_some_and(|record| record.operation.state == OperationState::Interrupted) {
+            aborted.cancel();
+        }
+        let mut requests = record.map(|record| record.cancelled_by).unwrap_or_default();
         requests.extend(std::iter::repeat_n("a signal".to_owned(), signals));
         if let Some(first) = requests.first().filter(|_| !cancelled.is_cancelled()) {
             self.add(event(EventKind::Notice, format!("Cancelled by {first}.")));

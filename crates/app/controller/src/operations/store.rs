@@ -3,9 +3,13 @@
 use std::time::Duration;
 
 use muster_api::Permission;
+use muster_app::paths::Paths;
 use muster_client::operation::{Answer, Operation, OperationError, OperationEvent, OperationState};
+use muster_cluster::context::Context;
+use muster_cluster::state::backend;
+use muster_sql::{HeldLease, Server};
 use muster_store::{Documents, Durability, StoreError, Write};
-use muster_sys::process::{boot_id, is_alive, start_ticks};
+use muster_sys::process::{boot_id, is_alive, pid_namespace, start_ticks};
 use muster_types::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -20,6 +24,8 @@ const PRUNED_MAX: usize = 20;
 const PAGE_EVENTS: usize = 1000;
 /// The first digits of an id are its time in milliseconds.
 const TIME_DIGITS: usize = 12;
+/// In a shared state, other machines take the process of an operation for ended when it has not renewed a lease for this time.
+const LEASE: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Record {
@@ -41,10 +47,13 @@ pub(super) struct Process {
     boot_id: String,
     pid: u32,
     start_ticks: u64,
+    /// The processes among which its id is valid.
+    #[serde(default)]
+    namespace: Option<String>,
 }
 
 #[derive(Debug, Clone)]
-pub(super) struct OperationStore(Documents);
+pub(super) struct OperationStore(Documents, Option<Paths>);
 
 impl Process {
     pub(super) fn own() -> std::io::Result<Self> {
@@ -52,7 +61,11 @@ impl Process {
     }
 
     pub(super) fn of(pid: u32) -> std::io::Result<Self> {
-        Ok(Self { boot_id: boot_id()?, pid, start_ticks: start_ticks(pid)? })
+        Ok(Self { boot_id: boot_id()?, pid, start_ticks: start_ticks(pid)?, namespace: pid_namespace().ok() })
+    }
+
+    fn is_visible(&self) -> bool {
+        boot_id().is_ok_and(|boot_id| boot_id == self.boot_id) && self.namespace == pid_namespace().ok()
     }
 
     fn has_ended(&self) -> bool {
@@ -88,13 +101,44 @@ pub(super) fn key_name(caller: &str, key: &str) -> String {
     format!("keys/{}", hex::encode(Sha256::digest(format!("{caller}\0{key}"))))
 }
 
+fn lease_name(id: &str) -> String {
+    format!("operations/{id}")
+}
+
 fn record_name(id: &str) -> String {
     format!("records/{id}")
 }
 
 impl OperationStore {
-    pub(super) fn new(documents: &Documents) -> Self {
-        Self(documents.at("operations"))
+    pub(super) fn of(context: &Context) -> Self {
+        Self(context.documents().at("operations"), Some(context.paths.clone()))
+    }
+
+    #[cfg(test)]
+    fn new(documents: &Documents) -> Self {
+        Self(documents.at("operations"), None)
+    }
+
+    /// Shows other machines that this process runs the operation, until the result is dropped.
+    pub(super) fn take_lease(&self, id: &str) -> Result<Option<HeldLease>, StoreError> {
+        Ok(self.server()?.map(|server| server.take_lease(&lease_name(id), "", LEASE)).transpose()?.flatten())
+    }
+
+    fn server(&self) -> Result<Option<Server>, StoreError> {
+        self.1.as_ref().map_or(Ok(None), backend::server)
+    }
+
+    /// False if it is unknown.
+    fn has_lost_process(&self, record: &Record) -> bool {
+        match self.server() {
+            Ok(Some(server)) if !record.process.is_visible() => {
+                // A new process needs a moment to take its lease.
+                record.operation.created_at + LEASE < Timestamp::now()
+                    && server.may_be_held(&lease_name(&record.operation.id), LEASE).is_ok_and(|is_held| !is_held)
+            }
+            Ok(_) => record.process.has_ended(),
+            Err(_) => false,
+        }
     }
 
     /// Marks the operation as interrupted if its process has ended.
@@ -103,7 +147,7 @@ impl OperationStore {
             return Ok(None);
         }
         self.change(id, |record| {
-            if record.process.has_ended() {
+            if self.has_lost_process(record) {
                 record.interrupt();
             }
         })

@@ -17,7 +17,7 @@ use muster_plan::Policy;
 use muster_plan::healing::{Moment, RepairAction, Rules};
 use muster_server::{Controller, Next};
 use muster_store::IntentAction;
-use muster_types::{ClusterName, NodeName, Phase};
+use muster_types::{ClusterName, NodeName, Phase, Timestamp};
 use parking_lot::Mutex;
 
 use super::ClusterReconciler;
@@ -30,6 +30,9 @@ use crate::state_watch::Watched;
 const POLL_INTERVAL: Duration = Duration::from_secs(15);
 /// Enough events to find the start of the last run.
 const EVENTS_MAX: usize = 10_000;
+/// In a shared state, the document with the times of a cluster's recent replacements, so that a takeover keeps their limit.
+const REPLACEMENTS: &str = "replacements";
+const BUDGET_PERIOD: Duration = Duration::from_hours(1);
 
 pub(super) struct Healing {
     context: Context,
@@ -100,7 +103,10 @@ impl ClusterReconciler for Healing {
             return Ok(Next::Again);
         }
         let engine = opened.engine(COMMAND, EngineOptions::default())?.engine;
-        let is_new = self.with_state(name, |state| !std::mem::replace(&mut state.known, true));
+        let is_new = self.with_state(name, |state| !state.known);
+        if is_new {
+            self.recall_replacements(name)?;
+        }
         let mut events = if is_new { opened.store.events(name, EVENTS_MAX).await? } else { Vec::new() };
         // Ignore events of an earlier cluster with the same name.
         events.retain(|event| event.at >= cluster.record.created_at);
@@ -112,7 +118,11 @@ impl ClusterReconciler for Healing {
         let now = self.now();
         let (mut judgements, mut helps) = self.with_state(name, |state| state.judge(now, &cluster_health, &rules));
         omit_removed(&mut judgements, &opened).await?;
-        if was_interrupted_by_us(&events) {
+        let resumes = was_interrupted_by_us(&events) && !cluster_health.unfinished.is_empty();
+        // The lease of a controller on another machine lasts a while after its end, so a later pass may have to resume its run.
+        let checks_again = resumes && !cluster.clusters.dry_run && self.context.shared()?.is_some();
+        self.with_state(name, |state| state.known = !checks_again);
+        if resumes {
             for node in &cluster_health.unfinished {
                 let reason = "the controller stopped while it was working on this node".to_owned();
                 judgements.push(HealthDecision { node: node.clone(), verb: "finish".to_owned(), reason });
@@ -123,6 +133,9 @@ impl ClusterReconciler for Healing {
         drop(engine);
         if !helps.is_empty() && !cluster.clusters.dry_run {
             let lost = self.with_state(name, |state| state.lost_hosts(now, &cluster_health, &rules));
+            // An outage of the database interrupts a run like the end of a controller.
+            let is_shared = self.context.shared()?.is_some();
+            self.with_state(name, |state| state.known &= !is_shared);
             Box::pin(self.help(cluster, helps, &lost)).await?;
         }
         if let Some(hosts) = opened.providers.existing_hosts().filter(|_| !cluster.clusters.dry_run) {
@@ -171,8 +184,27 @@ impl Healing {
         Self { context, state, begun: Instant::now(), figures: Figures::register(controller), states }
     }
 
+    /// Leaves room for the replacements before the start.
     fn now(&self) -> Moment {
-        self.begun.elapsed()
+        BUDGET_PERIOD + self.begun.elapsed()
+    }
+
+    fn recall_replacements(&self, cluster: &ClusterName) -> Result<(), Failure> {
+        if self.context.shared()?.is_some() {
+            let times: Vec<Timestamp> = self.context.documents_of(cluster).json(REPLACEMENTS)?.unwrap_or_default();
+            self.with_state(cluster, |state| state.recall_replacements(self.now(), times.into_iter().map(age)));
+        }
+        Ok(())
+    }
+
+    fn record_replacements(&self, cluster: &ClusterName, helps: &RepairOrders) -> Result<(), Failure> {
+        if self.context.shared()?.is_some() {
+            self.context.documents_of(cluster).update_json(REPLACEMENTS, |times: &mut Vec<Timestamp>| {
+                times.retain(|at| age(*at) < BUDGET_PERIOD);
+                times.extend(helps.values().filter(|order| order.replaces).map(|_| Timestamp::now()));
+            })?;
+        }
+        Ok(())
     }
 
     fn with_state<T>(&self, cluster: &ClusterName, work: impl FnOnce(&mut HealingState) -> T) -> T {
@@ -232,6 +264,7 @@ impl Healing {
                 return Ok(());
             }
         };
+        self.record_replacements(name, &helps)?;
         let now = self.now();
         self.with_state(name, |state| state.begin(now, &helps));
         for order in helps.values() {
@@ -250,6 +283,11 @@ impl Healing {
         }
         Ok(())
     }
+}
+
+/// Zero for a time in the future.
+fn age(at: Timestamp) -> Duration {
+    Duration::try_from(Timestamp::now().duration_since(at)).unwrap_or_default()
 }
 
 /// Returns the engine's settings for these nodes, and the nodes to reboot.

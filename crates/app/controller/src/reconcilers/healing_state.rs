@@ -28,7 +28,7 @@ pub(super) struct HealingState {
     reported: BTreeMap<NodeName, Verdict>,
     /// Nodes that were repaired and have not been healthy since.
     pub(super) helping: BTreeSet<NodeName>,
-    /// Whether the cluster was checked before.
+    /// Whether the cluster was checked before, and no interrupted run was left.
     pub(super) known: bool,
 }
 
@@ -95,6 +95,11 @@ impl HealingState {
     pub(super) fn pause(&self, now: Moment) -> Option<Duration> {
         let until = |verdict: &Verdict| if let Verdict::Wait { until, .. } = verdict { *until } else { None };
         self.reported.values().filter_map(until).min().map(|until| until.saturating_sub(now))
+    }
+
+    /// `ages`: how long ago each replacement was, by any controller.
+    pub(super) fn recall_replacements(&mut self, now: Moment, ages: impl Iterator<Item = Duration>) {
+        self.healer.set_replacements(ages.filter_map(|age| now.checked_sub(age)).collect());
     }
 
     pub(super) fn begin(&mut self, now: Moment, helps: &RepairOrders) {

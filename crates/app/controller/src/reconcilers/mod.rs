@@ -33,7 +33,8 @@ use muster_app::document::{VERSION, Version, milliseconds};
 use muster_app::error::Failure;
 use muster_app::report::Report;
 use muster_cluster::context::Context;
-use muster_queue_sqlite::TaskQueue;
+use muster_cluster::state::{home, rollback};
+use muster_queue_sql::TaskQueue;
 use muster_server::{Controller, Next, Reconciler};
 use muster_stdx::{OnError, Supervisor};
 use muster_store::ClusterRecord;
@@ -265,8 +266,14 @@ impl Clusters {
             self.specs.forget(&cluster);
             return Ok(Next::Gone);
         };
-        if reconciler.changes_clusters() && self.context.is_maintained_elsewhere(&cluster)? {
+        if home::elsewhere(&cluster, &self.context)?.is_some() {
             return Ok(Next::Again);
+        }
+        if reconciler.changes_clusters() {
+            if self.context.is_maintained_elsewhere(&cluster)? {
+                return Ok(Next::Again);
+            }
+            rollback::check(&*self.state.store, &self.context).await?;
         }
         reconciler.pass(&ClusterPass { record, clusters: self, reconciler: reconciler.name(), token }).await
     }

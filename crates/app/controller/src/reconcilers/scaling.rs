@@ -10,7 +10,7 @@ use muster_cluster::open::EngineOptions;
 use muster_engine::{Drain, EngineError};
 use muster_plan::Policy;
 use muster_queue_port::QueueError;
-use muster_queue_sqlite::{Load, Scaler, TaskQueue, WorkerCounts};
+use muster_queue_sql::{Load, Scaler, TaskQueue, WorkerCounts};
 use muster_server::Next;
 use muster_spec::{ClusterSpec, Count, ScaleBy, ScaleSpec};
 use muster_store::NodeRecord;

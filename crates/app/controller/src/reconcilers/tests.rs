@@ -10,7 +10,7 @@ use muster_cluster::registry::Registry;
 use muster_console::output::{Format, Printer};
 use muster_server::{Listening, Operators};
 use muster_store::Store as _;
-use muster_store_sqlite::SqliteStore;
+use muster_store_sql::SqlStore;
 use muster_transport::ControllerClient;
 use tokio::sync::{mpsc, watch};
 
@@ -64,7 +64,7 @@ async fn two_passes(State(mut counts): State<watch::Receiver<Counts>>) -> Json<C
 #[tokio::test]
 async fn an_error_in_one_reconciler_does_not_hold_up_another() {
     let folder = tempfile::tempdir().unwrap();
-    let store = Arc::new(SqliteStore::open(&folder.path().join("muster.db")).unwrap());
+    let store = Arc::new(SqlStore::open(&folder.path().join("muster.db")).unwrap());
     let cluster = ClusterName::new("demo").unwrap();
     let lease = store.acquire(&cluster, &holder("test").unwrap(), 60_000).await.unwrap();
     let record = ClusterRecord::new(cluster, String::new(), "none".to_owned());

@@ -10,6 +10,7 @@ use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
 use muster_cluster::open::holder;
+use muster_cluster::state::home;
 use muster_engine::CLUSTER_TAG;
 use muster_pki::Secrets;
 use muster_provider::{Credentials, Machine, OpenContext, Provider, Scope, Tags};
@@ -97,6 +98,9 @@ pub async fn remove(
 /// Forgets a host that has left its cluster, but cannot be restored.
 pub async fn forget_host(host: &str, context: &Context) -> Result<(), Failure> {
     for record in context.store()?.clusters().await? {
+        if home::elsewhere(&record.name, context)?.is_some() {
+            continue;
+        }
         let providers = context.providers_of(&record).await?;
         let Some(hosts) = providers.existing_hosts() else { continue };
         if hosts.recorded()?.contains(&(host.to_owned(), None)) {
@@ -114,6 +118,9 @@ async fn on_this_machine(context: &Context, store: &dyn Store) -> Result<Vec<Str
     let known = store.clusters().await?;
     let mut strays = orphaned(context, &known).await?;
     for record in &known {
+        if home::elsewhere(&record.name, context)?.is_some() {
+            continue;
+        }
         let foreign = |machine: &Machine| machine.tags.get(CLUSTER_TAG).is_some_and(|tag| *tag != record.owner_tag);
         for provider in context.providers_of(record).await?.each() {
             let machines = provider.list(&Tags::new()).await?;
@@ -127,7 +134,7 @@ async fn on_this_machine(context: &Context, store: &dyn Store) -> Result<Vec<Str
     for name in muster_cluster::state::orphans::names(context).await? {
         let changed = fs_err::metadata(context.paths.cluster(&name)).and_then(|folder| folder.modified());
         let is_fresh = changed.is_ok_and(|at| SystemTime::now().duration_since(at).is_ok_and(|age| age < FRESH));
-        if !is_fresh {
+        if !is_fresh && home::elsewhere(&name, context)?.is_none() {
             strays.extend(unknown(context, &name).await?);
         }
     }

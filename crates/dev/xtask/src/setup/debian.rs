@@ -121,6 +121,15 @@ const PEERS: Needs = &[
         ],
     ),
     (
+        &[Nodes, Clouds],
+        &[Need {
+            program: "../lib/postgresql/15/bin/postgres",
+            package: "postgresql-15 postgresql-client-15 libpq5 libicu72 libxml2 libldap-2.5-0 libsasl2-2 libreadline8 \
+                  libgssapi-krb5-2 libkrb5-3 libk5crypto3 libkrb5support0 libkeyutils1",
+            why: "holds the state of several controllers",
+        }],
+    ),
+    (
         &[Tasks],
         &[
             Need {

@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 use muster_queue_port::QueueError;
-use muster_queue_sqlite::TaskQueue;
+use muster_queue_sql::TaskQueue;
 use muster_task::{TaskSet, TaskSetError};
 
 use crate::Problem;
@@ -18,9 +18,11 @@ impl From<QueueError> for Problem {
             QueueError::Refused(_) => (StatusCode::UNPROCESSABLE_ENTITY, "task_refused", ""),
             QueueError::Unsupported { .. } => (StatusCode::NOT_IMPLEMENTED, "unsupported", ""),
             QueueError::Unavailable(_) => (StatusCode::SERVICE_UNAVAILABLE, "unavailable", "try again later"),
-            QueueError::Disk(_) => {
-                (StatusCode::INSUFFICIENT_STORAGE, "disk", "nothing was accepted; check the controller's disk")
-            }
+            QueueError::Disk(_) => (
+                StatusCode::INSUFFICIENT_STORAGE,
+                "disk",
+                "nothing was accepted; check the controller's disk or database",
+            ),
         };
         Self::new(status, code, message, hint)
     }

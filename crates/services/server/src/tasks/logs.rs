@@ -12,7 +12,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::{self, StreamExt as _};
 use muster_queue_port::QueueError;
-use muster_queue_sqlite::TaskQueue;
+use muster_queue_sql::TaskQueue;
 use muster_task::{LogEvent, Output, RunId, RunView, Stream, TaskId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

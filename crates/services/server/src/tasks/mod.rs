@@ -16,7 +16,7 @@ use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
 use muster_api::Permission;
-use muster_queue_sqlite::TaskQueue;
+use muster_queue_sql::TaskQueue;
 
 pub use self::openapi::describe;
 use crate::listen::Ending;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::extract::{Path, Query, State};
 use axum::{Extension, Json};
 use muster_queue_port::QueueError;
-use muster_queue_sqlite::{Filter, TaskQueue};
+use muster_queue_sql::{Filter, TaskQueue};
 use muster_task::{ForecastView, Progress, QueueName, QueueStats, RunView, TaskId, TaskPage, TaskState, TaskView};
 use muster_types::Timestamp;
 use schemars::JsonSchema;

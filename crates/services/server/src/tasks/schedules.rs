@@ -4,7 +4,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use axum::{Extension, Json};
-use muster_queue_sqlite::{ScheduleEntry, TaskQueue};
+use muster_queue_sql::{ScheduleEntry, TaskQueue};
 use muster_task::{ScheduleRequest, ScheduleView};
 use muster_types::Timestamp;
 

@@ -7,7 +7,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
 use axum::{Extension, Json};
 use muster_queue_port::QueueError;
-use muster_queue_sqlite::{Submission, TaskQueue};
+use muster_queue_sql::{Submission, TaskQueue};
 use muster_task::{CancelRequest, TaskSet, TaskSpec, Tasks};
 use serde::de::DeserializeOwned;
 

@@ -6,7 +6,7 @@ use axum::{Extension, Router};
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
 use muster_api::Role;
-use muster_queue_sqlite::{Settings, TaskQueue};
+use muster_queue_sql::{Settings, TaskQueue};
 use muster_task as t;
 use serde_json::{Value, json};
 use tempfile::TempDir;

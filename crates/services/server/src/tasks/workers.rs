@@ -4,7 +4,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::{Extension, Json};
 use muster_queue_port::WorkSource as _;
-use muster_queue_sqlite::TaskQueue;
+use muster_queue_sql::TaskQueue;
 use muster_task::{Attach, Attached, Exchange, OutputChunk, Reply, WorkerId, WorkerView};
 
 use crate::{Caller, Problem};

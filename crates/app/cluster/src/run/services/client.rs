@@ -12,8 +12,9 @@ use muster_app::exit::ExitStatus;
 use muster_engine::Redactor;
 use muster_failover::{CATALOG_PATH, Catalog, LOG_PATH, NodeStatus, Publication, Query, STATUS_PATH, Table, VoterId};
 use muster_pki::{Secrets, open_catalog, sign_catalog};
+use muster_sql::HeldLease;
 use muster_stdx::{FileLock, LockMode};
-use muster_store::NodeRecord;
+use muster_store::{NodeRecord, StoreError};
 use muster_transport::{AgentClient, TransportError};
 use muster_types::{ClusterName, Phase, Timestamp, fold_names};
 use serde::Serialize;
@@ -27,6 +28,7 @@ use crate::open::Opened;
 const CATALOG: AgentRoute<Publication, NodeStatus> = AgentRoute::post("the catalog of services", CATALOG_PATH);
 const STATUS: AgentRoute<Query, NodeStatus> = AgentRoute::post("the services", STATUS_PATH);
 const LOG: AgentRoute<String, String> = AgentRoute::post("the log of a service", LOG_PATH);
+const LOCK_LEASE: Duration = Duration::from_secs(30);
 /// The document with the catalog, next to the keys.
 pub(crate) const STORED: &str = "services.json";
 /// More than one, since a node does not find its own addresses.
@@ -53,7 +55,8 @@ pub struct ServiceClient<'a> {
     pub confirmed_off: BTreeSet<String>,
     /// Whether to wait for slow nodes although a majority has answered.
     is_patient: bool,
-    lock: Option<FileLock>,
+    /// With the lease that excludes other machines, if the state is shared.
+    lock: Option<(FileLock, Option<HeldLease>)>,
 }
 
 /// The operator's copy of the catalog.
@@ -119,7 +122,11 @@ impl<'a> ServiceClient<'a> {
         let mut has_told = false;
         self.lock = loop {
             if let Some(lock) = FileLock::try_acquire(muster_stdx::append_private(&path)?, LockMode::Exclusive)? {
-                break Some(lock);
+                let Some(server) = self.context.shared()? else { break Some((lock, None)) };
+                let lease = server.take_lease(&format!("services/{}", self.opened.name), "", LOCK_LEASE);
+                if let Some(lease) = lease.map_err(StoreError::from)? {
+                    break Some((lock, Some(lease)));
+                }
             }
             if !std::mem::replace(&mut has_told, true) {
                 self.context.reporter.notice("Waiting for another command that changes services.");
@@ -231,6 +238,10 @@ impl<'a> ServiceClient<'a> {
     /// Signs a catalog and sends it to the nodes. An unchanged one goes only to those that may lack it or their secrets.
     pub async fn publish(&mut self, mut catalog: Catalog) -> Result<(), Failure> {
         assert!(self.lock.is_some(), "changes need the lock");
+        if matches!(&self.lock, Some((_, Some(lease))) if lease.is_lost() || lease.since_renewal() > LOCK_LEASE / 2) {
+            let message = "another machine may be changing the services, because the database was out of reach";
+            return Err(Failure::new(message, "run the command again", ExitStatus::LOCKED));
+        }
         if self.catalog.as_ref() != Some(&catalog) {
             catalog.serial = catalog.serial.max(self.serial() + 1);
             // Stored first: if this process dies, the next one continues from what some nodes may already have.

@@ -14,7 +14,7 @@ use muster_provider::{
     MachineBatch, MachineRequest, PowerOff, Properties, Provider, ProviderError, Tags,
 };
 use muster_store::{ClusterRecord, Intent, IntentId, Lease, LeaseHolder, NodeRecord, Revision, Store, StoreError};
-use muster_store_sqlite::SqliteStore;
+use muster_store_sql::SqlStore;
 use muster_types::{ClusterName, Generation, MachineId, NodeName, Redacted};
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
@@ -94,7 +94,7 @@ pub(crate) struct Mortal<T> {
 }
 
 #[async_trait]
-impl Store for Mortal<SqliteStore> {
+impl Store for Mortal<SqlStore> {
     fn documents(&self) -> muster_store::Documents {
         self.inner.documents()
     }

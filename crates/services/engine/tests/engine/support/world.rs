@@ -9,7 +9,7 @@ use muster_engine::{Engine, EngineConfig, EngineError, Limits, Outcome, Provider
 use muster_plan::{Plan, Policy};
 use muster_provider::fake::{FakeCloud, Made};
 use muster_store::{LeaseHolder, NodeRecord, Store as _};
-use muster_store_sqlite::SqliteStore;
+use muster_store_sql::SqlStore;
 use muster_types::{NodeName, Phase};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
@@ -24,7 +24,7 @@ pub(crate) struct World {
     /// The cloud of a second provider.
     pub(crate) other: Option<FakeCloud>,
     pub(crate) agents: Agents,
-    pub(crate) store: SqliteStore,
+    pub(crate) store: SqlStore,
     /// Holds the state until the test ends.
     folder: TempDir,
 }
@@ -51,7 +51,7 @@ impl World {
     pub(crate) fn new() -> Self {
         let folder = TempDir::new().unwrap();
         let cloud = FakeCloud::new();
-        let store = SqliteStore::open(&folder.path().join("muster.db")).unwrap();
+        let store = SqlStore::open(&folder.path().join("muster.db")).unwrap();
         Self { agents: Agents::new(&cloud), cloud, other: None, store, folder }
     }
 

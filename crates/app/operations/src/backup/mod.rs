@@ -1,5 +1,8 @@
 //! Writes backups, and restores them with control over the nodes that still run.
 
+pub mod overview;
+pub mod scheduled;
+
 use std::path::{Path, PathBuf};
 
 use muster_app::document::{Document, VERSION, Version};
@@ -10,8 +13,9 @@ use muster_cluster::state;
 use muster_cluster::state::backup::{self, Written};
 use muster_cluster::state::restore::{Queue, Restored};
 use muster_engine::CLUSTER_TAG;
+use muster_sql::Key;
 use muster_storage::Transfers;
-use muster_store::ClusterRecord;
+use muster_store::{ClusterRecord, StoreError};
 use muster_types::{ClusterName, NodeName, Timestamp};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -56,15 +60,24 @@ pub struct RestoredCluster {
 impl Document for BackupResult {}
 impl Document for RestoreResult {}
 
+pub fn read_key(file: Option<&Path>) -> Result<Option<Key>, Failure> {
+    Ok(file.map(Key::read).transpose().map_err(StoreError::from)?)
+}
+
 /// `file` must not exist; default: a name with the date, in the current folder.
-pub async fn back_up(file: Option<PathBuf>, transfers: &Transfers, context: &Context) -> Result<BackupResult, Failure> {
+pub fn back_up(
+    file: Option<PathBuf>,
+    key: Option<&Key>,
+    transfers: &Transfers,
+    context: &Context,
+) -> Result<BackupResult, Failure> {
     let named = || PathBuf::from(format!("muster-{}.{ENDING}", Timestamp::now().strftime("%Y%m%d-%H%M%S")));
     let file = file.unwrap_or_else(named);
     if file.exists() {
         return Err(Failure::usage(format!("{} already exists", file.display()), "choose another file"));
     }
     let authorities = crate::ca::authorities(context).names()?;
-    let Written { clusters, has_queue } = backup::write(&file, context).await?;
+    let Written { clusters, has_queue } = backup::write(&file, key, context)?;
     let unfinished = transfers.list().iter().filter(|found| !found.state.has_ended()).count();
     if unfinished > 0 {
         context.reporter.warning(&format!("unfinished transfers are not in the backup: {unfinished}"));
@@ -76,11 +89,13 @@ pub async fn back_up(file: Option<PathBuf>, transfers: &Transfers, context: &Con
 /// Restores the clusters in `only` and the named CAs in `cas`, or everything if both are empty.
 pub async fn restore(
     file: &Path,
+    key: Option<&Key>,
     only: &[ClusterName],
     cas: &[String],
     context: &Context,
 ) -> Result<RestoreResult, Failure> {
-    let Restored { clusters: chosen, queue, authorities } = state::restore::restore(file, only, cas, context).await?;
+    let Restored { clusters: chosen, queue, authorities } =
+        state::restore::restore(file, key, only, cas, context).await?;
     match queue {
         Queue::Restored => context.reporter.detail(
             "Tasks and schedules restored. Tasks that were unfinished at the backup run when `muster serve` starts.",

@@ -4,8 +4,6 @@
 //! its locks on a file when it closes any descriptor of it (<https://sqlite.org/howtocorrupt.html>, 2.2). `SQLite` in another
 //! program then assumes that it is the only user, and deletes the log with the latest commits.
 
-mod error;
-
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -13,23 +11,15 @@ use std::time::Duration;
 
 use muster_stdx::Backoff;
 use muster_store::StoreError;
-use rusqlite::{Connection, ErrorCode, OpenFlags, TransactionBehavior};
+use rusqlite::types::{ToSqlOutput, ValueRef};
+use rusqlite::{Connection, ErrorCode, OpenFlags, Params, Statement, TransactionBehavior};
 use rustix::fs::{CWD, FileType, Mode, mknodat};
 use rustix::io::Errno;
 
-pub use error::{Cause, DAMAGED};
+use crate::{Cause, DAMAGED, Error, Parameter, Row, Schema, ToParameter, Value};
 
 /// How long a process waits for another's transaction. Transactions take milliseconds; only a stopped process blocks longer.
 const BUSY_LONGEST: Duration = Duration::from_secs(10);
-
-/// The type of a database file.
-#[derive(Debug, Clone, Copy)]
-pub struct FileKind {
-    /// Identifies the type, so that databases of other programs are never migrated.
-    pub application_id: i32,
-    /// Each entry migrates the file from the version of its index to the next one. Released entries must never be changed.
-    pub migrations: &'static [&'static str],
-}
 
 /// `SQLite`'s default, set explicitly in case the library was built with another one.
 const PAGE_BYTES: u32 = 4096;
@@ -54,7 +44,7 @@ enum Refusal {
 }
 
 /// Opens a connection for reading and writing in write-ahead mode, with durable commits. Creates the file if necessary.
-pub fn open(path: &Path, kind: FileKind) -> Result<Connection, StoreError> {
+pub(crate) fn open(path: &Path, schema: &Schema) -> Result<Connection, StoreError> {
     make_private(path).map_err(|source| open_error(path, source))?;
     if is_torn(path).map_err(|source| open_error(path, source))? {
         return Err(open_error(path, Refusal::Torn));
@@ -64,7 +54,7 @@ pub fn open(path: &Path, kind: FileKind) -> Result<Connection, StoreError> {
     if !mode.eq_ignore_ascii_case("wal") {
         return Err(open_error(path, Refusal::Journal { mode }));
     }
-    migrate(connection, path, kind)
+    migrate(connection, path, schema)
 }
 
 /// Opens an existing database without changing its settings. Waits for other processes' transactions.
@@ -137,27 +127,27 @@ fn enter_wal(connection: &Connection) -> rusqlite::Result<String> {
     }
 }
 
-fn migrate(mut connection: Connection, path: &Path, kind: FileKind) -> Result<Connection, StoreError> {
-    let known = u32::try_from(kind.migrations.len()).expect("few migrations");
+fn migrate(mut connection: Connection, path: &Path, schema: &Schema) -> Result<Connection, StoreError> {
+    let known = u32::try_from(schema.sqlite.len()).expect("few migrations");
     let sql = |source| open_error(path, Cause::of(source));
     // The usual case only reads: a command that only reads must not wait for one that writes.
     let (version, application) = version_of(&connection).map_err(sql)?;
-    if version == known && application == kind.application_id {
+    if version == known && application == schema.application_id {
         return Ok(connection);
     }
     let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate).map_err(sql)?;
     let (version, application) = version_of(&transaction).map_err(sql)?;
     let tables: u32 = transaction.query_row("SELECT count(*) FROM sqlite_schema", (), |row| row.get(0)).map_err(sql)?;
-    if application != kind.application_id && (application != 0 || version != 0 || tables != 0) {
+    if application != schema.application_id && (application != 0 || version != 0 || tables != 0) {
         return Err(open_error(path, Refusal::Foreign));
     }
     if version > known {
         return Err(StoreError::Newer { path: path.display().to_string(), found: version, known });
     }
-    for migration in &kind.migrations[version as usize..] {
+    for migration in &schema.sqlite[version as usize..] {
         transaction.execute_batch(migration).map_err(sql)?;
     }
-    transaction.pragma_update(None, "application_id", kind.application_id).map_err(sql)?;
+    transaction.pragma_update(None, "application_id", schema.application_id).map_err(sql)?;
     transaction.pragma_update(None, "user_version", known).map_err(sql)?;
     transaction.commit().map_err(sql)?;
     Ok(connection)
@@ -171,4 +161,52 @@ pub fn version_of(connection: &Connection) -> rusqlite::Result<(u32, i32)> {
 
 pub fn open_error(path: &Path, source: impl std::error::Error + Send + Sync + 'static) -> StoreError {
     StoreError::Open { path: path.display().to_string(), source: Box::new(source) }
+}
+
+pub(crate) fn bound<'a>(parameters: &'a [&'a dyn ToParameter]) -> impl Params {
+    rusqlite::params_from_iter(parameters.iter().map(|parameter| {
+        ToSqlOutput::Borrowed(match parameter.to_parameter() {
+            Parameter::Null => ValueRef::Null,
+            Parameter::Integer(number) => ValueRef::Integer(number),
+            Parameter::Text(text) => ValueRef::Text(text.as_bytes()),
+            Parameter::Bytes(bytes) => ValueRef::Blob(bytes),
+        })
+    }))
+}
+
+pub(crate) fn rows(statement: &mut Statement<'_>, parameters: &[&dyn ToParameter]) -> Result<Vec<Row>, Error> {
+    let mut rows = Vec::new();
+    each_row(statement, parameters, |row| -> Result<(), Error> {
+        rows.push(row);
+        Ok(())
+    })?;
+    Ok(rows)
+}
+
+pub(crate) fn each_row<E: From<Error>>(
+    statement: &mut Statement<'_>,
+    parameters: &[&dyn ToParameter],
+    mut each: impl FnMut(Row) -> Result<(), E>,
+) -> Result<(), E> {
+    let columns = statement.column_count();
+    let mut rows = statement.query(bound(parameters)).map_err(Error::from)?;
+    while let Some(row) = rows.next().map_err(Error::from)? {
+        let values: Result<Vec<Value>, Error> = (0..columns).map(|column| value(row, column)).collect();
+        each(Row(values?))?;
+    }
+    Ok(())
+}
+
+fn value(row: &rusqlite::Row<'_>, column: usize) -> Result<Value, Error> {
+    Ok(match row.get_ref(column)? {
+        ValueRef::Null => Value::Null,
+        ValueRef::Integer(number) => Value::Integer(number),
+        ValueRef::Text(text) => Value::Text(String::from_utf8(text.to_vec()).map_err(|_| Error::Column(column))?),
+        ValueRef::Blob(bytes) => Value::Bytes(bytes.to_vec()),
+        #[expect(
+            clippy::cast_possible_truncation,
+            reason = "only a sum of integers that has overflowed is stored like this"
+        )]
+        ValueRef::Real(number) => Value::Integer(number as i64),
+    })
 }

@@ -1,0 +1,269 @@
+//! Decides whether the state is in the files of the state folder, or in `PostgreSQL`.
+//!
+//! A folder belongs to one state. With another one, its sandbox nodes and virtual machines would look like leftovers.
+
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use muster_app::env::{STORE, STORE_KEY_FILE};
+use muster_app::error::Failure;
+use muster_app::paths::{Paths, config_folder};
+use muster_sql::{Connection, Error, Key, Server, Settings};
+use muster_stdx::{FileLock, LockMode, create_private_dir, write_atomic};
+use muster_store::StoreError;
+use muster_types::Redacted;
+use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::files;
+use super::holder::holder;
+
+/// The value of `MUSTER_STORE` for the files of the state folder.
+pub const SQLITE: &str = "sqlite";
+const CONFIGURATION: &str = "store.json";
+const MARKER: &str = "shared-state.json";
+const FOLDER_ID: &str = "folder-id";
+
+static CHOSEN: Mutex<Option<Chosen>> = Mutex::new(None);
+
+/// What this process uses for a state folder.
+struct Chosen {
+    folder: PathBuf,
+    shared: Option<(Configured, Server)>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Configured {
+    pub url: Redacted<String>,
+    pub key_file: PathBuf,
+}
+
+/// Says in a state folder which shared state it belongs to.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Marker {
+    pub(super) id: String,
+    pub(super) location: String,
+}
+
+/// `None` if the state is in the folder. Connects at the first call.
+pub fn server(paths: &Paths) -> Result<Option<Server>, StoreError> {
+    let mut chosen = CHOSEN.lock();
+    // Another process may have moved the state away.
+    let is_current = |chosen: &Chosen| chosen.folder == paths.state && (chosen.shared.is_some() || !is_marked(paths));
+    if !chosen.as_ref().is_some_and(is_current) {
+        *chosen = Some(Chosen { folder: paths.state.clone(), shared: choose(paths)? });
+    }
+    Ok(chosen.as_ref().and_then(|chosen| chosen.shared.as_ref()).map(|(_, server)| server.clone()))
+}
+
+/// Whether the folder has been used with a shared state.
+pub fn is_marked(paths: &Paths) -> bool {
+    paths.state.join(MARKER).exists()
+}
+
+/// Whether there may be a state. Creates none.
+pub fn exists(paths: &Paths) -> bool {
+    paths.database().exists() || is_marked(paths) || !matches!(Configured::read(), Ok(None))
+}
+
+/// Makes the environment of a child process lead to the state that this process uses.
+pub fn pass_on(environment: &mut std::collections::BTreeMap<String, String>) {
+    let configured =
+        CHOSEN.lock().as_ref().and_then(|chosen| chosen.shared.as_ref().map(|(configured, _)| configured.clone()));
+    if let Some(Configured { url, key_file }) = configured {
+        let own = std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+        environment.retain(|name, _| !name.starts_with("PG"));
+        environment.extend(own.filter(|(name, _)| name.starts_with("PG")));
+        environment.insert(STORE.to_owned(), url.expose().clone());
+        environment.insert(STORE_KEY_FILE.to_owned(), key_file.to_string_lossy().into_owned());
+    } else if std::env::var_os(STORE).is_some() {
+        environment.insert(STORE.to_owned(), SQLITE.to_owned());
+    }
+}
+
+/// Called when the process ends, which other machines cannot see. If it fails, the leases expire.
+pub fn release_leases() {
+    let server = CHOSEN.lock().as_ref().and_then(|chosen| chosen.shared.as_ref().map(|(_, server)| server.clone()));
+    if let Some(server) = server
+        && let Ok(me) = holder("")
+    {
+        muster_store_sql::release_own_leases(&server, &me).ok();
+    }
+}
+
+/// Whether the cause is that the database is away, or that this controller is no longer the active one.
+pub fn is_outage(failure: &Failure) -> bool {
+    let Failure::Error { error, .. } = failure else { return false };
+    let mut causes = error.chain().filter_map(|cause| cause.downcast_ref::<Error>());
+    causes.any(|cause| matches!(cause, Error::Unavailable { .. } | Error::UnknownOutcome { .. } | Error::Deposed))
+}
+
+/// Identifies a state folder among those that share a state: host names and paths may be equal.
+pub fn folder_id(paths: &Paths) -> io::Result<String> {
+    create_private_dir(&paths.state)?;
+    let path = paths.state.join(FOLDER_ID);
+    if !path.try_exists()? {
+        let _lock = FileLock::acquire(fs_err::File::open(&paths.state)?, LockMode::Exclusive)?;
+        if !path.try_exists()? {
+            write_atomic(&path, hex::encode(rand::random::<[u8; 16]>()).as_bytes(), 0o600)?;
+        }
+    }
+    fs_err::read_to_string(path)
+}
+
+/// The state folder for people on other machines.
+pub(super) fn folder_name(paths: &Paths) -> String {
+    format!("{}:{}", nix::unistd::gethostname().unwrap_or_default().display(), paths.state.display())
+}
+
+/// For the process that has moved the state.
+pub(super) fn switch_to(paths: &Paths, shared: Option<(Configured, Server)>) {
+    *CHOSEN.lock() = Some(Chosen { folder: paths.state.clone(), shared });
+}
+
+fn choose(paths: &Paths) -> Result<Option<(Configured, Server)>, StoreError> {
+    let Some(configured) = Configured::read()? else {
+        return Marker::read(paths)?.map_or(Ok(None), |Marker { location, .. }| {
+            let message = format!("the state of {} is in {location}", paths.state.display());
+            Err(unusable(message, format!("set {STORE} to the URL of that database, and {STORE_KEY_FILE}")))
+        });
+    };
+    let server = join(paths, &configured)?;
+    server.require_present()?;
+    Ok(Some((configured, server)))
+}
+
+/// Connects, and makes sure that the folder belongs to that state.
+pub(super) fn join(paths: &Paths, configured: &Configured) -> Result<Server, StoreError> {
+    let marker = Marker::read(paths)?;
+    if marker.is_none() && has_own_state(paths)? {
+        let message = format!("a database is configured, but {} has a state of its own", paths.state.display());
+        let hint = format!(
+            "move it with `muster state move URL`, use it with {STORE}={SQLITE}, or set XDG_STATE_HOME to another folder"
+        );
+        return Err(unusable(message, hint));
+    }
+    let server = configured.connect()?;
+    match marker {
+        None => {
+            server.require_present()?;
+            Marker::write(paths, &server).map_err(on_disk)?;
+        }
+        Some(Marker { id, location }) if id != server.id() => {
+            let message =
+                format!("{} holds another state than the one that this folder had in {location}", server.location());
+            let hint = format!(
+                "correct the URL; if that state is lost, delete {}, and run `muster state restore BACKUP`",
+                paths.state.join(MARKER).display()
+            );
+            return Err(unusable(message, hint));
+        }
+        Some(_) => {}
+    }
+    Ok(server)
+}
+
+fn has_own_state(paths: &Paths) -> Result<bool, StoreError> {
+    if !files::old(&paths.state).map_err(on_disk)?.is_empty()
+        || !muster_store_sql::documents(&paths.state).is_empty()?
+    {
+        return Ok(true);
+    }
+    Ok(paths.database().exists()
+        && count_clusters(&Connection::existing(&paths.database(), &muster_store_sql::RECORDS)?)? > 0)
+}
+
+pub(super) fn count_clusters(records: &Connection) -> Result<usize, StoreError> {
+    Ok(records.one("SELECT count(*) FROM cluster", &[])?.get::<u32>(0)? as usize)
+}
+
+impl Configured {
+    /// From the environment, else from the user's configuration. `None`: the files of the state folder.
+    pub fn read() -> Result<Option<Self>, StoreError> {
+        let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.trim().is_empty());
+        let url = variable(STORE);
+        if url.as_ref().is_some_and(|url| url.trim().eq_ignore_ascii_case(SQLITE)) {
+            return Ok(None);
+        }
+        let stored: Option<Self> = Self::file().map(|file| read_json(&file)).transpose()?.flatten();
+        let (stored_url, stored_key) = stored.map(|Self { url, key_file }| (url, key_file)).unzip();
+        let Some(url) = url.map(Redacted::new).or(stored_url) else { return Ok(None) };
+        let key_file = variable(STORE_KEY_FILE).map(PathBuf::from).or(stored_key).ok_or_else(|| {
+            let hint = "use the same key on all machines; create one with `(umask 077; openssl rand -hex 32 > FILE)`";
+            unusable(format!("a state in PostgreSQL needs {STORE_KEY_FILE}"), hint.to_owned())
+        })?;
+        Ok(Some(Self { url, key_file: std::path::absolute(key_file).map_err(on_disk)? }))
+    }
+
+    pub(super) fn connect(&self) -> Result<Server, StoreError> {
+        let open = || Server::open(Settings::from_environment(self.url.expose())?, Key::read(&self.key_file)?);
+        Ok(open()?)
+    }
+
+    /// Returns the file.
+    pub(super) fn write(&self) -> io::Result<PathBuf> {
+        let file = Self::file().ok_or_else(|| io::Error::other("neither HOME nor XDG_CONFIG_HOME is set"))?;
+        create_private_dir(file.parent().unwrap_or(&file))?;
+        write_atomic(&file, &serde_json::to_vec_pretty(self)?, 0o600)?;
+        Ok(file)
+    }
+
+    /// Removes the user's configuration if it has this URL.
+    pub(super) fn remove(&self) -> Result<(), StoreError> {
+        let Some(file) = Self::file() else { return Ok(()) };
+        if read_json::<Self>(&file)?.is_some_and(|stored| stored.url == self.url) {
+            fs_err::remove_file(file).map_err(on_disk)?;
+        }
+        Ok(())
+    }
+
+    fn file() -> Option<PathBuf> {
+        config_folder().map(|folder| folder.join(CONFIGURATION))
+    }
+}
+
+impl Marker {
+    pub(super) fn read(paths: &Paths) -> Result<Option<Self>, StoreError> {
+        read_json(&paths.state.join(MARKER))
+    }
+
+    pub(super) fn write(paths: &Paths, server: &Server) -> io::Result<()> {
+        create_private_dir(&paths.state)?;
+        let marker = Self { id: server.id().to_owned(), location: server.location() };
+        write_atomic(&paths.state.join(MARKER), &serde_json::to_vec(&marker)?, 0o600)
+    }
+
+    pub(super) fn remove(paths: &Paths) -> io::Result<()> {
+        fs_err::remove_file(paths.state.join(MARKER))?;
+        fs_err::File::open(&paths.state)?.sync_all()
+    }
+}
+
+/// The error does not quote the file, which may contain a password.
+fn read_json<T: DeserializeOwned>(file: &Path) -> Result<Option<T>, StoreError> {
+    let text = match fs_err::read_to_string(file) {
+        Ok(text) => text,
+        // A home that this user cannot enter has no settings of this user.
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) || !file.exists() => {
+            return Ok(None);
+        }
+        Err(error) => return Err(on_disk(error)),
+    };
+    serde_json::from_str(text.trim_start_matches('\u{feff}')).map(Some).map_err(|error| {
+        let message = format!("{} is invalid in line {}, column {}", file.display(), error.line(), error.column());
+        unusable(
+            message,
+            format!(r#"{CONFIGURATION} looks like {{"url": "postgres://HOST/DATABASE", "key_file": "/PATH"}}"#),
+        )
+    })
+}
+
+fn unusable(message: String, hint: String) -> StoreError {
+    StoreError::Unusable { message, hint }
+}
+
+fn on_disk(source: io::Error) -> StoreError {
+    StoreError::Io { operation: "find the database", source: source.into() }
+}

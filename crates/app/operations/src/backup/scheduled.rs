@@ -1,0 +1,95 @@
+//! Writes encrypted backups to a storage system at an interval, and removes the oldest ones that it has written.
+
+use std::time::Duration;
+
+use muster_app::error::Failure;
+use muster_cluster::context::Context;
+use muster_cluster::state::backup;
+use muster_cluster::state::backup_log::BackupLog;
+use muster_sql::Key;
+use muster_storage::{Kind, StorageError, StoragePath, store_output};
+use muster_types::Timestamp;
+use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
+
+use super::ENDING;
+
+const RETRY_AFTER: Duration = Duration::from_mins(1);
+/// Timers do not run while the machine is suspended.
+const PAUSE_MAX: Duration = Duration::from_mins(1);
+
+#[derive(Clone)]
+pub struct Schedule {
+    /// A folder.
+    pub target: StoragePath,
+    pub key: Key,
+    pub interval: Duration,
+    /// The number of backups that stay.
+    pub keep: usize,
+}
+
+/// Runs until the token is cancelled. The time of the last backup is in the state, so a takeover does not change the schedule.
+pub async fn run(schedule: Schedule, context: Context, token: CancellationToken) {
+    while !token.is_cancelled() {
+        let (own, context, runtime) = (schedule.clone(), context.clone(), Handle::current());
+        let attempt = tokio::task::spawn_blocking(move || {
+            own.write_if_due(&runtime, &context).map_err(|failure| failure.message())
+        });
+        let Some(result) = token.run_until_cancelled(attempt).await else { return };
+        let pause = result.unwrap_or_else(|error| Err(error.to_string())).unwrap_or_else(|problem| {
+            tracing::warn!("cannot write a backup to {}: {problem}", schedule.target.location);
+            RETRY_AFTER.min(schedule.interval)
+        });
+        token.run_until_cancelled(tokio::time::sleep(pause.min(PAUSE_MAX))).await;
+    }
+}
+
+impl Schedule {
+    /// Returns the time until the next backup.
+    fn write_if_due(&self, runtime: &Handle, context: &Context) -> Result<Duration, Failure> {
+        let (documents, target, now) = (context.documents(), self.target.location.to_string(), Timestamp::now());
+        let log = BackupLog::change(&documents, |log| {
+            if log.target != target {
+                // The files of another target stay where they are.
+                *log = BackupLog { target: target.clone(), since: now, ..BackupLog::default() };
+            }
+            log.interval = self.interval;
+        })?;
+        if !log.due_in(now).is_zero() {
+            return Ok(log.due_in(now));
+        }
+        let name = format!("muster-{}-{:04x}.{ENDING}", now.strftime("%Y%m%d-%H%M%S"), rand::random::<u16>());
+        if let Err(failure) = self.write(&name, runtime, context) {
+            BackupLog::change(&documents, |log| log.problem = Some(failure.message()))?;
+            return Err(failure);
+        }
+        let log = BackupLog::change(&documents, |log| {
+            log.files.push(name.clone());
+            (log.last_at, log.problem) = (Some(now), None);
+        })?;
+        for old in log.files.iter().rev().skip(self.keep).rev() {
+            // The storage may forbid deletions on purpose.
+            if let Err(error) = runtime.block_on(Box::pin(self.target.join(old).remove(Kind::File))) {
+                tracing::warn!("cannot remove the old backup {old}: {error}");
+                break;
+            }
+            BackupLog::change(&documents, |log| log.files.retain(|name| name != old))?;
+        }
+        Ok(log.due_in(Timestamp::now()))
+    }
+
+    fn write(&self, name: &str, runtime: &Handle, context: &Context) -> Result<(), Failure> {
+        backup::remove_unfinished(context);
+        let folder = tempfile::Builder::new().prefix(backup::TEMPORARY).tempdir_in(&context.paths.state)?;
+        let (file, journals, target) =
+            (folder.path().join(name), folder.path().join("journals"), self.target.join(name));
+        backup::write(&file, Some(&self.key), context)?;
+        let upload = async {
+            // An existing bucket may forbid this. If the folder is missing, the upload says so.
+            self.target.make_folder().await.ok();
+            store_output(&file, &[], &target, &journals).await
+        };
+        let failed = |error: StorageError| Failure::from(anyhow::anyhow!("{error}"));
+        runtime.block_on(Box::pin(upload)).map(drop).map_err(failed)
+    }
+}

@@ -1,0 +1,229 @@
+//! The handle of a process to its database: creates the tables, checks the key, and decides whether the process may write.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use super::client::Client;
+use super::connect::connect;
+use super::pool::Pool;
+use super::runtime;
+use super::settings::Settings;
+use crate::{Connection, Error, Key, Lock, Schema, params};
+
+const MIGRATIONS: &[&str] = &[include_str!("../../schema/postgres-1.sql")];
+const LISTENER_PAUSE: Duration = Duration::from_secs(1);
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub struct Server {
+    shared: Arc<Shared>,
+    pool: Arc<Pool>,
+}
+
+struct Shared {
+    key: Key,
+    id: String,
+    migrated: Mutex<BTreeSet<Lock>>,
+    /// The token of the lease `CONTROL`, from the moment at which this process has taken it.
+    control: Mutex<Option<i64>>,
+}
+
+/// The state folders, by their ids, between which and the database the state was moved.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Moves {
+    pub from: Option<String>,
+    pub to: Option<String>,
+    /// Describes `to` for people.
+    pub place: Option<String>,
+}
+
+/// How far the database has come. A restore or a failover, either of which may lose commits, changes the history or lowers the
+/// offset.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Position {
+    pub history: String,
+    pub offset: i64,
+}
+
+impl Server {
+    /// Connects, and creates an empty state with this key if the database has none.
+    pub fn open(settings: Settings, key: Key) -> Result<Self, Error> {
+        let pool = Pool::open(Arc::new(settings))?;
+        let with_id = |id: String| {
+            let shared = Shared { key: key.clone(), id, migrated: Mutex::default(), control: Mutex::default() };
+            Self { shared: Arc::new(shared), pool: Arc::clone(&pool) }
+        };
+        let client = Client::new(with_id(String::new()), Lock::Leases);
+        let location = pool.settings.location();
+        create_if_missing(&client)?;
+        migrate(&client, Lock::Leases, MIGRATIONS, &location)?;
+        match client.run("SELECT id, key_check FROM store", &[], false) {
+            Ok(answer) => Ok(with_id(answer.rows.first().ok_or(Error::NoRow)?.get(0)?)),
+            Err(Error::Undecryptable) => {
+                let hint = "set MUSTER_STORE_KEY_FILE to a copy of the key with which it was created";
+                Err(Error::unusable(format!("the state in {location} is encrypted with another key"), hint))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// A handle with connections of its own, for work that must not wait for the rest of the process.
+    pub fn separate(&self) -> Result<Self, Error> {
+        Ok(Self { shared: Arc::clone(&self.shared), pool: Pool::open(Arc::clone(&self.pool.settings))? })
+    }
+
+    /// Creates or migrates the tables if necessary.
+    pub fn connection(&self, schema: &Schema) -> Result<Connection, Error> {
+        if !self.shared.migrated.lock().contains(&schema.lock) {
+            migrate(&Client::new(self.clone(), schema.lock), schema.lock, schema.postgres, &self.location())?;
+            self.shared.migrated.lock().insert(schema.lock);
+        }
+        Ok(Connection::of_server(self.clone(), schema.lock))
+    }
+
+    /// Identifies the state, at whatever address it is.
+    pub fn id(&self) -> &str {
+        &self.shared.id
+    }
+
+    pub fn location(&self) -> String {
+        self.pool.settings.location()
+    }
+
+    pub fn position(&self) -> Result<Position, Error> {
+        // Tables get new ids when a dump is loaded, and the log gets a new timeline when a copy of the files is promoted.
+        let sql =
+            "SELECT substr(pg_walfile_name(pg_current_wal_flush_lsn()), 1, 8), CAST(CAST(tableoid AS bigint) AS text),
+                   CAST(pg_current_wal_flush_lsn() - CAST('0/0' AS pg_lsn) AS bigint) FROM store";
+        let row = self.plain_connection().one(sql, &[])?;
+        Ok(Position { history: format!("{}-{}", row.text(0)?, row.text(1)?), offset: row.get(2)? })
+    }
+
+    /// Fails if the state has been moved away.
+    pub fn require_present(&self) -> Result<(), Error> {
+        self.check_access(&Client::new(self.clone(), Lock::Leases))
+    }
+
+    /// Changes after each transaction that has called `announce`, and whenever one may have been missed.
+    pub fn changes(&self) -> watch::Receiver<()> {
+        let (settings, (sender, receiver)) = (Arc::clone(&self.pool.settings), watch::channel(()));
+        runtime::spawn(async move {
+            while !sender.is_closed() {
+                let link = connect(&settings, Some(sender.clone())).await;
+                if let Ok(link) = link
+                    && link.client.batch_execute("LISTEN muster").await.is_ok()
+                {
+                    sender.send_replace(());
+                    while !link.client.is_closed() && !sender.is_closed() {
+                        tokio::time::sleep(LISTENER_PAUSE).await;
+                    }
+                }
+                tokio::time::sleep(LISTENER_PAUSE).await;
+            }
+        });
+        receiver
+    }
+
+    /// Makes the commit of the current transaction change the receivers of `changes`.
+    pub fn announce(connection: &Connection) -> Result<(), Error> {
+        connection.execute("NOTIFY muster", &[])
+    }
+
+    pub(super) fn plain_connection(&self) -> Connection {
+        Connection::of_server(self.clone(), Lock::Leases)
+    }
+
+    pub(super) fn key(&self) -> &Key {
+        &self.shared.key
+    }
+
+    pub(super) fn pool(&self) -> &Arc<Pool> {
+        &self.pool
+    }
+
+    pub(super) fn depend_on_control(&self, token: i64) {
+        *self.shared.control.lock() = Some(token);
+    }
+
+    pub(super) fn check_access(&self, client: &Client) -> Result<(), Error> {
+        let sql = "SELECT id, moved_place, (SELECT token FROM named_lease WHERE name = 'control') FROM store";
+        let row = client.run(sql, &[], true)?.rows.pop().ok_or(Error::NoRow)?;
+        if row.text(0)? != self.id() {
+            let message = format!("{} holds another state than when this process started", self.location());
+            return Err(Error::unusable(message, "check the database, and start the process again"));
+        }
+        if let Some(place) = row.get::<Option<String>>(1)? {
+            let message = format!("the state was moved from {} to {place}", self.location());
+            return Err(Error::unusable(
+                message,
+                "use it there; if the move was interrupted, repeat `muster state move sqlite`",
+            ));
+        }
+        let (own, newest) = (*self.shared.control.lock(), row.get::<Option<i64>>(2)?);
+        if own.is_some() && own != newest { Err(Error::Deposed) } else { Ok(()) }
+    }
+}
+
+impl Moves {
+    /// The connection must be one of a server.
+    pub fn read(connection: &Connection) -> Result<Self, Error> {
+        let row = connection.one("SELECT moved_from, moved_to, moved_place FROM store", &[])?;
+        Ok(Self { from: row.get(0)?, to: row.get(1)?, place: row.get(2)? })
+    }
+
+    pub fn write(&self, connection: &Connection) -> Result<(), Error> {
+        let sql = "UPDATE store SET moved_from = ?1, moved_to = ?2, moved_place = ?3";
+        connection.execute(sql, params![self.from, self.to, self.place])
+    }
+}
+
+fn holds(client: &Client, condition: &str) -> Result<bool, Error> {
+    client.run(&format!("SELECT {condition}"), &[], false)?.rows.first().ok_or(Error::NoRow)?.get(0)
+}
+
+/// Tables of others in the schema make it fail, and are left as they are.
+fn create_if_missing(client: &Client) -> Result<(), Error> {
+    // Unlike `to_regclass`, a query of the catalog sees what another process has created while this one waited for the lock.
+    let exists = "EXISTS (SELECT 1 FROM pg_tables WHERE schemaname = 'muster' AND tablename = 'named_lease')";
+    if holds(client, exists)? {
+        return Ok(());
+    }
+    client.begin_exclusive()?;
+    if !holds(client, exists)? {
+        // An administrator may have created it for a role that cannot.
+        if !holds(client, "EXISTS (SELECT 1 FROM pg_namespace WHERE nspname = 'muster')")? {
+            client.script("CREATE SCHEMA muster")?;
+        }
+        client.script(MIGRATIONS[0])?;
+        let id = format!("{:032x}", rand::random::<u128>());
+        client.defer("INSERT INTO store (id, key_check) VALUES (?1, ?2)", params![id, "muster"])?;
+        client.defer("INSERT INTO migration (part, applied) VALUES (0, 1)", &[])?;
+    }
+    client.commit()
+}
+
+fn migrate(client: &Client, lock: Lock, migrations: &[&str], location: &str) -> Result<(), Error> {
+    let (part, known) = (lock as i64, migrations.len());
+    let applied = || -> Result<usize, Error> {
+        let rows = client.run("SELECT applied FROM migration WHERE part = ?1", params![part], true)?.rows;
+        let found = rows.first().map_or(Ok(0), |row| row.get::<u32>(0))? as usize;
+        if found > known {
+            let message =
+                format!("the state in {location} was written by a newer version ({found}; this one knows {known})");
+            return Err(Error::unusable(message, "use the newer version of muster"));
+        }
+        Ok(found)
+    };
+    if applied()? == known {
+        return Ok(());
+    }
+    client.begin_exclusive()?;
+    migrations[applied()?..].iter().try_for_each(|migration| client.script(migration))?;
+    let sql = "INSERT INTO migration (part, applied) VALUES (?1, ?2) ON CONFLICT (part) DO UPDATE SET applied = excluded.applied";
+    client.defer(sql, params![part, known as u64])?;
+    client.commit()
+}
