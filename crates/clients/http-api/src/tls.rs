@@ -41,10 +41,7 @@ pub struct ClientCertificate {
 }
 
 /// Reads files: dozens for the machine's own authorities.
-pub(crate) async fn config(
-    trust: Trust,
-    certificate: Option<ClientCertificate>,
-) -> Result<Arc<ClientConfig>, HttpError> {
+pub async fn config(trust: Trust, certificate: Option<ClientCertificate>) -> Result<Arc<ClientConfig>, HttpError> {
     let made = tokio::task::spawn_blocking(move || make(&trust, certificate.as_ref()));
     made.await.unwrap_or(Err(HttpError::Roots)).map(Arc::new)
 }
