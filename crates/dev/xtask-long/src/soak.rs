@@ -261,7 +261,7 @@ const SOAKS: [Soak; 38] = [
         what: "Simulates power failures while the state is written: the writes and flushes of a process, recorded \
                with `strace`, are replayed to disk images on which the writes since the last flush are torn, \
                reordered or missing. Everything reported as written must be there.",
-        work: Work::Tests(&["-p", "muster-store-sqlite", "power"]),
+        work: Work::Tests(&["-p", "muster-store-sql", "power"]),
     },
     Soak {
         name: "queue",
@@ -330,6 +330,14 @@ const SOAKS: [Soak; 38] = [
                (SIGKILL) at random. Each item holds a lock while it runs. All must succeed, and none may find its \
                lock taken.",
         work: Work::Tests(&["--workspace", "--test", "controller", "tasks::killed"]),
+    },
+    Soak {
+        name: "controllers",
+        what: "Three controllers in separate namespaces share a state in PostgreSQL, a cluster on the test server of EC2, and a \
+               stream of tasks. The active one is frozen, killed and cut off, and the database crashes, five times each, also while \
+               a machine is being replaced. No node may have two machines, and nothing may be left. Every accepted task must \
+               succeed, none may run twice at once, no schedule may fire twice, and a controller that wakes up must accept nothing.",
+        work: Work::Tests(&["--workspace", "--test", "ec2", "--", "controllers::"]),
     },
     Soak {
         name: "broker",

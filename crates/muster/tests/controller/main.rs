@@ -14,6 +14,7 @@ mod operations;
 mod permissions;
 mod python;
 mod schedules;
+mod shared;
 mod tasks;
 mod web;
 mod workers;

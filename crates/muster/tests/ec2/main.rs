@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod clusters;
+mod controllers;
 mod credentials;
 mod expiry;
 mod guides;

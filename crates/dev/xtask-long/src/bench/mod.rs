@@ -16,6 +16,7 @@ mod nodes;
 mod services;
 mod slurm;
 mod ssh;
+mod state;
 mod tasks;
 mod vms;
 mod vpn;
@@ -68,6 +69,8 @@ enum Name {
     Gossip(gossip::Args),
     /// Tasks per second, latency, and a million waiting tasks; compared with Celery, `xargs` and plain spawning
     Tasks(tasks::Args),
+    /// The state in `PostgreSQL` compared with `SQLite`: tasks per second, 100 clusters of 200 nodes, and a takeover
+    State(state::Args),
     /// Failover, restart and drain of a service on three nodes; compared with Corosync and Pacemaker
     Services(services::Args),
     /// Copies between two S3 servers, and to 20 nodes over slow links; compared with rclone and rsync
@@ -109,6 +112,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
         Name::Metal(metal) => ("metal", metal::run(metal, &program)?),
         Name::Gossip(gossip) => ("gossip", gossip::run(gossip, &program)?),
         Name::Tasks(tasks) => ("tasks", tasks::run(tasks, &program)?),
+        Name::State(state) => ("state", state::run(state, &program)?),
         Name::Services(services) => ("services", services::run(services, &program)?),
         Name::Data(data) => ("data", data::run(data, &program)?),
         Name::Web(web) => ("web", web::run(web, &program)?),

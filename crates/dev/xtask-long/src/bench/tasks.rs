@@ -90,12 +90,12 @@ pub(super) fn run(args: &Args, program: &Path) -> Result<String> {
     Ok(text)
 }
 
-fn best(runs: u32, mut measure: impl FnMut() -> Result<Duration>) -> Result<Duration> {
+pub(super) fn best(runs: u32, mut measure: impl FnMut() -> Result<Duration>) -> Result<Duration> {
     let times = (0..runs).map(|_| measure()).collect::<Result<Vec<_>>>()?;
     median(times).context("there are runs")
 }
 
-fn submit_and_wait(client: &mut Client, task: &Value) -> Result<Duration> {
+pub(super) fn submit_and_wait(client: &mut Client, task: &Value) -> Result<Duration> {
     let start = Instant::now();
     let ids = client.post("/api/v1/tasks", task)?["ids"].as_str().context("it has a number")?.to_owned();
     loop {
@@ -108,7 +108,7 @@ fn submit_and_wait(client: &mut Client, task: &Value) -> Result<Duration> {
 }
 
 /// The time from sending the first task to knowing the result of the last: one client submits, one acts as a worker.
-fn no_ops(socket: &Path, count: u32) -> Result<Duration> {
+pub(super) fn no_ops(socket: &Path, count: u32) -> Result<Duration> {
     let (mut sender, mut worker) = (Client::connect(socket)?, Client::connect(socket)?);
     let hold = json!({ "cpu_milli": 1_000_000_000u64, "memory_bytes": 0, "gpus": 0 });
     let hello = json!({ "name": "no-op", "total": hold });

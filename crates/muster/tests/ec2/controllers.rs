@@ -1,0 +1,249 @@
+//! Three controllers share a database and repair a cluster, while they are killed, frozen and cut off, and the database crashes.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use muster_testkit::{Network, PATIENCE, Postgres, Running, Sandbox, count, figure, guide, wait_for};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use crate::{User, new_sandbox};
+
+const NODES: usize = 3;
+/// Each controller has its own processes, and all have the same host name.
+const SERVE: &str = "exec unshare --pid --fork --kill-child --mount-proc muster serve --jsonl --listen";
+/// A task fails if another run of it holds its lock.
+const TASK: &str =
+    "flock -n lock-$MUSTER_TASK_ID sh -c 'sleep 1; echo $MUSTER_TASK_ID >> done' || echo $MUSTER_TASK_ID >> twice";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Fault {
+    Freeze,
+    Kill,
+    Partition,
+    DatabaseRestart,
+}
+
+const FAULTS: [Fault; 4] = [Fault::Freeze, Fault::Kill, Fault::Partition, Fault::DatabaseRestart];
+
+/// The machine of a controller.
+struct Site {
+    running: Option<Running>,
+    sandbox: Sandbox,
+    network: Network,
+    address: String,
+}
+
+struct Lab<'a> {
+    user: &'a User,
+    postgres: &'a mut Postgres,
+    sites: Vec<Site>,
+    client: &'a Sandbox,
+    takeovers: Vec<Duration>,
+}
+
+/// Ends the stream of tasks, also when the test fails.
+struct Stop<'a>(&'a AtomicBool);
+
+impl Drop for Stop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Site {
+    fn start(&mut self) {
+        let _inside = self.network.enter();
+        self.running = Some(guide::shell(&self.sandbox, &format!("{SERVE} {}", self.address)));
+    }
+
+    /// To the controller, which is the child of `unshare`.
+    fn signal(&self, signal: Signal) {
+        let pid = self.running.as_ref().unwrap().pid();
+        let child = fs_err::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap();
+        kill(Pid::from_raw(child.trim().parse().unwrap()), signal).unwrap();
+    }
+}
+
+impl Drop for Site {
+    /// Its folders of clusters are only caches, which the sandbox would take for leftovers.
+    fn drop(&mut self) {
+        if let Some(running) = self.running.take() {
+            running.kill();
+        }
+        fs_err::remove_dir_all(self.sandbox.state()).ok();
+    }
+}
+
+impl Lab<'_> {
+    /// Waits until the number of the active controller and the count of all are as wanted, and returns the former.
+    fn active(&self, is_wanted: impl Fn(usize, usize) -> bool) -> usize {
+        wait_for("the controllers", PATIENCE, || {
+            self.assert_no_duplicates();
+            let state = Some(self.user.muster("state info --json")).filter(|output| output.code == 0)?.json();
+            let all = state["controllers"].as_array()?;
+            let active = all.iter().find(|controller| controller["is_active"] == true)?;
+            let active = self.sites.iter().position(|site| active["address"] == site.address)?;
+            is_wanted(active, all.len()).then_some(active)
+        })
+    }
+
+    fn assert_no_duplicates(&self) {
+        let names: Vec<String> =
+            self.user.cloud.model().instances().map(|found| found.tags["muster.name"].clone()).collect();
+        assert_eq!(names.iter().collect::<BTreeSet<_>>().len(), names.len(), "{names:?}");
+    }
+
+    /// Ends a machine, and returns as soon as a controller has ordered its replacement.
+    fn provoke_a_repair(&self, node: usize) {
+        let (id, cloud) = (self.user.instance(&format!("web-{node}")).id, &self.user.cloud);
+        let before = cloud.model().calls["RunInstances"];
+        cloud.model().change("TerminateInstances", &id).unwrap();
+        let deadline = Instant::now() + PATIENCE;
+        while cloud.model().calls["RunInstances"] == before {
+            assert!(Instant::now() < deadline, "no replacement: {}", self.user.muster("audit"));
+            std::thread::sleep(Duration::from_millis(2));
+        }
+    }
+
+    fn cause(&mut self, fault: Fault, old: usize) {
+        let (begun, machines) = (Instant::now(), self.user.cloud.machines());
+        match fault {
+            Fault::Freeze => self.sites[old].signal(Signal::SIGSTOP),
+            Fault::Kill => drop(self.sites[old].running.take().unwrap().kill()),
+            Fault::Partition => machines.set_site_connected(old, false),
+            Fault::DatabaseRestart => {
+                self.postgres.stop();
+                std::thread::sleep(Duration::from_secs(10));
+                return self.postgres.start_again();
+            }
+        }
+        self.active(|active, _| active != old);
+        self.takeovers.push(begun.elapsed());
+        match fault {
+            Fault::Freeze => self.wake(old),
+            Fault::Kill => self.sites[old].start(),
+            _ => machines.set_site_connected(old, true),
+        }
+    }
+
+    /// A request waits for the frozen controller, which must not carry it out.
+    fn wake(&self, frozen: usize) {
+        let context = format!("site-{frozen}");
+        let request = self.client.start(&["--context", &context, "task", "submit", "--name", "stale", "--", "true"]);
+        std::thread::sleep(Duration::from_secs(2));
+        self.sites[frozen].signal(Signal::SIGCONT);
+        let answer = request.wait();
+        assert_ne!(answer.code, 0, "{answer}");
+    }
+
+    fn wait_for_health(&self) {
+        wait_for("a healthy cluster", PATIENCE, || {
+            self.assert_no_duplicates();
+            (self.user.muster("status").code == 0).then_some(())
+        });
+        assert_eq!(self.user.cloud.model().instances().count(), NODES);
+    }
+}
+
+fn sites(user: &User, postgres: &Postgres) -> Vec<Site> {
+    let site = |number| {
+        let (network, host) = user.cloud.machines().add_site(number);
+        let mut site = Site {
+            running: None,
+            sandbox: postgres.configure(new_sandbox()),
+            network,
+            address: format!("{host}:7377"),
+        };
+        user.cloud.configure(&site.sandbox);
+        site.start();
+        site
+    };
+    (0..3).map(site).collect()
+}
+
+/// Adds a context for each controller, and selects one with all.
+fn add_contexts(lab: &Lab<'_>) {
+    let invitation = lab.user.muster("operator add client --json").success().json();
+    lab.client.write("token", invitation["token"].as_str().unwrap());
+    let addresses: Vec<String> = lab.sites.iter().map(|site| site.address.clone()).collect();
+    let each = addresses.iter().enumerate().map(|(number, address)| (format!("site-{number}"), address.clone()));
+    for (name, server) in each.chain([("all".to_owned(), addresses.join(","))]) {
+        let fingerprint = invitation["fingerprint"].as_str().unwrap();
+        let words =
+            ["context", "add", &name, "--server", &server, "--fingerprint", fingerprint, "--token-file", "token"];
+        wait_for("a controller", PATIENCE, || (lab.client.muster(&words).code == 0).then_some(()));
+    }
+}
+
+/// Returns the numbers of the accepted tasks.
+fn submit_until(stop: &AtomicBool, client: &Sandbox) -> Vec<String> {
+    let (mut accepted, folder) = (Vec::new(), client.work());
+    while !stop.load(Ordering::Relaxed) {
+        let output = client.muster(&["task", "submit", "--dir", folder.to_str().unwrap(), "--", "sh", "-c", TASK]);
+        accepted.extend((output.code == 0).then(|| output.stdout.trim().to_owned()));
+        std::thread::sleep(Duration::from_secs(1));
+    }
+    accepted
+}
+
+fn check_tasks(client: &Sandbox, accepted: &[String]) {
+    client.start(&["task", "wait", &accepted.join(",")]).wait_within(PATIENCE).success();
+    let done = fs_err::read_to_string(client.work().join("done")).unwrap();
+    let lost: Vec<&String> = accepted.iter().filter(|id| !done.lines().any(|line| line == id.as_str())).collect();
+    assert!(lost.is_empty() && !client.work().join("twice").exists(), "{lost:?}");
+    assert_eq!(accepted.iter().collect::<BTreeSet<_>>().len(), accepted.len(), "a number was given twice");
+    let named = |name: &str| {
+        let listed = client.muster(&["task", "ls", "--name", name, "--limit", "1000", "--json"]).success().json();
+        listed["tasks"].as_array().unwrap().clone()
+    };
+    assert_eq!(named("stale").len(), 0);
+    let minute =
+        |task: &serde_json::Value| task["submitted_at"].as_str().unwrap()[.."2000-01-01T00:00".len()].to_owned();
+    let minutes: Vec<String> = named("tick").iter().map(minute).collect();
+    assert!(!minutes.is_empty() && minutes.iter().collect::<BTreeSet<_>>().len() == minutes.len(), "{minutes:?}");
+    figure("accepted-tasks", accepted.len());
+    figure("scheduled-tasks", minutes.len());
+}
+
+#[test]
+#[ignore = "soak controllers"]
+fn three_controllers_lose_and_duplicate_nothing() {
+    let user = User::with_image();
+    let mut postgres = Postgres::start_at("10.91.0.1", None);
+    postgres.admit(&user.sandbox);
+    user.file(&format!("healing: {{ replacements_per_hour: 100 }}\ngroups: {{ web: {{ count: {NODES} }} }}"));
+    user.muster("up").success();
+    user.muster(&format!("state move {} --key-file store.key", postgres.url())).success();
+    let (client, sites) = (new_sandbox(), sites(&user, &postgres));
+    let mut lab = Lab { user: &user, postgres: &mut postgres, sites, client: &client, takeovers: Vec::new() };
+    add_contexts(&lab);
+    client
+        .muster(&["task", "schedule", "add", "tick", "* * * * *", "--overlap", "allow", "--name", "tick", "--", "true"])
+        .success();
+    let (worker, stop, rounds) = (client.start(&["worker", "--cpus", "4"]), AtomicBool::new(false), count(2, 5));
+    let accepted = std::thread::scope(|scope| {
+        let (stream, stopper) = (scope.spawn(|| submit_until(&stop, &client)), Stop(&stop));
+        for round in 0..rounds {
+            for (index, fault) in FAULTS.into_iter().enumerate() {
+                let active = lab.active(|_, all| all == 3);
+                if index == round % FAULTS.len() {
+                    lab.provoke_a_repair(round % NODES + 1);
+                }
+                lab.cause(fault, active);
+            }
+            lab.wait_for_health();
+        }
+        drop(stopper);
+        stream.join().unwrap()
+    });
+    check_tasks(&client, &accepted);
+    figure("faults-of-each-kind", rounds);
+    figure("longest-takeover-ms", lab.takeovers.iter().max().unwrap().as_millis());
+    worker.kill();
+    drop(lab);
+    // A killed controller may still have the lease of the cluster.
+    wait_for("the removal", PATIENCE, || (user.muster("down --yes").code == 0).then_some(()));
+    user.assert_nothing_left();
+}
