@@ -16,6 +16,7 @@ use muster_queue_port::Frontend;
 use muster_server::Controller;
 
 #[derive(Debug, clap::Args)]
+#[expect(clippy::struct_field_names, reason = "they are the names of the flags")]
 pub(crate) struct BackupArgs {
     /// Write encrypted backups of the state into this folder, a path or a URL as for `muster copy`; `off` ends the warnings about
     /// missing ones

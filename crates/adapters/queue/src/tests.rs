@@ -495,7 +495,8 @@ async fn no_input_makes_the_database_fail() {
     let mut bench = Bench::new();
     let name = "a\u{1}b";
     let task = TaskSpec { keep_ms: Some(u64::MAX), ..spec("true") };
-    let key: String = (0..2000_u32).map(|number| format!("{:x}\0", number.wrapping_mul(2_654_435_761))).collect();
+    let key =
+        (0..2000_u32).map(|number| format!("{:x}", number.wrapping_mul(2_654_435_761))).collect::<Vec<_>>().join("\0");
     let submit = || Submission::new(vec![task.clone()], Some(key.clone())).unwrap();
     let ids = bench.queue().submit(submit()).await.unwrap();
     assert_eq!(bench.queue().submit(submit()).await.unwrap(), ids);

@@ -56,7 +56,7 @@ fn a_stopped_cluster_starts_with_its_data_after_its_network_was_pruned() {
         sandbox.muster(words).success();
     }
     block_on(async {
-        bench.engine().await.order(muster_containers::Call::post("prune", "/networks/prune")).await.unwrap()
+        bench.engine().await.order(muster_containers::Call::post("prune", "/networks/prune")).await.unwrap();
     });
     sandbox.muster(&["start"]).success();
     sandbox.muster(&["exec", "web-1", "--", "sh", "-c", "test -e /kept && ping -c1 web-2"]).success();

@@ -128,6 +128,7 @@ async fn a_failed_transaction_fails_all_its_writes() {
     // Allows no more pages than there are, so that SQLite fails as on a full disk.
     store
         .read("shrink", |connection| {
+            let connection = connection.file().unwrap();
             let pages: i64 = connection.pragma_query_value(None, "page_count", |row| row.get(0))?;
             connection.pragma_update_and_check(None, "max_page_count", pages, |_| Ok(()))?;
             Ok(())

@@ -198,7 +198,7 @@ impl Configured {
     }
 
     pub(super) fn connect(&self) -> Result<Server, StoreError> {
-        let open = || Server::open(Settings::from_environment(self.url.expose())?, Key::read(&self.key_file)?);
+        let open = || Server::open(Settings::from_environment(self.url.expose())?, &Key::read(&self.key_file)?);
         Ok(open()?)
     }
 

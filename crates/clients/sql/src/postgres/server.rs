@@ -51,7 +51,7 @@ pub struct Position {
 
 impl Server {
     /// Connects, and creates an empty state with this key if the database has none.
-    pub fn open(settings: Settings, key: Key) -> Result<Self, Error> {
+    pub fn open(settings: Settings, key: &Key) -> Result<Self, Error> {
         let pool = Pool::open(Arc::new(settings))?;
         let with_id = |id: String| {
             let shared = Shared { key: key.clone(), id, migrated: Mutex::default(), control: Mutex::default() };

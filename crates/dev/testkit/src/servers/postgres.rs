@@ -72,7 +72,7 @@ impl Postgres {
         let variable =
             |name: &str| variables.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned());
         let settings = Settings::new(&self.url(), &variable).expect("the URL is valid");
-        Server::open(settings, Key::new(Self::KEY.as_bytes())).expect("the database can be used")
+        Server::open(settings, &Key::new(Self::KEY.as_bytes())).expect("the database can be used")
     }
 
     /// Gives the sandbox a password file, and the key as `store.key` in its working folder. Returns the path of the key.
