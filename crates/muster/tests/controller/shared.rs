@@ -200,7 +200,7 @@ fn a_task_continues_when_a_standby_takes_over_from_a_frozen_controller() {
 #[test]
 fn after_a_restore_of_the_database_nothing_is_removed_until_the_owner_confirms() {
     require_nodes();
-    let postgres = Postgres::start();
+    let mut postgres = Postgres::start();
     let sandbox = postgres.configure(new_sandbox());
     create_cluster(&sandbox);
     run(&sandbox, "extend demo 1h").success();
@@ -210,12 +210,17 @@ fn after_a_restore_of_the_database_nothing_is_removed_until_the_owner_confirms()
         let conditions = status["conditions"].as_array().unwrap().iter();
         conditions.filter(|found| found["state"] == "warning").map(|found| found["kind"].clone()).collect::<Vec<_>>()
     };
+    let is_noticed = || {
+        assert_eq!(kinds(), ["expiry", "file"]);
+        run(&sandbox, "up --yes").success();
+        run(&sandbox, "extend demo 9h").success();
+        assert_eq!(kinds(), Vec::<Value>::new());
+    };
     assert_eq!(kinds(), Vec::<Value>::new());
     postgres.load(&dump);
-    assert_eq!(kinds(), ["expiry", "file"]);
-    run(&sandbox, "up --yes").success();
-    run(&sandbox, "extend demo 9h").success();
-    assert_eq!(kinds(), Vec::<Value>::new());
+    is_noticed();
+    postgres.undo(|| drop(run(&sandbox, "extend demo 1h").success()));
+    is_noticed();
     run(&sandbox, "down demo --yes").success();
 }
 

@@ -84,13 +84,13 @@ async fn an_outage_is_reported_and_ends_by_itself() {
     changes.changed().await.unwrap();
     store.append_events(&demo(), &[event(1)]).await.unwrap();
     changes.changed().await.unwrap();
-    let before = server.position().unwrap();
+    let before = server.timeline().unwrap();
     postgres.stop();
     let error = store.clusters().await.unwrap_err();
     let message = muster_stdx::chain(&error);
     assert!(matches!(error, StoreError::Unavailable { .. }) && message.contains("is unavailable"), "{message}");
     postgres.start_again();
-    let after = wait_for("the connection", PATIENCE, || server.position().ok());
-    assert!(after.history == before.history && after.offset >= before.offset, "{before:?} {after:?}");
+    let after = wait_for("the connection", PATIENCE, || server.timeline().ok());
+    assert_eq!(after, before);
     assert_eq!(store.events(&demo(), 9).await.unwrap(), [event(1)]);
 }

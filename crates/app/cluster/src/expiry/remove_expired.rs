@@ -176,6 +176,10 @@ async fn watch(context: &Context, woken: &mut tokio::signal::unix::Signal) -> Re
     let mut patience: BTreeMap<ClusterName, ExpiryState> = BTreeMap::new();
     loop {
         let clusters = wait_for_terms(context).await?;
+        // Lets this machine notice later that the database has lost an extension which another one has made.
+        if !clusters.is_empty() {
+            rollback::check(&*context.store()?, context).await.ok();
+        }
         if clusters.is_empty() && ending.is_empty() {
             return Ok(());
         }

@@ -36,7 +36,7 @@ const OLD: [&str; 15] = [
     "clusters/*/pki",
 ];
 
-/// The document with the history of a shared database, and that of a cluster with the folder that it is tied to. Neither is true
+/// The documents with the history of a shared database, and that of a cluster with the folder that it is tied to. Neither is true
 /// of a restored backup.
 pub(super) const HISTORY: &str = "database-history";
 pub(super) const HOME: &str = "home";
@@ -76,7 +76,8 @@ pub(super) fn document_name(path: &str, content: &[u8]) -> Option<String> {
         ["audit-tasks.jsonl" | "audit-tasks.old.jsonl"] => log("tasks"),
         ["controller", "pki", "lock"]
         | ["clusters", _, "pki", "lock" | "tickets"]
-        | [HISTORY]
+        | [HISTORY, ..]
+        | ["operations", "requests", _]
         | ["clusters", _, HOME] => None,
         _ => Some(path.to_owned()),
     }

@@ -18,7 +18,7 @@ use muster_types::Timestamp;
 use super::backend::{self, Configured, Marker};
 use super::files::{HISTORY, HOME};
 use super::holder::holder;
-use super::{home, migration};
+use super::{home, migration, rollback};
 use crate::context::Context;
 use crate::controller_dir::ControllerDir;
 
@@ -124,7 +124,7 @@ fn upload(files: &Files, target: &Connection, folder: String, context: &Context)
     let paths = &context.paths;
     if !files.is_frozen()? {
         let documents = muster_store_sql::documents(&paths.state);
-        documents.remove(HISTORY)?;
+        documents.at(HISTORY).remove(rollback::TIMELINE)?;
         for record in clusters(&files.records)? {
             let providers: Vec<String> = record.providers().map(|provider| provider.name.to_owned()).collect();
             if home::is_needed(&providers, context) {
@@ -220,7 +220,8 @@ fn controller_runs() -> Failure {
 
 fn require_empty(target: &Connection, server: &Server) -> Result<(), Failure> {
     let is_used = || -> Result<bool, Error> {
-        let sql = "SELECT EXISTS (SELECT 1 FROM cluster) OR EXISTS (SELECT 1 FROM document WHERE name != ?1)";
+        let sql =
+            "SELECT EXISTS (SELECT 1 FROM cluster) OR EXISTS (SELECT 1 FROM document WHERE NOT starts_with(name, ?1))";
         Ok(target.one(sql, muster_sql::params![HISTORY])?.get::<bool>(0)? || has_entries(target)?)
     };
     if !is_used().map_err(failure)? {

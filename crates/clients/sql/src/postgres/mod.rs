@@ -12,5 +12,5 @@ mod settings;
 
 pub(crate) use client::Client;
 pub use leases::{CONTROL, HeldLease, LeaseEntry};
-pub use server::{Moves, Position, Server};
+pub use server::{Moves, Server};
 pub use settings::Settings;

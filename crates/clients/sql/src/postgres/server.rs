@@ -41,14 +41,6 @@ pub struct Moves {
     pub place: Option<String>,
 }
 
-/// How far the database has come. A restore or a failover, either of which may lose commits, changes the history or lowers the
-/// offset.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Position {
-    pub history: String,
-    pub offset: i64,
-}
-
 impl Server {
     /// Connects, and creates an empty state with this key if the database has none.
     pub fn open(settings: Settings, key: &Key) -> Result<Self, Error> {
@@ -94,13 +86,11 @@ impl Server {
         self.pool.settings.location()
     }
 
-    pub fn position(&self) -> Result<Position, Error> {
-        // Tables get new ids when a dump is loaded, and the log gets a new timeline when a copy of the files is promoted.
+    /// Changes when a dump is loaded, which gives tables new ids, and when a replica or a copy of the files is promoted.
+    pub fn timeline(&self) -> Result<String, Error> {
         let sql =
-            "SELECT substr(pg_walfile_name(pg_current_wal_flush_lsn()), 1, 8), CAST(CAST(tableoid AS bigint) AS text),
-                   CAST(pg_current_wal_flush_lsn() - CAST('0/0' AS pg_lsn) AS bigint) FROM store";
-        let row = self.plain_connection().one(sql, &[])?;
-        Ok(Position { history: format!("{}-{}", row.text(0)?, row.text(1)?), offset: row.get(2)? })
+            "SELECT substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8) || '-' || CAST(tableoid AS bigint) FROM store";
+        self.plain_connection().one(sql, &[])?.get(0)
     }
 
     /// Fails if the state has been moved away.

@@ -112,6 +112,20 @@ impl Postgres {
         }
     }
 
+    /// Does the work, and then returns to the files from before it, as the restore of a disk's snapshot does.
+    pub fn undo(&mut self, work: impl FnOnce()) {
+        let (data, copy) = (self.folder.path().join("data"), self.folder.path().join("snapshot"));
+        self.stop();
+        let mut command = Command::new("cp");
+        command.arg("-a").arg(&data).arg(&copy);
+        Running::start(command).wait().success();
+        self.start_again();
+        work();
+        self.stop();
+        fs_err::remove_dir_all(&data).and_then(|()| fs_err::rename(copy, data)).expect(WRITABLE);
+        self.start_again();
+    }
+
     pub fn start_again(&mut self) {
         self.stop();
         let (folder, log_file) = (self.folder.path().to_owned(), self.folder.path().join("log.txt"));
