@@ -183,16 +183,18 @@ def connect(
     """Works where the command `muster` would: in this context or the current one, by default on this machine.
 
     A `server`, such as `https://lab.example.org:7377`, needs the `fingerprint` that `muster serve` prints, and a
-    `token` or the file of an operator's `certificate`. `on_event` gets the events of all operations.
+    `token` or the file of an operator's `certificate`. Commas separate the controllers of one state. `on_event` gets
+    the events of all operations.
     """
     if server is None:
         if fingerprint or token or certificate:
             raise Error("settings", "credentials are given, but no `server`", "a context has its own")
         remote = _local.of_context(context)
     elif context is None and fingerprint and (token or certificate):
-        address = urlsplit(server if "://" in server else f"https://{server}")
+        urls = [urlsplit(part if "://" in part else f"https://{part}") for part in map(str.strip, server.split(","))]
+        addresses = [(url.hostname or "", url.port or CONTROLLER_PORT) for url in urls]
         pem = None if certificate is None else Path(certificate).read_text()
-        remote = TlsConnection(address.hostname or "", address.port or CONTROLLER_PORT, fingerprint, token, pem)
+        remote = TlsConnection(addresses, fingerprint, token, pem)
     else:
         message = "`server` needs a `fingerprint`, a `token` or `certificate`, and no `context`"
         raise Error("settings", message, "`muster operator add NAME` prints them")

@@ -8,6 +8,7 @@ import ssl
 import tempfile
 import time
 from abc import ABC, abstractmethod
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -16,6 +17,8 @@ from muster._errors import Error, Unreachable, of_response
 
 # Longer than the controller lets any request wait.
 TIMEOUT_SECONDS = 120
+# Until the next of several addresses is tried.
+CONNECT_SECONDS = 5
 # For requests that can be repeated: longer than a restart of the controller.
 RETRY_SECONDS = 30
 REQUEST_BYTES_MAX = 64 << 20
@@ -110,15 +113,35 @@ class SocketConnection(Connection):
 class TlsConnection(Connection):
     """Trusts the CA with this fingerprint, whatever the controller's name: that CA signs for no other server."""
 
-    def __init__(self, host: str, port: int, fingerprint: str, token: str | None, certificate: str | None) -> None:
-        super().__init__(f"{host}:{port}", token)
-        self._host, self._port, self._certificate = host, port, certificate
+    def __init__(
+        self, addresses: Sequence[tuple[str, int]], fingerprint: str, token: str | None, certificate: str | None
+    ) -> None:
+        super().__init__(", ".join(f"{host}:{port}" for host, port in addresses), token)
+        self._addresses, self._certificate = list(addresses), certificate
         self._fingerprint = fingerprint.strip().lower().removeprefix("sha256:").replace(":", "")
         self._tls: ssl.SSLContext | None = None
 
     def _open(self) -> http.client.HTTPConnection:
         self._tls = self._tls or self._trusting_context()
-        return http.client.HTTPSConnection(self._host, self._port, timeout=TIMEOUT_SECONDS, context=self._tls)
+        return self._connect(self._tls)
+
+    def _connect(self, context: ssl.SSLContext) -> http.client.HTTPConnection:
+        """To the first controller that completes a handshake, beginning with the one that has answered last."""
+        addresses = self._addresses
+        limit = CONNECT_SECONDS if len(addresses) > 1 else TIMEOUT_SECONDS
+        errors: list[OSError] = []
+        for number, (host, port) in enumerate(addresses):
+            connection = http.client.HTTPSConnection(host, port, timeout=limit, context=context)
+            try:
+                connection.connect()
+            except OSError as error:
+                connection.close()
+                errors.append(error)
+                continue
+            connection.sock.settimeout(TIMEOUT_SECONDS)
+            self._addresses = addresses[number:] + addresses[:number]
+            return connection
+        raise errors[0]
 
     def _trusting_context(self) -> ssl.SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -137,8 +160,7 @@ class TlsConnection(Connection):
         """Without credentials, since the server is not verified yet."""
         unverified = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         unverified.check_hostname, unverified.verify_mode = False, ssl.CERT_NONE
-        connection = http.client.HTTPSConnection(self._host, self._port, timeout=TIMEOUT_SECONDS, context=unverified)
-        _, answer = _exchange(connection, "GET", "/api/v1/ca", None, {})
+        _, answer = _exchange(self._connect(unverified), "GET", "/api/v1/ca", None, {})
         try:
             certificate = ssl.PEM_cert_to_DER_cert(answer.decode().strip())
         except ValueError:

@@ -66,7 +66,8 @@ def of_context(name: str | None) -> Connection | None:
         return SocketConnection(socket)
     found = stored["contexts"][name]["https"]
     credentials = found.get("token"), found.get("certificate")
-    return TlsConnection(found["host"], found["port"], found["fingerprint"], *credentials)
+    addresses = [(found["host"], found["port"]), *((host, port) for host, port in found.get("others", []))]
+    return TlsConnection(addresses, found["fingerprint"], *credentials)
 
 
 class PrivateServer(SocketConnection):

@@ -175,7 +175,9 @@ def test_a_cluster_is_operated(is_remote, request, monkeypatch):
 def test_the_pure_wheel_works_with_a_context_and_without_the_program(controller):
     Path("cluster.yaml").write_text(WITH_PARTS)
     Path("web.yaml").write_text(WEB)
-    address = [f"--server={controller['server']}", f"--fingerprint={controller['fingerprint']}"]
+    # The first controller is away.
+    servers = f"127.0.0.1:1,{controller['server']}"
+    address = [f"--server={servers}", f"--fingerprint={controller['fingerprint']}"]
     environment = {
         **os.environ,
         "XDG_CONFIG_HOME": os.getcwd(),

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,6 +20,7 @@ use serde_json::{Map, Value};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
 
 use crate::operation::{Answer, EventPage, Operation, OperationEvent, OperationList};
 use crate::request::{Options, Request};
@@ -26,6 +28,8 @@ use crate::{Credentials, Endpoint, Error, tls};
 
 /// Longer than the controller lets any request wait.
 const TIMEOUT: Duration = Duration::from_mins(2);
+/// Until the next of several addresses is tried.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const WAIT_MS: u32 = 20_000;
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 /// Requests that can be repeated are sent this often, a second apart, which outlasts a restart of the controller.
@@ -36,6 +40,8 @@ const TRIES_MAX: u32 = 30;
 pub struct Client {
     endpoint: Arc<Endpoint>,
     tls: Option<TlsConnector>,
+    /// The number of the address that has answered last.
+    preferred: Arc<AtomicUsize>,
 }
 
 #[derive(Serialize)]
@@ -55,7 +61,7 @@ impl Client {
             }
             Endpoint::Socket(_) => None,
         };
-        Ok(Self { endpoint: Arc::new(endpoint), tls })
+        Ok(Self { endpoint: Arc::new(endpoint), tls, preferred: Arc::default() })
     }
 
     /// Starts an operation, waits for its success, and returns its result.
@@ -199,16 +205,34 @@ impl Client {
 
     async fn connect_and_send(&self, request: hyper::Request<Full<Bytes>>) -> io::Result<(StatusCode, Bytes)> {
         match (&*self.endpoint, &self.tls) {
-            (Endpoint::Https { host, port, .. }, Some(tls)) => {
-                let tcp = TcpStream::connect((host.as_str(), *port)).await?;
-                tcp.set_nodelay(true)?;
-                let name = ServerName::try_from("controller").expect("letters make a name");
-                exchange(tls.connect(name, tcp).await?, request).await
+            (Endpoint::Https { host, port, others, .. }, Some(tls)) => {
+                let others = others.iter().map(|(host, port)| (host.as_str(), *port));
+                let addresses: Vec<_> = std::iter::once((host.as_str(), *port)).chain(others).collect();
+                exchange(self.connect(&addresses, tls).await?, request).await
             }
             #[cfg(unix)]
             (Endpoint::Socket(path), _) => exchange(tokio::net::UnixStream::connect(path).await?, request).await,
             _ => Err(io::ErrorKind::Unsupported.into()),
         }
+    }
+
+    /// A frozen controller still accepts TCP connections, so only the handshake shows that one answers.
+    async fn connect(&self, addresses: &[(&str, u16)], tls: &TlsConnector) -> io::Result<TlsStream<TcpStream>> {
+        let limit = if addresses.len() > 1 { CONNECT_TIMEOUT } else { TIMEOUT };
+        let (first, mut result) = (self.preferred.load(Ordering::Relaxed), Err(io::ErrorKind::NotFound.into()));
+        for number in (first..addresses.len()).chain(0..first) {
+            let attempt = async {
+                let tcp = TcpStream::connect(addresses[number]).await?;
+                tcp.set_nodelay(true)?;
+                tls.connect(ServerName::try_from("controller").expect("letters make a name"), tcp).await
+            };
+            result = tokio::time::timeout(limit, attempt).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+            if result.is_ok() {
+                self.preferred.store(number, Ordering::Relaxed);
+                break;
+            }
+        }
+        result
     }
 }
 

@@ -18,6 +18,9 @@ pub enum Endpoint {
     Https {
         host: String,
         port: u16,
+        /// The hosts and ports of other controllers of the same state, which are tried when one does not answer.
+        #[serde(default)]
+        others: Vec<(String, u16)>,
         /// Of the controller's CA, as `muster serve` prints it: `sha256:` and 64 hexadecimal digits.
         fingerprint: String,
         #[serde(flatten)]

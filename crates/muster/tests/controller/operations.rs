@@ -30,7 +30,8 @@ fn operator(sandbox: &Sandbox, serving: &Serving, name: &str) -> Client {
 fn remote(serving: &Serving, fingerprint: &str, token: String) -> Client {
     let (host, port) = serving.address.rsplit_once(':').unwrap();
     let (host, port, credentials) = (host.to_owned(), port.parse().unwrap(), Credentials::Token(Redacted::new(token)));
-    Client::new(Endpoint::Https { host, port, fingerprint: fingerprint.to_owned(), credentials }).unwrap()
+    Client::new(Endpoint::Https { host, port, others: Vec::new(), fingerprint: fingerprint.to_owned(), credentials })
+        .unwrap()
 }
 
 fn owner(serving: &Serving) -> Client {
