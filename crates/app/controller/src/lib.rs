@@ -124,7 +124,10 @@ async fn add_parts(
     reconcilers::add(controller, context, &state, &queue, options)?;
     clusters::add(controller, context, state.clone());
     operations::remove_unused_uploads(context);
-    operations::add(controller, context, program.examine);
+    let operations = operations::add(controller, context, program.examine);
+    if context.shared()?.is_some() {
+        operations::takeover::add(controller, operations);
+    }
     commands::add(controller, context, program.parse);
     for interface in program.interfaces {
         interface.add(controller, Arc::new(queue.clone()), context).await?;

@@ -237,8 +237,12 @@ const SOAKS: [Soak; 39] = [
         what: "Runs the contract suite, and the engine with processes that die, against a model of EC2 in simulated time. \
                Requests and replies are lost, calls fail after their effect or are throttled, capacity comes and goes, and \
                new resources are unknown and unlisted. No node may have two machines, and nothing may be left. Also runs \
-               the guide to Slurm on EC2, on machines with Debian, systemd and cloud-init.",
-        work: Work::Tests(&["--workspace", "--test", "ec2", "--", "simulated::", "to_slurm"]),
+               the guide to Slurm on EC2, on machines with Debian, systemd and cloud-init, and changes the tags of machines that \
+               the released program has created.",
+        work: Work::TestsFrom(
+            "9ac127e",
+            &["--workspace", "--test", "ec2", "--", "simulated::", "to_slurm", "released"],
+        ),
     },
     Soak {
         name: "hosts",
@@ -336,7 +340,8 @@ const SOAKS: [Soak; 39] = [
         what: "Three controllers in separate namespaces share a state in PostgreSQL, a cluster on the test server of EC2, and a \
                stream of tasks. The active one is frozen, killed and cut off, and the database crashes, five times each, also while \
                a machine is being replaced. No node may have two machines, and nothing may be left. Every accepted task must \
-               succeed, none may run twice at once, no schedule may fire twice, and a controller that wakes up must accept nothing.",
+               succeed, none may run twice at once, no schedule may fire twice, and a controller that wakes up must accept nothing. \
+               Another controller must finish the `scale` of one that is killed or cut off, and must not repeat its `exec`.",
         work: Work::Tests(&["--workspace", "--test", "ec2", "--", "controllers::"]),
     },
     Soak {
@@ -366,8 +371,9 @@ const SOAKS: [Soak; 39] = [
     Soak {
         name: "plugins",
         what: "Kills the engine and a simulated plug-in whose cloud has no client tokens and lists late: no node may have two \
-               machines, and nothing may be left. Runs the contract suite and the [guide](guides/plugins.md) against libvirt's \
-               daemon with virtual machines, and the contract suite against a local server for CloudSigma.",
+               machines, and nothing may be left. With libvirt's daemon, runs the [guide](guides/plugins.md) on Debian, and the \
+               contract suite on a small guest without an agent. Runs the contract suite against a local server for CloudSigma. A \
+               controller must replace a silent machine of a plug-in that cannot reboot it.",
         work: Work::Tests(&["--workspace", "--test", "plugins"]),
     },
     Soak {
@@ -414,7 +420,7 @@ const FIGURE: &str = "figure: ";
 pub(crate) fn run(args: &Args) -> Result<()> {
     let soak = SOAKS.iter().find(|soak| soak.name == args.name).context("clap knows the names")?;
     ensure!(args.released.is_none() || matches!(soak.work, Work::Upgrade), "only `upgrade` starts from a commit");
-    setup::ensure()?;
+    setup::for_soaks()?;
     let commit = stamp::commit()?;
     if commit.ends_with('+') && !args.allow_dirty {
         bail!(

@@ -4,6 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use muster_client::operation::OperationState;
+use muster_client::request::{Apply, Exec, Options, Scale};
+use muster_client::{Client, Credentials, Endpoint, Redacted};
 use muster_testkit::{Network, PATIENCE, Postgres, Running, Sandbox, count, figure, guide, wait_for};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -100,9 +103,13 @@ impl Lab<'_> {
         let (id, cloud) = (self.user.instance(&format!("web-{node}")).id, &self.user.cloud);
         let before = cloud.model().calls["RunInstances"];
         cloud.model().change("TerminateInstances", &id).unwrap();
+        self.wait_for_a_machine(before);
+    }
+
+    fn wait_for_a_machine(&self, calls_before: usize) {
         let deadline = Instant::now() + PATIENCE;
-        while cloud.model().calls["RunInstances"] == before {
-            assert!(Instant::now() < deadline, "no replacement: {}", self.user.muster("audit"));
+        while self.user.cloud.model().calls["RunInstances"] == calls_before {
+            assert!(Instant::now() < deadline, "no machine was ordered: {}", self.user.muster("audit"));
             std::thread::sleep(Duration::from_millis(2));
         }
     }
@@ -138,12 +145,12 @@ impl Lab<'_> {
         assert_ne!(answer.code, 0, "{answer}");
     }
 
-    fn wait_for_health(&self) {
+    fn wait_for_health(&self, nodes: usize) {
         wait_for("a healthy cluster", PATIENCE, || {
             self.assert_no_duplicates();
             (self.user.muster("status").code == 0).then_some(())
         });
-        assert_eq!(self.user.cloud.model().instances().count(), NODES);
+        assert_eq!(self.user.cloud.model().instances().count(), nodes);
     }
 }
 
@@ -163,8 +170,8 @@ fn sites(user: &User, postgres: &Postgres) -> Vec<Site> {
     (0..3).map(site).collect()
 }
 
-/// Adds a context for each controller, and selects one with all.
-fn add_contexts(lab: &Lab<'_>) {
+/// Adds a context for each controller, and selects one with all. Returns a client for all of them.
+fn add_contexts(lab: &Lab<'_>) -> Client {
     let invitation = lab.user.muster("operator add client --json").success().json();
     lab.client.write("token", invitation["token"].as_str().unwrap());
     let addresses: Vec<String> = lab.sites.iter().map(|site| site.address.clone()).collect();
@@ -175,6 +182,10 @@ fn add_contexts(lab: &Lab<'_>) {
             ["context", "add", &name, "--server", &server, "--fingerprint", fingerprint, "--token-file", "token"];
         wait_for("a controller", PATIENCE, || (lab.client.muster(&words).code == 0).then_some(()));
     }
+    let text = |field: &str| invitation[field].as_str().unwrap().to_owned();
+    let mut others: Vec<_> = addresses.iter().map(|address| (address.replace(":7377", ""), 7377)).collect();
+    let ((host, port), credentials) = (others.remove(0), Credentials::Token(Redacted::new(text("token"))));
+    Client::new(Endpoint::Https { host, port, others, fingerprint: text("fingerprint"), credentials }).unwrap()
 }
 
 /// Returns the numbers of the accepted tasks.
@@ -233,7 +244,7 @@ fn three_controllers_lose_and_duplicate_nothing() {
                 }
                 lab.cause(fault, active);
             }
-            lab.wait_for_health();
+            lab.wait_for_health(NODES);
         }
         drop(stopper);
         stream.join().unwrap()
@@ -244,6 +255,51 @@ fn three_controllers_lose_and_duplicate_nothing() {
     worker.kill();
     drop(lab);
     // A killed controller may still have the lease of the cluster.
+    wait_for("the removal", PATIENCE, || (user.muster("down --yes").code == 0).then_some(()));
+    user.assert_nothing_left();
+}
+
+#[test]
+#[ignore = "soak controllers"]
+fn another_controller_continues_the_operations_that_can_be_repeated() {
+    let user = User::with_image();
+    let mut postgres = Postgres::start_at("10.91.0.1", None);
+    postgres.admit(&user.sandbox);
+    user.file("groups: { web: { count: 1..9 } }");
+    user.muster("up").success();
+    user.muster(&format!("state move {} --key-file store.key", postgres.url())).success();
+    let (sandbox, sites) = (new_sandbox(), sites(&user, &postgres));
+    let mut lab = Lab { user: &user, postgres: &mut postgres, sites, client: &sandbox, takeovers: Vec::new() };
+    let (client, plain) = (add_contexts(&lab), Options::default());
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let scale = |count: u32| {
+        let groups = [("web".parse().unwrap(), count)].into();
+        Scale { cluster: "demo".parse().unwrap(), groups, remove: None, apply: Apply::default() }
+    };
+    for (fault, count) in [(Fault::Kill, 3), (Fault::Partition, 5)] {
+        let (active, calls) = (lab.active(|_, all| all == 3), user.cloud.model().calls["RunInstances"]);
+        let sleep = Exec::new("demo".parse().unwrap(), "web-1", &["sleep", "600"]);
+        let exec = runtime.block_on(client.start(&sleep, &plain, &format!("exec-{count}"))).unwrap();
+        let started = runtime.block_on(client.start(&scale(count), &plain, &format!("scale-{count}"))).unwrap();
+        lab.wait_for_a_machine(calls);
+        match fault {
+            Fault::Kill => drop(lab.sites[active].running.take().unwrap().kill()),
+            _ => user.cloud.machines().set_site_connected(active, false),
+        }
+        let mut events = Vec::new();
+        let ended = runtime.block_on(client.follow(&started.id, 0, |event| events.push(event.clone()))).unwrap();
+        assert_eq!(ended.state, OperationState::Succeeded, "{ended:?}");
+        assert!(events.iter().any(|event| event.text.contains("Another controller continues it")), "{events:?}");
+        assert!(events.iter().map(|event| event.number as usize).eq(1..=events.len()), "{events:?}");
+        assert_eq!(runtime.block_on(client.operation(&exec.id)).unwrap().state, OperationState::Interrupted);
+        match fault {
+            Fault::Kill => lab.sites[active].start(),
+            _ => user.cloud.machines().set_site_connected(active, true),
+        }
+        lab.active(|_, all| all == 3);
+        lab.wait_for_health(count as usize);
+    }
+    drop(lab);
     wait_for("the removal", PATIENCE, || (user.muster("down --yes").code == 0).then_some(()));
     user.assert_nothing_left();
 }

@@ -80,7 +80,7 @@ pub(super) struct Launch {
 
 impl Launch {
     /// Whether it can use only the files of its request, and none of the controller's machine.
-    fn is_confined(&self) -> bool {
+    pub(super) fn is_confined(&self) -> bool {
         let is_copy = matches!(self.request, AnyRequest::CopyFiles(_));
         !is_owner(&self.caller) || !self.options.files.is_empty() || (is_copy && self.options.folder.is_none())
     }

@@ -8,6 +8,7 @@ mod reporter;
 mod routes;
 mod runner;
 mod store;
+pub(crate) mod takeover;
 
 pub(crate) use launch::remove_unused_uploads;
 pub use launch::{Examine, Job, Requirements};

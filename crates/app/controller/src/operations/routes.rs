@@ -26,6 +26,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::launch::{Examine, Launch, upload_folder};
 use super::store::{OperationStore, Process, Record, key_name, new_id};
+use super::takeover::saved_request;
 use crate::commands::is_owner;
 
 /// Concurrent operations, each of which is a process. The owner of the controller has a separate limit.
@@ -35,10 +36,10 @@ const KEY_BYTES_MAX: usize = 255;
 const LISTED_MAX: usize = 1000;
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
-struct Operations {
-    context: Context,
-    store: OperationStore,
-    examine: Examine,
+pub(crate) struct Operations {
+    pub(super) context: Context,
+    pub(super) store: OperationStore,
+    pub(super) examine: Examine,
     supervisor: Supervisor,
     places: ConnectionLimits,
     owner_places: ConnectionLimits,
@@ -46,7 +47,7 @@ struct Operations {
 
 type Shared = State<Arc<Operations>>;
 
-pub(crate) fn add(controller: &mut Controller, context: &Context, examine: Examine) {
+pub(crate) fn add(controller: &mut Controller, context: &Context, examine: Examine) -> Arc<Operations> {
     let operations = Arc::new(Operations {
         context: context.clone(),
         store: OperationStore::of(context),
@@ -71,7 +72,8 @@ pub(crate) fn add(controller: &mut Controller, context: &Context, examine: Exami
             };
         routes = routes.route(&path, post(handler).layer(DefaultBodyLimit::max(COMMAND_BYTES_MAX)));
     }
-    controller.routes(Permission::Operate, routes.with_state(operations));
+    controller.routes(Permission::Operate, routes.with_state(Arc::clone(&operations)));
+    operations
 }
 
 /// The work is completed even if the client disconnects.
@@ -143,9 +145,9 @@ impl Operations {
         };
         let (permission, process) = (launch.requirements.permission, Process::own());
         let process = process.map_err(|error| Problem::internal(&error))?;
-        let record =
-            Record { operation, permission, key, request_sha256, process, cancelled_by: Vec::new(), answer: None };
-        if let Err(error) = self.store.create(&record) {
+        let record = Record::new(operation, permission, key, request_sha256, process);
+        let is_shared = self.context.shared().is_ok_and(|server| server.is_some());
+        if let Err(error) = self.store.create(&record, is_shared.then(|| saved_request(&launch)).flatten()) {
             // The same key may have arrived twice at the same time.
             let earlier = self.earlier(record.key.as_deref(), &record.request_sha256)?;
             return earlier.map(|earlier| (StatusCode::OK, Json(earlier))).ok_or_else(|| Problem::internal(&error));
@@ -168,7 +170,7 @@ impl Operations {
         }
     }
 
-    fn take_place(&self, caller: &Caller) -> Result<ConnectionPermit, Problem> {
+    pub(super) fn take_place(&self, caller: &Caller) -> Result<ConnectionPermit, Problem> {
         let places = if is_owner(caller) { &self.owner_places } else { &self.places };
         places.take(&caller.name).map_err(|_| {
             let message =
@@ -177,7 +179,12 @@ impl Operations {
         })
     }
 
-    fn launch(&self, launch: Launch, operation: Operation, place: ConnectionPermit) -> Result<Operation, Problem> {
+    pub(super) fn launch(
+        &self,
+        launch: Launch,
+        operation: Operation,
+        place: ConnectionPermit,
+    ) -> Result<Operation, Problem> {
         let (store, id) = (self.store.clone(), operation.id.clone());
         let uploads = upload_folder(&launch.caller, &id, &self.context);
         let mut child = match launch.start(&id, &self.context) {
@@ -199,7 +206,13 @@ impl Operations {
             child.wait().await?;
             drop(place);
             fs_err::tokio::remove_dir_all(uploads).await.ok();
-            store.change(&id, Record::interrupt).map(drop).map_err(std::io::Error::other)
+            let interrupt = |record: &mut Record| {
+                // Another machine may have taken it over.
+                if record.process.is_visible() {
+                    record.interrupt();
+                }
+            };
+            store.change(&id, interrupt).map(drop).map_err(std::io::Error::other)
         });
         Ok(operation)
     }

@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::launch::Job;
 use super::outcome::{FILES, RESULTS, error_of_failure, error_of_status, fetched_files};
-use super::store::{OperationStore, Process};
+use super::store::{OperationStore, Process, Record};
 
 /// How often events are stored, and the record is read: the store announces no changes of documents.
 const TICK: Duration = Duration::from_millis(100);
@@ -42,6 +42,7 @@ struct Shared {
     confirm: Confirm,
     returns_files: bool,
     store: OperationStore,
+    process: Process,
     _lease: Option<HeldLease>,
     /// The folder of the request's files. It is removed from paths, so that clients see their own.
     upload_root: Option<String>,
@@ -81,15 +82,18 @@ impl Runner {
         let record = store.change(&job.id, |record| record.process = process.clone())?;
         let record = record.filter(|record| record.process == process);
         let record = record.ok_or_else(|| Failure::usage(format!("operation {} has ended", job.id), ""))?;
+        let progress =
+            Progress { events: store.last_event(&job.id)?, questions: record.questions, ..Progress::default() };
         Ok(Self(Arc::new(Shared {
             id: job.id.clone(),
             kind: record.operation.kind,
             confirm: job.confirm,
             returns_files: job.returns_files,
             store,
+            process,
             _lease: lease,
             upload_root: context.reach.as_ref().map(|reach| reach.root.to_string_lossy().into_owned()),
-            progress: Mutex::default(),
+            progress: Mutex::new(progress),
             cancelled: CancellationToken::new(),
             stops_itself: AtomicBool::new(false),
             aborted: CancellationToken::new(),
@@ -116,9 +120,8 @@ impl Runner {
     fn synchronise(&self, signals: usize) {
         let Shared { store, id, cancelled, stops_itself, aborted, .. } = &*self.0;
         let record = store.get(id).ok().flatten();
-        // Another machine has taken this process for ended, and the client may have sent its request again.
-        if record.as_ref().is_some_and(|record| record.operation.state == OperationState::Interrupted) {
-            aborted.cancel();
+        if record.as_ref().is_some_and(|record| self.is_displaced(record)) {
+            return aborted.cancel();
         }
         let mut requests = record.map(|record| record.cancelled_by).unwrap_or_default();
         requests.extend(std::iter::repeat_n("a signal".to_owned(), signals));
@@ -130,6 +133,11 @@ impl Runner {
             aborted.cancel();
         }
         self.save_events().ok();
+    }
+
+    /// Whether another machine has taken this process for ended. The request may be running again.
+    fn is_displaced(&self, record: &Record) -> bool {
+        record.operation.state == OperationState::Interrupted || record.process != self.0.process
     }
 
     fn save_events(&self) -> Result<(), Failure> {
@@ -222,7 +230,7 @@ impl Runner {
         };
         store.change(id, |record| {
             record.operation.question = Some(Question { number, text: self.for_client(text) });
-            record.operation.state = OperationState::Asking;
+            (record.operation.state, record.questions) = (OperationState::Asking, number);
         })?;
         let mut backoff = Backoff::new(TICK, TICK).within(ANSWER_TIMEOUT);
         while let Some(record) = store.get(id)?.filter(|_| !cancelled.is_cancelled()) {
@@ -275,6 +283,9 @@ impl Runner {
         let error: Option<OperationError> = error.map_err(anyhow::Error::from)?;
         if let Some(root) = upload_root {
             fs_err::remove_dir_all(root).ok();
+        }
+        if store.get(id)?.is_none_or(|record| self.is_displaced(&record)) {
+            return Ok(());
         }
         self.save_events()?;
         store.put_result(id, &result)?;

@@ -11,6 +11,7 @@ use muster_sql::{HeldLease, Server};
 use muster_store::{Documents, Durability, StoreError, Write};
 use muster_sys::process::{boot_id, is_alive, pid_namespace, start_ticks};
 use muster_types::Timestamp;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use sha2::{Digest as _, Sha256};
@@ -26,6 +27,10 @@ const PAGE_EVENTS: usize = 1000;
 const TIME_DIGITS: usize = 12;
 /// In a shared state, other machines take the process of an operation for ended when it has not renewed a lease for this time.
 const LEASE: Duration = Duration::from_secs(30);
+/// When that lease has expired for this long, so has the process's lease of its cluster.
+const TAKEOVER_AFTER_MS: i64 = 8_000;
+/// Later, whoever has sent the request may no longer expect it to run. Readers wait twice as long for the new process.
+const TAKEOVER_WITHIN_MS: i64 = 60_000;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Record {
@@ -40,6 +45,21 @@ pub(super) struct Record {
     /// Who has asked it to stop, once for each request.
     pub(super) cancelled_by: Vec<String>,
     pub(super) answer: Option<(Answer, String)>,
+    /// The number of its last question.
+    #[serde(default)]
+    pub(super) questions: u32,
+    /// Whether another controller has started it again, which happens only once.
+    #[serde(default)]
+    pub(super) is_taken_over: bool,
+}
+
+/// Whether the active controller continues an operation whose machine has failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Takeover {
+    No,
+    /// Not yet, or it is under way.
+    Pending,
+    Due,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,7 +84,11 @@ impl Process {
         Ok(Self { boot_id: boot_id()?, pid, start_ticks: start_ticks(pid)?, namespace: pid_namespace().ok() })
     }
 
-    fn is_visible(&self) -> bool {
+    pub(super) fn pid(&self) -> u32 {
+        self.pid
+    }
+
+    pub(super) fn is_visible(&self) -> bool {
         boot_id().is_ok_and(|boot_id| boot_id == self.boot_id) && self.namespace == pid_namespace().ok()
     }
 
@@ -74,6 +98,17 @@ impl Process {
 }
 
 impl Record {
+    pub(super) fn new(
+        operation: Operation,
+        permission: Permission,
+        key: Option<String>,
+        request_sha256: String,
+        process: Process,
+    ) -> Self {
+        let (cancelled_by, answer, questions, is_taken_over) = (Vec::new(), None, 0, false);
+        Self { operation, permission, key, request_sha256, process, cancelled_by, answer, questions, is_taken_over }
+    }
+
     pub(super) fn end(&mut self, state: OperationState, error: Option<OperationError>) {
         let operation = &mut self.operation;
         (operation.state, operation.error) = (state, error);
@@ -109,6 +144,10 @@ fn record_name(id: &str) -> String {
     format!("records/{id}")
 }
 
+fn request_name(id: &str) -> String {
+    format!("requests/{id}")
+}
+
 impl OperationStore {
     pub(super) fn of(context: &Context) -> Self {
         Self(context.documents().at("operations"), Some(context.paths.clone()))
@@ -141,13 +180,43 @@ impl OperationStore {
         }
     }
 
-    /// Marks the operation as interrupted if its process has ended.
+    /// `Pending` if it is unknown.
+    pub(super) fn takeover(&self, record: &Record) -> Takeover {
+        let id = &record.operation.id;
+        let decide = || -> Result<Takeover, StoreError> {
+            let is_wanted = record.cancelled_by.is_empty() && !record.operation.state.has_ended();
+            let Some(server) = self.server()?.filter(|_| is_wanted && !record.process.is_visible()) else {
+                return Ok(Takeover::No);
+            };
+            let lease = server.leases(&lease_name(id))?.pop();
+            let (Some(lease), true) = (lease, self.0.contains(&request_name(id))?) else { return Ok(Takeover::No) };
+            Ok(match -lease.left_ms {
+                TAKEOVER_AFTER_MS..TAKEOVER_WITHIN_MS if !record.is_taken_over && self.has_lost_process(record) => {
+                    Takeover::Due
+                }
+                expired_ms if expired_ms < 2 * TAKEOVER_WITHIN_MS => Takeover::Pending,
+                _ => Takeover::No,
+            })
+        };
+        decide().unwrap_or(Takeover::Pending)
+    }
+
+    /// The operations that another machine could continue.
+    pub(super) fn ids_with_requests(&self) -> Result<Vec<String>, StoreError> {
+        self.0.at("requests").names()
+    }
+
+    pub(super) fn request<T: DeserializeOwned>(&self, id: &str) -> Result<Option<T>, StoreError> {
+        self.0.json(&request_name(id))
+    }
+
+    /// Marks the operation as interrupted if its process has ended, and no other will continue it.
     pub(super) fn get(&self, id: &str) -> Result<Option<Record>, StoreError> {
         if !id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             return Ok(None);
         }
         self.change(id, |record| {
-            if self.has_lost_process(record) {
+            if self.has_lost_process(record) && self.takeover(record) == Takeover::No {
                 record.interrupt();
             }
         })
@@ -158,9 +227,10 @@ impl OperationStore {
     }
 
     /// Fails with a conflict if the key has been taken meanwhile.
-    pub(super) fn create(&self, record: &Record) -> Result<(), StoreError> {
+    pub(super) fn create(&self, record: &Record, request: Option<Vec<u8>>) -> Result<(), StoreError> {
         let id = &record.operation.id;
         let mut writes = vec![Write::json(record_name(id), record)?];
+        writes.extend(request.map(|request| Write::put(request_name(id), request)));
         if let Some(key) = &record.key {
             writes.extend([Write::Expect { name: key.clone(), revision: 0 }, Write::put(key, id.as_str())]);
         }
@@ -179,7 +249,11 @@ impl OperationStore {
             change(&mut record);
             let write = Write::json(&name, &record)?;
             let is_same = matches!(&write, Write::Put { content, .. } if *content == found.content);
-            Ok((if is_same { Vec::new() } else { vec![write] }, Some(record)))
+            let mut writes = if is_same { Vec::new() } else { vec![write] };
+            if record.operation.state.has_ended() {
+                writes.push(Write::Remove { name: request_name(id) });
+            }
+            Ok((writes, Some(record)))
         })
     }
 
@@ -192,6 +266,11 @@ impl OperationStore {
         let Some(last) = events.last() else { return Ok(()) };
         let write = Write::json(format!("events/{id}/{:010}", last.number), &events)?;
         self.0.commit_with(vec![write], Durability::ProcessCrash).map(drop)
+    }
+
+    /// The number of the last event, or zero.
+    pub(super) fn last_event(&self, id: &str) -> Result<u32, StoreError> {
+        Ok(self.0.at("events").at(id).names()?.pop().and_then(|last| last.parse().ok()).unwrap_or(0))
     }
 
     /// The next events after this number.
@@ -246,15 +325,8 @@ mod tests {
         let operation = serde_json::json!({
             "id": new_id(), "kind": "down", "summary": "down", "by": "ada", "state": "running", "created_at": Timestamp::now(),
         });
-        Record {
-            operation: serde_json::from_value(operation).unwrap(),
-            permission: Permission::Operate,
-            key: Some(key_name("ada", key)),
-            request_sha256: String::new(),
-            process: Process::own().unwrap(),
-            cancelled_by: Vec::new(),
-            answer: None,
-        }
+        let (operation, key) = (serde_json::from_value(operation).unwrap(), Some(key_name("ada", key)));
+        Record::new(operation, Permission::Operate, key, String::new(), Process::own().unwrap())
     }
 
     #[test]
@@ -262,8 +334,8 @@ mod tests {
         let store = OperationStore::new(&Documents::in_memory());
         let mut first = record("a");
         first.process.boot_id = "earlier".to_owned();
-        store.create(&first).unwrap();
-        assert!(matches!(store.create(&record("a")), Err(StoreError::Conflict { .. })));
+        store.create(&first, None).unwrap();
+        assert!(matches!(store.create(&record("a"), None), Err(StoreError::Conflict { .. })));
         let found = store.of_key(&key_name("ada", "a")).unwrap().unwrap().operation;
         assert_eq!((found.id, found.state), (first.operation.id, OperationState::Interrupted));
         assert!(store.of_key(&key_name("bob", "a")).unwrap().is_none());
@@ -284,9 +356,9 @@ mod tests {
             run: None,
         };
         let id = &ended.operation.id;
-        store.create(&running).unwrap();
+        store.create(&running, None).unwrap();
         let before = documents.names().unwrap();
-        store.create(&ended).unwrap();
+        store.create(&ended, Some(b"{}".to_vec())).unwrap();
         store.add_events(id, &[event(1), event(2)]).unwrap();
         store.add_events(id, &[event(3)]).unwrap();
         store.put_result(id, &Map::new()).unwrap();
