@@ -20,6 +20,7 @@ import { NodeView } from "./views/node";
 import { Operations, OperationView } from "./views/operations";
 import { NewCluster } from "./views/plan";
 import { SignIn } from "./views/sign-in";
+import { State } from "./views/state";
 import { TaskView } from "./views/task";
 import { Tasks } from "./views/tasks";
 import { Transfers } from "./views/transfers";
@@ -30,6 +31,7 @@ const SECTIONS = {
   operations: "Operations",
   transfers: "Transfers",
   certificates: "Certificates",
+  state: "State",
   audit: "Audit log",
 };
 const THEME_KEY = "muster-theme";
@@ -52,6 +54,8 @@ function View({ parts }: { parts: string[] }) {
       return <Transfers />;
     case "certificates":
       return name ? <Authority name={name} key={name} /> : <Authorities />;
+    case "state":
+      return <State />;
     case "audit":
       return <Audit />;
     default:

@@ -56,6 +56,10 @@ await test(async (browser) => {
   await see(page, "1 of 1 file");
   await inspect(page);
 
+  await visit(page, "State");
+  await see(page, "No backups are scheduled");
+  await inspect(page);
+
   await muster("ca", "create", "staff");
   await muster("ca", "issue", "staff", "--user", "alice", "--out", "alice");
   await visit(page, "Certificates");
