@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
-use muster_provider::{Dialer, Finding, Machine, MachineRequest, MachineState, Tags};
+use muster_provider::{Dialer, Finding, Machine, MachineRequest, MachineState, ProviderError, Tags};
 use muster_ssh::install::{self, Programs};
 use muster_ssh::{Problem, Session};
 use muster_types::MachineId;
@@ -38,6 +38,9 @@ pub trait Access: Send + Sync {
 
     /// Sends the order, and returns when the machine has gone down: clouds only queue a reboot.
     async fn reboot(&self, id: &MachineId, order: BoxFuture<'_, Result<()>>) -> Result<()>;
+
+    /// An order for `reboot` that needs no cloud: the machine is told over `ssh`.
+    async fn order_reboot(&self, id: &MachineId) -> Result<()>;
 
     /// Replaces the agent of a running machine by this program.
     async fn update_agent(&self, id: &MachineId) -> Result<()>;
@@ -71,7 +74,7 @@ impl SshAccess {
         let jump = jump.map(|hosts| hosts.replace(", ", ","));
         for host in jump.iter().flat_map(|hosts| hosts.split(',')) {
             let checked = host.parse::<muster_ssh::Target>().and_then(|target| target.check());
-            checked.map_err(|error| muster_provider::ProviderError::permanent("read `jump`", error.to_string()))?;
+            checked.map_err(|error| ProviderError::permanent("read `jump`", error.to_string()))?;
         }
         let routes = Arc::new(Routes::new(listing, Logins::new(&scope, runtime_dir, ssh_config), jump));
         Ok(Self(Boots { scope, routes, programs: Programs::new(program), mirror: None, reasons: Mutex::default() }))
@@ -126,6 +129,11 @@ impl Access for SshAccess {
             sleep(Duration::from_millis(500)).await;
         }
         Ok(())
+    }
+
+    async fn order_reboot(&self, id: &MachineId) -> Result<()> {
+        let session = self.root(id).await.map_err(|error| ProviderError { operation: "reboot", ..error })?;
+        install::order_reboot(&session).await.map_err(|error| error.for_provider("reboot").machine(id))
     }
 
     async fn update_agent(&self, id: &MachineId) -> Result<()> {

@@ -33,6 +33,10 @@ impl Access for NoAccess {
         order.await
     }
 
+    async fn order_reboot(&self, _id: &MachineId) -> Result<()> {
+        Ok(())
+    }
+
     async fn update_agent(&self, _id: &MachineId) -> Result<()> {
         Ok(())
     }

@@ -12,9 +12,8 @@ use crate::Result;
 use crate::factory::{Connection, PluginFactory};
 use crate::provider::PluginProvider;
 
-/// The cases that need an operation which the interface of providers requires, and the protocol does not.
-const NEEDS: [(&str, &str); 2] =
-    [("a_reboot_keeps_address_and_data", "reboot"), ("the_console_keeps_to_the_limit", "console")];
+/// Needs an operation which the interface of providers requires, and the protocol does not.
+const CONSOLE_CASE: &str = "the_console_keeps_to_the_limit";
 
 pub struct ContractRun {
     pub factory: PluginFactory,
@@ -35,9 +34,8 @@ impl ContractRun {
     pub async fn run_case(&self, case: &str) -> Result<Outcome> {
         let provider = Arc::new(self.open().await?);
         provider.machines.client.describe().await?;
-        let lacking = NEEDS.iter().find(|(name, operation)| *name == case && !provider.machines.client.has(operation));
-        if let Some((_, operation)) = lacking {
-            return Ok(Outcome::Skipped(format!("the plug-in has no operation `{operation}`")));
+        if case == CONSOLE_CASE && !provider.machines.client.has("console") {
+            return Ok(Outcome::Skipped("the plug-in has no operation `console`".to_owned()));
         }
         let machines = Arc::clone(&provider.machines);
         let (factory, context) = (self.factory.clone(), self.context.clone());

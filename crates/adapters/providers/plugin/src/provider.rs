@@ -279,8 +279,9 @@ impl Provider for PluginProvider {
 
     async fn reboot(&self, id: &MachineId) -> Result<()> {
         self.state_for("reboot", id).await?;
-        self.require("reboot", id)?;
-        self.access.reboot(id, Box::pin(self.order("reboot", id))).await
+        let has_own = self.machines.client.has("reboot");
+        let order = if has_own { Box::pin(self.order("reboot", id)) } else { self.access.order_reboot(id) };
+        self.access.reboot(id, order).await
     }
 
     fn dialer(&self) -> Arc<dyn Dialer> {

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use muster_provider::ProviderError;
 use muster_ssh::install;
-use muster_ssh::{Problem, Session, SshError, Target};
+use muster_ssh::{Session, SshError, Target};
 use muster_types::shell::quote;
 use muster_types::{ClientToken, NetworkSelector};
 use serde_json::json;
@@ -157,17 +157,4 @@ pub(crate) async fn restart_agent(session: &Session) -> Result<(), SshError> {
     let script =
         format!("{}lock_host; ensure_init; if agent_runs; then stop_agent; start_agent; fi", install::FUNCTIONS);
     session.run(&script).await?.text().map(drop)
-}
-
-/// Starts a reboot of the host; does not wait for it.
-pub(crate) async fn order_reboot(session: &Session) -> Result<(), SshError> {
-    // Delays the reboot, so that the response arrives first.
-    const REBOOT: &str = "if [ -d /run/systemd/system ]; then order='systemctl reboot'; else order=reboot; fi
-command -v ${order%% *} >/dev/null || { echo 'the program `reboot` is missing' >&2; exit 1; }
-(sleep 0.5; $order) </dev/null >/dev/null 2>&1 &";
-    match session.run(REBOOT).await {
-        Ok(output) => output.text().map(drop),
-        Err(error) if error.problem == Problem::Lost => Ok(()),
-        Err(error) => Err(error),
-    }
 }

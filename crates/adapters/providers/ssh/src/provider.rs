@@ -315,7 +315,7 @@ impl Provider for SshProvider {
         let session = self.logins.root(&record.target).await.map_err(failed)?;
         require_claim("reboot", &session, &record).await?;
         let before = install::state(&session).await.map_err(failed)?.boot_id;
-        host::order_reboot(&session).await.map_err(failed)?;
+        install::order_reboot(&session).await.map_err(failed)?;
         drop(session);
         let session = self.wait_boot(&record, &before).await?;
         install::start(&session).await.map_err(failed)

@@ -74,6 +74,19 @@ pub async fn start(session: &Session) -> Result<(), SshError> {
     session.run(&format!("{FUNCTIONS}{START}")).await?.text().map(drop)
 }
 
+/// Starts a reboot of the host; does not wait for it.
+pub async fn order_reboot(session: &Session) -> Result<(), SshError> {
+    // Delays the reboot, so that the response arrives first.
+    const REBOOT: &str = "if [ -d /run/systemd/system ]; then order='systemctl reboot'; else order=reboot; fi
+command -v ${order%% *} >/dev/null || { echo 'the program `reboot` is missing' >&2; exit 1; }
+(sleep 0.5; $order) </dev/null >/dev/null 2>&1 &";
+    match session.run(REBOOT).await {
+        Ok(output) => output.text().map(drop),
+        Err(error) if error.problem == Problem::Lost => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
 pub async fn state(session: &Session) -> Result<AgentState, SshError> {
     let text = session.run(&format!("{FUNCTIONS}{STATE}")).await?.text()?;
     let runs = text.starts_with("runs\n");
