@@ -67,13 +67,19 @@ impl Site {
         let child = fs_err::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap();
         kill(Pid::from_raw(child.trim().parse().unwrap()), signal).unwrap();
     }
+
+    /// Ends all processes of the machine. A controller that has executed itself again would outlive `unshare`.
+    fn kill(&mut self) {
+        self.signal(Signal::SIGKILL);
+        self.running.take().unwrap().wait();
+    }
 }
 
 impl Drop for Site {
     /// Its folders of clusters are only caches, which the sandbox would take for leftovers.
     fn drop(&mut self) {
-        if let Some(running) = self.running.take() {
-            running.kill();
+        if self.running.is_some() {
+            self.kill();
         }
         fs_err::remove_dir_all(self.sandbox.state()).ok();
     }
@@ -118,7 +124,7 @@ impl Lab<'_> {
         let (begun, machines) = (Instant::now(), self.user.cloud.machines());
         match fault {
             Fault::Freeze => self.sites[old].signal(Signal::SIGSTOP),
-            Fault::Kill => drop(self.sites[old].running.take().unwrap().kill()),
+            Fault::Kill => self.sites[old].kill(),
             Fault::Partition => machines.set_site_connected(old, false),
             Fault::DatabaseRestart => {
                 self.postgres.stop();
@@ -283,7 +289,7 @@ fn another_controller_continues_the_operations_that_can_be_repeated() {
         let started = runtime.block_on(client.start(&scale(count), &plain, &format!("scale-{count}"))).unwrap();
         lab.wait_for_a_machine(calls);
         match fault {
-            Fault::Kill => drop(lab.sites[active].running.take().unwrap().kill()),
+            Fault::Kill => lab.sites[active].kill(),
             _ => user.cloud.machines().set_site_connected(active, false),
         }
         let mut events = Vec::new();
