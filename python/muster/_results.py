@@ -1,5 +1,6 @@
 """The results of operations. `raw` is the whole document, as `muster file schema` describes it."""
 
+import base64
 from dataclasses import dataclass, field
 
 from muster._errors import Json
@@ -59,10 +60,18 @@ class ExecResult:
     error: str | None
     # Output beyond 1 MiB was dropped.
     truncated: bool
+    # The output without replacements.
+    stdout_bytes: bytes = field(default=b"", repr=False)
+    stderr_bytes: bytes = field(default=b"", repr=False)
 
     @classmethod
     def of(cls, raw: Json) -> "ExecResult":
-        return cls(raw["node"], raw["code"], raw["stdout"], raw["stderr"], raw["error"], raw["truncated"])
+        def exact(stream: str) -> bytes:
+            encoded = raw.get(f"{stream}_base64")
+            return base64.b64decode(encoded) if encoded else str(raw[stream]).encode()
+
+        fields = raw["node"], raw["code"], raw["stdout"], raw["stderr"], raw["error"], raw["truncated"]
+        return cls(*fields, exact("stdout"), exact("stderr"))
 
 
 @dataclass(frozen=True)

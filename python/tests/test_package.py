@@ -153,6 +153,7 @@ def test_a_cluster_is_operated(is_remote, request, monkeypatch):
         assert cluster.scale(web=2, yes=True).removed == ("web-3",)
         results = cluster.exec("*", "cat /srv/password; test $(hostname) = web-1")
         assert [(result.exit_code, result.stdout) for result in results] == [(0, "open sesame"), (1, "open sesame")]
+        assert cluster.exec("web-1", ["printf", r"a\377b"])[0].stdout_bytes == b"a\xffb"
         with pytest.raises(muster.CommandFailed, match="web-2"):
             cluster.exec("web-2", ["sleep", "1000"], timeout=0.2, check=True)
 

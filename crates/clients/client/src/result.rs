@@ -75,6 +75,9 @@ pub struct NodeOutput {
     pub error: Option<String>,
     pub stdout: String,
     pub stderr: String,
+    /// The exact bytes, if they are not UTF-8.
+    pub stdout_base64: Option<String>,
+    pub stderr_base64: Option<String>,
     /// Output beyond 1 MiB was dropped.
     pub truncated: bool,
 }

@@ -55,6 +55,7 @@ impl Collector {
     /// Passes on the last lines that have no line break, however the command ended, and creates the report.
     pub(super) fn finish(self, outputs: [Output; 2], end: End, started: Instant) -> ExecReport {
         let truncated = outputs.iter().any(|output| output.kept.is_truncated);
+        let [stdout_base64, stderr_base64] = outputs.each_ref().map(|output| output.kept.base64_unless_text());
         let [stdout, stderr] = outputs.map(|Output { stream, lines, kept }| {
             if let Some(piece) = lines.last() {
                 self.send(&piece, stream);
@@ -63,7 +64,18 @@ impl Collector {
         });
         let End { code, error, is_gone } = end;
         let duration_ms = milliseconds(started.elapsed());
-        ExecReport { node: self.name, code, error, stdout, stderr, truncated, duration_ms, is_gone }
+        ExecReport {
+            node: self.name,
+            code,
+            error,
+            stdout,
+            stderr,
+            stdout_base64,
+            stderr_base64,
+            truncated,
+            duration_ms,
+            is_gone,
+        }
     }
 
     fn send(&self, piece: &Piece, stream: LogStream) {

@@ -88,6 +88,11 @@ pub struct ExecReport {
     pub error: Option<String>,
     pub stdout: String,
     pub stderr: String,
+    /// The exact bytes, if they are not UTF-8: `stdout` then has U+FFFD in place of some.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stdout_base64: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stderr_base64: Option<String>,
     /// Output beyond 1 MiB was dropped.
     pub truncated: bool,
     pub duration_ms: u64,

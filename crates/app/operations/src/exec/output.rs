@@ -1,5 +1,7 @@
 //! Splits the output of a command into lines, or collects its beginning for `--json`.
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+
 /// Maximum output to collect for each stream of a node.
 const KEPT_BYTES_MAX: usize = 1 << 20;
 /// Longer lines are printed in pieces.
@@ -80,6 +82,10 @@ impl Kept {
 
     pub(super) fn text(&self) -> String {
         String::from_utf8_lossy(&self.bytes).into_owned()
+    }
+
+    pub(super) fn base64_unless_text(&self) -> Option<String> {
+        std::str::from_utf8(&self.bytes).is_err().then(|| BASE64_STANDARD.encode(&self.bytes))
     }
 }
 
