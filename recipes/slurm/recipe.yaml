@@ -258,6 +258,7 @@ roles:
       /etc/slurm/epilog_slurmctld: { template: scripts/epilog_slurmctld.j2, mode: "0755", when: epilog_slurmctld }
       /etc/systemd/system/slurmdbd.service.d/muster.conf: { source: units/slurmdbd.conf }
       /etc/systemd/system/slurmctld.service.d/muster.conf: { template: units/slurmctld.conf.j2 }
+      /etc/systemd/system/slurmctld.service.d/state-folder.conf: { source: units/state-folder.conf, when: state_folder }
       /usr/local/sbin/slurm-quickack: { source: slurm-quickack.sh, mode: "0755" }
       /usr/local/sbin/slurm-wait: { source: slurm-wait.sh, mode: "0755" }
       /usr/local/sbin/slurm-start: { template: slurm-start.sh.j2, mode: "0755" }

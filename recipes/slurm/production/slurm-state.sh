@@ -3,6 +3,7 @@
 # slurm-state restore < FILE:            replaces both, on a head without jobs.
 # slurm-state restore-accounting < FILE: replaces only the accounting.
 # slurm-state prepare:                   runs before each start of slurmctld.
+# slurm-state check:                     follows it, and fails if the jobs have not been moved.
 set -eu
 roles='' slurm_user='' local_state='' state=''
 # shellcheck source=/dev/null
@@ -64,6 +65,8 @@ restore() {
   slurm-limits
 }
 
+record=/var/lib/slurm/state-folder
+
 # Moves the jobs when `state_folder` has changed. A controller that started without them would end them on the nodes.
 prepare() {
   slurm-node configure
@@ -72,7 +75,6 @@ prepare() {
     slurm-shares check "$state"
   fi
   case $roles in *" head "*) ;; *) return 0 ;; esac
-  record=/var/lib/slurm/state-folder
   last=$(cat $record 2> /dev/null) || last=$local_state
   [ -d "$state" ] || install -d -m 700 -o "$slurm_user" "$state"
   if [ "$last" != "$state" ]; then
@@ -91,6 +93,12 @@ prepare() {
   fi
 }
 
+check() {
+  last=$(cat $record 2> /dev/null) || return 0
+  grep -qxF "StateSaveLocation=$last" /etc/slurm/slurm.conf ||
+    fail "fatal: the jobs are in $last; remove only \`state_folder\` first, and \`production\` in a later run"
+}
+
 case ${1:-} in
 save)
   [ ! -t 1 ] || fail "redirect the output to a file"
@@ -99,5 +107,6 @@ save)
 restore) restore all ;;
 restore-accounting) restore accounting ;;
 prepare) prepare ;;
+check) check ;;
 *) echo "usage: slurm-state save > FILE | restore < FILE | restore-accounting < FILE" >&2; exit 2 ;;
 esac

@@ -98,6 +98,22 @@ fn a_cluster_in_use_gets_the_settings_and_keeps_its_jobs_and_homes() {
 
 #[test]
 #[ignore = "soak slurm"]
+fn research_jobs_outlast_the_removal_of_their_folder() {
+    require_debian_nodes();
+    let sandbox = new_sandbox();
+    let plain = format!("{SMALL}  storage: {{ recipe: slurm/storage, image: debian-12 }}\n");
+    let with =
+        |settings: &str| plain.replace("vars:\n", &format!("vars:\n  shared: [{{ path: /srv/slurm }}]\n{settings}"));
+    up(&sandbox, &with("  production: true\n  state_folder: /srv/slurm\n")).success();
+    as_student(&sandbox, "head-1", "sbatch --hold --wrap true").success();
+    assert_says(&up(&sandbox, &with("")).exits(3), "the jobs are in /srv/slurm");
+    up(&sandbox, &with("  production: true\n")).success();
+    up(&sandbox, &with("")).success();
+    wait_until_printed(&sandbox, "squeue -h -o %T", "PENDING");
+}
+
+#[test]
+#[ignore = "soak slurm"]
 fn research_jobs_use_mpi_and_modules_and_outlast_the_head() {
     require_debian_nodes();
     let sandbox = new_sandbox();
