@@ -64,6 +64,9 @@ fn hint(error: &ContainerError) -> String {
         "choose another port of the engine's machine: `docker: { ports: … }`"
     } else if about(&["bind source path does not exist"]) {
         "create that folder on the engine's machine, or correct `docker: { volumes: … }`"
+    } else if about(&["has active endpoints"]) {
+        // Docker can lose count when containers end at the same time.
+        "disconnect the containers that `docker network inspect` lists; if there are none, restart Docker; then run this again"
     } else if about(&["no space left on device"]) {
         "free space on the engine's disk: `docker system df` shows what uses it"
     } else {
