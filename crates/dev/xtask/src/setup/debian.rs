@@ -76,7 +76,6 @@ const INSTALLED: Needs = &[
             Need { program: "qemu-img", package: "qemu-utils", why: "creates disks of virtual machines" },
             Need { program: "lz4", package: "lz4", why: "unpacks the kernel of the small guest" },
             Need { program: "mke2fs", package: "e2fsprogs", why: "creates the disk of the small guest" },
-            Need { program: "dnsmasq", package: "dnsmasq-base", why: "is the DHCP server of libvirt" },
         ],
     ),
     (
@@ -187,15 +186,6 @@ const PEERS: Needs = &[
         }],
     ),
     (
-        &[Vms],
-        &[Need {
-            program: "libvirtd",
-            package: "libvirt-daemon libvirt-daemon-driver-qemu libvirt-clients libvirt0 genisoimage libapparmor1 libcurl3-gnutls \
-                  libdevmapper1.02.1 libmagic1 libparted2 libpcap0.8 libpciaccess0 libssh-4 libssh2-1 libxml2 libyajl2",
-            why: "runs the machines of the plug-in for libvirt",
-        }],
-    ),
-    (
         &[Hosts, Clouds, Containers, Data],
         &[
             Need { program: "sshd", package: "openssh-server libwrap0", why: "runs on hosts of tests" },
@@ -220,6 +210,14 @@ const PEERS: Needs = &[
     ),
 ];
 
+/// Unpacked like `PEERS`, but only for soaks. Its DHCP server is installed for the area `metal`.
+const LIBVIRT: Need = Need {
+    program: "libvirtd",
+    package: "libvirt-daemon libvirt-daemon-driver-qemu libvirt-clients libvirt0 genisoimage libapparmor1 libcurl3-gnutls \
+              libdevmapper1.02.1 libmagic1 libparted2 libpcap0.8 libpciaccess0 libssh-4 libssh2-1 libxml2 libyajl2",
+    why: "runs the machines of the plug-in for libvirt",
+};
+
 /// Folders for programs and libraries in packages, below `usr`.
 const UNPACKED: [&str; 6] = ["bin", "../bin", "sbin", "lib/openssh", "lib/x86_64-linux-gnu", "lib/aarch64-linux-gnu"];
 
@@ -230,6 +228,10 @@ pub(super) fn missing_for_tests(areas: &[Area]) -> Vec<Missing> {
         needs.iter().filter(|(users, _)| users.iter().any(|area| areas.contains(area))).flat_map(|(_, needs)| *needs)
     };
     to_install(needed(INSTALLED).collect()).into_iter().chain(needed(PEERS).filter_map(to_unpack)).collect()
+}
+
+pub(super) fn missing_for_soaks() -> Vec<Missing> {
+    to_unpack(&LIBVIRT).into_iter().collect()
 }
 
 pub(super) fn missing_for_lints() -> [Option<Missing>; 2] {

@@ -32,6 +32,12 @@ pub fn ensure() -> Result<()> {
     for_tests(Area::value_variants())
 }
 
+/// Installs what any test or soak needs, apart from the packages that a soak names itself.
+pub fn for_soaks() -> Result<()> {
+    ensure()?;
+    install_all(debian::missing_for_soaks())
+}
+
 pub(crate) fn for_tests(areas: &[Area]) -> Result<()> {
     let mut missing = debian::missing_for_tests(areas);
     missing.extend(NEXTEST.missing());
