@@ -36,7 +36,7 @@ pub(super) const GROUPS: [Group; 4] = [
         name: "compat",
         section: Section::Manage(11),
         about: "Run the commands of Occopus, Serf and Flock, create links with their names, and test plug-ins",
-        examples: "muster compat serf members\n  muster compat setup-links ~/.local/bin",
+        examples: "muster compat serf members\n  muster compat setup-links ~/.local/bin\n  muster provider test libvirt",
     },
 ];
 

@@ -1,6 +1,9 @@
 //! Warnings of plans, encrypted volumes, and settings that change without new machines.
 
+use std::path::Path;
+
 use muster_testkit::ec2::Resource;
+use muster_testkit::{CloudMachines, Sandbox, copy_program, skipped, stripped};
 
 use crate::{User, assert_says, new_sandbox};
 
@@ -59,6 +62,45 @@ fn tags_credits_and_open_ports_change_on_the_same_encrypted_machine() {
     assert!(changed.tags["team"] == "c" && !changed.tags.contains_key("old"), "{:?}", changed.tags);
     assert!(is_open("web-1", ">53<") && !is_open("web-1", ">443<"));
     user.muster("plan --detailed-exitcode").success();
+    user.muster("down --yes").success();
+    user.assert_nothing_left();
+}
+
+#[test]
+#[ignore = "soak ec2"]
+fn tagged_machines_of_the_released_version_are_kept() {
+    let Some(released) = std::env::var_os("MUSTER_TEST_RELEASED") else {
+        skipped("`cargo xtask soak ec2` builds the released program")
+    };
+    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let program = folder.path().join("muster");
+    let install = |from: &Path| {
+        copy_program(from, &program.with_extension("new"));
+        fs_err::rename(program.with_extension("new"), &program).unwrap();
+    };
+    install(&stripped(released, folder.path()));
+    let user = User::of(Sandbox::new(&program), CloudMachines::new());
+    user.cloud.add_image_with_agent(&program);
+    let file = |all: &str, own: &str| {
+        user.file(&format!("ec2: {{ tags: {{ {all} }} }}\ngroups: {{ web:, db: {{ ec2: {{ tags: {{ {own} }} }} }} }}"));
+    };
+    let ids = || user.cloud.model().instances().map(|found| found.id.clone()).collect::<Vec<_>>();
+    file("team: a, cost: 7", "role: db");
+    user.muster("up --yes").success();
+    let first = ids();
+
+    install(new_sandbox().program());
+    assert_says(&user.muster("plan --detailed-exitcode").success(), "Nothing to do:");
+    // The second change finds the machines with today's hashes.
+    for team in ["b", "c"] {
+        file(&format!("team: {team}, site: north"), "role: store");
+        assert_says(&user.muster("plan").success(), &format!("web-1 team={team}"));
+        user.muster("up --yes").success();
+        let tags = user.instance("db-1").tags;
+        assert_eq!([&tags["team"], &tags["site"], &tags["role"]], [team, "north", "store"]);
+        assert_eq!(ids(), first);
+        assert_says(&user.muster("plan --detailed-exitcode").success(), "Nothing to do:");
+    }
     user.muster("down --yes").success();
     user.assert_nothing_left();
 }

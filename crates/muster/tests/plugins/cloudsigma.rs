@@ -8,7 +8,7 @@ use std::time::Duration;
 use muster_provider::Documents;
 use muster_provider::contract::{self, Fixture, Outcome};
 use muster_provider_plugin::Connection;
-use muster_testkit::{Certificate, Network, PATIENCE, Running, require_networks, wait_for};
+use muster_testkit::{Certificate, Network, PATIENCE, Running, figure, require_networks, wait_for};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -109,6 +109,7 @@ fn a_file_of_occopus_gets_the_server_of_its_resource_section() {
 }
 
 #[test]
+#[ignore = "soak plugins"]
 fn provider_test_reports_passed_and_skipped_cases() {
     let server = Server::start(&python(), LOGIN);
     let sandbox = sandbox_with(server.folder.path());
@@ -128,7 +129,7 @@ async fn the_contract_holds() {
     let server = Server::start(&python(), LOGIN);
     let factory = factory(Box::leak(server.plugin.clone().into_boxed_path()));
     let mut passed = 0;
-    // These two need operations that the plug-in does not have.
+    // These two need a machine that boots, and an operation that the plug-in does not have.
     for case in contract::names().into_iter().filter(|case| !case.contains("reboot") && !case.contains("console")) {
         let (factory, context) =
             (factory.clone(), context(server.folder.path(), &Documents::in_memory(), &server.settings()));
@@ -147,4 +148,5 @@ async fn the_contract_holds() {
         server.assert_nothing_left();
     }
     assert_eq!(passed, 12);
+    figure("contract-cases-with-CloudSigma", passed);
 }

@@ -1,37 +1,58 @@
-//! The plug-in for libvirt with the real daemon, whose machines boot Debian with cloud-init. Takes an hour without KVM.
+//! The plug-in for libvirt with the real daemon, whose machines are emulated.
 
+use std::ffi::OsString;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use muster_testkit::{Network, PATIENCE, Qemu, Running, Sandbox, guide, images, require_networks, skipped};
+use muster_testkit::{Network, PATIENCE, Qemu, Running, Sandbox, figure, guide, images, require_networks, skipped};
+use serde_json::Value;
 
 use crate::{PLUGINS, sandbox_with, write_program};
 
 const GUIDE: &str = include_str!("../../../../docs/guides/plugins.md");
 const DAEMON: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/plugins/libvirt.sh");
+const GUEST: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/plugins/libvirt_guest.sh");
 const TOOLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/tools");
 const IMAGE: &str = "debian-12.qcow2";
 
-/// Runs a test in a network of its own, with a daemon that must have only the image afterwards.
-fn with_daemon(test: impl FnOnce(&Sandbox)) {
-    require_networks();
-    if !Path::new(TOOLS).join("usr/sbin/libvirtd").exists() {
-        skipped("libvirt is not unpacked; `cargo xtask setup` does it");
-    }
-    let (qemu, folder) = (Qemu::unpacked(), tempfile::tempdir().unwrap());
+/// Returns the last arguments of the daemon's script, and may write files to the folder.
+type Guest = fn(&Qemu, &Path) -> Vec<OsString>;
+
+/// Debian with cloud-init and sshd, like a cloud image.
+fn debian(qemu: &Qemu, _folder: &Path) -> Vec<OsString> {
     let builder = sandbox_with(&qemu.program().with_file_name("")).with_images();
     let packages = "openssh-server,sudo,ifupdown,isc-dhcp-client";
     let build = builder.start(&["image", "build", "debian-12", "--provider", "qemu", "--with", packages, "--json"]);
     let built = build.wait_within(Duration::from_mins(20)).success().json();
-    let disk =
-        images().join("images/qemu/layers").join(built["images"][0]["id"].as_str().unwrap()).join("root/disk.qcow2");
+    let layer = images().join("images/qemu/layers").join(built["images"][0]["id"].as_str().unwrap());
+    vec![layer.join("root/disk.qcow2").into()]
+}
 
+/// Boots in seconds, and has no agent.
+fn small(qemu: &Qemu, folder: &Path) -> Vec<OsString> {
+    let (disk, mut build) = (folder.join("disk"), Command::new("sh"));
+    build.arg(GUEST).arg(format!("{TOOLS}/bin/busybox")).arg(&disk);
+    Running::start(build).wait().success();
+    // With this argument, the initrd runs the `init` of the disk.
+    let kernel: Value = serde_json::from_str(&qemu.kernel("console=ttyS0 agent=yes")).unwrap();
+    let parts = ["file", "initrd", "arguments"].map(|key| kernel[key].as_str().unwrap().into());
+    std::iter::once(disk.into()).chain(parts).collect()
+}
+
+/// Runs a test in a network of its own, with a daemon that must have only the image afterwards.
+fn with_daemon(guest: Guest, test: impl FnOnce(&Sandbox)) {
+    require_networks();
+    if !Path::new(TOOLS).join("usr/sbin/libvirtd").exists() {
+        skipped("libvirt is not unpacked; `cargo xtask soak plugins` does it");
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let guest = guest(&Qemu::unpacked(), folder.path());
     let network = Network::new();
     let _inside = network.enter();
     let mut start = Command::new("unshare");
     start.args(["--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", DAEMON, TOOLS]);
-    start.arg(folder.path()).arg(disk).arg(IMAGE);
+    start.arg(folder.path()).arg(IMAGE).args(guest);
     let mut daemon = Running::start(start);
     assert!(daemon.wait_line(PATIENCE, |line| line.trim() == "ready").is_some(), "{}", daemon.stderr());
     let enter = format!("exec nsenter --mount=/proc/{0}/ns/mnt --pid=/proc/{0}/ns/pid_for_children", daemon.pid());
@@ -53,17 +74,18 @@ fn with_daemon(test: impl FnOnce(&Sandbox)) {
 #[test]
 #[ignore = "soak plugins"]
 fn the_guide_makes_a_virtual_machine_a_ready_node() {
-    with_daemon(|sandbox| drop(guide::run(sandbox, GUIDE)));
+    with_daemon(debian, |sandbox| drop(guide::run(sandbox, GUIDE)));
 }
 
 #[test]
 #[ignore = "soak plugins"]
 fn the_contract_holds() {
-    with_daemon(|sandbox| {
+    with_daemon(small, |sandbox| {
         let test = sandbox.start(&["provider", "test", "libvirt", "--image", IMAGE, "--yes", "--json"]);
-        let result = test.wait_within(Duration::from_hours(3)).success().json();
+        let result = test.wait_within(Duration::from_hours(1)).success().json();
         let passed = result["cases"].as_array().unwrap().iter().filter(|case| case["result"] == "passed");
         // The others need injected faults, shared folders, or a probe that stores data.
         assert_eq!(passed.count(), 19, "{result}");
+        figure("contract-cases-with-libvirt", 19);
     });
 }
