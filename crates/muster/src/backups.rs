@@ -48,7 +48,7 @@ impl BackupArgs {
         let hint = "create one with `(umask 077; openssl rand -hex 32 > FILE)`, and add `--backup-key-file FILE`";
         let key =
             read_key(self.backup_key_file.as_deref())?.ok_or_else(|| Failure::usage("backups need a key", hint))?;
-        let target = crate::storage::open(target, context)?;
+        let target = crate::storage::open(&place(target)?, context)?;
         let schedule = Schedule { target, key, interval: self.backup_every, keep: self.backup_keep.into() };
         Ok(Some(Backups::Scheduled(Box::new(schedule))))
     }
@@ -65,6 +65,19 @@ impl Interface for Backups {
         });
         Ok(())
     }
+}
+
+/// A URL or an absolute path. `HOST:PATH` would name a folder of this machine, where backups are lost with the state.
+fn place(target: &str) -> Result<String, Failure> {
+    if muster_storage::is_url(target) {
+        return Ok(target.to_owned());
+    }
+    if target.split('/').next().is_some_and(|first| first.contains(':')) {
+        let hint =
+            "write a folder on another machine as sftp://HOST/PATH, and one on this machine with `./` or `/` first";
+        return Err(Failure::usage(format!("`{target}` is not a URL"), hint));
+    }
+    muster_storage::Location::absolute(target).map_err(crate::storage::failure)
 }
 
 fn parse_interval(text: &str) -> Result<Duration, String> {

@@ -6,6 +6,7 @@ use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::audit;
 use muster_cluster::context::Context;
+use muster_cluster::state::relocation;
 use muster_queue_sql::{Settings, TaskQueue};
 use muster_server::Controller;
 
@@ -14,6 +15,9 @@ const MARGIN_PART: u32 = 12;
 
 pub(super) fn add(controller: &mut Controller, context: &Context, lease: Duration) -> Result<TaskQueue, Failure> {
     let (folder, is_shared) = (context.paths.tasks(), context.shared()?.is_some());
+    if !is_shared {
+        relocation::require_finished(&context.paths)?;
+    }
     let milliseconds = |time: Duration| u64::try_from(time.as_millis()).expect("a day at most");
     let settings = Settings {
         lease_ms: milliseconds(lease),

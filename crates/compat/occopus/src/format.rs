@@ -8,6 +8,7 @@ use muster_app::error::Failure;
 use muster_app::paths::Paths;
 use muster_cluster::context::{Context, LocalCommands};
 use muster_cluster::format::Format;
+use muster_cluster::state::template_outputs::TemplateOutputs;
 use muster_engine::compile::{Compiled, Options, Source};
 use muster_occopus_compile::{CompiledExt as _, NodeDefinitions, Occopus};
 use muster_types::ClusterName;
@@ -55,8 +56,8 @@ impl Format for OccopusFormat {
         context: &Context,
     ) -> Result<(), Failure> {
         if compiled.occopus().is_some() {
-            let folder = context.paths.cluster(&compiled.spec.name.value);
-            compiled.set_commands(Arc::new(Remembered::open(&folder, running, Arc::clone(&context.reporter))?));
+            let place = TemplateOutputs::of(&compiled.spec.name.value, context)?;
+            compiled.set_commands(Arc::new(Remembered::open(place, running, Arc::clone(&context.reporter))?));
         }
         Ok(())
     }

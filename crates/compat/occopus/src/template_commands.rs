@@ -1,21 +1,18 @@
 //! Runs the commands that templates name with `cmd`, and saves their outputs.
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::report::Reporter;
 use muster_cluster::context::LocalCommands;
+use muster_cluster::state::template_outputs::TemplateOutputs;
 use muster_engine::compile::local_commands::output;
 use muster_occopus_compile::Commands;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-/// File name in the cluster's state folder.
-const FILE: &str = "commands.json";
 const VERSION: u32 = 1;
 
 #[derive(Default, Serialize, Deserialize)]
@@ -27,7 +24,7 @@ struct Kept {
 /// Saved outputs of `cmd` in templates. Each command runs once, so that nodes get the same values in every run.
 #[derive(Debug)]
 pub(crate) struct Remembered {
-    path: PathBuf,
+    place: TemplateOutputs,
     reporter: Arc<dyn Reporter>,
     /// `None`: read-only, run nothing.
     running: Option<LocalCommands>,
@@ -35,22 +32,19 @@ pub(crate) struct Remembered {
 }
 
 impl Remembered {
-    /// Reads the saved outputs from a cluster's folder.
     pub(crate) fn open(
-        folder: &Path,
+        place: TemplateOutputs,
         running: Option<LocalCommands>,
         reporter: Arc<dyn Reporter>,
     ) -> Result<Self, Failure> {
-        let path = folder.join(FILE);
-        let kept: Kept = match fs_err::read(&path) {
-            Ok(text) => serde_json::from_slice(&text).map_err(|error| {
+        let kept: Kept = match place.read()? {
+            Some(text) => serde_json::from_slice(&text).map_err(|error| {
                 let hint = "remove the file to run the commands again";
-                Failure::new(format!("{} cannot be read: {error}", path.display()), hint, ExitStatus::FAILED)
+                Failure::new(format!("{place} cannot be read: {error}"), hint, ExitStatus::FAILED)
             })?,
-            Err(error) if error.kind() == ErrorKind::NotFound => Kept::default(),
-            Err(error) => return Err(error.into()),
+            None => Kept::default(),
         };
-        Ok(Self { path, reporter, running, outputs: Mutex::new(kept.outputs) })
+        Ok(Self { place, reporter, running, outputs: Mutex::new(kept.outputs) })
     }
 }
 
@@ -73,7 +67,7 @@ impl Commands for Remembered {
         outputs.insert(command.to_owned(), output.clone());
         let kept = Kept { version: VERSION, outputs: outputs.clone() };
         let written = serde_json::to_vec_pretty(&kept).map_err(std::io::Error::from);
-        let written = written.and_then(|text| muster_stdx::write_atomic(&self.path, &text, 0o600));
+        let written = written.and_then(|text| self.place.write(&text));
         Some(written.map(|()| output).map_err(|error| format!("cannot save its output: {error}")))
     }
 }
@@ -87,7 +81,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let open = |running| {
             Remembered::open(
-                folder.path(),
+                TemplateOutputs::File(folder.path().join("commands.json")),
                 running,
                 Arc::new(muster_console::output::Printer::new(muster_console::output::Format::Text)),
             )

@@ -9,6 +9,7 @@ use muster_console::context::CommandContext;
 use muster_console::output::printer::Tone;
 use muster_console::output::table::table;
 use muster_operations::sweep::{AccountSearch, Stray, find, forget_host, remove};
+use muster_types::ClusterName;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -30,6 +31,9 @@ pub(crate) struct Args {
     /// Only forget this host, which was offline when it left its cluster, and will not return
     #[arg(long, value_name = "HOST", conflicts_with = "dry_run")]
     give_up: Option<String>,
+    /// With a state in a database: also remove the machines of this cluster, which may be newer than a restored database
+    #[arg(long, value_name = "CLUSTER", conflicts_with = "give_up")]
+    unneeded: Vec<ClusterName>,
     #[command(flatten)]
     account: AccountArgs,
 }
@@ -94,7 +98,7 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
         printer.note("Nothing was changed.");
         return Ok(ExitStatus::FAILED);
     }
-    let status = remove(&mut strays, account.as_ref(), context).await?;
+    let status = remove(&mut strays, account.as_ref(), &args.unneeded, context).await?;
     if !printer.is_text() {
         printer.json(&SweepResult { version: VERSION, found: &strays, removed: true })?;
         return Ok(status);

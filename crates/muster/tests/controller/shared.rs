@@ -224,6 +224,57 @@ fn after_a_restore_of_the_database_nothing_is_removed_until_the_owner_confirms()
     run(&sandbox, "down demo --yes").success();
 }
 
+#[test]
+fn a_cluster_that_is_newer_than_a_restored_database_is_swept_only_by_name() {
+    require_nodes();
+    let postgres = Postgres::start();
+    let sandbox = postgres.configure(new_sandbox());
+    run(&sandbox, "operator add ada").success();
+    let dump = postgres.dump();
+    sandbox.write("cluster.yaml", "cluster: demo\ngroups: { web: { count: 1 } }\n");
+    run(&sandbox, "up").success();
+    postgres.load(&dump);
+    // A folder that has just been changed is never swept.
+    guide::shell(&sandbox, &format!("touch -d '1 hour ago' {}/clusters/demo", utf8(&sandbox.state()))).wait().success();
+    assert_fails(&run(&sandbox, "state sweep --yes"), "--unneeded demo");
+    assert!(run(&sandbox, "state sweep --dry-run").exits(2).stdout.contains("web-1"));
+    run(&sandbox, "state sweep --yes --unneeded demo").success();
+    run(&sandbox, "state sweep --dry-run").success();
+}
+
+#[test]
+fn a_command_keeps_its_own_variables_of_libpq_when_a_controller_runs_it() {
+    require_nodes();
+    let postgres = Postgres::start();
+    let sandbox = postgres.configure(new_sandbox()).with_variable("PGPASSWORD", Postgres::PASSWORD.to_owned());
+    let serving = Serving::start(&sandbox, &[]);
+    sandbox.write("cluster.yaml", &CLUSTER.replace("file:password", "env:PGPASSWORD"));
+    guide::shell(&sandbox, &format!("PGPASSWORD={SECRET} muster up")).wait().success();
+    assert_eq!(run(&sandbox, "exec web-1 -- cat /srv/password").success().stdout.trim(), SECRET);
+    run(&sandbox, "down demo --yes").success();
+    serving.end().success();
+}
+
+#[test]
+fn an_interrupted_move_keeps_controllers_out_until_it_is_cancelled() {
+    let sandbox = new_sandbox();
+    Serving::start(&sandbox, &[]).end().success();
+    // The first thing that a move does to the files.
+    let freeze = "CREATE TRIGGER frozen_0 BEFORE INSERT ON lease BEGIN SELECT RAISE(ABORT, 'frozen'); END";
+    rusqlite::Connection::open(sandbox.state().join("muster.db")).unwrap().execute_batch(freeze).unwrap();
+    assert_fails(&run(&sandbox, "serve --listen 127.0.0.1:0"), "was interrupted");
+    run(&sandbox, "state move sqlite").success();
+    Serving::start(&sandbox, &[]).end().success();
+    assert_fails(&run(&sandbox, "state move sqlite"), "already");
+}
+
+#[test]
+fn backups_that_are_meant_for_another_machine_are_not_written_to_this_one() {
+    let script =
+        "umask 077; seq 40 > key; muster serve --listen 127.0.0.1:0 --backup-to nas:/backups --backup-key-file key";
+    assert_fails(&guide::shell(&new_sandbox(), script).wait(), "sftp://HOST/PATH");
+}
+
 /// Writes backups of one state, and restores the last one into another.
 fn back_up_and_restore(from: &Sandbox, to: &Sandbox) {
     let (key, folder) = (from.work().join("backup.key"), from.work().join("backups"));

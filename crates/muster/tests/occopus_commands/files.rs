@@ -143,6 +143,21 @@ fn commands_of_templates_run_only_when_something_is_created() {
     assert!(plan.contains("Nothing to do"), "{plan}");
     up(&sandbox, Path::new(file));
     assert_eq!(runs(), 1);
+
+    let (postgres, saved) = (muster_testkit::Postgres::start(), sandbox.state().join("clusters/asks/commands.json"));
+    postgres.admit(&sandbox);
+    for place in [postgres.url().as_str(), "sqlite"] {
+        sandbox.muster(&["state", "move", place, "--key-file", "store.key"]).success();
+        sandbox
+            .muster(&["state", "backup", if place == "sqlite" { "files.backup" } else { "shared.backup" }])
+            .success();
+        if place != "sqlite" {
+            // Other machines do not have it.
+            fs_err::remove_file(&saved).unwrap();
+        }
+        up(&sandbox, Path::new(file));
+        assert_eq!(runs(), 1);
+    }
 }
 
 const INFRA: &str = "infra_name: small\nuser_id: u\nvariables: { word: one }\nnodes:\n  - { name: box, type: box }\n  \

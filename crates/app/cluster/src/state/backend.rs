@@ -2,6 +2,7 @@
 //!
 //! A folder belongs to one state. With another one, its sandbox nodes and virtual machines would look like leftovers.
 
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
@@ -24,6 +25,8 @@ pub const SQLITE: &str = "sqlite";
 const CONFIGURATION: &str = "store.json";
 const MARKER: &str = "shared-state.json";
 const FOLDER_ID: &str = "folder-id";
+/// The variables of libpq for a child process, as JSON. Its own may be meant for other databases, such as those of a cluster.
+const PASSED_VARIABLES: &str = "MUSTER_STORE_VARIABLES";
 
 static CHOSEN: Mutex<Option<Chosen>> = Mutex::new(None);
 
@@ -69,18 +72,22 @@ pub fn exists(paths: &Paths) -> bool {
 }
 
 /// Makes the environment of a child process lead to the state that this process uses.
-pub fn pass_on(environment: &mut std::collections::BTreeMap<String, String>) {
+pub fn pass_on(environment: &mut BTreeMap<String, String>) {
     let configured =
         CHOSEN.lock().as_ref().and_then(|chosen| chosen.shared.as_ref().map(|(configured, _)| configured.clone()));
     if let Some(Configured { url, key_file }) = configured {
-        let own = std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-        environment.retain(|name, _| !name.starts_with("PG"));
-        environment.extend(own.filter(|(name, _)| name.starts_with("PG")));
+        environment.insert(PASSED_VARIABLES.to_owned(), serde_json::json!(libpq_variables()).to_string());
         environment.insert(STORE.to_owned(), url.expose().clone());
         environment.insert(STORE_KEY_FILE.to_owned(), key_file.to_string_lossy().into_owned());
     } else if std::env::var_os(STORE).is_some() {
         environment.insert(STORE.to_owned(), SQLITE.to_owned());
     }
+}
+
+fn libpq_variables() -> BTreeMap<String, String> {
+    let passed = std::env::var(PASSED_VARIABLES).ok().and_then(|text| serde_json::from_str(&text).ok());
+    let own = |name: &str| Some((name.to_owned(), std::env::var(name).ok()?));
+    passed.unwrap_or_else(|| Settings::variables().filter_map(own).collect())
 }
 
 /// Called when the process ends, which other machines cannot see. If it fails, the leases expire.
@@ -198,8 +205,10 @@ impl Configured {
     }
 
     pub(super) fn connect(&self) -> Result<Server, StoreError> {
-        let open = || Server::open(Settings::from_environment(self.url.expose())?, &Key::read(&self.key_file)?);
-        Ok(open()?)
+        let variables = libpq_variables();
+        let variable =
+            |name: &str| if name == "HOME" { std::env::var(name).ok() } else { variables.get(name).cloned() };
+        Ok(Server::open(Settings::new(self.url.expose(), &variable)?, &Key::read(&self.key_file)?)?)
     }
 
     /// Returns the file.

@@ -10,7 +10,7 @@ use muster_sql::{Connection, Key, Server};
 use muster_store::{Durability, StoreError};
 use muster_store_sql::{KeptFile, RECORDS, encrypted_file};
 
-use super::{backend, files};
+use super::{backend, files, template_outputs};
 use crate::context::Context;
 
 /// Begins the names of temporary folders in the state folder.
@@ -34,12 +34,13 @@ pub fn write(file: &Path, key: Option<&Key>, context: &Context) -> Result<Writte
     let private =
         key.map(|_| tempfile::Builder::new().prefix(TEMPORARY).tempdir_in(&context.paths.state)).transpose()?;
     let work = private.as_ref().unwrap_or(&beside).path();
-    let (records, queue) = match context.shared()? {
-        Some(server) => export(&server, work)?,
+    let shared = context.shared()?;
+    let (records, queue) = match &shared {
+        Some(server) => export(server, work)?,
         None => (context.paths.database(), queue_file(context)),
     };
     let mut copy = work.join("backup");
-    muster_store_sql::back_up(&records, &copy, || entries(context))?;
+    muster_store_sql::back_up(&records, &copy, || entries(shared.is_some(), context))?;
     let has_queue = file_has_tasks(&queue)?;
     if has_queue {
         muster_store_sql::snapshot(&queue, &work.join("queue"))?;
@@ -89,10 +90,15 @@ fn export(server: &Server, folder: &Path) -> Result<(PathBuf, PathBuf), StoreErr
     Ok((records, queue))
 }
 
-fn entries(context: &Context) -> io::Result<Vec<KeptFile>> {
+fn entries(is_shared: bool, context: &Context) -> io::Result<Vec<KeptFile>> {
+    // After a move, the outputs exist both as a document and as a file.
     let documents = context.documents().list()?.into_iter();
+    let documents = documents.filter(|found| is_shared || !template_outputs::is_named(&found.name));
     let mut entries: Vec<_> = documents.map(|found| KeptFile { path: found.name, content: found.content }).collect();
     for path in files::external(&context.paths.state)? {
+        if is_shared && template_outputs::is_named(&path.to_string_lossy()) {
+            continue;
+        }
         match fs_err::read(context.paths.state.join(&path)) {
             // It was removed meanwhile.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}

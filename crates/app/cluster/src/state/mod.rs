@@ -15,4 +15,5 @@ pub mod relocation;
 pub(crate) mod removed;
 pub mod restore;
 pub mod rollback;
+pub mod template_outputs;
 pub(crate) mod unrecovered;

@@ -18,6 +18,7 @@ use muster_types::Timestamp;
 use super::backend::{self, Configured, Marker};
 use super::files::{HISTORY, HOME};
 use super::holder::holder;
+use super::template_outputs::TemplateOutputs;
 use super::{home, migration, rollback};
 use crate::context::Context;
 use crate::controller_dir::ControllerDir;
@@ -64,7 +65,7 @@ pub fn to_server(configured: Configured, context: &Context) -> Result<Moved, Fai
         server.require_present().map_err(failure)?;
     } else {
         let files = Files::open(paths)?;
-        if moves.to.is_some() || moves.from.as_ref() != Some(&folder) || !files.is_frozen()? {
+        if moves.to.is_some() || moves.from.as_ref() != Some(&folder) || !is_frozen(&files.records)? {
             if moves.to.as_ref() != Some(&folder) {
                 require_empty(&target, &server)?;
             }
@@ -86,7 +87,7 @@ pub fn to_files(context: &Context) -> Result<Moved, Failure> {
     let Some(configured) = Configured::read()? else {
         // Says where the state is if it is elsewhere.
         context.shared()?;
-        return Err(Failure::usage(format!("the state is in {} already", paths.state.display()), ""));
+        return cancel(paths);
     };
     let server = backend::join(paths, &configured)?;
     let (_lock, folder) = (exclude_controller(paths)?, backend::folder_id(paths)?);
@@ -109,6 +110,10 @@ pub fn to_files(context: &Context) -> Result<Moved, Failure> {
     move_queue(&source, &queue, &paths.tasks()).map_err(anyhow::Error::from)?;
     queue.commit().map_err(failure)?;
     source.rollback();
+    let copied = muster_store_sql::documents(&paths.state);
+    for ClusterRecord { name, .. } in clusters(&records)? {
+        TemplateOutputs::in_folder(&name, paths).copy_from(&TemplateOutputs::Shared(copied.cluster(&name)))?;
+    }
     // Flushes the output of tasks.
     nix::unistd::syncfs(std::fs::File::from(fs_err::File::open(paths.tasks())?)).map_err(std::io::Error::from)?;
     configured.remove()?;
@@ -119,10 +124,39 @@ pub fn to_files(context: &Context) -> Result<Moved, Failure> {
     Ok(Moved { place, clusters: backend::count_clusters(&records)?, configuration: None, old_files })
 }
 
+/// Fails if a move to a database was interrupted. That may have the copy already, so tasks that the files accept could be lost.
+pub fn require_finished(paths: &Paths) -> Result<(), Failure> {
+    if !is_interrupted(paths)? {
+        return Ok(());
+    }
+    let hint = "repeat `muster state move URL`, or cancel it with `muster state move sqlite`";
+    Err(Failure::new("a move of the state to PostgreSQL was interrupted", hint, ExitStatus::FAILED))
+}
+
+fn is_interrupted(paths: &Paths) -> Result<bool, StoreError> {
+    Ok(paths.database().exists() && is_frozen(&Connection::existing(&paths.database(), &RECORDS)?)?)
+}
+
+/// The records are frozen first and thawed last.
+fn is_frozen(records: &Connection) -> Result<bool, StoreError> {
+    Ok(records.first("SELECT 1 FROM sqlite_schema WHERE name = 'frozen_0'", &[])?.is_some())
+}
+
+/// Lets the files accept writes again after an interrupted move.
+fn cancel(paths: &Paths) -> Result<Moved, Failure> {
+    let place = paths.state.display().to_string();
+    if !is_interrupted(paths)? {
+        return Err(Failure::usage(format!("the state is in {place} already"), ""));
+    }
+    let (_lock, files) = (exclude_controller(paths)?, Files::open(paths)?);
+    files.thaw()?;
+    Ok(Moved { place, clusters: backend::count_clusters(&files.records)?, configuration: None, old_files: None })
+}
+
 /// Commits the transaction of `target`. The files accept writes again if it is certain that this has failed.
 fn upload(files: &Files, target: &Connection, folder: String, context: &Context) -> Result<(), Failure> {
     let paths = &context.paths;
-    if !files.is_frozen()? {
+    if !is_frozen(&files.records)? {
         let documents = muster_store_sql::documents(&paths.state);
         documents.at(HISTORY).remove(rollback::TIMELINE)?;
         for record in clusters(&files.records)? {
@@ -130,6 +164,8 @@ fn upload(files: &Files, target: &Connection, folder: String, context: &Context)
             if home::is_needed(&providers, context) {
                 documents.cluster(&record.name).put(HOME, home::here(paths)?)?;
             }
+            let outputs = TemplateOutputs::Shared(documents.cluster(&record.name));
+            outputs.copy_from(&TemplateOutputs::in_folder(&record.name, paths))?;
         }
     }
     let copy = || -> Result<(), Failure> {
@@ -162,11 +198,6 @@ impl Files {
             documents: Connection::open(&paths.state.join(DOCUMENTS_FILE), &DOCUMENTS)?,
             queue: Connection::open(&paths.tasks().join(QUEUE_FILE), &QUEUE)?,
         })
-    }
-
-    /// The records are frozen first and thawed last.
-    fn is_frozen(&self) -> Result<bool, StoreError> {
-        Ok(self.records.first("SELECT 1 FROM sqlite_schema WHERE name = 'frozen_0'", &[])?.is_some())
     }
 
     /// Only a controller writes to the queue.

@@ -19,7 +19,7 @@ use serde::Serialize;
 use super::backup::{file_has_tasks, queue_file};
 use super::holder::holder;
 use super::outdated::{self, Outdated};
-use super::{files, home};
+use super::{files, home, template_outputs};
 use crate::context::Context;
 use crate::controller_dir::ControllerDir;
 
@@ -126,10 +126,10 @@ impl Backup {
     /// Writes the chosen files that are missing, and returns the writes for the missing documents.
     fn missing(&self, is_chosen: impl Fn(&str) -> bool, context: &Context) -> Result<Vec<Write>, Failure> {
         let existing: BTreeSet<String> = context.documents().names()?.into_iter().collect();
-        let mut writes = Vec::new();
+        let (mut writes, is_shared) = (Vec::new(), context.shared()?.is_some());
         for KeptFile { path, content } in self.entries.iter().filter(|entry| is_chosen(&entry.path)) {
             let file = context.paths.state.join(path);
-            if !files::is_external(Path::new(path)) {
+            if !files::is_external(Path::new(path)) || (is_shared && template_outputs::is_named(path)) {
                 let name = files::document_name(path, content).filter(|name| !existing.contains(name));
                 writes.extend(name.map(|name| Write::put(name, content.clone())));
             } else if !file.exists() {

@@ -78,15 +78,30 @@ pub async fn find(account: Option<&AccountSearch>, context: &Context) -> Result<
     Ok(account.find(context, store.as_ref()).await?.into_iter().map(stray).collect())
 }
 
-/// Removes what `find` has returned for the same account, and notes the errors there.
+/// Removes what `find` has returned for the same account, and notes the errors there. `unneeded`: the clusters whose machines
+/// may be removed although a shared state might just have forgotten them.
 pub async fn remove(
     strays: &mut [Stray],
     account: Option<&AccountSearch>,
+    unneeded: &[ClusterName],
     context: &Context,
 ) -> Result<ExitStatus, Failure> {
-    let store = context.store()?;
+    let (store, is_shared) = (context.store()?, context.shared()?.is_some());
+    let has_named_scopes = account.is_some_and(|account| !account.scopes.is_empty());
+    // One cluster may have leftovers of several providers, and the last of them takes the folder of all.
+    let is_alive =
+        |stray: &&Stray| stray.orphaned.is_none() && !(stray.machines.is_empty() && stray.resources.is_empty());
+    let mut kept: Vec<ClusterName> = strays.iter().filter(is_alive).map(|stray| stray.cluster.clone()).collect();
+    kept.retain(|cluster| is_shared && !has_named_scopes && !unneeded.contains(cluster));
     for stray in &mut *strays {
-        stray.error = remove_one(stray, account, context, store.as_ref()).await.err().map(|failure| failure.message());
+        stray.error = if kept.contains(&stray.cluster) {
+            Some(format!(
+                "it may be in use, and be missing only because the database was restored; if it is not, add `--unneeded {}`",
+                stray.cluster
+            ))
+        } else {
+            remove_one(stray, account, context, store.as_ref()).await.err().map(|failure| failure.message())
+        };
     }
     Ok(match strays.iter().filter(|stray| stray.error.is_some()).count() {
         0 => ExitStatus::DONE,

@@ -72,6 +72,11 @@ impl Settings {
         Self::new(url, &|name| std::env::var(name).ok())
     }
 
+    /// The variables that `new` reads, besides `HOME`.
+    pub fn variables() -> impl Iterator<Item = &'static str> {
+        KEYWORDS.into_iter().map(|(_, name)| name).chain(["PGSERVICEFILE"])
+    }
+
     pub fn new(url: &str, environment: &dyn Fn(&str) -> Option<String>) -> Result<Self, Error> {
         let variable = |name: &str| environment(name).filter(|value| !value.is_empty());
         let home = PathBuf::from(variable("HOME").unwrap_or_else(|| "/root".to_owned()));
