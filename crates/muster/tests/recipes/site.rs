@@ -71,6 +71,21 @@ fn settings_that_would_leave_a_port_open_or_an_alert_unsent_are_refused() {
 }
 
 #[test]
+fn galaxy_refuses_to_start_with_the_datasets_of_a_volume_but_without_their_database() {
+    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let file = "cluster: lab\nprovider: qemu\ngroups: { galaxy: { recipe: galaxy/server } }\n\
+                volumes: { data: { node: galaxy-1, size: 1G, mount: /srv/galaxy } }\n";
+    sandbox.write("cluster.yaml", file);
+    let rendered = sandbox.muster(&["file", "render", "--any-address", "10.0.0.1,10.0.0.1"]).success().stdout;
+    let check = rendered.split_once("ExecStartPre=/bin/sh -c '").unwrap().1.split_once("'\n").unwrap().0;
+    sandbox.write("check", &check.replace(" /", " "));
+    let after = |change: &str| shell(&sandbox, &format!("{change}; sh check"));
+    after("mkdir -p var/lib/galaxy srv/galaxy/shared/datasets/000").success();
+    assert_says(&after("touch srv/galaxy/shared/datasets/000/dataset_1.dat").exits(1), "would overwrite");
+    after("echo tables > var/lib/galaxy/galaxy.sqlite").success();
+}
+
+#[test]
 fn the_plan_names_the_ports_of_exported_volumes() {
     let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
     let file = "cluster: lab\nprovider: qemu\ngroups: { store: {}, compute: {}, other: {} }\n\

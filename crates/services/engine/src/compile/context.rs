@@ -271,6 +271,8 @@ pub(super) struct GroupValue {
     listening: Arc<Listening>,
     recipes: Vec<Spanned<RecipeRef>>,
     scale: Value,
+    /// The folders at which they are mounted.
+    volumes: Value,
 }
 
 const GROUP_KEYS: &[&str] = &["name", "count", "nodes", "ports"];
@@ -289,6 +291,7 @@ impl Object for GroupValue {
             // Not among the keys, so that templates that print whole groups do not depend on them.
             "listening" => Some(self.listening.value()),
             "scale" => Some(self.scale.clone()),
+            "volumes" => Some(self.volumes.clone()),
             "recipes" => Some(self.recipes.iter().map(|recipe| Value::from(label(recipe))).collect()),
             _ => None,
         }
@@ -350,6 +353,7 @@ pub(super) struct GroupFrame<'a> {
     pub(super) spec: &'a GroupSpec,
     pub(super) ports: &'a Arc<[u16]>,
     pub(super) listening: &'a Arc<Listening>,
+    pub(super) volumes: &'a [muster_volume::Definition],
 }
 
 /// How a group scales, and the size of the nodes that it would get; what the file does not say is empty or 0.
@@ -388,7 +392,7 @@ impl ClusterView {
         for (name, member) in members.0.iter() {
             of_group.entry(&member.group).or_default().push(Arc::new(NodeValue::new(name.clone(), member, &view)));
         }
-        for GroupFrame { spec, ports, listening } in groups {
+        for GroupFrame { spec, ports, listening, volumes } in groups {
             let name = &spec.name;
             let mut nodes = of_group.remove(name).unwrap_or_default();
             nodes.sort_by_cached_key(|node| node.name.index());
@@ -399,7 +403,8 @@ impl ClusterView {
             view.groups_by_name.insert(name.to_string(), view.groups.len());
             let (name, ports, recipes) = (name.clone(), Arc::clone(ports), spec.recipes.clone());
             let (listening, scale) = (Arc::clone(listening), scale_value(spec));
-            view.groups.push(Arc::new(GroupValue { name, nodes, ports, listening, recipes, scale }));
+            let volumes = volumes.iter().map(|volume| volume.mount.as_str()).collect();
+            view.groups.push(Arc::new(GroupValue { name, nodes, ports, listening, recipes, scale, volumes }));
         }
         view
     }

@@ -72,8 +72,8 @@ impl Compiled {
 
     fn new_view(&self, members: &Members) -> ClusterView {
         let groups = self.spec.groups.iter().filter_map(|spec| {
-            let Group { ports, listening, .. } = self.groups.get(&spec.name)?;
-            Some(GroupFrame { spec, ports, listening })
+            let Group { ports, listening, for_owner, .. } = self.groups.get(&spec.name)?;
+            Some(GroupFrame { spec, ports, listening, volumes: &for_owner.volumes })
         });
         ClusterView::new(groups, members, &self.cluster_id(), self.spec.section())
     }
