@@ -69,6 +69,7 @@ impl Server {
 }
 
 #[test]
+#[ignore = "soak plugins"]
 fn the_plugin_passes_its_own_tests() {
     let certificate = Certificate::new();
     Running::start(script(&python(), "test_cloudsigma.py", &certificate)).wait_within(PATIENCE).success();

@@ -40,6 +40,8 @@ struct Model {
     ids: u32,
     has_faults: bool,
     last_create: Value,
+    /// `create` prints nonsense after its work.
+    garbles: bool,
 }
 
 impl Model {
@@ -92,7 +94,7 @@ impl Model {
         *from = Instant::now() + self.hidden;
         entry["state"] = json!("running");
         entry["tags"] = request["machine"]["tags"].clone();
-        json!({ "id": id })
+        if self.garbles { json!([]) } else { json!({ "id": id }) }
     }
 }
 
@@ -204,6 +206,15 @@ async fn a_create_that_is_killed_at_any_time_is_continued_with_one_machine() {
         cloud.open().await.create(&request(1)).await.unwrap();
         assert_eq!((cloud.machines().len(), cloud.leftovers().len()), (1, 1), "after {milliseconds} ms");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_machine_appears_after_a_permanent_error() {
+    let cloud = Simulated::new(0);
+    *cloud.0.model.lock() = Model { hidden: Duration::from_secs(20), garbles: true, ..Model::default() };
+    let error = cloud.open().await.create(&request(1)).await.unwrap_err();
+    assert!(!error.is_temporary() && error.message.contains("is invalid"), "{error}");
+    assert_eq!(cloud.open().await.list(&Tags::new()).await.unwrap().len(), 1);
 }
 
 #[tokio::test(start_paused = true)]

@@ -9,7 +9,7 @@ use muster_cloud::{Access, CloudMachine, Extras, Listing, NAME_TAG, SCOPE_TAG, T
 use muster_doc::Tree;
 use muster_provider::{
     Account as _, AgentUpdate, Capabilities, Dialer, Finding, Machine, MachineBatch, MachineRequest, MachineState,
-    PowerOff, Progress, Properties, Provider, ProviderError, Size, Tags,
+    PowerOff, Progress, Properties, Provider, ProviderError, Size, Status, Tags,
 };
 use muster_stdx::Backoff;
 use muster_types::{ClientToken, MachineId, NodeName, Timestamp};
@@ -132,12 +132,8 @@ impl PluginProvider {
         requests.begin(&name)?;
         let id = match client.call::<Created>("create", json!({ "scope": self.scope(), "machine": definition })).await {
             Ok(Created { id }) => id,
-            Err(failed) => {
-                if failed.is_unchanged {
-                    requests.close(&name)?;
-                }
-                return Err(failed.error);
-            }
+            Err(failed) if failed.is_unchanged => return requests.close(&name).and(Err(failed.error)),
+            Err(failed) => return Err(self.conclude(request, name, failed.error).await),
         };
         requests.answered(&name, &id)?;
         let machine = Machine {
@@ -153,6 +149,18 @@ impl PluginProvider {
         };
         self.listing.created(CloudMachine { machine: machine.clone(), public: None, brings_agent: false });
         Ok(machine)
+    }
+
+    /// After a permanent error, the engine expects no machine to appear. So it gets one only when that is certain.
+    async fn conclude(&self, request: &MachineRequest, name: String, error: ProviderError) -> ProviderError {
+        if error.is_temporary() {
+            return error;
+        }
+        self.report_wait(request, format!("what a failed request may have left: {}", error.message));
+        match self.settle(vec![name]).await {
+            Ok(()) => error,
+            Err(_) => ProviderError { status: Status::Temporary, ..error },
+        }
     }
 
     async fn order(&self, operation: &'static str, id: &MachineId) -> Result<()> {
