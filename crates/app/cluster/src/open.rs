@@ -180,7 +180,8 @@ impl Context {
         // A stored value is replaced only when a plan is approved.
         let (known, brought): (BTreeMap<_, _>, _) =
             brought.into_iter().partition(|(name, _)| stored.get(name).is_some());
-        home::claim(&opened.name, &providers_in(compiled), self)?;
+        let hosts = compiled.hosts().into_iter().map(|host| host.place).collect();
+        home::claim(&opened.name, &home::Uses { providers: providers_in(compiled), hosts }, self)?;
         muster_stdx::create_private_dir(&opened.folder)?;
         if opened.authority.is_none() {
             opened.authority = Some(Arc::new(Authority::open_or_create(&pki, &opened.name)?));
@@ -253,9 +254,7 @@ impl Context {
         secrets: &Secrets,
     ) -> Result<Arc<dyn Provider>, Failure> {
         let factory = self.factory(name)?;
-        if !factory.works_from_any_machine() {
-            home::require_here(cluster, self)?;
-        }
+        home::require_here(cluster, self)?;
         let named = factory.credentials(settings.as_ref()).into_iter();
         let context = OpenContext {
             scope: cluster.to_string(),

@@ -1,6 +1,6 @@
 //! Clusters whose state is lost, restored or taken over, and hosts that are given up.
 
-use muster_testkit::{PATIENCE, wait_for};
+use muster_testkit::{PATIENCE, Postgres, Sandbox, wait_for};
 
 use crate::lab::{Lab, TRACES, assert_says};
 
@@ -172,4 +172,30 @@ fn an_old_backup_undoes_no_later_configuration_secret_or_key() {
     lab.muster("up").success();
     assert_eq!(["a1", "a2"].map(|host| lab.hosts.run(host, "cat /etc/ledger.conf")), [password.as_str(); 2]);
     lab.muster("start").success();
+}
+
+#[test]
+fn another_machine_of_a_shared_state_manages_hosts_unless_one_has_a_local_address() {
+    let lab = Lab::new(1);
+    let postgres = Postgres::start();
+    postgres.admit(&lab.sandbox);
+    let other = postgres.configure(Sandbox::new(crate::program()));
+    let config = fs_err::read_to_string(lab.hosts.config()).unwrap();
+    fs_err::write(lab.hosts.config(), config.replace("Host a1", "Host vm.localhost a1")).unwrap();
+    lab.describe("hosts: [vm.localhost]");
+    lab.muster("up --yes").success();
+    lab.muster(&format!("state move {} --key-file store.key", postgres.url())).success();
+    assert_says(&other.muster(&["down", "lab", "--yes"]).exits(1), &["can only be managed from"]);
+    lab.muster("down --yes").success();
+
+    lab.describe("hosts: [a1]");
+    lab.muster("up --yes").success();
+    other.muster(&["exec", "web-1", "--", "true"]).success();
+    other.muster(&["down", "lab", "--yes"]).success();
+    assert_eq!(lab.hosts.run("a1", TRACES), "");
+    // `sweep` leaves a folder alone that has just been changed.
+    let folder = lab.sandbox.state().join("clusters/lab");
+    assert_eq!(lab.run(&["touch", "--date=yesterday", folder.to_str().unwrap()]).code, 0);
+    lab.muster("state sweep --yes").success();
+    assert!(!folder.exists());
 }

@@ -1,10 +1,12 @@
 //! Ties a cluster in a shared state to one state folder, if only that can manage its machines. From anywhere else they would
 //! look lost.
 
+use std::net::IpAddr;
+
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::paths::Paths;
-use muster_store::Documents;
+use muster_store::{ClusterRecord, Documents};
 use muster_types::ClusterName;
 use serde::{Deserialize, Serialize};
 
@@ -34,9 +36,37 @@ pub(crate) fn require_here(cluster: &ClusterName, context: &Context) -> Result<(
     Err(Failure::new(message, hint, ExitStatus::FAILED))
 }
 
-/// Called before a cluster gets machines of these providers.
-pub(crate) fn claim(cluster: &ClusterName, providers: &[String], context: &Context) -> Result<(), Failure> {
-    if context.shared()?.is_none() || !is_needed(providers, context) {
+/// What a cluster uses, as far as it can tie it to a machine.
+pub(crate) struct Uses {
+    pub(crate) providers: Vec<String>,
+    /// The addresses of existing hosts, some with a port.
+    pub(crate) hosts: Vec<String>,
+}
+
+impl Uses {
+    pub(super) fn of(record: &ClusterRecord) -> Self {
+        let providers = record.providers().map(|provider| provider.name.to_owned()).collect();
+        Self { providers, hosts: record.reading.hosts.values().cloned().collect() }
+    }
+
+    pub(super) fn needs_home(&self, context: &Context) -> bool {
+        self.providers.iter().any(|name| !context.factory(name).is_ok_and(|factory| factory.works_from_any_machine()))
+            || self.hosts.iter().any(|host| is_loopback(host))
+    }
+}
+
+/// Such an address leads to another host on each machine.
+fn is_loopback(place: &str) -> bool {
+    let is_own = |host: &str| {
+        let host = host.trim_matches(['[', ']']).trim_end_matches('.').to_lowercase();
+        host.rsplit('.').next() == Some("localhost") || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+    };
+    is_own(place) || place.rsplit_once(':').is_some_and(|(host, _)| is_own(host))
+}
+
+/// Called before a cluster gets machines.
+pub(crate) fn claim(cluster: &ClusterName, uses: &Uses, context: &Context) -> Result<(), Failure> {
+    if context.shared()?.is_none() || !uses.needs_home(context) {
         return Ok(());
     }
     context.documents_of(cluster).get_or_put(HOME, &here(&context.paths)?)?;
@@ -49,11 +79,22 @@ pub(super) fn other_than(paths: &Paths, documents: &Documents) -> Result<Option<
     Ok((folder_id != backend::folder_id(paths)?).then_some(name))
 }
 
-pub(super) fn is_needed(providers: &[String], context: &Context) -> bool {
-    providers.iter().any(|name| !context.factory(name).is_ok_and(|factory| factory.works_from_any_machine()))
-}
-
 /// The document that names this folder.
 pub(super) fn here(paths: &Paths) -> std::io::Result<Vec<u8>> {
     Ok(serde_json::to_vec(&Home { folder_id: backend::folder_id(paths)?, name: backend::folder_name(paths) })?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_of_the_own_machine_are_recognised_with_and_without_a_port() {
+        for place in ["localhost", "LocalHost.:2222", "vm.localhost", "127.0.0.1", "127.1.0.7:22", "::1", "[::1]:22"] {
+            assert!(is_loopback(place), "{place}");
+        }
+        for place in ["n1", "localhost.example.org:22", "10.0.0.1:127", "fd00::1"] {
+            assert!(!is_loopback(place), "{place}");
+        }
+    }
 }

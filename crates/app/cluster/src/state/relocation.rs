@@ -160,8 +160,7 @@ fn upload(files: &Files, target: &Connection, folder: String, context: &Context)
         let documents = muster_store_sql::documents(&paths.state);
         documents.at(HISTORY).remove(rollback::TIMELINE)?;
         for record in clusters(&files.records)? {
-            let providers: Vec<String> = record.providers().map(|provider| provider.name.to_owned()).collect();
-            if home::is_needed(&providers, context) {
+            if home::Uses::of(&record).needs_home(context) {
                 documents.cluster(&record.name).put(HOME, home::here(paths)?)?;
             }
             let outputs = TemplateOutputs::Shared(documents.cluster(&record.name));

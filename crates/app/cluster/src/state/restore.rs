@@ -221,8 +221,7 @@ impl Backup {
         let lease = store.raise(&lease, self.store.generation(name).await?).await?;
         let under = lease.generation;
         muster_stdx::create_private_dir(&context.paths.cluster(name))?;
-        let providers: Vec<String> = record.providers().map(|provider| provider.name.to_owned()).collect();
-        home::claim(name, &providers, context)?;
+        home::claim(name, &home::Uses::of(record), context)?;
         let own = context.documents_of(name);
         let mut writes = self.missing(|path| path.starts_with(&own.full_name("")), context)?;
         writes.push(Write::put(own.full_name(MARK), record.owner_tag.clone()));

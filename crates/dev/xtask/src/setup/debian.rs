@@ -120,7 +120,7 @@ const PEERS: Needs = &[
         ],
     ),
     (
-        &[Nodes, Clouds],
+        &[Nodes, Hosts, Clouds],
         &[Need {
             program: "../lib/postgresql/15/bin/postgres",
             package: "postgresql-15 postgresql-client-15 libpq5 libicu72 libxml2 libldap-2.5-0 libsasl2-2 libreadline8 \
