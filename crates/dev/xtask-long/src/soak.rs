@@ -227,10 +227,11 @@ const SOAKS: [Soak; 39] = [
     },
     Soak {
         name: "containers",
-        what: "Runs jobs of the Slurm example on Docker, from a Debian image without systemd, like the official one. Kills \
+        what: "Runs jobs of the Slurm example on Docker, from a Debian image without systemd, like the official one. Runs the \
+               contract suite with Podman. Kills \
                `up` and `down` (SIGKILL) during each request that changes something in Docker or Podman, and runs `up` or \
                `down` again: no node may have two containers, and no container, network or volume may be left.",
-        work: Work::Tests(&["--workspace", "--test", "docker", "--", "guide::slurm", "kills::"]),
+        work: Work::Tests(&["--workspace", "--test", "docker", "--", "guide::slurm", "kills::", "contract::podman"]),
     },
     Soak {
         name: "ec2",
@@ -341,8 +342,18 @@ const SOAKS: [Soak; 39] = [
                stream of tasks. The active one is frozen, killed and cut off, and the database crashes, five times each, also while \
                a machine is being replaced. No node may have two machines, and nothing may be left. Every accepted task must \
                succeed, none may run twice at once, no schedule may fire twice, and a controller that wakes up must accept nothing. \
-               Another controller must finish the `scale` of one that is killed or cut off, and must not repeat its `exec`.",
-        work: Work::Tests(&["--workspace", "--test", "ec2", "--", "controllers::"]),
+               Another controller must finish the `scale` of one that is killed or cut off, and must not repeat its `exec`. \
+               A running task must outlast an outage of the database that is longer than its lease allows without an answer.",
+        work: Work::Tests(&[
+            "--workspace",
+            "--test",
+            "ec2",
+            "--test",
+            "controller",
+            "--",
+            "controllers::",
+            "shared::a_task_continues_while",
+        ]),
     },
     Soak {
         name: "broker",

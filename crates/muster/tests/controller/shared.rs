@@ -170,6 +170,7 @@ impl Pair {
 }
 
 #[test]
+#[ignore = "soak controllers"]
 fn a_task_continues_while_the_database_is_away() {
     let mut postgres = Postgres::start();
     let pair = Pair::start(&postgres, "32s");

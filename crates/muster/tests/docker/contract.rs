@@ -18,6 +18,7 @@ async fn docker_passes_all_cases() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "soak containers"]
 async fn podman_passes_all_cases() {
     passes_all_cases(Kind::Podman).await;
 }
