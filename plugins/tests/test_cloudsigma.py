@@ -69,6 +69,13 @@ class Plugin(unittest.TestCase):
         self.assertEqual([self.call("destroy", id=id), self.call("destroy", id=id)], [{}, {}])
         self.assertEqual(self.left(), ["data"])
 
+    def test_a_clone_of_a_server_is_not_a_machine(self) -> None:
+        id = self.create()["id"]
+        drives = [{"drive": self.account.add_drive("drives", NAME)["uuid"]}]
+        clone = self.account.add_server({**self.account.items["servers"][id], "name": "backup", "drives": drives})
+        self.assertEqual([listed["id"] for listed in self.call("list")["machines"]], [id])
+        self.assertIn("another cluster", self.call("destroy", id=clone["uuid"])["error"]["message"])
+
     def test_the_drive_of_a_refused_server_is_listed_as_unfinished_behind_a_full_page(self) -> None:
         for number in range(25):
             self.account.add_drive("drives", f"other-{number}")

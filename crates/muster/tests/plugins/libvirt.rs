@@ -40,6 +40,13 @@ fn small(qemu: &Qemu, folder: &Path) -> Vec<OsString> {
     std::iter::once(disk.into()).chain(parts).collect()
 }
 
+#[test]
+fn the_plugin_passes_its_own_tests() {
+    let mut command = Command::new("python3");
+    command.arg("-B").arg(format!("{PLUGINS}/tests/test_libvirt.py"));
+    Running::start(command).wait_within(PATIENCE).success();
+}
+
 /// Runs a test in a network of its own, with a daemon that must have only the image afterwards.
 fn with_daemon(guest: Guest, test: impl FnOnce(&Sandbox)) {
     require_networks();
