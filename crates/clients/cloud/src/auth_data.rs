@@ -13,6 +13,8 @@ use crate::Result;
 
 const FILE: &str = "auth_data.yaml";
 const VARIABLE: &str = "OCCOPUS_AUTH_DATA_PATH";
+/// Set in commands of remote operators: the folder with the files that they have sent.
+const UPLOAD_ROOT: &str = "MUSTER_FROM_ELSEWHERE";
 
 /// The setting `auth_data`, which selects an entry of that file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,9 +34,19 @@ impl AuthData {
         Some(Self { file, resource: texts(&resource?).collect() })
     }
 
-    /// Uses the file of an earlier command, unless one is named.
-    pub fn or_file_of(&self, earlier: Option<&Self>) -> Self {
-        Self { file: self.file.clone().or_else(|| earlier?.file.clone()), resource: self.resource.clone() }
+    /// Uses the file of an earlier command, unless one is named. A remote operator can name only that one, or one that was sent.
+    pub fn or_file_of(&self, earlier: Option<&Self>) -> Result<Self> {
+        let earlier = earlier.and_then(|earlier| earlier.file.as_ref());
+        let real = |path: &PathBuf| fs_err::canonicalize(path).ok();
+        if let (Some(root), Some(named)) = (std::env::var_os(UPLOAD_ROOT), self.file.as_ref().and_then(real))
+            && !named.starts_with(root)
+            && earlier.and_then(real).as_ref() != Some(&named)
+        {
+            let message = "`auth_data` names a file of the controller's machine";
+            return Err(ProviderError::permanent("read the credentials", message)
+                .hint(format!("leave out `file`; the controller's owner can put it at ~/.occopus/{FILE}")));
+        }
+        Ok(Self { file: self.file.as_ref().or(earlier).cloned(), resource: self.resource.clone() })
     }
 
     /// With the absolute path of the file, for commands in other folders.

@@ -1,5 +1,6 @@
 //! Plug-ins that hang, crash or print nonsense, and commands that must run none.
 
+use std::path::Path;
 use std::process::Command;
 
 use muster_testkit::{PATIENCE, Sandbox, wait_for};
@@ -84,4 +85,36 @@ fn reading_a_file_and_an_unconfirmed_test_run_no_plugin() {
     assert!(!folder.path().join("ran").exists());
     sandbox.write("cluster.yaml", "cluster: demo\nprovider: odd\nodd: { timeout: 1h }\ngroups: { web: }\n");
     assert_says(&sandbox.muster(&["validate"]).exits(65), "at most 9m");
+}
+
+#[test]
+fn a_remote_operator_cannot_name_a_file_of_credentials_that_was_not_sent() {
+    let (folder, sandbox) = plugin(&format!("{DESCRIBE}\ncat >>seen; echo '{{\"account\": \"a\", \"machines\": []}}'"));
+    let entry = |password: &str| format!("resource: [{{ type: odd, auth_data: {{ password: {password} }} }}]");
+    let (private, sent) =
+        (sandbox.write("auth.yaml", &entry("owner")), sandbox.write("sent/auth.yaml", &entry("guest")));
+    let root = fs_err::canonicalize(sent.parent().unwrap()).unwrap();
+    let sandbox = sandbox.with_variable("MUSTER_FROM_ELSEWHERE", root.display().to_string());
+    let with = |file: &Path| {
+        sandbox.muster(&sweep(&format!("{{ auth_data: {{ match: {{ type: odd }}, file: '{}' }} }}", file.display())))
+    };
+    assert_says(&with(&private), "names a file of the controller's machine");
+    with(&sent).success();
+    let seen = fs_err::read_to_string(folder.path().join("seen")).unwrap();
+    assert!(seen.contains("guest") && !seen.contains("owner"), "{seen}");
+}
+
+#[test]
+fn errors_hide_a_credential_also_if_it_is_escaped() {
+    let (folder, sandbox) = plugin(&format!("{DESCRIBE}\n. ./list"));
+    sandbox.write("auth.yaml", r#"resource: [{ type: odd, auth_data: { password: 'é"hush' } }]"#);
+    for script in [
+        "cat >&2; exit 1",
+        r#"printf %s '\u00e9\"hush' >&2; exit 1"#,
+        r#"printf %s '{"account": "a", "machines": "é\"hush"}'"#,
+    ] {
+        fs_err::write(folder.path().join("list"), script).unwrap();
+        let failed = sandbox.muster(&sweep("{ auth_data: { match: { type: odd }, file: auth.yaml } }"));
+        assert!(failed.stderr.contains("***") && !failed.stderr.contains("hush"), "{failed}");
+    }
 }

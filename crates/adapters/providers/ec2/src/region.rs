@@ -56,7 +56,8 @@ impl Region {
         let (auth_data, jump) = earlier.clone().map(|place| (place.auth_data, place.jump)).unwrap_or_default();
         let settings =
             settings.unwrap_or_else(|| Settings { auth_data: auth_data.clone(), jump, ..Settings::default() });
-        let auth_data = settings.auth_data.as_ref().map(|named| named.or_file_of(auth_data.as_ref()).located());
+        let auth_data = settings.auth_data.as_ref().map(|named| named.or_file_of(auth_data.as_ref())).transpose()?;
+        let auth_data = auth_data.map(|named| named.located());
         if auth_data.is_some() {
             // Occopus uses neither the variables nor the files of AWS.
             environment

@@ -83,7 +83,7 @@ impl Config {
         // `sweep` and `adopt` have no cluster file.
         let mut account = earlier_account.filter(|_| block.is_none()).unwrap_or(&settings.account).clone();
         let earlier_file = earlier_account.and_then(|account| account.auth_data.as_ref());
-        account.auth_data = account.auth_data.map(|auth_data| auth_data.or_file_of(earlier_file));
+        account.auth_data = account.auth_data.map(|auth_data| auth_data.or_file_of(earlier_file)).transpose()?;
         let project = Arc::new(Project::new(
             Api::new(Login { environment, connect, cache, account, earlier }),
             scope.documents().clone(),

@@ -93,7 +93,7 @@ impl Client {
         fields["credentials"] =
             Value::Object(credentials.iter().map(|(key, value)| (key.clone(), json!(value.expose()))).collect());
         let answer = self.exchange(operation, fields, &credentials).await?;
-        Ok(self.parse(operation, answer)?)
+        Ok(self.parse(operation, answer, &credentials)?)
     }
 
     /// The error for an answer that does not follow the protocol.
@@ -113,7 +113,7 @@ impl Client {
                 format!("{} uses version {version} of the protocol, and Muster version {VERSION}", self.program());
             return Err(ProviderError::permanent(OPERATION, message).hint("update the older of the two"));
         }
-        let description: Description = self.parse(OPERATION, answer)?;
+        let description: Description = self.parse(OPERATION, answer, &Credentials::new())?;
         if description.visible_within_s > VISIBLE_WITHIN_MAX.as_secs() {
             return Err(
                 self.invalid(OPERATION, &format!("`visible_within_s` is above {}", VISIBLE_WITHIN_MAX.as_secs()))
@@ -137,8 +137,14 @@ impl Client {
         Ok(credentials)
     }
 
-    fn parse<T: DeserializeOwned>(&self, operation: &'static str, answer: Map<String, Value>) -> Result<T> {
-        serde_json::from_value(Value::Object(answer)).map_err(|error| self.invalid(operation, &error.to_string()))
+    fn parse<T: DeserializeOwned>(
+        &self,
+        operation: &'static str,
+        answer: Map<String, Value>,
+        credentials: &Credentials,
+    ) -> Result<T> {
+        serde_json::from_value(Value::Object(answer))
+            .map_err(|error| self.invalid(operation, &quoted(&error.to_string(), credentials)))
     }
 
     async fn exchange(
@@ -169,8 +175,9 @@ impl Client {
         if let Some(refusal) =
             answer.as_mut().and_then(|answer| answer.remove("error")).filter(|error| !error.is_null())
         {
-            let refusal: Refusal = serde_json::from_value(refusal)
-                .map_err(|error| self.invalid(operation, &format!("`error`: {error}")))?;
+            let refusal: Refusal = serde_json::from_value(refusal).map_err(|error| {
+                self.invalid(operation, &format!("`error`: {}", quote(error.to_string().as_bytes())))
+            })?;
             let status = match refusal.kind {
                 RefusalKind::Permanent => Status::Permanent,
                 RefusalKind::Temporary => Status::Temporary,
@@ -194,8 +201,19 @@ impl Client {
 /// The last lines of a text as one short line, without credentials and control characters.
 fn quoted(text: &str, credentials: &Credentials) -> String {
     let secrets = credentials.values().map(|value| value.expose().as_str()).filter(|value| !value.is_empty());
-    let text = secrets.fold(text.to_owned(), |text, secret| text.replace(secret, "***"));
+    let text = secrets.flat_map(spellings).fold(text.to_owned(), |text, secret| text.replace(&secret, "***"));
     let lines: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
     let end = lines[lines.len().saturating_sub(QUOTED_LINES)..].join("; ");
     end.chars().filter(|character| !character.is_control()).take(QUOTED_CHARACTERS).collect()
+}
+
+/// A text in JSON with only ASCII, as Python writes it; in other JSON; and as it is.
+fn spellings(secret: &str) -> [String; 3] {
+    let in_quotes = json!(secret).to_string();
+    let escaped = &in_quotes[1..in_quotes.len() - 1];
+    let spell = |unit: u16| match u8::try_from(unit) {
+        Ok(byte) if byte.is_ascii() => char::from(byte).to_string(),
+        _ => format!("\\u{unit:04x}"),
+    };
+    [escaped.encode_utf16().map(spell).collect(), escaped.to_owned(), secret.to_owned()]
 }

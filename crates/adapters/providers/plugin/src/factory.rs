@@ -44,7 +44,8 @@ impl PluginFactory {
         let block = context.settings.filter(|block| !block.is_null());
         let earlier = scope.recall::<Location>()?.map(|location| location.settings).unwrap_or_default();
         let mut settings = if block.is_some() { settings::read(block.as_ref()).0 } else { earlier.clone() };
-        settings.auth_data = settings.auth_data.map(|named| named.or_file_of(earlier.auth_data.as_ref()).located());
+        let auth_data = settings.auth_data.map(|named| named.or_file_of(earlier.auth_data.as_ref())).transpose()?;
+        settings.auth_data = auth_data.map(|named| named.located());
         let ssh = AccessSettings {
             scope: scope.clone(),
             runtime_dir: context.runtime_dir,
