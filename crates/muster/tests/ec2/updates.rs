@@ -7,6 +7,21 @@ use muster_testkit::{CloudMachines, Sandbox, copy_program, skipped, stripped};
 
 use crate::{User, assert_says, new_sandbox};
 
+const FOREIGN: &str = "vol-foreign";
+
+/// Returns the id of the instance's own volume.
+fn attach_foreign_volume(user: &User, instance: &str) -> String {
+    let mut model = user.cloud.model();
+    let is_own = |found: &&Resource| found.kind == "volume" && found.get("instanceId") == instance;
+    let own = model.resources.iter().find(is_own).unwrap().id.clone();
+    let mut foreign = Resource::given("volume", FOREIGN, &[]);
+    foreign.tags.extend(["team", "old"].map(|key| (key.to_owned(), "theirs".to_owned())));
+    model.resources.push(foreign);
+    let disks = [own.as_str(), FOREIGN].map(|id| format!("<item><ebs><volumeId>{id}</volumeId></ebs></item>"));
+    model.find(instance).unwrap().set("blockDeviceMapping", &disks.concat());
+    own
+}
+
 #[test]
 fn plans_warn_of_files_that_cannot_work_or_cost_more() {
     let user = User::new();
@@ -53,6 +68,7 @@ fn tags_credits_and_open_ports_change_on_the_same_encrypted_machine() {
     let first = user.instance("web-1");
     assert_eq!(first.request.get("BlockDeviceMapping.1.Ebs.Encrypted"), "true");
     assert!(is_open("web-1", ">443<") && !is_open("db-1", ">443<"));
+    let own = attach_foreign_volume(&user, &first.id);
 
     file("tags: { team: c }, open: { 53/udp: 192.0.2.0/24 }, cpu_credits: standard, encrypted: false");
     assert_says(&user.muster("plan"), "web-1 team=c; old; standard; UDP 53");
@@ -60,6 +76,8 @@ fn tags_credits_and_open_ports_change_on_the_same_encrypted_machine() {
     let changed = user.instance("web-1");
     assert_eq!((&changed.id, changed.get("cpuCredits")), (&first.id, "standard"));
     assert!(changed.tags["team"] == "c" && !changed.tags.contains_key("old"), "{:?}", changed.tags);
+    let tags = |id: &str| user.cloud.model().find(id).unwrap().tags.clone();
+    assert_eq!([&tags(&own)["team"], &tags(FOREIGN)["team"], &tags(FOREIGN)["old"]], ["c", "theirs", "theirs"]);
     assert!(is_open("web-1", ">53<") && !is_open("web-1", ">443<"));
     user.muster("plan --detailed-exitcode").success();
     user.muster("down --yes").success();

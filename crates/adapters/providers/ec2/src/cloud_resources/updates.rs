@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use muster_aws::Xml;
-use muster_cloud::{OPEN_TAG, OpenPorts};
+use muster_cloud::{OPEN_TAG, OpenPorts, SCOPE_TAG};
 use muster_provider::{Machine, MachineDifference, Tags};
 use muster_types::MachineId;
 
@@ -17,6 +17,8 @@ use crate::settings::Settings;
 
 /// A document with all keys that `tags` has ever had. Tags with other keys are not Muster's.
 const TAG_KEYS: &str = "tag-keys.json";
+const INTERFACES: &str = "networkInterfaceSet";
+const INTERFACE_ID: &str = "networkInterfaceId";
 
 impl Ec2Provider {
     /// Must be called before a resource gets these tags.
@@ -64,13 +66,32 @@ impl Ec2Provider {
         }
         let (added, removed) = self.tag_changes(&present, settings)?;
         self.remember_tag_keys(&settings.tags)?;
-        let volumes = instance.items("blockDeviceMapping").iter().map(|disk| disk.text("ebs/volumeId"));
-        let interfaces = instance.items("networkInterfaceSet").iter().map(|card| card.text("networkInterfaceId"));
-        let resources: Vec<&str> = volumes.chain(interfaces).filter(|id| !id.is_empty()).collect();
-        for resource in resources {
-            self.change_tags(resource, &added, &removed).await?;
+        if added.is_empty() && removed.is_empty() {
+            return Ok(());
+        }
+        for resource in self.own_parts(&instance).await? {
+            self.change_tags(&resource, &added, &removed).await?;
         }
         self.change_tags(id.as_str(), &added, &removed).await
+    }
+
+    /// The ids of an instance's volumes and interfaces, without those that somebody else has attached.
+    async fn own_parts(&self, instance: &Xml) -> Result<Vec<String>> {
+        let mut parts = Vec::new();
+        for [attached, attached_id, action, set, id] in [
+            ["blockDeviceMapping", "ebs/volumeId", "DescribeVolumes", "volumeSet", "volumeId"],
+            [INTERFACES, INTERFACE_ID, "DescribeNetworkInterfaces", INTERFACES, INTERFACE_ID],
+        ] {
+            let ids: Vec<&str> = instance.items(attached).iter().map(|part| part.text(attached_id)).collect();
+            if ids.is_empty() {
+                continue;
+            }
+            let mut listed = self.region.api.items(&self.region.own(action), set).await?;
+            // Some clouds ignore filters.
+            listed.retain(|part| tags_of(part).get(SCOPE_TAG).is_some_and(|scope| scope == self.region.scope.id()));
+            parts.extend(listed.iter().map(|part| part.text(id)).filter(|id| ids.contains(id)).map(str::to_owned));
+        }
+        Ok(parts)
     }
 
     async fn change_tags(&self, resource: &str, added: &Tags, removed: &[String]) -> Result<()> {
