@@ -49,6 +49,32 @@ impl AuthData {
         Ok(Self { file: self.file.as_ref().or(earlier).cloned(), resource: self.resource.clone() })
     }
 
+    /// Whether this process runs the command of a remote operator.
+    pub fn is_for_remote_operator() -> bool {
+        std::env::var_os(UPLOAD_ROOT).is_some()
+    }
+
+    /// Keeps a remote operator from sending a password of the controller to a server that its entry does not name. The default file
+    /// counts even if one was sent, since that is gone after the command.
+    pub fn require_entry_for(&self, endpoint: &str) -> Result<()> {
+        let Some(root) = std::env::var_os(UPLOAD_ROOT) else { return Ok(()) };
+        let is_sent = |path: &PathBuf| fs_err::canonicalize(path).is_ok_and(|path| path.starts_with(&root));
+        let files = [self.find(), Self { file: None, resource: BTreeMap::new() }.find()].into_iter().flatten();
+        for tree in files.filter(|path| !is_sent(path)).filter_map(|path| parse(&fs_err::read(path).ok()?)) {
+            if self.entries(&tree).any(|entry| entry.get("endpoint").and_then(Tree::as_str) != Some(endpoint)) {
+                let message = format!("the controller's entry in {FILE} does not name the endpoint {endpoint}");
+                return Err(ProviderError::permanent("read the credentials", message)
+                    .hint("the controller's owner can add `endpoint` to that entry"));
+            }
+        }
+        Ok(())
+    }
+
+    fn entries<'a>(&self, file: &'a Tree) -> impl Iterator<Item = &'a Tree> {
+        let applies = |entry: &&Tree| texts(entry).all(|(key, value)| self.resource.get(&key) == Some(&value));
+        file.get("resource").and_then(Tree::as_seq).unwrap_or_default().iter().filter(applies)
+    }
+
     /// With the absolute path of the file, for commands in other folders.
     pub fn located(&self) -> Self {
         let found = self.find().and_then(|path| std::path::absolute(path).ok());
@@ -70,9 +96,7 @@ impl AuthData {
         })?;
         let bytes = fs_err::read(&path).map_err(|error| failed(error.to_string()))?;
         let tree = parse(&bytes).ok_or_else(|| failed(format!("{} is not valid YAML", path.display())))?;
-        let applies = |entry: &&Tree| texts(entry).all(|(key, value)| self.resource.get(&key) == Some(&value));
-        let entries = tree.get("resource").and_then(Tree::as_seq).unwrap_or_default().iter().filter(applies);
-        let entries: Vec<&Tree> = entries.filter_map(|entry| entry.get("auth_data")).collect();
+        let entries: Vec<&Tree> = self.entries(&tree).filter_map(|entry| entry.get("auth_data")).collect();
         if let [one] = entries[..] {
             return Ok(texts(one).map(|(key, value)| (key, Redacted::new(value))).collect());
         }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use muster_http_api::Trust;
 use muster_provider::Tags;
+use muster_testkit::Sandbox;
 use serde_json::{Value, json};
 
 use crate::server::{Fault, project};
@@ -153,5 +154,22 @@ async fn the_variables_choose_a_region_with_its_values_and_name_the_ca() {
         cloud.provider(settings).list(&Tags::new()).await.ok();
         assert_eq!(cloud.server.logins.lock().pop().unwrap().0, format!("https://{host}.invalid/v3/auth/tokens"));
         assert!(matches!(&cloud.client.lock().trust, Trust::Files(files) if files[0].ends_with("ca.pem")));
+    }
+}
+
+#[test]
+fn a_remote_operator_sends_the_password_of_the_controller_only_to_the_endpoint_of_its_entry() {
+    let (sandbox, file) = (Sandbox::new(env!("CARGO_BIN_EXE_muster")), tempfile::NamedTempFile::new().unwrap());
+    let uploads = fs_err::canonicalize(sandbox.work()).unwrap().display().to_string();
+    let sandbox = sandbox.with_variable("OCCOPUS_AUTH_DATA_PATH", file.path().display().to_string());
+    let sandbox = sandbox.with_variable("MUSTER_FROM_ELSEWHERE", uploads);
+    let resource = "type: nova, endpoint: 'https://127.0.0.1:1', project_id: p, image_id: i, flavor_name: f";
+    sandbox.write("nodes/node_definitions.yaml", &format!("'node_def:web': [{{ resource: {{ {resource} }} }}]"));
+    sandbox.write("infra.yaml", "infra_name: hello\nuser_id: member\nnodes: [{ name: web, type: web }]");
+    // No entry has a password, so no request is sent.
+    for (entry, is_refused) in [("", true), ("endpoint: 'https://127.0.0.1:1',", false)] {
+        fs_err::write(&file, format!("resource: [{{ type: nova, {entry} auth_data: {{}} }}]")).unwrap();
+        let output = sandbox.muster(&["plan", "infra.yaml"]);
+        assert_eq!(output.stderr.contains("does not name the endpoint"), is_refused, "{output}");
     }
 }

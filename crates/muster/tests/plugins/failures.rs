@@ -88,7 +88,7 @@ fn reading_a_file_and_an_unconfirmed_test_run_no_plugin() {
 }
 
 #[test]
-fn a_remote_operator_cannot_name_a_file_of_credentials_that_was_not_sent() {
+fn a_remote_operator_cannot_send_the_credentials_of_the_controller_elsewhere() {
     let (folder, sandbox) = plugin(&format!("{DESCRIBE}\ncat >>seen; echo '{{\"account\": \"a\", \"machines\": []}}'"));
     let entry = |password: &str| format!("resource: [{{ type: odd, auth_data: {{ password: {password} }} }}]");
     let (private, sent) =
@@ -99,9 +99,11 @@ fn a_remote_operator_cannot_name_a_file_of_credentials_that_was_not_sent() {
         sandbox.muster(&sweep(&format!("{{ auth_data: {{ match: {{ type: odd }}, file: '{}' }} }}", file.display())))
     };
     assert_says(&with(&private), "names a file of the controller's machine");
-    with(&sent).success();
-    let seen = fs_err::read_to_string(folder.path().join("seen")).unwrap();
-    assert!(seen.contains("guest") && !seen.contains("owner"), "{seen}");
+    assert_says(&with(&sent), "only the controller's owner");
+    let with_default = sandbox.with_variable("OCCOPUS_AUTH_DATA_PATH", private.display().to_string());
+    let refused = with_default.muster(&sweep("{ endpoint: elsewhere, auth_data: { match: { type: odd } } }"));
+    assert_says(&refused, "only the controller's owner");
+    assert!(!folder.path().join("seen").exists());
 }
 
 #[test]

@@ -84,6 +84,11 @@ impl Config {
         let mut account = earlier_account.filter(|_| block.is_none()).unwrap_or(&settings.account).clone();
         let earlier_file = earlier_account.and_then(|account| account.auth_data.as_ref());
         account.auth_data = account.auth_data.map(|auth_data| auth_data.or_file_of(earlier_file)).transpose()?;
+        if let (Some(auth_data), Some(endpoint)) = (&account.auth_data, &account.endpoint)
+            && earlier_account.is_none_or(|earlier| earlier.endpoint != account.endpoint || earlier.auth_data.is_none())
+        {
+            auth_data.require_entry_for(endpoint)?;
+        }
         let project = Arc::new(Project::new(
             Api::new(Login { environment, connect, cache, account, earlier }),
             scope.documents().clone(),

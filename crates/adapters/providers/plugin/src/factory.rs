@@ -46,6 +46,7 @@ impl PluginFactory {
         let mut settings = if block.is_some() { settings::read(block.as_ref()).0 } else { earlier.clone() };
         let auth_data = settings.auth_data.map(|named| named.or_file_of(earlier.auth_data.as_ref())).transpose()?;
         settings.auth_data = auth_data.map(|named| named.located());
+        settings.require_owner_for_auth_data(&earlier)?;
         let ssh = AccessSettings {
             scope: scope.clone(),
             runtime_dir: context.runtime_dir,

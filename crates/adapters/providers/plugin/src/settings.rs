@@ -28,6 +28,19 @@ pub(crate) struct Settings {
     pub(crate) passed_on: Map<String, Value>,
 }
 
+impl Settings {
+    /// Any other setting may say where the plug-in sends the credentials. A file that an operator has sent does not help: it is gone
+    /// after the command, and the controller would then use its own.
+    pub(crate) fn require_owner_for_auth_data(&self, earlier: &Self) -> Result<()> {
+        let is_unchanged = self.auth_data == earlier.auth_data && self.passed_on == earlier.passed_on;
+        if self.auth_data.is_none() || is_unchanged || !AuthData::is_for_remote_operator() {
+            return Ok(());
+        }
+        let message = "only the controller's owner can set `auth_data` of a plug-in, or change the settings beside it";
+        Err(ProviderError::permanent("read the credentials", message).hint("give your own under `credentials`"))
+    }
+}
+
 pub(crate) fn read(block: Option<&Tree>) -> (Settings, Vec<Diagnostic>) {
     let mut out = Findings::default();
     let block = block.filter(|block| !block.is_null());
