@@ -67,7 +67,8 @@ mod tests {
 
     #[test]
     fn the_settings_before_a_change_of_tags_are_among_the_candidates() {
-        let shown = |blocks: &Blocks| blocks.each_ref().map(|block| block.as_ref().map(super::super::canonical));
+        let shown =
+            |blocks: &Blocks| blocks.each_ref().map(|block| block.as_ref().map(super::super::machine_hash::canonical));
         let before = shown(&blocks(["{ tags: { role: db } }", "{ spot: true, tags: { team: 7 } }"]));
         let machine = [("Name", "demo web-1"), ("muster.node", "web-1"), ("role", "db"), ("team", "7")];
         let machine: Tags = machine.map(|(key, value)| (key.to_owned(), value.to_owned())).into();

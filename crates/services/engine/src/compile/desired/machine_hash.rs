@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use muster_doc::Tree;
+use muster_doc::{Key, Node, Tree, emit};
 use muster_provider::{Size, Tags};
 use sha2::{Digest, Sha256};
 
@@ -71,8 +71,8 @@ impl MachineParts {
 
 pub(super) fn settings_text(blocks: &Blocks) -> String {
     let (mut text, [group, cluster]) = (String::new(), blocks);
-    part(&mut text, "settings", group.as_ref().filter(|block| !block.is_null()).map(super::canonical));
-    part(&mut text, "cluster", cluster.as_ref().map(super::canonical));
+    part(&mut text, "settings", group.as_ref().filter(|block| !block.is_null()).map(canonical));
+    part(&mut text, "cluster", cluster.as_ref().map(canonical));
     text
 }
 
@@ -81,4 +81,23 @@ pub(in crate::compile) fn part(text: &mut String, name: &str, value: Option<Stri
     if let Some(value) = value {
         text.extend([name, ":", &value.len().to_string(), ":", &value, "\n"]);
     }
+}
+
+/// Returns the same text for equal trees, regardless of the order of keys.
+pub(super) fn canonical(tree: &Tree) -> String {
+    emit(&sorted(tree))
+}
+
+fn sorted(tree: &Tree) -> Tree {
+    let node = match &tree.node {
+        Node::Map(entries) => {
+            let mut entries: Vec<(Key, Tree)> =
+                entries.iter().map(|(key, value)| (key.clone(), sorted(value))).collect();
+            entries.sort_by(|a, b| a.0.text.cmp(&b.0.text));
+            Node::Map(entries)
+        }
+        Node::Seq(items) => Node::Seq(items.iter().map(sorted).collect()),
+        node => node.clone(),
+    };
+    Tree { node, span: tree.span }
 }

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use muster_api::GossipConfig;
-use muster_doc::{Key, Node, Tree, emit};
+use muster_doc::{Node, Tree};
 use muster_provider::{HostFolder, Publication, Size, Tags};
 use muster_spec::{Count, GroupSpec, PublishSpec, is_memory};
 use muster_types::{GroupName, NodeName};
@@ -176,11 +176,6 @@ fn indices(group: &GroupSpec, existing: &BTreeSet<NodeName>, scaled: Option<u32>
     indices
 }
 
-/// Returns the same text for equal trees, regardless of the order of keys.
-fn canonical(tree: &Tree) -> String {
-    emit(&sorted(tree))
-}
-
 /// `None` if the block has only these keys.
 fn without(block: &Tree, keys: &[&str]) -> Option<Tree> {
     let Some(entries) = block.as_map().filter(|_| !keys.is_empty()) else { return Some(block.clone()) };
@@ -191,18 +186,4 @@ fn without(block: &Tree, keys: &[&str]) -> Option<Tree> {
 /// Like `without`, but an empty block stays.
 fn without_present(block: &Tree, keys: &[&str]) -> Option<Tree> {
     if keys.iter().any(|key| block.get(key).is_some()) { without(block, keys) } else { Some(block.clone()) }
-}
-
-fn sorted(tree: &Tree) -> Tree {
-    let node = match &tree.node {
-        Node::Map(entries) => {
-            let mut entries: Vec<(Key, Tree)> =
-                entries.iter().map(|(key, value)| (key.clone(), sorted(value))).collect();
-            entries.sort_by(|a, b| a.0.text.cmp(&b.0.text));
-            Node::Map(entries)
-        }
-        Node::Seq(items) => Node::Seq(items.iter().map(sorted).collect()),
-        node => node.clone(),
-    };
-    Tree { node, span: tree.span }
 }
