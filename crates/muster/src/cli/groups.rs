@@ -35,7 +35,7 @@ pub(super) const GROUPS: [Group; 4] = [
     Group {
         name: "compat",
         section: Section::Manage(11),
-        about: "Run the commands of Occopus, Serf and Flock, create links with their names, and test plug-ins",
+        about: "Run the commands of Occopus, Serf and Flock, link their names, and test plug-ins",
         examples: "muster compat serf members\n  muster compat setup-links ~/.local/bin\n  muster provider test libvirt",
     },
 ];

@@ -157,6 +157,8 @@ fn whatever_is_printed_is_as_published() {
         "restore",
         "rtt",
         "serve",
+        // In the tests of plug-ins.
+        "provider-test",
         // In `shared`, which has a database.
         "state-move",
         "task-logs",

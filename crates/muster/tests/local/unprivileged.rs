@@ -83,7 +83,8 @@ fn limits_and_systemd_come_with_a_part_of_the_cgroups() {
         muster_testkit::skipped("only root can give a part of the cgroups away");
     }
     let sandbox = Sandbox::of_plain_user(PROGRAM).with_images();
-    let text = "cluster: given\ngroups:\n  small: { size: { memory: 64M } }\n  debian: { image: debian-12 }\n";
+    // The kernel ends the largest process, and counts the 60 MiB of its program that the agent of a debug build maps.
+    let text = "cluster: given\ngroups:\n  small: { size: { memory: 128M } }\n  debian: { image: debian-12 }\n";
     sandbox.write("cluster.yaml", text);
     for command in [sandbox.muster(&["plan"]).success(), sandbox.muster(&["up"]).exits(1)] {
         assert!(command.stderr.contains("Delegate=yes"), "{command}");

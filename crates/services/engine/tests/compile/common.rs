@@ -37,7 +37,7 @@ impl Factory for Named {
                 "reboot",
             ],
             "qemu" => &["disks", "uplink"],
-            "ec2" => &["subnet", "trust", "spot", "instance_type", "key_name", "security_groups"],
+            "ec2" => &["subnet", "trust", "spot", "instance_type", "key_name", "security_groups", "cpu_credits"],
             "openstack" => &["cloud", "image", "volume_size", "floating_ip"],
             _ => &["subnet", "host", "ports"],
         };
