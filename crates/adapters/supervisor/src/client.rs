@@ -245,7 +245,7 @@ impl Client {
     /// Waits until the supervisor's process is gone, and its network namespace with it.
     async fn wait_end(&self, identity: &Identity) -> io::Result<()> {
         let has_ended = || !process::is_alive(identity.pid, identity.start_ticks);
-        if muster_stdx::Backoff::from_millis(1, 50).tries(101).poll(has_ended).await {
+        if muster_stdx::Backoff::from_millis(1, 50).tries(601).poll(has_ended).await {
             return Ok(());
         }
         Err(io::Error::new(io::ErrorKind::TimedOut, format!("the supervisor (process {}) does not exit", identity.pid)))

@@ -21,18 +21,48 @@ pub fn pid_namespace() -> io::Result<String> {
     Ok(fs_err::read_link("/proc/self/ns/pid")?.to_string_lossy().into_owned())
 }
 
-/// The start time of a process, in clock ticks since boot; an error if it does not exist.
-pub fn start_ticks(pid: u32) -> io::Result<u64> {
-    let stat = fs_err::read_to_string(format!("/proc/{pid}/stat"))?;
-    // The command may contain spaces and brackets, so fields are counted after its last bracket. Field 22 is the start time.
-    let fields = stat.rsplit_once(')').map_or("", |(_, rest)| rest);
-    let mut fields = fields.split_whitespace();
-    let state = fields.next().unwrap_or("X");
-    if matches!(state, "Z" | "X") {
-        return Err(io::Error::new(io::ErrorKind::NotFound, format!("process {pid} has ended")));
+/// A process that has not ended, as `/proc/PID/stat` describes it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LiveProcess {
+    pub pid: u32,
+    pub parent: u32,
+    pub group: u32,
+    pub session: u32,
+    /// In clock ticks since boot.
+    pub start_ticks: u64,
+}
+
+impl LiveProcess {
+    /// An error if the process does not exist, or is a zombie.
+    pub fn read(pid: u32) -> io::Result<Self> {
+        let stat = fs_err::read(format!("/proc/{pid}/stat"))?;
+        // The name, field 2 in proc(5), may contain any bytes, so fields are counted after its last bracket.
+        let stat = String::from_utf8_lossy(&stat);
+        let fields: Vec<&str> = stat.rsplit_once(')').map_or("", |(_, rest)| rest).split_whitespace().collect();
+        let field = |number: usize| fields.get(number - 3).copied().unwrap_or_default();
+        // The state is that of the main thread. The others may run on, or still hold the files and ports of a killed process.
+        if matches!(field(3), "" | "Z" | "X") && matches!(field(20), "" | "0" | "1") {
+            return Err(io::Error::new(io::ErrorKind::NotFound, format!("process {pid} has ended")));
+        }
+        let invalid = |_| io::Error::new(io::ErrorKind::InvalidData, format!("/proc/{pid}/stat cannot be read"));
+        let id = |number: usize| field(number).parse().map_err(invalid);
+        let start_ticks = field(22).parse().map_err(invalid)?;
+        Ok(Self { pid, parent: id(4)?, group: id(5)?, session: id(6)?, start_ticks })
     }
-    let ticks = fields.nth(18).and_then(|ticks| ticks.parse().ok());
-    ticks.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, format!("/proc/{pid}/stat cannot be read")))
+
+    pub fn all() -> io::Result<Vec<Self>> {
+        let mut all = Vec::new();
+        for entry in fs_err::read_dir("/proc")? {
+            let pid = entry?.file_name().to_str().and_then(|name| name.parse().ok());
+            all.extend(pid.and_then(|pid| Self::read(pid).ok()));
+        }
+        Ok(all)
+    }
+}
+
+/// The start time of a process, in clock ticks since boot; an error if it has ended.
+pub fn start_ticks(pid: u32) -> io::Result<u64> {
+    Ok(LiveProcess::read(pid)?.start_ticks)
 }
 
 /// Whether the process with this id and start time is alive. Zombies are not.
@@ -151,6 +181,10 @@ pub fn end_by_interrupt() -> ! {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Read as _;
+    use std::os::fd::AsFd as _;
+    use std::process::{Child, Command, Stdio};
+
     use super::*;
 
     #[test]
@@ -162,11 +196,46 @@ mod tests {
         assert_eq!(boot_id().unwrap().len(), 36);
     }
 
+    /// Runs a Python program that prints a line when it is ready, and ends with its input.
+    fn python(program: &str) -> Child {
+        let program = format!("import ctypes, sys, threading\nlibc = ctypes.CDLL(None)\n{program}");
+        let mut command = Command::new("python3");
+        let mut child = command.args(["-uc", &program]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        child.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+        child
+    }
+
+    #[test]
+    fn a_process_is_alive_until_its_last_thread_has_ended() {
+        let exit = libc::SYS_exit;
+        let mut child = python(&format!(
+            "def rest():\n    while ') Z ' not in open('/proc/self/stat').read(): pass\n    print(); sys.stdin.read()\n\
+             threading.Thread(target=rest).start()\nlibc.syscall({exit}, 0)"
+        ));
+        let process = LiveProcess::read(child.id()).unwrap();
+        assert!(is_alive(child.id(), process.start_ticks));
+        assert!(LiveProcess::all().unwrap().contains(&process));
+        let pidfd = crate::session::pidfd_open(child.id()).unwrap();
+        child.kill().unwrap();
+        assert_eq!(poll(&mut [PollFd::new(pidfd.as_fd(), PollFlags::POLLIN)], PollTimeout::NONE), Ok(1));
+        assert_eq!(LiveProcess::read(child.id()).unwrap_err().kind(), io::ErrorKind::NotFound);
+        child.wait().unwrap();
+    }
+
+    /// The kernel cuts names after 15 bytes, also within a letter.
+    #[test]
+    fn the_name_of_a_process_may_have_any_bytes() {
+        let mut child =
+            python(&format!("libc.prctl({}, b'a) Z 1 \\xc3'); print(); sys.stdin.read()", libc::PR_SET_NAME));
+        assert_eq!(LiveProcess::read(child.id()).unwrap().parent, std::process::id());
+        child.wait().unwrap();
+    }
+
     #[test]
     fn a_process_can_be_killed_twice() {
-        let mut child = std::process::Command::new("sleep").arg("600").spawn().unwrap();
+        let mut child = Command::new("sleep").arg("600").spawn().unwrap();
         let folder = fs_err::File::open(format!("/proc/{}", child.id())).unwrap();
-        let pidfd = std::os::fd::AsFd::as_fd(folder.file());
+        let pidfd = folder.file().as_fd();
         kill_pidfd(pidfd).unwrap();
         assert!(!child.wait().unwrap().success());
         kill_pidfd(pidfd).unwrap();

@@ -12,6 +12,8 @@ use std::sync::LazyLock;
 
 use nix::unistd::Pid;
 
+use crate::process::LiveProcess;
+
 /// Highest signal number on Linux.
 const SIGNAL_MAX: i32 = 64;
 /// Size of the kernel's own signal set.
@@ -221,7 +223,6 @@ fn check_call(result: libc::c_long) -> io::Result<()> {
     if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
 
-/// The child has not been waited for yet, so its id cannot have been reused.
 /// A descriptor that becomes readable when the process has ended.
 pub fn pidfd_open(pid: u32) -> io::Result<OwnedFd> {
     // SAFETY: a system call with plain numbers.
@@ -270,25 +271,9 @@ pub fn peek(child: Pid) -> io::Result<Option<End>> {
 
 /// The process groups of a session that have a running process. Zombies do not count.
 pub fn live_groups(session: Pid) -> io::Result<BTreeSet<Pid>> {
-    let mut groups = BTreeSet::new();
-    for entry in fs_err::read_dir("/proc")? {
-        let name = entry?.file_name();
-        if !name.as_bytes().first().is_some_and(u8::is_ascii_digit) {
-            continue;
-        }
-        // A process that has ended meanwhile has no file any more. The command may contain any bytes.
-        let Ok(stat) = fs_err::read(format!("/proc/{}/stat", name.display())) else { continue };
-        let stat = String::from_utf8_lossy(&stat);
-        // Fields are counted after the last bracket: state, parent, group, session.
-        let mut fields = stat.rsplit_once(')').map_or("", |(_, rest)| rest).split_whitespace();
-        let running = !matches!(fields.next(), None | Some("Z" | "X"));
-        let mut number = || fields.next().and_then(|field| field.parse().ok()).map(Pid::from_raw);
-        let (_parent, group, found) = (number(), number(), number());
-        if running && found == Some(session) {
-            groups.extend(group);
-        }
-    }
-    Ok(groups)
+    let pid = |number: u32| Pid::from_raw(number.cast_signed());
+    let members = LiveProcess::all()?.into_iter().filter(|process| pid(process.session) == session);
+    Ok(members.map(|process| pid(process.group)).collect())
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
+use muster_sys::process::LiveProcess;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -51,8 +52,7 @@ pub fn survives_the_loss_of_its_state(sandbox: &Sandbox) {
 fn end_supervisor(disks: &Path) {
     let text = fs_err::read(disks.join("shepherd.json")).expect("the supervisor runs");
     let identity: serde_json::Value = serde_json::from_slice(&text).expect("it is JSON");
-    let pid = serde_json::from_value(identity["pid"].clone()).expect("it has an id");
+    let pid: i32 = serde_json::from_value(identity["pid"].clone()).expect("it has an id");
     kill(Pid::from_raw(pid), Signal::SIGTERM).expect("the supervisor runs");
-    let has_ended = || fs_err::read(format!("/proc/{pid}/cmdline")).unwrap_or_default().is_empty().then_some(());
-    wait_for("the end of the supervisor", PATIENCE, has_ended);
+    wait_for("the end of the supervisor", PATIENCE, || LiveProcess::read(pid.cast_unsigned()).err());
 }

@@ -306,10 +306,9 @@ mod tests {
         let mut running = shell("sleep 1000 & echo $!; wait");
         let line = running.wait_line(Duration::from_secs(20), |_| true).unwrap();
         drop(running);
-        let stat = format!("/proc/{}/stat", line.trim());
+        let child = line.trim().parse().unwrap();
         crate::wait_for("the child's end", Duration::from_secs(20), || {
-            // Orphaned processes stay zombies until init reaps them.
-            fs_err::read_to_string(&stat).map_or(true, |text| text.contains(") Z ")).then_some(())
+            muster_sys::process::LiveProcess::read(child).err()
         });
     }
 }

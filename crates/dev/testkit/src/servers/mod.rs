@@ -11,6 +11,7 @@ use std::process::{Child, Command, Stdio};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use muster_sys::process::LiveProcess;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tempfile::TempDir;
@@ -196,8 +197,8 @@ impl Server {
             let children = children(&holder);
             holder.kill().and_then(|()| holder.wait()).expect("a process of ours can be ended");
             // The first process of a namespace ends after all others. Until then their ports are in use.
-            for child in children.split_whitespace().filter(|_| !std::thread::panicking()) {
-                wait_for(&format!("the end of {}", self.program), PATIENCE, || has_ended(child).then_some(()));
+            for child in children.split_whitespace().flat_map(str::parse).filter(|_| !std::thread::panicking()) {
+                wait_for(&format!("the end of {}", self.program), PATIENCE, || LiveProcess::read(child).err());
             }
         }
     }
@@ -329,10 +330,4 @@ fn remove_cgroups(folder: &Path) {
 
 fn children(holder: &Child) -> String {
     fs_err::read_to_string(format!("/proc/{0}/task/{0}/children", holder.id())).unwrap_or_default()
-}
-
-/// Whether a process is gone, or only waits for its parent to take note of its end.
-fn has_ended(process: &str) -> bool {
-    let stat = fs_err::read_to_string(format!("/proc/{process}/stat"));
-    stat.map_or(true, |stat| stat.rsplit_once(") ").is_none_or(|(_, rest)| rest.starts_with('Z')))
 }

@@ -6,7 +6,7 @@ use std::os::fd::AsFd as _;
 use std::time::Duration;
 
 use muster_stdx::Backoff;
-use muster_sys::process::{signal_pidfd, start_ticks};
+use muster_sys::process::{LiveProcess, signal_pidfd, start_ticks};
 use tokio::time::Instant;
 
 /// Time that programs have to end after SIGTERM.
@@ -103,21 +103,12 @@ impl Found {
 
 /// All running processes, without zombies.
 fn table() -> Vec<Entry> {
-    let numbers = fs_err::read_dir("/proc").into_iter().flatten().flatten();
-    let numbers = numbers.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    numbers.filter_map(read).collect()
-}
-
-/// Fields of /proc/N/stat are counted from the last bracket: state, parent, group, session; the start time is the 20th.
-fn read(number: u32) -> Option<Entry> {
-    let stat = fs_err::read(format!("/proc/{number}/stat")).ok()?;
-    let stat = String::from_utf8_lossy(&stat);
-    let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
-    let field = |at: usize| fields.get(at)?.parse::<u64>().ok();
-    let small = |at: usize| u32::try_from(field(at)?).ok();
-    let is_alive = !matches!(fields.first(), None | Some(&("Z" | "X")));
-    let entry = Entry { id: Id { number, start_ticks: field(19)? }, parent: small(1)?, session: small(3)? };
-    is_alive.then_some(entry)
+    let entry = |LiveProcess { pid, parent, session, start_ticks, .. }| Entry {
+        id: Id { number: pid, start_ticks },
+        parent,
+        session,
+    };
+    LiveProcess::all().unwrap_or_default().into_iter().map(entry).collect()
 }
 
 /// The opened folder in /proc always refers to the same process, even if its id is reused.

@@ -5,6 +5,7 @@ use std::process::{Command, Stdio};
 
 use muster_failover::Kind;
 use muster_stdx::{append_private, chain, shorten_log};
+use muster_sys::process::LiveProcess;
 use muster_sys::session::{Session, SessionChild, SessionError, kill_group, why_not_executed};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
@@ -67,9 +68,6 @@ pub(super) fn first_readable(files: &[BorrowedFd<'_>], limit_ms: u64) -> Option<
 }
 
 pub(super) fn is_descendant(pid: u32) -> bool {
-    let parent = |pid: &u32| {
-        let stat = fs_err::read(format!("/proc/{pid}/stat")).ok()?;
-        String::from_utf8_lossy(&stat).rsplit_once(')')?.1.split_whitespace().nth(1)?.parse().ok()
-    };
+    let parent = |pid: &u32| LiveProcess::read(*pid).ok().map(|process| process.parent);
     std::iter::successors(Some(pid), parent).skip(1).take(1024).any(|ancestor| ancestor == std::process::id())
 }
