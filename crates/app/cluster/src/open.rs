@@ -265,7 +265,13 @@ impl Context {
             credentials: named.filter_map(|name| secrets.get(&name).cloned().map(|value| (name, value))).collect(),
             images: self.paths.images(),
         };
-        Ok(factory.open(context).await?)
+        let provider = factory.open(context).await?;
+        if let Some(hosts) = provider.capabilities().existing_hosts
+            && self.shared()?.is_some()
+        {
+            hosts.distrust_names();
+        }
+        Ok(provider)
     }
 }
 

@@ -175,6 +175,43 @@ fn an_old_backup_undoes_no_later_configuration_secret_or_key() {
 }
 
 #[test]
+fn a_shared_state_does_not_forget_a_host_whose_name_leads_to_another_one() {
+    let lab = Lab::new(2);
+    let postgres = Postgres::start();
+    postgres.admit(&lab.sandbox);
+    let config = fs_err::read_to_string(lab.hosts.config()).unwrap();
+    let point_at = |host: &str| {
+        fs_err::write(lab.hosts.config(), config.replace(&format!("Host {host}"), &format!("Host store {host}")))
+            .unwrap();
+    };
+    let untouched = lab.hosts.run("a2", TRACES);
+    point_at("a1");
+    lab.describe("hosts: [store]");
+    lab.muster("up --yes").success();
+    lab.muster(&format!("state move {} --key-file store.key", postgres.url())).success();
+    point_at("a2");
+    assert_says(&lab.muster("down --yes").exits(1), &["store leads to a host that is not web-1"]);
+    assert_eq!(lab.hosts.run("a2", TRACES), untouched);
+    point_at("a1");
+    lab.muster("down --yes").success();
+    assert_eq!(lab.hosts.run("a1", TRACES), "");
+
+    // A host that has the node's address was reinstalled.
+    lab.muster("up --yes").success();
+    lab.hosts.run("a1", "sh /var/lib/muster-host/remove");
+    lab.muster("up --yes").success();
+    // One with another address becomes the node only when the user has given up the former host.
+    lab.hosts.run("a1", "sh /var/lib/muster-host/remove");
+    point_at("a2");
+    assert_says(&lab.muster("up --yes").exits(1), &["muster node replace web-1"]);
+    assert_says(&lab.muster("node replace web-1 --yes").exits(1), &["sweep --give-up store"]);
+    assert_eq!(lab.hosts.run("a2", TRACES), untouched);
+    for command in ["state sweep --give-up store", "up --yes", "down --yes"] {
+        lab.muster(command).success();
+    }
+}
+
+#[test]
 fn another_machine_of_a_shared_state_manages_hosts_unless_one_has_a_local_address() {
     let lab = Lab::new(1);
     let postgres = Postgres::start();

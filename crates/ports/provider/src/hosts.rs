@@ -27,6 +27,10 @@ pub trait ExistingHosts: Send + Sync {
     /// From now on, `destroy` succeeds for a host that is offline, and leaves its restoration to `restore_abandoned`.
     fn abandon_offline(&self);
 
+    /// From now on, a host without the cluster's claim counts as reinstalled only if it has its node's address. Other machines
+    /// share the state, and a name may lead to another host here than where it was claimed.
+    fn distrust_names(&self);
+
     /// From now on, several hosts may have the same address, because a VPN connects their sites.
     fn allow_equal_addresses(&self) {}
 

@@ -65,6 +65,10 @@ impl ExistingHosts for SshProvider {
         self.checks_logins.store(true, Ordering::Relaxed);
     }
 
+    fn distrust_names(&self) {
+        self.distrusts_names.store(true, Ordering::Relaxed);
+    }
+
     fn allow_equal_addresses(&self) {
         self.allows_equal_addresses.store(true, Ordering::Relaxed);
     }

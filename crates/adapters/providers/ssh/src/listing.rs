@@ -74,6 +74,9 @@ impl SshProvider {
             return Ok(Some(stopped(detail)));
         }
         if claim.as_ref().is_none_or(|claim| claim.token != record.token) {
+            if let Some(detail) = self.unrelated_host(&session, record).await? {
+                return Ok(Some(stopped(detail)));
+            }
             let owner = claim.map(|claim| format!(", and is {}", claim.conflict())).unwrap_or_default();
             let detail = format!("{host} was reinstalled or released by hand{owner}");
             return Ok(record.address.map(|_| record.machine(MachineState::Removing, Some(detail))));

@@ -94,7 +94,18 @@ impl SshProvider {
             }
             session => session.map_err(failed)?,
         };
-        let role = record.role;
+        let (role, abandons) = (record.role, record.is_machine() && self.abandons.load(Ordering::Relaxed));
+        // The cluster keeps holding a host in whose place another one answers.
+        let keep = |record: Record, message: String, advice: &str| {
+            let role = if abandons { Role::Abandoned } else { role };
+            self.records.write(&Record { role, ..record }).map_err(&on_disk)?;
+            let hint = format!("{advice}, or run `muster {give_up}`");
+            if abandons { Ok(()) } else { Err(ProviderError::permanent("destroy", message).hint(hint)) }
+        };
+        let unrelated = Box::pin(self.unrelated_host(&session, &record)).await;
+        if let Some(message) = unrelated.map_err(|refusal| refusal.for_provider("destroy", &record.target))? {
+            return keep(record, message, "run the command on a machine from which the name leads to the node's host");
+        }
         if role == Role::Node {
             record.role = Role::Leaving;
             self.records.write(&record).map_err(&on_disk)?;
@@ -105,12 +116,7 @@ impl SshProvider {
         };
         let claim = named("claim ").first().and_then(|text| serde_json::from_str(text).ok());
         if let Some(message) = claim.and_then(|claim| self.other_node_at_address(&record, &claim)) {
-            let abandons = record.is_machine() && self.abandons.load(Ordering::Relaxed);
-            let role = if abandons { Role::Abandoned } else { role };
-            self.records.write(&Record { role, ..record }).map_err(on_disk)?;
-            let hint =
-                format!("list the hosts by their current addresses and run `muster up`, or run `muster {give_up}`");
-            return if abandons { Ok(()) } else { Err(ProviderError::permanent("destroy", message).hint(hint)) };
+            return keep(record, message, "list the hosts by their current addresses and run `muster up`");
         }
         self.restored_shared.lock().extend(named("restored "));
         let [packages, users, changes] = ["package ", "user ", "remains "].map(named);
@@ -121,7 +127,7 @@ impl SshProvider {
         }
         self.logins.close(&record.target);
         self.dialer.forget(&record);
-        self.records.remove(&id).map_err(on_disk)
+        self.records.remove(&id).map_err(&on_disk)
     }
 
     /// In the gossip, a name belongs to the agent that has started last, which may be that of the host that has returned.

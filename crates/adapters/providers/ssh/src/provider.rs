@@ -62,6 +62,8 @@ pub(crate) struct SshProvider {
     pub(crate) checks_logins: AtomicBool,
     /// Set by `ExistingHosts::allow_equal_addresses`.
     pub(crate) allows_equal_addresses: AtomicBool,
+    /// Set by `ExistingHosts::distrust_names`.
+    pub(crate) distrusts_names: AtomicBool,
     /// Set by `ExistingHosts::abandon_offline`.
     pub(crate) abandons: AtomicBool,
     /// Set by `ExistingHosts::restore_shared_files`.
@@ -106,6 +108,7 @@ impl SshProvider {
             remains: parking_lot::Mutex::default(),
             checks_logins: AtomicBool::new(false),
             allows_equal_addresses: AtomicBool::new(false),
+            distrusts_names: AtomicBool::new(false),
             abandons: AtomicBool::new(false),
             restores_shared: AtomicBool::new(false),
             shared_files: Mutex::default(),
@@ -172,6 +175,12 @@ impl SshProvider {
         let mut record = self.known("install", id)?;
         let failed = |error: SshError| error.for_provider("install");
         let session = self.logins.root(&record.target).await.map_err(failed)?;
+        let unrelated = Box::pin(self.unrelated_host(&session, &record)).await;
+        if let Some(message) = unrelated.map_err(|refusal| refusal.for_provider("install", &record.target))? {
+            let hint =
+                format!("correct the name; if the host was exchanged, run `muster node replace {}`", record.name);
+            return Err(ProviderError::permanent("install", message).hint(hint));
+        }
         require_claim("install", &session, &record).await?;
         let address = Addresses::read(&session).await.and_then(|found| self.address_for(&record, &found));
         let address = address.map_err(|refusal| refusal.for_provider("install", &record.target))?;

@@ -1,12 +1,14 @@
 //! Finds the cluster's hosts among those of the file by their claims, after their names or addresses have changed.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use muster_provider::{MachineBatch, ProviderError, Recognised, listed_as};
-use muster_ssh::Target;
+use muster_ssh::{Session, Target};
 use muster_types::{ClientToken, NodeName};
 
+use crate::addresses::Addresses;
 use crate::host::{self, Refusal};
 use crate::provider::{SshProvider, on_disk};
 use crate::record::{Record, Role};
@@ -87,6 +89,21 @@ impl SshProvider {
 
     async fn token_on(&self, target: &Target) -> Result<Option<ClientToken>, Refusal> {
         Ok(host::look(&self.logins.root(target).await?).await?.claim.map(|claim| claim.token))
+    }
+
+    /// Why the host that answers may not be that of the record, which would then still have its agent.
+    pub(crate) async fn unrelated_host(&self, session: &Session, record: &Record) -> Result<Option<String>, Refusal> {
+        let Some(address) = record.address.filter(|_| self.distrusts_names.load(Ordering::Relaxed)) else {
+            return Ok(None);
+        };
+        let claim = host::look(session).await?.claim;
+        if claim.is_some_and(|claim| claim.token == record.token || claim.previous.contains(&record.token)) {
+            return Ok(None);
+        }
+        let Record { target, name, .. } = record;
+        Ok((!Addresses::read(session).await?.has(address)).then(|| {
+            format!("from this machine, {target} leads to a host that is not {name} and lacks its address {address}")
+        }))
     }
 
     /// The other node of this cluster whose host answers in the place of this one's.
