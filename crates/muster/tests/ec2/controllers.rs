@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use muster_client::operation::OperationState;
-use muster_client::request::{Apply, Exec, Options, Scale};
+use muster_client::request::{Apply, Exec, File, Options, Scale, Source, Up};
 use muster_client::{Client, Credentials, Endpoint, Redacted};
 use muster_testkit::{Network, PATIENCE, Postgres, Running, Sandbox, count, figure, guide, wait_for};
 use nix::sys::signal::{Signal, kill};
@@ -280,13 +280,25 @@ fn another_controller_continues_the_operations_that_can_be_repeated() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let scale = |count: u32| {
         let groups = [("web".parse().unwrap(), count)].into();
-        Scale { cluster: "demo".parse().unwrap(), groups, remove: None, apply: Apply::default() }
+        let scale = Scale { cluster: "demo".parse().unwrap(), groups, remove: None, apply: Apply::default() };
+        runtime.block_on(client.start(&scale, &plain, &format!("scale-{count}"))).unwrap()
     };
-    for (fault, count) in [(Fault::Kill, 3), (Fault::Partition, 5)] {
+    // As the web interface does.
+    let apply_reviewed = |count: u32| {
+        let file = format!("cluster: demo\nprovider: ec2\ngroups: {{ web: {{ count: {count} }} }}");
+        let options = Options { files: vec![File::new("cluster.yaml", file.as_bytes())], ..Options::default() };
+        let source = Source { file: Some("cluster.yaml".to_owned()), ..Source::default() };
+        user.sandbox.write("cluster.yaml", &file);
+        let expect_plan = user.muster("plan --json").success().json()["hash"].as_str().map(str::to_owned);
+        assert!(expect_plan.is_some());
+        let up = Up { source, batch: None, apply: Apply { expect_plan, ..Apply::default() } };
+        runtime.block_on(client.start(&up, &options, "reviewed")).unwrap()
+    };
+    for (fault, count) in [(Fault::Kill, 3), (Fault::Partition, 5), (Fault::Kill, 7)] {
         let (active, calls) = (lab.active(|_, all| all == 3), user.cloud.model().calls["RunInstances"]);
         let sleep = Exec::new("demo".parse().unwrap(), "web-1", &["sleep", "600"]);
         let exec = runtime.block_on(client.start(&sleep, &plain, &format!("exec-{count}"))).unwrap();
-        let started = runtime.block_on(client.start(&scale(count), &plain, &format!("scale-{count}"))).unwrap();
+        let started = if count < 7 { scale(count) } else { apply_reviewed(count) };
         lab.wait_for_a_machine(calls);
         match fault {
             Fault::Kill => lab.sites[active].kill(),

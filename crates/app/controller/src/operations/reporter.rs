@@ -69,6 +69,7 @@ impl Reporter for EventReporter {
     }
 
     async fn follow(&self, mut events: mpsc::Receiver<Event>, _paths: &Paths) -> Result<(), Failure> {
+        self.runner.note_beginning();
         while let Some(run) = events.recv().await {
             let new = event(EventKind::Run, sentence(&run.body));
             self.runner.add(OperationEvent { run: Some(run), ..new });

@@ -198,6 +198,11 @@ impl Runner {
         }
     }
 
+    /// If the note cannot be stored, another controller still expects the whole plan, and changes nothing.
+    pub(super) fn note_beginning(&self) {
+        self.0.store.change(&self.0.id, |record| record.has_begun = true).ok();
+    }
+
     /// Gives the failure of the work a code that its exit code cannot express.
     pub fn refuse(&self, code: &str, failure: &Failure) {
         self.0.progress.lock().refusal = Some(OperationError { code: code.to_owned(), ..error_of_failure(failure) });

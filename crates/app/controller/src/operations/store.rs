@@ -51,6 +51,9 @@ pub(super) struct Record {
     /// Whether another controller has started it again, which happens only once.
     #[serde(default)]
     pub(super) is_taken_over: bool,
+    /// Whether its plan was accepted, so that a part of it may be done.
+    #[serde(default)]
+    pub(super) has_begun: bool,
 }
 
 /// Whether the active controller continues an operation whose machine has failed.
@@ -105,8 +108,18 @@ impl Record {
         request_sha256: String,
         process: Process,
     ) -> Self {
-        let (cancelled_by, answer, questions, is_taken_over) = (Vec::new(), None, 0, false);
-        Self { operation, permission, key, request_sha256, process, cancelled_by, answer, questions, is_taken_over }
+        Self {
+            operation,
+            permission,
+            key,
+            request_sha256,
+            process,
+            cancelled_by: Vec::new(),
+            answer: None,
+            questions: 0,
+            is_taken_over: false,
+            has_begun: false,
+        }
     }
 
     pub(super) fn end(&mut self, state: OperationState, error: Option<OperationError>) {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use muster_api::{EventBody, Role};
 use muster_app::error::Failure;
 use muster_client::operation::{EventKind, OperationEvent, OperationState};
-use muster_client::request::{AnyRequest, Options};
+use muster_client::request::{AnyRequest, Confirm, Options};
 use muster_cluster::context::Context;
 use muster_cluster::controller_dir::HOLDER;
 use muster_cluster::state::{outdated, rollback};
@@ -38,12 +38,9 @@ struct SavedRequest {
 /// The request as a document, if another machine can repeat it.
 pub(super) fn saved_request(launch: &Launch) -> Option<Vec<u8>> {
     let Launch { caller, request, options, .. } = launch;
-    // The rest of an approved plan has another hash.
     let is_repeatable = match request {
-        AnyRequest::Up(up) => up.source.replace.is_none() && up.apply.expect_plan.is_none(),
-        AnyRequest::Scale(scale) => scale.apply.expect_plan.is_none(),
-        AnyRequest::Start(start) => start.apply.expect_plan.is_none(),
-        AnyRequest::Stop(_) | AnyRequest::Down(_) => true,
+        AnyRequest::Up(up) => up.source.replace.is_none(),
+        AnyRequest::Scale(_) | AnyRequest::Start(_) | AnyRequest::Stop(_) | AnyRequest::Down(_) => true,
         _ => false,
     };
     if !is_repeatable || !launch.is_confined() {
@@ -51,6 +48,22 @@ pub(super) fn saved_request(launch: &Launch) -> Option<Vec<u8>> {
     }
     let saved = SavedRequest { role: caller.role, request: request.clone(), options: options.clone() };
     serde_json::to_vec(&saved).ok().filter(|text| text.len() <= REQUEST_BYTES_MAX)
+}
+
+impl SavedRequest {
+    /// The rest of a reviewed plan has another hash. It may also remove more, so consent that was given for that hash ends.
+    fn for_the_rest(mut self) -> Self {
+        let apply = match &mut self.request {
+            AnyRequest::Up(up) => &mut up.apply,
+            AnyRequest::Scale(scale) => &mut scale.apply,
+            AnyRequest::Start(start) => &mut start.apply,
+            _ => return self,
+        };
+        if apply.expect_plan.take().is_some() && self.options.confirm == Confirm::Yes {
+            self.options.confirm = Confirm::Refuse;
+        }
+        self
+    }
 }
 
 pub(crate) fn add(controller: &mut Controller, operations: Arc<Operations>) {
@@ -69,7 +82,8 @@ pub(crate) fn add(controller: &mut Controller, operations: Arc<Operations>) {
 async fn take_over(operations: &Operations, id: &str) -> Result<(), Failure> {
     let Operations { store, context, examine, .. } = operations;
     let Some(record) = store.get(id)?.filter(|record| store.takeover(record) == Takeover::Due) else { return Ok(()) };
-    let Some(SavedRequest { role, request, options }) = store.request(id)? else { return Ok(()) };
+    let Some(saved) = store.request::<SavedRequest>(id)? else { return Ok(()) };
+    let SavedRequest { role, request, options } = if record.has_begun { saved.for_the_rest() } else { saved };
     let requirements = examine(&request).ok();
     let (Some(requirements), true) = (requirements, is_undisturbed(&record, context).await?) else {
         return Ok(store.change(id, Record::interrupt).map(drop)?);
@@ -104,4 +118,26 @@ async fn is_undisturbed(record: &Record, context: &Context) -> Result<bool, Fail
     Ok(!outdated::is_set(&context.pki(cluster))?
         && recent().count() < EVENTS_MAX
         && !recent().any(|event| is_of_others(&event.body)))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn consent_for_a_reviewed_plan_does_not_cover_its_rest() {
+        for (hash, given, left) in [
+            (Some("1f"), Confirm::Yes, Confirm::Refuse),
+            (Some("1f"), Confirm::Ask, Confirm::Ask),
+            (None, Confirm::Yes, Confirm::Yes),
+        ] {
+            let start = serde_json::from_value(json!({ "cluster": "demo", "apply": { "expect_plan": hash } })).unwrap();
+            let options = Options { confirm: given, ..Options::default() };
+            let rest = SavedRequest { role: Role::Admin, request: AnyRequest::Start(start), options }.for_the_rest();
+            assert!(matches!(rest.request, AnyRequest::Start(start) if start.apply.expect_plan.is_none()));
+            assert_eq!(rest.options.confirm, left);
+        }
+    }
 }
