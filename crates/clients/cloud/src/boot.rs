@@ -178,7 +178,11 @@ impl Boots {
         let has_other_key = error.problem == Problem::HostKeyChanged;
         let error = error.for_provider("install the agent").machine(id);
         let file = self.routes.logins.host_key(id);
-        if has_other_key { error.hint(format!("if you have changed it, delete {}", file.display())) } else { error }
+        if has_other_key {
+            error.hint(format!("if you have changed it, empty the file {}", file.display()))
+        } else {
+            error
+        }
     }
 
     fn set_reason(&self, id: &MachineId, reason: String) {

@@ -31,9 +31,21 @@ pub(crate) struct Logins {
     user_config: Option<PathBuf>,
     /// Created by the first log-in, with the folder of its configuration file.
     client: OnceCell<(Client, TempDir)>,
-    /// The section of each machine in that file.
-    hosts: Mutex<BTreeMap<String, String>>,
+    /// By their names in that file.
+    hosts: Mutex<BTreeMap<String, Host>>,
     creating_key: tokio::sync::Mutex<()>,
+}
+
+struct Host {
+    id: MachineId,
+    /// Its part of the configuration file.
+    section: String,
+    jump: Option<String>,
+}
+
+/// The document with the host key that a machine had at a successful log-in. Other machines of a shared state start from it.
+fn host_key_document(id: &MachineId) -> String {
+    format!("host-keys/{}", percent_encode(id.as_str()))
 }
 
 impl Logins {
@@ -90,20 +102,47 @@ impl Logins {
             path(self.host_key(id)),
             jump.unwrap_or("none"),
         );
-        self.hosts.lock().insert(name.clone(), section);
+        self.hosts.lock().insert(name.clone(), Host { id: id.clone(), section, jump: jump.map(str::to_owned) });
         Target::new(name)
     }
 
     pub(crate) async fn connect(&self, target: &Target) -> std::result::Result<Session, SshError> {
-        let client = self.configured().await;
-        client.map_err(|error| SshError::new(target, Problem::Settings, error.to_string()))?.connect(target).await
+        let client = self.configured(target).await;
+        let client = client.map_err(|error| SshError::new(target, Problem::Settings, error.to_string()))?;
+        let session = client.connect(target).await?;
+        // The next log-in tries again.
+        if let Err(error) = self.store_host_key(target) {
+            tracing::debug!(%target, %error, "cannot store a host key");
+        }
+        Ok(session)
     }
 
     pub(crate) async fn log_in_anew(&self, target: &Target) -> std::io::Result<()> {
-        self.configured().await?.log_in_anew(target).await.map_err(std::io::Error::other)
+        self.configured(target).await?.log_in_anew(target).await.map_err(std::io::Error::other)
     }
 
-    async fn configured(&self) -> std::io::Result<&Client> {
+    fn store_host_key(&self, target: &Target) -> std::io::Result<()> {
+        let Some(id) = self.hosts.lock().get(&target.host).map(|host| host.id.clone()) else { return Ok(()) };
+        let (name, key) = (host_key_document(&id), fs_err::read(self.host_key(&id))?);
+        if !key.is_empty() && self.documents.get(&name)?.is_none_or(|stored| stored.content != key) {
+            self.documents.put(&name, key)?;
+        }
+        Ok(())
+    }
+
+    /// A file that exists is kept: users empty it to accept a new key.
+    fn restore_host_key(&self, id: &MachineId) -> std::io::Result<()> {
+        let file = self.host_key(id);
+        if !file.try_exists()?
+            && let Some(stored) = self.documents.get(&host_key_document(id))?
+        {
+            create_private_dir(&self.folder)?;
+            write_whole(&file, &stored.content, 0o600)?;
+        }
+        Ok(())
+    }
+
+    async fn configured(&self, target: &Target) -> std::io::Result<&Client> {
         let create = async || {
             create_private_dir(&self.runtime_dir)?;
             let folder = tempfile::Builder::new().prefix("ssh-").tempdir_in(&self.runtime_dir)?;
@@ -121,7 +160,11 @@ impl Logins {
             create_private_dir(&self.folder)?;
             write_whole(&key_file, &key.content, 0o600)?;
         }
-        let sections: String = hosts.values().map(String::as_str).collect();
+        let host = hosts.get(&target.host);
+        for host in host.into_iter().chain(host.and_then(|host| hosts.get(host.jump.as_ref()?))) {
+            self.restore_host_key(&host.id)?;
+        }
+        let sections: String = hosts.values().map(|host| host.section.as_str()).collect();
         let text = format!("{sections}Host *\n{own}Include /etc/ssh/ssh_config\n");
         write_whole(&folder.path().join("config"), text.as_bytes(), 0o600)?;
         Ok(client)

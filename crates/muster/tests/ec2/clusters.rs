@@ -211,6 +211,26 @@ fn port_22_is_enough_and_a_slow_api_only_delays_commands() {
 }
 
 #[test]
+fn the_state_has_the_host_keys_for_computers_that_have_never_logged_in() {
+    let user = User::with_image();
+    user.file("groups: { head: , inner: { ec2: { public_ip: false } } }");
+    user.muster("up").success();
+    let (id, documents) = (user.instance("head-1").id, user.sandbox.documents().at("clusters/demo/ec2"));
+    let (name, file) =
+        (format!("host-keys/{id}"), user.sandbox.state().join(format!("clusters/demo/ec2/host-key-{id}")));
+    let right = Some(fs_err::read_to_string(&file).unwrap());
+    assert_eq!(documents.text(&name).unwrap(), right);
+    documents.put(&name, format!("machine {}", documents.text("key.pub").unwrap().unwrap())).unwrap();
+    fs_err::remove_file(&file).unwrap();
+    // It logs in to head-1.
+    assert_says(&user.muster("exec inner-1 -- true"), "host key");
+    fs_err::write(&file, "").unwrap();
+    user.muster("exec inner-1 -- true").success();
+    assert_eq!(documents.text(&name).unwrap(), Some(fs_err::read_to_string(&file).unwrap()));
+    user.muster("down --yes").success();
+}
+
+#[test]
 fn a_backup_is_restored_under_another_path() {
     let user = User::with_image();
     user.file("groups: { web: }");
