@@ -10,8 +10,8 @@ use muster_app::documents;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::units::duration;
+use muster_cluster::file::provider_settings;
 use muster_console::context::CommandContext;
-use muster_doc::{Diagnostic, SourceMap};
 use muster_pki::Authority;
 use muster_provider::contract::{self, Outcome};
 use muster_provider::{Credentials, Documents, Factory as _, ImageContent, MachineRequest, OpenContext, Size, Tags};
@@ -147,13 +147,7 @@ fn prepare(args: &Test, context: &CommandContext) -> Result<ContractRun, Failure
         let hint = format!("put an executable file named {PROGRAM_PREFIX}{name} into a folder of PATH");
         return Err(Failure::usage(format!("there is no plug-in `{name}`"), hint));
     };
-    let mut sources = SourceMap::default();
-    let parsed = args.settings.as_ref().map(|text| muster_doc::parse(&mut sources, "--settings", text));
-    let (settings, mut diagnostics) = parsed.unwrap_or_default();
-    diagnostics.extend(factory.check(settings.as_ref()));
-    if diagnostics.iter().any(Diagnostic::is_error) {
-        return Err(Failure::Rejected { sources, diagnostics });
-    }
+    let settings = provider_settings::read(&factory, args.settings.as_deref())?;
     let opening = OpenContext {
         scope: CLUSTER.to_owned(),
         documents: Documents::in_memory(),

@@ -107,6 +107,16 @@ fn a_remote_operator_cannot_send_the_credentials_of_the_controller_elsewhere() {
 }
 
 #[test]
+fn settings_that_name_secrets_are_refused_without_a_cluster_file() {
+    let (folder, sandbox) = plugin("touch called");
+    let settings = "{ credentials: { password: cloud } }";
+    for words in [sweep(settings), vec!["provider", "test", "odd", "--yes", "--settings", settings]] {
+        assert_says(&sandbox.muster(&words).exits(64), "names the secret `cloud`");
+    }
+    assert!(!folder.path().join("called").exists());
+}
+
+#[test]
 fn errors_hide_a_credential_also_if_it_is_escaped() {
     let (folder, sandbox) = plugin(&format!("{DESCRIBE}\n. ./list"));
     sandbox.write("auth.yaml", r#"resource: [{ type: odd, auth_data: { password: 'é"hush' } }]"#);

@@ -1,6 +1,7 @@
 //! Loads an existing cluster together with the file that it was created from.
 
 mod missing_providers;
+pub mod provider_settings;
 pub mod read;
 pub mod saved_files;
 pub mod secrets;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
-use muster_doc::SourceMap;
+use muster_cluster::file::provider_settings;
 use muster_pki::Secrets;
 use muster_provider::{Account, CloudLocation, Provider};
 use muster_store::Store;
@@ -78,13 +78,7 @@ impl AccountSearch {
 
     async fn open(&self, context: &Context, cluster: &str) -> Result<Arc<dyn Provider>, Failure> {
         let name = self.provider.as_str();
-        let mut sources = SourceMap::default();
-        let parsed = self.settings.as_ref().map(|text| muster_doc::parse(&mut sources, "--settings", text));
-        let (settings, mut diagnostics) = parsed.unwrap_or_default();
-        diagnostics.extend(context.factory(name)?.check(settings.as_ref()));
-        if diagnostics.iter().any(muster_doc::Diagnostic::is_error) {
-            return Err(Failure::Rejected { sources, diagnostics });
-        }
+        let settings = provider_settings::read(&*context.factory(name)?, self.settings.as_deref())?;
         let cluster = cluster.parse::<ClusterName>().map_err(|error| Failure::usage(error, ""))?;
         context.provider(&cluster, name, settings, &Secrets::default()).await
     }
