@@ -6,9 +6,11 @@ use muster_app::document::{VERSION, Version};
 use muster_app::documents;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
+use muster_cluster::state::backend;
 use muster_console::context::CommandContext;
 use muster_console::output::printer::Tone;
 use muster_provider::{Finding, Verdict};
+use muster_stdx::chain;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -16,8 +18,11 @@ use crate::declaration::{Declaration, Execution, Route, Run, Section};
 
 /// Check this machine: what it supports, what is missing with its effects, and how to fix it
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Changes nothing. Exits with 1 if a provider cannot create machines here.\n\n\
-                        Examples:\n  muster doctor\n  muster doctor --json")]
+#[command(
+    after_help = "Changes nothing. Exits with 1 if a provider cannot create machines here, or if the database of\n\
+                        the state cannot be used.\n\n\
+                        Examples:\n  muster doctor\n  muster doctor --json"
+)]
 pub(crate) struct Args {}
 
 /// What this machine supports.
@@ -51,8 +56,9 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 
 fn run(_: &Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let mut providers = Vec::new();
-    let mut worst = Verdict::Good;
     let mut machine = machine()?;
+    machine.extend(database(context));
+    let mut worst = machine.iter().map(|finding| finding.verdict).max().unwrap_or(Verdict::Good);
     if context.printer.is_text() {
         context.printer.line("this machine");
         for finding in &machine {
@@ -102,6 +108,17 @@ fn machine() -> Result<Vec<Finding>, Failure> {
         ))
     };
     Ok(vec![clock, ssh])
+}
+
+/// `None` if the state is in files.
+fn database(context: &CommandContext) -> Option<Finding> {
+    match backend::examine(&context.paths) {
+        Ok(found) => found.map(|found| Finding::good("database", found)),
+        Err(error) => {
+            let finding = Finding::bad("database", chain(&error), "commands that need the state fail");
+            Some(finding.remedy(error.hint().unwrap_or("try the same URL with `psql`")))
+        }
+    }
 }
 
 fn in_path(program: &str) -> bool {

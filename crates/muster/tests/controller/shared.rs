@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use muster_testkit::storage::{StorageServer, with_keys};
 use muster_testkit::{Certificate, Output, PATIENCE, Postgres, Running, Sandbox, guide, require_nodes, wait_for};
 use nix::sys::signal::Signal;
 use serde_json::Value;
@@ -117,6 +118,26 @@ fn the_server_is_verified_and_wrong_settings_are_named() {
     run(&sandbox, "operator add bob").success();
     assert_fails(&run(&own, &format!("state move {}", postgres.url())), "holds a state already");
     guide::shell(&own, "MUSTER_STORE=sqlite muster operator rm ada").wait().success();
+}
+
+#[test]
+fn doctor_checks_the_database_without_creating_a_state() {
+    let mut postgres = Postgres::start();
+    let sandbox = postgres.configure(new_sandbox());
+    let finding = |settings: &str| {
+        let found = guide::shell(&sandbox, &format!("{settings} muster doctor --json")).wait();
+        let last = found.json()["machine"].as_array().unwrap().last().unwrap().clone();
+        assert_eq!(last["topic"], "database");
+        assert!(last["verdict"] == "good" || found.code == 1, "{found}");
+        format!("{} {}", last["verdict"], last["found"])
+    };
+    assert!(finding("").contains("no state yet") && !postgres.dump().contains("CREATE TABLE"));
+    run(&sandbox, "operator add ada").success();
+    assert_eq!(finding(""), format!("\"good\" \"{}\"", postgres.url().replace("muster@", "")));
+    assert!(finding("umask 077; seq 40 > other.key; MUSTER_STORE_KEY_FILE=other.key").contains("another key"));
+    postgres.stop();
+    assert!(finding("").contains("is unavailable"));
+    postgres.start_again();
 }
 
 /// An active controller, a standby, and a worker on a third machine with a task that runs until `finish`.
@@ -322,6 +343,29 @@ fn a_scheduled_backup_of_the_files_is_restored_into_a_database() {
 fn a_scheduled_backup_of_a_database_is_restored_into_files() {
     let postgres = Postgres::start();
     back_up_and_restore(&postgres.configure(new_sandbox()), &new_sandbox());
+}
+
+#[test]
+fn scheduled_backups_are_written_to_s3_and_old_ones_are_removed() {
+    let (server, sandbox) = (StorageServer::s3(), with_keys(new_sandbox()));
+    let url = server.s3_url("lab/backups");
+    guide::shell(&sandbox, &format!("umask 077; seq 40 > key; muster data mkdir {}", server.s3_url("lab")))
+        .wait()
+        .success();
+    run(&sandbox, "operator add ada").success();
+    let options = format!("--backup-to {url} --backup-key-file key --backup-every 1s --backup-keep 1");
+    let serving = Serving::start(&sandbox, &options.split(' ').collect::<Vec<_>>());
+    let backups = || {
+        let listed = run(&sandbox, &format!("data ls {url}")).stdout;
+        listed.split_whitespace().filter(|word| word.ends_with(".muster-backup")).map(str::to_owned).collect::<Vec<_>>()
+    };
+    let first = wait_for("a backup", PATIENCE, || backups().pop());
+    wait_for("its removal", PATIENCE, || (!backups().contains(&first)).then_some(()));
+    serving.end().success();
+    let (other, last) = (with_keys(new_sandbox()), backups().pop().unwrap());
+    run(&other, &format!("copy {url}/{last} saved")).success();
+    run(&other, &format!("state restore saved --key-file {}", utf8(&sandbox.work().join("key")))).success();
+    assert!(run(&other, "operator ls").success().stdout.contains("ada"));
 }
 
 #[test]

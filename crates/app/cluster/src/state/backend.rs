@@ -131,19 +131,49 @@ pub(super) fn switch_to(paths: &Paths, shared: Option<(Configured, Server)>) {
 }
 
 fn choose(paths: &Paths) -> Result<Option<(Configured, Server)>, StoreError> {
-    let Some(configured) = Configured::read()? else {
-        return Marker::read(paths)?.map_or(Ok(None), |Marker { location, .. }| {
-            let message = format!("the state of {} is in {location}", paths.state.display());
-            Err(unusable(message, format!("set {STORE} to the URL of that database, and {STORE_KEY_FILE}")))
-        });
-    };
+    let Some(configured) = configured_for(paths)? else { return Ok(None) };
     let server = join(paths, &configured)?;
     server.require_present()?;
     Ok(Some((configured, server)))
 }
 
+/// Checks what `server` would, but changes nothing. Describes the database, if one is configured.
+pub fn examine(paths: &Paths) -> Result<Option<String>, StoreError> {
+    let Some(configured) = configured_for(paths)? else { return Ok(None) };
+    let (marker, settings) = (marker_for_joining(paths)?, configured.settings()?);
+    let location = settings.location();
+    let server = Server::existing(settings, &Key::read(&configured.key_file)?)?;
+    marker.map_or(Ok(()), |marker| marker.require(server.as_ref().map(Server::id), &location, paths))?;
+    server.as_ref().map(Server::require_present).transpose()?;
+    Ok(Some(if server.is_some() { location } else { format!("{location}, which has no state yet") }))
+}
+
+/// Fails if the folder belongs to a database, but none is configured.
+fn configured_for(paths: &Paths) -> Result<Option<Configured>, StoreError> {
+    if let Some(configured) = Configured::read()? {
+        return Ok(Some(configured));
+    }
+    Marker::read(paths)?.map_or(Ok(None), |Marker { location, .. }| {
+        let message = format!("the state of {} is in {location}", paths.state.display());
+        Err(unusable(message, format!("set {STORE} to the URL of that database, and {STORE_KEY_FILE}")))
+    })
+}
+
 /// Connects, and makes sure that the folder belongs to that state.
 pub(super) fn join(paths: &Paths, configured: &Configured) -> Result<Server, StoreError> {
+    let marker = marker_for_joining(paths)?;
+    let server = configured.connect()?;
+    if let Some(marker) = marker {
+        marker.require(Some(server.id()), &server.location(), paths)?;
+    } else {
+        server.require_present()?;
+        Marker::write(paths, &server).map_err(on_disk)?;
+    }
+    Ok(server)
+}
+
+/// Fails if the folder has a state of its own.
+fn marker_for_joining(paths: &Paths) -> Result<Option<Marker>, StoreError> {
     let marker = Marker::read(paths)?;
     if marker.is_none() && has_own_state(paths)? {
         let message = format!("a database is configured, but {} has a state of its own", paths.state.display());
@@ -152,24 +182,7 @@ pub(super) fn join(paths: &Paths, configured: &Configured) -> Result<Server, Sto
         );
         return Err(unusable(message, hint));
     }
-    let server = configured.connect()?;
-    match marker {
-        None => {
-            server.require_present()?;
-            Marker::write(paths, &server).map_err(on_disk)?;
-        }
-        Some(Marker { id, location }) if id != server.id() => {
-            let message =
-                format!("{} holds another state than the one that this folder had in {location}", server.location());
-            let hint = format!(
-                "correct the URL; if that state is lost, delete {}, and run `muster state restore BACKUP`",
-                paths.state.join(MARKER).display()
-            );
-            return Err(unusable(message, hint));
-        }
-        Some(_) => {}
-    }
-    Ok(server)
+    Ok(marker)
 }
 
 fn has_own_state(paths: &Paths) -> Result<bool, StoreError> {
@@ -205,10 +218,14 @@ impl Configured {
     }
 
     pub(super) fn connect(&self) -> Result<Server, StoreError> {
+        Ok(Server::open(self.settings()?, &Key::read(&self.key_file)?)?)
+    }
+
+    fn settings(&self) -> Result<Settings, Error> {
         let variables = libpq_variables();
         let variable =
             |name: &str| if name == "HOME" { std::env::var(name).ok() } else { variables.get(name).cloned() };
-        Ok(Server::open(Settings::new(self.url.expose(), &variable)?, &Key::read(&self.key_file)?)?)
+        Settings::new(self.url.expose(), &variable)
     }
 
     /// Returns the file.
@@ -236,6 +253,19 @@ impl Configured {
 impl Marker {
     pub(super) fn read(paths: &Paths) -> Result<Option<Self>, StoreError> {
         read_json(&paths.state.join(MARKER))
+    }
+
+    /// Fails unless the database at `location` holds the folder's state.
+    fn require(&self, id: Option<&str>, location: &str, paths: &Paths) -> Result<(), StoreError> {
+        if id == Some(&self.id) {
+            return Ok(());
+        }
+        let message = format!("{location} holds another state than the one that this folder had in {}", self.location);
+        let hint = format!(
+            "correct the URL; if that state is lost, delete {}, and run `muster state restore BACKUP`",
+            paths.state.join(MARKER).display()
+        );
+        Err(unusable(message, hint))
     }
 
     pub(super) fn write(paths: &Paths, server: &Server) -> io::Result<()> {

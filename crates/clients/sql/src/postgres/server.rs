@@ -15,6 +15,8 @@ use super::settings::Settings;
 use crate::{Connection, Error, Key, Lock, Schema, params};
 
 const MIGRATIONS: &[&str] = &[include_str!("../../schema/postgres-1.sql")];
+/// Unlike `to_regclass`, a query of the catalog sees what another process has created while this one waited for the lock.
+const HAS_STATE: &str = "EXISTS (SELECT 1 FROM pg_tables WHERE schemaname = 'muster' AND tablename = 'named_lease')";
 const LISTENER_PAUSE: Duration = Duration::from_secs(1);
 
 /// Cheap to clone.
@@ -44,20 +46,34 @@ pub struct Moves {
 impl Server {
     /// Connects, and creates an empty state with this key if the database has none.
     pub fn open(settings: Settings, key: &Key) -> Result<Self, Error> {
-        let pool = Pool::open(Arc::new(settings))?;
-        let with_id = |id: String| {
-            let shared = Shared { key: key.clone(), id, migrated: Mutex::default(), control: Mutex::default() };
-            Self { shared: Arc::new(shared), pool: Arc::clone(&pool) }
-        };
-        let client = Client::new(with_id(String::new()), Lock::Leases);
-        let location = pool.settings.location();
+        let server = Self::new(Pool::open(Arc::new(settings))?, key, String::new());
+        let client = Client::new(server.clone(), Lock::Leases);
         create_if_missing(&client)?;
-        migrate(&client, Lock::Leases, MIGRATIONS, &location)?;
+        migrate(&client, Lock::Leases, MIGRATIONS, &server.location())?;
+        server.identified(&client)
+    }
+
+    /// Connects, and changes nothing. `None` if the database has no state.
+    pub fn existing(settings: Settings, key: &Key) -> Result<Option<Self>, Error> {
+        let server = Self::new(Pool::open(Arc::new(settings))?, key, String::new());
+        let client = Client::new(server.clone(), Lock::Leases);
+        holds(&client, HAS_STATE)?.then(|| server.identified(&client)).transpose()
+    }
+
+    fn new(pool: Arc<Pool>, key: &Key, id: String) -> Self {
+        let shared = Shared { key: key.clone(), id, migrated: Mutex::default(), control: Mutex::default() };
+        Self { shared: Arc::new(shared), pool }
+    }
+
+    /// Reads the id of the state, and checks the key.
+    fn identified(&self, client: &Client) -> Result<Self, Error> {
         match client.run("SELECT id, key_check FROM store", &[], false) {
-            Ok(answer) => Ok(with_id(answer.rows.first().ok_or(Error::NoRow)?.get(0)?)),
+            Ok(answer) => {
+                Ok(Self::new(Arc::clone(&self.pool), self.key(), answer.rows.first().ok_or(Error::NoRow)?.get(0)?))
+            }
             Err(Error::Undecryptable) => {
                 let hint = "set MUSTER_STORE_KEY_FILE to a copy of the key with which it was created";
-                Err(Error::unusable(format!("the state in {location} is encrypted with another key"), hint))
+                Err(Error::unusable(format!("the state in {} is encrypted with another key", self.location()), hint))
             }
             Err(error) => Err(error),
         }
@@ -177,13 +193,11 @@ fn holds(client: &Client, condition: &str) -> Result<bool, Error> {
 
 /// Tables of others in the schema make it fail, and are left as they are.
 fn create_if_missing(client: &Client) -> Result<(), Error> {
-    // Unlike `to_regclass`, a query of the catalog sees what another process has created while this one waited for the lock.
-    let exists = "EXISTS (SELECT 1 FROM pg_tables WHERE schemaname = 'muster' AND tablename = 'named_lease')";
-    if holds(client, exists)? {
+    if holds(client, HAS_STATE)? {
         return Ok(());
     }
     client.begin_exclusive()?;
-    if !holds(client, exists)? {
+    if !holds(client, HAS_STATE)? {
         // An administrator may have created it for a role that cannot.
         if !holds(client, "EXISTS (SELECT 1 FROM pg_namespace WHERE nspname = 'muster')")? {
             client.script("CREATE SCHEMA muster")?;
