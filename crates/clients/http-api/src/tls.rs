@@ -7,7 +7,10 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
 use rustls::crypto::{CryptoProvider, aws_lc_rs, verify_tls12_signature, verify_tls13_signature};
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{
+    CertificateError, ClientConfig, DigitallySignedStruct, Error, InconsistentKeys, RootCertStore, SignatureScheme,
+};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 
@@ -79,7 +82,15 @@ fn make(trust: &Trust, certificate: Option<&ClientCertificate>) -> Result<Client
     };
     let Some(ClientCertificate { certificate, key }) = certificate else { return Ok(builder.with_no_client_auth()) };
     let private_key = PrivateKeyDer::from_pem_file(key).map_err(|source| unusable(key, source))?;
-    builder.with_client_auth_cert(certificates(certificate)?, private_key).map_err(failed)
+    let own = CertifiedKey::new(
+        certificates(certificate)?,
+        provider.key_provider.load_private_key(private_key).map_err(failed)?,
+    );
+    // rustls cannot read certificates of version 1, which OpenSSL 3.0 writes by default. The server decides about them.
+    if let Err(mismatch @ Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) = own.keys_match() {
+        return Err(failed(mismatch));
+    }
+    Ok(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own))))
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, HttpError> {

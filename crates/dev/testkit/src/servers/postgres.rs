@@ -56,6 +56,15 @@ impl Postgres {
         server
     }
 
+    /// Restarts a server with TLS, so that roles log in with certificates of this CA instead of passwords.
+    pub fn require_client_certificates(&mut self, authority: &Path) {
+        let rules = "local all all trust\nhostssl all all all cert\n";
+        fs_err::write(self.folder.path().join("data/pg_hba.conf"), rules).expect(WRITABLE);
+        fs_err::copy(authority, self.folder.path().join("data/clients.crt")).expect(WRITABLE);
+        self.options.push("--ssl_ca_file=clients.crt".to_owned());
+        self.start_again();
+    }
+
     pub fn port(&self) -> u16 {
         self.port
     }
