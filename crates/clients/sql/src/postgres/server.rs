@@ -17,6 +17,8 @@ use crate::{Connection, Error, Key, Lock, Schema, params};
 const MIGRATIONS: &[&str] = &[include_str!("../../schema/postgres-1.sql")];
 /// Unlike `to_regclass`, a query of the catalog sees what another process has created while this one waited for the lock.
 const HAS_STATE: &str = "EXISTS (SELECT 1 FROM pg_tables WHERE schemaname = 'muster' AND tablename = 'named_lease')";
+const MAY_CREATE: &str = "coalesce((SELECT has_schema_privilege(oid, 'CREATE') FROM pg_namespace WHERE nspname = 'muster'), \
+                          has_database_privilege(current_database(), 'CREATE'))";
 const LISTENER_PAUSE: Duration = Duration::from_secs(1);
 
 /// Cheap to clone.
@@ -53,11 +55,18 @@ impl Server {
         server.identified(&client)
     }
 
-    /// Connects, and changes nothing. `None` if the database has no state.
+    /// Connects, and changes nothing. `None` if the database has no state, but `open` could create one.
     pub fn existing(settings: Settings, key: &Key) -> Result<Option<Self>, Error> {
         let server = Self::new(Pool::open(Arc::new(settings))?, key, String::new());
         let client = Client::new(server.clone(), Lock::Leases);
-        holds(&client, HAS_STATE)?.then(|| server.identified(&client)).transpose()
+        if holds(&client, HAS_STATE)? {
+            return server.identified(&client).map(Some);
+        }
+        if !holds(&client, MAY_CREATE)? {
+            let message = format!("the role may not create tables in {}", server.location());
+            return Err(Error::unusable(message, "make it the owner of the database, or of a schema `muster` in it"));
+        }
+        Ok(None)
     }
 
     fn new(pool: Arc<Pool>, key: &Key, id: String) -> Self {
