@@ -16,6 +16,11 @@ impl SshProvider {
     pub(crate) async fn acquire(&self, record: &mut Record, user_data: &str) -> Result<(), ProviderError> {
         let (id, on_disk) = (record.id(), on_disk("create"));
         let session = self.logins.root(&record.target).await.map_err(|error| error.for_provider("create"))?;
+        let unrelated = Box::pin(self.unrelated_host(&session, record)).await;
+        if let Some(message) = unrelated.map_err(|refusal| refusal.for_provider("create", &record.target))? {
+            let hint = "correct the name; if the host was exchanged, take it out of the file for one `muster up`";
+            return Err(ProviderError::permanent("create", message).hint(hint));
+        }
         let mut others = self.records.all().map_err(&on_disk)?;
         others.retain(|other| other.token != record.token);
         let earlier = |role| others.iter().find(|other| other.role == role && other.is_at(&record.target));
