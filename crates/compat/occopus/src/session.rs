@@ -8,6 +8,7 @@ use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
 use muster_cluster::open::{EngineOptions, Opened, Ready};
+use muster_cluster::state::{outdated, rollback};
 use muster_doc::codes;
 use muster_engine::compile::{self, Compiled, Source, node_id};
 use muster_engine::{Engine, EngineError, Exit, Outcome};
@@ -111,8 +112,27 @@ impl Session {
         compiled: &Compiled,
         token: CancellationToken,
     ) -> Result<Outcome, Failure> {
+        rollback::check(&*self.context.store()?, &self.context).await?;
+        let pki = self.context.pki(&compiled.spec.name.value);
+        let is_outdated = outdated::is_set(&pki)?;
+        let refusal = |option: &str| {
+            let message = format!("the nodes of {id} may have been changed after this state was copied");
+            Failure::new(
+                message,
+                format!("apply its current files: `occopus-build INFRA -i {id}{option}`"),
+                ExitStatus::FAILED,
+            )
+        };
+        if is_outdated && order.new.is_none() {
+            return Err(refusal(""));
+        }
         let due = scaling::settle(self, id, engine, compiled).await?;
         let plan = engine.plan(compiled).await?;
+        if is_outdated && plan.is_destructive() && !order.replace {
+            self.voice.info(plan.to_string().trim_end());
+            return Err(refusal(" --replace"));
+        }
+        outdated::clear(&pki)?;
         if !order.repeated {
             self.report_spared(id, &plan);
         }

@@ -121,6 +121,21 @@ fn the_server_is_verified_and_wrong_settings_are_named() {
 }
 
 #[test]
+fn a_client_logs_in_with_a_certificate_without_extensions() {
+    let certificate = Certificate::new();
+    let mut postgres = Postgres::start_at("127.0.0.1", Some(&certificate));
+    let sandbox = postgres.configure(new_sandbox());
+    // OpenSSL 3.0 writes version 1 of X.509.
+    let script = "set -e; umask 077; new='-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes'
+        openssl req -x509 $new -subj /CN=clients -keyout ca.key -out ca.crt
+        openssl req $new -subj /CN=muster -keyout own.key | openssl x509 -req -CA ca.crt -CAkey ca.key -out own.crt";
+    guide::shell(&sandbox, script).wait().success();
+    postgres.require_client_certificates(&sandbox.work().join("ca.crt"));
+    assert_fails(&run(&sandbox, "operator ls"), "certificate");
+    guide::shell(&sandbox, "PGSSLCERT=$PWD/own.crt PGSSLKEY=$PWD/own.key muster operator add ada").wait().success();
+}
+
+#[test]
 fn doctor_checks_the_database_without_creating_a_state() {
     let mut postgres = Postgres::start();
     let sandbox = postgres.configure(new_sandbox());
@@ -132,6 +147,11 @@ fn doctor_checks_the_database_without_creating_a_state() {
         format!("{} {}", last["verdict"], last["found"])
     };
     assert!(finding("").contains("no state yet") && !postgres.dump().contains("CREATE TABLE"));
+    let foreign = format!(
+        "MUSTER_STORE={}",
+        postgres.url().replace(&format!("{}/muster", postgres.port()), &format!("{}/postgres", postgres.port()))
+    );
+    assert!(finding(&format!("PGPASSWORD={} {foreign}", Postgres::PASSWORD)).contains("may not create"));
     run(&sandbox, "operator add ada").success();
     assert_eq!(finding(""), format!("\"good\" \"{}\"", postgres.url().replace("muster@", "")));
     assert!(finding("umask 077; seq 40 > other.key; MUSTER_STORE_KEY_FILE=other.key").contains("another key"));
@@ -233,6 +253,11 @@ fn after_a_restore_of_the_database_nothing_is_removed_until_the_owner_confirms()
         conditions.filter(|found| found["state"] == "warning").map(|found| found["kind"].clone()).collect::<Vec<_>>()
     };
     let is_noticed = || {
+        for command in ["scale demo web=1 --yes", "node replace web-1 --yes", "node rm web-1 --yes"] {
+            assert_fails(&run(&sandbox, command), "may have been changed");
+        }
+        assert_ne!(run(&sandbox, "up --saved -c demo").code, 0);
+        run(&sandbox, "start demo --file cluster.yaml").success();
         assert_eq!(kinds(), ["expiry", "file"]);
         run(&sandbox, "up --yes").success();
         run(&sandbox, "extend demo 9h").success();

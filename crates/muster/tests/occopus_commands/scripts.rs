@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use muster_testkit::{Running, Sandbox, Traces, require_nodes};
+use muster_testkit::{Postgres, Running, Sandbox, Traces, require_nodes};
 
 const INFRA: &str = "infra_name: commands
 user_id: somebody
@@ -73,4 +73,29 @@ fn the_commands_do_what_the_tutorials_ask_of_them() {
 #[test]
 fn the_rest_service_does_what_its_manual_says_and_micado_asks() {
     run("rest.py");
+}
+
+#[test]
+fn a_restored_database_removes_no_newer_node_unasked() {
+    require_nodes();
+    let postgres = Postgres::start();
+    let sandbox = postgres.configure(crate::new_sandbox()).with_variable("MUSTER_OCCOPUS_PROVIDER", "local".to_owned());
+    let occopus = |line: &str| sandbox.muster(&["occopus"].into_iter().chain(line.split(' ')).collect::<Vec<_>>());
+    sandbox.write("old.yaml", &INFRA.replace("min: 2, max: 4", "min: 1, max: 1"));
+    sandbox.write("infra.yaml", INFRA);
+    sandbox.write("nodes/node_definitions.yaml", DEFINITIONS);
+    sandbox.write("nodes/cloud_init.yaml", CLOUD_INIT);
+    occopus("import nodes/node_definitions.yaml").success();
+    occopus("build old.yaml -i lab").success();
+    let dump = postgres.dump();
+    occopus("build infra.yaml -i lab").success();
+    postgres.load(&dump);
+    for (line, hint) in [("maintain -i lab", "INFRA -i lab`"), ("build old.yaml -i lab", "INFRA -i lab --replace`")] {
+        let refused = occopus(line).exits(1);
+        assert!(refused.to_string().contains(hint), "{refused}");
+    }
+    let built = occopus("build infra.yaml -i lab").success();
+    assert!(!built.stdout.contains("Creating node"), "{built}");
+    occopus("maintain -i lab").success();
+    occopus("destroy -i lab").success();
 }

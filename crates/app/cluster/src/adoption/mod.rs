@@ -107,7 +107,7 @@ pub async fn with_file(compiled: &mut Compiled, new_secrets: bool, context: &Con
         let left =
             Unrecovered { is_under_way: false, secrets: if new_secrets { BTreeSet::new() } else { lost_secrets } };
         left.write(&context.pki(&opened.name))?;
-        outdated::set(&context.pki(&opened.name), None)?;
+        outdated::clear(&context.pki(&opened.name))?;
         Ok(Adoption { adopted, has_new_keys, lost_secrets: left.secrets })
     };
     let result = Box::pin(work).await;

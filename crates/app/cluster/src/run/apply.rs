@@ -95,10 +95,12 @@ pub async fn apply(mut request: ApplyRequest, cluster: &ClusterFile, context: &C
     request.policy.allow_destroy = options.named_losses(cluster).await?;
     let asked = NamedNodes::of(&request);
     let interrupt = reporter.resumable(&request.again)?;
+    let only_starts = request.policy.spare;
     let engine_options = EngineOptions { parallel: options.parallel, policy: request.policy, drain: options.drain };
     let Ready { engine, events } = opened.engine(request.command, engine_options)?;
     // Held from planning until the end, so that nothing changes in between.
     lease::take(&engine, &opened.name, context).await?;
+    outdated::check_run(request.extent, only_starts, &context.pki(&opened.name), context)?;
     scale(&engine, compiled, &request.scale, request.victims).await?;
     let hosts = opened.hosts(context);
     hosts.iter().try_for_each(|hosts| hosts.begin(compiled))?;
@@ -128,12 +130,7 @@ pub async fn apply(mut request: ApplyRequest, cluster: &ClusterFile, context: &C
         reporter.notice("Nothing was changed.");
         return Ok(ExitStatus::FAILED);
     }
-    secrets::store_changed(compiled, context)?;
-    saved_files::keep(compiled, context)?;
-    if request.extent != Extent::Nodes {
-        outdated::set(&context.pki(&opened.name), None)?;
-        schedules::store(compiled, context)?;
-    }
+    store_approved(compiled, request.extent, context)?;
     let handover = services::handover(&engine, cluster, services.as_ref(), context);
     let moving = Box::pin(services::before_first_round(&engine, compiled, (&plan, &handover.last.nodes), context));
     interrupt.token.run_until_cancelled(moving).await.transpose()?;
@@ -161,6 +158,19 @@ pub async fn apply(mut request: ApplyRequest, cluster: &ClusterFile, context: &C
     let is_partly = outcome.exit == Exit::Done && !(are_running && are_installed);
     let status = if is_partly { ExitStatus::PARTLY } else { ExitStatus(outcome.exit.code()) };
     Ok(interrupt.status().filter(|_| status != ExitStatus::DONE).unwrap_or(status))
+}
+
+/// Stores the parts of the file that the engine does not.
+fn store_approved(compiled: &Compiled, extent: Extent, context: &Context) -> Result<(), Failure> {
+    secrets::store_changed(compiled, context)?;
+    saved_files::keep(compiled, context)?;
+    if extent == Extent::Everything {
+        outdated::clear(&context.pki(&compiled.spec.name.value))?;
+    }
+    if extent != Extent::Nodes {
+        schedules::store(compiled, context)?;
+    }
+    Ok(())
 }
 
 fn changed_since_review() -> Failure {

@@ -31,9 +31,6 @@ pub async fn plan(
     context: &Context,
 ) -> Result<Planned, Failure> {
     let ClusterFile { compiled, opened } = cluster;
-    if extent == Extent::Nodes {
-        outdated::refuse_if_certain(&context.pki(&opened.name), context)?;
-    }
     let record = opened.store.cluster(&opened.name).await?.filter(|_| extent != Extent::Nodes);
     let applied = record.as_ref().and_then(|record| saved_files::compile(record, context).ok());
     // Commit 9ac127e did not record `--expires`. An end that neither file has asked for comes from that option, and stays.

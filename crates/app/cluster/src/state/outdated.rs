@@ -1,9 +1,10 @@
-//! Marks a cluster whose nodes may have a newer configuration than a restored state. The controller leaves it alone
-//! until a plan has been approved.
+//! Marks a cluster whose nodes may have a newer configuration than a restored state. It is left alone until the user
+//! has applied its current file.
 
 use muster_api::{Condition, HealthState};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
+use muster_engine::Extent;
 use muster_store::Documents;
 use muster_types::ResourceKind;
 use serde::{Deserialize, Serialize};
@@ -12,7 +13,8 @@ use crate::context::Context;
 
 /// Next to the keys.
 const NAME: &str = "outdated";
-const CAUSE: &str = "the nodes may have been changed after this state was copied, so none is repaired automatically";
+const CAUSE: &str =
+    "the nodes may have been changed after this state was copied, so none is repaired, scaled or replaced";
 const REMEDY: &str = "review `muster plan` with the current cluster file, then run `muster up`";
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,9 +42,18 @@ pub(crate) fn warn(pki: &Documents, context: &Context) -> Result<(), Failure> {
     Ok(())
 }
 
-/// For `start`, which has to work for a stopped cluster, whose nodes cannot be asked.
-pub(crate) fn refuse_if_certain(pki: &Documents, context: &Context) -> Result<(), Failure> {
-    if pki.json(NAME)? == Some(Outdated::Certainly) { refuse(pki) } else { warn(pki, context) }
+/// Called when the user has applied the current file.
+pub fn clear(pki: &Documents) -> Result<(), Failure> {
+    set(pki, None)
+}
+
+/// Only `up` may change the cluster. `start` has to work for a stopped one, whose nodes cannot be asked.
+pub(crate) fn check_run(extent: Extent, only_starts: bool, pki: &Documents, context: &Context) -> Result<(), Failure> {
+    match extent {
+        Extent::Everything => Ok(()),
+        _ if only_starts && pki.json(NAME)? != Some(Outdated::Certainly) => warn(pki, context),
+        _ => refuse(pki),
+    }
 }
 
 pub fn is_set(pki: &Documents) -> Result<bool, Failure> {
