@@ -107,14 +107,19 @@ impl Lab<'_> {
     /// Ends a machine, and returns as soon as a controller has ordered its replacement.
     fn provoke_a_repair(&self, node: usize) {
         let (id, cloud) = (self.user.instance(&format!("web-{node}")).id, &self.user.cloud);
-        let before = cloud.model().calls["RunInstances"];
+        let before = self.machines();
         cloud.model().change("TerminateInstances", &id).unwrap();
-        self.wait_for_a_machine(before);
+        self.wait_for_a_machine(&before);
     }
 
-    fn wait_for_a_machine(&self, calls_before: usize) {
+    fn machines(&self) -> BTreeSet<String> {
+        self.user.cloud.model().instances().map(|found| found.id.clone()).collect()
+    }
+
+    /// Calls would not show it: plans make dry runs.
+    fn wait_for_a_machine(&self, before: &BTreeSet<String>) {
         let deadline = Instant::now() + PATIENCE;
-        while self.user.cloud.model().calls["RunInstances"] == calls_before {
+        while self.machines().is_subset(before) {
             assert!(Instant::now() < deadline, "no machine was ordered: {}", self.user.muster("audit"));
             std::thread::sleep(Duration::from_millis(2));
         }
@@ -295,11 +300,11 @@ fn another_controller_continues_the_operations_that_can_be_repeated() {
         runtime.block_on(client.start(&up, &options, "reviewed")).unwrap()
     };
     for (fault, count) in [(Fault::Kill, 3), (Fault::Partition, 5), (Fault::Kill, 7)] {
-        let (active, calls) = (lab.active(|_, all| all == 3), user.cloud.model().calls["RunInstances"]);
+        let (active, before) = (lab.active(|_, all| all == 3), lab.machines());
         let sleep = Exec::new("demo".parse().unwrap(), "web-1", &["sleep", "600"]);
         let exec = runtime.block_on(client.start(&sleep, &plain, &format!("exec-{count}"))).unwrap();
         let started = if count < 7 { scale(count) } else { apply_reviewed(count) };
-        lab.wait_for_a_machine(calls);
+        lab.wait_for_a_machine(&before);
         match fault {
             Fault::Kill => lab.sites[active].kill(),
             _ => user.cloud.machines().set_site_connected(active, false),
