@@ -43,5 +43,21 @@ test:
       for server in $(cat /etc/memcached-servers); do
         printf 'set key 0 0 5\r\nvalue\r\nget key\r\nquit\r\n' | curl -sS -m 5 telnet://$server | grep ^value
       done
+  work_start:
+    on: app-1
+    command: printf 'set session 0 0 4\r\nopen\r\nquit\r\n' | curl -sS -m 5 telnet://$(head -n 1 /etc/memcached-servers) | grep STORED
+  work_verify:
+    on: app-1
+    command: printf 'get session\r\nquit\r\n' | curl -sS -m 5 telnet://$(head -n 1 /etc/memcached-servers) | grep ^open
+  edits:
+    - vars: { port: 11311, memory_mb: 32 }
+      interrupts: true # a restart empties the cache
+      verify:
+        on: app-1
+        command: printf 'stats settings\r\nquit\r\n' | curl -sS -m 5 telnet://cache-1:11311 | grep 'maxbytes 33554432'
+      undone:
+        on: app-1
+        command: printf 'stats settings\r\nquit\r\n' | curl -sS -m 5 telnet://cache-1:11211 | grep 'maxbytes 67108864'
+    - { name: privileged-port, vars: { port: 80 }, refused: "1024" }
   foreign_write: { on: cache-1, command: "printf 'set visits 0 0 1\\r\\n7\\r\\nquit\\r\\n' | curl -sS telnet://127.0.0.1:11211 | grep STORED" }
   foreign_verify: { on: cache-1, command: "printf 'get visits\\r\\nquit\\r\\n' | curl -sS telnet://127.0.0.1:11211 | grep ^7" }

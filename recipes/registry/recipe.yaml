@@ -96,9 +96,34 @@ test:
       tar -C /etc -cf /tmp/layer.tar os-release
       skopeo copy tarball:/tmp/layer.tar docker://registry-1:5000/kept:1
   verify:
-    - { on: "@client", command: "skopeo copy docker://registry-1:5000/kept:1 dir:/tmp/pulled" }
-    - { on: client-1, command: "skopeo inspect --no-creds docker://registry-1:5000/kept:1 2>&1 | grep -i 'authentication required'" }
-  load: { on: client-1, command: "skopeo inspect docker://registry-1:5000/kept:1" }
+    on: "@client"
+    command: |
+      registry=$(cut -d '"' -f 4 /root/.docker/config.json)
+      skopeo copy docker://$registry/kept:1 dir:/tmp/pulled
+      skopeo inspect --no-creds docker://$registry/kept:1 2>&1 | grep -i 'authentication required'
+  load:
+    on: client-1
+    command: skopeo inspect docker://$(cut -d '"' -f 4 /root/.docker/config.json)/kept:1
+  edits:
+    - vars: { cleanup: "Sun 03:00" }
+      verify: { on: registry-1, command: systemctl is-active registry-cleanup.timer }
+    - vars: { port: 5001, user: builder, allow_delete: false }
+      interrupts: true # the registry restarts
+      verify:
+        on: client-1
+        command: |
+          password=$(cut -d '"' -f 8 /root/.docker/config.json | base64 -d | cut -d : -f 2)
+          skopeo inspect --creds builder:$password docker://registry-1:5001/kept:1
+          skopeo inspect --creds cluster:$password docker://registry-1:5001/kept:1 2>&1 | grep -i 'authentication required'
+          skopeo copy tarball:/tmp/layer.tar docker://registry-1:5001/spare:1
+          skopeo delete docker://registry-1:5001/spare:1 2>&1 | grep -i unsupported
+      undone:
+        on: client-1
+        command: |
+          password=$(cut -d '"' -f 8 /root/.docker/config.json | base64 -d | cut -d : -f 2)
+          skopeo inspect --creds builder:$password docker://registry-1:5000/kept:1 2>&1 | grep -i 'authentication required'
+          skopeo delete docker://registry-1:5000/spare:1
+  removed: { on: registry-1, command: test -d /var/lib/docker-registry/docker/registry/v2/repositories/kept }
   loses_data: [registry]
   foreign_write:
     - on: registry-1

@@ -6,6 +6,8 @@
 mod administration;
 #[path = "recipes/catalogue.rs"]
 mod catalogue;
+#[path = "recipes/changes.rs"]
+mod changes;
 #[path = "recipes/data.rs"]
 mod data;
 #[path = "recipes/inventories.rs"]

@@ -3,7 +3,12 @@
 //! Every step is a command that a user would type, in a process of its own, so that it can be killed and repeated by hand.
 
 mod cas;
+mod change_scenarios;
+mod cluster_edits;
 mod data_scenarios;
+mod finding;
+mod recipe_folder;
+mod snapshot;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -20,6 +25,7 @@ use muster_cluster::context::Context;
 use muster_cluster::file::read::ReadOptions;
 use muster_doc::{Tree, emit};
 use muster_engine::compile::{DeclaredData, DesiredNode};
+use muster_recipe::Recipe;
 use muster_spec::{DEFAULT_PROVIDER, GroupSpec};
 use muster_store::NodeRecord;
 use muster_sys::process::{is_alive, start_ticks};
@@ -29,7 +35,9 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};
 
 use super::test_plan::{Probe, TestPlan};
-use super::{RECIPES, usable};
+use super::usable;
+use change_scenarios::Changes;
+pub use finding::{Code, Finding};
 
 const PAUSE: Duration = Duration::from_millis(500);
 
@@ -37,7 +45,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 const LINES_MAX: usize = 30;
 
 /// In the order in which they run.
-const SCENARIOS: [Scenario; 8] = [
+const SCENARIOS: [Scenario; 11] = [
     Scenario::Create,
     Scenario::Scale,
     Scenario::Crash,
@@ -46,13 +54,18 @@ const SCENARIOS: [Scenario; 8] = [
     Scenario::Interrupt,
     Scenario::Stopped,
     Scenario::Foreign,
+    Scenario::Edit,
+    Scenario::Remove,
+    Scenario::Upgrade,
 ];
 
 pub struct RecipeTest {
     /// The recipe.
     pub name: String,
-    /// Empty: all scenarios.
+    /// Empty: all scenarios but those that run only on request.
     pub only: Vec<Scenario>,
+    /// The folder with an earlier version of the recipe; it selects the scenario `upgrade`.
+    pub from: Option<PathBuf>,
     /// The image of all groups.
     pub image: Option<String>,
     /// Leave the cluster running.
@@ -78,6 +91,12 @@ pub enum Scenario {
     Stopped,
     /// Apply the recipe to nodes that have its software with other data, which must be refused
     Foreign,
+    /// Set the values of `edits` and take them back, with work running; only on request
+    Edit,
+    /// Take the recipe off its groups, and put it back; only on request
+    Remove,
+    /// Apply the recipe to a cluster that runs the earlier version of `--from`
+    Upgrade,
 }
 
 /// The result of the test of a recipe.
@@ -87,7 +106,7 @@ pub struct RecipeTestResult {
     pub recipe: String,
     pub cluster: String,
     pub passed: bool,
-    /// Up to the first one that failed.
+    /// Up to the first one that failed; a failure of `edit` or `remove` does not end the test.
     pub scenarios: Vec<ScenarioResult>,
     #[serde(skip)]
     pub status: ExitStatus,
@@ -99,8 +118,10 @@ impl Document for RecipeTestResult {}
 pub struct ScenarioResult {
     pub scenario: Scenario,
     pub duration_ms: u64,
-    /// The command that failed, and the end of its output.
+    /// The command that failed, and the end of its output; or all findings as text.
     pub failure: Option<String>,
+    /// Empty if the scenario has passed.
+    pub findings: Vec<Finding>,
 }
 
 /// The error is the text of `ScenarioResult::failure`.
@@ -109,7 +130,10 @@ type Step = Result<(), String>;
 #[derive(Clone)]
 struct Trial<'a> {
     context: &'a Context,
+    recipe: &'a Recipe,
     plan: &'a TestPlan,
+    /// The folder of the cluster file.
+    folder: &'a Path,
     cluster: String,
     file: String,
     groups: &'a [GroupSpec],
@@ -121,16 +145,21 @@ struct Trial<'a> {
 }
 
 pub async fn run(request: &RecipeTest, context: &Context) -> Result<RecipeTestResult, Failure> {
-    let mut plan = TestPlan::of(&usable(Path::new("."), &request.name)?.0)?;
+    let recipe = usable(Path::new("."), &request.name)?.0;
+    let mut plan = TestPlan::of(&recipe)?;
+    check_request(request, &plan)?;
     if let Some(image) = &request.image {
         plan.use_image(image);
     }
     let cluster = format!("test-{}-{:04x}", request.name.replace('_', "-"), rand::random::<u16>());
     let folder = tempfile::Builder::new().prefix("muster-recipe-").disable_cleanup(request.keep).tempdir()?;
-    fs_err::os::unix::fs::symlink(std::path::absolute(RECIPES)?, folder.path().join(RECIPES))?;
-    let (file, span) = (folder.path().join("cluster.yaml"), plan.cluster.span);
-    let own = [("cluster", Tree::text(&cluster, span)), ("provider", Tree::text(DEFAULT_PROVIDER, span))];
-    fs_err::write(&file, emit(&plan.cluster.merged(&Tree::map(own, span))))?;
+    recipe_folder::use_current(folder.path())?;
+    if let Some(source) = &request.from {
+        recipe_folder::prepare_earlier(folder.path(), &request.name, source)?;
+    }
+
+    let file = folder.path().join("cluster.yaml");
+    fs_err::write(&file, cluster_file(&cluster, &plan.cluster))?;
     let compiled = context.compile(Some(&file), &ReadOptions::default())?;
     if compiled.spec.groups.iter().any(|group| !group.providers.is_empty() || !group.variants.is_empty()) {
         return Err(Failure::usage(
@@ -144,7 +173,9 @@ pub async fn run(request: &RecipeTest, context: &Context) -> Result<RecipeTestRe
     with_data.retain(|node| node.name.index() == Some(1) && node.recipes.data.iter().any(is_own));
     let trial = Trial {
         context,
+        recipe: &recipe,
         plan: &plan,
+        folder: folder.path(),
         cluster,
         file,
         groups: &compiled.spec.groups,
@@ -158,17 +189,26 @@ pub async fn run(request: &RecipeTest, context: &Context) -> Result<RecipeTestRe
         Scenario::Create => true,
         Scenario::Stopped if with_data.iter().all(|node| !node.keep) => false,
         Scenario::Foreign if with_data.is_empty() => false,
+        Scenario::Edit | Scenario::Remove => request.only.contains(scenario),
+        Scenario::Upgrade => request.from.is_some(),
         _ => request.only.is_empty() || request.only.contains(scenario),
     };
     for &scenario in SCENARIOS.iter().filter(is_selected) {
         let begun = Instant::now();
-        let Some(step) = interrupt.token.run_until_cancelled(Box::pin(trial.play(scenario))).await else { break };
+        let follows_create = results.len() == 1;
+        let playing = Box::pin(trial.play(scenario, follows_create));
+        let Some(findings) = interrupt.token.run_until_cancelled(playing).await else { break };
+
+        let has_failed = !findings.is_empty();
+        let lines: Vec<String> = findings.iter().map(ToString::to_string).collect();
         results.push(ScenarioResult {
             scenario,
             duration_ms: milliseconds(begun.elapsed()),
-            failure: step.clone().err(),
+            failure: has_failed.then(|| lines.join("\n")),
+            findings,
         });
-        if step.is_err() {
+        // The scenarios after these two create the cluster again.
+        if has_failed && !matches!(scenario, Scenario::Edit | Scenario::Remove) {
             break;
         }
     }
@@ -183,6 +223,25 @@ pub async fn run(request: &RecipeTest, context: &Context) -> Result<RecipeTestRe
         scenarios: results,
         status,
     })
+}
+
+/// A scenario that was asked for must not pass because it has nothing to do.
+fn check_request(request: &RecipeTest, plan: &TestPlan) -> Result<(), Failure> {
+    if request.only.contains(&Scenario::Edit) && plan.edits.is_empty() {
+        let message = format!("the recipe `{}` lists no values for the scenario `edit`", request.name);
+        return Err(Failure::usage(message, "add them under `test`, as in `edits: [{ vars: { port: 8001 } }]`"));
+    }
+    if request.only.contains(&Scenario::Upgrade) && request.from.is_none() {
+        let message = "the scenario `upgrade` needs an earlier version of the recipe";
+        return Err(Failure::usage(message, "name its folder with `--from FOLDER`"));
+    }
+    Ok(())
+}
+
+fn cluster_file(name: &str, cluster: &Tree) -> String {
+    let span = cluster.span;
+    let own = [("cluster", Tree::text(name, span)), ("provider", Tree::text(DEFAULT_PROVIDER, span))];
+    emit(&cluster.merged(&Tree::map(own, span)))
 }
 
 impl Trial<'_> {
@@ -200,25 +259,38 @@ impl Trial<'_> {
         }
     }
 
-    async fn play(&self, scenario: Scenario) -> Step {
-        match scenario {
-            Scenario::Create => self.create().await,
-            Scenario::Scale => self.scale().await,
-            Scenario::Crash => self.crash().await,
-            Scenario::Replace => self.replace().await,
-            Scenario::Stopped => self.replace_while_stopped().await,
-            Scenario::Foreign => self.refuse_foreign_data().await,
-            Scenario::Restart => {
-                self.muster(&["stop"]).await?;
-                self.muster(&["start"]).await?;
-                self.verify().await
+    async fn play(&self, scenario: Scenario, follows_create: bool) -> Vec<Finding> {
+        let mut changes = Changes::new(self, follows_create);
+        let playing = async {
+            match scenario {
+                Scenario::Create => self.create().await?,
+                Scenario::Scale => self.scale().await?,
+                Scenario::Crash => self.crash().await?,
+                Scenario::Replace => self.replace().await?,
+                Scenario::Stopped => self.replace_while_stopped().await?,
+                Scenario::Foreign => self.refuse_foreign_data().await?,
+                Scenario::Restart => {
+                    self.muster(&["stop"]).await?;
+                    self.muster(&["start"]).await?;
+                    self.verify().await?;
+                }
+                Scenario::Interrupt => {
+                    self.muster(&["down"]).await?;
+                    self.interrupted_up().await.map_err(|error| format!("cannot run `muster up`: {error}"))?;
+                    self.create().await?;
+                }
+                Scenario::Edit => Box::pin(changes.edit()).await?,
+                Scenario::Remove => Box::pin(changes.remove()).await?,
+                Scenario::Upgrade => Box::pin(changes.upgrade()).await?,
             }
-            Scenario::Interrupt => {
-                self.muster(&["down"]).await?;
-                self.interrupted_up().await.map_err(|error| format!("cannot run `muster up`: {error}"))?;
-                self.create().await
-            }
-        }
+            Ok(())
+        };
+        let end = playing.await;
+        changes.into_findings(end)
+    }
+
+    fn write_file(&self, cluster: &Tree) -> Step {
+        fs_err::write(&self.file, cluster_file(&self.cluster, cluster)).map_err(|error| error.to_string())
     }
 
     async fn create(&self) -> Step {
@@ -230,27 +302,34 @@ impl Trial<'_> {
     async fn scale(&self) -> Step {
         for group in self.groups.iter().filter(|group| group.population.bounds().min < group.population.bounds().max) {
             for change in ["+1", "-1"] {
-                let (is_done, allowed) = (Cell::new(false), format!("--allow-destroy=@{}", group.name));
-                let scale = async {
-                    let scaled = self.muster(&["scale", &format!("{}={change}", group.name), &allowed]).await;
-                    is_done.set(true);
-                    scaled
-                };
-                let load = async {
-                    while !is_done.get() && !self.plan.load.is_empty() {
-                        for probe in &self.plan.load {
-                            self.probe(probe).await?;
-                        }
-                        tokio::time::sleep(PAUSE).await;
-                    }
-                    Step::Ok(())
-                };
-                let (scaled, loaded) = tokio::join!(scale, load);
+                let size = format!("{}={change}", group.name);
+                let allowed = format!("--allow-destroy=@{}", group.name);
+                let (scaled, loaded) = self.under_load(self.muster(&["scale", &size, &allowed])).await;
                 scaled.and(loaded)?;
                 self.verify().await?;
             }
         }
         Ok(())
+    }
+
+    /// Repeats the commands of `load` until the change has ended, and also returns their first failure.
+    async fn under_load<T>(&self, change: impl Future<Output = T>) -> (T, Step) {
+        let is_done = Cell::new(false);
+        let change = async {
+            let result = change.await;
+            is_done.set(true);
+            result
+        };
+        let load = async {
+            while !is_done.get() && !self.plan.load.is_empty() {
+                for probe in &self.plan.load {
+                    self.probe(probe).await?;
+                }
+                tokio::time::sleep(PAUSE).await;
+            }
+            Ok(())
+        };
+        tokio::join!(Box::pin(change), Box::pin(load))
     }
 
     async fn crash(&self) -> Step {
@@ -303,6 +382,10 @@ impl Trial<'_> {
 
     async fn verify(&self) -> Step {
         self.eventually(&self.plan.verify).await?;
+        self.expect_empty_plan().await
+    }
+
+    async fn expect_empty_plan(&self) -> Step {
         self.finish(self.command(&["plan", "--detailed-exitcode", &self.file]), "`muster plan` is not empty").await
     }
 
@@ -365,11 +448,16 @@ impl Trial<'_> {
         }
     }
 
-    async fn finish(&self, mut command: Command, failed: &str) -> Step {
+    async fn finish(&self, command: Command, failed: &str) -> Step {
+        self.output(command, failed).await.map(drop)
+    }
+
+    /// Returns the standard output of a command that has succeeded.
+    async fn output(&self, mut command: Command, failed: &str) -> Result<String, String> {
         let output = async { self.spawn(command.stderr(Stdio::piped()))?.wait_with_output().await };
         let output = output.await.map_err(|error| format!("cannot run {}: {error}", self.program.display()))?;
         if output.status.success() {
-            return Ok(());
+            return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
         }
         let text = [output.stderr, output.stdout].concat();
         let text = String::from_utf8_lossy(&text);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_doc::read::{Findings, MapReader};
-use muster_doc::{SourceId, Span, Tree};
+use muster_doc::{Diagnostic, SourceId, Span, Tree, codes, suggest};
 use muster_recipe::Recipe;
 
 const TIMEOUT: Duration = Duration::from_mins(2);
@@ -17,7 +17,7 @@ pub(super) struct TestPlan {
     pub(super) write: Vec<Probe>,
     /// Must pass after each scenario; repeated until they do.
     pub(super) verify: Vec<Probe>,
-    /// Run again and again while groups are scaled, and must never fail.
+    /// Run again and again while groups are scaled or edited, and must never fail.
     pub(super) load: Vec<Probe>,
     /// Groups whose data is lost with a machine, so that `write` runs again.
     pub(super) loses_data: Vec<String>,
@@ -25,6 +25,33 @@ pub(super) struct TestPlan {
     pub(super) foreign_write: Vec<Probe>,
     /// Must pass after `up` has refused the recipe there.
     pub(super) foreign_verify: Vec<Probe>,
+    pub(super) edits: Vec<Edit>,
+    /// These commands start work, such as a job, before each edit and before the upgrade.
+    pub(super) work_start: Vec<Probe>,
+    /// These commands show that the work has outlasted the change, and end it.
+    pub(super) work_verify: Vec<Probe>,
+    /// Whether `load` and `work_verify` may fail in the upgrade.
+    pub(super) upgrade_interrupts: bool,
+    /// These commands must pass while the recipe is removed.
+    pub(super) removed: Vec<Probe>,
+    /// The paths, units and ports that are not compared.
+    pub(super) ignore: Vec<String>,
+}
+
+/// Values of variables that are set together, and then taken back.
+pub(super) struct Edit {
+    pub(super) name: String,
+    pub(super) vars: Vec<(String, Tree)>,
+    /// These commands show that the values have their effect.
+    pub(super) verify: Vec<Probe>,
+    /// These commands show that the effect has ended.
+    pub(super) undone: Vec<Probe>,
+    /// Whether `load` and `work_verify` may fail.
+    pub(super) interrupts: bool,
+    /// A part of the message with which `up` must refuse the values.
+    pub(super) refused: Option<String>,
+    /// A part of the message with which `up` must refuse to take them back.
+    pub(super) refused_back: Option<String>,
 }
 
 /// A shell command on a set of nodes.
@@ -48,6 +75,12 @@ impl TestPlan {
                 loses_data: map.list("loses_data", true, &mut out),
                 foreign_write: probes(&mut map, "foreign_write", &mut out),
                 foreign_verify: probes(&mut map, "foreign_verify", &mut out),
+                edits: edits(&mut map, recipe, &mut out),
+                work_start: probes(&mut map, "work_start", &mut out),
+                work_verify: probes(&mut map, "work_verify", &mut out),
+                upgrade_interrupts: map.optional("upgrade_interrupts", &mut out).unwrap_or(false),
+                removed: probes(&mut map, "removed", &mut out),
+                ignore: map.list("ignore", true, &mut out),
             };
             map.finish(&mut out);
             plan
@@ -66,6 +99,53 @@ impl TestPlan {
             groups.map(|(name, _)| (name.text.as_str(), Tree::map([("image", Tree::text(image, span))], span)));
         self.cluster = self.cluster.merged(&Tree::map([("groups", Tree::map(groups, span))], span));
     }
+}
+
+/// The names of the variables of all roles.
+pub(super) fn variables(recipe: &Recipe) -> Vec<&str> {
+    let parts = std::iter::once(&recipe.common).chain(recipe.roles.values());
+    parts.flat_map(|part| part.vars.keys()).map(String::as_str).collect()
+}
+
+fn edits(map: &mut MapReader<'_>, recipe: &Recipe, out: &mut Findings) -> Vec<Edit> {
+    let Some(field) = map.field("edits") else { return Vec::new() };
+    field.items(false, out).iter().filter_map(|item| edit(item.tree, recipe, out)).collect()
+}
+
+fn edit(tree: &Tree, recipe: &Recipe, out: &mut Findings) -> Option<Edit> {
+    let mut map = MapReader::new(tree, "an entry of `edits`", out)?;
+    let vars = map.get("vars").and_then(Tree::as_map).unwrap_or_default();
+    if vars.is_empty() {
+        map.missing("vars", "give variables other values, as in `vars: { port: 8001 }`", out);
+    }
+
+    let known = variables(recipe);
+    let names: Vec<&str> = vars.iter().map(|(key, _)| key.text.as_str()).collect();
+    for name in names.iter().filter(|name| !known.contains(name)) {
+        let message = format!("`edits` sets `{name}`, which is not a variable of the recipe");
+        out.push(Diagnostic::error(codes::RECIPE_BAD, message, suggest::hint(name, &known, "variable")));
+    }
+
+    let edit = Edit {
+        name: map.optional("name", out).unwrap_or_else(|| names.join(",")),
+        vars: vars.iter().map(|(key, value)| (key.text.clone(), value.clone())).collect(),
+        verify: probes(&mut map, "verify", out),
+        undone: probes(&mut map, "undone", out),
+        interrupts: map.optional("interrupts", out).unwrap_or(false),
+        refused: map.optional("refused", out),
+        refused_back: map.optional("refused_back", out),
+    };
+    map.finish(out);
+
+    let is_unreachable = match (&edit.refused, &edit.refused_back) {
+        (Some(_), back) => back.is_some() || !edit.verify.is_empty() || !edit.undone.is_empty(),
+        (None, back) => back.is_some() && !edit.undone.is_empty(),
+    };
+    if is_unreachable {
+        let message = format!("the edit `{}` has checks for a change that is refused", edit.name);
+        out.push(Diagnostic::error(codes::RECIPE_BAD, message, "remove them, since they would never run"));
+    }
+    Some(edit)
 }
 
 fn probes(map: &mut MapReader<'_>, key: &'static str, out: &mut Findings) -> Vec<Probe> {

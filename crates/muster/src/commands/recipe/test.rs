@@ -1,5 +1,7 @@
 //! `muster recipe test`: starts a recipe on sandbox nodes, injects failures, and verifies it after each.
 
+use std::path::PathBuf;
+
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::units::duration;
@@ -14,13 +16,18 @@ use muster_console::output::table::table;
 /// end.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  muster recipe test nfs\n  muster recipe test mine --only create --keep\n  \
-                        muster recipe test mine --only scale,replace\n\nExits with 0 if all scenarios pass, else with 1.")]
+                        muster recipe test mine --only scale,replace\n  \
+                        muster recipe test mine --only edit,remove,upgrade --from old/mine\n\n\
+                        Exits with 0 if all scenarios pass, else with 1.")]
 pub(super) struct Args {
     /// A built-in recipe, or one in the folder `recipes`
     name: String,
     /// Run only these scenarios; the cluster is always created first
     #[arg(long, value_name = "SCENARIOS", value_delimiter = ',')]
     only: Vec<ScenarioArg>,
+    /// Run the scenario `upgrade` from the earlier version of the recipe in this folder
+    #[arg(long, value_name = "FOLDER")]
+    from: Option<PathBuf>,
     /// Give all groups this image, such as debian-13
     #[arg(long, value_name = "IMAGE")]
     image: Option<String>,
@@ -47,6 +54,12 @@ enum ScenarioArg {
     Stopped,
     /// Apply the recipe to nodes that have its software with other data, which must be refused
     Foreign,
+    /// Set the values of `edits` and take them back, with work running; only on request
+    Edit,
+    /// Take the recipe off its groups, and put it back; only on request
+    Remove,
+    /// Apply the recipe to a cluster that runs the earlier version of `--from`
+    Upgrade,
 }
 
 impl From<ScenarioArg> for Scenario {
@@ -60,13 +73,22 @@ impl From<ScenarioArg> for Scenario {
             ScenarioArg::Interrupt => Self::Interrupt,
             ScenarioArg::Stopped => Self::Stopped,
             ScenarioArg::Foreign => Self::Foreign,
+            ScenarioArg::Edit => Self::Edit,
+            ScenarioArg::Remove => Self::Remove,
+            ScenarioArg::Upgrade => Self::Upgrade,
         }
     }
 }
 
 pub(super) async fn run(args: &Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let only = args.only.iter().copied().map(Scenario::from).collect();
-    let request = RecipeTest { name: args.name.clone(), only, image: args.image.clone(), keep: args.keep };
+    let request = RecipeTest {
+        name: args.name.clone(),
+        only,
+        from: args.from.clone(),
+        image: args.image.clone(),
+        keep: args.keep,
+    };
     let result = test::run(&request, context).await?;
     report(&result, context)?;
     Ok(result.status)
@@ -82,8 +104,9 @@ fn report(document: &RecipeTestResult, context: &CommandContext) -> Result<(), F
         vec![format!("{:?}", result.scenario).to_lowercase(), verdict.to_owned(), duration(result.duration_ms.into())]
     });
     printer.line(&table(printer, &["SCENARIO", "RESULT", "TIME"], rows));
-    if let Some(failure) = document.scenarios.iter().find_map(|result| result.failure.as_ref()) {
-        printer.line(&format!("\n{failure}"));
+    let failures: Vec<&str> = document.scenarios.iter().filter_map(|result| result.failure.as_deref()).collect();
+    if !failures.is_empty() {
+        printer.line(&format!("\n{}", failures.join("\n\n")));
         printer.hint("with `--keep`, the cluster stays for `muster logs` and `muster shell`");
     }
     Ok(())

@@ -86,7 +86,7 @@ impl Trial<'_> {
     }
 
     /// The command must fail with this text in its output.
-    async fn refused(&self, args: &[&str], expected: &str) -> Step {
+    pub(super) async fn refused(&self, args: &[&str], expected: &str) -> Step {
         match self.muster(args).await {
             Ok(()) => Err(format!("`muster {}` was not refused", args.join(" "))),
             Err(output) if output.contains(expected) => Ok(()),
