@@ -16,6 +16,8 @@ mod inventories;
 mod operation;
 #[path = "recipes/playbooks.rs"]
 mod playbooks;
+#[path = "recipes/protection.rs"]
+mod protection;
 #[path = "recipes/site.rs"]
 mod site;
 #[path = "recipes/systems.rs"]

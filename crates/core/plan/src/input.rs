@@ -77,10 +77,16 @@ pub struct Recorded {
     pub machine_hash: String,
     pub phase: Phase,
     pub reason: String,
-    /// The last known value of [`Desired::keep`].
+    /// Its machine has had [`Desired::keep`], and stays protected whatever the file says now.
     pub keep: bool,
     /// It is protected like a node with `keep`, whatever the file says.
     pub has_volumes: bool,
+}
+
+impl Recorded {
+    pub(crate) fn holds_data(&self) -> bool {
+        self.keep || self.has_volumes
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -204,7 +204,7 @@ impl<'a> Known<'a> {
 
     fn decide_present(&self, desired: &Desired, machine: &Observed, recorded: bool) -> Decision {
         let reason = self.reason_to_replace(desired, machine, recorded);
-        let holds_data = desired.keep || self.records.get(&desired.name).is_some_and(|record| record.has_volumes);
+        let holds_data = desired.keep || self.records.get(&desired.name).is_some_and(|record| record.holds_data());
         let protected = holds_data && !self.inputs.policy.allow_destroy.contains(&desired.name);
         let spared = match reason {
             Some(reason) if !protected || self.is_being_removed(&desired.name, machine) => {
@@ -359,8 +359,7 @@ impl<'a> Known<'a> {
             } else {
                 format!("the file asks for no nodes in group {group}")
             };
-            let keep = keeping.contains(&group)
-                || self.records.get(name).is_some_and(|record| record.keep || record.has_volumes);
+            let keep = keeping.contains(&group) || self.records.get(name).is_some_and(|record| record.holds_data());
             // Without a machine there is no data to lose, and a removal that has begun was approved.
             let is_at_stake = machine.is_some() && self.begun(name, BegunAction::Remove).is_none();
             actions.push(Action { protected: is_at_stake && keep, ..removal(name, &group, machine, false, reason) });

@@ -222,9 +222,10 @@ impl Healing {
         let Some(hosts) = opened.hosts(&self.context) else { return BTreeSet::new() };
         let movable = compiled.hosts().into_iter().filter(|host| !host.holds_data).filter_map(|host| host.node);
         let Ok(records) = opened.nodes().await else { return BTreeSet::new() };
-        let has_volumes =
-            |node: &NodeName| records.iter().any(|record| record.name == *node && !volumes_of(record).is_empty());
-        let nodes = movable.filter(|node| lost.contains(node) && !has_volumes(node)).collect();
+        let holds_data = |node: &NodeName| {
+            records.iter().any(|record| record.name == *node && (record.keep || !volumes_of(record).is_empty()))
+        };
+        let nodes = movable.filter(|node| lost.contains(node) && !holds_data(node)).collect();
         opened.providers.existing_hosts().inspect(|provider| provider.abandon_offline());
         hosts.use_spares(compiled, &nodes).await
     }

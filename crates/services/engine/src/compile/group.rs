@@ -248,6 +248,7 @@ impl GroupBuilder<'_, '_> {
         }
         given.certificates.extend(spec.certificates.clone().map(|tree| (0, tree)));
         let ports = [spec.ports.clone(), given.ports].concat();
+        given.for_owner.lifts_protection = spec.keep == Some(false);
         given.for_owner.ports = ports.iter().copied().collect();
         let parts = pieces.into_iter().filter_map(|piece| {
             let tree = if piece.is_foreign {

@@ -86,6 +86,8 @@ pub struct RecipeSettings {
     pub volumes: Vec<muster_volume::Definition>,
     /// In the order of the hooks of the kind `FindData`.
     pub data: Vec<DeclaredData>,
+    /// Whether the group itself has `keep: false`, which alone ends the protection of existing machines.
+    pub lifts_protection: bool,
     /// The ports on which its nodes listen.
     pub ports: BTreeSet<u16>,
     pub access: Vec<AccessSpec>,

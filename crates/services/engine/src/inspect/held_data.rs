@@ -18,6 +18,13 @@ pub(crate) fn claims_of(record: &NodeRecord, declared: &[DeclaredData]) -> BTree
     claims
 }
 
+/// The claim that makes the data the recipe's own. Copies that were left without their recipe are recorded as unique, and
+/// replication could overwrite them.
+pub(crate) fn own_claim(claims: &BTreeMap<String, DataClaim>, data: &DeclaredData) -> Option<DataClaim> {
+    let may_differ = |claim: &DataClaim| claim.kind == DataKind::Unique && data.kind == DataKind::Replicated;
+    claims.get(&data.key).copied().filter(|claim| !may_differ(claim))
+}
+
 /// A recipe gains files over time, and shares single ones with other recipes, so the majority decides.
 fn is_configured_with(record: &NodeRecord, data: &DeclaredData) -> bool {
     // An adopted node reports only the hash of its configuration.

@@ -14,4 +14,5 @@ pub(crate) mod peer_reports;
 pub(crate) mod preconditions;
 pub(crate) mod preflight;
 pub(crate) mod probes;
+pub(crate) mod protection;
 pub(crate) mod systems;

@@ -14,6 +14,7 @@ use muster_types::{ClientToken, MachineId, NodeName, Phase, Timestamp};
 use crate::EngineError;
 use crate::compile::DesiredNode;
 use crate::inspect::observe::volumes_of;
+use crate::inspect::protection;
 use crate::run::Run;
 use crate::run::access::AccessTurn;
 use crate::run::fault::{Fault, Stop};
@@ -323,7 +324,9 @@ fn blank(run: &Run<'_>, action: &Action, machine: Option<&Machine>) -> NodeRecor
 
 /// Whether its machine was configured before this run, and may be replaced only with explicit permission.
 fn is_protected(run: &Run<'_>, desired: &DesiredNode, record: &NodeRecord) -> bool {
-    let holds_data = desired.keep && record.document.is_some() || !volumes_of(record).is_empty();
+    // Of the configuration of an adopted node, only the hash is known.
+    let was_configured = record.document_hash.is_some();
+    let holds_data = protection::is_protected(record, desired) && was_configured || !volumes_of(record).is_empty();
     holds_data && !run.config.policy.allow_destroy.contains(&desired.name)
 }
 

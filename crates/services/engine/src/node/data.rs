@@ -10,8 +10,9 @@ use crate::EngineError;
 use crate::agents::output::{Output, output};
 use crate::compile::{DeclaredData, HookKind};
 use crate::inspect::foreign_data::{Access, find, host_of, places, unclaimed};
-use crate::inspect::held_data::claims_of;
+use crate::inspect::held_data::{claims_of, own_claim};
 use crate::inspect::observe::volumes_of;
+use crate::inspect::protection::{is_protected, left_data, lifting};
 use crate::members::vpn::INVITED;
 use crate::node::context::NodeRun;
 use crate::node::{drain, turns};
@@ -35,6 +36,30 @@ pub(crate) fn update_claims(node: &mut NodeRun<'_>) -> bool {
         node.record.data.places.entry(key).or_insert(hash);
     }
     before != node.record.data
+}
+
+/// Records whether the machine is protected, before anything else happens to the node.
+pub(crate) async fn update_protection(node: &mut NodeRun<'_>) -> Result<(), EngineError> {
+    let Some(desired) = node.desired else { return Ok(()) };
+    let is_lifted = desired.recipes.lifts_protection && node.run.changes.contains(&lifting(node.name()));
+    let keep = is_protected(&node.record, desired) && !is_lifted;
+    if keep == node.record.keep {
+        return Ok(());
+    }
+
+    node.record.keep = keep;
+    if is_lifted {
+        for key in left_data(&node.record, desired) {
+            node.record.data.claims.remove(&key);
+        }
+    }
+    // A node without a record gets one together with its first order.
+    if node.record.revision == 0 { Ok(()) } else { Box::pin(node.save()).await }
+}
+
+/// The keys of the data that stays claimed although its recipe has left.
+fn kept_data(node: &NodeRun<'_>) -> Vec<String> {
+    node.desired.filter(|_| node.record.keep).map(|desired| left_data(&node.record, desired)).unwrap_or_default()
 }
 
 fn data_paths(node: &NodeRun<'_>) -> BTreeMap<String, String> {
@@ -66,6 +91,7 @@ pub(crate) fn reset_data(node: &mut NodeRun<'_>) {
         keep_data_of_host(node);
         node.record.data.claims.values_mut().for_each(|claim| claim.stage = DataStage::Pending);
     } else {
+        node.record.keep = node.desired.is_some_and(|desired| desired.keep);
         node.record.data = NodeData { volumes: Some([].into()), ..NodeData::default() };
     }
 }
@@ -75,10 +101,13 @@ pub(crate) async fn claim_data(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     let (run, declared) = (node.run, declared_data(node));
     update_claims(node);
     let is_complete = |data: &DeclaredData| {
-        node.record.data.claims.get(&data.key).is_some_and(|claim| claim.stage == DataStage::Complete)
+        own_claim(&node.record.data.claims, data).is_some_and(|claim| claim.stage == DataStage::Complete)
     };
     let new: Vec<&DeclaredData> = declared.iter().filter(|data| !is_complete(data)).collect();
-    let places = data_paths(node);
+    let kept = kept_data(node);
+    let mut places = node.record.data.places.clone();
+    places.retain(|key, _| kept.contains(key));
+    places.extend(data_paths(node));
     if !new.is_empty() || places != node.record.data.places {
         refuse_foreign_data(node).await?;
         node.record.data.places = places;
@@ -96,7 +125,7 @@ pub(crate) async fn claim_data(node: &mut NodeRun<'_>) -> Result<(), Stop> {
         }
         for data in new {
             let has_data = |other: &NodeRecord| {
-                claims_of(other, declared).get(&data.key).is_some_and(|claim| claim.stage != DataStage::Pending)
+                own_claim(&claims_of(other, declared), data).is_some_and(|claim| claim.stage != DataStage::Pending)
             };
             let founds = data.kind == DataKind::Replicated && !peers.iter().any(has_data);
             let stage = if founds { DataStage::Founding } else { DataStage::Pending };
@@ -127,10 +156,13 @@ async fn store_searches(node: &NodeRun<'_>) -> Result<(), Stop> {
     Ok(())
 }
 
-/// After the configuration. The data of a recipe that the node no longer has is foreign from now on.
+/// After the configuration. What a recipe has left is foreign from now on, unless it is protected.
 pub(crate) async fn complete_claims(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     let complete = |data: &DeclaredData| (data.key.clone(), DataClaim { kind: data.kind, stage: DataStage::Complete });
-    let claims = declared_data(node).iter().map(complete).collect();
+    // Nothing replicates data without its recipe, so each copy may be the only one.
+    let unique = DataClaim { kind: DataKind::Unique, stage: DataStage::Complete };
+    let kept = kept_data(node).into_iter().map(|key| (key, unique));
+    let claims = declared_data(node).iter().map(complete).chain(kept).collect();
     let before = std::mem::replace(&mut node.record.data.claims, claims);
     if before == node.record.data.claims { Ok(()) } else { write_markers(node).await }
 }
@@ -146,7 +178,7 @@ async fn refuse_foreign_data(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     let link = node.link()?;
     for (data, hook) in declared_data(node).iter().zip(drain::hooks_of(node, HookKind::FindData)?) {
         let NodeData { claims, places, .. } = &node.record.data;
-        let hook = unclaimed(&hook, claims.contains_key(&data.key), places.get(&data.key));
+        let hook = unclaimed(&hook, own_claim(claims, data).is_some(), places.get(&data.key));
         let Some(hook) = hook.filter(|_| !may_destroy(node, ResourceKind::Data, &data.key)) else { continue };
         let (reason, hint) = match find(Access::Agent(&*link), &hook).await {
             Ok(None) => continue,

@@ -46,6 +46,7 @@ pub(crate) struct NodeResult {
 
 /// Executes the node's action completely. An error aborts the whole run.
 pub(crate) async fn run(node: &mut NodeRun<'_>) -> Result<NodeResult, EngineError> {
+    data::update_protection(node).await?;
     for extra in std::mem::take(&mut node.extras) {
         let Some(machine) = &extra.machine else { continue };
         match removal::remove_machine(node, machine).await {
@@ -92,12 +93,11 @@ pub(crate) async fn update_facts(node: &mut NodeRun<'_>) -> Result<(), EngineErr
     let said = node.run.state.facts(node.name()).filter(|said| node.record.facts.as_ref() != Some(said));
     let outdated = node.action.spared.clone().unwrap_or_default();
     let asked = node.run.config.policy.asks_for(node.name());
-    let keep = node.desired.map_or(node.record.keep, |desired| desired.keep);
+    data::update_protection(node).await?;
     let has_new_claims = data::update_claims(node);
-    if said.is_none() && !has_new_claims && keep == node.record.keep && (!asked || node.record.reason == outdated) {
+    if said.is_none() && !has_new_claims && (!asked || node.record.reason == outdated) {
         return Ok(());
     }
-    node.record.keep = keep;
     node.record.facts = said.or(node.record.facts.take());
     if asked {
         node.record.reason = outdated;
@@ -119,7 +119,6 @@ async fn remove_or_fail(node: &mut NodeRun<'_>) -> Result<Option<NodeOutcome>, E
 
 async fn become_ready(node: &mut NodeRun<'_>) -> Result<NodeOutcome, EngineError> {
     let before = node.record.phase;
-    node.record.keep = node.desired.is_some_and(|desired| desired.keep);
     // All images are built at the start of the run. If one cannot be, the attempt below reports it at once.
     let is_new = matches!(node.action.verb, Verb::Create | Verb::Replace);
     let needs =

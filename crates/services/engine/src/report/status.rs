@@ -102,6 +102,7 @@ impl Engine {
         conditions.extend(network.map(|network| vpn::condition(&network, &replies)));
         conditions.extend(conditions::of_unrecorded(&unrecorded_members(&self.config, cluster, &replies).await?));
         conditions.extend(of_volumes);
+        conditions.extend(file.into_iter().flat_map(|file| conditions::of_kept_data(file, &observation)));
         conditions.extend(conditions::of_reboots(&replies));
         conditions.extend(conditions::of_warnings(&replies));
         conditions.extend(conditions::of_certificates(&replies, &renewals, now + self.config.limits.renew_before));

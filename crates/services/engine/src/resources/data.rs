@@ -1,4 +1,4 @@
-//! Plans what happens to the data that recipes declare: foreign data in its place, and copies that are lost.
+//! Plans what happens to the data that recipes declare: foreign data in its place, lost copies, and its protection.
 
 use std::collections::BTreeMap;
 
@@ -10,9 +10,11 @@ use muster_types::{DataKind, NodeName, ResourceKind, fold_names};
 
 use crate::compile::{DeclaredData, DesiredNode, HookKind};
 use crate::inspect::foreign_data::{Access, find, host_of, unclaimed};
-use crate::inspect::held_data::{claims_of, is_lost, only_copies, replicas};
+use crate::inspect::held_data::{claims_of, is_lost, only_copies, own_claim, replicas};
 use crate::inspect::observe::Observation;
+use crate::inspect::protection::{is_protected, left_data, lifting};
 use crate::members::vpn::INVITED;
+use crate::planning::extent::Extent;
 use crate::planning::prepared::Prepared;
 use crate::{DesiredState, EngineConfig, EngineError};
 
@@ -22,28 +24,55 @@ pub(super) async fn plan(
     prepared: &Prepared,
 ) -> Result<Vec<ResourceChange>, EngineError> {
     let Prepared { plan, desired, observation, .. } = prepared;
-    let with_data = desired.iter().filter(|node| !node.recipes.data.is_empty());
-    let nodes: BTreeMap<&NodeName, &DesiredNode> = with_data.clone().map(|node| (&node.name, node)).collect();
-    let groups: BTreeMap<_, _> = with_data.map(|node| (&node.group, &node.recipes.data)).collect();
-    let (mut changes, mut searches) = (Vec::new(), Vec::new());
+    let nodes: BTreeMap<&NodeName, &DesiredNode> = desired.iter().map(|node| (&node.name, node)).collect();
+    let groups: BTreeMap<_, _> = desired.iter().map(|node| (&node.group, node)).collect();
+    let mut changes = lifted_protections(config, prepared);
+    let mut searches = Vec::new();
     for action in plan.actions().iter().filter(|action| !action.extra && action.verb != Verb::Keep && !action.follows) {
-        let Some(declared) = groups.get(&action.group) else { continue };
+        let Some(of_group) = groups.get(&action.group) else { continue };
+        let declared = &of_group.recipes.data;
         let (node, record) = (nodes.get(&action.node), observation.records.get(&action.node));
         match record {
-            Some(record) if is_lost(record, observation) && node.is_some_and(|node| node.keep) => {
+            Some(record) if is_lost(record, observation) && node.is_some_and(|node| is_protected(record, node)) => {
                 changes.extend(
                     only_copies(record, declared, observation)
                         .into_iter()
                         .map(|key| lost(ResourceKind::Data, key, &record.name)),
                 );
             }
-            Some(record) if action.verb.is_destructive() => require_running_replica(record, declared, observation)?,
+            Some(record) if action.verb.is_destructive() => {
+                require_running_replica(record, declared, observation)?;
+                changes.extend(protected_only_by_claims(record, of_group));
+            }
             _ => {}
         }
-        searches.extend(node.map(|node| foreign(config, desired_state, prepared, action, node)));
+        let with_data = node.filter(|_| !declared.is_empty());
+        searches.extend(with_data.map(|node| foreign(config, desired_state, prepared, action, node)));
     }
     changes.extend(join_all(searches).await.concat());
     Ok(changes)
+}
+
+/// Only `up` lifts a protection: repairs are not reviewed, and `scale` is asked for something else.
+fn lifted_protections(config: &EngineConfig, prepared: &Prepared) -> Vec<ResourceChange> {
+    if prepared.overrides.extent != Extent::Everything {
+        return Vec::new();
+    }
+    let is_kept = |name: &&NodeName| prepared.observation.records.get(*name).is_some_and(|record| record.keep);
+    let names = prepared.desired.iter().filter(|node| node.recipes.lifts_protection).map(|node| &node.name);
+    names.filter(|name| config.policy.asks_for(name)).filter(is_kept).map(lifting).collect()
+}
+
+/// The planner knows only `keep`, which a record of version 0.3 may have lost.
+fn protected_only_by_claims(record: &NodeRecord, of_group: &DesiredNode) -> Vec<ResourceChange> {
+    if record.keep || of_group.keep || record.machine.is_none() || !is_protected(record, of_group) {
+        return Vec::new();
+    }
+    let entry = |key| {
+        let reason = "its recipe has left the group, but the data is still on the machine";
+        ResourceChange::new(ResourceVerb::Remove, ResourceKind::Data, key, reason).destroying_data_of(&record.name)
+    };
+    left_data(record, of_group).into_iter().map(entry).collect()
 }
 
 pub(super) fn lost(kind: ResourceKind, name: String, node: &NodeName) -> ResourceChange {
@@ -105,7 +134,7 @@ async fn foreign(
     let mut changes = Vec::new();
     for (data, hook) in node.recipes.data.iter().zip(&hooks) {
         let recorded = record.and_then(|record| record.data.places.get(&data.key));
-        let Some(hook) = unclaimed(hook, claims.contains_key(&data.key), recorded) else { continue };
+        let Some(hook) = unclaimed(hook, own_claim(&claims, data).is_some(), recorded) else { continue };
         let Ok(found) = find(access, &hook).await else { break };
         changes.extend(found.map(|found| {
             let reason = format!("the recipe may change or delete what is already there: {found}");

@@ -18,6 +18,7 @@ mod occopus;
 mod order;
 mod owners;
 mod policies;
+mod protection;
 mod providers;
 mod reading;
 mod removal;

@@ -1,0 +1,103 @@
+//! A machine with data stays protected whatever the file says later, until `keep: false` ends that.
+
+use muster_testkit::{Sandbox, require_nodes};
+
+const STORE: &str = "{ data: { rows: { paths: /srv/rows } }, cloud_init: { runcmd: [mkdir /srv/rows] } }";
+const WITH_FILE: &str = "data: { rows: { paths: /srv/rows } }\nfiles: { /etc/store: { source: settings } }\n";
+
+fn sandbox_with(recipe: &str) -> Sandbox {
+    require_nodes();
+    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    sandbox.write("recipes/store/recipe.yaml", recipe);
+    sandbox.write("recipes/store/settings", "");
+    sandbox
+}
+
+fn cluster_with_rows(recipe: &str) -> Sandbox {
+    let sandbox = sandbox_with(recipe);
+    apply(&sandbox, "recipe: store");
+    sandbox.muster(&["exec", "db-1", "--", "sh", "-c", "mkdir -p /srv/rows; touch /srv/rows/1"]).success();
+    sandbox
+}
+
+fn describe(sandbox: &Sandbox, settings: &str) {
+    sandbox.write("cluster.yaml", &format!("cluster: kept\ngroups: {{ db: {{ {settings} }} }}\n"));
+}
+
+fn apply(sandbox: &Sandbox, settings: &str) {
+    describe(sandbox, settings);
+    sandbox.muster(&["up", "--yes"]).success();
+}
+
+fn has_rows(sandbox: &Sandbox) -> bool {
+    sandbox.muster(&["exec", "db-1", "--", "find", "/srv"]).success().stdout.contains("/srv/rows/1")
+}
+
+fn status(sandbox: &Sandbox) -> String {
+    sandbox.muster(&["status"]).success().to_string()
+}
+
+#[test]
+fn no_command_deletes_the_data_of_a_removed_recipe_unless_its_node_is_named() {
+    let sandbox = cluster_with_rows(STORE);
+    sandbox.write("recipes/cache/recipe.yaml", "keep: false\n");
+    for settings in ["count: 0..1", "recipe: cache", "count: 0..1"] {
+        apply(&sandbox, settings);
+    }
+    assert!(status(&sandbox).contains("it holds store/rows"), "{}", status(&sandbox));
+
+    for command in
+        ["node replace db-1 --yes", "node rm db-1 --yes", "scale db=0 --yes", "scale db=0 --yes --allow-destroy=1"]
+    {
+        let refused = sandbox.muster(&command.split(' ').collect::<Vec<_>>()).exits(64);
+        assert!(refused.stderr.contains("--allow-destroy=db-1"), "{refused}");
+    }
+    describe(&sandbox, "on_failure: replace, health: { command: 'false', timeout: 1s }");
+    sandbox.muster(&["up", "--yes"]).exits(1);
+    assert!(has_rows(&sandbox));
+
+    describe(&sandbox, "count: 1");
+    sandbox.muster(&["up", "--yes", "--allow-destroy=db-1"]).success();
+    assert!(!has_rows(&sandbox));
+    // The new machine holds nothing.
+    sandbox.muster(&["node", "replace", "db-1", "--yes"]).success();
+}
+
+#[test]
+fn keep_false_ends_the_protection_in_a_plan_of_its_own() {
+    let sandbox = cluster_with_rows(STORE);
+    describe(&sandbox, "keep: false");
+    sandbox.muster(&["node", "replace", "db-1", "--yes"]).exits(64);
+    let plan = sandbox.muster(&["plan", "--detailed-exitcode"]).exits(2);
+    assert!(plan.stdout.contains("remove data protection on db-1"), "{plan}");
+
+    sandbox.muster(&["up", "--yes"]).success();
+    assert!(has_rows(&sandbox));
+    assert!(!status(&sandbox).contains("protected"));
+
+    apply(&sandbox, "count: 1");
+    assert!(!has_rows(&sandbox));
+}
+
+#[test]
+fn a_recipe_returns_to_its_unique_data_but_not_to_copies_that_may_differ() {
+    for (kind, needs_name) in [("unique", "[]"), ("replicated", r#"["db-1"]"#)] {
+        let sandbox = cluster_with_rows(&WITH_FILE.replace("paths", &format!("kind: {kind}, paths")));
+        apply(&sandbox, "count: 1");
+
+        describe(&sandbox, "recipe: store");
+        let plan = sandbox.muster(&["plan", "--json"]).success().json();
+        assert_eq!(plan["consent"]["allow_destroy"].to_string(), needs_name, "{kind}");
+    }
+}
+
+#[test]
+fn a_recipe_with_data_passes_the_scenario_remove() {
+    let test = "test:
+  cluster: { groups: { db: { recipe: store } } }
+  write: { on: db-1, command: touch /srv/rows }
+  verify: { on: db-1, command: test -e /srv/rows }
+  ignore: [/etc/store]
+";
+    sandbox_with(&format!("{WITH_FILE}{test}")).muster(&["recipe", "test", "store", "--only=remove"]).success();
+}

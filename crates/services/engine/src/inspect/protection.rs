@@ -1,0 +1,30 @@
+//! Decides which machines are protected; see `docs/decisions/0103-protection-belongs-to-data.md`. Pure.
+
+use muster_plan::{ResourceChange, ResourceVerb};
+use muster_store::NodeRecord;
+use muster_types::{DataKind, NodeName, ResourceKind};
+
+use crate::compile::DesiredNode;
+
+/// Whether the node's machine is replaced or removed only by name. Volumes protect it independently of this.
+///
+/// `desired` may be any node of the same group.
+pub(crate) fn is_protected(record: &NodeRecord, desired: &DesiredNode) -> bool {
+    // Version 0.3 cleared `keep` when a recipe left, but kept its claims until a configuration had succeeded.
+    let has_left_data = !desired.recipes.lifts_protection && !left_data(record, desired).is_empty();
+    record.keep || desired.keep || has_left_data
+}
+
+/// The keys of the lasting data on the machine that no recipe of its group declares any more.
+pub(crate) fn left_data(record: &NodeRecord, desired: &DesiredNode) -> Vec<String> {
+    let lasting = record.data.claims.iter().filter(|(_, claim)| claim.kind != DataKind::Disposable);
+    let keys = lasting.map(|(key, _)| key);
+    keys.filter(|key| !desired.recipes.data.iter().any(|data| data.key == **key)).cloned().collect()
+}
+
+/// The entry of a plan without which no run ends the protection of a machine.
+pub(crate) fn lifting(node: &NodeName) -> ResourceChange {
+    let reason = "its group has `keep: false`, so later runs may delete its machine without `--allow-destroy`, \
+                  unless it has volumes";
+    ResourceChange::new(ResourceVerb::Remove, ResourceKind::Data, "protection", reason).on(node)
+}
