@@ -1,4 +1,4 @@
-//! The scenarios `edit`, `remove` and `upgrade` of `muster recipe test` pass sound recipes, and name the faults of others.
+//! The scenarios `edit`, `remove` and `upgrade` pass sound recipes, and name the faults of others.
 
 use muster_testkit::{Sandbox, require_nodes};
 use serde_json::Value;
@@ -37,7 +37,8 @@ reload:
     files: [/etc/shop]
     command: |
       rm -f /run/job
-      perl -MIO::Socket::INET -e '$port = IO::Socket::INET->new(LocalPort => {{ vars.mode }}, Listen => 1); fork or sleep' >/dev/null 2>&1
+      perl -MIO::Socket::INET -e '$port = IO::Socket::INET->new(LocalPort => {{ vars.mode }}, Listen => 1);
+        fork or sleep' >/dev/null 2>&1
 test:
   cluster: { groups: { shop: { recipe: shop } } }
   work_start: { on: shop-1, command: touch /run/job }

@@ -1,4 +1,4 @@
-//! Provides the folder `recipes` beside the cluster file of a test, with the current or the earlier version of the recipe.
+//! Provides the folder `recipes` of a test, with the current or the earlier version of the recipe.
 
 use std::io;
 use std::path::Path;
