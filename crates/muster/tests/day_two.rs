@@ -340,3 +340,20 @@ mod sweeping {
         Traces::assert_same(&before, &sandbox.traces());
     }
 }
+
+#[test]
+fn a_forgotten_profile_is_named_before_its_nodes_are_removed() {
+    const WARNING: &str = "the last `up` of days had `--profile more`, and this plan does not";
+    require_nodes();
+    let sandbox = new_sandbox();
+    let file = "cluster: days\ngroups: { web: { count: 1 } }\nprofiles: { more: { groups: { web: { count: 2 } } } }\n";
+    sandbox.write("cluster.yaml", file);
+    sandbox.muster(&["up", "--profile", "more"]).success();
+    assert!(!sandbox.muster(&["plan", "--profile", "more"]).success().stderr.contains(WARNING));
+
+    assert!(sandbox.muster(&["plan", "--json"]).success().stderr.contains(WARNING));
+    assert!(sandbox.muster(&["up"]).exits(64).stderr.contains(WARNING));
+    let said = sandbox.muster(&["up", "--yes"]).success().stderr;
+    assert!(said.find(WARNING).unwrap() < said.find("web-2").unwrap(), "{said}");
+    assert!(!sandbox.muster(&["plan"]).success().stderr.contains(WARNING));
+}

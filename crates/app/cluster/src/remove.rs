@@ -1,15 +1,12 @@
-//! Removes a cluster and its files.
+//! Deletes the records and files of a cluster.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use muster_app::error::Failure;
-use muster_app::exit::ExitStatus;
-use muster_engine::{Engine, Exit, Outcome};
+use muster_provider::Tags;
 use muster_types::ClusterName;
-use tokio_util::sync::CancellationToken;
 
-use crate::adoption::unrecorded_hosts;
 use crate::context::Context;
 use crate::hosts_file;
 use crate::open::{Opened, holder};
@@ -19,26 +16,6 @@ const REMOVAL: &str = "sudo sh /var/lib/muster-host/remove";
 const LEASE_MS: u64 = 60_000;
 /// How many times a folder is removed into which others may still write.
 const REMOVALS_MAX: u32 = 10;
-
-/// Fails unless this state owns the cluster, and knows all its hosts. Must be called under the lease, before anything is removed.
-pub async fn require_control(opened: &Opened, engine: &Engine) -> Result<(), Failure> {
-    let name = &opened.name;
-    let mut unknown = unrecorded_hosts(opened).await?;
-    let members = engine.require_ownership(name).await?;
-    // Nodes that an interrupted removal has already removed may still count as members.
-    if opened.store.cluster(name).await?.is_some_and(|record| !record.removing) {
-        unknown.extend(members);
-    }
-    if !unknown.is_empty() {
-        let message =
-            format!("the hosts of {} are not known here, and may still run their agents", muster_types::fold(&unknown));
-        let hint = format!(
-            "find them with `muster state adopt --file FILE`, or leave them as they are: `muster down {name} --give-up`"
-        );
-        return Err(Failure::new(message, hint, ExitStatus::FAILED));
-    }
-    Ok(())
-}
 
 /// Forgets a cluster that could not be removed, and returns what may remain of it. Calls no provider.
 pub async fn give_up(name: &ClusterName, context: &Context) -> Result<Vec<String>, Failure> {
@@ -64,22 +41,14 @@ pub async fn give_up(name: &ClusterName, context: &Context) -> Result<Vec<String
     Ok(left)
 }
 
-/// Removes a cluster, and its folder when nothing is left. Consumes the engine, which closes the event channel.
-pub async fn remove(
-    name: &ClusterName,
-    engine: Engine,
-    token: CancellationToken,
-    context: &Context,
-) -> Result<Outcome, Failure> {
-    context.registry.formats.iter().try_for_each(|format| format.removing(&context.paths, name))?;
-    let outcome = engine.down(name, token).await;
-    if outcome.as_ref().is_ok_and(|outcome| outcome.exit == Exit::Done) {
-        forget(context, name)?;
-    } else {
-        // For `give_up`. If the lease was lost, the outcome says so.
-        engine.release().await.ok();
+/// Deletes the folder of a cluster that was refused before it was recorded. The lease is still held.
+pub(crate) async fn remove_unrecorded_folder(opened: &Opened, context: &Context) {
+    let is_unknown = matches!(opened.store.cluster(&opened.name).await, Ok(None));
+    let is_empty = opened.providers.list(&Tags::new()).await.is_ok_and(|machines| machines.is_empty());
+    if is_unknown && is_empty && opened.providers.release().await.is_ok() {
+        // Ignores errors, because the refusal is the error to report.
+        finish(context, &opened.name).ok();
     }
-    Ok(outcome?)
 }
 
 /// Deletes the files of a cluster of which no machine is left, and the records that other programs' commands have of it.

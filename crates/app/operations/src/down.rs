@@ -5,11 +5,14 @@ use muster_app::exit::ExitStatus;
 use muster_app::interrupt::Interrupt;
 use muster_cluster::context::Context;
 use muster_cluster::expiry::remove_expired;
-use muster_cluster::open::{EngineOptions, Opened, Ready};
-use muster_cluster::remove::{forget, give_up, remove, require_control};
+use muster_cluster::open::{EngineOptions, Opened};
+use muster_cluster::remove::{forget, give_up};
+use muster_cluster::run::{self, Consent, Finished, Goal, Refusal, RemovalGoal};
 use muster_cluster::state::{lost_keys, orphans};
 use muster_engine::{Exit, Outcome};
+use muster_plan::Plan;
 use muster_provider::Tags;
+use muster_store::ClusterRecord;
 use muster_types::{ClusterName, NodeName, RunId};
 
 pub struct DownRequest {
@@ -37,13 +40,8 @@ pub enum Removal {
 
 pub async fn down(request: DownRequest, context: &Context) -> Result<(Removal, ExitStatus), Failure> {
     let store = context.store()?;
-    let name = context.choose(store.as_ref(), request.cluster.as_deref()).await?;
-    let record = store.cluster(&name).await?;
-    let is_recorded = record.is_some();
-    if !is_recorded && !orphans::names(context).await?.contains(&name) {
-        return Err(context.unknown_cluster(store.as_ref(), &name).await?);
-    }
-    let Some(found) = look(&name, is_recorded, context).await.transpose() else {
+    let (name, record) = choose(request.cluster.as_deref(), context).await?;
+    let Some(found) = look(&name, record.is_some(), context).await.transpose() else {
         // The record is deleted before the keys: an earlier `down` was interrupted between the two.
         forget(context, &name)?;
         return Ok((Removal::NothingLeft(name), ExitStatus::DONE));
@@ -68,17 +66,11 @@ pub async fn down(request: DownRequest, context: &Context) -> Result<(Removal, E
     let mut remains = Vec::new();
     let result = match found {
         Ok((opened, _)) => {
-            if request.keep_files {
-                opened.providers.existing_hosts().inspect(|hosts| hosts.keep_files());
-            }
-            let hosts = opened.hosts(context);
-            if let Some(hosts) = &hosts {
-                hosts.read_data().await?;
-            }
-            let result = Box::pin(remove_machines(&opened, &interrupt, context)).await;
-            remains = hosts.map(|hosts| hosts.show_remains()).unwrap_or_default();
-            remains.extend(opened.providers.network_boot().into_iter().flat_map(|(_, boot)| boot.remains()));
-            result
+            let goal = RemovalGoal { keeps_files: request.keep_files, ..RemovalGoal::by_user(&opened) };
+            Box::pin(remove_confirmed(goal, &interrupt, context)).await.map(|finished| {
+                remains = finished.remains;
+                finished.outcome
+            })
         }
         Err(failure) => Err(failure),
     };
@@ -100,6 +92,39 @@ pub async fn down(request: DownRequest, context: &Context) -> Result<(Removal, E
     Ok((if is_done { Removal::Removed { outcome, left } } else { Removal::Incomplete(outcome) }, status))
 }
 
+/// Returns the plan of `down`, and warns if that would be refused. Changes nothing, and needs no lease.
+pub async fn preview(cluster: Option<&str>, context: &Context) -> Result<Plan, Failure> {
+    let (name, record) = choose(cluster, context).await?;
+    let Some((opened, _)) = look(&name, record.is_some(), context).await? else {
+        return Ok(Plan::of_removal(name, String::new(), Vec::new()));
+    };
+    let engine = opened.engine("down", EngineOptions::default())?.engine;
+    let proposal = run::plan(&engine, Goal::Remove(RemovalGoal::by_user(&opened)), context).await?;
+    let plan = proposal.plan().expect("a removal has entries").clone();
+
+    if let Err(refused) = run::approve(proposal, &Consent::yes())
+        && !matches!(refused.refusal, Refusal::NoLease)
+    {
+        let failure = Failure::from(refused);
+        context.reporter.warning(&format!("`down` will be refused: {}", failure.message()));
+        if let Failure::Error { hint, .. } = &failure {
+            context.reporter.hint(hint);
+        }
+    }
+    Ok(plan)
+}
+
+/// Selects a cluster that has a record, or of which a folder is left.
+async fn choose(cluster: Option<&str>, context: &Context) -> Result<(ClusterName, Option<ClusterRecord>), Failure> {
+    let store = context.store()?;
+    let name = context.choose(store.as_ref(), cluster).await?;
+    let record = store.cluster(&name).await?;
+    if record.is_none() && !orphans::names(context).await?.contains(&name) {
+        return Err(context.unknown_cluster(store.as_ref(), &name).await?);
+    }
+    Ok((name, record))
+}
+
 /// Opens the cluster and lists its machines; `None` if no provider has anything of it.
 async fn look(
     name: &ClusterName,
@@ -117,18 +142,19 @@ async fn look(
     Ok(Some((opened, listed)))
 }
 
-async fn remove_machines(opened: &Opened, interrupt: &Interrupt, context: &Context) -> Result<Outcome, Failure> {
-    let Ready { engine, events } = opened.engine("down", EngineOptions::default())?;
-    remove_expired::take_lease(&engine, &opened.name, context).await?;
-    if let Err(failure) = require_control(opened, &engine).await {
-        engine.release().await?;
-        return Err(failure);
-    }
-    interrupt.token.run_until_cancelled(muster_cluster::run::services::before_down(opened, context)).await;
-    let working = remove(&opened.name, engine, interrupt.token.clone(), context);
-    let (outcome, shown) = tokio::join!(working, context.reporter.follow(events, &context.paths));
-    shown?;
-    outcome
+/// The user is asked before this, because taking the lease interrupts the work of the controller and of an expiry.
+async fn remove_confirmed(
+    goal: RemovalGoal<'_>,
+    interrupt: &Interrupt,
+    context: &Context,
+) -> Result<Finished, Failure> {
+    let mut ready = goal.opened.engine("down", EngineOptions::default())?;
+    remove_expired::take_lease(&ready.engine, &goal.opened.name, context).await?;
+    let result =
+        run::carry_out(&mut ready, Goal::Remove(goal), &Consent::yes(), interrupt.token.clone(), context).await;
+    // `give_up` takes the lease again. If it was lost, the result says so.
+    ready.engine.release().await.ok();
+    result
 }
 
 async fn remove_local_state(

@@ -9,13 +9,15 @@ use muster_app::error::Failure;
 use muster_cluster::context::Context;
 use muster_cluster::health::services as health;
 use muster_cluster::open::EngineOptions;
-use muster_cluster::run::services::{FailoverTime, ServiceClient, fencing};
+use muster_cluster::run::services::{FailoverTime, ServiceClient};
+use muster_cluster::run::{self, Consent, FenceGoal, Goal, Initiator, Progress};
 use muster_cluster::select::choose;
 use muster_cluster::{file, lease};
 use muster_engine::Drain;
 use muster_failover::{LOG_MARK, base_name};
 use schemars::JsonSchema;
 use serde::Serialize;
+use tokio_util::sync::CancellationToken;
 
 /// The services of a cluster.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -102,11 +104,14 @@ fn fence_of(line: &str) -> Option<u64> {
 
 /// Powers nodes off, so that their services can start elsewhere.
 pub async fn power_off(nodes: &str, context: &Context) -> Result<(), Failure> {
-    let file::ClusterFile { compiled, opened } = file::open_applied(context, None, None).await?;
-    let nodes = choose(nodes, &opened).await?.into_iter().map(|node| node.name).collect();
-    ServiceClient::look(&opened, None, context).await?.require_majority_without(&nodes)?;
-    let engine =
-        opened.engine("service fence", EngineOptions { drain: Drain::Skip, ..EngineOptions::default() })?.engine;
-    lease::take(&engine, &opened.name, context).await?;
-    fencing::power_off(&engine, &compiled, &opened, &nodes, context).await
+    let cluster = &file::open_applied(context, None, None).await?;
+    let opened = &cluster.opened;
+    let nodes = &choose(nodes, opened).await?.into_iter().map(|node| node.name).collect();
+    let mut ready = opened.engine("service fence", EngineOptions { drain: Drain::Skip, ..EngineOptions::default() })?;
+    lease::take(&ready.engine, &opened.name, context).await?;
+
+    let goal = Goal::Fence(FenceGoal { cluster, nodes, initiator: Initiator::User });
+    let proposal = run::plan(&ready.engine, goal, context).await?;
+    let approved = run::approve(proposal, &Consent::default())?;
+    run::execute(&mut ready, approved, Progress::Hidden, CancellationToken::new()).await.map(drop)
 }

@@ -7,7 +7,6 @@ use muster_api::{Event, EventBody};
 use muster_app::error::Failure;
 use muster_console::output::Printer;
 use muster_types::{NodeName, Phase};
-use tokio::sync::mpsc;
 
 /// Cheap to clone.
 #[derive(Debug, Clone)]
@@ -80,30 +79,24 @@ pub(crate) fn node_label(node: &NodeName, ids: &dyn Fn(&NodeName) -> String) -> 
     format!("'{name}'/'{}'", ids(node))
 }
 
-/// Prints the progress of a run until its events end, once for each node and phase.
-pub(crate) async fn follow(
-    voice: &OccopusLog,
-    mut events: mpsc::Receiver<Event>,
-    ids: &(dyn Fn(&NodeName) -> String + Sync),
-) {
+/// Returns a function that prints the events of a run, once for each node and phase.
+pub(crate) fn follow(voice: &OccopusLog, ids: &(dyn Fn(&NodeName) -> String + Sync)) -> impl FnMut(Event) + Send {
     let mut phases: BTreeMap<NodeName, Phase> = BTreeMap::new();
-    while let Some(event) = events.recv().await {
-        match event.body {
-            EventBody::Phase { node, phase, reason, .. } => {
-                let node_words = node_label(&node, ids);
-                if phases.insert(node, phase) != Some(phase)
-                    && let Some(text) = phase_message(phase, &node_words, &reason)
-                {
-                    voice.info(&text);
-                }
+    move |event| match event.body {
+        EventBody::Phase { node, phase, reason, .. } => {
+            let node_words = node_label(&node, ids);
+            if phases.insert(node, phase) != Some(phase)
+                && let Some(text) = phase_message(phase, &node_words, &reason)
+            {
+                voice.info(&text);
             }
-            EventBody::Warning { node, message } => {
-                let node = node.map(|node| format!("{}: ", node_label(&node, ids))).unwrap_or_default();
-                voice.info(&format!("{node}{message}"));
-            }
-            EventBody::Image { image, step, .. } if step.is_empty() => voice.info(&format!("Image {image} is ready")),
-            _ => {}
         }
+        EventBody::Warning { node, message } => {
+            let node = node.map(|node| format!("{}: ", node_label(&node, ids))).unwrap_or_default();
+            voice.info(&format!("{node}{message}"));
+        }
+        EventBody::Image { image, step, .. } if step.is_empty() => voice.info(&format!("Image {image} is ready")),
+        _ => {}
     }
 }
 

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use muster_app::error::Failure;
-use muster_engine::Engine;
 use muster_engine::compile::{Compiled, node_id};
+use muster_engine::{Engine, Overrides};
 use muster_spec::Count;
 use muster_types::{GroupName, NodeName};
 
@@ -21,24 +21,43 @@ struct NodeInstances<'a> {
     instances: &'a [(NodeName, Vec<String>)],
 }
 
-/// Processes pending requests and passes the result to the engine. The result stays in the record until a run has stored
-/// it, so that after an interruption absolute numbers are applied again, and not changes.
-pub(crate) async fn settle(session: &Session, id: &str, engine: &Engine, compiled: &Compiled) -> Result<Due, Failure> {
-    let record = session.records.get(id)?;
-    let taken = record.wishes.len();
-    if taken > 0 {
-        let due = due(session, &record, engine, compiled).await?;
-        session.records.change(id, |record| {
-            // Further requests may have been appended meanwhile.
-            record.wishes.drain(..taken.min(record.wishes.len()));
-            record.due = due;
-        })?;
+/// The result of the scale requests that were pending when a pass began.
+pub(crate) struct Settlement {
+    pub(crate) due: Due,
+    requests: usize,
+}
+
+impl Settlement {
+    /// Changes nothing.
+    pub(crate) async fn new(
+        session: &Session,
+        record: &Record,
+        engine: &Engine,
+        compiled: &Compiled,
+    ) -> Result<Self, Failure> {
+        let requests = record.wishes.len();
+        let due = if requests == 0 { record.due.clone() } else { due(session, record, engine, compiled).await? };
+        Ok(Self { due, requests })
     }
-    let due = session.records.get(id)?.due;
-    let numbers = due.counts.iter().filter_map(|(node, count)| Some((GroupName::new(node.as_str()).ok()?, *count)));
-    engine.scale(numbers.collect()).await;
-    engine.prefer_for_removal(due.leaving.clone()).await;
-    Ok(due)
+
+    pub(crate) fn overrides(&self) -> Overrides {
+        let counts = self.due.counts.iter();
+        let scaled = counts.filter_map(|(node, count)| Some((GroupName::new(node.as_str()).ok()?, *count))).collect();
+        Overrides { scaled, leaving: self.due.leaving.clone(), ..Overrides::default() }
+    }
+
+    /// Replaces the requests by their result. That stays in the record until a run has stored it, so that after an
+    /// interruption absolute numbers are applied again, and not changes.
+    pub(crate) fn store(&self, session: &Session, id: &str) -> Result<(), Failure> {
+        if self.requests > 0 {
+            session.records.change(id, |record| {
+                // Further requests may have been appended meanwhile.
+                record.wishes.drain(..self.requests.min(record.wishes.len()));
+                record.due.clone_from(&self.due);
+            })?;
+        }
+        Ok(())
+    }
 }
 
 async fn due(session: &Session, record: &Record, engine: &Engine, compiled: &Compiled) -> Result<Due, Failure> {

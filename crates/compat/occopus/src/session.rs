@@ -7,8 +7,10 @@ use std::time::Duration;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
+use muster_cluster::file::ClusterFile;
 use muster_cluster::open::{EngineOptions, Opened, Ready};
-use muster_cluster::state::{outdated, rollback};
+use muster_cluster::run::{self, Approved, Consent, Goal, Progress, Refusal, RemovalGoal, RepairGoal};
+use muster_cluster::state::rollback;
 use muster_doc::codes;
 use muster_engine::compile::{self, Compiled, Source, node_id};
 use muster_engine::{Engine, EngineError, Exit, Outcome};
@@ -83,65 +85,43 @@ impl Session {
         let mut compiled = compile_record(order.new.as_ref().unwrap_or(&record), &self.context)?;
         let opened = self.context.create(&mut compiled).await?;
         let policy = Policy { spare: !order.replace, ..Policy::default() };
-        let Ready { engine, events } =
-            opened.engine(order.command, EngineOptions { policy, ..EngineOptions::default() })?;
-        self.lease(&engine, &opened, &token).await?;
-        let ids = |node: &NodeName| node_id(id, node);
-        let working = async {
-            // It may have been removed while this process waited for the lease.
-            let result = match self.standing(id) {
-                Ok(_) => self.carry_out(id, order, &engine, &compiled, token).await,
-                Err(failure) => Err(failure),
-            };
-            // Released explicitly, because other processes may be waiting; the lease also ends with this process.
-            let released = engine.release().await;
-            drop(engine);
-            let outcome = result?;
-            released?;
-            Ok::<_, Failure>(outcome)
-        };
-        let (outcome, ()) = tokio::join!(working, follow(&self.voice, events, &ids));
-        outcome
+        let mut ready = opened.engine(order.command, EngineOptions { policy, ..EngineOptions::default() })?;
+        self.lease(&ready.engine, &opened, &token).await?;
+
+        let cluster = ClusterFile { compiled, opened };
+        let result = Box::pin(self.carry_out(id, order, &mut ready, &cluster, token)).await;
+        release(&ready.engine, result).await
     }
 
     async fn carry_out(
         &self,
         id: &str,
         order: BuildRequest,
-        engine: &Engine,
-        compiled: &Compiled,
+        ready: &mut Ready,
+        cluster: &ClusterFile,
         token: CancellationToken,
     ) -> Result<Outcome, Failure> {
-        rollback::check(&*self.context.store()?, &self.context).await?;
-        let pki = self.context.pki(&compiled.spec.name.value);
-        let is_outdated = outdated::is_set(&pki)?;
-        let refusal = |option: &str| {
-            let message = format!("the nodes of {id} may have been changed after this state was copied");
-            Failure::new(
-                message,
-                format!("apply its current files: `occopus-build INFRA -i {id}{option}`"),
-                ExitStatus::FAILED,
-            )
-        };
-        if is_outdated && order.new.is_none() {
-            return Err(refusal(""));
+        // It may have been removed while this process waited for the lease.
+        let record = self.standing(id)?;
+        rollback::check(&*cluster.opened.store, &self.context).await?;
+        let settlement = scaling::Settlement::new(self, &record, &ready.engine, &cluster.compiled).await?;
+
+        let goal = RepairGoal { cluster, overrides: settlement.overrides(), has_new_files: order.new.is_some() };
+        let planned = run::plan(&ready.engine, Goal::Repair(goal), &self.context).await;
+        let proposal = planned.map_err(|refusal| self.explain(id, refusal, None))?;
+        let approved = run::approve(proposal, &Consent::default())
+            .map_err(|refused| self.explain(id, refused.refusal, refused.proposal.plan()))?;
+        if let Some(plan) = approved.proposal().plan().filter(|_| !order.repeated) {
+            self.report_spared(id, plan);
         }
-        let due = scaling::settle(self, id, engine, compiled).await?;
-        let plan = engine.plan(compiled).await?;
-        if is_outdated && plan.is_destructive() && !order.replace {
-            self.voice.info(plan.to_string().trim_end());
-            return Err(refusal(" --replace"));
-        }
-        outdated::clear(&pki)?;
-        if !order.repeated {
-            self.report_spared(id, &plan);
-        }
-        if let Some(new) = &order.new {
-            let mut new = new.clone();
+
+        settlement.store(self, id)?;
+        let due = settlement.due;
+        if let Some(mut new) = order.new {
             new.due.clone_from(&due);
             self.records.put(&new)?;
         }
-        let outcome = Box::pin(engine.up(compiled, plan, token)).await?;
+        let outcome = self.execute(id, ready, approved, token).await?;
         // The run has stored the numbers.
         self.records.change(id, |record| {
             if record.due == due {
@@ -149,6 +129,34 @@ impl Session {
             }
         })?;
         Ok(outcome)
+    }
+
+    /// Carries out a run, and prints its events as Occopus would.
+    async fn execute(
+        &self,
+        id: &str,
+        ready: &mut Ready,
+        approved: Approved<'_>,
+        token: CancellationToken,
+    ) -> Result<Outcome, Failure> {
+        let ids = |node: &NodeName| node_id(id, node);
+        let mut print = follow(&self.voice, &ids);
+        Ok(run::execute(ready, approved, Progress::Custom(&mut print), token).await?.outcome)
+    }
+
+    /// The remedy for an outdated state is a command of Occopus.
+    fn explain(&self, id: &str, refusal: Refusal, plan: Option<&Plan>) -> Failure {
+        if !matches!(refusal, Refusal::OutdatedState) {
+            return refusal.into();
+        }
+        let mut option = "";
+        if let Some(plan) = plan {
+            self.voice.info(plan.to_string().trim_end());
+            option = " --replace";
+        }
+        let message = format!("the nodes of {id} may have been changed after this state was copied");
+        let hint = format!("apply its current files: `occopus-build INFRA -i {id}{option}`");
+        Failure::new(message, hint, ExitStatus::FAILED)
     }
 
     /// Reports nodes that keep their machine although the files require a new one.
@@ -194,7 +202,7 @@ impl Session {
     pub(crate) async fn plan(&self, record: &Record) -> Result<Plan, Failure> {
         let mut compiled = compile_record(record, &self.context)?;
         let opened = self.context.look_at(&mut compiled).await?;
-        Ok(opened.engine("occopus-build", EngineOptions::default())?.engine.plan(&compiled).await?)
+        Ok(opened.engine("occopus-build", EngineOptions::default())?.engine.plan(&compiled).await?.plan().clone())
     }
 
     /// Removes an infrastructure, and its record when nothing is left. Waits for other processes that work on it.
@@ -203,24 +211,17 @@ impl Session {
         let store = self.context.store()?;
         if store.cluster(&record.cluster).await?.is_some() {
             let opened = self.context.open(Some(record.cluster.as_str())).await?;
-            let Ready { engine, events } = opened.engine("occopus-destroy", EngineOptions::default())?;
-            self.lease(&engine, &opened, &token).await?;
-            let ids = |node: &NodeName| node_id(id, node);
-            let working = async {
-                let is_ours = muster_cluster::remove::require_control(&opened, &engine).await;
-                // From now on, no other process builds it again.
-                let result = match is_ours.and_then(|()| self.records.change(id, |record| record.destroying = true)) {
-                    Ok(_) => engine.down(&opened.name, token).await.map_err(Failure::from),
-                    Err(failure) => Err(failure),
-                };
-                let released = engine.release().await;
-                drop(engine);
-                let outcome = result?;
-                released?;
-                Ok::<_, Failure>(outcome)
+            let mut ready = opened.engine("occopus-destroy", EngineOptions::default())?;
+            self.lease(&ready.engine, &opened, &token).await?;
+            let removing = async {
+                let goal = Goal::Remove(RemovalGoal::by_user(&opened));
+                let proposal = run::plan(&ready.engine, goal, &self.context).await?;
+                let approved = run::approve(proposal, &Consent::yes())?;
+                self.execute(id, &mut ready, approved, token).await
             };
-            let (outcome, ()) = tokio::join!(working, follow(&self.voice, events, &ids));
-            left_over(id, &outcome?)?;
+            let result = removing.await;
+            // The removal has deleted the record, through `OccopusFormat`.
+            return left_over(id, &release(&ready.engine, result).await?);
         }
         muster_cluster::remove::finish(&self.context, &record.cluster)?;
         self.records.remove(id)
@@ -301,6 +302,14 @@ pub(crate) fn compile_record(record: &Record, context: &Context) -> Result<Compi
         }
         Failure::Rejected { sources: rejected.sources, diagnostics }
     })
+}
+
+/// Releases the lease after a run, because other processes may be waiting for it.
+async fn release(engine: &Engine, result: Result<Outcome, Failure>) -> Result<Outcome, Failure> {
+    let released = engine.release().await;
+    let outcome = result?;
+    released?;
+    Ok(outcome)
 }
 
 fn left_over(id: &str, outcome: &Outcome) -> Result<(), Failure> {

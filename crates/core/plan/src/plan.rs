@@ -133,7 +133,7 @@ pub struct Summary {
 }
 
 /// What `muster up` would do.
-// Immutable; made by `crate::plan` only.
+// Immutable; made by `crate::plan` and `Plan::of_removal` only.
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize)]
 pub struct Plan {
     version: u32,
@@ -183,6 +183,12 @@ impl Plan {
             open_ports: Vec::new(),
         };
         plan.hashed()
+    }
+
+    /// The plan that removes a whole cluster.
+    pub fn of_removal(cluster: ClusterName, provider: String, actions: Vec<Action>) -> Self {
+        assert!(actions.iter().all(|action| action.verb == Verb::Remove), "no node outlives its cluster");
+        Self::new(cluster, provider, Vec::new(), actions)
     }
 
     /// The plan with these further changes, and with a hash that covers them.

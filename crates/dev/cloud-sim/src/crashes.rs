@@ -98,13 +98,15 @@ impl<C: Cloud> Story<'_, C> {
         let replace = matches!(command, Command::ReplaceFirst { .. }).then(|| name("web-1"));
         let policy = Policy { replace: replace.into_iter().collect(), ..Policy::default() };
         let engine = self.owner.engine(&life, self.cloud.open().await, policy);
+        #[expect(clippy::disallowed_methods, reason = "tests the engine, without the guards of commands")]
         let work = async {
             let mut file = TestDesiredState::new(Vec::new());
+            engine.lease(&file.cluster).await?;
             let (Command::Up { count } | Command::ReplaceFirst { count }) = command else {
-                return engine.down(&file.cluster, life.token.clone()).await;
+                let plan = engine.plan_removal(&file.cluster).await?;
+                return engine.down(plan, life.token.clone()).await;
             };
             file.groups.push(TestGroup { checks: Vec::new(), timeout: None, ..TestGroup::new("web", count) });
-            engine.lease(&file.cluster).await?;
             let plan = engine.plan(&file).await?;
             engine.up(&file, plan, life.token.clone()).await
         };

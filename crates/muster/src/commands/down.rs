@@ -2,11 +2,15 @@
 
 use muster_api::Permission;
 use muster_app::document::DocumentType;
+use muster_app::documents;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_console::context::CommandContext;
 use muster_console::output::outcome::summary;
-use muster_operations::down::{DownRequest, Removal, down};
+use muster_operations::down::{DownRequest, Removal, down, preview};
+use muster_plan::Plan;
+use schemars::JsonSchema;
+use serde::Serialize;
 
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
 
@@ -14,9 +18,8 @@ use crate::declaration::{Declaration, Execution, Route, Run, Section};
 ///
 /// After a failure or interruption, run it again: it resumes where it stopped.
 #[derive(Debug, clap::Args)]
-#[command(
-    after_help = "Examples:\n  muster down quickstart\n  muster down examples/quickstart.yaml --yes\n  muster down lab --keep-files\n  muster down lab --give-up"
-)]
+#[command(after_help = "Examples:\n  muster down quickstart\n  muster down examples/quickstart.yaml --yes\n  \
+                  muster down lab --dry-run\n  muster down lab --keep-files\n  muster down lab --give-up")]
 pub(crate) struct Args {
     /// The cluster, by name or by file
     cluster: Option<String>,
@@ -26,18 +29,49 @@ pub(crate) struct Args {
     /// Forget the cluster and its keys even if hosts or a cloud cannot be reached; lists what may remain
     #[arg(long)]
     give_up: bool,
+    /// Only show what would be removed
+    #[arg(long, conflicts_with = "give_up")]
+    dry_run: bool,
+}
+
+/// What `muster down` would remove.
+#[derive(Debug, Serialize, JsonSchema)]
+struct RemovalPreview {
+    #[serde(flatten)]
+    plan: Plan,
+}
+
+documents! {
+    const DOCUMENTS:
+    "down-dry-run" => RemovalPreview,
 }
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: Some(Section::Build(9)),
-    documents: &[&[DocumentType::of::<muster_app::outcome::RunResult<'_>>("down")]],
-    execution: |_| Execution::new(Route::Change(Permission::Operate)),
+    documents: &[DOCUMENTS, &[DocumentType::of::<muster_app::outcome::RunResult<'_>>("down")]],
+    execution: |args| {
+        let route = if args.dry_run { Route::Look } else { Route::Change };
+        Execution::new(route(Permission::Operate))
+    },
     run: Run::Command(|args, context| Box::pin(run(args, context))),
 };
 
 async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let printer = &context.printer;
-    let Args { cluster, keep_files, give_up } = args;
+    let Args { cluster, keep_files, give_up, dry_run } = args;
+    if dry_run {
+        let plan = Box::pin(preview(cluster.as_deref(), context)).await?;
+        if printer.is_text() {
+            if !plan.is_empty() {
+                printer.line(&format!("{plan}\n"));
+            }
+            printer.line(&format!("The networks, keys and records of {} would be deleted.", plan.cluster()));
+        } else {
+            printer.json(&RemovalPreview { plan })?;
+        }
+        return Ok(ExitStatus::DONE);
+    }
+
     let (removal, status) = Box::pin(down(DownRequest { cluster, keep_files, give_up }, context)).await?;
     match removal {
         Removal::NothingLeft(name) => printer.note(&format!("{name}: nothing is left")),

@@ -12,14 +12,14 @@ use muster_cluster::file::{self, ClusterFile};
 use muster_cluster::hosts;
 use muster_cluster::open::EngineOptions;
 use muster_cluster::run::apply::usual_duration;
-use muster_cluster::run::plan_file::{self, Made, PlanFile};
-use muster_cluster::run::planning::{self, Planned};
+use muster_cluster::run::plan_file::{self, PlanFile};
 use muster_cluster::run::services::{Preview, ServicePlan};
+use muster_cluster::run::{FileGoal, FilePlan};
 use muster_console::context::CommandContext;
 use muster_console::output::Printer;
 use muster_console::output::printer::Tone;
+use muster_engine::FileChange;
 use muster_engine::compile::Compiled;
-use muster_engine::{Extent, FileChange};
 use muster_plan::{Consent, Plan};
 use muster_stdx::chain;
 use muster_types::{NodeName, fold_names};
@@ -111,42 +111,40 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
     let engine = opened.engine("plan", EngineOptions { policy, ..EngineOptions::default() })?.engine;
     let cluster = ClusterFile { compiled, opened };
     let ClusterFile { compiled, opened } = &cluster;
-    let hosts = opened.hosts(context);
-    let Planned { plan, services, .. } =
-        planning::plan(&engine, &cluster, Extent::Everything, hosts.as_ref(), context).await?;
-    let files = if args.diff { Some(engine.file_changes(compiled).await) } else { None };
+    let planned = Box::pin(FileGoal::whole(&cluster).plan(&engine, context)).await?;
+    let FilePlan { prepared, services, hazard, .. } = &planned;
+    let plan = prepared.plan();
+    let files = if args.diff { Some(engine.file_changes(compiled, prepared).await) } else { None };
     if let Some(path) = &args.output {
         check_output(path, compiled)?;
-        let reality = engine.preconditions().await.unwrap_or_default();
-        let made = Made { plan: &plan, reality: &reality, sources: &compiled.sources };
-        PlanFile::new(Path::new(&compiled.path), &args.reading.options(), replace, &made)?.write(path)?;
+        PlanFile::new(Path::new(&compiled.path), &args.reading.options(), replace, &planned.made())?.write(path)?;
         context.printer.note(&format!("Apply it with: muster up {}", path.display()));
     }
     if context.printer.is_text() {
         context.printer.line(plan.to_string().trim_end());
-        if let Some(services) = &services {
+        if let Some(services) = services {
             context.printer.line(&format!("\n{}", services.failover));
         }
         for change in files.iter().flatten() {
             show_change(change, &context.printer);
         }
-        if let Some(message) = &text::planned(engine.planned_lifetime().await) {
+        if let Some(message) = &text::planned(prepared.lifetime()) {
             context.printer.line(message);
         }
-        if let Some(time) = usual_duration(&plan, context) {
+        if let Some(time) = usual_duration(plan, context) {
             context.printer.line(&format!("\nThis usually takes {}.", muster_app::units::duration(time.as_millis())));
         }
     } else {
         let services = services.as_ref().map(ServicePlan::preview);
-        context.printer.json(&PlanResult { plan: &plan, consent: plan.consent(&BTreeSet::new()), files, services })?;
+        context.printer.json(&PlanResult { plan, consent: plan.consent(&BTreeSet::new()), files, services })?;
     }
-    if let Some(error) = engine.obstacle().await.or(Box::pin(engine.hazard(compiled)).await) {
+    if let Some(error) = engine.obstacle(prepared).await.as_ref().or(hazard.as_ref()) {
         let message =
-            format!("{} `up` will be refused: {}", context.printer.tone("warning:", Tone::Busy), chain(&error));
+            format!("{} `up` will be refused: {}", context.printer.tone("warning:", Tone::Busy), chain(error));
         context.printer.note(&message);
         context.printer.hint(&error.hint());
-    } else if let Some(hosts) = &hosts {
-        hosts.warn_of_problems(&plan, compiled).await;
+    } else if let Some(hosts) = opened.hosts(context) {
+        hosts.warn_of_problems(plan, compiled).await;
     }
     Ok(if args.detailed_exitcode && !plan.is_empty() { ExitStatus::PENDING } else { ExitStatus::DONE })
 }

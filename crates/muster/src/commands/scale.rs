@@ -7,8 +7,8 @@ use muster_app::document::DocumentType;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::file;
-use muster_cluster::run::apply::{ApplyRequest, RemovalOrder, apply};
-use muster_cluster::run::scale::Wanted;
+use muster_cluster::run::apply::{ApplyRequest, apply};
+use muster_cluster::run::scale::{RemovalOrder, Wanted};
 use muster_console::context::CommandContext;
 use muster_engine::Extent;
 

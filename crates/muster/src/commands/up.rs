@@ -12,7 +12,6 @@ use muster_cluster::open::Opened;
 use muster_cluster::run::apply::{ApplyRequest, apply};
 use muster_cluster::run::plan_file::PlanFile;
 use muster_cluster::select::choose;
-use muster_cluster::state::{outdated, rollback};
 use muster_console::context::CommandContext;
 use muster_engine::Extent;
 use muster_plan::{Batch, Policy};
@@ -84,13 +83,6 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
     let (mut compiled, opened, again) = if args.saved {
         let mut compiled = file::compile_saved(context).await?;
         let opened = context.with_saved_secrets().reopen(&mut compiled).await?;
-        rollback::check(&*opened.store, context).await?;
-        if outdated::is_set(&context.pki(&opened.name))?
-            && !context.confirm("The nodes may have got a newer file than the saved one. Apply the saved one?")?
-        {
-            context.printer.note("Nothing was changed.");
-            return Ok(ExitStatus::FAILED);
-        }
         let again = format!("muster up --saved -c {}", opened.name);
         (compiled, opened, again)
     } else {
@@ -108,8 +100,12 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
     };
     hosts::replace(&policy.replace, &mut compiled, &opened, context).await?;
     policy.batch = args.batch;
-    let request =
-        ApplyRequest { policy, kept, ..ApplyRequest::new("up", again, Extent::Everything, args.apply.options()) };
+    let request = ApplyRequest {
+        policy,
+        kept,
+        is_saved_file: args.saved,
+        ..ApplyRequest::new("up", again, Extent::Everything, args.apply.options())
+    };
     apply(request, &ClusterFile { compiled, opened }, context).await
 }
 

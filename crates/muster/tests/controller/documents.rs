@@ -16,7 +16,7 @@ groups:
 const PUBLISHED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/output.schema.json");
 
 /// Commands that return immediately, in an order in which all of them succeed.
-const COMMANDS: [(&str, &str); 57] = [
+const COMMANDS: [(&str, &str); 58] = [
     ("audit", "audit"),
     ("backup", "backup kept.muster-backup"),
     ("state-info", "state info"),
@@ -30,6 +30,7 @@ const COMMANDS: [(&str, &str); 57] = [
     ("context-ls", "context ls"),
     ("copy", "copy cluster.yaml web-1:/tmp/"),
     ("doctor", "doctor"),
+    ("down-dry-run", "down --dry-run"),
     ("drift", "drift"),
     ("event", "event deploy"),
     ("exec", "exec web-1 -- true"),

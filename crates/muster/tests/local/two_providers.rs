@@ -13,7 +13,7 @@ use async_trait::async_trait;
 use muster_doc::{Diagnostic, Tree};
 use muster_engine::compile::{Compiled, Options, Source, compile};
 use muster_engine::{
-    Drain, Engine, EngineConfig, Exit, Level, Limits, Outcome, Providers, SystemClock, TransportLinks,
+    Drain, Engine, EngineConfig, Exit, Level, Limits, Outcome, Overrides, Providers, SystemClock, TransportLinks,
 };
 use muster_pki::Authority;
 use muster_plan::Policy;
@@ -210,14 +210,16 @@ enum Work {
     Down,
 }
 
+#[expect(clippy::disallowed_methods, reason = "tests the engine, without the guards of commands")]
 async fn run(engine: &Engine, work: Work) -> Outcome {
     let cluster = cluster();
-    let Work::Up { web } = work else {
-        return engine.down(&cluster.spec.name.value, CancellationToken::new()).await.unwrap();
-    };
     engine.lease(&cluster.spec.name.value).await.unwrap();
-    engine.scale(BTreeMap::from([(GroupName::new("web").unwrap(), web)])).await;
-    let plan = engine.plan(&cluster).await.unwrap();
+    let Work::Up { web } = work else {
+        let plan = engine.plan_removal(&cluster.spec.name.value).await.unwrap();
+        return engine.down(plan, CancellationToken::new()).await.unwrap();
+    };
+    let scaled = BTreeMap::from([(GroupName::new("web").unwrap(), web)]);
+    let plan = engine.plan_with(&cluster, &Overrides { scaled, ..Overrides::default() }).await.unwrap();
     engine.up(&cluster, plan, CancellationToken::new()).await.unwrap()
 }
 

@@ -1,5 +1,7 @@
 //! Planned work stops services in an orderly way, in the right order, and only where it has to.
 
+use muster_testkit::{PATIENCE, wait_for};
+
 use crate::{Lab, assert_says};
 
 const STACK: &str = "services:
@@ -49,14 +51,36 @@ fn a_node_stays_up_if_its_service_fails_elsewhere_and_a_cluster_stops_in_order()
     let lab = Lab::new();
     let services = "services:
   base: { command: 'test $MUSTER_NODE = n-1 && exec perl /shared/app base 0', restarts: 0, check: { command: test -e /run/base } }
-  top: { command: [perl, /shared/app, top, '0.5'], after: base, nodes: n-3 }";
+  top: { command: [perl, /shared/app, top, '1.5'], after: base, nodes: n-3 }";
     lab.describe("count: 3", services);
     lab.muster("up").success();
     lab.expect_events(&["base up n-1", "top up n-3"]);
     assert_says(&lab.muster("node stop n-1").exits(1), "it returns to its node");
     lab.expect_events(&["base TERM n-1", "base down n-1", "base up n-1"]);
-    lab.muster("stop").success();
+    let result = lab.muster("stop --json").success().json();
     lab.expect_events(&["top TERM n-3", "top down n-3", "base TERM n-1", "base down n-1"]);
+    assert!(result["duration_ms"].as_u64().unwrap() >= 1500, "the wait for the services is missing: {result}");
+}
+
+#[test]
+fn a_preview_of_down_stops_nothing_and_an_expiry_stops_services_in_order() {
+    let lab = Lab::new();
+    lab.describe("keep: true", STACK);
+    lab.muster("up").success();
+    lab.expect_events(&["store up n-1", "index up n-1"]);
+
+    let preview = lab.muster("down --dry-run --yes").success();
+    assert_says(&preview, "n-1  remove: its machine is deleted");
+    assert_says(&preview, "remove service store: it is stopped before any machine is removed");
+    assert!(!preview.stdout.contains("--allow-destroy") && preview.stderr.is_empty(), "{preview}");
+    let plan = lab.muster("down --dry-run --json").success().json();
+    assert_eq!(plan["summary"]["remove"], 1);
+    assert_eq!(plan["changes"][0]["name"], "index");
+    lab.expect_events(&[]);
+
+    lab.muster("up --expires 3s").success();
+    lab.expect_events(&["index INT n-1", "index down n-1", "store TERM n-1", "store down n-1"]);
+    wait_for("the removal", PATIENCE, || (!lab.sandbox.state().join("clusters/ha").exists()).then_some(()));
 }
 
 #[test]

@@ -1,9 +1,9 @@
-//! The engine of one cluster: its parts, its lease, and what was prepared for a plan.
+//! The engine of one cluster: its parts, its lease, and the making of plans.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use muster_plan::{Plan, Policy, ResourceChange, Verb};
+use muster_plan::{Policy, ResourceChange, Verb};
 use muster_types::{ClusterName, Generation, GroupName, NodeName, Timestamp};
 use tokio::sync::Mutex;
 
@@ -14,7 +14,6 @@ use crate::desired_state::DesiredState;
 use crate::inspect::facts::{FactInputs, Reports, members};
 use crate::inspect::health_checks::{CheckInputs, FOR_DECISIONS, Failing, diagnose};
 use crate::inspect::observe::{Observation, observe, observe_available};
-use crate::inspect::preconditions::Preconditions;
 use crate::inspect::preflight;
 use crate::lease::LeaseGuard;
 use crate::members::vpn::plan::VpnPlan;
@@ -30,9 +29,6 @@ pub struct Engine {
     pub(crate) config: EngineConfig,
     pub(crate) voice: CurrentRun,
     hold: Mutex<Option<Arc<LeaseGuard>>>,
-    pub(crate) prepared: Mutex<Option<Prepared>>,
-    /// Recorded when a plan is executed.
-    pub(crate) overrides: Mutex<Overrides>,
 }
 
 impl Engine {
@@ -40,7 +36,7 @@ impl Engine {
         let voice = CurrentRun::default();
         let log = AuditLog { voice: Arc::clone(&voice), nodes: parking_lot::Mutex::default() };
         config.providers = config.providers.logged(Arc::new(log));
-        Self { config, voice, hold: Mutex::default(), prepared: Mutex::default(), overrides: Mutex::default() }
+        Self { config, voice, hold: Mutex::default() }
     }
 
     /// Acquires the cluster's lease, unless this engine holds it. It is renewed until `release`, or until the engine is
@@ -57,32 +53,37 @@ impl Engine {
         }
     }
 
-    /// Plans the changes. Read-only; needs no lease.
-    pub async fn plan(&self, desired_state: &dyn DesiredState) -> Result<Plan, EngineError> {
-        let prepared = self.prepare_all(desired_state).await?;
-        let plan = prepared.plan.clone();
-        *self.prepared.lock().await = Some(prepared);
-        Ok(plan)
+    /// The generation of the lease; `None` unless this engine has taken it.
+    pub async fn generation(&self) -> Option<Generation> {
+        self.hold.lock().await.as_ref().map(|hold| hold.generation())
     }
 
-    /// What the user should know about the last plan.
-    pub async fn warnings(&self) -> Vec<String> {
-        let prepared = self.prepared.lock().await;
-        prepared.as_ref().map(|prepared| prepared.warnings.clone()).unwrap_or_default()
+    /// Plans the nodes and what they need to run, in their recorded numbers. Read-only; needs no lease.
+    pub async fn plan(&self, desired_state: &dyn DesiredState) -> Result<Prepared, EngineError> {
+        self.plan_with(desired_state, &Overrides::default()).await
     }
 
-    /// Why the machines of the last plan cannot be created, if so. Read-only.
-    pub async fn obstacle(&self) -> Option<EngineError> {
-        let prepared = self.prepared.lock().await;
-        let Prepared { plan, desired, vpn, .. } = prepared.as_ref()?;
+    /// Plans with settings that are not in the file. They are recorded when the plan is executed.
+    pub async fn plan_with(
+        &self,
+        desired_state: &dyn DesiredState,
+        requested: &Overrides,
+    ) -> Result<Prepared, EngineError> {
+        let options = PlanOptions { asks_health: true, ..PlanOptions::new(self.config.policy.clone(), requested) };
+        let nodes = Box::pin(self.prepare_by(desired_state, options)).await?;
+        Box::pin(self.plan_resources(desired_state, nodes)).await
+    }
+
+    /// Why the machines of a plan cannot be created, if so. Read-only.
+    pub async fn obstacle(&self, prepared: &Prepared) -> Option<EngineError> {
+        let Prepared { plan, desired, vpn, .. } = prepared;
         preflight::check_capacity(&self.config, plan, desired, vpn.wanted.as_ref().map(|vpn| &vpn.settings.hub))
             .await
             .err()
     }
 
-    /// The state from which the last plan was made; `None` before the first plan and after its execution.
-    pub async fn preconditions(&self) -> Option<Preconditions> {
-        self.prepared.lock().await.as_ref().map(Preconditions::of)
+    pub fn policy(&self) -> &Policy {
+        &self.config.policy
     }
 
     /// Whether its runs are meant for this node, and not only for others.
@@ -99,24 +100,6 @@ impl Engine {
             *numbers.entry(node.group).or_default() += 1;
         }
         Ok(numbers)
-    }
-
-    /// Sets the number of nodes of groups from the next plan on, within the ranges of the file. The numbers are recorded when
-    /// a plan is executed, and apply until the next call.
-    pub async fn scale(&self, numbers: BTreeMap<GroupName, u32>) {
-        self.overrides.lock().await.scaled.extend(numbers);
-    }
-
-    /// Like `scale`, but names the nodes that the group is to have.
-    pub async fn choose_nodes(&self, group: GroupName, nodes: BTreeSet<NodeName>) {
-        let mut overrides = self.overrides.lock().await;
-        overrides.scaled.insert(group.clone(), u32::try_from(nodes.len()).unwrap_or(u32::MAX));
-        overrides.chosen.insert(group, nodes);
-    }
-
-    /// Selects nodes that are removed first if a group has too many, from the next plan on.
-    pub async fn prefer_for_removal(&self, nodes: BTreeSet<NodeName>) {
-        self.overrides.lock().await.leaving.extend(nodes);
     }
 
     /// The nodes of each group that have a machine, oldest first.
@@ -152,23 +135,19 @@ impl Engine {
         Ok(hold)
     }
 
-    /// The state from which an approved plan was made, if the lease was held ever since. Otherwise plans again; the new plan
-    /// may not risk more than the approved one.
+    /// Returns the approved plan if the lease was held since it was made. Otherwise plans again; the new plan may not
+    /// risk more than the approved one.
     pub(crate) async fn prepared_for(
         &self,
         desired_state: &dyn DesiredState,
-        approved: &Plan,
+        approved: Prepared,
         generation: Generation,
     ) -> Result<Prepared, EngineError> {
-        let prepared = self.prepared.lock().await.take();
-        if let Some(prepared) = prepared
-            && prepared.generation == Some(generation)
-            && prepared.plan == *approved
-        {
-            return Ok(prepared);
+        if approved.generation == Some(generation) {
+            return Ok(approved);
         }
-        let prepared = self.prepare_all(desired_state).await?;
-        let beyond = prepared.plan.destroys_beyond(approved);
+        let prepared = self.plan_with(desired_state, &approved.requested).await?;
+        let beyond = prepared.plan.destroys_beyond(&approved.plan);
         let nodes = beyond.iter().map(|action| format!("{} {}", action.verb.as_str(), action.node));
         let is_unapproved =
             |change: &&ResourceChange| change.needs_confirmation() && !approved.changes().contains(change);
@@ -177,20 +156,19 @@ impl Engine {
         if actions.is_empty() { Ok(prepared) } else { Err(EngineError::PlanChanged { actions }) }
     }
 
-    /// Plans the nodes and all other resources that the engine changes.
-    async fn prepare_all(&self, desired_state: &dyn DesiredState) -> Result<Prepared, EngineError> {
-        let nodes = self.prepare_with_health(desired_state).await?;
-        Box::pin(self.plan_resources(desired_state, nodes)).await
-    }
-
     /// Plans only the nodes.
-    pub(crate) async fn prepare(&self, desired_state: &dyn DesiredState) -> Result<Prepared, EngineError> {
-        self.prepare_by(desired_state, PlanOptions::new(self.config.policy.clone())).await
+    pub(crate) async fn prepare(
+        &self,
+        desired_state: &dyn DesiredState,
+        requested: &Overrides,
+    ) -> Result<Prepared, EngineError> {
+        self.prepare_by(desired_state, PlanOptions::new(self.config.policy.clone(), requested)).await
     }
 
     /// The same, including health checks of the selected nodes.
     pub(crate) async fn prepare_with_health(&self, desired_state: &dyn DesiredState) -> Result<Prepared, EngineError> {
-        let options = PlanOptions { asks_health: true, ..PlanOptions::new(self.config.policy.clone()) };
+        let requested = Overrides::default();
+        let options = PlanOptions { asks_health: true, ..PlanOptions::new(self.config.policy.clone(), &requested) };
         self.prepare_by(desired_state, options).await
     }
 
@@ -200,10 +178,10 @@ impl Engine {
         desired_state: &dyn DesiredState,
         options: PlanOptions<'_>,
     ) -> Result<Prepared, EngineError> {
-        let PlanOptions { policy, undone, asks_health } = options;
-        let generation = self.hold.lock().await.as_ref().map(|hold| hold.generation());
+        let PlanOptions { policy, requested, undone, asks_health } = options;
+        let generation = self.generation().await;
         let mut observation = self.observe_for(desired_state, &policy).await?;
-        let mut overrides = Overrides::of(observation.cluster.as_ref(), &*self.overrides.lock().await);
+        let mut overrides = Overrides::of(observation.cluster.as_ref(), requested);
         if let Some(undone) = undone {
             undone.restore_sizes(&mut overrides);
         }
@@ -244,6 +222,7 @@ impl Engine {
             desired,
             observation,
             known,
+            requested: requested.clone(),
             overrides,
             is_partial,
             facts,

@@ -30,8 +30,8 @@ use crate::context::Context;
 use crate::expiry::check;
 use crate::expiry::process::{Identity, ensure, holder, lock_file, log_file, take, wake};
 use crate::lease;
-use crate::open::{EngineOptions, Ready};
-use crate::remove::{remove, require_control};
+use crate::open::{EngineOptions, Opened, Ready};
+use crate::run::{self, Consent, Goal, Initiator, Progress, Refusal, RemovalGoal};
 use crate::state::{backend, home, rollback};
 
 /// Maximum interval for checking: timers do not run while the machine is suspended.
@@ -258,40 +258,29 @@ async fn end(context: &Context, record: &ClusterRecord) -> Result<Duration, Fail
     let name = &record.name;
     let Some(reason) = due(context, record).await? else { return Ok(idle_pause(record)) };
     let opened = context.open(Some(name.as_str())).await?;
-    let Ready { engine, mut events } = opened.engine(&format!("reaper: {reason}"), EngineOptions::default())?;
+    let mut ready = opened.engine(&format!("reaper: {reason}"), EngineOptions::default())?;
     // A removal that cannot succeed neither takes the lease nor marks the cluster as being removed.
     opened.providers.list(&Tags::new()).await?;
-    match lease::take(&engine, name, context).await {
+    match lease::take(&ready.engine, name, context).await {
         Err(Failure::Error { status: ExitStatus::LOCKED, .. }) => return Ok(AGAIN_AFTER),
         taken => taken?,
     }
-    // Taking the lease may have shown that the database has lost commits.
-    if let Some(current) = opened.store.cluster(name).await?
-        && rollback::is_expiry_unconfirmed(&current, context)?
-    {
-        engine.release().await?;
-        return Ok(AGAIN_AFTER);
-    }
-    // It may have been extended before this process got the lease.
-    let over = engine.over(name).await;
-    if !record.removing && !matches!(over, Ok(Some(_))) {
-        engine.release().await?;
-        return Ok(over.map(|_| Duration::ZERO)?);
-    }
-    if let Err(failure) = require_control(&opened, &engine).await {
-        engine.release().await?;
-        return Err(failure);
-    }
-    let hosts = opened.hosts(context);
-    if let Some(hosts) = &hosts {
-        hosts.read_data().await?;
-    }
-    let listening = async { while events.recv().await.is_some() {} };
-    let (outcome, ()) = tokio::join!(remove(name, engine, CancellationToken::new(), context), listening);
-    if let Some(hosts) = &hosts {
-        hosts.log_remains().await?;
-    }
-    let outcome = outcome?;
+    let result = remove(&mut ready, &opened, context).await;
+    // A lease that cannot be released expires.
+    ready.engine.release().await.ok();
+    result
+}
+
+/// The part of `end` that needs the lease.
+async fn remove(ready: &mut Ready, opened: &Opened, context: &Context) -> Result<Duration, Failure> {
+    let goal = Goal::Remove(RemovalGoal { opened, keeps_files: false, initiator: Initiator::Automation });
+    let proposal = run::plan(&ready.engine, goal, context).await?;
+    let approved = match run::approve(proposal, &Consent::default()).map_err(|refused| refused.refusal) {
+        Err(Refusal::UnconfirmedExpiry) => return Ok(AGAIN_AFTER),
+        Err(Refusal::NotExpired) => return Ok(Duration::ZERO),
+        verdict => verdict?,
+    };
+    let outcome = run::execute(ready, approved, Progress::Hidden, CancellationToken::new()).await?.outcome;
     if outcome.exit != Exit::Done {
         return Err(Failure::new(outcome.leftovers.join("; "), check::REMEDY, ExitStatus::FAILED));
     }

@@ -10,8 +10,8 @@ use std::time::Duration;
 use muster_api::{EVENT_VERSION, Event, EventBody};
 use muster_app::error::Failure;
 use muster_app::report::{Report, Reporter};
-use muster_engine::Engine;
 use muster_engine::compile::{Compiled, ListedHost};
+use muster_engine::{Engine, Overrides, Prepared};
 use muster_plan::{Plan, Verb};
 use muster_provider::{ExistingHosts, MachineBatch, PasswordKind, ProviderError, Remains};
 use muster_types::{NodeName, RunId, Timestamp, fold_names};
@@ -190,15 +190,21 @@ impl Hosts<'_> {
 }
 
 /// Makes a plan, and asks for the password if the hosts that it logs in to need one.
-pub async fn plan(engine: &Engine, compiled: &Compiled, hosts: Option<&Hosts<'_>>) -> Result<Plan, Failure> {
-    let Some(hosts) = hosts else { return Ok(engine.plan(compiled).await?) };
+pub(crate) async fn plan(
+    engine: &Engine,
+    compiled: &Compiled,
+    overrides: &Overrides,
+    hosts: Option<&Hosts<'_>>,
+) -> Result<Prepared, Failure> {
+    let Some(hosts) = hosts else { return Ok(engine.plan_with(compiled, overrides).await?) };
     hosts.describe(compiled);
     hosts.read_data().await?;
-    let plan = hosts.announced("waiting for the hosts to report their state", Box::pin(engine.plan(compiled))).await?;
+    let planning = Box::pin(engine.plan_with(compiled, overrides));
+    let plan = hosts.announced("waiting for the hosts to report their state", planning).await?;
     let nodes = needing_login(&plan);
     // The state of some hosts is only known with the password.
     let has_asked = hosts.ask_password(&with_spares(compiled, &nodes), &nodes).await?;
-    Ok(if has_asked { engine.plan(compiled).await? } else { plan })
+    Ok(if has_asked { engine.plan_with(compiled, overrides).await? } else { plan })
 }
 
 /// Finds hosts that have changed places, and prepares the replacement of nodes that the user has named: they move

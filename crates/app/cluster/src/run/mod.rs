@@ -1,10 +1,29 @@
-//! Shared by commands that change a cluster: planning, confirmation, execution and results.
+//! Changes a cluster in three steps: [`plan`] a [`Goal`], [`approve`] the proposal, and [`execute`] it.
+//!
+//! See `docs/decisions/0102-one-run.md`.
 
 pub mod apply;
+mod approval;
+mod execution;
 mod file_edits;
+mod goals;
+mod guards;
 pub mod node_operations;
 pub mod plan_file;
-pub mod planning;
+mod planning;
+mod runner;
 pub mod scale;
 pub mod schedules;
 pub mod services;
+
+pub use approval::{Approved, Refused, approve};
+pub use execution::{carry_out, execute};
+pub use goals::fence::FenceGoal;
+pub use goals::file::{FileGoal, FilePlan};
+pub use goals::operation::OperationGoal;
+pub use goals::removal::RemovalGoal;
+pub use goals::repair::RepairGoal;
+pub use goals::{Finished, Initiator};
+pub use guards::{Consent, Question, Refusal};
+pub use planning::{Goal, Proposal, plan};
+pub use runner::Progress;

@@ -1,65 +1,137 @@
-//! Makes the whole plan of a run. Commands that show a plan and those that carry it out get it from here.
+//! Plans a goal: collects its entries, their orders, and the facts that the guards need.
 
+use std::time::{Duration, Instant};
+
+use futures_util::future::BoxFuture;
 use muster_app::error::Failure;
-use muster_engine::compile::Compiled;
-use muster_engine::{Engine, Extent, has_unknown_length};
-use muster_plan::Plan;
+use muster_engine::{Engine, Extent};
+use muster_plan::{Plan, Policy};
 
-use crate::certificates::CertificatePlan;
 use crate::context::Context;
-use crate::file::{ClusterFile, saved_files, secrets};
-use crate::hosts::{self, Hosts};
-use crate::run::file_edits;
-use crate::run::services::ServicePlan;
-use crate::state::outdated;
+use crate::open::Opened;
+use crate::run::goals::Initiator;
+use crate::run::goals::fence::{FenceGoal, FencePlan};
+use crate::run::goals::file::{FileGoal, FilePlan};
+use crate::run::goals::operation::{OperationGoal, OperationPlan};
+use crate::run::goals::removal::{RemovalGoal, RemovalPlan};
+use crate::run::goals::repair::{RepairGoal, RepairPlan};
+use crate::run::guards::{self, Consent, Facts, Findings, Purpose, Refusal};
+use crate::state::outdated::{self, Outdated};
 
-/// A plan, with the orders for those of its entries that the engine does not carry out.
-pub struct Planned {
-    pub plan: Plan,
-    /// `None`: the cluster has no services.
-    pub services: Option<ServicePlan>,
-    /// `None`: the cluster has no certificates of named CAs.
-    pub certificates: Option<CertificatePlan>,
+/// What a run is to achieve.
+pub enum Goal<'a> {
+    Apply(FileGoal<'a>),
+    Repair(RepairGoal<'a>),
+    Operate(OperationGoal<'a>),
+    Fence(FenceGoal<'a>),
+    Remove(RemovalGoal<'a>),
 }
 
-/// Changes nothing.
-pub async fn plan(
-    engine: &Engine,
-    cluster: &ClusterFile,
-    extent: Extent,
-    hosts: Option<&Hosts<'_>>,
-    context: &Context,
-) -> Result<Planned, Failure> {
-    let ClusterFile { compiled, opened } = cluster;
-    let record = opened.store.cluster(&opened.name).await?.filter(|_| extent != Extent::Nodes);
-    let applied = record.as_ref().and_then(|record| saved_files::compile(record, context).ok());
-    // Commit 9ac127e did not record `--expires`. An end that neither file has asked for comes from that option, and stays.
-    let keeps_end = record.and_then(|record| record.term).is_some_and(has_unknown_length)
-        && compiled.spec.lifetime.expires.is_none()
-        && applied.as_ref().is_some_and(|applied| applied.spec.lifetime == compiled.spec.lifetime);
-    engine.apply_file(if keeps_end { Extent::Edits } else { extent }, compiled.spec.lifetime).await;
-    let nodes = Box::pin(hosts::plan(engine, compiled, hosts)).await?;
-    for warning in engine.warnings().await {
-        context.reporter.warning(&warning.clone());
-    }
-    let services = Box::pin(ServicePlan::new(opened, compiled, &nodes, extent, context)).await?;
-    let mut changes = services.as_ref().map(|services| services.changes.clone()).unwrap_or_default();
-    let certificates = Box::pin(CertificatePlan::new(engine, cluster, &nodes, context)).await?;
-    changes.extend(certificates.iter().flat_map(|certificates| certificates.changes.clone()));
-    if extent != Extent::Nodes {
-        changes.extend(Box::pin(hosts::recognition::changes(cluster, &nodes)).await?);
-        changes.extend(super::schedules::changes(compiled, context)?);
-        changes.extend(file_edits::changes(applied.as_ref(), cluster, &nodes));
-        changes.extend(secrets::changed(compiled, context)?.keys().map(|name| file_edits::of_secret(name)));
-        engine.name_open_ports(compiled.open_ports()).await;
-    }
-    Ok(Planned { plan: engine.add_changes(changes).await, certificates, services })
+/// A planned run that is not approved yet.
+pub struct Proposal<'a> {
+    pub(super) opened: &'a Opened,
+    pub(super) context: &'a Context,
+    pub(super) orders: Orders<'a>,
+    pub(super) planning_time: Duration,
+    purpose: Purpose,
+    policy: Policy,
+    has_lease: bool,
+    outdated: Option<Outdated>,
 }
 
-/// The plan of a run that nobody confirms, for the file that was last applied.
-pub async fn plan_repair(engine: &Engine, compiled: &Compiled, context: &Context) -> Result<Plan, Failure> {
-    outdated::refuse(&context.pki(&compiled.spec.name.value))?;
-    let nodes = Box::pin(engine.plan(compiled)).await?;
-    let services = Box::pin(ServicePlan::for_repair(compiled, &nodes, context)).await;
-    Ok(engine.add_changes(services).await)
+pub(super) enum Orders<'a> {
+    Apply(Box<FilePlan<'a>>),
+    Repair(Box<RepairPlan<'a>>),
+    Operate(Box<OperationPlan<'a>>),
+    Fence(Box<FencePlan<'a>>),
+    Remove(Box<RemovalPlan<'a>>),
+}
+
+/// Changes no machine. Unless the engine holds the lease, the result is a preview that cannot be approved.
+pub fn plan<'a: 'e, 'e>(
+    engine: &'e Engine,
+    goal: Goal<'a>,
+    context: &'a Context,
+) -> BoxFuture<'e, Result<Proposal<'a>, Refusal>> {
+    Box::pin(async move {
+        let begun = Instant::now();
+        let opened = goal.opened();
+        let policy = engine.policy().clone();
+        let purpose = goal.purpose(&policy);
+        let has_lease = engine.generation().await.is_some();
+        let outdated = outdated::get(&context.pki(&opened.name)).map_err(Refusal::NoPlan)?;
+
+        // An outdated state can make planning fail, with an error that would hide the cause.
+        let findings = Findings::default();
+        let facts = Facts { cluster: &opened.name, purpose, policy: &policy, has_lease, outdated, findings };
+        guards::current_state(&facts, &Consent::default())?;
+
+        let orders = goal.orders(engine, context).await.map_err(Refusal::NoPlan)?;
+        Ok(Proposal { opened, context, orders, planning_time: begun.elapsed(), purpose, policy, has_lease, outdated })
+    })
+}
+
+impl<'a> Goal<'a> {
+    async fn orders(self, engine: &Engine, context: &'a Context) -> Result<Orders<'a>, Failure> {
+        Ok(match self {
+            Self::Apply(goal) => Orders::Apply(Box::new(Box::pin(goal.plan(engine, context)).await?)),
+            Self::Repair(goal) => Orders::Repair(Box::new(Box::pin(goal.plan(engine, context)).await?)),
+            Self::Operate(goal) => Orders::Operate(Box::new(Box::pin(goal.plan(engine, context)).await?)),
+            Self::Fence(goal) => Orders::Fence(Box::new(Box::pin(goal.plan(engine, context)).await?)),
+            Self::Remove(goal) => Orders::Remove(Box::new(Box::pin(goal.plan(engine, context)).await?)),
+        })
+    }
+
+    fn opened(&self) -> &'a Opened {
+        match self {
+            Self::Apply(FileGoal { cluster, .. })
+            | Self::Repair(RepairGoal { cluster, .. })
+            | Self::Operate(OperationGoal { cluster, .. })
+            | Self::Fence(FenceGoal { cluster, .. }) => &cluster.opened,
+            Self::Remove(goal) => goal.opened,
+        }
+    }
+
+    fn purpose(&self, policy: &Policy) -> Purpose {
+        match self {
+            Self::Apply(goal) => match goal.extent {
+                Extent::Everything if goal.is_saved_file => Purpose::UpSaved,
+                Extent::Everything => Purpose::Up,
+                Extent::Edits | Extent::Nodes if policy.spare => Purpose::Start,
+                Extent::Edits | Extent::Nodes => Purpose::Edit,
+            },
+            Self::Repair(RepairGoal { has_new_files: true, .. }) => Purpose::Rebuild,
+            Self::Repair(_) => Purpose::Repair,
+            Self::Operate(OperationGoal { initiator: Initiator::User, .. }) => Purpose::Operate,
+            Self::Operate(_) => Purpose::AutomaticOperate,
+            Self::Fence(FenceGoal { initiator: Initiator::User, .. }) => Purpose::Fence,
+            Self::Fence(_) => Purpose::AutomaticFence,
+            Self::Remove(RemovalGoal { initiator: Initiator::User, .. }) => Purpose::Down,
+            Self::Remove(_) => Purpose::Expire,
+        }
+    }
+}
+
+impl Proposal<'_> {
+    /// The entries. An operation on named nodes has none.
+    pub fn plan(&self) -> Option<&Plan> {
+        self.facts().findings.plan
+    }
+
+    pub(super) fn facts(&self) -> Facts<'_> {
+        Facts {
+            cluster: &self.opened.name,
+            purpose: self.purpose,
+            policy: &self.policy,
+            has_lease: self.has_lease,
+            outdated: self.outdated,
+            findings: match &self.orders {
+                Orders::Apply(plan) => plan.findings(),
+                Orders::Repair(plan) => plan.findings(),
+                Orders::Operate(plan) => plan.findings(),
+                Orders::Fence(plan) => plan.findings(),
+                Orders::Remove(plan) => plan.findings(),
+            },
+        }
+    }
 }

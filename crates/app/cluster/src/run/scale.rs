@@ -1,13 +1,14 @@
-//! Parses numbers of nodes on the command line, such as `web=+1`.
+//! Parses numbers of nodes on the command line, such as `web=+1`, and chooses the nodes to remove.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 
 use muster_app::error::Failure;
 use muster_doc::{Diagnostic, codes, suggest};
 use muster_engine::compile::Compiled;
+use muster_engine::{Engine, Overrides};
 use muster_spec::{Count, GroupSpec, Population};
-use muster_types::GroupName;
+use muster_types::{GroupName, NodeName};
 
 /// `compute=4`, `compute=+1`, `compute=-1`
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,6 +22,16 @@ enum Number {
     To(u32),
     More(u32),
     Fewer(u32),
+}
+
+/// Which nodes to remove from a group that has too many.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RemovalOrder {
+    /// The nodes with the highest numbers.
+    Highest,
+    Oldest,
+    Newest,
+    Named(BTreeSet<NodeName>),
 }
 
 impl Wanted {
@@ -68,8 +79,38 @@ impl FromStr for Wanted {
     }
 }
 
+/// Applies relative numbers to the current ones, under the lease.
+pub(super) async fn overrides(
+    engine: &Engine,
+    compiled: &Compiled,
+    wanted: &[Wanted],
+    victims: RemovalOrder,
+) -> Result<Overrides, Failure> {
+    if wanted.is_empty() {
+        return Ok(Overrides::default());
+    }
+    let now = engine.numbers(compiled).await?;
+    let numbers = resolve(wanted, &now, compiled)?;
+    let chosen = match victims {
+        RemovalOrder::Highest => BTreeSet::new(),
+        RemovalOrder::Named(names) => names,
+        RemovalOrder::Oldest | RemovalOrder::Newest => {
+            let ages = engine.by_age(&compiled.spec.name.value).await?;
+            let mut chosen = BTreeSet::new();
+            for (group, nodes) in ages {
+                let (Some(wanted), Some(now)) = (numbers.get(&group), now.get(&group)) else { continue };
+                let surplus = now.saturating_sub(*wanted) as usize;
+                let from = if victims == RemovalOrder::Oldest { 0 } else { nodes.len().saturating_sub(surplus) };
+                chosen.extend(nodes.into_iter().skip(from).take(surplus));
+            }
+            chosen
+        }
+    };
+    Ok(Overrides { scaled: numbers, leaving: chosen, ..Overrides::default() })
+}
+
 /// Returns the requested numbers after checking them against the ranges in the file; reports all mistakes at once.
-pub fn resolve(
+fn resolve(
     wanted: &[Wanted],
     now: &BTreeMap<GroupName, u32>,
     compiled: &Compiled,

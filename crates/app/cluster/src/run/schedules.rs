@@ -90,7 +90,7 @@ fn observe(cluster: &ClusterName, context: &Context) -> Result<Vec<Condition>, F
     Ok(wanted.into_iter().map(condition).collect())
 }
 
-fn applied(cluster: &ClusterName, context: &Context) -> Result<BTreeMap<String, ScheduleRequest>, Failure> {
+pub(super) fn applied(cluster: &ClusterName, context: &Context) -> Result<BTreeMap<String, ScheduleRequest>, Failure> {
     Ok(context.documents_of(cluster).json(DOCUMENT)?.unwrap_or_default())
 }
 

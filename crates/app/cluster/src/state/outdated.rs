@@ -4,7 +4,6 @@
 use muster_api::{Condition, HealthState};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_engine::Extent;
 use muster_store::Documents;
 use muster_types::ResourceKind;
 use serde::{Deserialize, Serialize};
@@ -47,13 +46,13 @@ pub fn clear(pki: &Documents) -> Result<(), Failure> {
     set(pki, None)
 }
 
-/// Only `up` may change the cluster. `start` has to work for a stopped one, whose nodes cannot be asked.
-pub(crate) fn check_run(extent: Extent, only_starts: bool, pki: &Documents, context: &Context) -> Result<(), Failure> {
-    match extent {
-        Extent::Everything => Ok(()),
-        _ if only_starts && pki.json(NAME)? != Some(Outdated::Certainly) => warn(pki, context),
-        _ => refuse(pki),
-    }
+/// A mark that cannot be parsed counts as the stricter one.
+pub(crate) fn get(pki: &Documents) -> Result<Option<Outdated>, Failure> {
+    Ok(pki.get(NAME)?.map(|mark| pki.parse(&mark).unwrap_or(Outdated::Certainly)))
+}
+
+pub(crate) fn failure() -> Failure {
+    Failure::new(CAUSE, REMEDY, ExitStatus::FAILED)
 }
 
 pub fn is_set(pki: &Documents) -> Result<bool, Failure> {
@@ -61,7 +60,7 @@ pub fn is_set(pki: &Documents) -> Result<bool, Failure> {
 }
 
 pub(crate) fn refuse(pki: &Documents) -> Result<(), Failure> {
-    if is_set(pki)? { Err(Failure::new(CAUSE, REMEDY, ExitStatus::FAILED)) } else { Ok(()) }
+    if is_set(pki)? { Err(failure()) } else { Ok(()) }
 }
 
 pub(crate) fn condition(pki: &Documents) -> Result<Option<Condition>, Failure> {

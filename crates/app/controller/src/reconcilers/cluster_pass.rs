@@ -9,11 +9,9 @@ use muster_app::exit::ExitStatus;
 use muster_cluster::audit;
 use muster_cluster::context::Context;
 use muster_cluster::controller_dir::HOLDER;
-use muster_cluster::file::saved_files;
+use muster_cluster::file::{ClusterFile, saved_files};
 use muster_cluster::open::Ready;
-use muster_cluster::run::{planning, services};
-use muster_engine::compile::Compiled;
-use muster_engine::{Engine, Exit, NodeOrder};
+use muster_cluster::run::{self, Consent, Goal};
 use muster_spec::ClusterSpec;
 use muster_store::{ClusterRecord, Revision};
 use muster_types::ClusterName;
@@ -37,11 +35,8 @@ pub(super) struct ClusterPass<'a> {
 pub(super) struct Change<'a> {
     /// For the audit log: `web=4 for queued tasks`.
     pub(super) reason: String,
-    pub(super) compiled: &'a Compiled,
-    /// Nodes to reboot or stop first.
-    pub(super) first: Option<NodeOrder<'a>>,
-    /// Whether to carry out the engine's plan.
-    pub(super) plans: bool,
+    /// Each goal is planned when the run of the previous one has ended.
+    pub(super) goals: Vec<Goal<'a>>,
 }
 
 impl ClusterPass<'_> {
@@ -50,52 +45,45 @@ impl ClusterPass<'_> {
         self.clusters.specs.of(&self.record, &self.clusters.context)
     }
 
+    /// Opens the cluster with the file and the secrets of the last `up`.
+    pub(super) async fn open_applied(&self) -> Result<ClusterFile, Failure> {
+        let context = &self.clusters.context;
+        let mut compiled = saved_files::compile(&self.record, context)?;
+        let opened = context.with_saved_secrets().reopen(&mut compiled).await?;
+        Ok(ClusterFile { compiled, opened })
+    }
+
     /// Changes the cluster with an engine that holds its lease. Returns whether everything succeeded.
-    pub(super) async fn carry_out(&self, ready: Ready, change: Change<'_>) -> Result<bool, Failure> {
+    pub(super) async fn carry_out(&self, mut ready: Ready, change: Change<'_>) -> Result<bool, Failure> {
         let context = &self.clusters.context;
         let as_controller = Context { caller: Some(HOLDER.to_owned()), ..context.clone() };
         let order = audit::AuditedCommand {
             action: self.reconciler.to_owned(),
-            arguments: change.reason.clone(),
+            arguments: change.reason,
             ..audit::AuditedCommand::default()
         };
         let cluster = Some(self.record.name.clone());
         let status = audit::record(&as_controller, cluster, order, async || {
-            let Ready { engine, events } = ready;
-            let working = async {
-                let result = work(&engine, &change, self.token.clone(), context).await;
-                let released = engine.release().await;
-                // The engine holds the sender of the event channel; dropping it ends the display.
-                drop(engine);
-                result.and_then(|all| Ok(released.map(|()| all)?))
-            };
-            let (all, shown) = tokio::join!(working, context.reporter.follow(events, &context.paths));
-            shown?;
-            Box::pin(services::after_repair(change.compiled, context)).await;
-            Ok(if all? { ExitStatus::DONE } else { ExitStatus::PARTLY })
+            let result = self.pursue(&mut ready, change.goals).await;
+            let released = ready.engine.release().await;
+            let status = result?;
+            released?;
+            Ok(status)
         });
         Ok(Box::pin(status).await? == ExitStatus::DONE)
     }
-}
 
-async fn work(
-    engine: &Engine,
-    change: &Change<'_>,
-    token: CancellationToken,
-    context: &Context,
-) -> Result<bool, Failure> {
-    let Change { compiled, first, plans, .. } = change;
-    let mut all = true;
-    if let Some(order) = first.filter(|order| !order.nodes.is_empty()) {
-        Box::pin(services::before_reboot(&compiled.spec.name.value, order.nodes, context)).await?;
-        all = Box::pin(engine.operate(*compiled, order, token.clone())).await?.exit == Exit::Done;
+    async fn pursue(&self, ready: &mut Ready, goals: Vec<Goal<'_>>) -> Result<ExitStatus, Failure> {
+        let context = &self.clusters.context;
+        let mut status = ExitStatus::DONE;
+        for goal in goals {
+            let finished = run::carry_out(ready, goal, &Consent::default(), self.token.clone(), context).await?;
+            if finished.status() != ExitStatus::DONE {
+                status = ExitStatus::PARTLY;
+            }
+        }
+        Ok(status)
     }
-    if *plans {
-        let plan = planning::plan_repair(engine, compiled, context).await?;
-        Box::pin(services::before_plan(engine, compiled, &plan, context)).await?;
-        all &= Box::pin(engine.up(*compiled, plan, token)).await?.exit == Exit::Done;
-    }
-    Ok(all)
 }
 
 /// The files of clusters, read again when they have changed.

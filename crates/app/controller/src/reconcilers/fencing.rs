@@ -8,12 +8,13 @@ use muster_app::exit::ExitStatus;
 use muster_cluster::audit;
 use muster_cluster::context::Context;
 use muster_cluster::controller_dir::HOLDER;
-use muster_cluster::file::saved_files;
 use muster_cluster::open::EngineOptions;
 use muster_cluster::run::services::{ServiceClient, fencing};
+use muster_cluster::run::{self, Consent, FenceGoal, Goal, Initiator, Progress};
 use muster_engine::{Drain, EngineError};
 use muster_server::Next;
 use muster_types::{NodeName, fold_names};
+use tokio_util::sync::CancellationToken;
 
 use super::ClusterReconciler;
 use super::cluster_pass::{COMMAND, ClusterPass};
@@ -54,10 +55,10 @@ impl ClusterReconciler for Fencing {
         if nodes.is_empty() {
             return Ok(Next::Again);
         }
-        let mut compiled = saved_files::compile(&cluster.record, context)?;
-        let opened = context.with_saved_secrets().reopen(&mut compiled).await?;
-        let engine = opened.engine(COMMAND, EngineOptions { drain: Drain::Skip, ..EngineOptions::default() })?.engine;
-        match engine.lease(name).await {
+        let applied = cluster.open_applied().await?;
+        let options = EngineOptions { drain: Drain::Skip, ..EngineOptions::default() };
+        let mut ready = applied.opened.engine(COMMAND, options)?;
+        match ready.engine.lease(name).await {
             Err(EngineError::Locked { .. }) => return Ok(Next::Again),
             result => result?,
         }
@@ -68,10 +69,16 @@ impl ClusterReconciler for Fencing {
         let order =
             audit::AuditedCommand { action: self.name().to_owned(), arguments, ..audit::AuditedCommand::default() };
         let as_controller = Context { caller: Some(HOLDER.to_owned()), ..context.clone() };
-        let work =
-            async || fencing::power_off(&engine, &compiled, &opened, &nodes, context).await.map(|()| ExitStatus::DONE);
+        let goal = Goal::Fence(FenceGoal { cluster: &applied, nodes: &nodes, initiator: Initiator::Automation });
+        let work = async || {
+            let proposal = run::plan(&ready.engine, goal, context).await?;
+            let approved = run::approve(proposal, &Consent::default())?;
+            // The pass does not yield to a command before the voters know that the nodes are off.
+            run::execute(&mut ready, approved, Progress::Hidden, CancellationToken::new()).await?;
+            Ok(ExitStatus::DONE)
+        };
         let result = Box::pin(audit::record(&as_controller, Some(name.clone()), order, work)).await;
-        engine.release().await?;
+        ready.engine.release().await?;
         result.map(|_| Next::Again)
     }
 }

@@ -8,11 +8,11 @@ use muster_api::{Event, EventBody};
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
 use muster_cluster::controller_dir::HOLDER;
-use muster_cluster::file::saved_files;
 use muster_cluster::open::{EngineOptions, Opened};
+use muster_cluster::run::{Goal, Initiator, OperationGoal, RepairGoal};
 use muster_cluster::state::outdated;
 use muster_engine::compile::Compiled;
-use muster_engine::{Drain, EngineError, HealthDecision, NodeOperation, NodeOrder, volumes_of};
+use muster_engine::{Drain, EngineError, HealthDecision, NodeOperation, NodeOrder, Overrides, volumes_of};
 use muster_plan::Policy;
 use muster_plan::healing::{Moment, RepairAction, Rules};
 use muster_server::{Controller, Next};
@@ -238,10 +238,10 @@ impl Healing {
         lost: &BTreeSet<NodeName>,
     ) -> Result<(), Failure> {
         let name = &cluster.record.name;
-        let mut compiled = saved_files::compile(&cluster.record, &self.context)?;
-        let opened = self.context.with_saved_secrets().reopen(&mut compiled).await?;
+        let mut applied = cluster.open_applied().await?;
+        let opened = &applied.opened;
         let helping = self.with_state(name, |state| state.helping.clone());
-        let moved = self.use_spares(&opened, &mut compiled, lost).await;
+        let moved = self.use_spares(opened, &mut applied.compiled, lost).await;
         helps.extend(
             moved.iter().map(|node| (node.clone(), RepairOrder { help: RepairAction::Replace, replaces: true })),
         );
@@ -273,9 +273,20 @@ impl Healing {
         }
         let nodes: Vec<&str> = helps.keys().map(NodeName::as_str).collect();
         let reason = format!("repair {}", nodes.join(", "));
-        let plans = helps.len() > reboot.len();
-        let first = Some(NodeOrder { operation: NodeOperation::Reboot, nodes: &reboot });
-        let result = cluster.carry_out(ready, Change { reason, compiled: &compiled, first, plans }).await;
+
+        let mut goals = Vec::new();
+        if !reboot.is_empty() {
+            goals.push(Goal::Operate(OperationGoal {
+                cluster: &applied,
+                order: NodeOrder { operation: NodeOperation::Reboot, nodes: &reboot },
+                overrides: Overrides::default(),
+                initiator: Initiator::Automation,
+            }));
+        }
+        if helps.len() > reboot.len() {
+            goals.push(Goal::Repair(RepairGoal::new(&applied, Overrides::default())));
+        }
+        let result = cluster.carry_out(ready, Change { reason, goals }).await;
         if let Some(hosts) = opened.hosts(&self.context) {
             hosts.log_remains().await?;
         }

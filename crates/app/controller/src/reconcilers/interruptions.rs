@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use muster_app::error::Failure;
-use muster_cluster::file::saved_files;
 use muster_cluster::open::{EngineOptions, Opened};
-use muster_engine::{Drain, EngineError};
+use muster_cluster::run::{Goal, RepairGoal};
+use muster_engine::{Drain, EngineError, Overrides};
 use muster_plan::Policy;
 use muster_server::Next;
 use muster_types::{MachineId, NodeName};
@@ -37,23 +37,22 @@ impl ClusterReconciler for Interruptions {
         if machines.is_empty() || cluster.clusters.dry_run {
             return Ok(Next::Again);
         }
-        let mut compiled = saved_files::compile(&cluster.record, context)?;
-        let opened = context.with_saved_secrets().reopen(&mut compiled).await?;
+        let applied = cluster.open_applied().await?;
         // Work that outlasts the notice is lost anyway, and must not keep the node from getting a new machine.
         for drain in [Drain::Within(DRAIN), Drain::Skip] {
-            let nodes = nodes_on(&opened, &machines).await?;
+            let nodes = nodes_on(&applied.opened, &machines).await?;
             if nodes.is_empty() {
                 break;
             }
             let names: Vec<&str> = nodes.iter().map(NodeName::as_str).collect();
             let reason = format!("replace {} after an interruption notice", names.join(", "));
             let policy = Policy { replace: nodes.clone(), only: Some(nodes), spare: true, ..Policy::default() };
-            let ready = opened.engine(COMMAND, EngineOptions { policy, drain, ..EngineOptions::default() })?;
+            let ready = applied.opened.engine(COMMAND, EngineOptions { policy, drain, ..EngineOptions::default() })?;
             match ready.engine.lease(name).await {
                 Err(EngineError::Locked { .. }) => break,
                 result => result?,
             }
-            let change = Change { reason, compiled: &compiled, first: None, plans: true };
+            let change = Change { reason, goals: vec![Goal::Repair(RepairGoal::new(&applied, Overrides::default()))] };
             Box::pin(cluster.carry_out(ready, change)).await?;
         }
         Ok(Next::Again)

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use muster_app::error::Failure;
-use muster_cluster::file::saved_files;
 use muster_cluster::open::EngineOptions;
-use muster_engine::{Drain, EngineError};
+use muster_cluster::run::{Goal, RepairGoal};
+use muster_engine::{Drain, EngineError, Overrides};
 use muster_plan::Policy;
 use muster_queue_port::QueueError;
 use muster_queue_sql::{Load, Scaler, TaskQueue, WorkerCounts};
@@ -159,15 +159,14 @@ impl Scaling {
     /// Changes the number of nodes in groups. A node that still runs tasks is removed in a later pass.
     async fn scale(&self, cluster: &ClusterPass<'_>, numbers: BTreeMap<GroupName, u32>) -> Result<(), Failure> {
         let (record, context) = (&cluster.record, &cluster.clusters.context);
-        let mut compiled = saved_files::compile(record, context)?;
-        let opened = context.with_saved_secrets().reopen(&mut compiled).await?;
-        let nodes = compiled.spec.groups.iter().filter(|group| numbers.contains_key(&group.name));
+        let applied = cluster.open_applied().await?;
+        let nodes = applied.compiled.spec.groups.iter().filter(|group| numbers.contains_key(&group.name));
         let nodes = nodes.flat_map(|group| {
             (1..=group.population.bounds().max).filter_map(|index| NodeName::of(&group.name, index).ok())
         });
         let policy = Policy { only: Some(nodes.collect()), spare: true, ..Policy::default() };
         let orders = EngineOptions { policy, drain: Drain::Within(DRAIN), ..EngineOptions::default() };
-        let ready = opened.engine(COMMAND, orders)?;
+        let ready = applied.opened.engine(COMMAND, orders)?;
         match ready.engine.lease(&record.name).await {
             // Another process works on the cluster; the next pass tries again.
             Err(EngineError::Locked { .. }) => return Ok(()),
@@ -176,8 +175,8 @@ impl Scaling {
         let words: Vec<String> = numbers.iter().map(|(group, number)| format!("{group}={number}")).collect();
         let reason = format!("{} for queued tasks", words.join(", "));
         context.reporter.notice(&format!("Scaling {} to {reason}", record.name));
-        ready.engine.scale(numbers).await;
-        let change = Change { reason, compiled: &compiled, first: None, plans: true };
+        let overrides = Overrides { scaled: numbers, ..Overrides::default() };
+        let change = Change { reason, goals: vec![Goal::Repair(RepairGoal::new(&applied, overrides))] };
         cluster.carry_out(ready, change).await.map(drop)
     }
 

@@ -7,10 +7,12 @@ use std::time::Duration;
 use anyhow::anyhow;
 use async_trait::async_trait;
 use muster_app::error::Failure;
-use muster_cluster::file::saved_files;
 use muster_cluster::open::{EngineOptions, Opened};
+use muster_cluster::run::{Goal, Initiator, OperationGoal, RepairGoal};
 use muster_cluster::state::outdated;
-use muster_engine::{AgentLink, AgentLinks as _, Drain, EngineError, NodeOperation, NodeOrder, output, volumes_of};
+use muster_engine::{
+    AgentLink, AgentLinks as _, Drain, EngineError, NodeOperation, NodeOrder, Overrides, output, volumes_of,
+};
 use muster_plan::Policy;
 use muster_server::Next;
 use muster_spec::{ClusterSpec, GroupSpec, ScaleBy};
@@ -133,16 +135,15 @@ fn is_kept(node: &NodeRecord, spec: &ClusterSpec) -> bool {
 async fn carry_out(cluster: &ClusterPass<'_>, decisions: &Decisions, nodes: &[NodeRecord]) -> Result<bool, Failure> {
     let Decisions { start, release, .. } = decisions;
     let context = &cluster.clusters.context;
-    let mut compiled = saved_files::compile(&cluster.record, context)?;
-    let opened = context.with_saved_secrets().reopen(&mut compiled).await?;
-    let spec = &compiled.spec;
+    let applied = cluster.open_applied().await?;
+    let spec = &applied.compiled.spec;
     let kept = nodes.iter().filter(|node| release.contains(&node.name) && is_kept(node, spec));
     let stop: BTreeSet<NodeName> = kept.map(|node| node.name.clone()).collect();
     let remove = release - &stop;
     let planned = start | &remove;
     let policy = Policy { only: Some(planned.clone()), spare: true, ..Policy::default() };
     let options = EngineOptions { policy, drain: Drain::Within(DRAIN), ..EngineOptions::default() };
-    let ready = opened.engine(COMMAND, options)?;
+    let ready = applied.opened.engine(COMMAND, options)?;
     match ready.engine.lease(&cluster.record.name).await {
         // Another process works on the cluster; the next pass decides again.
         Err(EngineError::Locked { .. }) => return Ok(true),
@@ -153,19 +154,31 @@ async fn carry_out(cluster: &ClusterPass<'_>, decisions: &Decisions, nodes: &[No
         ready.engine.release().await?;
         return is_current.map(|_| true);
     }
+    let mut overrides = Overrides { leaving: remove.clone(), ..Overrides::default() };
     for group in elastic(spec).filter(|group| !has_hosts(group)) {
         let all = nodes.iter().map(|node| &node.name).chain(start);
         let chosen = all.filter(|node| node.group() == group.name && !remove.contains(*node));
-        ready.engine.choose_nodes(group.name.clone(), chosen.cloned().collect()).await;
+        overrides.chosen.insert(group.name.clone(), chosen.cloned().collect());
     }
-    ready.engine.prefer_for_removal(remove.clone()).await;
     let parts = [("start", start), ("remove", &remove), ("power off", &stop)].into_iter();
     let parts = parts.filter(|(_, nodes)| !nodes.is_empty());
     let parts = parts.map(|(verb, nodes)| format!("{verb} {}", fold_names(nodes.iter().map(NodeName::as_str))));
     let reason = format!("{} for Slurm", parts.collect::<Vec<_>>().join(", "));
     context.reporter.notice(&format!("Scaling {}: {reason}", cluster.record.name));
-    let first = Some(NodeOrder { operation: NodeOperation::Stop, nodes: &stop });
-    cluster.carry_out(ready, Change { reason, compiled: &compiled, first, plans: !planned.is_empty() }).await
+
+    let mut goals = Vec::new();
+    if !stop.is_empty() {
+        goals.push(Goal::Operate(OperationGoal {
+            cluster: &applied,
+            order: NodeOrder { operation: NodeOperation::Stop, nodes: &stop },
+            overrides: overrides.clone(),
+            initiator: Initiator::Automation,
+        }));
+    }
+    if !planned.is_empty() {
+        goals.push(Goal::Repair(RepairGoal::new(&applied, overrides)));
+    }
+    cluster.carry_out(ready, Change { reason, goals }).await
 }
 
 /// Tells Slurm of nodes that have failed or are off. Returns false instead if others have changed nodes before the lease was taken.

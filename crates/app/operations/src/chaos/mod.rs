@@ -20,11 +20,12 @@ use muster_cluster::context::Context;
 use muster_cluster::expiry::{process, remove_expired};
 use muster_cluster::file::ClusterFile;
 use muster_cluster::file::read::ReadOptions;
-use muster_cluster::open::{EngineOptions, Ready};
+use muster_cluster::open::EngineOptions;
+use muster_cluster::run::{Consent, FileGoal, Goal, Progress, RemovalGoal, approve, carry_out, execute, plan};
 use muster_cluster::{lease, remove};
 use muster_engine::compile::Compiled;
 use muster_engine::{Exit, Outcome};
-use muster_spec::{DEFAULT_PROVIDER, Lifetime};
+use muster_spec::DEFAULT_PROVIDER;
 use muster_types::{ClusterName, NodeName, Phase};
 use tokio_util::sync::CancellationToken;
 
@@ -167,21 +168,14 @@ async fn build(
     token: CancellationToken,
     context: &Context,
 ) -> Result<Outcome, Failure> {
-    let ClusterFile { compiled, opened } = cluster;
-    let Ready { engine, events } = opened.engine("chaos", EngineOptions::default())?;
-    lease::take(&engine, &opened.name, context).await?;
-    engine.apply_file(muster_engine::Extent::Everything, Lifetime { expires: Some(expires), idle: None }).await;
-    let plan = engine.plan(compiled).await?;
-    let working = async {
-        let outcome = engine.up(compiled, plan, token).await;
-        let released = engine.release().await;
-        drop(engine);
-        released.and(outcome)
-    };
-    let (outcome, shown) = tokio::join!(working, context.reporter.follow(events, &context.paths));
-    shown?;
+    let mut ready = cluster.opened.engine("chaos", EngineOptions::default())?;
+    lease::take(&ready.engine, &cluster.opened.name, context).await?;
+
+    let goal = Goal::Apply(FileGoal { expires: Some(expires), ..FileGoal::whole(cluster) });
+    let result = carry_out(&mut ready, goal, &Consent::yes(), token, context).await;
     process::call(&context.paths)?;
-    Ok(outcome?)
+    ready.engine.release().await?;
+    Ok(result?.outcome)
 }
 
 /// Arguments of the command that repairs the copy.
@@ -213,10 +207,13 @@ async fn clean(name: &ClusterName, context: &Context) -> Result<(), Failure> {
     }
     context.reporter.notice(&format!("removing {name}"));
     let opened = context.open(Some(name.as_str())).await?;
-    let Ready { engine, mut events } = opened.engine("chaos", EngineOptions::default())?;
-    let listening = async { while events.recv().await.is_some() {} };
-    let (outcome, ()) = tokio::join!(remove::remove(name, engine, CancellationToken::new(), context), listening);
-    let outcome = outcome?;
+    let mut ready = opened.engine("chaos", EngineOptions::default())?;
+    lease::take(&ready.engine, name, context).await?;
+
+    let proposal = plan(&ready.engine, Goal::Remove(RemovalGoal::by_user(&opened)), context).await?;
+    let approved = approve(proposal, &Consent::yes())?;
+    let outcome = execute(&mut ready, approved, Progress::Hidden, CancellationToken::new()).await?.outcome;
+
     remove_expired::settle(context).await?;
     if outcome.exit == Exit::Done {
         return Ok(());

@@ -7,7 +7,7 @@ use muster_cloud_sim::desired_state::{TestDesiredState, TestGroup, name};
 use muster_cloud_sim::dice::Dice;
 use muster_cloud_sim::life::Life;
 use muster_cloud_sim::{Owner, for_seeds};
-use muster_engine::{Engine, Exit, Extent, NodeOperation, NodeOrder};
+use muster_engine::{Engine, Exit, Extent, NodeOperation, NodeOrder, Overrides, Prepared, WantedExpiry};
 use muster_plan::{Plan, Policy, ResourceVerb, Verb};
 use muster_spec::Lifetime;
 use muster_testkit::ec2::Parameters;
@@ -25,6 +25,7 @@ struct Cluster {
     lifetime: Lifetime,
 }
 
+#[expect(clippy::disallowed_methods, reason = "tests the engine, without the guards of commands")]
 impl Cluster {
     fn new(seed: u64) -> Self {
         let cloud = Simulated::new(seed);
@@ -46,20 +47,20 @@ impl Cluster {
         calls
     }
 
-    async fn plan(&self, engine: &Engine, extent: Extent) -> Plan {
-        engine.apply_file(extent, self.lifetime).await;
-        let plan = engine.plan(&self.file).await.unwrap();
+    async fn plan(&self, engine: &Engine, extent: Extent) -> Prepared {
+        let lifetime = Some(WantedExpiry { file: self.lifetime, given: None });
+        let plan = engine.plan_with(&self.file, &Overrides { lifetime, extent, ..Overrides::default() }).await.unwrap();
         assert_eq!((self.changing_calls().len(), self.owner.take_ordered_nodes()), (0, Vec::new()), "while planning");
         plan
     }
 
     /// Returns the plan and the calls that have carried it out.
     async fn run(&self, extent: Extent, policy: Policy) -> (Plan, Vec<Parameters>) {
-        let shown = self.plan(&self.engine(policy.clone()), extent).await;
+        let shown = self.plan(&self.engine(policy.clone()), extent).await.plan().clone();
         let engine = self.engine(policy);
         engine.lease(&self.file.cluster).await.unwrap();
         let plan = self.plan(&engine, extent).await;
-        assert_eq!(plan, shown);
+        assert_eq!(plan.plan(), &shown);
         let outcome = Box::pin(engine.up(&self.file, plan, CancellationToken::new())).await.unwrap();
         assert_eq!(outcome.exit, Exit::Done, "{outcome:?}");
         engine.release().await.unwrap();
@@ -87,7 +88,9 @@ impl Cluster {
             _ if self.cloud.0.model.lock().node("web-1").is_some() => {
                 let engine = self.engine(Policy::default());
                 let order = NodeOrder { operation: NodeOperation::Stop, nodes: &[name("web-1")].into() };
-                Box::pin(engine.operate(&self.file, order, CancellationToken::new())).await.unwrap();
+                engine.lease(&self.file.cluster).await.unwrap();
+                let plan = engine.plan_operation(&self.file, order, &Overrides::default()).await.unwrap();
+                Box::pin(engine.operate(&self.file, plan, CancellationToken::new())).await.unwrap();
                 engine.release().await.unwrap();
                 assert!(self.changing_calls().iter().all(|call| call.get("Action") == "StopInstances"));
             }

@@ -16,7 +16,7 @@ const MOVED_SHOWN_MAX: usize = 10;
 pub struct Preconditions(BTreeMap<String, String>);
 
 impl Preconditions {
-    pub(crate) fn of(prepared: &Prepared) -> Self {
+    pub fn of(prepared: &Prepared) -> Self {
         let observation = &prepared.observation;
         let mut things = BTreeMap::new();
         for machine in observation.machines.values() {

@@ -3,6 +3,7 @@
 pub(crate) mod extent;
 pub(crate) mod overrides;
 pub(crate) mod prepared;
+pub(crate) mod removal;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,20 +20,22 @@ use crate::inspect::made_from::is_as_wanted;
 use crate::inspect::observe::Observation;
 use crate::members::state::InitialState;
 use crate::node::resize::{describe, other_size};
+use crate::planning::overrides::Overrides;
 use crate::run::rollback::RolledBack;
 
 /// How to plan.
 pub(crate) struct PlanOptions<'a> {
     pub(crate) policy: Policy,
+    pub(crate) requested: &'a Overrides,
     /// Nodes that are removed, although the file asks for them.
     pub(crate) undone: Option<&'a RolledBack>,
     /// Whether to run the health checks of the selected nodes.
     pub(crate) asks_health: bool,
 }
 
-impl PlanOptions<'_> {
-    pub(crate) fn new(policy: Policy) -> Self {
-        Self { policy, undone: None, asks_health: false }
+impl<'a> PlanOptions<'a> {
+    pub(crate) fn new(policy: Policy, requested: &'a Overrides) -> Self {
+        Self { policy, requested, undone: None, asks_health: false }
     }
 }
 

@@ -10,14 +10,16 @@ use crate::resources::expiry;
 
 /// Recorded with the first step of the run that applies them, so that a later run chooses the same nodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Overrides {
-    pub(crate) scaled: BTreeMap<GroupName, u32>,
-    pub(crate) leaving: BTreeSet<NodeName>,
+pub struct Overrides {
+    /// The number of nodes in groups, within the ranges of the file.
+    pub scaled: BTreeMap<GroupName, u32>,
+    /// The nodes that are removed first if their group has too many.
+    pub leaving: BTreeSet<NodeName>,
     /// The nodes that groups are to have. Only their number is recorded.
-    pub(crate) chosen: BTreeMap<GroupName, BTreeSet<NodeName>>,
+    pub chosen: BTreeMap<GroupName, BTreeSet<NodeName>>,
     /// Counts from the run that applies it; `None` does not change the cluster's expiry.
-    pub(crate) lifetime: Option<expiry::Wanted>,
-    pub(crate) extent: Extent,
+    pub lifetime: Option<expiry::WantedExpiry>,
+    pub extent: Extent,
 }
 
 impl Overrides {
@@ -30,6 +32,9 @@ impl Overrides {
             all.leaving.clone_from(&record.leaving);
         }
         all.scaled.extend(now.scaled.clone());
+        for (group, nodes) in &now.chosen {
+            all.scaled.insert(group.clone(), u32::try_from(nodes.len()).unwrap_or(u32::MAX));
+        }
         all.leaving.extend(now.leaving.clone());
         all
     }

@@ -1,8 +1,10 @@
 //! Holds a plan with the state from which it was made, for the run that executes it.
 
 use std::collections::BTreeMap;
+use std::fmt;
+use std::ops::Deref;
 
-use muster_plan::{Facts, Plan};
+use muster_plan::{Facts, OpenPort, Plan, ResourceChange};
 use muster_recipe::System;
 use muster_types::{Generation, NodeName};
 
@@ -15,7 +17,8 @@ use crate::planning::overrides::Overrides;
 use crate::resources::cloud::CloudOrder;
 use crate::resources::network_boot::BootOrders;
 
-pub(crate) struct Prepared {
+/// A plan with the orders for its entries. `Engine::up` consumes it.
+pub struct Prepared {
     pub(crate) plan: Plan,
     /// The calls for its changes of firewall rules and other resources of clouds.
     pub(crate) cloud_orders: Vec<CloudOrder>,
@@ -25,7 +28,9 @@ pub(crate) struct Prepared {
     pub(crate) desired: Vec<DesiredNode>,
     pub(crate) observation: Observation,
     pub(crate) known: InitialState,
-    /// Of this run and earlier ones.
+    /// The overrides of this run, with which its later rounds are planned.
+    pub(crate) requested: Overrides,
+    /// The overrides of this run and earlier ones.
     pub(crate) overrides: Overrides,
     /// Whether the run selects only some nodes.
     pub(crate) is_partial: bool,
@@ -36,4 +41,45 @@ pub(crate) struct Prepared {
     pub(crate) systems: BTreeMap<NodeName, System>,
     /// Generation of the lease under which the plan was made. While it is held, no other process changes the cluster.
     pub(crate) generation: Option<Generation>,
+}
+
+impl Prepared {
+    pub fn plan(&self) -> &Plan {
+        &self.plan
+    }
+
+    /// What the user should know about the plan.
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
+    }
+
+    /// Adds entries whose orders the caller holds.
+    pub fn with_changes(self, changes: Vec<ResourceChange>) -> Self {
+        Self { plan: self.plan.with_changes(changes), ..self }
+    }
+
+    /// Names the ports that answer without a login.
+    pub fn with_open_ports(self, ports: Vec<OpenPort>) -> Self {
+        Self { plan: self.plan.with_open_ports(ports), ..self }
+    }
+}
+
+impl Deref for Prepared {
+    type Target = Plan;
+
+    fn deref(&self) -> &Plan {
+        &self.plan
+    }
+}
+
+impl fmt::Display for Prepared {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&self.plan, f)
+    }
+}
+
+impl fmt::Debug for Prepared {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Prepared").field("plan", &self.plan).finish_non_exhaustive()
+    }
 }

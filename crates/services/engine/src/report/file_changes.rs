@@ -44,10 +44,8 @@ pub(crate) struct Comparison<'a> {
 }
 
 impl Engine {
-    /// The changes of files by the last plan, sorted by path.
-    pub async fn file_changes(&self, desired_state: &dyn DesiredState) -> Vec<FileChange> {
-        let prepared = self.prepared.lock().await;
-        let Some(prepared) = prepared.as_ref() else { return Vec::new() };
+    /// The changes of files by a plan, sorted by path.
+    pub async fn file_changes(&self, desired_state: &dyn DesiredState, prepared: &Prepared) -> Vec<FileChange> {
         let comparison = Comparison::new(self, desired_state, prepared);
         let changed = prepared.plan.actions().iter().filter(|action| !matches!(action.verb, Verb::Keep | Verb::Remove));
         let verbs: BTreeMap<&NodeName, Verb> = changed.map(|action| (&action.node, action.verb)).collect();

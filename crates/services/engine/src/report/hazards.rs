@@ -12,17 +12,15 @@ use super::file_changes::Comparison;
 use super::lockouts::{self, Transition};
 use super::system_diff::{call, script};
 use crate::compile::DesiredNode;
-use crate::{DesiredState, Engine, EngineError};
+use crate::{DesiredState, Engine, EngineError, Prepared};
 
 const UPGRADE: &str = "run `muster upgrade` first";
 const KEEP_ACCESS: &str = "change that in the file, or log in with another account (`user` in `ssh`)";
 const FREE_MOUNT_POINT: &str = "use another mount point, or unmount it and remove its line from /etc/fstab";
 
 impl Engine {
-    /// Why the last plan must not be carried out on existing hosts, if so.
-    pub async fn hazard(&self, desired_state: &dyn DesiredState) -> Option<EngineError> {
-        let prepared = self.prepared.lock().await;
-        let prepared = prepared.as_ref()?;
+    /// Why a plan must not be carried out on existing hosts, if so.
+    pub async fn hazard(&self, desired_state: &dyn DesiredState, prepared: &Prepared) -> Option<EngineError> {
         let comparison = Comparison::new(self, desired_state, prepared);
         let changed = prepared.plan.actions().iter().filter(|action| !matches!(action.verb, Verb::Keep | Verb::Remove));
         let verbs: BTreeMap<_, _> = changed.map(|action| (&action.node, action.verb)).collect();

@@ -9,15 +9,16 @@ use muster_types::{ResourceKind, SignedDuration, Timestamp};
 
 use crate::planning::extent::Extent;
 
+/// The expiry that a run asks for.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Wanted {
-    pub(crate) file: Lifetime,
+pub struct WantedExpiry {
+    pub file: Lifetime,
     /// `--expires`.
-    pub(crate) given: Option<Duration>,
+    pub given: Option<Duration>,
 }
 
 /// `--expires` applies until `expires` in the file changes. Without a new setting, a run can only postpone the end.
-pub(crate) fn next(old: Option<Expiry>, wanted: Wanted, extent: Extent, now: Timestamp) -> Option<Expiry> {
+pub(crate) fn next(old: Option<Expiry>, wanted: WantedExpiry, extent: Extent, now: Timestamp) -> Option<Expiry> {
     let file_ms = wanted.file.expires.map(milliseconds);
     let old = old.map(|old| if has_unknown_length(old) { Expiry { file_ms, ..old } } else { old });
     let remembered = old.filter(|old| old.file_ms == file_ms).and_then(|old| old.given_ms);
@@ -103,9 +104,9 @@ mod tests {
         later(Timestamp::UNIX_EPOCH, Duration::from_hours(number))
     }
 
-    fn wanted(file: Option<u64>, given: Option<u64>) -> Wanted {
+    fn wanted(file: Option<u64>, given: Option<u64>) -> WantedExpiry {
         let file = Lifetime { expires: file.map(Duration::from_hours), idle: None };
-        Wanted { file, given: given.map(Duration::from_hours) }
+        WantedExpiry { file, given: given.map(Duration::from_hours) }
     }
 
     #[test]

@@ -14,58 +14,32 @@ mod volumes;
 
 use std::time::Duration;
 
-use muster_plan::{OpenPort, Plan, ResourceChange};
+use muster_plan::ResourceChange;
 use muster_spec::Lifetime;
 use muster_store::Expiry;
 use muster_types::{ResourceKind, Timestamp};
 
 use crate::inspect::systems;
 use crate::members::vpn;
-use crate::planning::extent::Extent;
 use crate::planning::prepared::Prepared;
 use crate::{DesiredState, Engine, EngineError};
 
+impl Prepared {
+    /// The same plan with this expiry instead of that of the file.
+    pub fn expiring_after(mut self, time: Duration) -> Self {
+        self.requested.lifetime.get_or_insert_default().given = Some(time);
+        self.overrides.lifetime = self.requested.lifetime;
+        let change = expiry_change(&self);
+        Self { plan: self.plan.without_changes_of(ResourceKind::Expiry).with_changes(change), ..self }
+    }
+
+    /// The lifetime that the cluster has after the run.
+    pub fn lifetime(&self) -> Lifetime {
+        expiries(self).1.map(expiry::lifetime).unwrap_or_default()
+    }
+}
+
 impl Engine {
-    /// Sets how much of the file the next plan applies, and the lifetime in that file. Without this call, the extent is
-    /// [`Extent::Nodes`] and the expiry is not even postponed.
-    pub async fn apply_file(&self, extent: Extent, lifetime: Lifetime) {
-        let mut overrides = self.overrides.lock().await;
-        overrides.extent = extent;
-        overrides.lifetime = Some(expiry::Wanted { file: lifetime, given: None });
-    }
-
-    /// Adds changes that the caller carries out to the last plan, and returns that.
-    pub async fn add_changes(&self, changes: Vec<ResourceChange>) -> Plan {
-        self.edit_plan(|prepared| prepared.plan.clone().with_changes(changes)).await
-    }
-
-    /// Makes the last plan name the ports that answer without a login.
-    pub async fn name_open_ports(&self, ports: Vec<OpenPort>) {
-        self.edit_plan(|prepared| prepared.plan.clone().with_open_ports(ports)).await;
-    }
-
-    /// Makes the last plan set this expiry instead of that of the file, and returns it.
-    pub async fn expire_after(&self, time: Duration) -> Plan {
-        self.edit_plan(|prepared| {
-            prepared.overrides.lifetime.get_or_insert_default().given = Some(time);
-            prepared.plan.clone().without_changes_of(ResourceKind::Expiry).with_changes(expiry_change(prepared))
-        })
-        .await
-    }
-
-    /// The lifetime that the cluster has after the last plan.
-    pub async fn planned_lifetime(&self) -> Lifetime {
-        let prepared = self.prepared.lock().await;
-        prepared.as_ref().and_then(|prepared| expiries(prepared).1).map(expiry::lifetime).unwrap_or_default()
-    }
-
-    async fn edit_plan(&self, edit: impl FnOnce(&mut Prepared) -> Plan) -> Plan {
-        let mut prepared = self.prepared.lock().await;
-        let prepared = prepared.as_mut().expect("a plan was made");
-        prepared.plan = edit(prepared);
-        prepared.plan.clone()
-    }
-
     /// Changes nothing.
     pub(crate) async fn plan_resources(
         &self,

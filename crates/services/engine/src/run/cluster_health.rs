@@ -14,7 +14,7 @@ use crate::compile::{Hook, HookKind};
 use crate::desired_state::DesiredState;
 use crate::events::Emitter;
 use crate::run::outcome::NodeOutcome;
-use crate::{Engine, EngineError};
+use crate::{Engine, EngineError, Overrides};
 
 const PAUSE: Duration = Duration::from_secs(1);
 const HINT: &str = "each node passes its own checks: compare how they see each other, with `muster exec`";
@@ -25,10 +25,11 @@ impl Engine {
     pub(crate) async fn check_cluster(
         &self,
         desired_state: &dyn DesiredState,
+        requested: &Overrides,
         emitter: &Emitter,
         outcomes: &mut [NodeOutcome],
     ) -> Result<(), EngineError> {
-        let now = Box::pin(self.prepare(desired_state)).await?;
+        let now = Box::pin(self.prepare(desired_state, requested)).await?;
         let is_ready = |node: &NodeName| {
             let record = now.observation.records.get(node);
             now.replies.get(node).is_some_and(Result::is_ok)

@@ -28,13 +28,14 @@ use crate::run::machines::list_machines;
 use crate::run::outcome::{NodeOutcome, Outcome};
 use crate::run::results::{Parts, emit_end};
 use crate::run::{ProviderCall, RunContext, ask};
-use crate::{Engine, EngineError};
+use crate::{Engine, EngineError, PreparedRemoval};
 
 impl Engine {
     /// Removes all machines of the cluster, their shared resources, and finally its records. Works from any partial state and
     /// can be repeated; machines are found by their tag, even if they are not in the store.
-    pub async fn down(&self, cluster: &ClusterName, token: CancellationToken) -> Result<Outcome, EngineError> {
+    pub async fn down(&self, plan: PreparedRemoval, token: CancellationToken) -> Result<Outcome, EngineError> {
         let begun = Instant::now();
+        let cluster = &plan.observation.name.clone();
         let hold = self.hold(cluster).await?;
         if let Some(hosts) = self.config.providers.existing_hosts() {
             hosts.restore_shared_files();
@@ -43,7 +44,7 @@ impl Engine {
         emitter.emit(EventBody::RunStarted { cluster: cluster.clone(), command: "down".to_owned() }).await;
         emitter.ordered(&self.config, "").await;
         let context = RunContext { config: &self.config, hold: &hold, emitter: &emitter };
-        let result = remove(context, cluster, &token).await;
+        let result = remove(context, plan, &token).await;
         let result = result.map(|parts| parts.into_outcome(cluster, &emitter, begun));
         emit_end(&emitter, result.as_ref(), begun).await;
         result
@@ -79,11 +80,13 @@ struct Leaving {
 
 async fn remove(
     context: RunContext<'_>,
-    cluster: &ClusterName,
+    plan: PreparedRemoval,
     token: &CancellationToken,
 ) -> Result<Parts, EngineError> {
     let RunContext { config, hold, emitter } = context;
-    let observation = observe(config, cluster).await?;
+    let cluster = hold.cluster();
+    let is_current = plan.generation == Some(hold.generation());
+    let observation = if is_current { plan.observation } else { observe(config, cluster).await? };
     mark(config, hold, observation.record(&config.providers)).await?;
     let Observation { owner_tag, records, machines, intents, .. } = observation;
     let mut removal = Removal {

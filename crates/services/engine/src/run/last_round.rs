@@ -22,7 +22,8 @@ impl Engine {
         (prepared, (last, rounds)): (Prepared, (&[NodeName], &dyn Rounds)),
         token: &CancellationToken,
     ) -> Result<Parts, EngineError> {
-        let (Prepared { plan: approved, cloud_orders, .. }, policy) = (prepared, &self.config.policy);
+        let Prepared { plan: approved, cloud_orders, requested, .. } = prepared;
+        let policy = &self.config.policy;
         let (closing, opening) = cloud_orders.into_iter().partition(CloudOrder::closes_access);
         let (replaced_last, replaced_first) = policy.replace.iter().cloned().partition(|node| last.contains(node));
         let others = approved.actions().iter().map(|action| &action.node);
@@ -31,7 +32,8 @@ impl Engine {
             policy: Policy { only: Some(others), replace: replaced_first, ..policy.clone() },
             ..self.config.clone()
         };
-        let first = Box::pin(self.prepare_round(desired_state, config.policy.clone(), &approved)).await?;
+        let options = PlanOptions::new(config.policy.clone(), &requested);
+        let first = Box::pin(self.prepare_round(desired_state, options, &approved)).await?;
         let (first, narrowed) =
             (Prepared { cloud_orders: opening, ..first }, RunContext { config: &config, ..context });
         let mut parts = Box::pin(self.execute_until_true(narrowed, desired_state, first, token)).await?;
@@ -52,8 +54,8 @@ impl Engine {
                 parts.leftovers.push(format!("the old machine of {nodes}: {reason}; {hint}"));
             }
             Some(Ok(())) => {
-                let policy = Policy { replace: replaced_last, ..policy.clone() };
-                let rest = Box::pin(self.prepare_round(desired_state, policy, &approved)).await?;
+                let options = PlanOptions::new(Policy { replace: replaced_last, ..policy.clone() }, &requested);
+                let rest = Box::pin(self.prepare_round(desired_state, options, &approved)).await?;
                 let rest = Prepared { cloud_orders: closing, ..rest };
                 parts =
                     parts.followed_by(Box::pin(self.execute_until_true(context, desired_state, rest, token)).await?);
@@ -66,11 +68,10 @@ impl Engine {
     async fn prepare_round(
         &self,
         desired_state: &dyn DesiredState,
-        policy: Policy,
+        options: PlanOptions<'_>,
         approved: &Plan,
     ) -> Result<Prepared, EngineError> {
-        let round =
-            self.prepare_by(desired_state, PlanOptions { asks_health: true, ..PlanOptions::new(policy) }).await?;
+        let round = self.prepare_by(desired_state, PlanOptions { asks_health: true, ..options }).await?;
         let beyond = round.plan.destroys_beyond(approved);
         let actions: Vec<String> =
             beyond.iter().map(|action| format!("{} {}", action.verb.as_str(), action.node)).collect();

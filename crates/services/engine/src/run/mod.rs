@@ -11,7 +11,7 @@ mod last_round;
 pub(crate) mod machines;
 pub(crate) mod node_operations;
 pub(crate) mod outcome;
-mod ownership;
+pub(crate) mod ownership;
 pub(crate) mod results;
 pub(crate) mod retry;
 pub(crate) mod rollback;

@@ -25,7 +25,7 @@ use crate::run::fault::{Fault, Stop};
 use crate::run::outcome::{NodeOutcome, Outcome, exit_as};
 use crate::run::results::{Parts, emit_end};
 use crate::run::{Run, RunContext, Start, access, update};
-use crate::{Engine, EngineError};
+use crate::{Engine, EngineError, NewerOwner, Overrides};
 
 /// An operation on existing nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,6 +77,19 @@ pub struct NodeOrder<'a> {
     pub nodes: &'a BTreeSet<NodeName>,
 }
 
+/// An operation with the state of the nodes for which it was planned. `Engine::operate` consumes it.
+pub struct PreparedOperation {
+    operation: NodeOperation,
+    nodes: BTreeSet<NodeName>,
+    prepared: Prepared,
+}
+
+impl PreparedOperation {
+    pub fn newer_owner(&self) -> Option<NewerOwner> {
+        self.prepared.newer_owner()
+    }
+}
+
 /// Prepares each batch of nodes for an operation.
 #[async_trait::async_trait]
 pub trait Rounds: Send + Sync {
@@ -103,32 +116,43 @@ impl Engine {
         self.config.drain != crate::Drain::Skip
     }
 
+    /// Observes the cluster for an operation. Read-only; needs no lease.
+    pub async fn plan_operation(
+        &self,
+        desired_state: &dyn DesiredState,
+        order: NodeOrder<'_>,
+        requested: &Overrides,
+    ) -> Result<PreparedOperation, EngineError> {
+        let prepared = Box::pin(self.prepare(desired_state, requested)).await?;
+        Ok(PreparedOperation { operation: order.operation, nodes: order.nodes.clone(), prepared })
+    }
+
     /// Applies the operation to these nodes, concurrently; but nodes are stopped only after the nodes that need them. Can be
     /// repeated, also after a crash.
     pub async fn operate(
         &self,
         desired_state: &dyn DesiredState,
-        order: NodeOrder<'_>,
+        plan: PreparedOperation,
         token: CancellationToken,
     ) -> Result<Outcome, EngineError> {
-        Box::pin(self.run_operation(desired_state, order, None, token)).await
+        Box::pin(self.run_operation(desired_state, plan, None, token)).await
     }
 
     /// The same for one batch after the other. The policy must have a `batch`, so that a failure ends the operation.
     pub async fn operate_in_rounds(
         &self,
         desired_state: &dyn DesiredState,
-        order: NodeOrder<'_>,
+        plan: PreparedOperation,
         batches: Batches<'_>,
         token: CancellationToken,
     ) -> Result<Outcome, EngineError> {
-        Box::pin(self.run_operation(desired_state, order, Some(batches), token)).await
+        Box::pin(self.run_operation(desired_state, plan, Some(batches), token)).await
     }
 
     async fn run_operation(
         &self,
         desired_state: &dyn DesiredState,
-        order: NodeOrder<'_>,
+        plan: PreparedOperation,
         batches: Option<Batches<'_>>,
         token: CancellationToken,
     ) -> Result<Outcome, EngineError> {
@@ -136,7 +160,12 @@ impl Engine {
         let cluster = desired_state.cluster();
         let hold = self.hold(cluster).await?;
         let emitter = self.emitter(cluster);
-        let mut prepared = Box::pin(self.prepare(desired_state)).await?;
+        let PreparedOperation { operation, nodes, mut prepared } = plan;
+        let order = NodeOrder { operation, nodes: &nodes };
+        if prepared.generation != Some(hold.generation()) {
+            let requested = prepared.requested;
+            prepared = Box::pin(self.prepare(desired_state, &requested)).await?;
+        }
         self.require_newest_generation(&hold, &prepared).await?;
         let all = prepared.desired.len();
         let command = format!("{} of {} nodes", order.operation.as_str(), order.nodes.len());

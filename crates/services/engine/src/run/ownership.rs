@@ -20,14 +20,48 @@ const AGENTS_ASKED: usize = 3;
 /// Agents that do not answer must not delay the removal of a broken cluster for long.
 const ASK_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// What machines and agents say about the owner of a cluster.
+#[derive(Debug, Default)]
+pub struct Ownership {
+    pub newer_owner: Option<NewerOwner>,
+    /// The members that agents know and the state does not.
+    pub unrecorded: BTreeSet<NodeName>,
+}
+
+/// Nodes have taken orders of a generation that this state has not reached.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct NewerOwner {
+    pub held: Generation,
+    pub newest: Generation,
+}
+
+impl NewerOwner {
+    pub fn error(self, cluster: &ClusterName) -> EngineError {
+        EngineError::Outlived { cluster: cluster.clone(), held: self.held, newest: self.newest }
+    }
+}
+
+impl Prepared {
+    /// Known only for a plan that was made under the lease. A state without a record of the cluster takes it over.
+    pub fn newer_owner(&self) -> Option<NewerOwner> {
+        let held = self.generation?;
+        let newest = newest_generation(&self.replies, self.observation.machines.values());
+        (newest > held && self.observation.cluster.is_some()).then_some(NewerOwner { held, newest })
+    }
+}
+
 impl Engine {
-    /// Fails if another owner has taken the cluster over. For changes without a plan; needs no lease. Returns the members
-    /// that agents know and the state does not.
-    pub async fn require_ownership(&self, cluster: &ClusterName) -> Result<BTreeSet<NodeName>, EngineError> {
+    /// Fails if another owner has taken the cluster over. For changes without a plan; needs no lease.
+    pub async fn require_ownership(&self, cluster: &ClusterName) -> Result<(), EngineError> {
+        self.ownership(cluster).await?.newer_owner.map_or(Ok(()), |owner| Err(owner.error(cluster)))
+    }
+
+    /// Asks the providers and a few agents. Needs no lease.
+    pub async fn ownership(&self, cluster: &ClusterName) -> Result<Ownership, EngineError> {
         let records = self.config.store.nodes(cluster).await.map_err(EngineError::store("read the cluster's nodes"))?;
         // A lost state has no generation to compare.
         if records.is_empty() {
-            return Ok(BTreeSet::new());
+            return Ok(Ownership::default());
         }
         let mut machines = Vec::new();
         let clouds: Vec<_> =
@@ -57,10 +91,10 @@ impl Engine {
         }
         let newest = of_hosts.max(newest_generation(&answers, &machines));
         let held = self.config.store.generation(cluster).await.map_err(EngineError::store("read the generation"))?;
-        if newest > held {
-            return Err(EngineError::Outlived { cluster: cluster.clone(), held, newest });
-        }
-        unrecorded_members(&self.config, cluster, &answers).await
+        Ok(Ownership {
+            newer_owner: (newest > held).then_some(NewerOwner { held, newest }),
+            unrecorded: unrecorded_members(&self.config, cluster, &answers).await?,
+        })
     }
 
     /// Writes the generation of a takeover to the machines in clouds. Some states allow no tags, and one machine is enough.

@@ -47,7 +47,7 @@ impl Engine {
     pub async fn up(
         &self,
         desired_state: &dyn DesiredState,
-        plan: Plan,
+        plan: Prepared,
         token: CancellationToken,
     ) -> Result<Outcome, EngineError> {
         Box::pin(self.run_plan(desired_state, plan, None, token)).await
@@ -57,7 +57,7 @@ impl Engine {
     pub async fn up_in_rounds(
         &self,
         desired_state: &dyn DesiredState,
-        plan: Plan,
+        plan: Prepared,
         last: (&[NodeName], &dyn Rounds),
         token: CancellationToken,
     ) -> Result<Outcome, EngineError> {
@@ -67,7 +67,7 @@ impl Engine {
     async fn run_plan(
         &self,
         desired_state: &dyn DesiredState,
-        plan: Plan,
+        plan: Prepared,
         last: Option<(&[NodeName], &dyn Rounds)>,
         token: CancellationToken,
     ) -> Result<Outcome, EngineError> {
@@ -75,7 +75,7 @@ impl Engine {
         let cluster = desired_state.cluster();
         let hold = self.hold(cluster).await?;
         let emitter = self.emitter(cluster);
-        let prepared = Box::pin(self.prepared_for(desired_state, &plan, hold.generation())).await?;
+        let prepared = Box::pin(self.prepared_for(desired_state, plan, hold.generation())).await?;
         let protected = prepared.plan.consent(&self.config.policy.allow_destroy).allow_destroy;
         if !protected.is_empty() {
             return Err(EngineError::protected(&prepared.plan, protected));
@@ -86,13 +86,14 @@ impl Engine {
         emitter.emit(planned(&prepared.plan)).await;
         emitter.decided(&prepared.plan).await;
         let context = RunContext { config: &self.config, hold: &hold, emitter: &emitter };
+        let requested = prepared.requested.clone();
         let has_cluster_health = prepared.desired.iter().any(|node| node.recipes.has_cluster_health);
         let mut result = match last {
             Some(last) => Box::pin(self.execute_in_rounds(context, desired_state, (prepared, last), &token)).await,
             None => Box::pin(self.execute_until_true(context, desired_state, prepared, &token)).await,
         };
         if let Some(parts) = result.as_mut().ok().filter(|parts| has_cluster_health && !parts.interrupted) {
-            let check = Box::pin(self.check_cluster(desired_state, &emitter, &mut parts.nodes));
+            let check = Box::pin(self.check_cluster(desired_state, &requested, &emitter, &mut parts.nodes));
             let checked = token.run_until_cancelled(check).await;
             match checked {
                 Some(Ok(())) => {}
@@ -111,9 +112,6 @@ impl Engine {
             outcome.untouched = all - outcome.nodes.len();
         }
         emit_end(&emitter, result.as_ref(), begun).await;
-        if result.is_ok() {
-            *self.overrides.lock().await = Overrides::default();
-        }
         result
     }
 
@@ -128,11 +126,12 @@ impl Engine {
         token: &CancellationToken,
     ) -> Result<Parts, EngineError> {
         let approved = prepared.plan.clone();
+        let requested = prepared.requested.clone();
         let added = Added::by(&prepared);
         let parts = execute(context, desired_state, prepared, token).await?;
         if let Some(undone) = added.after(&parts).filter(|_| !parts.interrupted) {
             undone.emit(context.emitter).await;
-            let options = PlanOptions { undone: Some(&undone), ..PlanOptions::new(undone.policy()) };
+            let options = PlanOptions { undone: Some(&undone), ..PlanOptions::new(undone.policy(), &requested) };
             let rest = self.prepare_by(desired_state, options).await?;
             if !undone.covers(&rest.plan, &approved) {
                 return Ok(parts);
@@ -147,7 +146,7 @@ impl Engine {
         }
         // The requested replacements are done.
         let policy = Policy { replace: BTreeSet::new(), ..self.config.policy.clone() };
-        let again = self.prepare_by(desired_state, PlanOptions::new(policy)).await?;
+        let again = self.prepare_by(desired_state, PlanOptions::new(policy, &requested)).await?;
         if again.plan.is_empty() || !again.plan.destroys_beyond(&approved).is_empty() {
             return Ok(parts);
         }

@@ -62,7 +62,7 @@ impl Work {
         let outcome = match self {
             Self::Build => process.up(&before(on)).await,
             Self::Change => process.up(&after(on)).await,
-            Self::Remove => process.engine.down(&before(on).cluster, CancellationToken::new()).await,
+            Self::Remove => process.down(&before(on).cluster, CancellationToken::new()).await,
         };
         outcome.unwrap().exit
     }

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use muster_engine::{DriftReport, Exit, Level, NodeOperation, NodeOrder};
+use muster_engine::{DriftReport, Exit, Level, NodeOperation, NodeOrder, Preconditions};
 use muster_provider::MachineState;
-use tokio_util::sync::CancellationToken;
 
 use crate::support::{TestDesiredState, TestGroup, Trouble, World, name};
 
@@ -30,12 +29,7 @@ async fn nothing_is_reported_a_cluster_that_is_as_it_was_left() {
     assert_eq!((report.findings.len(), report.nodes), (0, 6), "{report:?}");
     // What was stopped on purpose has not drifted.
     let one = [name("web-1")].into();
-    world
-        .process()
-        .engine
-        .operate(&cluster(), NodeOrder { operation: NodeOperation::Stop, nodes: &one }, CancellationToken::new())
-        .await
-        .unwrap();
+    world.process().operate(&cluster(), NodeOrder { operation: NodeOperation::Stop, nodes: &one }).await;
     assert_eq!(drift(&world, &cluster()).await.findings, []);
 }
 
@@ -94,8 +88,7 @@ async fn what_a_plan_was_made_from_is_kept_and_compared() {
     world.up(&cluster()).await;
     let look = async || {
         let process = world.process();
-        process.engine.plan(&cluster()).await.unwrap();
-        process.engine.preconditions().await.unwrap()
+        Preconditions::of(&process.engine.plan(&cluster()).await.unwrap())
     };
     let before = look().await;
     assert_eq!(before.moved(&look().await), [""; 0]);

@@ -1,6 +1,7 @@
 //! Tests the engine with providers, agents and stores into which faults are injected.
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests panic like tests do")]
+#![expect(clippy::disallowed_methods, reason = "tests the engine, without the guards of commands")]
 
 mod audit;
 mod cost;

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use muster_engine::{Drain, Exit, NodeOperation, NodeOrder, Outcome};
+use muster_engine::{Drain, Exit, NodeOperation, NodeOrder, Outcome, Overrides};
 use muster_plan::Policy;
 use muster_provider::MachineState;
 use muster_provider::fake::Edge;
 use muster_store::Store as _;
 use muster_types::{GroupName, NodeName, Phase};
-use tokio_util::sync::CancellationToken;
 
 use crate::support::{Mortality, Process, TestDesiredState, TestGroup, Trouble, Wants, World, name};
 
@@ -20,7 +19,7 @@ fn cluster() -> TestDesiredState {
 
 async fn operate(process: &Process, operation: NodeOperation, nodes: &[&str]) -> Outcome {
     let nodes: BTreeSet<NodeName> = nodes.iter().map(|node| name(node)).collect();
-    process.engine.operate(&cluster(), NodeOrder { operation, nodes: &nodes }, CancellationToken::new()).await.unwrap()
+    process.operate(&cluster(), NodeOrder { operation, nodes: &nodes }).await
 }
 
 /// A process whose runs are about these nodes only.
@@ -159,9 +158,12 @@ async fn only_files_that_name_a_node_are_updated_when_it_moves_or_is_removed() {
     about(&world, &Mortality::default(), |_| {}, &["web-2"]).up(&edited).await.unwrap();
     assert!(world.plan(&cluster).await.is_empty());
     let process = about(&world, &Mortality::default(), |_| {}, &["web-1"]);
-    process.engine.scale([(GroupName::new("web").unwrap(), 3)].into()).await;
-    process.engine.prefer_for_removal([name("web-1")].into()).await;
-    assert_eq!(touched(&process.up(&edited).await.unwrap()), ["web-2", "web-3", "web-4"]);
+    let overrides = Overrides {
+        scaled: [(GroupName::new("web").unwrap(), 3)].into(),
+        leaving: [name("web-1")].into(),
+        ..Overrides::default()
+    };
+    assert_eq!(touched(&process.up_with(&edited, &overrides).await.unwrap()), ["web-2", "web-3", "web-4"]);
     assert!(!world.agents.memory_of("web-2").document.contains("web-1"));
     assert!(world.plan(&cluster).await.is_empty());
     assert!(world.agents.memory_of("other-1").document.contains("hello"));
@@ -194,9 +196,12 @@ async fn a_chosen_node_goes_and_the_number_follows_also_after_a_crash_anywhere()
         let life = Mortality::at(call, Edge::After);
         let process = about(&world, &life, |_| {}, &["work-1"]);
         let work = async {
-            process.engine.scale([(group.clone(), 2)].into()).await;
-            process.engine.prefer_for_removal([name("work-1")].into()).await;
-            process.up(&smaller).await.unwrap()
+            let overrides = Overrides {
+                scaled: [(group.clone(), 2)].into(),
+                leaving: [name("work-1")].into(),
+                ..Overrides::default()
+            };
+            process.up_with(&smaller, &overrides).await.unwrap()
         };
         let died = tokio::select! {
             () = life.died() => true,

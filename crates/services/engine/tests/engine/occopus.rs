@@ -84,7 +84,7 @@ async fn up_by(world: &World, compiled: &Compiled, policy: Policy) -> Outcome {
 }
 
 async fn down(world: &World, compiled: &Compiled) -> Outcome {
-    process(world).engine.down(compiled.cluster(), CancellationToken::new()).await.unwrap()
+    process(world).down(compiled.cluster(), CancellationToken::new()).await.unwrap()
 }
 
 fn of<'o>(outcome: &'o Outcome, node: &str) -> &'o muster_engine::NodeOutcome {

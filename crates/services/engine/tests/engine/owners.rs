@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use muster_engine::{EngineError, Exit, ExpiryChange, ExpiryReason};
+use muster_engine::{EngineError, Exit, ExpiryChange, ExpiryReason, Extent, Overrides, WantedExpiry};
 use muster_spec::Lifetime;
 use muster_store::Store as _;
 use muster_types::{Phase, Timestamp};
@@ -65,8 +65,9 @@ async fn a_replaced_owner_gets_an_error_and_changes_nothing() {
 
 async fn living(world: &World, lifetime: Lifetime) {
     let process = world.process();
-    process.engine.apply_file(muster_engine::Extent::Everything, lifetime).await;
-    let plan = process.engine.plan(&web(1)).await.unwrap();
+    let lifetime = Some(WantedExpiry { file: lifetime, given: None });
+    let overrides = Overrides { lifetime, extent: Extent::Everything, ..Overrides::default() };
+    let plan = process.engine.plan_with(&web(1), &overrides).await.unwrap();
     process.engine.up(&web(1), plan, CancellationToken::new()).await.unwrap();
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use muster_api::EventBody;
-use muster_engine::{Exit, Outcome};
+use muster_engine::{Exit, Outcome, Overrides};
 use muster_plan::{Policy, Verb};
 use muster_provider::fake::{Fault, Operation};
 use muster_spec::OnFailure;
@@ -71,8 +71,8 @@ async fn a_rolled_back_scaling_is_forgotten() {
     world.up(&desired_state).await;
     world.agents.trouble("web-3", Trouble::FailCheck, 1);
     let process = world.process();
-    process.engine.scale(BTreeMap::from([(GroupName::new("web").unwrap(), 3)])).await;
-    assert_eq!(process.up(&desired_state).await.unwrap().exit, Exit::Partly);
+    let overrides = Overrides { scaled: BTreeMap::from([(GroupName::new("web").unwrap(), 3)]), ..Overrides::default() };
+    assert_eq!(process.up_with(&desired_state, &overrides).await.unwrap().exit, Exit::Partly);
     drop(process);
     assert_eq!(world.store.cluster(&desired_state.cluster).await.unwrap().unwrap().scaled, BTreeMap::new());
     world.assert_true_to(&desired_state).await;

@@ -11,7 +11,6 @@ use muster_provider::fake::{FakeCloud, Fault, Operation};
 use muster_provider::{MachineState, PrivateNetwork, Status};
 use muster_store::{ClusterRecord, Intent, ProviderRecord, Store as _};
 use muster_types::{MachineId, Phase};
-use tokio_util::sync::CancellationToken;
 
 use crate::support::{Mortality, TestDesiredState, TestGroup, Trouble, Wants, World, name};
 
@@ -94,7 +93,7 @@ async fn a_cluster_is_scaled_healed_and_removed_on_both() {
 
     let nodes = BTreeSet::from([name("db-1"), name("web-2")]);
     let order = NodeOrder { operation: NodeOperation::Stop, nodes: &nodes };
-    let outcome = world.process().engine.operate(&more, order, CancellationToken::new()).await.unwrap();
+    let outcome = world.process().operate(&more, order).await;
     assert_eq!(outcome.exit, Exit::Done, "{outcome:?}");
     let stopped =
         |cloud: &FakeCloud| cloud.machines().iter().filter(|found| found.state == MachineState::Stopped).count();
@@ -165,8 +164,9 @@ async fn nodes_in_separate_networks_are_refused_before_anything_is_created() {
     let expected = "db-1 on fake cannot be connected with web-1 on other: machines of other are in a private network";
     assert_eq!((error.to_string().as_str(), error.exit_code()), (expected, 65));
     assert!(error.hint().contains("one provider"));
-    assert_eq!(process.engine.plan(&cluster()).await.map(|plan| plan.summary().create).unwrap(), 3);
-    assert_eq!(process.engine.obstacle().await.unwrap().to_string(), expected, "`plan` says it, too");
+    let plan = process.engine.plan(&cluster()).await.unwrap();
+    assert_eq!(plan.summary().create, 3);
+    assert_eq!(process.engine.obstacle(&plan).await.unwrap().to_string(), expected, "`plan` says it, too");
     assert_eq!(world.made().len(), 0);
 
     world.cloud.change_properties(|properties| properties.private_network = Some(network("b")));

@@ -144,8 +144,9 @@ async fn up(world: &World, desired_state: &dyn DesiredState) -> Plan {
         config.providers = Providers::new("fake", Arc::new(world.cloud.provider()));
     });
     process.engine.lease(desired_state.cluster()).await.unwrap();
-    let plan = process.engine.plan(desired_state).await.unwrap();
-    let outcome = process.engine.up(desired_state, plan.clone(), CancellationToken::new()).await.unwrap();
+    let prepared = process.engine.plan(desired_state).await.unwrap();
+    let plan = prepared.plan().clone();
+    let outcome = process.engine.up(desired_state, prepared, CancellationToken::new()).await.unwrap();
     assert_eq!(outcome.exit, Exit::Done, "{outcome:?}");
     plan
 }

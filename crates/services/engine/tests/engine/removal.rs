@@ -143,7 +143,7 @@ async fn an_interrupted_removal_is_finished_by_the_next() {
         token.cancel();
     };
     let desired_state = web(3);
-    let (outcome, ()) = tokio::join!(process.engine.down(&desired_state.cluster, token.clone()), interrupt);
+    let (outcome, ()) = tokio::join!(process.down(&desired_state.cluster, token.clone()), interrupt);
     assert_eq!(outcome.unwrap().exit, Exit::Interrupted);
     gate.open();
     assert_eq!(world.down(&web(3)).await.exit, Exit::Done);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use muster_api::EventBody;
-use muster_engine::{Exit, Outcome};
+use muster_engine::{Exit, Outcome, Overrides};
 use muster_provider::fake::Edge;
 use muster_store::Store as _;
 use muster_types::{GroupName, Redacted};
@@ -21,8 +21,8 @@ fn to(number: u32) -> BTreeMap<GroupName, u32> {
 }
 
 async fn scale(process: &Process, number: u32) -> Outcome {
-    process.engine.scale(to(number)).await;
-    process.up(&web()).await.unwrap()
+    let overrides = Overrides { scaled: to(number), ..Overrides::default() };
+    process.up_with(&web(), &overrides).await.unwrap()
 }
 
 #[tokio::test]
@@ -45,8 +45,8 @@ async fn nothing_is_written_before_the_plan_is_carried_out() {
     world.up(&web()).await;
     let process = world.process();
     process.engine.lease(&web().cluster).await.unwrap();
-    process.engine.scale(to(1)).await;
-    let plan = process.engine.plan(&web()).await.unwrap();
+    let overrides = Overrides { scaled: to(1), ..Overrides::default() };
+    let plan = process.engine.plan_with(&web(), &overrides).await.unwrap();
     assert_eq!(plan.summary().remove, 1, "{plan}");
     assert_eq!(process.engine.numbers(&web()).await.unwrap()[&GroupName::new("web").unwrap()], 2);
     process.engine.release().await.unwrap();

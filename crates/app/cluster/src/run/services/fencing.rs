@@ -1,14 +1,10 @@
-//! Powers off nodes that do not confirm the stop of a service, and tells the voters that they are off.
+//! Finds nodes that do not confirm the stop of a service, and tells the voters when they are off.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use muster_app::error::Failure;
-use muster_app::exit::ExitStatus;
-use muster_engine::compile::Compiled;
-use muster_engine::{Engine, NodeOperation, NodeOrder};
 use muster_provider::{MachineState, Tags};
 use muster_types::{ClusterName, NodeName, fold_names};
-use tokio_util::sync::CancellationToken;
 
 use super::{ServiceClient, stored};
 use crate::context::Context;
@@ -17,23 +13,6 @@ use crate::open::Opened;
 /// Whether a service of the cluster has `fencing: power`.
 pub fn is_used(cluster: &ClusterName, context: &Context) -> Result<bool, Failure> {
     Ok(stored(cluster, context)?.is_some_and(|catalog| catalog.services.values().any(|it| it.definition.power_fencing)))
-}
-
-/// Stops the machines, and lets their services start elsewhere. The engine holds the lease, and does not drain.
-pub async fn power_off(
-    engine: &Engine,
-    compiled: &Compiled,
-    opened: &Opened,
-    nodes: &BTreeSet<NodeName>,
-    context: &Context,
-) -> Result<(), Failure> {
-    let order = NodeOrder { operation: NodeOperation::Stop, nodes };
-    let outcome = Box::pin(engine.operate(compiled, order, CancellationToken::new())).await?;
-    let off = confirm_stopped(opened, nodes, context).await?;
-    let Some(left) = nodes.difference(&off).next() else { return Ok(()) };
-    let reason = outcome.nodes.iter().find(|node| node.name == *left).map_or("", |node| &node.reason);
-    let hint = format!("switch it off by other means, then run `muster service fence {left} --already-off`");
-    Err(Failure::new(format!("the provider does not confirm that {left} is off: {reason}"), hint, ExitStatus::FAILED))
 }
 
 /// Tells the voters which of these nodes the provider lists as stopped, and returns them.
@@ -74,14 +53,11 @@ impl ServiceClient<'_> {
             .collect()
     }
 
-    /// Fails if powering off these nodes would stop all services.
-    pub fn require_majority_without(&self, nodes: &BTreeSet<NodeName>) -> Result<(), Failure> {
+    /// Whether services keep running if these nodes are powered off.
+    pub(crate) fn has_majority_without(&self, nodes: &BTreeSet<NodeName>) -> Result<bool, Failure> {
         let voters = self.draft()?.voters;
         let others = voters.members.iter().filter(|voter| nodes.iter().all(|node| node.as_str() != voter.name));
-        if others.filter_map(|voter| self.answer_of(voter)).count() >= voters.majority() {
-            return Ok(());
-        }
-        Err(Failure::usage("no majority of the voters would be left", "`muster node stop` appoints other voters first"))
+        Ok(others.filter_map(|voter| self.answer_of(voter)).count() >= voters.majority())
     }
 
     /// Tells the voters that these nodes are off. They get no service until a command finds them running again.

@@ -15,7 +15,6 @@ mod update;
 mod voters;
 mod waiting;
 
-use std::collections::BTreeSet;
 use std::fmt;
 
 use muster_app::error::Failure;
@@ -79,7 +78,12 @@ fn losses(plan: &Plan) -> Vec<NodeName> {
 
 /// Reserves floating addresses, and moves services and voters off the nodes whose machines a plan removes. If that fails, so
 /// does this, unless the engine does not drain.
-pub async fn before_plan(engine: &Engine, compiled: &Compiled, plan: &Plan, context: &Context) -> Result<(), Failure> {
+pub(super) async fn before_plan(
+    engine: &Engine,
+    compiled: &Compiled,
+    plan: &Plan,
+    context: &Context,
+) -> Result<(), Failure> {
     before_first_round(engine, compiled, (plan, &[]), context).await
 }
 
@@ -118,30 +122,16 @@ pub(crate) async fn before_first_round(
     Ok(())
 }
 
-/// Moves services off nodes that the controller reboots.
-pub async fn before_reboot(
-    cluster: &ClusterName,
-    nodes: &BTreeSet<NodeName>,
-    context: &Context,
-) -> Result<(), Failure> {
-    vacate(cluster, &Vec::from_iter(nodes.clone()), Absence::Downtime, context).await
-}
-
 async fn vacate(cluster: &ClusterName, nodes: &[NodeName], absence: Absence, context: &Context) -> Result<(), Failure> {
     if nodes.is_empty() || !exist(cluster, context) {
         return Ok(());
     }
     let opened = context.open(Some(cluster.as_str())).await?;
-    let work = PlannedWork::new(&opened, context);
-    let result = Box::pin(work.vacate(nodes, absence)).await;
-    if result.is_err() {
-        Box::pin(work.cancel()).await;
-    }
-    result
+    PlannedWork::new(&opened, context).vacate_or_cancel(nodes, absence).await
 }
 
 /// Carries out the plan for services, and waits until they run. Returns whether that has succeeded.
-pub async fn after_plan(
+pub(super) async fn after_plan(
     cluster: &ClusterFile,
     plan: Option<ServicePlan>,
     token: &CancellationToken,
@@ -154,7 +144,7 @@ pub async fn after_plan(
 }
 
 /// Stops the services in an orderly way: their storage may outlive the cluster, and existing hosts do.
-pub async fn before_down(opened: &Opened, context: &Context) {
+pub(super) async fn before_down(opened: &Opened, context: &Context) {
     if !exist(&opened.name, context) {
         return;
     }
@@ -173,7 +163,7 @@ pub async fn before_down(opened: &Opened, context: &Context) {
 }
 
 /// Updates the nodes and voters in the catalog by the file that was last applied, but not the definitions of services.
-pub async fn after_nodes_changed(opened: &Opened, context: &Context) {
+pub(super) async fn after_nodes_changed(opened: &Opened, context: &Context) {
     if !exist(&opened.name, context) {
         return;
     }
@@ -184,19 +174,6 @@ pub async fn after_nodes_changed(opened: &Opened, context: &Context) {
         if client.is_switched_off() { Ok(()) } else { client.refresh(&compiled).await }
     };
     warn(Box::pin(work).await, context);
-}
-
-/// The same after a change by the controller.
-pub async fn after_repair(compiled: &Compiled, context: &Context) {
-    let name = &compiled.spec.name.value;
-    if exist(name, context) {
-        match context.open(Some(name.as_str())).await {
-            Ok(opened) => after_nodes_changed(&opened, context).await,
-            Err(failure) => {
-                warn(Err(failure), context);
-            }
-        }
-    }
 }
 
 /// Prints a failure without ending the command. Returns whether there was none.

@@ -80,14 +80,13 @@ impl ServicePlan {
     }
 
     /// The entries for a change of nodes by the controller. A problem with services does not keep nodes from being repaired.
-    pub(crate) async fn for_repair(compiled: &Compiled, plan: &Plan, context: &Context) -> Vec<ResourceChange> {
-        if !exist(plan.cluster(), context) {
-            return Vec::new();
-        }
-        let planning = async {
-            let opened = context.open(Some(plan.cluster().as_str())).await?;
-            Self::new(&opened, compiled, plan, Extent::Nodes, context).await
-        };
+    pub(crate) async fn for_repair(
+        opened: &Opened,
+        compiled: &Compiled,
+        plan: &Plan,
+        context: &Context,
+    ) -> Vec<ResourceChange> {
+        let planning = Self::new(opened, compiled, plan, Extent::Nodes, context);
         let planned = planning.await.map_err(|failure| super::warn(Err(failure), context));
         planned.ok().flatten().map(|planned| planned.changes).unwrap_or_default()
     }

@@ -75,8 +75,19 @@ impl<'a> PlannedWork<'a> {
         Ok(())
     }
 
-    /// Puts the nodes back into service after `vacate` has failed.
-    pub(crate) async fn cancel(&self) {
+    /// Calls `vacate`, and puts the nodes back into service if that fails.
+    pub(crate) async fn vacate_or_cancel(&self, nodes: &[NodeName], absence: Absence) -> Result<(), Failure> {
+        if nodes.is_empty() {
+            return Ok(());
+        }
+        let result = Box::pin(self.vacate(nodes, absence)).await;
+        if result.is_err() {
+            Box::pin(self.cancel()).await;
+        }
+        result
+    }
+
+    async fn cancel(&self) {
         let work = async {
             let mut client = ServiceClient::change(self.opened, self.context).await?;
             let Ok(catalog) = client.draft_without(&BTreeSet::new()) else { return Ok(()) };

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use muster_engine::{EngineError, Exit, NODE_TAG, NodeOperation, NodeOrder, Outcome};
+use muster_engine::{EngineError, Exit, NODE_TAG, NodeOperation, NodeOrder, Outcome, Overrides};
 use muster_plan::Policy;
 use muster_provider::fake::{Fault, Operation};
 use muster_provider::{MachineState, Provider as _, Status};
@@ -227,19 +227,20 @@ impl Story {
 
     async fn work(&self, step: Step, process: &SimProcess) -> Result<Outcome, EngineError> {
         let engine = &process.engine;
-        if step == Step::Down {
-            return engine.down(&self.file.cluster, process.life.token.clone()).await;
-        }
         engine.lease(&self.file.cluster).await?;
-        if let Some(count) = self.scaled {
-            engine.scale(BTreeMap::from([(GroupName::new("web").unwrap(), count)])).await;
+        if step == Step::Down {
+            let plan = engine.plan_removal(&self.file.cluster).await?;
+            return engine.down(plan, process.life.token.clone()).await;
         }
+        let mut overrides = Overrides::default();
+        overrides.scaled.extend(self.scaled.map(|count| (GroupName::new("web").unwrap(), count)));
         if let Step::Operate(operation, index) = step {
             let nodes = BTreeSet::from([name(&format!("web-{index}"))]);
             // A missing node is reported, and created afterwards.
-            engine.operate(&self.file, NodeOrder { operation, nodes: &nodes }, process.life.token.clone()).await?;
+            let plan = engine.plan_operation(&self.file, NodeOrder { operation, nodes: &nodes }, &overrides).await?;
+            engine.operate(&self.file, plan, process.life.token.clone()).await?;
         }
-        let plan = engine.plan(&self.file).await?;
+        let plan = engine.plan_with(&self.file, &overrides).await?;
         engine.up(&self.file, plan, process.life.token.clone()).await
     }
 

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use muster_api::{Event, EventBody};
-use muster_engine::{Engine, EngineConfig, EngineError, Limits, Outcome, Providers};
+use muster_engine::{Engine, EngineConfig, EngineError, Limits, NodeOrder, Outcome, Overrides, Providers};
 use muster_plan::{Plan, Policy};
 use muster_provider::fake::{FakeCloud, Made};
 use muster_store::{LeaseHolder, NodeRecord, Store as _};
 use muster_store_sql::SqlStore;
-use muster_types::{NodeName, Phase};
+use muster_types::{ClusterName, NodeName, Phase};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -125,11 +125,11 @@ impl World {
     }
 
     pub(crate) async fn plan(&self, desired_state: &TestDesiredState) -> Plan {
-        self.process().engine.plan(desired_state).await.unwrap()
+        self.process().engine.plan(desired_state).await.unwrap().plan().clone()
     }
 
     pub(crate) async fn down(&self, desired_state: &TestDesiredState) -> Outcome {
-        self.process().engine.down(&desired_state.cluster, CancellationToken::new()).await.unwrap()
+        self.process().down(&desired_state.cluster, CancellationToken::new()).await.unwrap()
     }
 
     pub(crate) async fn records(&self, desired_state: &TestDesiredState) -> Vec<NodeRecord> {
@@ -166,9 +166,29 @@ impl World {
 
 impl Process {
     pub(crate) async fn up(&self, desired_state: &TestDesiredState) -> Result<Outcome, EngineError> {
+        self.up_with(desired_state, &Overrides::default()).await
+    }
+
+    pub(crate) async fn up_with(
+        &self,
+        desired_state: &TestDesiredState,
+        overrides: &Overrides,
+    ) -> Result<Outcome, EngineError> {
         self.engine.lease(&desired_state.cluster).await?;
-        let plan = self.engine.plan(desired_state).await?;
+        let plan = self.engine.plan_with(desired_state, overrides).await?;
         self.engine.up(desired_state, plan, CancellationToken::new()).await
+    }
+
+    pub(crate) async fn operate(&self, desired_state: &TestDesiredState, order: NodeOrder<'_>) -> Outcome {
+        self.engine.lease(&desired_state.cluster).await.unwrap();
+        let plan = self.engine.plan_operation(desired_state, order, &Overrides::default()).await.unwrap();
+        self.engine.operate(desired_state, plan, CancellationToken::new()).await.unwrap()
+    }
+
+    pub(crate) async fn down(&self, cluster: &ClusterName, token: CancellationToken) -> Result<Outcome, EngineError> {
+        self.engine.lease(cluster).await?;
+        let plan = self.engine.plan_removal(cluster).await?;
+        self.engine.down(plan, token).await
     }
 
     /// The events so far.

@@ -1,0 +1,195 @@
+//! Applies a cluster file: to the nodes, and to all other resources.
+
+use std::time::Duration;
+
+use muster_app::error::Failure;
+use muster_engine::compile::Compiled;
+use muster_engine::{
+    Engine, EngineError, Extent, Overrides, Preconditions, Prepared, WantedExpiry, has_unknown_length,
+};
+use muster_plan::Plan;
+use muster_store::ClusterRecord;
+
+use super::Finished;
+use crate::certificates::{self, CertificatePlan};
+use crate::context::Context;
+use crate::file::{ClusterFile, saved_files, secrets};
+use crate::hosts::{self, Hosts};
+use crate::remove::remove_unrecorded_folder;
+use crate::run::guards::Findings;
+use crate::run::plan_file::Made;
+use crate::run::runner::Runner;
+use crate::run::scale::{self, RemovalOrder, Wanted};
+use crate::run::services::{self, ServicePlan};
+use crate::run::{file_edits, schedules};
+use crate::state::outdated;
+
+/// The goal of `up`, `scale`, `start`, `node replace` and `node rm`.
+pub struct FileGoal<'a> {
+    pub cluster: &'a ClusterFile,
+    pub extent: Extent,
+    pub scale: Vec<Wanted>,
+    pub victims: RemovalOrder,
+    /// Replaces the expiry of the file.
+    pub expires: Option<Duration>,
+    /// The file is the copy that the last `up` has saved.
+    pub is_saved_file: bool,
+}
+
+/// All entries for a file, with their orders.
+pub struct FilePlan<'a> {
+    pub prepared: Prepared,
+    /// `None`: the cluster has no services.
+    pub services: Option<ServicePlan>,
+    /// Why the plan is not safe for the nodes.
+    pub hazard: Option<EngineError>,
+    cluster: &'a ClusterFile,
+    extent: Extent,
+    /// `None`: the cluster has no certificates of named CAs.
+    certificates: Option<CertificatePlan>,
+    hosts: Option<Hosts<'a>>,
+    /// `muster plan` has no `--expires`, so a reviewed plan is compared with this one, which lacks it too.
+    reviewable: Plan,
+    preconditions: Preconditions,
+}
+
+impl<'a> FileGoal<'a> {
+    /// The goal of a plain `up`.
+    pub fn whole(cluster: &'a ClusterFile) -> Self {
+        Self {
+            cluster,
+            extent: Extent::Everything,
+            scale: Vec::new(),
+            victims: RemovalOrder::Highest,
+            expires: None,
+            is_saved_file: false,
+        }
+    }
+
+    /// Changes no machine. Commands that only show a plan call this directly.
+    pub async fn plan(self, engine: &Engine, context: &'a Context) -> Result<FilePlan<'a>, Failure> {
+        let Self { cluster, extent, expires, .. } = self;
+        let ClusterFile { compiled, opened } = cluster;
+        let sizes = scale::overrides(engine, compiled, &self.scale, self.victims).await?;
+        let hosts = opened.hosts(context);
+        if engine.generation().await.is_some() {
+            hosts.iter().try_for_each(|hosts| hosts.begin(compiled))?;
+        }
+
+        let record = opened.store.cluster(&opened.name).await?.filter(|_| extent != Extent::Nodes);
+        let applied = record.as_ref().and_then(|record| saved_files::compile(record, context).ok());
+        let lifetime = Some(WantedExpiry { file: compiled.spec.lifetime, given: None });
+        let mut overrides = Overrides { lifetime, extent, ..sizes };
+        if let Some(record) = &record {
+            warn_of_dropped_profiles(record, compiled, context);
+            if has_unrecorded_expires(record, applied.as_ref(), compiled) {
+                overrides.extent = Extent::Edits;
+            }
+        }
+
+        let mut prepared = Box::pin(hosts::plan(engine, compiled, &overrides, hosts.as_ref())).await?;
+        for warning in prepared.warnings() {
+            context.reporter.warning(warning);
+        }
+
+        let nodes = prepared.plan();
+        let services = Box::pin(ServicePlan::new(opened, compiled, nodes, extent, context)).await?;
+        let mut changes = services.as_ref().map(|services| services.changes.clone()).unwrap_or_default();
+        let certificates = Box::pin(CertificatePlan::new(engine, cluster, nodes, context)).await?;
+        changes.extend(certificates.iter().flat_map(|certificates| certificates.changes.clone()));
+        if extent != Extent::Nodes {
+            changes.extend(Box::pin(hosts::recognition::changes(cluster, nodes)).await?);
+            changes.extend(schedules::changes(compiled, context)?);
+            changes.extend(file_edits::changes(applied.as_ref(), cluster, nodes));
+            changes.extend(secrets::changed(compiled, context)?.keys().map(|name| file_edits::of_secret(name)));
+            prepared = prepared.with_open_ports(compiled.open_ports());
+        }
+        prepared = prepared.with_changes(changes);
+
+        let reviewable = prepared.plan().clone();
+        if let Some(time) = expires {
+            prepared = prepared.expiring_after(time);
+        }
+        let preconditions = Preconditions::of(&prepared);
+        let hazard = Box::pin(engine.hazard(compiled, &prepared)).await;
+        Ok(FilePlan { prepared, services, hazard, cluster, extent, certificates, hosts, reviewable, preconditions })
+    }
+}
+
+impl FilePlan<'_> {
+    /// What a saved plan records, and is compared with.
+    pub fn made(&self) -> Made<'_> {
+        Made { plan: &self.reviewable, reality: &self.preconditions, sources: &self.cluster.compiled.sources }
+    }
+
+    pub(in crate::run) fn findings(&self) -> Findings<'_> {
+        Findings {
+            plan: Some(self.prepared.plan()),
+            reviewable: Some(self.made()),
+            hazard: self.hazard.as_ref(),
+            newer_owner: self.prepared.newer_owner(),
+            ..Findings::default()
+        }
+    }
+
+    pub(in crate::run) async fn execute(self, runner: &mut Runner<'_>) -> Result<Finished, Failure> {
+        let Self { prepared, services, cluster, extent, certificates, hosts, .. } = self;
+        let ClusterFile { compiled, opened } = cluster;
+        let context = runner.context;
+        store_approved(compiled, extent, context)?;
+
+        let handover = services::handover(runner.engine, cluster, services.as_ref(), context);
+        let last = &handover.last.nodes;
+        let moving = Box::pin(services::before_first_round(runner.engine, compiled, (prepared.plan(), last), context));
+        runner.token.run_until_cancelled(moving).await.transpose()?;
+
+        let result = runner.up(compiled, prepared, Some((last, &handover))).await;
+        if let Err(EngineError::Provider { .. } | EngineError::Clock { .. }) = &result {
+            remove_unrecorded_folder(opened, context).await;
+        }
+        let outcome = result?;
+
+        if let Some(hosts) = &hosts {
+            runner.token.run_until_cancelled(hosts.finish(compiled)).await;
+        }
+        let are_installed = certificates::after_plan(cluster, certificates, &runner.token, context).await;
+        let are_running = services::after_plan(cluster, services, &runner.token, context).await;
+        Ok(Finished { is_complete: are_installed && are_running, ..Finished::of(outcome) })
+    }
+}
+
+/// In the entries of a plan, a forgotten `--profile` looks like an edit of the file.
+fn warn_of_dropped_profiles(record: &ClusterRecord, compiled: &Compiled, context: &Context) {
+    let dropped = record.reading.profiles.iter().filter(|profile| !compiled.reading.profiles.contains(profile));
+    let options: Vec<String> = dropped.map(|profile| format!("--profile {profile}")).collect();
+    if !options.is_empty() {
+        let options = options.join(" ");
+        let message = format!("the last `up` of {} had `{options}`, and this plan does not", record.name);
+        context
+            .reporter
+            .problem(&message, &format!("add `{options}` to keep the nodes and settings that come from it"));
+    }
+}
+
+/// Commit 9ac127e did not record `--expires`. An end that neither file has asked for comes from that option, and stays.
+fn has_unrecorded_expires(record: &ClusterRecord, applied: Option<&Compiled>, compiled: &Compiled) -> bool {
+    record.term.is_some_and(has_unknown_length)
+        && compiled.spec.lifetime.expires.is_none()
+        && applied.is_some_and(|applied| applied.spec.lifetime == compiled.spec.lifetime)
+}
+
+/// Stores the parts of the file that the engine does not.
+fn store_approved(compiled: &Compiled, extent: Extent, context: &Context) -> Result<(), Failure> {
+    secrets::store_changed(compiled, context)?;
+    saved_files::keep(compiled, context)?;
+    let pki = context.pki(&compiled.spec.name.value);
+    if extent == Extent::Everything {
+        outdated::clear(&pki)?;
+    } else {
+        outdated::warn(&pki, context)?;
+    }
+    if extent != Extent::Nodes {
+        schedules::store(compiled, context)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,67 @@
+//! Creates, starts, replaces and removes nodes without a question, and edits no other resource.
+
+use muster_app::error::Failure;
+use muster_engine::{Engine, EngineError, Overrides, Prepared};
+
+use super::Finished;
+use crate::context::Context;
+use crate::file::ClusterFile;
+use crate::run::guards::Findings;
+use crate::run::runner::Runner;
+use crate::run::services::{self, ServicePlan};
+use crate::state::outdated;
+
+/// The goal of healing, of automatic scaling, and of the commands of replaced tools.
+pub struct RepairGoal<'a> {
+    pub cluster: &'a ClusterFile,
+    /// The sizes of groups.
+    pub overrides: Overrides,
+    /// The user has just given the files to a replaced tool, which stores them. Otherwise they were applied before.
+    pub has_new_files: bool,
+}
+
+pub(in crate::run) struct RepairPlan<'a> {
+    goal: RepairGoal<'a>,
+    prepared: Prepared,
+    hazard: Option<EngineError>,
+}
+
+impl<'a> RepairGoal<'a> {
+    /// A repair by the file that was last applied.
+    pub fn new(cluster: &'a ClusterFile, overrides: Overrides) -> Self {
+        Self { cluster, overrides, has_new_files: false }
+    }
+
+    pub(in crate::run) async fn plan(self, engine: &Engine, context: &Context) -> Result<RepairPlan<'a>, Failure> {
+        let ClusterFile { compiled, opened } = self.cluster;
+        let nodes = engine.plan_with(compiled, &self.overrides).await?;
+        let services = Box::pin(ServicePlan::for_repair(opened, compiled, nodes.plan(), context)).await;
+        let prepared = nodes.with_changes(services);
+        let hazard = if self.has_new_files { Box::pin(engine.hazard(compiled, &prepared)).await } else { None };
+        Ok(RepairPlan { goal: self, prepared, hazard })
+    }
+}
+
+impl RepairPlan<'_> {
+    pub(in crate::run) fn findings(&self) -> Findings<'_> {
+        Findings {
+            plan: Some(self.prepared.plan()),
+            hazard: self.hazard.as_ref(),
+            newer_owner: self.prepared.newer_owner(),
+            ..Findings::default()
+        }
+    }
+
+    pub(in crate::run) async fn execute(self, runner: &mut Runner<'_>) -> Result<Finished, Failure> {
+        let ClusterFile { compiled, opened } = self.goal.cluster;
+        let context = runner.context;
+        if self.goal.has_new_files {
+            outdated::clear(&context.pki(&opened.name))?;
+        }
+
+        Box::pin(services::before_plan(runner.engine, compiled, self.prepared.plan(), context)).await?;
+        let result = runner.up(compiled, self.prepared, None).await;
+        services::after_nodes_changed(opened, context).await;
+        Ok(Finished::of(result?))
+    }
+}
