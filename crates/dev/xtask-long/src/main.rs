@@ -24,7 +24,7 @@ enum Command {
 fn main() -> ExitCode {
     xtask::out::conclude(match Command::parse() {
         Command::Bench(args) => RaisedLimits::raise().and_then(|_limits| bench::run(&args)),
-        Command::Soak(args) => RaisedLimits::raise().and_then(|_limits| soak::run(&args)),
+        Command::Soak(args) => soak::run(&args),
         Command::Dist(args) => dist::run(args),
     })
 }

@@ -1,512 +1,92 @@
-//! `cargo xtask soak NAME`: runs tests at full counts, or fuzz targets, and writes the results to docs/FAULTS.md.
+//! `cargo xtask soak NAME`: runs the parts of a soak, such as tests at full counts or fuzz targets, and records each.
 
 mod fuzz;
+mod recorder;
 mod released;
+mod test_programs;
 mod upgrade;
 
-use std::io::{BufRead as _, BufReader};
+use std::num::NonZero;
 use std::path::PathBuf;
-use std::process::Stdio;
-use std::time::Instant;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use xtask::out::say;
+use xtask::setup::{self, RaisedLimits};
 use xtask::shell::{cargo, executable};
-use xtask::{page, setup, workspace};
+use xtask::soaks::record::{Outcome, Record};
+use xtask::soaks::{self, SOAKS, Soak, Work};
 
+use self::recorder::Recorder;
 use crate::stamp;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Name of the test group
-    #[arg(value_parser = SOAKS.map(|soak| soak.name))]
-    name: String,
+    /// Name of the soak
+    #[arg(required_unless_present = "stale", value_parser = SOAKS.iter().map(|soak| soak.name).collect::<Vec<_>>())]
+    name: Option<String>,
     /// The commit that counts as released, for `upgrade`
     #[arg(value_name = "COMMIT")]
     released: Option<String>,
+    /// Run only the parts whose names contain this text; can be repeated
+    #[arg(long, value_name = "TEXT")]
+    part: Vec<String>,
+    /// Run only the parts that have not passed
+    #[arg(long)]
+    resume: bool,
     /// Run with uncommitted changes; the commit is then marked with `+`
     #[arg(long)]
     allow_dirty: bool,
+    /// Run nothing, but list the soaks that have not passed, or whose code has changed since
+    #[arg(long, exclusive = true)]
+    stale: bool,
 }
 
-struct Soak {
-    name: &'static str,
-    /// The description for docs/FAULTS.md.
-    what: &'static str,
-    work: Work,
+/// The smallest piece of a soak that can be run and recorded alone.
+struct Part {
+    name: String,
+    run: Box<RunPart>,
 }
 
-enum Work {
-    /// Arguments of `cargo test`. Includes the whole workspace if possible: a single crate is built with other features.
-    Tests(&'static [&'static str]),
-    /// The same for tests that get the program of this commit in `MUSTER_TEST_RELEASED`.
-    TestsFrom(&'static str, &'static [&'static str]),
-    /// The same for tests that need these packages of Debian.
-    TestsWith(&'static [&'static str], &'static [&'static str]),
-    Fuzz,
-    Upgrade,
-}
-
-const SOAKS: [Soak; 39] = [
-    Soak {
-        name: "kills",
-        what: "Kills `up`, `scale`, `up --replace` and `down` of the real program on sandbox nodes (SIGKILL) at a \
-               random recorded step, sometimes together with the power of all nodes, and runs them again. The final \
-               state must be the same as without interruption: no duplicate machine, none left over, and an empty \
-               plan.",
-        work: Work::Tests(&["--workspace", "--test", "kill"]),
-    },
-    Soak {
-        name: "engine",
-        what: "Runs the engine in simulated time. Processes are killed at any call to the store, the provider and \
-               the agents, are frozen until another process has taken over, or are interrupted; requests arrive \
-               after their sender has died, responses are lost, machines are listed late, deletions falsely report \
-               success, calls are throttled and rejected (`crashes`). The second test damages the cluster from \
-               outside between random actions of a user (`damages`). After each run there must be no duplicate \
-               machine, none left over, no lost node, and an empty plan. Another test crashes at every single call \
-               of a build, a change and a removal.",
-        work: Work::Tests(&["--workspace", "--test", "engine", "--", "sim::", "crash::"]),
-    },
-    Soak {
-        name: "healing",
-        what: "Kills compute nodes of a Slurm cluster one after the other under `muster serve` with its default \
-               settings, and measures the time from the kill to `idle` in `sinfo`. Then a controller is \
-               disconnected from all nodes of a cluster for more than a minute: it must replace nothing, and the \
-               cluster must be healthy afterwards.",
-        work: Work::Tests(&["--workspace", "--test", "controller", "healing"]),
-    },
-    Soak {
-        name: "recipes",
-        what: "Runs `muster recipe test` for the built-in recipes with a guide, and the commands of these guides: scaling \
-               under load, power failures, replaced machines, a restart of the cluster, and a killed `up`. Also builds an \
-               image with software from PyPI, an archive and another apt repository.",
-        work: Work::Tests(&[
-            "--workspace",
-            "--test",
-            "recipes",
-            "--",
-            "catalogue::",
-            "tools::",
-            "--skip",
-            "debian_13",
-            "--test-threads=1",
-        ]),
-    },
-    Soak {
-        name: "site",
-        what: "Operates `examples/site.yaml` from outside, over TLS: pushes an image, runs it from Galaxy, adds and removes nodes, and \
-               receives alerts. Compares the open ports of all nodes with the plan, and runs the queries of Grafana's dashboards. \
-               Tests the routes of the proxy, other applications behind it, ACME with pebble, and limits and usage of containers in a \
-               virtual machine.",
-        work: Work::TestsWith(
-            &["skopeo", "jq"],
-            &["--workspace", "--test", "recipes", "--", "site::", "--test-threads=1"],
-        ),
-    },
-    Soak {
-        name: "api",
-        what: "schemathesis sends generated requests to every route for ten minutes, as an operator. The controller and its cluster \
-               of sandbox nodes run in mount, network and process namespaces without a way out. No response may be a server \
-               error, or differ from the OpenAPI document.",
-        work: Work::Tests(&["--workspace", "--test", "controller", "--", "python::schemathesis"]),
-    },
-    Soak {
-        name: "ca",
-        what: "Gives certificates of named CAs to OpenSSL, pkilint, NSS, keytool, Chromium, `grid-proxy-init`, sshd and OpenVPN: all \
-               must accept them, and those that check revocation lists must refuse revoked ones. Imports CAs of easy-rsa. A \
-               controller renews the certificate of nginx twice while a client sends requests, none of which may fail.",
-        work: Work::TestsWith(
-            &["libnss3-tools", "default-jre-headless", "globus-proxy-utils", "easy-rsa"],
-            &["--workspace", "--test", "certificates"],
-        ),
-    },
-    Soak {
-        name: "debian-13",
-        what: "Runs `muster recipe test --only create --image debian-13` for each built-in recipe.",
-        work: Work::Tests(&["--workspace", "--test", "recipes", "--", "debian_13"]),
-    },
-    Soak {
-        name: "stock-linux",
-        what: "Boots Debian 13 in QEMU, with only cgroup v2, swap and logind. In log-ins through `ssh`, an ordinary user runs \
-               the README, nodes with limits from a terminal, a worker, a node with systemd, and a service, logs out, and \
-               reboots the machine. Limits must hold, a process above its limit may end nothing else, clusters must \
-               survive the log-out, and their nodes must be shut down in order and start again. As an existing host with \
-               firewalld, it gets rules for its peers, and afterwards has only its own again.",
-        work: Work::Tests(&["--workspace", "--test", "ssh_hosts", "--", "stock_linux", "--test-threads=1"]),
-    },
-    Soak {
-        name: "vms",
-        what: "Runs virtual machines of QEMU. With a small guest: the provider contract, and kills of `up`, the supervisor \
-               and QEMU at each step of a creation. With Debian: the commands of the guide (LVM, kernel NFS, snapshots), \
-               jobs of the Slurm example, and an imported image with cloud-init and UEFI.",
-        work: Work::Tests(&[
-            "--workspace",
-            "--test",
-            "local",
-            "--",
-            "qemu::",
-            "--skip",
-            "volumes::",
-            "--skip",
-            "::research_",
-            "--test-threads=1",
-        ]),
-    },
-    Soak {
-        name: "slurm",
-        what: "Runs Slurm with its settings for production. On virtual machines: MPI in homes on NFS, and the confinement of \
-               memory, processes and stand-ins for GPUs. On sandbox nodes: modules, LDAP, the loss of the head with and without \
-               a backup controller, and elastic nodes that fail or hold data. On the test server of EC2: elastic nodes.",
-        work: Work::Tests(&[
-            "--workspace",
-            "--test",
-            "slurm",
-            "--test",
-            "ec2",
-            "--test",
-            "local",
-            "--",
-            "::research_",
-            "--test-threads=1",
-        ]),
-    },
-    Soak {
-        name: "volumes",
-        what: "Runs the guide to volumes in virtual machines. Grows a volume group that was made by hand to three disks, and \
-               removes one of them while an NFS client writes; the server loses its power in each step of the shrink. All \
-               files must keep their checksums, the client must see no error and lose no write, and `e2fsck` must pass.",
-        work: Work::Tests(&["--workspace", "--test", "local", "--", "qemu::volumes::", "--test-threads=2"]),
-    },
-    Soak {
-        name: "baseline",
-        what: "The recipe `baseline` undoes a firewall rule and a setting of sshd that lock the owner out, also if `up` is killed. \
-               Slurm, Swarm and NFS keep working when it is added. Two virtual machines share their time by NTP and PTP.",
-        work: Work::Tests(&[
-            "--workspace",
-            "--test",
-            "ssh_hosts",
-            "--test",
-            "recipes",
-            "--",
-            "baseline::each_kind",
-            "administration::slurm",
-            "administration::virtual",
-        ]),
-    },
-    Soak {
-        name: "metal-slurm",
-        what: "Blank QEMU machines with BMCs (ipmi_sim, sushy-tools) become a Slurm cluster: a head with BIOS and a disk, and a \
-               diskless node with UEFI and a clock in 2010. A job runs, and runs again after a power cut without any `up`.",
-        work: Work::Tests(&["--workspace", "--test", "metal", "--", "soaks::slurm"]),
-    },
-    Soak {
-        name: "metal-disk",
-        what: "Installs a machine with Secure Boot, and kills `up` at each stage. Stops and starts it. A new cluster must refuse \
-               its disk, and a second disk with data must be identical afterwards.",
-        work: Work::Tests(&["--workspace", "--test", "metal", "--", "soaks::an_installation"]),
-    },
-    Soak {
-        name: "metal-diskless",
-        what: "A diskless machine with a TPM boots by proxyDHCP, takes a new image at a reboot, and goes back to the old one.",
-        work: Work::Tests(&["--workspace", "--test", "metal", "--", "soaks::a_diskless"]),
-    },
-    Soak {
-        name: "metal-discovery",
-        what: "Reads the hardware of a machine without BMC, TPM and UEFI, wakes it by LAN, and enrols it again after a reset: \
-               by `up`, and by a controller that first has to start the boot service.",
-        work: Work::Tests(&["--workspace", "--test", "metal", "--", "soaks::a_discovered"]),
-    },
-    Soak {
-        name: "metal-installer",
-        what: "Debian's installer fetches a rendered preseed file and runs its `early_command`, which installs the agent. `ksvalidator` checks a rendered \
-               kickstart file.",
-        work: Work::TestsWith(
-            &["debian-installer-12-netboot-amd64"],
-            &["--workspace", "--test", "metal", "--", "soaks::debian"],
-        ),
-    },
-    Soak {
-        name: "containers",
-        what: "Runs jobs of the Slurm example on Docker, from a Debian image without systemd, like the official one. Runs the \
-               contract suite with Podman. Kills \
-               `up` and `down` (SIGKILL) during each request that changes something in Docker or Podman, and runs `up` or \
-               `down` again: no node may have two containers, and no container, network or volume may be left.",
-        work: Work::Tests(&["--workspace", "--test", "docker", "--", "guide::slurm", "kills::", "contract::podman"]),
-    },
-    Soak {
-        name: "ec2",
-        what: "Runs the contract suite, and the engine with processes that die, against a model of EC2 in simulated time. \
-               Requests and replies are lost, calls fail after their effect or are throttled, capacity comes and goes, and \
-               new resources are unknown and unlisted. No node may have two machines, and nothing may be left. Also runs \
-               the guide to Slurm on EC2, on machines with Debian, systemd and cloud-init, and changes the tags of machines that \
-               the released program has created.",
-        work: Work::TestsFrom(
-            "9ac127e",
-            &["--workspace", "--test", "ec2", "--", "simulated::", "to_slurm", "released"],
-        ),
-    },
-    Soak {
-        name: "hosts",
-        what: "Kills `up` and `down` of an existing host (SIGKILL) at each call of `ssh` and after each event, and repeats \
-               them: the host must have one agent, and afterwards its old files. A controller moves the node of an \
-               offline host to a spare, and reboots a host whose agent hangs. A QEMU machine with Debian becomes a node, \
-               is rebooted, and is restored. Another one runs jobs of Slurm, and is removed meanwhile.",
-        work: Work::Tests(&["--workspace", "--test", "ssh_hosts", "--", "kills::", "spares::", "virtual_machine"]),
-    },
-    Soak {
-        name: "vpn",
-        what: "Connects two sites behind NAT, one of them symmetric, with equal inner addresses and a path MTU of 1,400. Commands, a \
-               copy of 100 MB and the failover of a service must work across them, also after a site has changed its address, and \
-               with one of two hubs off. An invited node is upgraded, follows the name of its hub, and joins again. A virtual \
-               machine uses the WireGuard of its kernel. No interface, route or rule may remain.",
-        work: Work::Tests(&["--workspace", "--test", "vpn", "--", "--test-threads=1"]),
-    },
-    Soak {
-        name: "store",
-        what: "Simulates power failures while the state is written: the writes and flushes of a process, recorded \
-               with `strace`, are replayed to disk images on which the writes since the last flush are torn, \
-               reordered or missing. Everything reported as written must be there.",
-        work: Work::Tests(&["-p", "muster-store-sql", "power"]),
-    },
-    Soak {
-        name: "queue",
-        what: "Runs the task queue in simulated time with random faults from a seed: messages between workers and \
-               controller are lost and delayed, both are killed, the power fails, the system clock jumps, workers \
-               are disconnected. No item of a task may run twice at the same time, limits must hold, and each \
-               accepted task must end with one result.",
-        work: Work::Tests(&["--workspace", "--test", "queue"]),
-    },
-    Soak {
-        name: "services",
-        what: "Runs the agents' logic for services in simulated time with random faults from a seed: partitions, lost and \
-               delayed messages, pauses, clocks that drift or stand still, lost disks, restarts and replacement of voters, \
-               one-way links, full disks, slow stops and services that depend on each other. \
-               Then causes real failures on the node of a service: power loss, freezing, disconnection, and kills of its \
-               agent, its watchdog and itself. No two instances may run on running nodes, and exactly one afterwards. \
-               The overlap is the time from the resumption of a frozen node to the last write of its old instance, which \
-               writes every 5 ms; storage that checks `MUSTER_FENCE` must reject all of these writes. Also runs a systemd unit, \
-               and a container of Docker behind HAProxy.",
-        work: Work::Tests(&["--workspace", "--test", "services", "--", "faults", "unit", "haproxy"]),
-    },
-    Soak {
-        name: "postgresql",
-        what: "Follows the guide to PostgreSQL: Debian's unmodified unit on shared storage, with a floating address. The \
-               released program creates the cluster. A client commits numbered rows through `upgrade`, drains, rolling reboots, \
-               `stop` and `start`, kills of the server, the agent and the node, and full and one-way partitions. No \
-               acknowledged row may be lost, no two nodes may have processes in the data folder at once, and planned work may \
-               cause no crash recovery.",
-        work: Work::TestsFrom("9ac127e", &["--workspace", "--test", "services", "--", "postgresql::"]),
-    },
-    Soak {
-        name: "data",
-        what: "Copies files between two servers of MinIO and to nodes, and kills (SIGKILL) the client, the controller, the process \
-               of background transfers, a node or a server meanwhile. Each transfer must complete, or name what is missing and \
-               complete when it is repeated. No file may ever be incomplete under its name, and no multipart upload may be left. \
-               Also copies 100,000 files, and runs the guide to Data Avenue on its recipe, with Swift as the storage, \
-               the contract of storage systems with MinIO as a second S3 server, and the model test with twenty times the seeds.",
-        work: Work::Tests(&[
-            "--workspace",
-            "--test",
-            "data",
-            "--",
-            "kills::",
-            "many_files",
-            "recipe::",
-            "contract::",
-            "answers::",
-            "model::",
-        ]),
-    },
-    Soak {
-        name: "opendal",
-        what: "Builds the program with the optional storage systems, and copies files to and from Azurite, Microsoft's emulator \
-               of Azure Blob Storage, which it installs with npm.",
-        work: Work::Tests(&["--workspace", "--features=muster/azblob,muster/gcs", "--test", "data", "azure::"]),
-    },
-    Soak {
-        name: "agents",
-        what: "Runs a hundred Serf-compatible agents on this machine next to busy loops, and stops one at a time \
-               (SIGSTOP) for five seconds: none may be declared failed.",
-        work: Work::Tests(&["--workspace", "--test", "serf", "soak::"]),
-    },
-    Soak {
-        name: "tasks",
-        what: "Runs an array of tasks on two real workers while workers, the controller, or both are killed \
-               (SIGKILL) at random. Each item holds a lock while it runs. All must succeed, and none may find its \
-               lock taken.",
-        work: Work::Tests(&["--workspace", "--test", "controller", "tasks::killed"]),
-    },
-    Soak {
-        name: "controllers",
-        what: "Three controllers in separate namespaces share a state in PostgreSQL, a cluster on the test server of EC2, and a \
-               stream of tasks. The active one is frozen, killed and cut off, and the database crashes, five times each, also while \
-               a machine is being replaced. No node may have two machines, and nothing may be left. Every accepted task must \
-               succeed, none may run twice at once, no schedule may fire twice, and a controller that wakes up must accept nothing. \
-               Another controller must finish the `scale` of one that is killed or cut off, and must not repeat its `exec`. \
-               A running task must outlast an outage of the database that is longer than its lease allows without an answer.",
-        work: Work::Tests(&[
-            "--workspace",
-            "--test",
-            "ec2",
-            "--test",
-            "controller",
-            "--",
-            "controllers::",
-            "shared::a_task_continues_while",
-        ]),
-    },
-    Soak {
-        name: "broker",
-        what: "Submits tasks one after the other while RabbitMQ, Redis, the worker and the front end are killed \
-               (SIGKILL) at random. Each task holds a lock while it runs. All accepted tasks must succeed, and none \
-               may find its lock taken.",
-        work: Work::Tests(&["--workspace", "--test", "cqueue", "killed"]),
-    },
-    Soak {
-        name: "web",
-        what: "Keeps the web interface open in Chromium for 20 minutes each: changing views, on the nodes, on the events. A \
-               proxy multiplies the nodes of a real cluster to 500, and sends updates and events at 24 times the normal \
-               rates of one update in 5 seconds and one event a second. A million tasks wait in the queue. After a \
-               warm-up, the heap may not grow by more than a tenth, nor may the numbers of elements and listeners.",
-        work: Work::Tests(&["--workspace", "--test", "controller", "web::a_busy"]),
-    },
-    Soak {
-        name: "openstack",
-        what: "Installs OpenStack's own Keystone, Nova, Neutron, Glance, Cinder and Placement from PyPI, with machines \
-               in network namespaces as the hypervisor. Builds, scales, stops, starts, replaces, removes and sweeps \
-               clusters there, and runs the [guide](guides/openstack.md). Other tests run the contract suite and kill \
-               the engine in simulated time, while requests are lost, throttled, or take effect after a 504. No node may \
-               have two servers, and no server, port, address, volume or security group may be left.",
-        work: Work::Tests(&["--workspace", "--test", "openstack"]),
-    },
-    Soak {
-        name: "plugins",
-        what: "Kills the engine and a simulated plug-in whose cloud has no client tokens and lists late: no node may have two \
-               machines, and nothing may be left. With libvirt's daemon, runs the [guide](guides/plugins.md) on Debian, and the \
-               contract suite on a small guest without an agent. Runs the contract suite against a local server for CloudSigma. A \
-               controller must replace a silent machine of a plug-in that cannot reboot it.",
-        work: Work::Tests(&["--workspace", "--test", "plugins"]),
-    },
-    Soak {
-        name: "install",
-        what: "Installs the program as users do: from the Debian package of a release build, and with the `cargo \
-               install` of the installation page. Each must build the quickstart cluster, and start a node with Debian 12.",
-        work: Work::Tests(&["--workspace", "--test", "images", "installed::"]),
-    },
-    Soak {
-        name: "gossip",
-        what: "Simulates up to 2,000 members in one process with random faults from a seed: packets are lost, and \
-               members pause, join, leave and are disconnected, for a day of simulated time. Also decodes damaged \
-               packets. All times are simulated; [BENCH.md](BENCH.md#gossip) has measured ones.",
-        // Only this crate is optimised: a release build of all dependencies takes longer than the tests.
-        work: Work::Tests(&["--config", OPTIMISED, "-p", "muster-gossip", "--test", "simulation", "--test", "codec"]),
-    },
-    Soak {
-        name: "fuzz",
-        what: "Fuzzes each of our parsers with libFuzzer, guided by code coverage: YAML trees, node sets, \
-               templates, cloud-config, messages of Serf, scalars of Occopus, sizes, durations. None may panic, \
-               violate a property that the tests check, take 5 seconds, or need 512 MiB.",
-        work: Work::Fuzz,
-    },
-    Soak {
-        name: "upgrade",
-        what: "Builds the program of an earlier commit that counts as released, and creates a cluster with it: nodes \
-               that know each other, and one with a service behind a published port and a task queue with its worker. \
-               Today's program then takes over, once at the same path and once at another one, while the supervisor and the \
-               agents keep running: `status`, `plan`, `up`, `drift`, `ls`, `exec`, `upgrade`, `scale`, `node reboot`, \
-               `stop`, `start`, another size, `down`. No machine may be replaced without need, no task lost, and nothing \
-               left. Then the earlier program inspects a cluster of today's, which is not promised to work.",
-        work: Work::Upgrade,
-    },
-];
-
-const OPTIMISED: &str = "profile.dev.package.muster-gossip.opt-level=3";
-
-const PAGE: &str = "docs/FAULTS.md";
-const FIRST_LINES: &str = "# Faults\n\nTests that damage the program on purpose, each with the results of its last run. `cargo xtask soak NAME` \
-                           runs one; a commit with `+` had changes on top.\n";
-/// The prefix of results in the output of tests; see `muster_testkit::figure`.
-const FIGURE: &str = "figure: ";
+/// Runs a part, and adds its figures to the list. An error or a panic counts as a failure.
+type RunPart = dyn Fn(&mut Vec<String>) -> Result<Outcome> + Send + Sync;
 
 pub(crate) fn run(args: &Args) -> Result<()> {
-    let soak = SOAKS.iter().find(|soak| soak.name == args.name).context("clap knows the names")?;
+    if args.stale {
+        return soaks::stale::list();
+    }
+
+    let soak = args.name.as_deref().and_then(soaks::find).context("clap knows the names")?;
     ensure!(args.released.is_none() || matches!(soak.work, Work::Upgrade), "only `upgrade` starts from a commit");
-    setup::for_soaks()?;
     let commit = stamp::commit()?;
-    if commit.ends_with('+') && !args.allow_dirty {
-        bail!(
-            "there are changes that are not committed, so the figures would belong to no commit\nhint: commit, or --allow-dirty"
-        );
-    }
-    let start = Instant::now();
-    let seen = match soak.work {
-        Work::Tests(arguments) => watch(arguments, None)?,
-        Work::TestsFrom(commit, arguments) => {
-            watch(arguments, Some(&released::build(args.released.as_deref().unwrap_or(commit))?.program))?
-        }
-        Work::TestsWith(packages, arguments) => {
-            setup::install(packages)?;
-            watch(arguments, None)?
-        }
-        Work::Fuzz => fuzz::run()?,
-        Work::Upgrade => upgrade::run(args.released.as_deref())?,
-    };
-    let seconds = start.elapsed().as_secs();
-    ensure!(seen.passed > 0, "no test of `{}` ran: nothing matches its arguments", soak.name);
-    ensure!(!seen.figures.is_empty(), "{} tests passed, but none reported a result", seen.passed);
-    let last_run = format!("Last run: {}, commit {commit}, {seconds} s.", stamp::today());
-    let path = workspace::root().join(PAGE);
-    let old = fs_err::read_to_string(&path).unwrap_or_else(|_| FIRST_LINES.to_owned());
-    let section = format!("{}\n\n{last_run}\n\n{}", soak.what, table(&seen.figures));
-    fs_err::write(&path, page::replace_section(&old, soak.name, &section))?;
-    say(&format!("{PAGE}, {}: {last_run}", soak.name));
+    ensure!(
+        args.allow_dirty || !commit.ends_with('+'),
+        "there are uncommitted changes, so the results would belong to no commit\nhint: commit, or --allow-dirty"
+    );
+
+    let _limits = RaisedLimits::raise()?;
+    let recorder = Recorder { soak: soak.name, commit };
+    let mut parts = recorder.prepare(|| prepare(soak, args))?;
+
+    let all: Vec<String> = parts.iter().map(|part| part.name.clone()).collect();
+    let selected = select(args, &all, &Record::read(soak.name)?);
+    // The preparation has succeeded even if the selection is wrong.
+    recorder.update(|record| record.begin(&all, selected.as_deref().unwrap_or_default()))?;
+    let selected = selected?;
+
+    parts.retain(|part| selected.contains(&part.name));
+    run_parts(&recorder, &parts, parts_at_once(&soak.work))?;
+
+    let record = Record::read(soak.name)?;
+    say(&format!("{}: {}; see {}", soak.name, record.summary(), soaks::page::PATH));
+    let unsuccessful: Vec<String> = selected.into_iter().filter(|name| !record.part_has_passed(name)).collect();
+    ensure!(
+        unsuccessful.is_empty(),
+        "these parts have not passed:\n  {}\nhint: add --resume to repeat them, or --part TEXT for one",
+        unsuccessful.join("\n  ")
+    );
     Ok(())
-}
-
-/// A table of results, each a name and a value. Values with the same name share a row.
-fn table(figures: &[String]) -> String {
-    let mut rows: Vec<(&str, Vec<&str>)> = Vec::new();
-    for figure in figures {
-        let (name, value) = figure.split_once(' ').unwrap_or((figure, ""));
-        match rows.iter_mut().find(|(known, _)| *known == name) {
-            Some((_, values)) => values.push(value),
-            None => rows.push((name, vec![value])),
-        }
-    }
-    let rows = rows.iter().map(|(name, values)| format!("| {} | {} |\n", label(name), values.join(", ")));
-    format!("| figure | value |\n|---|---|\n{}", rows.collect::<Vec<_>>().concat())
-}
-
-/// The name of a result in words, with its unit in brackets.
-fn label(name: &str) -> String {
-    let words = name.replace(['-', '_'], " ");
-    match words.rsplit_once(' ') {
-        Some((what, unit @ ("ms" | "s"))) => format!("{what} ({unit})"),
-        _ => words,
-    }
-}
-
-/// The results from the output of the tests.
-#[derive(Debug, Default, PartialEq, Eq)]
-struct Seen {
-    figures: Vec<String>,
-    passed: usize,
-}
-
-impl Seen {
-    fn line(&mut self, line: &str) {
-        // The harness may have written the beginning of the line.
-        if let Some((_, figure)) = line.split_once(FIGURE) {
-            let figure = figure.trim().replace('|', "/");
-            // Two tests may report the same value, such as the seed.
-            if !self.figures.contains(&figure) {
-                self.figures.push(figure);
-            }
-        }
-        let passed = line.strip_prefix("test result: ").and_then(|rest| rest.split_once(" passed"));
-        let passed = passed.and_then(|(before, _)| before.rsplit(' ').next()?.parse::<usize>().ok());
-        self.passed += passed.unwrap_or_default();
-    }
 }
 
 /// Builds today's program as tests use it.
@@ -515,49 +95,46 @@ pub(crate) fn program() -> Result<PathBuf> {
     executable(cargo(&arguments), "muster")
 }
 
-fn watch(arguments: &[&str], released: Option<&std::path::Path>) -> Result<Seen> {
-    let mut tests = cargo(&[&["test"], arguments].concat());
-    // Tests that only soaks run are marked as ignored.
-    tests.args((!arguments.contains(&"--")).then_some("--")).arg("--include-ignored");
-    tests.envs(released.map(|program| ("MUSTER_TEST_RELEASED", program)));
-    tests.env("MUSTER_TEST_SCALE", "full").stdout(Stdio::piped());
-    let mut child = tests.spawn().context("cannot start cargo")?;
-    let stdout = child.stdout.take().context("stdout was piped")?;
-    let mut seen = Seen::default();
-    for line in BufReader::new(stdout).lines() {
-        let line = line.context("cannot read what the tests print")?;
-        say(&line);
-        seen.line(&line);
+/// Installs and builds what a soak needs.
+fn prepare(soak: &Soak, args: &Args) -> Result<Vec<Part>> {
+    setup::for_soaks()?;
+    match &soak.work {
+        Work::Tests(tests) => test_programs::parts(tests),
+        Work::Fuzz => fuzz::parts(),
+        Work::Upgrade => upgrade::parts(args.released.as_deref()),
     }
-    let status = child.wait().context("cannot wait for cargo")?;
-    ensure!(status.success(), "the tests failed, so no results were recorded");
-    Ok(seen)
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+fn select(args: &Args, all: &[String], record: &Record) -> Result<Vec<String>> {
+    for text in &args.part {
+        let is_known = all.iter().any(|name| name.contains(text));
+        ensure!(is_known, "no part has `{text}` in its name; the parts are:\n  {}", all.join("\n  "));
+    }
 
-    #[test]
-    fn figures_and_results_are_read() {
-        let mut seen = Seen::default();
-        for line in [
-            "running 2 tests",
-            "test kill_up ... figure: killed_while_running 46/50",
-            "figure: steps a|b",
-            "figure: steps a|b",
-            "test result: ok. 2 passed; 0 failed; 0 ignored",
-            "test result: ok. 1 passed; 0 failed; 0 ignored",
-        ] {
-            seen.line(line);
+    let named = all.iter().filter(|name| args.part.is_empty() || args.part.iter().any(|text| name.contains(text)));
+    Ok(named.filter(|name| !(args.resume && record.part_has_passed(name))).cloned().collect())
+}
+
+fn parts_at_once(work: &Work) -> usize {
+    match work {
+        Work::Tests(tests) => tests.at_once.unwrap_or_else(|| thread::available_parallelism().map_or(1, NonZero::get)),
+        Work::Fuzz => fuzz::TARGETS_AT_ONCE,
+        Work::Upgrade => 1,
+    }
+}
+
+/// A part that fails does not stop the others.
+fn run_parts(recorder: &Recorder, parts: &[Part], at_once: usize) -> Result<()> {
+    let next = AtomicUsize::new(0);
+    let work = || {
+        while let Some(part) = parts.get(next.fetch_add(1, Ordering::Relaxed)) {
+            recorder.run(part)?;
         }
-        let figures = ["killed_while_running 46/50", "steps a/b"].map(str::to_owned).to_vec();
-        assert_eq!(seen, Seen { figures, passed: 3 });
-    }
+        Ok(())
+    };
 
-    #[test]
-    fn results_of_the_same_name_share_a_row() {
-        let figures = ["seed 7", "heal-s 21", "heal-s 23"].map(str::to_owned);
-        assert_eq!(table(&figures), "| figure | value |\n|---|---|\n| seed | 7 |\n| heal (s) | 21, 23 |\n");
-    }
+    thread::scope(|scope| {
+        let workers: Vec<_> = (0..at_once).map(|_| scope.spawn(work)).collect();
+        workers.into_iter().try_for_each(|worker| worker.join().expect("the recorder catches the panics of parts"))
+    })
 }

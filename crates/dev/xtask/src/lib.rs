@@ -10,6 +10,7 @@ pub mod out;
 pub mod page;
 pub mod setup;
 pub mod shell;
+pub mod soaks;
 mod test;
 mod tidy;
 mod verify;

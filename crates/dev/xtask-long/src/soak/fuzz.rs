@@ -4,11 +4,11 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
-use xtask::out::say;
 use xtask::shell::{cargo, command, executable};
+use xtask::soaks::record::Outcome;
 use xtask::workspace;
 
-use super::Seen;
+use super::Part;
 
 struct Target {
     /// Its name in the fuzz program.
@@ -34,7 +34,7 @@ const TARGETS: [Target; 10] = [
 ];
 
 /// Each uses one CPU.
-const TARGETS_AT_ONCE: usize = 2;
+pub(super) const TARGETS_AT_ONCE: usize = 2;
 /// The total time of all targets.
 const SECONDS: usize = 600;
 /// Longest input, and the limits for its processing time and memory.
@@ -47,7 +47,7 @@ const FLAGS: &str = "--cfg fuzzing -Cpasses=sancov-module -Cllvm-args=-sanitizer
                      -Cllvm-args=-sanitizer-coverage-inline-8bit-counters -Cllvm-args=-sanitizer-coverage-pc-table \
                      -Clink-dead-code -Cdebug-assertions";
 
-pub(super) fn run() -> Result<Seen> {
+pub(super) fn parts() -> Result<Vec<Part>> {
     let root = workspace::root().join("target/fuzz");
     let mut build = cargo(&[
         "build",
@@ -61,35 +61,32 @@ pub(super) fn run() -> Result<Seen> {
     ]);
     build.arg(&root).env("RUSTFLAGS", FLAGS);
     let program = executable(build, "muster-fuzz")?;
-    let mut seen = Seen::default();
-    let mut failures = Vec::new();
-    for targets in TARGETS.chunks(TARGETS_AT_ONCE) {
-        let running = targets.iter().map(|target| start(target, &program, &root.join(target.name)));
-        for (target, mut child) in targets.iter().zip(running.collect::<Result<Vec<_>>>()?) {
-            let succeeded = child.wait()?.success();
-            let log = root.join(target.name).join("log");
-            // The log may contain the parser's input, which need not be UTF-8.
-            let reported = String::from_utf8_lossy(&fs_err::read(&log)?).into_owned();
-            let inputs = after(&reported, "stat::number_of_executed_units:").unwrap_or("no");
-            let found = after(&reported, "Test unit written to");
-            say(&format!("{}: {inputs} inputs; found: {}", target.name, found.unwrap_or("nothing")));
-            if succeeded {
-                seen.figures.push(format!("{}_inputs {inputs}", target.name));
-                seen.passed += 1;
-            } else {
-                failures.push(format!(
-                    "{} fails with {}; {} says how\nhint: MUSTER_FUZZ_TARGET={} {} INPUT runs it again",
-                    target.name,
-                    found.unwrap_or("its first inputs"),
-                    log.display(),
-                    target.name,
-                    program.display()
-                ));
-            }
-        }
-    }
-    ensure!(failures.is_empty(), "{}", failures.join("\n"));
-    Ok(seen)
+
+    let parts = TARGETS.into_iter().map(|target| {
+        let program = program.clone();
+        let folder = root.join(target.name);
+        Part { name: target.name.to_owned(), run: Box::new(move |figures| run(&target, &program, &folder, figures)) }
+    });
+    Ok(parts.collect())
+}
+
+fn run(target: &Target, program: &Path, folder: &Path, figures: &mut Vec<String>) -> Result<Outcome> {
+    let status = start(target, program, folder)?.wait()?;
+
+    let log = folder.join("log");
+    // The log may contain the parser's input, which need not be UTF-8.
+    let reported = String::from_utf8_lossy(&fs_err::read(&log)?).into_owned();
+    figures.extend(after(&reported, "stat::number_of_executed_units:").map(|inputs| format!("inputs {inputs}")));
+
+    ensure!(
+        status.success(),
+        "{name} fails with {}; {} says how\nhint: MUSTER_FUZZ_TARGET={name} {} INPUT runs it again",
+        after(&reported, "Test unit written to").unwrap_or("its first inputs"),
+        log.display(),
+        program.display(),
+        name = target.name
+    );
+    Ok(Outcome::Passed)
 }
 
 /// The rest of the line after a label.

@@ -8,6 +8,7 @@ use xtask::shell::{cargo, command, executable, read, run};
 use xtask::workspace;
 
 /// The program of an earlier commit.
+#[derive(Clone)]
 pub(super) struct Released {
     /// The short id.
     pub(super) commit: String,

@@ -7,37 +7,55 @@ use std::path::Path;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
 use xtask::out::say;
+use xtask::soaks::record::Outcome;
 
 use super::released::{self, Released};
-use super::{Seen, program};
+use super::{Part, program};
 use crate::soak::upgrade::place::{Installation, UpgradeSetup};
 
-/// Counts as released: clusters that it created must remain usable.
-const COMMIT: &str = "b4b516b";
+/// The latest release: clusters that it created must remain usable.
+const COMMIT: &str = "ad2c402";
 
 const WEB: [&str; 2] = ["web-1", "web-2"];
 const ALL: [&str; 3] = ["tasks-1", "web-1", "web-2"];
 /// The program in a node. Its `muster serve` and `muster worker` have no connection to the ones of this machine.
 const IN_NODE: &str = "/run/muster/bin/muster";
 
-pub(super) fn run(commit: Option<&str>) -> Result<Seen> {
+/// The parts, each with the place of today's program when it takes over. In the last one it creates the cluster.
+const PARTS: [(&str, Option<Installation>); 3] =
+    [("replaced", Some(Installation::Replaced)), ("beside", Some(Installation::Beside)), ("downgrade", None)];
+
+pub(super) fn parts(commit: Option<&str>) -> Result<Vec<Part>> {
     muster_testkit::require_nodes();
     let released = released::build(commit.unwrap_or(COMMIT))?;
     let today = program()?;
-    let mut seen = Seen { figures: vec![format!("released {}", released.commit)], passed: 0 };
-    for (installation, name) in [(Installation::Replaced, "replaced"), (Installation::Beside, "beside")] {
-        say(&format!("a cluster of {}, with today's program {name}", released.commit));
-        let mut place = UpgradeSetup::new(&released, &today, installation)?;
+
+    let parts = PARTS.into_iter().map(|(name, installation)| {
+        let released = released.clone();
+        let today = today.clone();
+        Part { name: name.to_owned(), run: Box::new(move |figures| run(&released, &today, installation, figures)) }
+    });
+    Ok(parts.collect())
+}
+
+fn run(
+    released: &Released,
+    today: &Path,
+    installation: Option<Installation>,
+    figures: &mut Vec<String>,
+) -> Result<Outcome> {
+    figures.push(format!("released {}", released.commit));
+
+    if let Some(installation) = installation {
+        let mut place = UpgradeSetup::new(released, today, installation)?;
         let restarted = operate(&mut place)?;
-        seen.figures.push(format!("commands-{name} {}", place.commands));
-        seen.figures.push(format!("agents-restarted-by-upgrade-{name} {restarted}"));
-        seen.passed += 1;
+        figures.push(format!("commands {}", place.commands));
+        figures.push(format!("agents-restarted-by-upgrade {restarted}"));
+    } else {
+        let understood = inspect_with_released(released, today)?;
+        figures.push(format!("commands-of-released-program-on-new-cluster {understood}"));
     }
-    say(&format!("a cluster of today's program, with the program of {}", released.commit));
-    let understood = inspect_with_released(&released, &today)?;
-    seen.figures.push(format!("commands-of-released-program-on-new-cluster {understood}"));
-    seen.passed += 1;
-    Ok(seen)
+    Ok(Outcome::Passed)
 }
 
 /// Performs every operation on a cluster of the released program. Returns the number of agents that `upgrade` restarted.

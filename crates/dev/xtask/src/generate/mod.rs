@@ -7,7 +7,7 @@ mod reference;
 use anyhow::{Context as _, Result, bail};
 
 use crate::out::say;
-use crate::{web, workspace};
+use crate::{soaks, web, workspace};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -19,7 +19,7 @@ pub(crate) struct Args {
 type Make = fn() -> Result<String>;
 
 /// Generated files with fixed paths, relative to the root.
-const GENERATORS: [(&str, Make); 7] = [
+const GENERATORS: [(&str, Make); 8] = [
     ("crates/core/clippy.toml", clippy::of_the_core),
     ("docs/reference/cluster-file.md", cluster_file::page),
     ("docs/reference/cli.md", reference::command_line),
@@ -27,6 +27,7 @@ const GENERATORS: [(&str, Make); 7] = [
     ("docs/reference/cluster.schema.json", reference::schema),
     ("docs/reference/output.schema.json", reference::output_schema),
     ("openapi/controller.json", reference::openapi),
+    (soaks::page::PATH, soaks::page::generate),
 ];
 
 pub(crate) fn run(args: &Args) -> Result<()> {

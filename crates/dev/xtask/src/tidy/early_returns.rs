@@ -6,6 +6,7 @@ use syn::{Expr, ItemFn, Stmt};
 
 use super::File;
 use super::sources::SOAK_ONLY;
+use crate::soaks;
 
 pub(super) fn complaints(files: &[File]) -> Result<Vec<String>> {
     let mut complaints = Vec::new();
@@ -21,12 +22,9 @@ pub(super) fn complaints(files: &[File]) -> Result<Vec<String>> {
 
 /// A test for a soak that does not exist runs nowhere.
 fn unknown_soaks(files: &[File]) -> Vec<String> {
-    let Some(soaks) = files.iter().find(|file| file.path.ends_with("xtask-long/src/soak.rs")) else {
-        return Vec::new();
-    };
     let unknown = files.iter().flat_map(|file| {
         let names = file.text.lines().filter_map(|line| line.trim().strip_prefix(SOAK_ONLY)?.split('"').next());
-        let unknown = names.filter(|name| !soaks.text.contains(&format!("name: \"{name}\"")));
+        let unknown = names.filter(|name| soaks::find(name).is_none());
         unknown.map(|name| format!("{}: there is no soak `{name}`", file.path.display()))
     });
     unknown.collect()

@@ -1,0 +1,128 @@
+//! Builds the tests of a soak, and runs each in its own process.
+
+use std::io::{BufRead as _, BufReader};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::Value;
+use xtask::out::say;
+use xtask::setup;
+use xtask::shell::{cargo, command, describe, read};
+use xtask::soaks::Tests;
+use xtask::soaks::record::Outcome;
+
+use super::{Part, released};
+
+/// The prefixes that `figure` and `skipped` of `muster_testkit` print.
+const FIGURE: &str = "figure: ";
+const SKIPPED: &str = "cannot run here: ";
+
+#[derive(Clone)]
+struct TestProgram {
+    /// The folder of the crate and the name of the target, as in `muster/kill`.
+    name: String,
+    path: PathBuf,
+    crate_folder: PathBuf,
+}
+
+pub(super) fn parts(tests: &Tests) -> Result<Vec<Part>> {
+    if !tests.packages.is_empty() {
+        setup::install(tests.packages)?;
+    }
+    let released = tests.released.map(released::build).transpose()?.map(|released| released.program);
+
+    let mut build = cargo(&["test", "--no-run", "--message-format=json-render-diagnostics"]);
+    build.args(tests.build.split(' '));
+
+    let mut parts = Vec::new();
+    for program in read(build)?.lines().filter_map(TestProgram::from_message) {
+        let listed = read(program.command(&[&["--list"], tests.filters].concat()))?;
+        for test in listed.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned) {
+            let name = format!("{} {test}", program.name);
+            let program = program.clone();
+            let released = released.clone();
+            parts.push(Part { name, run: Box::new(move |figures| program.run(&test, released.as_deref(), figures)) });
+        }
+    }
+
+    // A renamed test must not drop out of its soak unnoticed.
+    for filter in tests.filters.iter().take_while(|filter| !filter.starts_with("--")) {
+        let matches = parts.iter().any(|part| part.name.contains(filter));
+        ensure!(matches, "no test matches `{filter}`\nhint: correct crates/dev/xtask/src/soaks/list.rs");
+    }
+    ensure!(!parts.is_empty(), "`cargo test {}` has no tests", tests.build);
+
+    parts.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok(parts)
+}
+
+impl TestProgram {
+    /// Returns `None` for messages of cargo about anything else.
+    fn from_message(line: &str) -> Option<Self> {
+        let message = serde_json::from_str::<Value>(line).ok().filter(|message| message["profile"]["test"] == true)?;
+        let crate_folder = Path::new(message["manifest_path"].as_str()?).parent()?.to_owned();
+        let name = format!("{}/{}", crate_folder.file_name()?.display(), message["target"]["name"].as_str()?);
+        Some(Self { name, path: message["executable"].as_str()?.into(), crate_folder })
+    }
+
+    /// The program inherits the environment.
+    fn command(&self, arguments: &[&str]) -> Command {
+        let mut program = command(&self.path, arguments);
+        // Tests that only soaks run are marked as ignored.
+        program.arg("--include-ignored").env("MUSTER_TEST_SCALE", "full");
+        program.current_dir(&self.crate_folder).env("CARGO_MANIFEST_DIR", &self.crate_folder);
+        program
+    }
+
+    fn run(&self, test: &str, released: Option<&Path>, figures: &mut Vec<String>) -> Result<Outcome> {
+        let mut program = self.command(&["--exact", test]);
+        program.envs(released.map(|path| ("MUSTER_TEST_RELEASED", path)));
+        watch(program, figures)
+    }
+}
+
+/// Runs one test, and shows its output.
+fn watch(mut test: Command, figures: &mut Vec<String>) -> Result<Outcome> {
+    let mut child = test.stdout(Stdio::piped()).spawn().with_context(|| format!("cannot start {}", describe(&test)))?;
+    let stdout = child.stdout.take().context("stdout was piped")?;
+
+    let mut has_run = false;
+    let mut is_skipped = false;
+    for line in BufReader::new(stdout).split(b'\n') {
+        let line = line.context("cannot read what the test prints")?;
+        let line = String::from_utf8_lossy(&line);
+        say(&line);
+
+        // The harness may have written the beginning of the line.
+        figures.extend(line.split_once(FIGURE).map(|(_, figure)| figure.trim().to_owned()));
+        has_run |= line.starts_with("test result: ok. 1 passed");
+        is_skipped |= line.starts_with(SKIPPED);
+    }
+
+    let status = child.wait().context("cannot wait for the test")?;
+    if status.success() && has_run {
+        return Ok(Outcome::Passed);
+    }
+    Ok(if is_skipped { Outcome::CouldNotRun } else { Outcome::Failed })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_test_that_has_run_passes() {
+        for (script, outcome) in [
+            ("echo 'test result: ok. 1 passed; 0 failed'", Outcome::Passed),
+            ("echo 'test result: ok. 0 passed; 0 failed'", Outcome::Failed),
+            ("echo 'test result: ok. 1 passed; 0 failed'; exit 101", Outcome::Failed),
+            ("echo 'cannot run here: it needs root'; exit 101", Outcome::CouldNotRun),
+        ] {
+            let test = command("sh", &["-c", &format!("echo 'test kill ... figure: kills 46/50'; {script}")]);
+            let mut figures = Vec::new();
+            assert_eq!(watch(test, &mut figures).unwrap(), outcome, "{script}");
+            assert_eq!(figures, ["kills 46/50"]);
+        }
+    }
+}

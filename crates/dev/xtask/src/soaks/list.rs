@@ -1,0 +1,530 @@
+//! Lists the soaks, each with its method, its sources and what it runs.
+
+use super::{Soak, Tests, Work};
+
+// Sources that several soaks share.
+const PROGRAM: &[&str] = &[
+    "crates/muster/src",
+    "crates/app/common",
+    "crates/app/cluster",
+    "crates/app/operations",
+    "crates/services/engine",
+    "crates/services/agent",
+    "crates/core/plan",
+    "crates/core/spec",
+    "crates/core/cloudinit",
+    "crates/core/recipe",
+    "crates/adapters/pki",
+    "crates/clients/transport",
+];
+const SANDBOX: &[&str] = &["crates/adapters/providers/local", "crates/adapters/supervisor", "crates/adapters/images"];
+const VMS: &[&str] = &["crates/adapters/providers/qemu", "crates/adapters/supervisor", "crates/adapters/images"];
+const HOSTS: &[&str] = &["crates/adapters/providers/ssh", "crates/clients/ssh", "crates/muster/tests/ssh_hosts"];
+const METAL: &[&str] = &[
+    "crates/adapters/providers/metal",
+    "crates/adapters/images",
+    "crates/clients/bmc",
+    "crates/clients/netboot",
+    "crates/muster/tests/metal",
+];
+const EC2: &[&str] = &[
+    "crates/adapters/providers/ec2",
+    "crates/clients/aws",
+    "crates/clients/cloud",
+    "crates/dev/cloud-sim",
+    "crates/muster/tests/ec2",
+];
+const CONTROLLER: &[&str] = &[
+    "crates/app/controller",
+    "crates/app/remote",
+    "crates/services/server",
+    "crates/adapters/store",
+    "crates/clients/sql",
+];
+const RECIPES: &[&str] =
+    &["recipes", "crates/app/authoring", "crates/muster/tests/recipes", "crates/muster/tests/recipes.rs"];
+const TASKS: &[&str] =
+    &["crates/core/queue", "crates/adapters/queue", "crates/adapters/executor", "crates/services/worker"];
+const DATA: &[&str] =
+    &["crates/app/copy", "crates/clients/storage", "crates/adapters/distribution", "crates/muster/tests/data"];
+
+pub const SOAKS: &[Soak] = &[
+    Soak {
+        name: "kills",
+        what: "Kills `up`, `scale`, `up --replace` and `down` of the real program on sandbox nodes (SIGKILL) at a \
+               random recorded step, sometimes together with the power of all nodes, and runs them again. The final \
+               state must be the same as without interruption: no duplicate machine, none left over, and an empty \
+               plan.",
+        sources: &[PROGRAM, SANDBOX, &["crates/muster/tests/kill.rs", "crates/adapters/store"]],
+        work: Work::Tests(Tests::new("--workspace --test kill", &[])),
+    },
+    Soak {
+        name: "engine",
+        what: "Runs the engine in simulated time. Processes are killed at any call to the store, the provider and the \
+               agents, are frozen until another process has taken over, or are interrupted; requests arrive after \
+               their sender has died, responses are lost, machines are listed late, deletions falsely report success, \
+               calls are throttled and rejected (`crashes`). The second test damages the cluster from outside between \
+               random actions of a user (`damages`). After each run there must be no duplicate machine, none left \
+               over, no lost node, and an empty plan. Another test crashes at every single call of a build, a change \
+               and a removal.",
+        sources: &[&["crates/services/engine", "crates/core/plan", "crates/core/spec"]],
+        work: Work::Tests(Tests::new("--workspace --test engine", &["sim::", "crash::"])),
+    },
+    Soak {
+        name: "edits",
+        what: "Runs random sequences of edits with new seeds for 30 minutes, on sandbox nodes and SSH hosts. The \
+               edited cluster is judged against a fresh cluster from the same file.",
+        sources: &[
+            PROGRAM,
+            SANDBOX,
+            HOSTS,
+            CONTROLLER,
+            &["crates/muster/tests/edits", "crates/core/failover", "crates/adapters/wireguard", "recipes"],
+        ],
+        work: Work::Tests(Tests::new("--workspace --test edits", &["random::"])),
+    },
+    Soak {
+        name: "recipe-edits",
+        what: "Runs the scenarios `edit`, `remove` and `upgrade` of `muster recipe test` on `memcached` and \
+               `registry`, and the fixed sequences of edits of all known failures.",
+        sources: &[
+            PROGRAM,
+            SANDBOX,
+            HOSTS,
+            &["crates/muster/tests/edits", "crates/app/authoring", "recipes/memcached", "recipes/registry"],
+        ],
+        work: Work::Tests(Tests::new("--workspace --test edits", &["recipes::", "sequences::"]).at_once(1)),
+    },
+    Soak {
+        name: "healing",
+        what: "Kills compute nodes of a Slurm cluster one after the other under `muster serve` with its default \
+               settings, and measures the time from the kill to `idle` in `sinfo`. Then a controller is disconnected \
+               from all nodes of a cluster for more than a minute: it must replace nothing, and the cluster must be \
+               healthy afterwards.",
+        sources: &[
+            PROGRAM,
+            SANDBOX,
+            CONTROLLER,
+            &["crates/muster/tests/controller", "crates/core/gossip", "recipes/slurm"],
+        ],
+        work: Work::Tests(Tests::new("--workspace --test controller", &["healing"])),
+    },
+    Soak {
+        name: "recipes",
+        what: "Runs `muster recipe test` for the built-in recipes with a guide, and the commands of these guides: \
+               scaling under load, power failures, replaced machines, a restart of the cluster, and a killed `up`. \
+               Also builds an image with software from PyPI, an archive and another apt repository.",
+        sources: &[PROGRAM, SANDBOX, RECIPES],
+        work: Work::Tests(
+            Tests::new(
+                "--workspace --test recipes",
+                &["catalogue::", "tools::", "administration::gislab_reports", "--skip", "debian_13"],
+            )
+            .at_once(1),
+        ),
+    },
+    Soak {
+        name: "site",
+        what: "Operates `examples/site.yaml` from outside, over TLS: pushes an image, runs it from Galaxy, adds and \
+               removes nodes, and receives alerts. Compares the open ports of all nodes with the plan, and runs the \
+               queries of Grafana's dashboards. Tests the routes of the proxy, other applications behind it, ACME \
+               with pebble, and limits and usage of containers in a virtual machine.",
+        sources: &[PROGRAM, SANDBOX, RECIPES, &["examples/site.yaml", "docs/guides/site.md"]],
+        work: Work::Tests(
+            Tests::new("--workspace --test recipes", &["site::"]).at_once(1).with_packages(&["skopeo", "jq"]),
+        ),
+    },
+    Soak {
+        name: "api",
+        what: "schemathesis sends generated requests to every route for ten minutes, as an operator. The controller \
+               and its cluster of sandbox nodes run in mount, network and process namespaces without a way out. No \
+               response may be a server error, or differ from the OpenAPI document.",
+        sources: &[
+            PROGRAM,
+            SANDBOX,
+            CONTROLLER,
+            &["crates/muster/tests/controller", "crates/clients/client", "openapi"],
+        ],
+        work: Work::Tests(Tests::new("--workspace --test controller", &["python::schemathesis"])),
+    },
+    Soak {
+        name: "ca",
+        what: "Gives certificates of named CAs to OpenSSL, pkilint, NSS, keytool, Chromium, `grid-proxy-init`, sshd \
+               and OpenVPN: all must accept them, and those that check revocation lists must refuse revoked ones. \
+               Imports CAs of easy-rsa. A controller renews the certificate of nginx twice while a client sends \
+               requests, none of which may fail.",
+        sources: &[PROGRAM, SANDBOX, CONTROLLER, &["crates/muster/tests/certificates", "recipes/openvpn"]],
+        work: Work::Tests(Tests::new("--workspace --test certificates", &[]).with_packages(&[
+            "libnss3-tools",
+            "default-jre-headless",
+            "globus-proxy-utils",
+            "easy-rsa",
+        ])),
+    },
+    Soak {
+        name: "debian-13",
+        what: "Runs `muster recipe test --only create --image debian-13` for each built-in recipe.",
+        sources: &[PROGRAM, SANDBOX, RECIPES],
+        work: Work::Tests(Tests::new("--workspace --test recipes", &["debian_13"])),
+    },
+    Soak {
+        name: "stock-linux",
+        what: "Boots Debian 13 in QEMU, with only cgroup v2, swap and logind. In log-ins through `ssh`, an ordinary \
+               user runs the README, nodes with limits from a terminal, a worker, a node with systemd, and a service, \
+               logs out, and reboots the machine. Limits must hold, a process above its limit may end nothing else, \
+               clusters must survive the log-out, and their nodes must be shut down in order and start again. As an \
+               existing host with firewalld, it gets rules for its peers, and afterwards has only its own again.",
+        sources: &[PROGRAM, SANDBOX, HOSTS, &["crates/services/worker", "crates/adapters/executor"]],
+        work: Work::Tests(Tests::new("--workspace --test ssh_hosts", &["stock_linux"]).at_once(1)),
+    },
+    Soak {
+        name: "vms",
+        what: "Runs virtual machines of QEMU. With a small guest: the provider contract, and kills of `up`, the \
+               supervisor and QEMU at each step of a creation. With Debian: the commands of the guide (LVM, kernel \
+               NFS, snapshots), jobs of the Slurm example, and an imported image with cloud-init and UEFI.",
+        sources: &[PROGRAM, VMS, &["crates/muster/tests/local", "recipes/slurm", "docs/guides/qemu.md"]],
+        work: Work::Tests(
+            Tests::new("--workspace --test local", &["qemu::", "--skip", "volumes::", "--skip", "::research_"])
+                .at_once(1),
+        ),
+    },
+    Soak {
+        name: "slurm",
+        what: "Runs Slurm with its settings for production. On virtual machines: MPI in homes on NFS, and the \
+               confinement of memory, processes and stand-ins for GPUs. On sandbox nodes: modules, LDAP, the loss of \
+               the head with and without a backup controller, and elastic nodes that fail or hold data. On the test \
+               server of EC2: elastic nodes.",
+        sources: &[
+            PROGRAM,
+            SANDBOX,
+            VMS,
+            CONTROLLER,
+            EC2,
+            &[
+                "crates/muster/tests/slurm",
+                "crates/muster/tests/slurm.rs",
+                "crates/muster/tests/local",
+                "recipes/slurm",
+            ],
+        ],
+        work: Work::Tests(Tests::new("--workspace --test slurm --test ec2 --test local", &["::research_"]).at_once(1)),
+    },
+    Soak {
+        name: "volumes",
+        what: "Runs the guide to volumes in virtual machines. Grows a volume group that was made by hand to three \
+               disks, and removes one of them while an NFS client writes; the server loses its power in each step of \
+               the shrink. All files must keep their checksums, the client must see no error and lose no write, and \
+               `e2fsck` must pass.",
+        sources: &[PROGRAM, VMS, &["crates/muster/tests/local", "crates/core/volume", "docs/guides/volumes.md"]],
+        work: Work::Tests(Tests::new("--workspace --test local", &["qemu::volumes::"]).at_once(2)),
+    },
+    Soak {
+        name: "baseline",
+        what: "The recipe `baseline` undoes a firewall rule and a setting of sshd that lock the owner out, also if \
+               `up` is killed. Slurm, Swarm and NFS keep working when it is added. Two virtual machines share their \
+               time by NTP and PTP.",
+        sources: &[PROGRAM, HOSTS, RECIPES],
+        work: Work::Tests(Tests::new(
+            "--workspace --test ssh_hosts --test recipes",
+            &["baseline::each_kind", "administration::slurm", "administration::virtual"],
+        )),
+    },
+    Soak {
+        name: "metal-slurm",
+        what: "Blank QEMU machines with BMCs (ipmi_sim, sushy-tools) become a Slurm cluster: a head with BIOS and a \
+               disk, and a diskless node with UEFI and a clock in 2010. A job runs, and runs again after a power cut \
+               without any `up`.",
+        sources: &[PROGRAM, METAL, &["recipes/slurm"]],
+        work: Work::Tests(Tests::new("--workspace --test metal", &["soaks::slurm"])),
+    },
+    Soak {
+        name: "metal-disk",
+        what: "Installs a machine with Secure Boot, and kills `up` at each stage. Stops and starts it. A new cluster \
+               must refuse its disk, and a second disk with data must be identical afterwards.",
+        sources: &[PROGRAM, METAL],
+        work: Work::Tests(Tests::new("--workspace --test metal", &["soaks::an_installation"])),
+    },
+    Soak {
+        name: "metal-diskless",
+        what: "A diskless machine with a TPM boots by proxyDHCP, takes a new image at a reboot, and goes back to the \
+               old one.",
+        sources: &[PROGRAM, METAL],
+        work: Work::Tests(Tests::new("--workspace --test metal", &["soaks::a_diskless"])),
+    },
+    Soak {
+        name: "metal-discovery",
+        what: "Reads the hardware of a machine without BMC, TPM and UEFI, wakes it by LAN, and enrols it again after \
+               a reset: by `up`, and by a controller that first has to start the boot service.",
+        sources: &[PROGRAM, METAL, CONTROLLER],
+        work: Work::Tests(Tests::new("--workspace --test metal", &["soaks::a_discovered"])),
+    },
+    Soak {
+        name: "metal-installer",
+        what: "Debian's installer fetches a rendered preseed file and runs its `early_command`, which installs the \
+               agent. `ksvalidator` checks a rendered kickstart file.",
+        sources: &[PROGRAM, METAL],
+        work: Work::Tests(
+            Tests::new("--workspace --test metal", &["soaks::debian"])
+                .with_packages(&["debian-installer-12-netboot-amd64"]),
+        ),
+    },
+    Soak {
+        name: "containers",
+        what: "Runs jobs of the Slurm example on Docker, from a Debian image without systemd, like the official one. \
+               Runs the contract suite with Podman. Kills `up` and `down` (SIGKILL) during each request that changes \
+               something in Docker or Podman, and runs `up` or `down` again: no node may have two containers, and no \
+               container, network or volume may be left.",
+        sources: &[
+            PROGRAM,
+            &[
+                "crates/muster/tests/docker",
+                "crates/adapters/providers/docker",
+                "crates/clients/containers",
+                "recipes/slurm",
+            ],
+        ],
+        work: Work::Tests(Tests::new("--workspace --test docker", &["guide::slurm", "kills::", "contract::podman"])),
+    },
+    Soak {
+        name: "ec2",
+        what: "Runs the contract suite, and the engine with processes that die, against a model of EC2 in simulated \
+               time. Requests and replies are lost, calls fail after their effect or are throttled, capacity comes \
+               and goes, and new resources are unknown and unlisted. No node may have two machines, and nothing may \
+               be left. Also runs the guide to Slurm on EC2, on machines with Debian, systemd and cloud-init, and \
+               changes the tags of machines that the released program has created.",
+        sources: &[PROGRAM, EC2, &["recipes/slurm", "docs/guides/ec2.md"]],
+        work: Work::Tests(
+            Tests::new("--workspace --test ec2", &["simulated::", "to_slurm", "released"]).with_released("9ac127e"),
+        ),
+    },
+    Soak {
+        name: "hosts",
+        what: "Kills `up` and `down` of an existing host (SIGKILL) at each call of `ssh` and after each event, and \
+               repeats them: the host must have one agent, and afterwards its old files. A controller moves the node \
+               of an offline host to a spare, and reboots a host whose agent hangs. A QEMU machine with Debian \
+               becomes a node, is rebooted, and is restored. Another one runs jobs of Slurm, and is removed \
+               meanwhile.",
+        sources: &[PROGRAM, HOSTS, CONTROLLER, &["recipes/slurm"]],
+        work: Work::Tests(Tests::new("--workspace --test ssh_hosts", &["kills::", "spares::", "virtual_machine"])),
+    },
+    Soak {
+        name: "vpn",
+        what: "Connects two sites behind NAT, one of them symmetric, with equal inner addresses and a path MTU of \
+               1,400. Commands, a copy of 100 MB and the failover of a service must work across them, also after a \
+               site has changed its address, and with one of two hubs off. An invited node is upgraded, follows the \
+               name of its hub, and joins again. A virtual machine uses the WireGuard of its kernel. No interface, \
+               route or rule may remain.",
+        sources: &[PROGRAM, SANDBOX, HOSTS, &["crates/muster/tests/vpn", "crates/adapters/wireguard"]],
+        work: Work::Tests(Tests::new("--workspace --test vpn", &[]).at_once(1)),
+    },
+    Soak {
+        name: "store",
+        what: "Simulates power failures while the state is written: the writes and flushes of a process, recorded \
+               with `strace`, are replayed to disk images on which the writes since the last flush are torn, \
+               reordered or missing. Everything reported as written must be there.",
+        sources: &[&["crates/adapters/store", "crates/clients/sql"]],
+        work: Work::Tests(Tests::new("-p muster-store-sql", &["power"])),
+    },
+    Soak {
+        name: "queue",
+        what: "Runs the task queue in simulated time with random faults from a seed: messages between workers and \
+               controller are lost and delayed, both are killed, the power fails, the system clock jumps, workers are \
+               disconnected. No item of a task may run twice at the same time, limits must hold, and each accepted \
+               task must end with one result.",
+        sources: &[&["crates/core/queue"]],
+        work: Work::Tests(Tests::new("--workspace --test queue", &[])),
+    },
+    Soak {
+        name: "services",
+        what: "Runs the agents' logic for services in simulated time with random faults from a seed: partitions, lost \
+               and delayed messages, pauses, clocks that drift or stand still, lost disks, restarts and replacement \
+               of voters, one-way links, full disks, slow stops and services that depend on each other. Then causes \
+               real failures on the node of a service: power loss, freezing, disconnection, and kills of its agent, \
+               its watchdog and itself. No two instances may run on running nodes, and exactly one afterwards. The \
+               overlap is the time from the resumption of a frozen node to the last write of its old instance, which \
+               writes every 5 ms; storage that checks `MUSTER_FENCE` must reject all of these writes. Also runs a \
+               systemd unit, and a container of Docker behind HAProxy.",
+        sources: &[PROGRAM, SANDBOX, &["crates/muster/tests/services", "crates/core/failover", "recipes/balancer"]],
+        work: Work::Tests(Tests::new("--workspace --test services", &["faults", "unit", "haproxy"])),
+    },
+    Soak {
+        name: "postgresql",
+        what: "Follows the guide to PostgreSQL: Debian's unmodified unit on shared storage, with a floating address. \
+               The released program creates the cluster. A client commits numbered rows through `upgrade`, drains, \
+               rolling reboots, `stop` and `start`, kills of the server, the agent and the node, and full and one-way \
+               partitions. No acknowledged row may be lost, no two nodes may have processes in the data folder at \
+               once, and planned work may cause no crash recovery.",
+        sources: &[
+            PROGRAM,
+            SANDBOX,
+            &["crates/muster/tests/services", "crates/core/failover", "docs/guides/postgresql.md"],
+        ],
+        work: Work::Tests(Tests::new("--workspace --test services", &["postgresql::"]).with_released("9ac127e")),
+    },
+    Soak {
+        name: "data",
+        what: "Copies files between two servers of MinIO and to nodes, and kills (SIGKILL) the client, the \
+               controller, the process of background transfers, a node or a server meanwhile. Each transfer must \
+               complete, or name what is missing and complete when it is repeated. No file may ever be incomplete \
+               under its name, and no multipart upload may be left. Also copies 100,000 files, and runs the guide to \
+               Data Avenue on its recipe, with Swift as the storage, the contract of storage systems with MinIO as a \
+               second S3 server, and the model test with twenty times the seeds.",
+        sources: &[PROGRAM, SANDBOX, CONTROLLER, DATA, &["crates/compat/dataavenue", "recipes/dataavenue"]],
+        work: Work::Tests(Tests::new(
+            "--workspace --test data",
+            &["kills::", "many_files", "recipe::", "contract::", "answers::", "model::"],
+        )),
+    },
+    Soak {
+        name: "opendal",
+        what: "Builds the program with the optional storage systems, and copies files to and from Azurite, \
+               Microsoft's emulator of Azure Blob Storage, which it installs with npm.",
+        sources: &[DATA],
+        work: Work::Tests(Tests::new("--workspace --features=muster/azblob,muster/gcs --test data", &["azure::"])),
+    },
+    Soak {
+        name: "agents",
+        what: "Runs a hundred Serf-compatible agents on this machine next to busy loops, and stops one at a time \
+               (SIGSTOP) for five seconds: none may be declared failed.",
+        sources: &[&["crates/muster/tests/serf", "crates/core/gossip", "crates/adapters/gossip", "crates/compat/serf"]],
+        work: Work::Tests(Tests::new("--workspace --test serf", &["soak::"])),
+    },
+    Soak {
+        name: "tasks",
+        what: "Runs an array of tasks on two real workers while workers, the controller, or both are killed (SIGKILL) \
+               at random. Each item holds a lock while it runs. All must succeed, and none may find its lock taken.",
+        sources: &[CONTROLLER, TASKS, &["crates/muster/tests/controller"]],
+        work: Work::Tests(Tests::new("--workspace --test controller", &["tasks::killed"])),
+    },
+    Soak {
+        name: "controllers",
+        what: "Three controllers in separate namespaces share a state in PostgreSQL, a cluster on the test server of \
+               EC2, and a stream of tasks. The active one is frozen, killed and cut off, and the database crashes, \
+               five times each, also while a machine is being replaced. No node may have two machines, and nothing \
+               may be left. Every accepted task must succeed, none may run twice at once, no schedule may fire twice, \
+               and a controller that wakes up must accept nothing. Another controller must finish the `scale` of one \
+               that is killed or cut off, and must not repeat its `exec`. A running task must outlast an outage of \
+               the database that is longer than its lease allows without an answer.",
+        sources: &[PROGRAM, CONTROLLER, TASKS, EC2, &["crates/muster/tests/controller"]],
+        work: Work::Tests(Tests::new(
+            "--workspace --test ec2 --test controller",
+            &["controllers::", "shared::a_task_continues_while"],
+        )),
+    },
+    Soak {
+        name: "broker",
+        what: "Submits tasks one after the other while RabbitMQ, Redis, the worker and the front end are killed \
+               (SIGKILL) at random. Each task holds a lock while it runs. All accepted tasks must succeed, and none \
+               may find its lock taken.",
+        sources: &[TASKS, &["crates/muster/tests/cqueue.rs", "crates/adapters/broker", "crates/compat/cqueue"]],
+        work: Work::Tests(Tests::new("--workspace --test cqueue", &["killed"])),
+    },
+    Soak {
+        name: "web",
+        what: "Keeps the web interface open in Chromium for 20 minutes each: changing views, on the nodes, on the \
+               events. A proxy multiplies the nodes of a real cluster to 500, and sends updates and events at 24 \
+               times the normal rates of one update in 5 seconds and one event a second. A million tasks wait in the \
+               queue. After a warm-up, the heap may not grow by more than a tenth, nor may the numbers of elements \
+               and listeners.",
+        sources: &[CONTROLLER, &["crates/muster/tests/controller", "web"]],
+        work: Work::Tests(Tests::new("--workspace --test controller", &["web::a_busy"])),
+    },
+    Soak {
+        name: "openstack",
+        what: "Installs OpenStack's own Keystone, Nova, Neutron, Glance, Cinder and Placement from PyPI, with \
+               machines in network namespaces as the hypervisor. Builds, scales, stops, starts, replaces, removes and \
+               sweeps clusters there, and runs the [guide](guides/openstack.md). Other tests run the contract suite \
+               and kill the engine in simulated time, while requests are lost, throttled, or take effect after a 504. \
+               No node may have two servers, and no server, port, address, volume or security group may be left.",
+        sources: &[
+            PROGRAM,
+            &[
+                "crates/muster/tests/openstack",
+                "crates/adapters/providers/openstack",
+                "crates/clients/cloud",
+                "crates/dev/cloud-sim",
+                "docs/guides/openstack.md",
+            ],
+        ],
+        work: Work::Tests(Tests::new("--workspace --test openstack", &[])),
+    },
+    Soak {
+        name: "plugins",
+        what: "Kills the engine and a simulated plug-in whose cloud has no client tokens and lists late: no node may \
+               have two machines, and nothing may be left. With libvirt's daemon, runs the [guide](guides/plugins.md) \
+               on Debian, and the contract suite on a small guest without an agent. Runs the contract suite against a \
+               local server for CloudSigma. A controller must replace a silent machine of a plug-in that cannot \
+               reboot it.",
+        sources: &[
+            PROGRAM,
+            CONTROLLER,
+            &[
+                "crates/muster/tests/plugins",
+                "crates/adapters/providers/plugin",
+                "crates/dev/cloud-sim",
+                "plugins",
+                "docs/guides/plugins.md",
+            ],
+        ],
+        work: Work::Tests(Tests::new("--workspace --test plugins", &[])),
+    },
+    Soak {
+        name: "install",
+        what: "Installs the program as users do: from the Debian package of a release build, and with the `cargo \
+               install` of the installation page. Each must build the quickstart cluster, and start a node with \
+               Debian 12.",
+        sources: &[
+            PROGRAM,
+            SANDBOX,
+            &["crates/muster/tests/images", "crates/dev/dist", "docs/getting-started/install.md"],
+        ],
+        work: Work::Tests(Tests::new("--workspace --test images", &["installed::"])),
+    },
+    Soak {
+        name: "gossip",
+        what: "Simulates up to 2,000 members in one process with random faults from a seed: packets are lost, and \
+               members pause, join, leave and are disconnected, for a day of simulated time. Also decodes damaged \
+               packets. All times are simulated; [BENCH.md](BENCH.md#gossip) has measured ones.",
+        sources: &[&["crates/core/gossip"]],
+        // Only this crate is optimised: a release build of all dependencies takes longer than the tests.
+        work: Work::Tests(Tests::new(
+            "--config profile.dev.package.muster-gossip.opt-level=3 -p muster-gossip --test simulation --test codec",
+            &[],
+        )),
+    },
+    Soak {
+        name: "fuzz",
+        what: "Fuzzes each of our parsers with libFuzzer, guided by code coverage: YAML trees, node sets, templates, \
+               cloud-config, messages of Serf, scalars of Occopus, sizes, durations, DHCP, TFTP. None may panic, \
+               violate a property that the tests check, take 5 seconds, or need 512 MiB.",
+        sources: &[&[
+            "crates/dev/fuzz",
+            "crates/core/cloudinit",
+            "crates/core/gossip",
+            "crates/core/occopus",
+            "crates/clients/netboot",
+        ]],
+        work: Work::Fuzz,
+    },
+    Soak {
+        name: "upgrade",
+        what: "Builds the program of an earlier commit that counts as released, and creates a cluster with it: nodes \
+               that know each other, and one with a service behind a published port and a task queue with its worker. \
+               Today's program then takes over, once at the same path and once at another one, while the supervisor \
+               and the agents keep running: `status`, `plan`, `up`, `drift`, `ls`, `exec`, `upgrade`, `scale`, `node \
+               reboot`, `stop`, `start`, another size, `down`. No machine may be replaced without need, no task lost, \
+               and nothing left. Then the earlier program inspects a cluster of today's, which is not promised to \
+               work.",
+        sources: &[
+            PROGRAM,
+            SANDBOX,
+            TASKS,
+            &[
+                "crates/adapters/store",
+                "crates/dev/xtask-long/src/soak/upgrade",
+                "crates/dev/xtask-long/src/soak/upgrade.rs",
+            ],
+        ],
+        work: Work::Upgrade,
+    },
+];

@@ -1,0 +1,62 @@
+//! Describes the soaks and their recorded results. `xtask-long` runs them.
+
+mod list;
+pub mod page;
+pub mod record;
+pub mod stale;
+
+pub use list::SOAKS;
+
+#[derive(Debug)]
+pub struct Soak {
+    pub name: &'static str,
+    /// The description for docs/FAULTS.md.
+    what: &'static str,
+    /// Files and folders whose change makes a result stale, besides those that all soaks depend on.
+    sources: &'static [&'static [&'static str]],
+    pub work: Work,
+}
+
+#[derive(Debug)]
+pub enum Work {
+    Tests(Tests),
+    Fuzz,
+    Upgrade,
+}
+
+/// A selection of tests, each of which is one part of its soak.
+#[derive(Debug)]
+pub struct Tests {
+    /// Arguments of `cargo test`. They name the whole workspace if possible: a single crate gets other features.
+    pub build: &'static str,
+    /// Arguments of the test programs that select tests.
+    pub filters: &'static [&'static str],
+    /// The number of tests that run at once; by default one for each processor.
+    pub at_once: Option<usize>,
+    /// Packages of Debian that only these tests need.
+    pub packages: &'static [&'static str],
+    /// The commit whose program the tests get in `MUSTER_TEST_RELEASED`.
+    pub released: Option<&'static str>,
+}
+
+impl Tests {
+    const fn new(build: &'static str, filters: &'static [&'static str]) -> Self {
+        Self { build, filters, at_once: None, packages: &[], released: None }
+    }
+
+    const fn at_once(self, count: usize) -> Self {
+        Self { at_once: Some(count), ..self }
+    }
+
+    const fn with_packages(self, packages: &'static [&'static str]) -> Self {
+        Self { packages, ..self }
+    }
+
+    const fn with_released(self, commit: &'static str) -> Self {
+        Self { released: Some(commit), ..self }
+    }
+}
+
+pub fn find(name: &str) -> Option<&'static Soak> {
+    SOAKS.iter().find(|soak| soak.name == name)
+}
