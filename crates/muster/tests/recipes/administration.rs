@@ -189,6 +189,28 @@ fn slurm_swarm_and_nfs_keep_working_when_the_baseline_is_added() {
     shell(&sandbox, SITE_WORKS).success();
 }
 
+/// The variables without which some role of a recipe is refused.
+fn required_variables(recipe: &str) -> &'static str {
+    match recipe {
+        "galaxy" => "galaxy/containers: true, proxy/routes: [{ host: lab.example, group: editor, port: 8080 }]",
+        "kubernetes" => "folder: /opt/kubernetes",
+        "monitoring" => "monitoring/webhooks: ['http://127.0.0.1:8065/']",
+        "proxy" => "proxy/routes: [{ host: shop.example, group: backend, port: 8000 }]",
+        "slurm" => "production: true, shared: [{ path: /srv/shared }], state_folder: /srv/shared/slurm",
+        _ => "",
+    }
+}
+
+/// A role, after those that it needs in its own group.
+fn with_required_roles(role: &str) -> String {
+    match role {
+        "galaxy/editor" => format!("proxy/backend, {role}"),
+        "galaxy/worker" => format!("galaxy/docker, {role}"),
+        "monitoring/grafana" | "monitoring/usage" => format!("monitoring/node, {role}"),
+        _ => role.to_owned(),
+    }
+}
+
 #[test]
 fn the_baseline_combines_with_every_role_of_every_recipe() {
     let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
@@ -201,15 +223,17 @@ fn the_baseline_combines_with_every_role_of_every_recipe() {
             recipe["roles"].as_array().unwrap().iter().map(|role| role.as_str().or(role["name"].as_str()).unwrap());
         let mut references: Vec<String> = roles.map(|role| format!("{name}/{role}")).collect();
         references.extend(references.is_empty().then(|| name.to_owned()));
-        let is_valid = |more: &str| {
-            let groups = (1..)
-                .zip(&references)
-                .map(|(at, it)| format!("  g{at}: {{ recipe: [{it}{more}], image: debian-12 }}\n"));
-            sandbox.write("cluster.yaml", &format!("cluster: demo\ngroups:\n{}", groups.collect::<Vec<_>>().concat()));
-            sandbox.muster(&["validate"])
-        };
-        let (alone, combined) = (is_valid(""), is_valid(", baseline"));
-        assert_eq!(combined.stderr.matches("error").count(), alone.stderr.matches("error").count(), "{combined}");
+
+        let groups = references.iter().map(|role| {
+            let group = role.rsplit('/').next().unwrap();
+            format!("  {group}: {{ recipe: [{}, baseline], image: debian-12 }}", with_required_roles(role))
+        });
+        let groups = groups.collect::<Vec<_>>().join("\n");
+        let file = format!("cluster: demo\nvars: {{ {} }}\ngroups:\n{groups}\n", required_variables(name));
+
+        sandbox.write("cluster.yaml", &file);
+        let validated = sandbox.muster(&["validate"]);
+        assert_eq!(validated.code, 0, "{file}{validated}");
     }
 }
 
