@@ -125,3 +125,29 @@ fn equal_host_names_are_reported() {
     assert_eq!(warnings(2, "vm"), ["M0317"]);
     assert_eq!((warnings(1, "vm"), warnings(2, "vm-{{ node.index }}")), (vec![], vec![]));
 }
+
+#[test]
+fn a_variable_without_a_value_is_named_where_it_becomes_a_word() {
+    let named = |group: &str| {
+        let file =
+            format!("cluster: lab\nvars:\n  a:\n  unused:\n  users: [{{ shell: ~ }}]\ngroups:\n  web:\n    {group}\n");
+        let warnings = compiled(&file).warnings;
+        warnings.iter().map(|found| found.message.split('`').nth(1).unwrap()).collect::<Vec<_>>().join(" ")
+    };
+
+    for (template, expected) in [
+        ("{{ vars.a }}", "vars.a"),
+        ("{{ vars.a | default('x') }}", "vars.a"),
+        ("{{ ('x' ~ vars.a) | upper }}", "vars.a"),
+        ("{{ vars.a | string | reverse }}", "vars.a"),
+        ("{% if vars.a %}set{% endif %}{{ vars.a }}", "vars.a"),
+        ("{% for user in vars.users %}{{ user.shell }}{% endfor %}", "vars.users[0].shell"),
+        ("None {{ vars.a | default('x', true) }}", ""),
+        ("{% if vars.a is not none %}set {{ vars.a }}{% endif %}", ""),
+        ("{{ vars.users | tojson }}", ""),
+    ] {
+        assert_eq!(named(&format!("files: {{ /etc/a: \"a={template}\" }}")), expected, "{template}");
+    }
+    assert_eq!(named("health: { commands: ['test -e /{{ vars.a }}'] }"), "vars.a");
+    assert_eq!(named("tags: { team: 'of-{{ vars.a }}' }"), "vars.a");
+}

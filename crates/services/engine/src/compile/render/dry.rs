@@ -52,6 +52,7 @@ impl Compiled {
                 following.push(name);
             }
         }
+        found.extend(self.empty_variables(&view));
         found.extend(self.record_open_ports(&view));
         // Templates that use joined nodes must also work when there are none.
         members.0.values_mut().for_each(|member| member.facts = None);

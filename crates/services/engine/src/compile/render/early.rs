@@ -1,9 +1,10 @@
 //! Renders the settings that define machines before they are parsed: they cannot depend on addresses, and are the same for all
 //! nodes of a group. Their templates can use `cluster`, `vars` and `group.name`.
 
-use muster_doc::template::{Templates, Value, holds_template, is_template, to_plain_value, to_value};
+use muster_doc::template::{Prepared, Templates, Value, holds_template, is_template, to_plain_value, to_value};
 use muster_doc::{Diagnostic, Key, Node, SourceMap, Tree};
 
+use super::empty_variables::EmptyVariables;
 use crate::compile::functions::NAMES;
 
 /// Keys whose values are rendered later, for each node, or are not templates.
@@ -73,7 +74,7 @@ impl EarlyRender<'_> {
     /// Leaves the placeholders of arrays, such as `{{.}}`, for the queue.
     fn with_items(&mut self, tree: &Tree, context: &Value) -> Tree {
         let prepared = self.templates.prepare_ours(tree, &NAMES, self.sources, self.diagnostics);
-        match prepared.map(|prepared| self.templates.render(&prepared, context, self.sources)) {
+        match prepared.map(|prepared| self.render_prepared(&prepared, context)) {
             Some(Ok(rendered)) => return with_plain_numbers(tree, rendered),
             Some(Err(mut diagnostics)) => self.diagnostics.append(&mut diagnostics),
             None => {}
@@ -81,12 +82,24 @@ impl EarlyRender<'_> {
         tree.clone()
     }
 
+    /// Renders a template, and warns of the variables without a value that it writes.
+    fn render_prepared(&mut self, prepared: &Prepared, context: &Value) -> Result<Tree, Vec<Diagnostic>> {
+        let get = |name| context.get_attr(name).unwrap_or_default();
+        let warnings = EmptyVariables::of(&get("vars")).written_by(|vars| {
+            let context = Value::from_pairs([("cluster", get("cluster")), ("group", get("group")), ("vars", vars)]);
+            self.templates.render(prepared, &context, self.sources).ok()
+        });
+        self.diagnostics.extend(warnings);
+
+        self.templates.render(prepared, context, self.sources)
+    }
+
     fn value(&mut self, tree: &Tree, context: &Value) -> Tree {
         if !holds_template(tree) {
             return tree.clone();
         }
         let rendered = match self.templates.prepare(tree, self.sources) {
-            Ok(prepared) => self.templates.render(&prepared, context, self.sources),
+            Ok(prepared) => self.render_prepared(&prepared, context),
             Err(diagnostics) => Err(diagnostics),
         };
         let rendered = rendered.map(|rendered| with_plain_numbers(tree, rendered));

@@ -4,6 +4,7 @@ mod certificates;
 pub(crate) mod dry;
 pub(crate) mod earlier_rules;
 pub(crate) mod early;
+mod empty_variables;
 pub(crate) mod hooks;
 mod open_ports;
 mod reloads;

@@ -1,0 +1,135 @@
+//! Warns of variables without a value that templates write as the word `None`.
+//!
+//! Such a variable may pass through loops, filters and concatenations, or be tested and never written. So templates are
+//! rendered again with texts in its place, and the results are compared. What nodes get does not change.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+
+use muster_doc::template::{Value, ValueKind};
+use muster_doc::{Diagnostic, Node, Span, Tree, codes};
+use muster_types::NodeName;
+
+use crate::compile::Compiled;
+use crate::compile::context::{ClusterView, Scope, noting};
+
+const HINT: &str = "give it a value, write `\"\"` for empty text, or append `| default(\"…\", true)` in the template";
+
+impl Compiled {
+    /// Checks the templates that are rendered for each node.
+    pub(super) fn empty_variables(&self, view: &Arc<ClusterView>) -> Vec<Diagnostic> {
+        let mut found = Vec::new();
+        for (name, group) in &self.groups {
+            for (position, recipe) in group.recipes.iter().enumerate() {
+                let mut checked = BTreeSet::new();
+                for index in 1..=group.distinct() {
+                    let vars = group.vars(position, index);
+                    let empty = EmptyVariables::of(&vars);
+                    // One node stands for all hosts that lack the same values.
+                    let node = NodeName::of(name, index).ok().and_then(|name| view.node(name.as_str()));
+                    let Some(node) = node.filter(|_| checked.insert(empty.paths.clone())) else { continue };
+
+                    let hooks = group.hooks.iter().map(|hook| (hook.recipe, &hook.command));
+                    let certificates = group.certificates.iter().map(|(recipe, template)| (*recipe, template));
+                    let all = group.parts(index).chain(hooks).chain(certificates);
+                    let own = all.filter(|(recipe, _)| *recipe == position).map(|(_, template)| template);
+
+                    for template in own.chain(&recipe.health).chain(&recipe.logins) {
+                        found.extend(empty.written_by(|vars| {
+                            let scope = Scope { vars, ..self.scope(Arc::clone(node), group, position, view) };
+                            noting(|| self.templates.render(template, &Value::from_object(scope), &self.sources)).0.ok()
+                        }));
+                    }
+                }
+            }
+        }
+        found
+    }
+}
+
+pub(super) struct EmptyVariables<'a> {
+    vars: &'a Value,
+    /// The paths of those without a value, such as `vars.users[0].shell`.
+    paths: Vec<String>,
+}
+
+impl<'a> EmptyVariables<'a> {
+    pub(super) fn of(vars: &'a Value) -> Self {
+        let mut paths = Vec::new();
+        replace_nulls(vars, "vars", &mut |path| {
+            paths.push(path.to_owned());
+            None
+        });
+        Self { vars, paths }
+    }
+
+    /// `render` renders a template with the given variables, and returns `None` if that fails.
+    pub(super) fn written_by(&self, render: impl Fn(Value) -> Option<Tree>) -> Vec<Diagnostic> {
+        if self.paths.is_empty() {
+            return Vec::new();
+        }
+
+        let render_with = |paths: &[String], text: &str| {
+            let mut replacement = |path: &str| paths.iter().any(|own| own == path).then(|| Value::from(text));
+            let mut texts = HashMap::new();
+            collect_texts(&render(replace_nulls(self.vars, "vars", &mut replacement))?, &mut texts);
+            Some(texts)
+        };
+        let Some(real) = render_with(&[], "") else { return Vec::new() };
+        if render_with(&self.paths, "").as_ref() == Some(&real) {
+            return Vec::new();
+        }
+
+        let mut found = Vec::new();
+        for path in &self.paths {
+            let Some(with_empty) = render_with(std::slice::from_ref(path), "") else { continue };
+            let with_word = render_with(std::slice::from_ref(path), "None").unwrap_or_default();
+
+            for (span, text) in &real {
+                let Some(other) = with_empty.get(span).filter(|other| *other != text) else { continue };
+                // The second test finds the word after a filter has encoded it.
+                if count_word(text) > count_word(other) || with_word.get(span) == Some(text) {
+                    let message = format!("`{path}` has no value, so the template writes the word `None`");
+                    found.push(Diagnostic::warning(codes::TEMPLATE_UNDEFINED, message, HINT).at(*span, "used here"));
+                }
+            }
+        }
+        found
+    }
+}
+
+/// Copies a value, and asks for a replacement of each null in it.
+fn replace_nulls(value: &Value, path: &str, replacement: &mut dyn FnMut(&str) -> Option<Value>) -> Value {
+    let children = || value.try_iter().into_iter().flatten();
+    match value.kind() {
+        ValueKind::None => replacement(path).unwrap_or_else(|| value.clone()),
+        ValueKind::Seq => {
+            let items = children().enumerate();
+            items.map(|(index, item)| replace_nulls(&item, &format!("{path}[{index}]"), replacement)).collect()
+        }
+        ValueKind::Map => Value::from_pairs(children().map(|key| {
+            let child = value.get_item(&key).unwrap_or_default();
+            (key.to_string(), replace_nulls(&child, &format!("{path}.{key}"), replacement))
+        })),
+        _ => value.clone(),
+    }
+}
+
+/// Collects the keys and scalars of a tree by their place in the file.
+fn collect_texts(tree: &Tree, texts: &mut HashMap<Span, String>) {
+    match &tree.node {
+        Node::Null => {}
+        Node::Scalar(scalar) => texts.entry(tree.span).or_default().push_str(&scalar.text),
+        Node::Seq(items) => items.iter().for_each(|item| collect_texts(item, texts)),
+        Node::Map(entries) => {
+            for (key, value) in entries {
+                texts.entry(key.span).or_default().push_str(&key.text);
+                collect_texts(value, texts);
+            }
+        }
+    }
+}
+
+fn count_word(text: &str) -> usize {
+    text.to_ascii_lowercase().matches("none").count()
+}
