@@ -151,6 +151,8 @@ impl Folder {
         let inventory = muster_inventory::read(file, self).map_err(|error| {
             Failure::new(error, "name Flock's folder, and its inventory with `--hosts`", ExitStatus::BAD_FILE)
         })?;
+        notes
+            .extend(inventory.skipped.iter().map(|entry| format!("{}: {}; {}", entry.place, entry.message, entry.fix)));
         let hosts = |pattern: &str| inventory.hosts(pattern, Arc::new(Plain)).map_err(|cause| bad(file, &cause));
         let mut all = hosts("all")?;
         all.sort_by(|a, b| muster_types::natural_order(&a.name, &b.name));

@@ -1,7 +1,7 @@
 //! Finds the files of an inventory: a file or a folder, and `group_vars` and `host_vars` next to it.
 
 use crate::model::{Inventory, VAULT, Variables};
-use crate::{InventoryError, ini, sirikata, structured};
+use crate::{InventoryError, Skipped, ini, sirikata, structured};
 
 /// Access to files, provided by the caller.
 pub trait Files {
@@ -13,8 +13,8 @@ pub trait Files {
 }
 
 /// Suffixes of files that Ansible ignores in folders.
-const LEFT_OUT: [&str; 13] =
-    [".pyc", ".pyo", ".swp", ".bak", "~", ".rpm", ".md", ".txt", ".rst", ".orig", ".cfg", ".retry", ".toml"];
+const LEFT_OUT: [&str; 12] =
+    [".pyc", ".pyo", ".swp", ".bak", "~", ".rpm", ".md", ".txt", ".rst", ".orig", ".cfg", ".retry"];
 const OF_GROUPS: &str = "group_vars";
 const OF_HOSTS: &str = "host_vars";
 const DEPTH_MAX: usize = 8;
@@ -32,11 +32,13 @@ pub fn read(path: &str, files: &dyn Files) -> Result<Inventory, InventoryError> 
     };
     inventory.settle();
     for group in 0..inventory.groups.len() {
-        let filed = variables(&format!("{folder}/{OF_GROUPS}"), &inventory.groups[group].name, files)?;
+        let filed =
+            variables(&format!("{folder}/{OF_GROUPS}"), &inventory.groups[group].name, files, &mut inventory.skipped)?;
         inventory.groups[group].filed = filed;
     }
     for host in 0..inventory.hosts.len() {
-        let filed = variables(&format!("{folder}/{OF_HOSTS}"), &inventory.hosts[host].name, files)?;
+        let filed =
+            variables(&format!("{folder}/{OF_HOSTS}"), &inventory.hosts[host].name, files, &mut inventory.skipped)?;
         inventory.hosts[host].filed = filed;
     }
     Ok(inventory)
@@ -65,12 +67,21 @@ fn read_folder(folder: &str, files: &dyn Files, inventory: &mut Inventory, depth
         let is_left_out =
             LEFT_OUT.iter().any(|end| name.ends_with(end)) || [OF_GROUPS, OF_HOSTS].contains(&name.as_str());
         match files.list(&path) {
-            _ if is_left_out || depth == 0 => {}
+            _ if is_left_out => {}
+            _ if depth == 0 => inventory.skipped.push(too_deep(&path)),
+            _ if name.rsplit_once('.').is_some_and(|(_, ending)| ending == "toml") => {
+                let message = "inventories in TOML are not read".to_owned();
+                inventory.skipped.push(Skipped::warning(&path, &path, message, "convert it to YAML or INI"));
+            }
             Some(_) => read_folder(&path, files, inventory, depth - 1)?,
             None => read_file(&path, files, inventory)?,
         }
     }
     Ok(())
+}
+
+fn too_deep(path: &str) -> Skipped {
+    Skipped::error(path, path, format!("only {DEPTH_MAX} levels of folders are read"), "move it to a higher folder")
 }
 
 fn text(path: &str, files: &dyn Files) -> Result<Option<String>, InventoryError> {
@@ -97,7 +108,10 @@ fn read_file(path: &str, files: &dyn Files, inventory: &mut Inventory) -> Result
         Some(_) => None,
     };
     match tree.as_ref().map(|tree| (tree, sirikata::nodes(tree))) {
-        Some((_, Some(nodes))) => sirikata::read(path, nodes, inventory)?,
+        Some((tree, Some(nodes))) => {
+            inventory.skipped.extend(sirikata::beside_nodes(path, tree));
+            sirikata::read(path, nodes, inventory)?;
+        }
         Some((tree, None)) => structured::read(path, tree, inventory)?,
         // Ansible rejects it, too, with a message about ranges of hosts.
         None if text.starts_with('\u{feff}') => {
@@ -113,20 +127,25 @@ fn read_file(path: &str, files: &dyn Files, inventory: &mut Inventory) -> Result
 }
 
 /// Reads the variables from a file or folder with this name, with or without an extension.
-fn variables(folder: &str, name: &str, files: &dyn Files) -> Result<Variables, InventoryError> {
+fn variables(
+    folder: &str,
+    name: &str,
+    files: &dyn Files,
+    skipped: &mut Vec<Skipped>,
+) -> Result<Variables, InventoryError> {
     let mut found = Variables::new();
     for ending in ["", ".yml", ".yaml", ".json"] {
         let path = format!("{folder}/{name}{ending}");
         if files.list(&path).is_some() {
-            add_folder(&path, files, &mut found, DEPTH_MAX)?;
+            found.extend(of_folder(&path, files, DEPTH_MAX, skipped)?);
         } else if let Some(text) = text(&path, files)? {
-            found.extend(of_file(&path, &text)?);
+            found.extend(of_file(&path, &text, skipped)?);
         }
     }
     Ok(found)
 }
 
-fn of_file(path: &str, text: &str) -> Result<Variables, InventoryError> {
+fn of_file(path: &str, text: &str, skipped: &mut Vec<Skipped>) -> Result<Variables, InventoryError> {
     if text.starts_with(VAULT) {
         return Ok([(format!("{VAULT}{}", path.trim_start_matches("./")), None)].into());
     }
@@ -134,24 +153,33 @@ fn of_file(path: &str, text: &str) -> Result<Variables, InventoryError> {
         Some(tree) if !tree.is_null() && tree.as_map().is_none() => {
             Err(InventoryError::new(path, None, format!("it contains {} instead of variables", tree.kind())))
         }
-        tree => Ok(tree.as_ref().map(structured::variables).unwrap_or_default()),
+        Some(tree) => Ok(structured::variables(path, tree.as_map().unwrap_or_default(), skipped)),
+        None => Ok(Variables::new()),
     }
 }
 
-fn add_folder(folder: &str, files: &dyn Files, found: &mut Variables, depth: usize) -> Result<(), InventoryError> {
+fn of_folder(
+    folder: &str,
+    files: &dyn Files,
+    depth: usize,
+    skipped: &mut Vec<Skipped>,
+) -> Result<Variables, InventoryError> {
+    let mut found = Variables::new();
     for name in sorted(folder, files) {
         let path = format!("{folder}/{name}");
         let fits = name.rsplit_once('.').is_none_or(|(_, ending)| ["yml", "yaml", "json"].contains(&ending));
         if files.list(&path).is_some() {
             if depth > 0 {
-                add_folder(&path, files, found, depth - 1)?;
+                found.extend(of_folder(&path, files, depth - 1, skipped)?);
+            } else {
+                skipped.push(too_deep(&path));
             }
         } else if fits
             && !name.ends_with('~')
             && let Some(text) = text(&path, files)?
         {
-            found.extend(of_file(&path, &text)?);
+            found.extend(of_file(&path, &text, skipped)?);
         }
     }
-    Ok(())
+    Ok(found)
 }

@@ -25,6 +25,7 @@ struct Pending {
 pub(crate) fn read(file: &str, text: &str, inventory: &mut Inventory) -> Result<(), InventoryError> {
     let (mut group, mut kind) = (inventory.group(UNGROUPED), Kind::Hosts);
     let mut pending = Pending::default();
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
     for (line, number) in text.lines().zip(1..) {
         let line = line.trim();
         if line.is_empty() || line.starts_with(['#', ';']) {

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::Skipped;
+
 /// Variables as strings. `None` is null, such as `~` in YAML.
 pub(crate) type Variables = BTreeMap<String, Option<String>>;
 
@@ -14,6 +16,8 @@ pub struct Inventory {
     pub(crate) groups: Vec<Group>,
     /// Encrypted files with hosts, which were skipped.
     pub(crate) encrypted: Vec<String>,
+    /// The entries that were not used, which the caller has to report.
+    pub skipped: Vec<Skipped>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -42,8 +46,13 @@ pub(crate) const UNGROUPED: &str = "ungrouped";
 
 impl Default for Inventory {
     fn default() -> Self {
-        let mut inventory =
-            Self { hosts: Vec::new(), names: BTreeMap::new(), groups: Vec::new(), encrypted: Vec::new() };
+        let mut inventory = Self {
+            hosts: Vec::new(),
+            names: BTreeMap::new(),
+            groups: Vec::new(),
+            encrypted: Vec::new(),
+            skipped: Vec::new(),
+        };
         inventory.group(ALL);
         inventory.group(UNGROUPED);
         inventory

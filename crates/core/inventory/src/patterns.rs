@@ -4,6 +4,7 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
+use crate::Skipped;
 use crate::model::{ALL, Inventory};
 use crate::ranges::expand;
 
@@ -13,6 +14,24 @@ static SLICE: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"^(.+)\[(?:(-?[0-9]+)|([0-9]+)[:-]([0-9]*))\]$").expect("it is a pattern"));
 
 impl Inventory {
+    /// Reports the parts of an expression that name no group and no host, such as a group that was renamed.
+    pub fn unmatched(&self, file: &str, expression: &str) -> Vec<Skipped> {
+        // An empty selection has its own error, and encrypted files may have further names.
+        if !self.encrypted.is_empty() || self.select(expression).is_ok_and(|hosts| hosts.is_empty()) {
+            return Vec::new();
+        }
+
+        let mut unmatched = Vec::new();
+        for part in parts(expression) {
+            let name = part.trim_start_matches(['&', '!']);
+            if self.find_group(name).is_none() && self.matching(name).is_ok_and(|hosts| hosts.is_empty()) {
+                let message = format!("`{name}` matches no group and no host");
+                unmatched.push(Skipped::warning(file, name, message, "correct `group`"));
+            }
+        }
+        unmatched
+    }
+
     pub(crate) fn select(&self, expression: &str) -> Result<Vec<usize>, String> {
         let parts = parts(expression);
         let begins = |part: &&String, sign: char| part.starts_with(sign);

@@ -2,12 +2,25 @@
 
 use muster_doc::Tree;
 
-use crate::InventoryError;
 use crate::model::{Inventory, UNGROUPED};
+use crate::{InventoryError, Skipped};
 
 /// Returns the nodes if it is such a list: a sequence, or a mapping with a sequence under `nodes`.
 pub(crate) fn nodes(tree: &Tree) -> Option<&[Tree]> {
     tree.as_seq().or_else(|| tree.get("nodes")?.as_seq())
+}
+
+/// Reports lists and mappings next to `nodes`, which may be groups of an inventory that only resembles such a list.
+pub(crate) fn beside_nodes(file: &str, tree: &Tree) -> impl Iterator<Item = Skipped> {
+    let entries = tree.as_map().unwrap_or_default().iter();
+    entries.filter(|(key, value)| key.text != "nodes" && is_collection(value)).map(move |(key, _)| {
+        let message = format!("`{}` is left out, since only the list `nodes` is read", key.text);
+        Skipped::warning(file, &key.text, message, "for groups of Ansible, write `nodes` as a mapping with `hosts`")
+    })
+}
+
+fn is_collection(tree: &Tree) -> bool {
+    tree.as_seq().is_some() || tree.as_map().is_some()
 }
 
 /// Nodes without `id` are named after the first part of their host name.
@@ -27,6 +40,13 @@ pub(crate) fn read(file: &str, nodes: &[Tree], inventory: &mut Inventory) -> Res
         let name = text("id").unwrap_or_else(|| first.to_owned());
         if inventory.find_host(&name).is_some() {
             return Err(wrong(&format!("two nodes are called `{name}`: give one of them an `id`")));
+        }
+        for key in ["dns_name", "ip", "id", "username", "user", "port"] {
+            if let Some(value) = node.get(key).filter(|value| is_collection(value)) {
+                let path = format!("{name}.{key}");
+                let message = format!("`{path}` cannot be read, since it has {}", value.kind());
+                inventory.skipped.push(Skipped::error(file, &path, message, "write one value"));
+            }
         }
         let host = inventory.host(&name, group, None);
         let own = &mut inventory.hosts[host].own;

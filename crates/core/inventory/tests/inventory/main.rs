@@ -7,6 +7,7 @@ use std::path::Path;
 use muster_inventory::{Files, Host, Surroundings, read};
 
 mod ansible;
+mod tables;
 mod written;
 
 /// Files of a folder.

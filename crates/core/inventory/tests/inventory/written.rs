@@ -62,3 +62,46 @@ fn a_value_that_cannot_be_evaluated_is_refused_even_if_it_has_a_default() {
         assert!(error.starts_with("`ansible_host` of `a`") && error.contains(reason), "{error}");
     }
 }
+
+#[test]
+fn all_line_ends_give_the_same_hosts() {
+    let text = "# lab\n[a]\nn[1:2]\n[a:vars]\nansible_port=2200\n";
+    for name in ["x.ini", "hosts"] {
+        for end in ["\n", "\r\n", "\r"] {
+            let hosts = read(name, &text.replace('\n', end)).unwrap();
+            assert_eq!(hosts.iter().map(|host| host.port).collect::<Vec<_>>(), [Some(2200); 2]);
+        }
+    }
+}
+
+#[test]
+fn every_entry_is_used_or_reported() {
+    let skipped = |text: &str| {
+        let folder = tempfile::tempdir().unwrap();
+        fs_err::write(folder.path().join("x.yml"), text).unwrap();
+        muster_inventory::read("x.yml", &crate::Disk(folder.path())).unwrap().skipped
+    };
+    assert_eq!(skipped("a: { hosts: [], children: ~, vars: { ports: [1], ansible_user: ~ } }"), []);
+
+    for (text, name, is_error) in [
+        ("a: { hosts: [n1] }", "a.hosts", true),
+        ("a: { children: [b] }", "a.children", true),
+        ("a: { children: b }", "a.children", true),
+        ("a: { vars: [{ ansible_port: 2 }] }", "a.vars", true),
+        ("a: { hosts: { n1: 10.0.0.1 } }", "a.hosts.n1", true),
+        ("a: { hosts: { n1: { ansible_host: [x] } } }", "ansible_host", true),
+        ("a: { host: n1 }", "a.host", true),
+        ("a: { n1: ~ }", "a.n1", true),
+        ("a: { ansible_port: 2 }", "a.ansible_port", true),
+        ("a: { description: the rack }", "a.description", false),
+        ("{ a: n1, _meta: { hostvars: {} } }", "a", true),
+        ("{ a: { hosts: { n1: ~ } }, _meta: { hostvars: {} } }", "a.hosts", true),
+        ("{ a: { children: [{ b: ~ }] }, _meta: { hostvars: {} } }", "a.children", true),
+        ("{ _meta: { hostvars: { n1: {} } } }", "n1", false),
+        ("{ nodes: [n1], gpu: [n2] }", "gpu", false),
+        ("[{ dns_name: n1, port: [2] }]", "n1.port", true),
+    ] {
+        let found = skipped(text);
+        assert!(found.len() == 1 && found[0].name == name && found[0].is_error == is_error, "{text}: {found:?}");
+    }
+}

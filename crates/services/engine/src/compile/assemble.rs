@@ -58,12 +58,15 @@ fn assemble(source: Source, options: &Options<'_>) -> Result<Compiled, Rejected>
     let mut templates = Templates::new(functions::configure);
     let tree =
         EarlyRender { templates: &mut templates, sources: &sources, diagnostics: &mut diagnostics }.render(&tree);
-    let (tree, host_lists) = with_inventories(tree, &folders, &mut diagnostics);
+    let (tree, mut inventories) = with_inventories(tree, &folders);
     let known = known(options);
     let (spec, mut found) = muster_spec::read_with(&tree, &Context { providers: &known }, SECTIONS);
     diagnostics.append(&mut found);
     let wanted = wanted(options, &known, &mut diagnostics);
-    let Some(mut spec) = spec else { return Err(rejected(sources, diagnostics)) };
+    let Some(mut spec) = spec else {
+        inventories.report(&mut diagnostics);
+        return Err(rejected(sources, diagnostics));
+    };
     if let Some(name) = options.name {
         spec.name.value.clone_from(name);
     }
@@ -101,13 +104,14 @@ fn assemble(source: Source, options: &Options<'_>) -> Result<Compiled, Rejected>
     diagnostics.extend(unused_vars(&spec, &groups));
     let wanted_secrets = loader.loaded().flat_map(|recipe| secrets::wanted(recipe, &groups)).collect();
     diagnostics.extend(secrets::unknown(&spec.secrets, &wanted_secrets));
+    inventories.report(&mut diagnostics);
     let compiled = Compiled {
         spec,
         sources,
         warnings: Vec::new(),
         path: source.path,
         files: BTreeSet::new(),
-        host_lists,
+        host_lists: inventories.lists,
         templates,
         groups,
         last_view: LastView::default(),

@@ -78,3 +78,22 @@ fn a_copy_has_the_hosts_of_the_original_without_its_environment() {
     write("w2\n");
     assert_eq!(as_copy().unwrap().hosts()[0].place, "w2");
 }
+
+#[test]
+fn a_skipped_entry_is_refused_unless_it_is_ignored_or_was_applied() {
+    let folder = tempfile::tempdir().expect("a folder");
+    fs_err::write(folder.path().join("lab.yml"), "a: { hosts: n1 }\nb: { hosts: [n2] }\n").expect(WRITTEN);
+    let read = |more: &str| {
+        let text = format!("cluster: lab\ngroups: {{ web: {{ hosts: {{ inventory: lab.yml, {more} }} }} }}\n");
+        compile_in(folder.path(), "cluster.yaml", text.as_bytes(), None, &["local", "ssh"])
+    };
+    let copy = |mounts| within(Some(Reach { root: folder.path().to_owned(), mounts }), || read(""));
+
+    assert!(read("").err().unwrap().diagnostics[0].message.starts_with("lab.yml: `b.hosts` cannot be read"));
+    assert!(copy(false).is_err());
+    assert_eq!(copy(true).ok().unwrap().hosts().len(), 1);
+
+    let warnings = read("ignore: [b.hosts], group: 'a:c'").ok().unwrap().warnings;
+    let messages: Vec<_> = warnings.iter().map(|found| found.message.as_str()).collect();
+    assert_eq!(messages, ["lab.yml: `c` matches no group and no host"]);
+}

@@ -7,52 +7,59 @@ use std::sync::Arc;
 
 use muster_doc::read::{Findings, MapReader};
 use muster_doc::{Diagnostic, Node, Span, Tree, codes};
-use muster_inventory::{Files, Host, Inventory, Unsupported};
+use muster_inventory::{Files, Host, Inventory, Skipped, Unsupported};
 use sha2::{Digest as _, Sha256};
 
 use super::ansible::UserMachine;
+use super::tables::Tables;
 use super::{NO_SUCH_FILE, REACH, list_folder, read_bounded};
 use crate::compile::layers::Folders;
 
 /// The pattern for all hosts of an inventory.
-const ALL: &str = "all";
+pub(super) const ALL: &str = "all";
 
 const CONNECTIONS: [&str; 4] = ["ssh", "smart", "paramiko", "paramiko_ssh"];
 
 /// The keys of a host in a cluster file.
-type Settings = BTreeMap<String, String>;
+pub(super) type Settings = BTreeMap<String, String>;
 /// JSON lists of `Settings`. Hosts can depend on the user's environment and vault password, which a controller lacks, so copies of
 /// an inventory come with these files.
 type HostLists = BTreeMap<PathBuf, String>;
 
 /// An inventory in a cluster file.
-struct Reference {
-    file: String,
-    pattern: String,
-    /// Names of settings and of encrypted files that do not matter.
-    ignore: Vec<String>,
+#[derive(Clone)]
+pub(super) struct Reference {
+    pub(super) file: String,
+    pub(super) pattern: String,
+    /// Names of settings, entries and encrypted files that do not matter.
+    pub(super) ignore: Vec<String>,
     span: Span,
 }
 
+/// What reading the inventories of a cluster file has produced, besides their hosts.
+#[derive(Default)]
+pub(in crate::compile) struct Inventories {
+    pub(in crate::compile) lists: HostLists,
+    tables: Tables,
+    findings: Findings,
+    /// The places of the hosts that stand in for unreadable inventories.
+    stand_ins: Vec<Span>,
+}
+
 /// Replaces each `{ inventory: FILE, group: PATTERN }` in the `hosts` of groups.
-pub(in crate::compile) fn with_inventories(
-    mut tree: Tree,
-    folders: &Folders,
-    out: &mut Vec<Diagnostic>,
-) -> (Tree, HostLists) {
-    let mut lists = HostLists::new();
-    let mut findings = Findings::default();
+pub(in crate::compile) fn with_inventories(mut tree: Tree, folders: &Folders) -> (Tree, Inventories) {
+    let mut inventories = Inventories::default();
     if let Some(groups) = entry(&mut tree, "groups")
         && let Node::Map(groups) = &mut groups.node
     {
         for hosts in groups.iter_mut().filter_map(|(_, group)| entry(group, "hosts")) {
             if lists_inventory(hosts) {
-                *hosts = expanded(hosts, folders, &mut lists, &mut findings);
+                *hosts = inventories.expanded(hosts, folders);
             }
         }
     }
-    out.append(&mut findings.diagnostics);
-    (tree, lists)
+    inventories.tables.report(&mut inventories.findings);
+    (tree, inventories)
 }
 
 fn entry<'a>(tree: &'a mut Tree, name: &str) -> Option<&'a mut Tree> {
@@ -68,42 +75,51 @@ fn lists_inventory(hosts: &Tree) -> bool {
     is_inventory(hosts) || hosts.as_seq().is_some_and(|items| items.iter().any(is_inventory))
 }
 
-fn expanded(hosts: &Tree, folders: &Folders, lists: &mut HostLists, out: &mut Findings) -> Tree {
-    let items = hosts.as_seq().unwrap_or(std::slice::from_ref(hosts));
-    let expand = |item: &Tree| if is_inventory(item) { listed(item, folders, lists, out) } else { vec![item.clone()] };
-    Tree::seq(items.iter().flat_map(expand).collect(), hosts.span)
-}
-
-fn listed(item: &Tree, folders: &Folders, lists: &mut HostLists, out: &mut Findings) -> Vec<Tree> {
-    // So that the rest of the file can still be checked. An error is always reported with it.
-    let stand_in = |span| vec![Tree::text("unreadable", span)];
-    let Some(mut map) = MapReader::new(item, "an inventory", out) else { return stand_in(item.span) };
-    let file: Option<String> = map.required("inventory", "write the path of an inventory file", out);
-    let pattern = map.optional::<String>("group", out).unwrap_or_else(|| ALL.to_owned());
-    let ignore = map.list("ignore", true, out);
-    map.finish(out);
-    let Some(file) = file else { return stand_in(item.span) };
-    let span = item.get("inventory").map_or(item.span, |tree| tree.span);
-    let (hosts, hint) = if muster_inventory::is_table(&file) {
-        (table(&file, &pattern, folders.of(span)), "correct the table, and save it as CSV".to_owned())
-    } else {
-        let hint = format!("`ansible-inventory -i {file} --list` shows how Ansible reads it");
-        (Reference { file, pattern, ignore, span }.read(folders.of(span), lists, out), hint)
-    };
-    match hosts {
-        Ok(hosts) => hosts.iter().map(|host| host_tree(host, span)).collect(),
-        Err(message) => {
-            out.push(Diagnostic::error(codes::HOST, message, hint).at(span, "this inventory"));
-            stand_in(span)
-        }
+impl Inventories {
+    /// Adds the messages about inventories, and removes those that later checks have made about stand-ins.
+    pub(in crate::compile) fn report(&mut self, out: &mut Vec<Diagnostic>) {
+        out.retain(|found| found.span.is_none_or(|span| !self.stand_ins.contains(&span)));
+        out.append(&mut self.findings.diagnostics);
     }
-}
 
-fn table(file: &str, group: &str, folder: &Path) -> Result<Vec<Settings>, String> {
-    let bytes = read_bounded(&folder.join(file)).and_then(|found| found.ok_or_else(|| "it is too large".to_owned()));
-    let bytes = bytes.map_err(|reason| format!("{file} cannot be read: {reason}"))?;
-    muster_inventory::read_table(file, &bytes, Some(group).filter(|group| *group != ALL))
-        .map_err(|error| error.to_string())
+    fn expanded(&mut self, hosts: &Tree, folders: &Folders) -> Tree {
+        let mut expanded = Vec::new();
+        for item in hosts.as_seq().unwrap_or(std::slice::from_ref(hosts)) {
+            let Some(file) = item.get("inventory") else {
+                expanded.push(item.clone());
+                continue;
+            };
+
+            if let Some(listed) = self.listed(item, file.span, folders) {
+                expanded.extend(listed.iter().map(|host| host_tree(host, file.span)));
+            } else {
+                // With a stand-in, the rest of the file can still be checked.
+                let span = Span { end: file.span.start, ..file.span };
+                expanded.push(Tree::text("unreadable", span));
+                self.stand_ins.push(span);
+            }
+        }
+        Tree::seq(expanded, hosts.span)
+    }
+
+    /// Returns `None` only after it has reported an error.
+    fn listed(&mut self, item: &Tree, span: Span, folders: &Folders) -> Option<Vec<Settings>> {
+        let out = &mut self.findings;
+        let mut map = MapReader::new(item, "an inventory", out)?;
+        let file: Option<String> = map.required("inventory", "write the path of an inventory file", out);
+        let pattern = map.optional::<String>("group", out).unwrap_or_else(|| ALL.to_owned());
+        let ignore = map.list("ignore", true, out);
+        map.finish(out);
+
+        let reference = Reference { file: file?, pattern, ignore, span };
+        let (hosts, hint) = if muster_inventory::is_table(&reference.file) {
+            (self.tables.select(&reference, folders.of(span)), "correct the table, and save it as CSV".to_owned())
+        } else {
+            let hint = format!("`ansible-inventory -i {} --list` shows how Ansible reads it", reference.file);
+            (reference.read(folders.of(span), &mut self.lists, out), hint)
+        };
+        hosts.map_err(|message| out.push(Diagnostic::error(codes::HOST, message, hint).at(span, "this inventory"))).ok()
+    }
 }
 
 impl Reference {
@@ -113,6 +129,8 @@ impl Reference {
         let inventory = muster_inventory::read(&self.file, &files);
         files.unreadable.into_inner().map_or(Ok(()), Err)?;
         let inventory = inventory.map_err(|error| error.to_string())?;
+        self.report_skipped(&inventory.skipped, out);
+        self.report_skipped(&inventory.unmatched(&self.file, &self.pattern), out);
         let list = folder.join(format!(".hosts-{}.json", hex::encode(files.hash.into_inner().finalize())));
         let reach = REACH.with_borrow(Clone::clone);
         if reach.is_some()
@@ -132,6 +150,21 @@ impl Reference {
         let settings: Vec<Settings> = hosts.into_iter().map(settings).collect();
         lists.insert(list, serde_json::json!(settings).to_string());
         Ok(settings)
+    }
+
+    /// Reports nothing for the saved copy of an applied file, which users cannot correct and controllers must read.
+    pub(super) fn report_skipped(&self, skipped: &[Skipped], out: &mut Findings) {
+        if REACH.with_borrow(|reach| reach.as_ref().is_some_and(|reach| reach.mounts)) {
+            return;
+        }
+
+        for Skipped { place, name, message, fix, is_error } in skipped {
+            if !self.is_ignored(name) {
+                let hint = format!("{fix}; to leave it out, add `ignore: [{name:?}]` next to `inventory`");
+                let new = if *is_error { Diagnostic::error } else { Diagnostic::warning };
+                out.push(new(codes::HOST, format!("{place}: {message}"), hint).at(self.span, "this inventory"));
+            }
+        }
     }
 
     fn is_ignored(&self, name: &str) -> bool {

@@ -3,6 +3,7 @@
 mod ansible;
 mod inventory;
 pub mod local_commands;
+mod tables;
 
 use std::borrow::Cow;
 use std::cell::RefCell;
