@@ -23,7 +23,7 @@ pub fn with_runtime(
     // A thread that waits for a key on the terminal cannot be stopped in any other way.
     runtime.shutdown_background();
     muster_cluster::state::rollback::note_writes(&context);
-    muster_cluster::state::backend::release_leases();
+    muster_cluster::state::backend::release_leases(&context.paths);
     result
 }
 

@@ -1,5 +1,7 @@
 //! The lease of a cluster: ensures a single writer, with a fencing number that only grows.
 
+use std::path::Path;
+
 use muster_sql::{Connection, Server, params};
 use muster_store::{Durability, Lease, LeaseHolder, StoreError};
 use muster_types::{ClusterName, Generation, SignedDuration, Timestamp};
@@ -104,12 +106,18 @@ pub fn held_leases(connection: &Connection, me: &LeaseHolder) -> Result<Vec<Leas
 
 /// For a process that is about to end, which other machines cannot see.
 pub fn release_own_leases(server: &Server, me: &LeaseHolder) -> Result<(), StoreError> {
-    let connection = server.connection(&RECORDS)?;
+    release_own(&server.connection(&RECORDS)?, me)
+}
+
+/// The same for a state in a file, which other containers may share. Creates no file.
+pub fn release_own_leases_in_file(path: &Path, me: &LeaseHolder) -> Result<(), StoreError> {
+    release_own(&Connection::existing(path, &RECORDS)?, me)
+}
+
+fn release_own(connection: &Connection, me: &LeaseHolder) -> Result<(), StoreError> {
     let release_all = || -> Result<(), Fault> {
-        for held in unreleased(&connection)? {
-            if held.is_visible() && (held.lease.holder.pid, held.lease.holder.start_ticks) == (me.pid, me.start_ticks) {
-                connection.transaction(Durability::ProcessCrash, || release(&connection, &held.lease))?;
-            }
+        for held in unreleased(connection)?.iter().filter(|held| held.belongs_to(me)) {
+            connection.transaction(Durability::ProcessCrash, || release(connection, &held.lease))?;
         }
         Ok(())
     };
@@ -117,6 +125,15 @@ pub fn release_own_leases(server: &Server, me: &LeaseHolder) -> Result<(), Store
 }
 
 impl Held {
+    fn belongs_to(&self, me: &LeaseHolder) -> bool {
+        let holder = &self.lease.holder;
+        let is_here = match self.shared {
+            Some(_) => self.is_visible(),
+            None => holder.host == me.host && holder.boot_id == me.boot_id,
+        };
+        is_here && holder.pid == me.pid && holder.start_ticks == me.start_ticks
+    }
+
     fn is_free(&self, wanted_by: &LeaseHolder, now: Timestamp, shared_ms: Option<i64>) -> bool {
         let Some((terms, now_ms)) = self.shared.as_ref().zip(shared_ms) else {
             return is_free(&self.lease, wanted_by, now);

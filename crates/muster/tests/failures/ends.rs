@@ -19,6 +19,28 @@ fn wait_for_the_end(sandbox: &Sandbox, before: &Traces) {
 }
 
 #[test]
+fn a_plan_gives_the_whole_lifetime() {
+    require_nodes();
+    let sandbox = new_sandbox();
+    sandbox.write("cluster.yaml", "cluster: brief\nexpires: 36h\nidle: 90m\ngroups: { web: }\n");
+    let plan = sandbox.muster(&["plan"]).success().stdout;
+    assert!(plan.contains("36 h after the last `muster up`, or when idle for 1 h 30 min."), "{plan}");
+}
+
+/// Another container with the same state folder cannot see that the process has ended.
+#[test]
+fn a_command_that_has_ended_holds_no_lease() {
+    require_nodes();
+    let sandbox = new_sandbox();
+    sandbox.write("cluster.yaml", "cluster: brief\ngroups: { web: }\n");
+    sandbox.muster(&["up"]).success();
+
+    let database = rusqlite::Connection::open(sandbox.state().join("muster.db")).unwrap();
+    let holder = database.query_row("SELECT holder FROM lease", (), |row| row.get::<_, Option<String>>(0));
+    assert_eq!(holder, Ok(None));
+}
+
+#[test]
 fn a_cluster_whose_time_is_up_is_removed_by_itself() {
     require_nodes();
     let sandbox = new_sandbox();

@@ -90,14 +90,17 @@ fn libpq_variables() -> BTreeMap<String, String> {
     passed.unwrap_or_else(|| Settings::variables().filter_map(own).collect())
 }
 
-/// Called when the process ends, which other machines cannot see. If it fails, the leases expire.
-pub fn release_leases() {
-    let server = CHOSEN.lock().as_ref().and_then(|chosen| chosen.shared.as_ref().map(|(_, server)| server.clone()));
-    if let Some(server) = server
-        && let Ok(me) = holder("")
-    {
-        muster_store_sql::release_own_leases(&server, &me).ok();
-    }
+/// Called when the process ends, which other machines and containers cannot see. If it fails, the leases expire.
+pub fn release_leases(paths: &Paths) {
+    let chosen = CHOSEN.lock().as_ref().map(|chosen| chosen.shared.clone());
+    // A process that has not opened the state has no lease.
+    let Some(shared) = chosen else { return };
+    let Ok(me) = holder("") else { return };
+
+    match shared {
+        Some((_, server)) => muster_store_sql::release_own_leases(&server, &me).ok(),
+        None => muster_store_sql::release_own_leases_in_file(&paths.database(), &me).ok(),
+    };
 }
 
 /// Whether the cause is that the database is away, or that this controller is no longer the active one.
