@@ -31,7 +31,7 @@ pub fn blocks(page: &str) -> Vec<Block<'_>> {
         } else if let Some(words) = line.strip_prefix("<!-- expect:").and_then(|rest| rest.strip_suffix("-->")) {
             blocks.push(Block { info: vec!["expect"], text: format!("{}\n", words.trim()), is_hidden: true });
             continue;
-        } else if ["<!-- sh", "<!-- sh until", "<!-- expect"].contains(&line) {
+        } else if ["<!-- sh", "<!-- sh until", "<!-- expect", "<!-- expect unordered"].contains(&line) {
             (&line["<!--".len()..], "-->")
         } else {
             continue;
@@ -49,28 +49,56 @@ pub fn blocks(page: &str) -> Vec<Block<'_>> {
     blocks
 }
 
-/// The first expected line that is missing: all of its words must occur in one line of the output.
+/// The first expected line that a command has not printed. The words of a line must be in order. The lines need not,
+/// since the order between stdout and stderr is unknown.
 pub fn missing<'a>(expected: &'a str, printed: &Output) -> Option<&'a str> {
-    missing_in(expected, &format!("{}\n{}", printed.stdout, printed.stderr))
+    Expected { lines: expected, is_ordered: false }.missing_in(&format!("{}\n{}", printed.stdout, printed.stderr))
 }
 
-fn missing_in<'a>(expected: &'a str, text: &str) -> Option<&'a str> {
+/// Lines that a command has to print.
+#[derive(Clone, Copy)]
+struct Expected<'a> {
+    lines: &'a str,
+    is_ordered: bool,
+}
+
+impl<'a> Expected<'a> {
+    /// The first expected line that has no line of its own in the text.
+    fn missing_in(self, text: &str) -> Option<&'a str> {
+        let mut unused: Vec<&str> = text.lines().collect();
+        for wanted in self.lines.lines().filter(|line| !["", "…"].contains(&line.trim())) {
+            let Some(found) = unused.iter().position(|line| has_words_in_order(line, wanted)) else {
+                return Some(wanted);
+            };
+            let first_used = if self.is_ordered { 0 } else { found };
+            unused.drain(first_used..=found);
+        }
+        None
+    }
+}
+
+fn has_words_in_order(line: &str, wanted: &str) -> bool {
     fn words(line: &str) -> impl Iterator<Item = &str> {
         line.split_whitespace().map(|word| word.trim_end_matches([',', ':']))
     }
-    let has = |line: &str, wanted: &str| words(wanted).all(|word| words(line).any(|there| there == word));
-    let mut lines = expected.lines().filter(|line| !["", "…"].contains(&line.trim()));
-    lines.find(|wanted| !text.lines().any(|line| has(line, wanted)))
+
+    let mut rest = words(line);
+    words(wanted).all(|word| rest.any(|there| there == word))
 }
 
 /// The lines that a command has to print, given the blocks that follow it.
-fn expectation<'a>(command: &Block<'_>, following: &'a [Block<'_>]) -> &'a str {
+fn expectation<'a>(command: &Block<'_>, following: &'a [Block<'_>]) -> Expected<'a> {
     let shown = following.first().filter(|next| next.info == ["text"] && !command.is_hidden);
-    let hidden = following.get(usize::from(shown.is_some())).filter(|next| next.info == ["expect"]);
-    if let (Some(shown), Some(hidden)) = (shown, hidden) {
-        assert_eq!(missing_in(&hidden.text, &shown.text), None, "the page does not show what it expects");
+    let hidden = following.get(usize::from(shown.is_some())).filter(|next| next.info.first() == Some(&"expect"));
+    let expected = Expected {
+        lines: hidden.or(shown).map_or("", |block| &block.text),
+        is_ordered: hidden.is_none_or(|block| block.info == ["expect"]),
+    };
+
+    if let Some(shown) = shown {
+        assert_eq!(expected.missing_in(&shown.text), None, "the page does not show what it expects:\n{}", shown.text);
     }
-    hidden.or(shown).map_or("", |block| &block.text)
+    expected
 }
 
 /// Writes the files of a page, runs its commands, and compares their output with the page. Returns the programs that the reader
@@ -87,13 +115,13 @@ pub fn run(sandbox: &Sandbox, page: &str) -> Vec<Running> {
         let printed = match block.info.as_slice() {
             ["sh"] => {
                 let printed = attempt().success();
-                assert_eq!(missing(expected(), &printed), None, "{printed}");
+                assert_eq!(expected().missing_in(&printed.stdout), None, "{printed}");
                 printed.stdout
             }
-            ["sh", "until"] => wait_for(&format!("{}after\n{commands}", expected()), PATIENCE, || {
+            ["sh", "until"] => wait_for(&format!("{}after\n{commands}", expected().lines), PATIENCE, || {
                 let printed = attempt();
-                let is_right = printed.code == 0 || !expected().is_empty();
-                (is_right && missing(expected(), &printed).is_none()).then_some(printed.stdout)
+                let is_right = printed.code == 0 || !expected().lines.is_empty();
+                (is_right && expected().missing_in(&printed.stdout).is_none()).then_some(printed.stdout)
             }),
             ["sh", "terminal"] => {
                 let (running, address) = start(sandbox, &commands, expected());
@@ -102,7 +130,7 @@ pub fn run(sandbox: &Sandbox, page: &str) -> Vec<Running> {
                 terminals.push(running);
                 printed
             }
-            ["sh", "example"] | ["expect"] => continue,
+            ["sh", "example"] | ["expect"] | ["expect", "unordered"] => continue,
             [language] if SHOWN.contains(language) => continue,
             [language, file] if *language == "yaml" || file.starts_with("file=") => {
                 sandbox.write(file.trim_start_matches("file="), &block.text);
@@ -117,7 +145,7 @@ pub fn run(sandbox: &Sandbox, page: &str) -> Vec<Running> {
 
 /// Starts a program in a terminal of its own, and waits for its first lines. For a controller, also returns its address in
 /// the page and in the test.
-fn start(sandbox: &Sandbox, command: &str, expected: &str) -> (Running, Option<(&'static str, String)>) {
+fn start(sandbox: &Sandbox, command: &str, expected: Expected<'_>) -> (Running, Option<(&'static str, String)>) {
     let (command, listens) = if command.contains("--occopus") {
         (command.replace("--occopus", "--occopus=127.0.0.1:0"), Some((OCCOPUS, "Running on http://")))
     } else if command.starts_with("muster serve") && !command.contains("--listen") {
@@ -126,7 +154,7 @@ fn start(sandbox: &Sandbox, command: &str, expected: &str) -> (Running, Option<(
         (command.to_owned(), None)
     };
     let running = shell(sandbox, &format!("exec 1>&2\nexec {command}"));
-    let address = wait_for(&format!("{expected}from {command}"), PATIENCE, || {
+    let address = wait_for(&format!("{}from {command}", expected.lines), PATIENCE, || {
         assert!(running.is_running(), "`{command}` has ended: {}", running.stderr());
         let mut printed = running.stderr();
         let mut address = None;
@@ -135,7 +163,7 @@ fn start(sandbox: &Sandbox, command: &str, expected: &str) -> (Running, Option<(
             printed = printed.replace(&real, shown);
             address = Some((shown, real));
         }
-        (!printed.is_empty() && missing_in(expected, &printed).is_none()).then_some(address)
+        (!printed.is_empty() && expected.missing_in(&printed).is_none()).then_some(address)
     });
     (running, address)
 }
@@ -157,7 +185,40 @@ mod tests {
 
     fn expected_by(page: &str) -> String {
         let blocks = blocks(page);
-        expectation(&blocks[0], &blocks[1..]).to_owned()
+        expectation(&blocks[0], &blocks[1..]).lines.to_owned()
+    }
+
+    #[test]
+    fn words_and_lines_match_in_order() {
+        let missing = |lines, text| Expected { lines, is_ordered: true }.missing_in(text);
+        assert_eq!(missing("3 of 3 ready", "lab: 3 of 3 ready, in 1 s"), None);
+        assert_eq!(missing("3 of 3 ready", "lab: 1 of 3 ready, in 3 s"), Some("3 of 3 ready"));
+        assert_eq!(missing("stop\n…\nstart", "stop\nwait\nstart"), None);
+        assert_eq!(missing("stop\nstart", "start\nstop"), Some("start"));
+        assert_eq!(missing("ready\nready", "ready"), Some("ready"));
+    }
+
+    #[test]
+    fn unordered_lines_still_need_a_line_each_and_their_words_in_order() {
+        let blocks = blocks("```sh\nls\n```\n<!-- expect unordered\na up\nb up\n-->\n");
+        let expected = expectation(&blocks[0], &blocks[1..]);
+        assert_eq!(expected.missing_in("b up\na up"), None);
+        assert_eq!(expected.missing_in("a b up"), Some("b up"));
+        assert_eq!(expected.missing_in("b up\nup a"), Some("a up"));
+    }
+
+    /// This includes the guides that only soaks run.
+    #[test]
+    fn all_guides_show_what_they_expect() {
+        let mut compared = 0;
+        for entry in fs_err::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/guides")).unwrap() {
+            let page = fs_err::read_to_string(entry.unwrap().path()).unwrap();
+            let blocks = blocks(&page);
+            for (at, command) in blocks.iter().enumerate().filter(|(_, block)| block.info.first() == Some(&"sh")) {
+                compared += expectation(command, &blocks[at + 1..]).lines.lines().count();
+            }
+        }
+        assert!(compared > 100, "{compared}");
     }
 
     #[test]
@@ -165,7 +226,7 @@ mod tests {
         let shown = "```sh\nuptime\n```\n\n```text\nup 3 days\n```\n";
         assert_eq!(expected_by(shown), "up 3 days\n");
         assert_eq!(expected_by(&format!("{shown}<!-- expect: up -->\n")), "up\n");
-        assert_eq!(expected_by(&format!("{shown}<!-- expect\nup\ndays\n-->\n")), "up\ndays\n");
+        assert_eq!(expected_by(&format!("{shown}<!-- expect\nup days\n-->\n")), "up days\n");
         assert_eq!(expected_by("<!-- sh until\ntrue\n-->\n```text\nother\n```\n"), "");
     }
 

@@ -152,7 +152,7 @@ fn healing_replaces_a_machine_that_cannot_be_rebooted() {
     wait_for("another machine", Duration::from_mins(10), || (cloud.numbers_of("web-2") == [4]).then_some(()));
     wait_for("the node", PATIENCE, || (sandbox.muster(&["status"]).code == 0).then_some(()));
     assert_eq!(cloud.created.lock().len(), 3);
-    assert_says(&sandbox.muster(&["audit"]).success(), "reboot web-2\nreplace web-2");
+    assert_says(&sandbox.muster(&["audit"]).success(), "web-2: decided to reboot\nweb-2: decided to replace");
     controller.kill();
     lab.down();
 }
