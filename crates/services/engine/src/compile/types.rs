@@ -71,6 +71,7 @@ impl DesiredNode {
 
 /// What the recipes and volumes of a group ask of the owner.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "the settings are independent of each other")]
 pub struct RecipeSettings {
     /// The scripts for its image; known after the trial rendering.
     pub setup: BTreeSet<SetupScript>,
