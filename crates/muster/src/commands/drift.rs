@@ -3,26 +3,25 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use muster_api::{Condition, Permission};
+use muster_api::Permission;
 use muster_app::document::DocumentType;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::file;
-use muster_cluster::health::{self, Checks};
-use muster_cluster::open::EngineOptions;
+use muster_cluster::health::drift::drift;
 use muster_console::context::CommandContext;
 use muster_console::output::conditions;
 use muster_console::output::printer::Tone;
 use muster_console::output::table::table;
 use muster_engine::{DriftReport, Level};
-use muster_types::{ResourceKind, fold_names};
+use muster_types::fold_names;
 
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
 
 /// Compare machines, configuration, membership and health with the cluster file; changes nothing
 ///
 /// Checks the configuration on the nodes themselves: files, packages, users, mounts. `muster up` corrects what has drifted, and
-/// nothing else. Also lists services, volumes and other resources that need attention.
+/// nothing else. Also lists services, volumes and other resources that differ from the file or need attention.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  muster drift\n  muster drift demo --detailed-exitcode   exit with 2 if something has drifted\n  \
@@ -48,12 +47,9 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 
 async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let cluster = file::open(context, args.cluster.as_deref(), args.file.as_deref()).await?;
-    let mut report = cluster.opened.engine("drift", EngineOptions::default())?.engine.drift(&cluster.compiled).await?;
-    report.conditions = health::observe(&cluster.opened, Checks::Run, context).await?.conditions;
-    report.conditions.retain(|condition| condition.kind != ResourceKind::Node && condition.needs_attention());
+    let report = Box::pin(drift(&cluster, context)).await?;
     show(&report, context)?;
-    let pending =
-        args.detailed_exitcode && (!report.findings.is_empty() || report.conditions.iter().any(Condition::is_outage));
+    let pending = args.detailed_exitcode && report.has_drift();
     Ok(if pending { ExitStatus::PENDING } else { ExitStatus::DONE })
 }
 
@@ -64,6 +60,13 @@ fn show(report: &DriftReport, context: &CommandContext) -> Result<(), Failure> {
     }
     if !report.conditions.is_empty() {
         conditions::print(printer, &report.conditions);
+        printer.line("");
+    }
+    if !report.changes.is_empty() {
+        printer.line("Besides nodes, `muster up` would:");
+        for change in &report.changes {
+            printer.line(&format!("  {change}"));
+        }
         printer.line("");
     }
     if report.findings.is_empty() {

@@ -129,3 +129,28 @@ fn provider_and_expiry_of_up_are_remembered_and_start_ignores_edits() {
     assert!(lab.end() < extended);
     lab.muster("plan --saved --detailed-exitcode").success();
 }
+
+#[test]
+fn drift_lists_what_the_plan_would_change() {
+    const SERVICE: &str = "services: { db: { command: sleep 9999 } }";
+    let lab = Lab::new();
+    let drift = |code| lab.muster("drift --json --detailed-exitcode").exits(code).json();
+    lab.describe("count: 3", SERVICE);
+    lab.muster("up").success();
+    drift(0);
+
+    lab.describe("count: 3", "services: { web: { command: sleep 9999 } }\nexpires: 8h");
+    assert_eq!(drift(2)["changes"], lab.muster("plan --json").json()["changes"]);
+    assert_says(&lab.muster("drift").success(), "add service web");
+
+    lab.describe("count: 1", SERVICE);
+    assert_eq!(drift(2)["findings"][0]["node"], "n-2");
+
+    // No node could run the service, so there is no plan.
+    lab.describe("count: 3", "services: { db: { command: sleep 9999, nodes: n-7 } }");
+    assert_says(&lab.muster("drift --detailed-exitcode").exits(2), "only the nodes were compared");
+
+    lab.describe("count: 3", SERVICE);
+    lab.muster("stop").success();
+    drift(0);
+}

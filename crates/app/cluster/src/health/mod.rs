@@ -2,6 +2,7 @@
 
 pub mod certificates;
 pub mod deadlines;
+pub mod drift;
 pub mod record;
 pub mod services;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use muster_api::{Condition, PeerReport, StatusReply};
-use muster_plan::{Change, Facts, Health, Verb};
+use muster_plan::{Change, Facts, Health, ResourceChange, Verb};
 use muster_provider::MachineState;
 use muster_store::NodeRecord;
 use muster_types::{ClusterName, MachineId, NodeName, Phase};
@@ -67,9 +67,16 @@ pub struct DriftReport {
     pub findings: Vec<Finding>,
     /// Resources other than nodes that need attention.
     pub conditions: Vec<Condition>,
+    /// What `muster up` would change besides nodes: the `changes` of its plan.
+    pub changes: Vec<ResourceChange>,
 }
 
 impl DriftReport {
+    /// Whether the cluster differs from its file, or a resource does not work.
+    pub fn has_drift(&self) -> bool {
+        !self.findings.is_empty() || !self.changes.is_empty() || self.conditions.iter().any(Condition::is_outage)
+    }
+
     /// Number of findings for each level.
     pub fn counts(&self) -> BTreeMap<Level, usize> {
         let levels = [Level::Machines, Level::Configuration, Level::Membership, Level::Health];
@@ -79,10 +86,14 @@ impl DriftReport {
 }
 
 impl Engine {
-    /// Compares the current with the desired state on all levels. Changes nothing and needs no lease.
+    /// Compares only the nodes with the desired state, on all levels. Changes nothing and needs no lease.
     pub async fn drift(&self, desired_state: &dyn DesiredState) -> Result<DriftReport, EngineError> {
-        let prepared = self.prepare_with_health(desired_state).await?;
-        let mut findings = machines(&prepared);
+        Ok(self.drift_of(&self.prepare_with_health(desired_state).await?))
+    }
+
+    /// The differences that a plan has found.
+    pub fn drift_of(&self, prepared: &Prepared) -> DriftReport {
+        let mut findings = machines(prepared);
         let said = peer_reports(&prepared.replies, prepared.desired.iter().map(|node| &node.name));
         for node in &prepared.desired {
             let record = prepared.observation.records.get(&node.name);
@@ -97,16 +108,22 @@ impl Engine {
             let remedy = "`muster up` runs its reloads again, and waits for its health";
             findings.extend(facts.failing.iter().map(|what| finding(node, Level::Health, what, remedy)));
         }
-        findings.extend(unfinished(&prepared, &findings));
+        findings.extend(unfinished(prepared, &findings));
         findings.sort();
-        Ok(DriftReport {
+
+        // A node that was stopped on request has not drifted, and neither has what its start would bring back.
+        let records = &prepared.observation.records;
+        let is_stopped = |node: &NodeName| records.get(node).is_some_and(|record| record.phase == Phase::Stopped);
+        let changes = prepared.plan.changes().iter().filter(|change| !change.node.as_ref().is_some_and(is_stopped));
+        DriftReport {
             version: DRIFT_VERSION,
-            cluster: desired_state.cluster().clone(),
+            cluster: prepared.plan.cluster().clone(),
             provider: prepared.observation.provider_names(&self.config.providers),
             nodes: prepared.desired.len(),
             findings,
             conditions: Vec::new(),
-        })
+            changes: changes.cloned().collect(),
+        }
     }
 }
 
@@ -128,9 +145,8 @@ fn machines(prepared: &Prepared) -> Vec<Finding> {
                 "`muster up` tries to start it; `muster node replace` replaces its machine"
             }
             Verb::Start => "`muster up` starts it",
-            Verb::Remove if action.extra || !records.contains_key(&action.node) => {
-                "`muster up` removes it after confirmation"
-            }
+            Verb::Remove if action.protected => "`muster up` removes it only if `--allow-destroy` names it",
+            Verb::Remove => "`muster up` removes it after confirmation",
             Verb::Replace if is_of_machine(prepared, &action.node) => "`muster up` replaces it after confirmation",
             _ => continue,
         };
