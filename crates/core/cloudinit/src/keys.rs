@@ -3,6 +3,7 @@
 use muster_doc::{Key, Tree};
 
 use crate::fields::Fields;
+use crate::read::NESTED_KEYS;
 
 const DONE: &[&str] = &[
     "apt_update",
@@ -111,6 +112,13 @@ const NOT_DONE: &[&str] = &[
     "yum_repos",
     "zypper",
 ];
+
+/// The supported keys of cloud-init, as paths such as `users.shell`. Muster's own keys below them are in the schema of
+/// the cluster file.
+pub fn supported_keys() -> Vec<String> {
+    let nested = NESTED_KEYS.iter().flat_map(|(parent, keys)| keys.iter().map(move |key| format!("{parent}.{key}")));
+    DONE.iter().map(|key| (*key).to_owned()).chain(nested).collect()
+}
 
 pub(crate) fn check(fields: &mut Fields, entries: &[(Key, Tree)]) {
     fields.unknown_keys(entries, "a cloud-config", DONE, NOT_DONE);

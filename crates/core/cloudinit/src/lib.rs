@@ -17,6 +17,7 @@ mod userdata;
 pub use diff::{Change, Commands, align, diff};
 pub use document::{CloudConfig, STEPS_MAX, parse_document, read_document};
 pub use grants::{Grant, GrantKind, grants, revoked};
+pub use keys::supported_keys;
 pub use merge_applied::with_past;
 pub use message::expand_message;
 pub use step::{

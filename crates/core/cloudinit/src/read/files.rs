@@ -14,7 +14,7 @@ use crate::step::{FileStep, Followed, Owner, StepKind};
 /// Size limit of a decoded file.
 const CONTENT_BYTES_MAX: u64 = 8 << 20;
 
-const KEYS: &[&str] = &["path", "content", "encoding", "owner", "permissions", "append", "defer", "source"];
+pub(super) const KEYS: &[&str] = &["path", "content", "encoding", "owner", "permissions", "append", "defer", "source"];
 
 pub(crate) const BASE64: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,

@@ -17,6 +17,16 @@ use crate::draft::Draft;
 use crate::fields::Fields;
 use crate::step::Section;
 
+/// The mappings of cloud-init below the top level, each with its supported keys.
+pub(crate) const NESTED_KEYS: [(&str, &[&str]); 6] = [
+    ("chpasswd", passwords::KEYS),
+    ("chpasswd.users", passwords::USER_KEYS),
+    ("packages", packages::MANAGERS),
+    ("power_state", system::POWER_STATE_KEYS),
+    ("users", users::KEYS),
+    ("write_files", files::KEYS),
+];
+
 /// The order is that of cloud-init's modules: deferred files come after the packages and before the commands of
 /// `runcmd`, which cloud-init writes to a script early and runs at the end. Reload steps are our own extension; they come
 /// late so that everything they refer to exists.

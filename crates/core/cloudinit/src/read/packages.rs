@@ -6,6 +6,8 @@ use crate::draft::Draft;
 use crate::fields::{Fields, present};
 use crate::step::{Package, Packages, StepKind};
 
+pub(super) const MANAGERS: &[&str] = &["apt"];
+
 /// Installing a missing package updates the package lists anyway, so `package_update` is a step of its own only if no other
 /// step would do it.
 pub(crate) fn read(fields: &mut Fields, tree: &Tree) -> Vec<Draft> {
@@ -42,7 +44,7 @@ fn add(fields: &mut Fields, item: &Tree, packages: &mut Vec<Package>) {
             _ => fields.wrong(item, "an item of `packages`", "a name, or a name and a version"),
         },
         Node::Map(managers) => {
-            fields.unknown_keys(managers, "an item of `packages`", &["apt"], &["snap"]);
+            fields.unknown_keys(managers, "an item of `packages`", MANAGERS, &["snap"]);
             for (_, list) in managers.iter().filter(|(key, _)| key.text == "apt") {
                 for item in fields.list(list, "`apt`").unwrap_or_default() {
                     if item.as_map().is_some() {

@@ -8,13 +8,16 @@ use crate::draft::Draft;
 use crate::fields::{Fields, present};
 use crate::step::{Lock, Password, Secret, StepKind};
 
+pub(super) const KEYS: &[&str] = &["expire", "list", "users"];
+pub(super) const USER_KEYS: &[&str] = &["name", "password", "type"];
+
 /// `default` is the user whose password is set by the top-level `password`.
 pub(crate) fn read(fields: &mut Fields, tree: &Tree, default: Option<&str>) -> Vec<Draft> {
     let mut found: Vec<(String, Secret)> = Vec::new();
     let mut expire = true;
     if let Some(place) = present(tree, "chpasswd") {
         let Some(entries) = fields.mapping(place, "`chpasswd`") else { return Vec::new() };
-        fields.unknown_keys(entries, "`chpasswd`", &["expire", "list", "users"], &[]);
+        fields.unknown_keys(entries, "`chpasswd`", KEYS, &[]);
         expire = fields.flag(place, "expire", true);
         if let Some(list) = present(place, "list") {
             lines(fields, list, &mut found);
@@ -62,7 +65,7 @@ fn lines(fields: &mut Fields, list: &Tree, found: &mut Vec<(String, Secret)>) {
 
 fn entry(fields: &mut Fields, item: &Tree) -> Option<(String, Secret)> {
     let entries = fields.mapping(item, "a user of `chpasswd`")?;
-    fields.unknown_keys(entries, "a user of `chpasswd`", &["name", "password", "type"], &[]);
+    fields.unknown_keys(entries, "a user of `chpasswd`", USER_KEYS, &[]);
     let Some(name) = fields.optional_text(item, "name").filter(|name| is_account_name(name)) else {
         fields.missing(item, "a user of `chpasswd`", "name");
         return None;

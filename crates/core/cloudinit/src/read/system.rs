@@ -8,6 +8,8 @@ use crate::fields::is_field;
 use crate::fields::{Fields, plain_truth, present};
 use crate::step::{EtcHosts, Hostname, Mount, PowerMode, PowerState, StepKind};
 
+pub(super) const POWER_STATE_KEYS: &[&str] = &["mode", "delay", "message", "timeout", "condition"];
+
 const MOUNT_FIELDS: usize = 6;
 /// Same as cloud-init's, without the dependency on a systemd unit of cloud-init.
 const MOUNT_DEFAULTS: [&str; MOUNT_FIELDS] = ["", "", "auto", Mount::DEFAULT_OPTIONS, "0", "2"];
@@ -172,8 +174,7 @@ pub(crate) fn final_message(fields: &mut Fields, tree: &Tree) -> Option<Draft> {
 pub(crate) fn power_state(fields: &mut Fields, tree: &Tree) -> Option<Draft> {
     let place = present(tree, "power_state")?;
     let entries = fields.mapping(place, "`power_state`")?;
-    let known = ["mode", "delay", "message", "timeout", "condition"];
-    fields.unknown_keys(entries, "`power_state`", &known, &[]);
+    fields.unknown_keys(entries, "`power_state`", POWER_STATE_KEYS, &[]);
     let Some(mode) = present(place, "mode") else {
         fields.missing(place, "`power_state`", "mode");
         return None;

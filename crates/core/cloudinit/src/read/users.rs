@@ -10,7 +10,7 @@ use crate::step::{Lock, Password, Secret, User};
 
 const NAME_BYTES_MAX: usize = 32;
 
-const KEYS: &[&str] = &[
+pub(super) const KEYS: &[&str] = &[
     "name",
     "create_groups",
     "default_shell",
