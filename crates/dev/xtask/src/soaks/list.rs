@@ -86,7 +86,8 @@ pub const SOAKS: &[Soak] = &[
     Soak {
         name: "recipe-edits",
         what: "Runs the scenarios `edit`, `remove` and `upgrade` of `muster recipe test` on `memcached` and \
-               `registry`, and the fixed sequences of edits of all known failures.",
+               `registry`, the sequences of edits of all known failures, and sequences that set, change and remove \
+               every setting.",
         sources: &[
             PROGRAM,
             SANDBOX,

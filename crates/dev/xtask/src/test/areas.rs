@@ -69,6 +69,8 @@ const RULES: &[Rule] = &[
     root(Metal, "muster-netboot::netboot", &["served::"]),
     root(Hosts, "muster::ssh_hosts", ALL),
     root(Hosts, "muster::vpn", ALL),
+    user(Basic, "muster::edits", ALL),
+    root(Hosts, "muster::edits", &["random::", "recipes::", "sequences::"]),
     root(
         Nodes,
         "muster::services",

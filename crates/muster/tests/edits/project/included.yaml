@@ -1,0 +1,3 @@
+groups:
+  a:
+    files: { /etc/app/included: from another file }

@@ -1,0 +1,59 @@
+//! Runs the scenarios `edit`, `remove` and `upgrade` of built-in recipes, and compares them with the known failures.
+
+use std::collections::BTreeSet;
+use std::process::Command;
+use std::time::Duration;
+
+use muster_testkit::{Running, Sandbox, require_nodes};
+
+use crate::known::{self, KNOWN};
+use crate::laws::{Violation, items};
+
+#[test]
+#[ignore = "soak recipe-edits"]
+fn memcached() {
+    assert_fails_only_as_known("memcached", "ad2c402");
+}
+
+#[test]
+#[ignore = "soak recipe-edits"]
+fn registry() {
+    assert_fails_only_as_known("registry", "9ac127e");
+}
+
+/// `release` is the commit from whose version of the recipe the upgrade starts.
+fn assert_fails_only_as_known(recipe: &str, release: &str) {
+    require_nodes();
+    let sandbox = Sandbox::new(crate::program()).with_images();
+    let mut export = Command::new("bash");
+    export.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
+    export.args(["-o", "pipefail", "-c", r#"git archive "$0" "recipes/$1" | tar -xC "$2""#, release, recipe]);
+    export.arg(sandbox.root());
+    Running::start(export).wait().success();
+
+    let line = format!("recipe test {recipe} --only edit,remove,upgrade --from ../recipes/{recipe} --json");
+    let output = sandbox.start(&line.split(' ').collect::<Vec<_>>()).wait_within(Duration::from_mins(20));
+    let report = output.json();
+    assert_eq!(items(&report["scenarios"]).count(), 4, "{output}");
+
+    let mut violations = Vec::new();
+    for scenario in items(&report["scenarios"]) {
+        assert_eq!(scenario["failure"].is_null(), items(&scenario["findings"]).next().is_none(), "{output}");
+        for finding in items(&scenario["findings"]) {
+            let words = [&scenario["scenario"], &finding["code"], &finding["subject"]].map(|word| word.as_str());
+            violations.push(Violation {
+                summary: format!("{recipe}: {}", words.into_iter().flatten().collect::<Vec<_>>().join(" ")),
+                details: finding.to_string(),
+                steps: 0,
+                circumstances: BTreeSet::new(),
+            });
+        }
+    }
+    muster_testkit::figure("violations", violations.len());
+
+    let new: Vec<&Violation> = violations.iter().filter(|violation| known::entry_for(violation).is_none()).collect();
+    assert!(new.is_empty(), "these violations are not in known-failures.toml: {new:#?}");
+    for entry in KNOWN.iter().filter(|entry| entry.recipe.as_deref() == Some(recipe)) {
+        assert!(entry.is_among(&violations), "`{}` no longer fails; remove it from known-failures.toml", entry.name);
+    }
+}

@@ -1,0 +1,287 @@
+//! Runs the steps of a sequence on a real cluster, and collects the violations of laws.
+
+mod apply;
+mod remove;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::{Duration, Instant};
+
+use muster_testkit::{Output, PATIENCE, wait_for};
+
+use crate::lab::Lab;
+use crate::laws::{Law, Violation};
+use crate::model::{self, Settings};
+use crate::sequence::{Action, Sequence, Step};
+use crate::snapshot::{CLUSTER, DATA_FILE, Difference, Snapshot};
+
+/// The node that is changed by hand and rebooted.
+const FIRST: &str = "a-1";
+/// The node that is switched off.
+const SECOND: &str = "a-2";
+/// How long effects may lag behind their command, as the names of services and the tags of members do.
+const SETTLING_TIME: Duration = Duration::from_secs(15);
+
+struct Trial<'a> {
+    sequence: &'a Sequence,
+    lab: Lab,
+    violations: &'a mut Vec<Violation>,
+    /// The number of steps that have begun.
+    steps: usize,
+    /// The current file.
+    settings: Settings,
+    /// The file before the last edit.
+    former: Settings,
+    /// Every file that `up` was given.
+    history: Vec<Settings>,
+    /// Whether the last `up` has succeeded in full, and the state knows it.
+    is_converged: bool,
+    /// Snapshots of fresh clusters, keyed by their files.
+    fresh: BTreeMap<Settings, Snapshot>,
+    /// The folder with protected data, keyed by node.
+    data: BTreeMap<String, &'static str>,
+    /// Access that an earlier file gave, and the current one does not.
+    ended_access: BTreeSet<Difference>,
+}
+
+pub(crate) fn run(sequence: &Sequence) -> Vec<Violation> {
+    let lab = Lab::new(sequence);
+    let mut violations = Vec::new();
+    let trial = Trial {
+        sequence,
+        lab,
+        violations: &mut violations,
+        steps: 0,
+        settings: Settings::default(),
+        former: Settings::default(),
+        history: Vec::new(),
+        is_converged: false,
+        fresh: BTreeMap::new(),
+        data: BTreeMap::new(),
+        ended_access: BTreeSet::new(),
+    };
+
+    // A command that hangs is a finding like any other: it is shrunk, and the search goes on.
+    if let Err(panic) = catch_unwind(AssertUnwindSafe(|| trial.run())) {
+        violations.push(Violation {
+            summary: Law::Aborted.to_string(),
+            details: panic.downcast_ref::<String>().cloned().unwrap_or_default(),
+            steps: sequence.steps.len(),
+            circumstances: BTreeSet::new(),
+        });
+    }
+    violations
+}
+
+impl Trial<'_> {
+    fn run(mut self) {
+        let first = self.lab.snapshot();
+        for step in &self.sequence.steps {
+            self.steps += 1;
+            if step.action == Action::Expire {
+                return self.remove(&first, Self::expire);
+            }
+            self.take(step);
+            self.check_data();
+        }
+        self.steps += 1;
+        self.remove(&first, Self::down);
+    }
+
+    fn take(&mut self, step: &Step) {
+        match &step.action {
+            Action::Up(fault) => self.apply(self.settings.edited(&step.edits), *fault),
+            Action::Back => self.apply(self.former.clone(), None),
+            Action::Hand(script) => self.change_by_hand(script),
+            Action::Reboot => self.expect_no_change(|lab| lab.muster(&format!("node reboot {FIRST} --yes"))),
+            Action::Backup => self.lab.backup(),
+            Action::Restore => {
+                self.expect_no_change(Lab::restore);
+                self.is_converged = false;
+            }
+            Action::Expire => unreachable!("it ends the sequence"),
+        }
+    }
+
+    fn change_by_hand(&mut self, script: &str) {
+        let (part, name) = script.split_once('.').expect("a script is named PART.NAME");
+        // An earlier refusal, or shrinking, may have taken the part away.
+        if self.settings.value(part) == 0 || !self.is_converged {
+            return;
+        }
+        let before = self.lab.snapshot();
+        self.lab.machine(FIRST).unwrap().run(&model::part_of(part).by_hand[name]).success();
+
+        let has_changed = !self.lab.snapshot().differences_from(&before).is_empty();
+        let drift = self.lab.muster("drift --detailed-exitcode");
+        if has_changed && drift.code != 2 {
+            self.report(Law::Effect, format!("no drift after {script}"), last_lines(&drift));
+        }
+    }
+
+    /// Runs a command that has no plan. A node that is not converged may fail it, or go on with its configuration.
+    fn expect_no_change(&mut self, command: impl FnOnce(&mut Lab) -> Output) {
+        let before = self.lab.snapshot();
+        let output = command(&mut self.lab);
+        if self.is_converged {
+            if output.code != 0 {
+                self.report(Law::Refusal, "the command fails", last_lines(&output));
+            }
+            // Starting a service or mounting a file system again ends a change by hand, and loses nothing.
+            let fresh = self.fresh_snapshot();
+            self.expect_none(Law::Plan, |lab| {
+                let after = lab.snapshot();
+                let wrong: BTreeSet<String> = after.differences_from(&fresh).into_iter().map(|it| it.fact).collect();
+                let mut changes = after.differences_from(&before);
+                changes.retain(|change| wrong.contains(&change.fact) || !is_transient(change));
+                changes
+            });
+        }
+        self.check_access(Duration::ZERO, None);
+    }
+
+    /// Waits for the end of access that has left the file, on all nodes but the one that cannot know.
+    fn check_access(&mut self, limit: Duration, unreachable: Option<&str>) {
+        let start = Instant::now();
+        let remaining = wait_for("the end of access", PATIENCE, || {
+            let snapshot = self.lab.snapshot();
+            let mut remaining = self.ended_access.clone();
+            remaining.retain(|access| Some(&*access.place) != unreachable && snapshot.has(&access.place, &access.fact));
+            pause_unless(remaining.is_empty() || start.elapsed() >= limit).then_some(remaining)
+        });
+        self.report_all(Law::Access, remaining);
+    }
+
+    /// Checks the protected data, and writes it where the current file declares some.
+    fn check_data(&mut self) {
+        let machines = self.lab.machines();
+        for (node, folder) in self.data.clone() {
+            let machine = machines.iter().find(|machine| machine.node == node);
+            if !machine.is_some_and(|machine| machine.path(folder).join(DATA_FILE).exists()) {
+                self.data.remove(&node);
+                self.report(Law::Data, format!("lost {folder}"), node);
+            }
+        }
+
+        if self.settings.parts().any(|part| part.lifts_protection) {
+            self.data.clear();
+        } else if self.is_converged
+            && let Some(folder) = self.settings.parts().find_map(|part| part.data.as_deref())
+        {
+            for machine in machines.iter().filter(|machine| machine.path(folder).exists()) {
+                fs_err::write(machine.path(folder).join(DATA_FILE), "rows").unwrap();
+                self.data.insert(machine.node.clone(), folder);
+            }
+        }
+    }
+
+    /// The snapshot of another cluster that has had only the current file.
+    fn fresh_snapshot(&mut self) -> Snapshot {
+        if !self.fresh.contains_key(&self.settings) {
+            let mut lab = Lab::new(self.sequence);
+            lab.write_file(&self.settings, None);
+            lab.up("").success();
+            let snapshot = settled_snapshot(&lab, &self.settings);
+            self.fresh.insert(self.settings.clone(), snapshot);
+            lab.discard();
+        }
+        self.fresh[&self.settings].clone()
+    }
+
+    /// Reports the differences that last. Known and reported ones are not waited for, which would only cost time.
+    fn expect_none(&mut self, law: Law, find: impl Fn(&Lab) -> Vec<Difference>) {
+        let start = Instant::now();
+        let differences = wait_for("effects that lag", PATIENCE, || {
+            let differences = find(&self.lab);
+            let lagging = differences.iter().filter(|difference| may_lag(difference));
+            let mut violations = lagging.filter_map(|it| self.new_violation(law, it, it.details()));
+            let are_known = violations.all(|violation| crate::known::entry_for(&violation).is_some());
+            pause_unless(are_known || start.elapsed() > SETTLING_TIME).then_some(differences)
+        });
+        self.report_all(law, differences);
+    }
+
+    fn report_all(&mut self, law: Law, differences: impl IntoIterator<Item = Difference>) {
+        for difference in differences {
+            self.report(law, &difference, difference.details());
+        }
+    }
+
+    fn report(&mut self, law: Law, what: impl Display, details: String) {
+        let violation = self.new_violation(law, what, details);
+        self.violations.extend(violation);
+    }
+
+    /// Returns `None` for a violation that was reported already, in the circumstances in which it first appeared.
+    fn new_violation(&self, law: Law, what: impl Display, details: String) -> Option<Violation> {
+        let summary = format!("{law}: {what}");
+        let is_new = !self.violations.iter().any(|other| other.summary == summary && other.details == details);
+        is_new.then(|| Violation { summary, details, steps: self.steps, circumstances: self.circumstances() })
+    }
+
+    /// The words that `when` of a known failure can ask for.
+    fn circumstances(&self) -> BTreeSet<String> {
+        let mut words = BTreeSet::from([self.sequence.machines.to_string()]);
+        words.extend(self.sequence.controller.then(|| "controller".to_owned()));
+
+        let (earlier, rest) = self.sequence.steps.split_at(self.steps - 1);
+        words.extend(earlier.iter().map(|step| format!("after:{}", step.action)));
+        words.extend(rest.first().map(|step| format!("during:{}", step.action)));
+
+        words.extend(self.history.iter().flat_map(|file| file.0.keys()).map(|setting| format!("had:{setting}")));
+        for pair in self.history.windows(2) {
+            for setting in pair.iter().flat_map(|file| file.0.keys()) {
+                match (pair[0].value(setting), pair[1].value(setting)) {
+                    (0, _) => words.insert(format!("added:{setting}")),
+                    (_, 0) => words.insert(format!("removed:{setting}")),
+                    (old, new) => old != new && words.insert(format!("changed:{setting}")),
+                };
+            }
+        }
+        words
+    }
+}
+
+/// Takes a snapshot when the first node has what the file must show, or when the time for that is over.
+fn settled_snapshot(lab: &Lab, settings: &Settings) -> Snapshot {
+    let start = Instant::now();
+    wait_for("the effects of the file", PATIENCE, || {
+        let snapshot = lab.snapshot_with_probes();
+        // Files are written by `up` itself.
+        let is_settled = missing_effects(&snapshot, settings).all(|fact| fact.starts_with("file "));
+        pause_unless(is_settled || start.elapsed() > SETTLING_TIME).then_some(snapshot)
+    })
+}
+
+fn missing_effects(snapshot: &Snapshot, settings: &Settings) -> impl Iterator<Item = &'static String> {
+    let shown = settings.parts().flat_map(|part| &part.shows);
+    shown.filter(|fact| !snapshot.has(FIRST, fact) && !snapshot.has(CLUSTER, fact))
+}
+
+/// Whether the fact is one of the running system, which a reboot builds anew.
+fn is_transient(difference: &Difference) -> bool {
+    ["mount ", "process ", "port ", "unit ", "hostname"].iter().any(|kind| difference.fact.starts_with(kind))
+}
+
+/// Whether the fact may change after the command that causes it has ended.
+fn may_lag(difference: &Difference) -> bool {
+    let by_services = [".service", "/etc/haproxy"].iter().any(|word| difference.fact.contains(word));
+    by_services || difference.place == CLUSTER || is_transient(difference)
+}
+
+/// Returns its argument. Snapshots are too expensive for the short pauses of `wait_for`.
+fn pause_unless(is_done: bool) -> bool {
+    if !is_done {
+        std::thread::sleep(Duration::from_secs(1));
+    }
+    is_done
+}
+
+/// The exit code of a command, and the end of its output.
+fn last_lines(output: &Output) -> String {
+    let mut lines: Vec<&str> = output.stderr.lines().rev().take(4).chain(output.stdout.lines().last()).collect();
+    lines.extend(output.stdout.lines().find(|line| line.contains(r#""phase":"failed""#)));
+    lines.reverse();
+    format!("exit code {}: {:.900}", output.code, lines.join(" | "))
+}
