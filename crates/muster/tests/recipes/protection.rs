@@ -63,6 +63,32 @@ fn no_command_deletes_the_data_of_a_removed_recipe_unless_its_node_is_named() {
     sandbox.muster(&["node", "replace", "db-1", "--yes"]).success();
 }
 
+fn lose_state_and_adopt(sandbox: &Sandbox) {
+    for entry in fs_err::read_dir(sandbox.state()).unwrap().map(Result::unwrap) {
+        if entry.file_name().to_string_lossy().starts_with("muster.db") {
+            fs_err::remove_file(entry.path()).unwrap();
+        }
+    }
+    sandbox.muster(&["state", "adopt", "--file", "cluster.yaml", "--yes"]).success();
+}
+
+#[test]
+fn an_adopted_machine_is_protected_before_its_first_up() {
+    let sandbox = cluster_with_rows(STORE);
+    lose_state_and_adopt(&sandbox);
+    apply(&sandbox, "count: 1");
+    assert!(has_rows(&sandbox));
+}
+
+#[test]
+fn a_rollback_does_not_take_an_adopted_machine_for_a_new_one() {
+    let sandbox = cluster_with_rows("keep: false\n");
+    describe(&sandbox, "on_failure: rollback, cloud_init: { runcmd: ['false'] }");
+    lose_state_and_adopt(&sandbox);
+    sandbox.muster(&["up", "--yes"]).exits(1);
+    assert!(has_rows(&sandbox));
+}
+
 #[test]
 fn keep_false_ends_the_protection_in_a_plan_of_its_own() {
     let sandbox = cluster_with_rows(STORE);

@@ -94,5 +94,6 @@ fn protection(old: &Compiled, new: &Compiled) -> Vec<String> {
         compiled.desired(&BTreeMap::new(), &one_each).into_iter().map(|node| (node.group, node.keep)).collect()
     });
     let changed = new.into_iter().filter(|(group, keep)| old.get(group).is_some_and(|before| before != keep));
-    changed.map(|(group, keep)| format!("group {group} {} `keep: true`", if keep { "gets" } else { "loses" })).collect()
+    let effect = |keep| if keep { "gets `keep: true`" } else { "loses `keep: true` for new machines" };
+    changed.map(|(group, keep)| format!("group {group} {}", effect(keep))).collect()
 }

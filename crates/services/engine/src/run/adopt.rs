@@ -99,12 +99,19 @@ impl Engine {
             let Some(record) = observation.records.get(&node.name) else { continue };
             let reply = prepared.replies.get(&node.name).and_then(|reply| reply.as_ref().ok());
             let applied = reply.and_then(|reply| reply.config.as_ref()).map(|config| &config.hash);
-            let Ok(rendered) = desired_state.render(&node.name, &prepared.known.members) else { continue };
-            if record.document.is_some() || applied != Some(&rendered.hash) {
+            let rendered = desired_state.render(&node.name, &prepared.known.members).ok();
+            let matching = rendered.filter(|rendered| record.document.is_none() && applied == Some(&rendered.hash));
+            // The next file may lack the recipe whose data is on the machine.
+            let keep = record.keep || node.keep;
+            if matching.is_none() && keep == record.keep {
                 continue;
             }
-            let document = Some(Redacted::new(rendered.document));
-            let record = NodeRecord { document, document_hash: Some(rendered.hash), ..record.clone() };
+
+            let mut record = NodeRecord { keep, ..record.clone() };
+            if let Some(rendered) = matching {
+                record.document = Some(Redacted::new(rendered.document));
+                record.document_hash = Some(rendered.hash);
+            }
             let written = self.config.store.put_node(&record, hold.check()?).await;
             written.map_err(EngineError::store("record a node"))?;
         }

@@ -57,12 +57,13 @@ impl Added {
     }
 }
 
-/// Whether the node was never ready; an earlier run may have started to create it.
+/// Whether the node was never ready; an earlier run may have started to create it. Of the configuration of an
+/// adopted node, only the hash may be known.
 fn is_new(prepared: &Prepared, action: &Action) -> bool {
     let record = prepared.observation.records.get(&action.node);
     match action.verb {
-        Verb::Create => record.is_none_or(|record| record.document.is_none()),
-        Verb::Configure | Verb::Start | Verb::Replace => record.is_some_and(|record| record.document.is_none()),
+        Verb::Create => record.is_none_or(|record| record.document_hash.is_none()),
+        Verb::Configure | Verb::Start | Verb::Replace => record.is_some_and(|record| record.document_hash.is_none()),
         Verb::Keep | Verb::Remove => false,
     }
 }
