@@ -19,10 +19,11 @@ test:
 ";
 
 const EDITS: &str = r"
-  work_start: { on: shop-1, command: touch /run/job }
-  work_verify: { on: shop-1, command: rm /run/job }
+  work_start: { on: shop-1, command: mkdir /run/job }
+  work_verify: { on: shop-1, command: rmdir /run/job }
   edits:
     - vars: { mode: fast }
+      interrupts: true
       verify: { on: shop-1, command: grep -x fast /etc/shop }
       undone: { on: shop-1, command: grep -x plain /etc/shop }
     - { vars: { mode: lossy }, refused: it would lose rows }
@@ -45,6 +46,7 @@ test:
   work_verify: { on: shop-1, command: rm /run/job, timeout: 1s }
   edits:
     - { vars: { mode: "7002" }, interrupts: true, verify: { on: shop-1, command: grep 7009 /etc/shop, timeout: 1s } }
+    - { name: same, vars: { mode: "7001" } }
     - { name: accepted, vars: { mode: "7003" }, refused: it would lose rows }
 "#;
 
@@ -90,6 +92,7 @@ fn each_scenario_names_what_is_wrong_on_the_nodes() {
     let expected = [
         "set mode: verify_failed",
         "unset mode: port_left: tcp/7002",
+        "set same: not_applied",
         "set accepted: not_refused",
         "remove: port_left: tcp/7001",
         "remove: file_left: /etc/shop",
@@ -107,6 +110,13 @@ fn an_upgrade_that_costs_the_machine_and_its_data_fails() {
 
     let report = sandbox.muster(&["recipe", "test", "shop", "--only=upgrade", "--from=old", "--json"]).exits(1).json();
     assert_eq!(findings(&report), ["upgrade: verify_failed", "upgrade: machine_replaced"], "{report}");
+}
+
+#[test]
+fn an_expected_refusal_needs_a_text() {
+    let sandbox = sandbox_with(&format!("{SOUND}{}", EDITS.replace("it would lose rows", "''")), SOUND);
+    let refused = sandbox.muster(&["recipe", "test", "shop", "--only=edit"]).exits(65);
+    assert!(refused.stderr.contains("any failure"), "{refused}");
 }
 
 #[test]

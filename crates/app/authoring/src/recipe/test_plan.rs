@@ -137,6 +137,11 @@ fn edit(tree: &Tree, recipe: &Recipe, out: &mut Findings) -> Option<Edit> {
     };
     map.finish(out);
 
+    if [&edit.refused, &edit.refused_back].into_iter().flatten().any(|text| text.trim().is_empty()) {
+        let message = format!("the edit `{}` would accept any failure as its refusal", edit.name);
+        out.push(Diagnostic::error(codes::RECIPE_BAD, message, "give a part of the expected message"));
+    }
+
     let is_unreachable = match (&edit.refused, &edit.refused_back) {
         (Some(_), back) => back.is_some() || !edit.verify.is_empty() || !edit.undone.is_empty(),
         (None, back) => back.is_some() && !edit.undone.is_empty(),

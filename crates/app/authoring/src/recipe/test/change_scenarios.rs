@@ -67,6 +67,12 @@ impl<'a> Changes<'a> {
                 continue;
             }
             let original = self.trial.snapshot().await?;
+            self.trial.write_file(&edited)?;
+            if self.trial.expect_empty_plan().await.is_ok() {
+                self.record([Finding::new(Code::NotApplied, "the plan for these values is empty; choose others")]);
+                self.trial.write_file(&cluster)?;
+                continue;
+            }
             self.apply_edit(edit, &edited, &edit.verify).await?;
             let changed = self.compare(&original, |now| now.replaced_machines(&original)).await?;
 
@@ -117,7 +123,10 @@ impl<'a> Changes<'a> {
             trial.eventually(&trial.plan.write).await?;
         }
         self.expect_working_cluster().await?;
-        self.compare(&removed, |now| [lost_data(now, &removed), now.other_units_and_ports(&original)].concat()).await?;
+        let judge = |now: &Snapshot| {
+            [lost_data(now, &removed), now.other_units_and_ports(&original), now.other_permissions(&original)].concat()
+        };
+        self.compare(&removed, judge).await?;
         Ok(())
     }
 
@@ -134,8 +143,14 @@ impl<'a> Changes<'a> {
         self.begin("upgrade".to_owned());
         self.start_work().await?;
         recipe_folder::use_current(trial.folder).map_err(|error| error.to_string())?;
+        if trial.expect_empty_plan().await.is_ok() {
+            trial.context.reporter.notice("both versions configure the nodes alike, so the upgrade changes nothing");
+        }
         self.up_with_work(trial.plan.upgrade_interrupts).await?;
-        let judge = |now: &Snapshot| [now.replaced_machines(&earlier), now.other_units_and_ports(&expected)].concat();
+        let judge = |now: &Snapshot| {
+            [now.replaced_machines(&earlier), now.other_units_and_ports(&expected), now.other_permissions(&expected)]
+                .concat()
+        };
         self.compare(&earlier, judge).await?;
         Ok(())
     }
@@ -200,7 +215,12 @@ impl<'a> Changes<'a> {
         let (applied, load) = self.trial.under_load(self.up(&[])).await;
         applied?;
         self.expect_working_cluster().await?;
-        if !may_interrupt {
+        if may_interrupt {
+            // These commands may fail now, but they also end the work, so that it can be started again.
+            for probe in &self.trial.plan.work_verify {
+                self.trial.probe(probe).await.ok();
+            }
+        } else {
             self.expect_undisturbed_work(load).await;
         }
         Ok(())

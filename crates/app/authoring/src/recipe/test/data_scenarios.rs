@@ -89,7 +89,8 @@ impl Trial<'_> {
     pub(super) async fn refused(&self, args: &[&str], expected: &str) -> Step {
         match self.muster(args).await {
             Ok(()) => Err(format!("`muster {}` was not refused", args.join(" "))),
-            Err(output) if output.contains(expected) => Ok(()),
+            // The first line repeats the command.
+            Err(output) if output.split_once('\n').is_some_and(|(_, said)| said.contains(expected)) => Ok(()),
             Err(output) => Err(format!("`{expected}` is missing in this refusal: {output}")),
         }
     }

@@ -88,6 +88,10 @@ impl NodeState {
         self.active.difference(&other.active).chain(self.enabled.difference(&other.enabled)).collect()
     }
 
+    fn permissions(&self, path: &str) -> &str {
+        self.files.get(path).and_then(|state| state.split_once(':')).map_or("missing", |(_, permissions)| permissions)
+    }
+
     fn describe_unit(&self, unit: &str) -> String {
         let activity = if self.active.contains(unit) { "active" } else { "inactive" };
         let at_boot = if self.enabled.contains(unit) { "enabled" } else { "not enabled" };
@@ -127,6 +131,20 @@ impl Snapshot {
         found
     }
 
+    /// Compares what the files of two clusters have in common: their existence, mode and owner.
+    pub(super) fn other_permissions(&self, expected: &Self) -> Vec<Finding> {
+        let mut found = Vec::new();
+        for (node, now, expected) in self.pairs(expected) {
+            let paths = expected.configured.intersection(&now.configured);
+            for path in paths.filter(|path| now.permissions(path) != expected.permissions(path)) {
+                let message =
+                    format!("it is {}, but {} on a new node", now.permissions(path), expected.permissions(path));
+                found.push(Finding::new(Code::FileChanged, message).on(node).about(path));
+            }
+        }
+        found
+    }
+
     pub(super) fn other_units_and_ports(&self, expected: &Self) -> Vec<Finding> {
         let mut found = Vec::new();
         for (node, now, expected) in self.pairs(expected) {
@@ -160,6 +178,19 @@ mod tests {
     fn snapshot(output: &str) -> Snapshot {
         let state = NodeState::parse(ClientToken::new("t".to_owned()), BTreeSet::new(), output);
         Snapshot([("n-1".parse().unwrap(), state)].into())
+    }
+
+    #[test]
+    fn files_of_two_clusters_may_differ_only_in_content() {
+        let with = |file: &str| {
+            let state = NodeState::parse(ClientToken::new("t".to_owned()), ["/etc/key".to_owned()].into(), file);
+            Snapshot([("n-1".parse().unwrap(), state)].into())
+        };
+        let expected = with("file aa:600:root:root /etc/key");
+        assert_eq!(with("file bb:600:root:root /etc/key").other_permissions(&expected), []);
+        for other in ["file aa:666:root:root /etc/key", "file aa:600:app:root /etc/key", ""] {
+            assert_eq!(with(other).other_permissions(&expected).len(), 1, "{other}");
+        }
     }
 
     #[test]

@@ -31,6 +31,6 @@ done
 for path; do
   [ -f "$path" ] || continue
   sum=$(sha256sum <"$path")
-  access=$(stat -L -c %a:%u:%g "$path")
+  access=$(stat -L -c %a:%U:%G "$path")
   printf 'file %s:%s %s\n' "${sum%% *}" "$access" "$path"
 done
