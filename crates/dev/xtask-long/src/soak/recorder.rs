@@ -97,12 +97,12 @@ fn observe(
     Ok(run)
 }
 
-/// The seeds and counts that tests get from the environment. Other values may be private, and are left out.
+/// The variables by which tests can be narrowed. Values other than numbers may be private, and are left out.
 fn settings() -> Vec<String> {
     let setting = std::env::vars_os().filter_map(|(name, value)| {
-        let name = name.to_str().filter(|name| name.starts_with("MUSTER_"))?;
-        let number: u64 = value.to_str()?.parse().ok()?;
-        Some(format!("{name}={number}"))
+        let name = name.to_str().filter(|name| name.starts_with("MUSTER_") && *name != "MUSTER_LOG")?;
+        let number: Option<u64> = value.to_str().and_then(|value| value.parse().ok());
+        Some(number.map_or_else(|| name.to_owned(), |number| format!("{name}={number}")))
     });
     setting.collect()
 }

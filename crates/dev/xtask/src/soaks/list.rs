@@ -41,6 +41,13 @@ const CONTROLLER: &[&str] = &[
     "crates/adapters/store",
     "crates/clients/sql",
 ];
+const EDITS: &[&str] = &[
+    "crates/muster/tests/edits",
+    "crates/core/failover",
+    "crates/core/gossip",
+    "crates/core/inventory",
+    "crates/adapters/wireguard",
+];
 const RECIPES: &[&str] =
     &["recipes", "crates/app/authoring", "crates/muster/tests/recipes", "crates/muster/tests/recipes.rs"];
 const TASKS: &[&str] =
@@ -73,26 +80,23 @@ pub const SOAKS: &[Soak] = &[
     Soak {
         name: "edits",
         what: "Runs random sequences of edits with new seeds for 30 minutes, on sandbox nodes and SSH hosts. The \
-               edited cluster is judged against a fresh cluster from the same file.",
-        sources: &[
-            PROGRAM,
-            SANDBOX,
-            HOSTS,
-            CONTROLLER,
-            &["crates/muster/tests/edits", "crates/core/failover", "crates/adapters/wireguard", "recipes"],
-        ],
+               edited cluster is judged against a fresh cluster from the same file. It passes if all violations are \
+               [known failures](guides/testing-edits.md#known-failures).",
+        sources: &[PROGRAM, SANDBOX, HOSTS, CONTROLLER, EDITS],
         work: Work::Tests(Tests::new("--workspace --test edits", &["random::"])),
     },
     Soak {
         name: "recipe-edits",
         what: "Runs the scenarios `edit`, `remove` and `upgrade` of `muster recipe test` on `memcached` and \
                `registry`, the sequences of edits of all known failures, and sequences that set, change and remove \
-               every setting.",
+               every setting. It passes if all violations are known failures.",
         sources: &[
             PROGRAM,
             SANDBOX,
             HOSTS,
-            &["crates/muster/tests/edits", "crates/app/authoring", "recipes/memcached", "recipes/registry"],
+            CONTROLLER,
+            EDITS,
+            &["crates/app/authoring", "recipes/memcached", "recipes/registry"],
         ],
         work: Work::Tests(Tests::new("--workspace --test edits", &["recipes::", "sequences::"]).at_once(1)),
     },

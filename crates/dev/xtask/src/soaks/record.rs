@@ -29,7 +29,7 @@ pub struct Run {
     pub commit: String,
     pub date: String,
     pub seconds: u64,
-    /// Variables of the environment that may have narrowed the run, as `NAME=VALUE`.
+    /// Variables of the environment that may have narrowed the run, as `NAME` or `NAME=NUMBER`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub settings: Vec<String>,
     /// What the part has reported, as `NAME VALUE`.
@@ -89,8 +89,9 @@ impl Record {
         self.preparation.is_none() && !self.parts.is_empty() && self.parts.keys().all(|name| self.part_has_passed(name))
     }
 
+    /// A run that a variable may have narrowed does not count.
     pub fn part_has_passed(&self, name: &str) -> bool {
-        matches!(self.parts.get(name), Some(Some(Run { outcome: Outcome::Passed, .. })))
+        matches!(self.parts.get(name), Some(Some(Run { outcome: Outcome::Passed, settings, .. })) if settings.is_empty())
     }
 
     /// The result of the whole soak, for people.
@@ -148,6 +149,10 @@ pub(super) mod tests {
         ] {
             assert_eq!(record(&[Some(Passed), second]).summary(), summary);
         }
+
+        let mut narrowed = record(&[]);
+        narrowed.parts.insert("a".to_owned(), Some(Run { settings: vec!["MUSTER_SEED=7".to_owned()], ..run(Passed) }));
+        assert_eq!(narrowed.summary(), "incomplete");
 
         let broken_build = Record { preparation: Some(run(Failed)), ..record(&[Some(Passed)]) };
         assert_eq!(broken_build.summary(), "failed");
