@@ -40,7 +40,7 @@ pub(crate) fn random(seed: u64) -> Sequence {
 
 /// Gives all settings of a feature each of their values in turn, then removes the options, and then the parts.
 pub(crate) fn systematic(feature: &Feature, machines: Machines) -> Sequence {
-    let parts: Vec<String> = feature.parts.keys().cloned().collect();
+    let (fixed, parts): (Vec<String>, _) = feature.parts.keys().cloned().partition(|part| feature.parts[part].fixed);
     let options: Vec<String> = parts.iter().flat_map(|part| model::options_of(part)).collect();
     let all = [parts.as_slice(), &options].concat();
     let set = |settings: &[String], value: usize| {
@@ -49,7 +49,7 @@ pub(crate) fn systematic(feature: &Feature, machines: Machines) -> Sequence {
     };
 
     let most = all.iter().map(|setting| model::values_of(setting).len()).max().unwrap();
-    let mut steps = vec![Step::up(Vec::new())];
+    let mut steps = vec![set(&fixed, 1)];
     steps.extend((1..=most).map(|value| set(&all, value)));
     if !options.is_empty() {
         steps.push(set(&options, 0));

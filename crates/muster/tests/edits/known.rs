@@ -51,6 +51,13 @@ pub(crate) fn entry_for(violation: &Violation) -> Option<&'static Entry> {
     KNOWN.iter().find(|entry| entry.symptoms.iter().any(|symptom| symptom.matches(violation)))
 }
 
+/// The symptoms that match none of the violations. They may have been repaired while the rest of their entry was not.
+pub(crate) fn unseen_symptoms(violations: &[&Violation]) -> Vec<String> {
+    let symptoms = KNOWN.iter().filter(|entry| entry.sequence.is_some()).flat_map(|entry| &entry.symptoms);
+    let unseen = symptoms.filter(|symptom| !violations.iter().any(|violation| symptom.matches(violation)));
+    unseen.map(|symptom| format!("{} (when {})", symptom.is, symptom.when)).collect()
+}
+
 impl Entry {
     pub(crate) fn is_among(&self, violations: &[Violation]) -> bool {
         violations.iter().filter_map(entry_for).any(|entry| entry.name == self.name)

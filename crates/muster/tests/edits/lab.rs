@@ -166,8 +166,7 @@ impl Lab {
         snapshot
     }
 
-    pub(crate) fn snapshot_with_probes(&self) -> Snapshot {
-        let mut snapshot = self.snapshot();
+    pub(crate) fn with_probes(&self, mut snapshot: Snapshot) -> Snapshot {
         for probe in &self.probes {
             let output = self.muster(&probe.command).stdout;
             let pattern = Regex::new(&probe.pattern).unwrap();

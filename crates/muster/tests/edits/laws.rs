@@ -106,7 +106,7 @@ pub(crate) fn entries_for(plan: &Value, place: &str) -> Vec<String> {
 }
 
 pub(crate) fn is_empty(plan: &Value) -> bool {
-    entries_for(plan, CLUSTER).is_empty()
+    plan["actions"].is_array() && plan["changes"].is_array() && entries_for(plan, CLUSTER).is_empty()
 }
 
 /// What hosts have after `down` that they did not have at first, and that its report does not name as a whole word.

@@ -55,13 +55,19 @@ pub(crate) struct Part {
     /// Arguments that `plan` and `up` need for it.
     pub(crate) arguments: Vec<String>,
     /// Facts that the first node must have when it is ready.
-    pub(crate) shows: Vec<String>,
+    shows: Vec<String>,
+    /// A further fact for each of its forms.
+    value_shows: Vec<String>,
+    /// A further fact for each value of an option.
+    option_shows: BTreeMap<String, Vec<String>>,
     /// Scripts that change it by hand, keyed by name.
     pub(crate) by_hand: BTreeMap<String, String>,
     /// Options whose edit `up` may refuse before its first change.
     pub(crate) may_refuse: Vec<String>,
     /// A folder that it declares as the only copy of data.
     pub(crate) data: Option<String>,
+    /// Whether it only prepares the machines, so that systematic sequences have it from their start to their end.
+    pub(crate) fixed: bool,
     /// Whether it ends the protection of data.
     pub(crate) lifts_protection: bool,
 }
@@ -90,6 +96,12 @@ pub(crate) fn values_of(setting: &str) -> &'static [Value] {
         Some((_, option)) => part.options.get(option).unwrap_or_else(|| panic!("there is no option `{setting}`")),
         None => &part.values,
     }
+}
+
+/// The text of the script `PART.NAME`.
+pub(crate) fn script_of(script: &str) -> &'static str {
+    let text = script.split_once('.').and_then(|(part, name)| part_of(part).by_hand.get(name));
+    text.unwrap_or_else(|| panic!("there is no script `{script}`"))
 }
 
 /// The settings for the options of a part.
@@ -127,6 +139,18 @@ impl Settings {
 
     pub(crate) fn parts(&self) -> impl Iterator<Item = &'static Part> {
         self.part_names().map(part_of)
+    }
+
+    /// The facts that a ready cluster with these settings must have.
+    pub(crate) fn shown_facts(&self) -> impl Iterator<Item = &'static String> {
+        let of_values = self.0.iter().filter_map(|(setting, value)| {
+            let part = part_of(setting);
+            match setting.split_once('.') {
+                Some((_, option)) => Some(&part.option_shows.get(option)?[value - 1]),
+                None => part.value_shows.get(value - 1),
+            }
+        });
+        self.parts().flat_map(|part| &part.shows).chain(of_values)
     }
 
     /// The cluster file. Parts are added in the order of their names, and a later one overrides an earlier one.

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant, SystemTime};
 use muster_testkit::figure;
 
 use crate::generate;
-use crate::known::KNOWN;
+use crate::known::{KNOWN, unseen_symptoms};
 use crate::search::{assert_all_known, number_in, run_all};
 use crate::sequence::Sequence;
 
@@ -40,6 +40,11 @@ fn new_seeds_break_no_law_in_a_new_way() {
         crate::progress(&format!("{count:4} {}", entry.name));
         found += usize::from(count > 0);
     }
+    let violations: Vec<_> = outcomes.iter().flat_map(|outcome| &outcome.violations).collect();
+    for symptom in unseen_symptoms(&violations) {
+        crate::progress(&format!("not seen: {symptom}"));
+    }
+
     figure("sequences", outcomes.len());
     figure("sequences_with_violations", outcomes.iter().filter(|outcome| !outcome.violations.is_empty()).count());
     figure("known_failures_found", found);

@@ -36,7 +36,7 @@ pub(crate) fn run_all(next: impl Fn(usize) -> Option<Sequence> + Sync) -> Vec<Ou
         let start = Instant::now();
         let outcome = Outcome { violations: trial::run(&sequence), sequence };
 
-        let mut lines = vec![format!("{:.0?} {}", start.elapsed(), outcome.sequence)];
+        let mut lines = vec![format!("{:.0?} {} (number {number})", start.elapsed(), outcome.sequence)];
         lines.extend(outcome.known().iter().map(|name| format!("  known: {name}")));
         let unknown: Vec<&Violation> = outcome.unknown().collect();
         for of_one_step in unknown.chunk_by(|one, other| one.steps == other.steps) {

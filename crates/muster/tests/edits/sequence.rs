@@ -105,7 +105,10 @@ impl Step {
             ("kill", events) => Action::Up(Some(Fault::Kill(events.parse().expect("a number follows `kill:`")))),
             ("off", "") => Action::Up(Some(Fault::Off)),
             ("back", "") => Action::Back,
-            ("hand", script) => Action::Hand(script.to_owned()),
+            ("hand", script) => {
+                model::script_of(script);
+                Action::Hand(script.to_owned())
+            }
             ("reboot", "") => Action::Reboot,
             ("backup", "") => Action::Backup,
             ("restore", "") => Action::Restore,

@@ -15,7 +15,6 @@ fn quick_known_failures_still_fail() {
 const REPAIRED: [&str; 2] = ["sandbox: up store=1; up store=0", "sandbox: up app=1; expire"];
 
 #[test]
-#[ignore = "soak recipe-edits"]
 fn repaired_failures_do_not_return() {
     assert_all_known(&run_all(|number| REPAIRED.get(number).copied().map(Sequence::parse)));
 }

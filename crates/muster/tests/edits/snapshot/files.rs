@@ -95,9 +95,6 @@ fn content(path: &Path) -> io::Result<String> {
     if text.starts_with("-----BEGIN") {
         return Ok(text.lines().take(1).collect());
     }
-    if path.extension().is_some_and(|extension| extension == "pub") && text.contains(" root@") {
-        return Ok("a generated host key".to_owned());
-    }
     let mut lines: Vec<&str> = text.lines().collect();
     lines.sort_unstable();
     Ok(lines.join("\n"))

@@ -10,6 +10,8 @@ use super::{Facts, Machine, STAMP};
 
 /// The kernel chooses the ports from here on.
 const FIRST_EPHEMERAL_PORT: u16 = 32768;
+/// The sshd of an image may start after its node is ready.
+const SSH_PORT: u16 = 22;
 
 pub(super) fn read(machine: &Machine, names: &Names, facts: &mut Facts) -> io::Result<()> {
     facts.add("hostname".to_owned(), [("value", ask(machine, &["--uts", "uname", "-n"])?)]);
@@ -62,7 +64,7 @@ pub(super) fn listening_ports(process: &Path, protocol: &str) -> io::Result<Vec<
     let rows = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
     let unconnected = rows.filter(|row| row[2].ends_with(":0000"));
     let ports = unconnected.map(|row| u16::from_str_radix(row[1].rsplit_once(':').unwrap().1, 16).unwrap());
-    Ok(ports.filter(|port| *port < FIRST_EPHEMERAL_PORT).collect())
+    Ok(ports.filter(|port| *port < FIRST_EPHEMERAL_PORT && *port != SSH_PORT).collect())
 }
 
 /// Of the system's own mounts, only `/dev/shm` is compared: its size shows the limit of memory.
@@ -71,7 +73,8 @@ fn read_mounts(machine: &Machine, facts: &mut Facts) -> io::Result<()> {
     let mut mounts: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for row in table.lines().map(|line| line.split(' ').collect::<Vec<_>>()) {
         let point = row[1];
-        let is_system = point == "/" || ["/proc", "/sys", "/dev", "/run"].iter().any(|top| point.starts_with(top));
+        let is_system = point == "/"
+            || ["/proc", "/sys", "/dev", "/run", "/var/lib/docker"].iter().any(|top| point.starts_with(top));
         if !is_system || point == "/dev/shm" {
             let options: Vec<&str> =
                 row[3].split(',').filter(|option| !option.contains("dir=") && !option.starts_with("uuid=")).collect();

@@ -88,7 +88,9 @@ impl Snapshot {
     pub(crate) fn add_probe<'a>(&mut self, command: &str, pieces: impl Iterator<Item = &'a str>) {
         let mut pieces: Vec<String> = pieces.map(|piece| piece.split_whitespace().collect()).collect();
         pieces.sort();
-        self.cluster().add(format!("probe {command}"), [("output", pieces.join(" "))]);
+        if !pieces.is_empty() {
+            self.cluster().add(format!("probe {command}"), [("output", pieces.join(" "))]);
+        }
     }
 
     pub(crate) fn has(&self, place: &str, fact: &str) -> bool {

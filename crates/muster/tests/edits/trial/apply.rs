@@ -1,18 +1,18 @@
 //! Applies a file, with or without a fault, and judges the plan and the result.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use muster_testkit::{Output, PATIENCE, wait_for};
 use serde_json::Value;
 
-use super::{FIRST, SECOND, Trial, last_lines, missing_effects, pause_unless, settled_snapshot};
+use super::{
+    CONTROLLER_PASS, FIRST, SECOND, Trial, last_lines, may_lag, missing_effects, pause_unless, settled_snapshot,
+};
 use crate::laws::{self, Law, items};
 use crate::model::{self, Settings};
 use crate::sequence::{Action, Fault, Machines};
-use crate::snapshot::{Difference, DifferenceKind, Snapshot};
-
-/// How long a controller may take to bring a returned host up to date: more than two of its passes.
-const CATCHING_UP_TIME: Duration = Duration::from_secs(40);
+use crate::snapshot::{Difference, DifferenceKind};
 
 impl Trial<'_> {
     pub(super) fn apply(&mut self, settings: Settings, fault: Option<Fault>) {
@@ -31,43 +31,52 @@ impl Trial<'_> {
             Some(Fault::Kill(events)) => self.lab.kill_up(events),
             _ => self.lab.up(""),
         };
-        let after = self.lab.snapshot();
+        let after = if output.code == 0 { settled_snapshot(&self.lab, &self.settings) } else { self.lab.snapshot() };
         if is_host_off {
             self.switch_on();
         }
 
+        let mut changes = after.changes_since(&before);
+        if fault == Some(Fault::Off) {
+            // The services of that node move without a plan.
+            changes.retain(|change| change.place != SECOND && !may_lag(change));
+        }
         if output.code != 0 && !output.stdout.contains(r#""type":"run_started""#) {
-            if fault != Some(Fault::Off) {
-                self.check_plan(&Value::Null, &before, &after);
-                self.check_refusal(&plan, &output);
-            }
+            self.check_plan(&Value::Null, changes);
+            self.check_refusal(&plan, &output, is_host_off);
             return self.take_back_refused_file(fault);
         }
-        if fault != Some(Fault::Off) {
-            self.check_plan(&plan, &before, &after);
-        }
+        self.planned.extend(items(&plan["actions"]).filter_map(|action| action["verb"].as_str()).map(str::to_owned));
+        self.check_plan(&plan, changes);
+        self.has_failed_run = output.code != 0;
 
         // A protected node keeps its machine, even if only a new one would match the file.
         let is_spared = items(&plan["actions"]).any(|action| action["spared"].is_string());
         self.is_converged = output.code == 0 && mistake.is_none() && !is_spared && !is_host_off;
         if self.is_converged && self.steps == 1 {
-            self.fresh.insert(self.settings.clone(), settled_snapshot(&self.lab, &self.settings));
+            self.fresh.insert(self.settings.clone(), self.lab.with_probes(after.clone()));
         }
         if matches!(fault, Some(Fault::Kill(_))) && output.code != 0 {
-            self.ended_access.clear();
+            // This run may not have ended anything yet, but what earlier ones have ended must not return.
+            if !self.ended_access.is_empty() {
+                let granted = self.fresh_snapshot();
+                self.ended_access.retain(|access| !granted.has(&access.place, &access.fact));
+                self.ended_access.retain(|access| !before.has(&access.place, &access.fact));
+                self.check_access(Duration::ZERO, None);
+            }
             return;
         }
 
-        self.note_ended_access();
+        self.ended_access = self.access_beyond_file();
         if is_host_off && self.sequence.controller {
-            self.check_access(CATCHING_UP_TIME, None);
+            self.check_access(2 * CONTROLLER_PASS, None);
         } else {
             self.check_access(Duration::ZERO, is_host_off.then_some(SECOND));
         }
 
         if self.is_converged {
             self.check_result();
-        } else if mistake.is_some() {
+        } else if mistake.is_some() && !(is_spared && output.code == 0) {
             self.check_bad_edit(&output, &after.differences_from(&before));
         } else if output.code != 0 && !is_host_off {
             self.report(Law::Refusal, "up fails after it has begun", last_lines(&output));
@@ -101,35 +110,38 @@ impl Trial<'_> {
         }
     }
 
-    fn check_plan(&mut self, plan: &Value, before: &Snapshot, after: &Snapshot) {
+    fn check_plan(&mut self, plan: &Value, changes: Vec<Difference>) {
         // Agents go on with the plan of a killed run, and a host that returns catches up.
         let previous = self.sequence.steps[..self.steps - 1].last().map(|step| &step.action);
         if matches!(previous, Some(Action::Up(Some(Fault::Kill(_) | Fault::Off)))) && !self.is_converged {
             return;
         }
-        for change in laws::unplanned(plan, after.changes_since(before)) {
+        for change in laws::unplanned(plan, changes) {
             let entries = laws::entries_for(plan, &change.place).join(", ");
             self.report(Law::Plan, &change, format!("{}; planned: {entries}", change.details()));
         }
     }
 
     /// A file that makes a fresh cluster may be refused only to protect data, or for a setting that cannot change.
-    fn check_refusal(&mut self, plan: &Value, output: &Output) {
+    /// A host that is off is a reason too, unless the file ends access.
+    fn check_refusal(&mut self, plan: &Value, output: &Output, is_host_off: bool) {
         let destroys = |action: &Value| action["verb"] == "replace" || action["verb"] == "remove";
         let protects = items(&plan["actions"]).any(|action| action["protected"] == true && destroys(action));
         let cannot_change = self.settings.0.iter().any(|(setting, value)| {
             let option = setting.rsplit('.').next().unwrap();
             *value != self.former.value(setting) && model::part_of(setting).may_refuse.iter().any(|it| it == option)
         });
-        if !protects && !cannot_change {
+        let can_wait = is_host_off && self.access_beyond_file().is_subset(&self.ended_access);
+        if !protects && !cannot_change && !can_wait {
             self.report(Law::Refusal, "up refuses the file", last_lines(output));
         }
     }
 
-    fn note_ended_access(&mut self) {
+    /// The access that earlier files give, and the current one does not.
+    fn access_beyond_file(&mut self) -> BTreeSet<Difference> {
         let current = self.fresh_snapshot();
         let differences = self.fresh.values().flat_map(|earlier| earlier.differences_from(&current));
-        self.ended_access = differences.filter(|it| it.is_access() && it.kind == DifferenceKind::Extra).collect();
+        differences.filter(|it| it.is_access() && it.kind == DifferenceKind::Extra).collect()
     }
 
     fn check_result(&mut self) {
@@ -137,11 +149,17 @@ impl Trial<'_> {
         for fact in missing_effects(&fresh, &self.settings).collect::<Vec<_>>() {
             self.report(Law::Effect, format!("missing {fact}"), "a fresh cluster is ready without it".to_owned());
         }
-        self.expect_none(Law::History, |lab| lab.snapshot_with_probes().differences_from(&fresh));
+        self.expect_none(Law::History, |lab| lab.with_probes(lab.snapshot()).differences_from(&fresh));
 
         let plan = self.lab.plan("").success().any_json();
         if !laws::is_empty(&plan) {
             self.report(Law::Plan, "not empty after up", laws::entries_for(&plan, FIRST).join(", "));
+        } else if self.steps == 1 {
+            // Otherwise a `drift` that always complains would pass.
+            let drift = self.lab.muster("drift --json").any_json();
+            for finding in items(&drift["findings"]).filter(|finding| finding["level"] == "configuration") {
+                self.report(Law::Effect, "drift in a new cluster", finding.to_string());
+            }
         }
     }
 
@@ -156,14 +174,17 @@ impl Trial<'_> {
             }
             return;
         }
+        if failed.is_empty() || ![1, 3, 4].contains(&output.code) {
+            self.report(Law::Effect, "a bad edit is not reported as the failure of a node", last_lines(output));
+        }
         if [FIRST, SECOND].iter().all(|node| failed.iter().any(|event| event["node"] == *node)) {
             self.report(Law::Rollout, "a bad edit reaches all nodes", String::new());
         }
         let is_reversible = |change: &&Difference| {
             !change.is_access() && !change.fact.contains("/srv/made-by") && change.fact != "machine"
         };
-        if let Some(change) = changes.iter().find(is_reversible) {
-            self.report(Law::Rollout, "a bad edit is not taken back", change.to_string());
+        for change in changes.iter().filter(is_reversible) {
+            self.report(Law::Rollout, format!("not taken back: {change}"), change.details());
         }
     }
 }

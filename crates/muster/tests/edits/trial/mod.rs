@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use muster_testkit::{Output, PATIENCE, wait_for};
 
 use crate::lab::Lab;
-use crate::laws::{Law, Violation};
+use crate::laws::{Law, Violation, items};
 use crate::model::{self, Settings};
 use crate::sequence::{Action, Sequence, Step};
 use crate::snapshot::{CLUSTER, DATA_FILE, Difference, Snapshot};
@@ -22,6 +22,8 @@ const FIRST: &str = "a-1";
 const SECOND: &str = "a-2";
 /// How long effects may lag behind their command, as the names of services and the tags of members do.
 const SETTLING_TIME: Duration = Duration::from_secs(15);
+/// A controller looks at each cluster at least once in this time.
+const CONTROLLER_PASS: Duration = Duration::from_secs(20);
 
 struct Trial<'a> {
     sequence: &'a Sequence,
@@ -35,8 +37,12 @@ struct Trial<'a> {
     former: Settings,
     /// Every file that `up` was given.
     history: Vec<Settings>,
+    /// The verbs of all actions in the plans that were begun.
+    planned: BTreeSet<String>,
     /// Whether the last `up` has succeeded in full, and the state knows it.
     is_converged: bool,
+    /// Whether the last `up` whose plan was judged has failed.
+    has_failed_run: bool,
     /// Snapshots of fresh clusters, keyed by their files.
     fresh: BTreeMap<Settings, Snapshot>,
     /// The folder with protected data, keyed by node.
@@ -56,7 +62,9 @@ pub(crate) fn run(sequence: &Sequence) -> Vec<Violation> {
         settings: Settings::default(),
         former: Settings::default(),
         history: Vec::new(),
+        planned: BTreeSet::new(),
         is_converged: false,
+        has_failed_run: false,
         fresh: BTreeMap::new(),
         data: BTreeMap::new(),
         ended_access: BTreeSet::new(),
@@ -84,6 +92,7 @@ impl Trial<'_> {
             }
             self.take(step);
             self.check_data();
+            self.write_data();
         }
         self.steps += 1;
         self.remove(&first, Self::down);
@@ -99,25 +108,34 @@ impl Trial<'_> {
             Action::Restore => {
                 self.expect_no_change(Lab::restore);
                 self.is_converged = false;
+                if self.sequence.controller && !self.ended_access.is_empty() {
+                    // Nothing shows that a pass of the controller has decided to do nothing.
+                    std::thread::sleep(CONTROLLER_PASS);
+                    self.check_access(Duration::ZERO, None);
+                }
             }
             Action::Expire => unreachable!("it ends the sequence"),
         }
     }
 
     fn change_by_hand(&mut self, script: &str) {
-        let (part, name) = script.split_once('.').expect("a script is named PART.NAME");
         // An earlier refusal, or shrinking, may have taken the part away.
-        if self.settings.value(part) == 0 || !self.is_converged {
-            return;
+        if self.settings.value(model::part_name(script)) == 0 || !self.is_converged {
+            return self.note_skipped("the node may lack what the script changes");
         }
         let before = self.lab.snapshot();
-        self.lab.machine(FIRST).unwrap().run(&model::part_of(part).by_hand[name]).success();
+        self.lab.machine(FIRST).unwrap().run(model::script_of(script)).success();
 
         let has_changed = !self.lab.snapshot().differences_from(&before).is_empty();
-        let drift = self.lab.muster("drift --detailed-exitcode");
-        if has_changed && drift.code != 2 {
+        let drift = self.lab.muster("drift --detailed-exitcode --json");
+        let is_reported = items(&drift.any_json()["findings"]).any(|finding| finding["node"] == FIRST);
+        if has_changed && !(is_reported && drift.code == 2) {
             self.report(Law::Effect, format!("no drift after {script}"), last_lines(&drift));
         }
+    }
+
+    fn note_skipped(&self, reason: &str) {
+        crate::progress(&format!("skipped step {} of `{}`: {reason}", self.steps, self.sequence));
     }
 
     /// Runs a command that has no plan. A node that is not converged may fail it, or go on with its configuration.
@@ -153,7 +171,6 @@ impl Trial<'_> {
         self.report_all(Law::Access, remaining);
     }
 
-    /// Checks the protected data, and writes it where the current file declares some.
     fn check_data(&mut self) {
         let machines = self.lab.machines();
         for (node, folder) in self.data.clone() {
@@ -163,13 +180,16 @@ impl Trial<'_> {
                 self.report(Law::Data, format!("lost {folder}"), node);
             }
         }
+    }
 
+    /// Writes data where the current file protects some.
+    fn write_data(&mut self) {
         if self.settings.parts().any(|part| part.lifts_protection) {
             self.data.clear();
         } else if self.is_converged
             && let Some(folder) = self.settings.parts().find_map(|part| part.data.as_deref())
         {
-            for machine in machines.iter().filter(|machine| machine.path(folder).exists()) {
+            for machine in self.lab.machines().iter().filter(|machine| machine.node.starts_with("a-")) {
                 fs_err::write(machine.path(folder).join(DATA_FILE), "rows").unwrap();
                 self.data.insert(machine.node.clone(), folder);
             }
@@ -182,7 +202,7 @@ impl Trial<'_> {
             let mut lab = Lab::new(self.sequence);
             lab.write_file(&self.settings, None);
             lab.up("").success();
-            let snapshot = settled_snapshot(&lab, &self.settings);
+            let snapshot = lab.with_probes(settled_snapshot(&lab, &self.settings));
             self.fresh.insert(self.settings.clone(), snapshot);
             lab.discard();
         }
@@ -229,15 +249,20 @@ impl Trial<'_> {
         words.extend(earlier.iter().map(|step| format!("after:{}", step.action)));
         words.extend(rest.first().map(|step| format!("during:{}", step.action)));
 
-        words.extend(self.history.iter().flat_map(|file| file.0.keys()).map(|setting| format!("had:{setting}")));
-        for pair in self.history.windows(2) {
-            for setting in pair.iter().flat_map(|file| file.0.keys()) {
-                match (pair[0].value(setting), pair[1].value(setting)) {
-                    (0, _) => words.insert(format!("added:{setting}")),
-                    (_, 0) => words.insert(format!("removed:{setting}")),
-                    (old, new) => old != new && words.insert(format!("changed:{setting}")),
-                };
-            }
+        words.extend(self.has_failed_run.then(|| "previous:failed".to_owned()));
+        words.extend(self.planned.iter().map(|verb| format!("planned:{verb}")));
+
+        let settings: BTreeSet<&String> = self.history.iter().flat_map(|file| file.0.keys()).collect();
+        for setting in settings {
+            let values: Vec<usize> = self.history.iter().map(|file| file.value(setting)).collect();
+            let distinct: BTreeSet<&usize> = values.iter().filter(|value| **value > 0).collect();
+            let cases = [
+                ("had", true),
+                ("added", values.windows(2).any(|pair| pair[0] == 0 && pair[1] > 0)),
+                ("changed", distinct.len() > 1),
+                ("removed", self.settings.value(setting) == 0),
+            ];
+            words.extend(cases.iter().filter(|(_, holds)| *holds).map(|(word, _)| format!("{word}:{setting}")));
         }
         words
     }
@@ -247,16 +272,16 @@ impl Trial<'_> {
 fn settled_snapshot(lab: &Lab, settings: &Settings) -> Snapshot {
     let start = Instant::now();
     wait_for("the effects of the file", PATIENCE, || {
-        let snapshot = lab.snapshot_with_probes();
-        // Files are written by `up` itself.
-        let is_settled = missing_effects(&snapshot, settings).all(|fact| fact.starts_with("file "));
+        let snapshot = lab.snapshot();
+        // Files are written by `up` itself, and probes run later.
+        let is_settled =
+            missing_effects(&snapshot, settings).all(|fact| fact.starts_with("file ") || fact.starts_with("probe "));
         pause_unless(is_settled || start.elapsed() > SETTLING_TIME).then_some(snapshot)
     })
 }
 
 fn missing_effects(snapshot: &Snapshot, settings: &Settings) -> impl Iterator<Item = &'static String> {
-    let shown = settings.parts().flat_map(|part| &part.shows);
-    shown.filter(|fact| !snapshot.has(FIRST, fact) && !snapshot.has(CLUSTER, fact))
+    settings.shown_facts().filter(|fact| !snapshot.has(FIRST, fact) && !snapshot.has(CLUSTER, fact))
 }
 
 /// Whether the fact is one of the running system, which a reboot builds anew.

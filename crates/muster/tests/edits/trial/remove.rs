@@ -6,6 +6,7 @@ use muster_testkit::{PATIENCE, wait_for};
 
 use super::{Trial, last_lines, pause_unless};
 use crate::laws::{self, Law, items};
+use crate::sequence::Machines;
 use crate::snapshot::Snapshot;
 
 impl Trial<'_> {
@@ -16,6 +17,9 @@ impl Trial<'_> {
 
         if logs.into_iter().any(|log| !read_to_string(log).unwrap().contains("stopped")) {
             self.report(Law::Down, "a service is killed without a stop", String::new());
+        }
+        if self.sequence.machines == Machines::Hosts {
+            self.check_data();
         }
         self.expect_none(Law::Down, |lab| laws::unlisted(&report, first, &lab.snapshot()));
         self.lab.stop_controller();
@@ -31,6 +35,7 @@ impl Trial<'_> {
 
     pub(super) fn expire(&mut self) -> String {
         if !self.is_converged {
+            self.note_skipped("only a cluster that `up` accepts can get an expiry");
             return self.down();
         }
         self.lab.up("--expires 3s").success();

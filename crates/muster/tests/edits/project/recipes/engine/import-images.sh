@@ -1,0 +1,8 @@
+#!/bin/sh
+# Gives Docker two images that contain only busybox.
+set -eu
+
+systemctl restart docker
+for image in model:1 model:2; do
+    tar -C /bin -c busybox | docker import - "$image"
+done
