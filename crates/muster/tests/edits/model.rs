@@ -171,7 +171,7 @@ impl Settings {
             Some(Mistake::Command) => insert(&mut file, "groups a cloud_init runcmd []", json!("mistyped-command")),
             Some(Mistake::Boot) => insert(&mut file, "groups a cloud_init bootcmd []", json!("mistyped-command")),
             Some(Mistake::Check) => {
-                insert(&mut file, "groups a health", json!({ "command": "false", "timeout": "2s" }))
+                insert(&mut file, "groups a health", json!({ "command": "false", "timeout": "2s" }));
             }
             None => {}
         }

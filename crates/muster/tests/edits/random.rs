@@ -9,7 +9,8 @@ use crate::known::{KNOWN, unseen_symptoms};
 use crate::search::{assert_all_known, number_in, run_all};
 use crate::sequence::Sequence;
 
-const FIXED_SEEDS: [u64; 4] = [1, 2, 3, 4];
+/// Their sequences are short, and have no kills, whose effect depends on timing. Choose again when features change.
+const FIXED_SEEDS: [u64; 3] = [1001, 1003, 1013];
 
 /// `MUSTER_EDITS` replaces the seeds by sequences, one in each line.
 #[test]

@@ -103,6 +103,7 @@ fn read_processes(machine: &Machine, names: &Names, facts: &mut Facts) -> io::Re
         let environment = read("environ")?;
         let mut variables: Vec<&str> = environment.split('\0').filter(|entry| entry.starts_with("MODEL_")).collect();
         variables.sort_unstable();
+        let open_files = first_word(read("limits")?, "Max open files")?;
         let working_folder = fs_err::read_link(folder.join("cwd"))?.display().to_string();
 
         let fields = [
@@ -110,7 +111,8 @@ fn read_processes(machine: &Machine, names: &Names, facts: &mut Facts) -> io::Re
             ("environment", variables.join(" ")),
             // On a test host, the path begins with that of its root.
             ("cwd", working_folder.rsplit("/root").next().unwrap().to_owned()),
-            ("open_files", first_word(read("limits")?, "Max open files")?),
+            // Features choose less than 1,000. A higher limit is inherited from the log-in that has started the agent.
+            ("open_files", if open_files.len() <= 3 { open_files } else { "inherited".to_owned() }),
             ("memory", first_word(read("limits")?, "Max data size")?),
             (STAMP, folder.display().to_string()),
         ];

@@ -117,7 +117,9 @@ impl Snapshot {
             match (self.0.get(place), expected.0.get(place)) {
                 (Some(found), Some(expected)) => {
                     for fact in all_keys(&found.0, &expected.0) {
-                        compare(found.0.get(fact), expected.0.get(fact)).into_iter().for_each(|kind| add(fact, kind));
+                        for kind in compare(found.0.get(fact), expected.0.get(fact)) {
+                            add(fact, kind);
+                        }
                     }
                 }
                 (Some(_), None) => add("machine", DifferenceKind::Extra),
