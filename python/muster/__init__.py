@@ -23,7 +23,7 @@ from muster._operation import Event, Operation
 from muster._results import Action, ExecResult, Node, Run, Service, Volume
 from muster._tasks import Task, TaskResult, Tasks
 
-__version__ = "0.3.0"
+__version__ = "0.4.0"
 __all__ = [
     "Action",
     "BadFile",
