@@ -21,7 +21,7 @@ pub fn with_runtime(
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let result = runtime.block_on(work(&context));
     // A thread that waits for a key on the terminal cannot be stopped in any other way.
-    runtime.shutdown_background();
+    muster_stdx::shut_down_before_exit(runtime);
     muster_cluster::state::rollback::note_writes(&context);
     muster_cluster::state::backend::release_leases(&context.paths);
     result

@@ -7,6 +7,7 @@ mod file;
 mod file_lock;
 mod log_file;
 mod notify;
+mod runtime;
 mod section;
 mod supervisor;
 mod systemd;
@@ -18,6 +19,7 @@ pub use file::{append_private, create_in_private_dir, create_private_dir, read_a
 pub use file_lock::{FileLock, LockMode};
 pub use log_file::{bounded_stderr, shorten_log};
 pub use notify::notify;
+pub use runtime::{shut_down, shut_down_before_exit};
 pub use section::Section;
 pub use supervisor::{OnError, Supervisor};
 pub use systemd::{AgentUnit, systemd};

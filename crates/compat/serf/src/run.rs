@@ -16,7 +16,7 @@ pub fn run(program: &str, arguments: Vec<OsString>) -> u8 {
         Err(error) => return failed(&error),
     };
     let status = runtime.block_on(command(program, &words));
-    runtime.shutdown_background();
+    muster_stdx::shut_down(runtime);
     status
 }
 

@@ -29,7 +29,7 @@ pub(super) fn run(args: Args) -> u8 {
         let result =
             if args.stop { runtime.block_on(folder.stop()) } else { runtime.block_on(muster_wireguard::run(&folder)) };
         // A look-up of a name may hang.
-        runtime.shutdown_background();
+        muster_stdx::shut_down(runtime);
         result
     });
     let Err(error) = result else { return 0 };

@@ -48,7 +48,7 @@ fn get(url: &str, limit_ms: u64) -> Result<(), String> {
     let (kind, limit) = (CheckKind::Url { url: url.to_owned() }, Duration::from_millis(limit_ms));
     let asking = Box::pin(attempt(&kind, IpAddr::from(Ipv4Addr::LOCALHOST)));
     let result = runtime.block_on(async { tokio::time::timeout(limit, asking).await });
-    runtime.shutdown_background();
+    muster_stdx::shut_down(runtime);
     let answer = result.map_err(|_| format!("no answer within {limit_ms} ms"))?;
     answer.map_err(|(Miss::NotYet(reason) | Miss::Never(reason))| reason)
 }
