@@ -1,6 +1,7 @@
 //! Turns cloud-config documents into ordered steps for a node, and determines what a changed document requires.
 //! Pure: nothing here touches a machine.
 
+mod append;
 mod diff;
 mod document;
 mod draft;
@@ -14,6 +15,7 @@ mod read;
 mod step;
 mod userdata;
 
+pub use append::{find_addition, place_addition};
 pub use diff::{Change, Commands, align, diff};
 pub use document::{CloudConfig, STEPS_MAX, parse_document, read_document};
 pub use grants::{Grant, GrantKind, grants, revoked};

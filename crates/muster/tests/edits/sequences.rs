@@ -12,7 +12,11 @@ fn quick_known_failures_still_fail() {
 }
 
 /// Sequences of failures that have been repaired.
-const REPAIRED: [&str; 2] = ["sandbox: up store=1; up store=0", "sandbox: up app=1; expire"];
+const REPAIRED: [&str; 3] = [
+    "sandbox: up numbered.uid=1; up numbered.uid=2 job=1",
+    "sandbox: up store=1; up store=0",
+    "sandbox: up app=1; expire",
+];
 
 #[test]
 fn repaired_failures_do_not_return() {

@@ -10,6 +10,7 @@ mod frame;
 mod load;
 mod membership;
 mod mounts;
+mod preview;
 mod route;
 mod status;
 
@@ -31,5 +32,6 @@ pub use membership::{
     SuspicionReport, TagsRequest, View,
 };
 pub use mounts::{MOUNTS_PART, MountState, VolumeMount};
+pub use preview::{EarlierAddition, PREVIEW, Preview, PreviewRequest, StepRefusal};
 pub use route::AgentRoute;
 pub use status::{NodeStatus, STATUS_VERSION, ServiceStatus, ServiceVoter, StatusDocument, VolumeStatus};

@@ -15,6 +15,7 @@ use crate::inspect::facts::{FactInputs, Reports, members};
 use crate::inspect::health_checks::{CheckInputs, FOR_DECISIONS, Failing, diagnose};
 use crate::inspect::observe::{Observation, observe, observe_available};
 use crate::inspect::preflight;
+use crate::inspect::previews::Previews;
 use crate::lease::LeaseGuard;
 use crate::members::vpn::plan::VpnPlan;
 use crate::node::earlier_rules::WithExecutedCommands;
@@ -209,12 +210,19 @@ impl Engine {
             FactInputs { desired_state: &seen, desired: &desired, reports, failing: &failing, reasons: &reasons };
         let inputs = planning::inputs(self.config.providers.name(), &desired, &observation, policy);
         let mut planned = planning::decide(&basis, inputs)?;
+        let previews = if asks_health {
+            Box::pin(Previews::ask(&self.config, &basis, &agents, &planned)).await
+        } else {
+            Previews::default()
+        };
+        previews.correct(&mut planned);
         self.add_images(desired_state, &desired, &mut planned).await;
         let Planned { plan, inputs, known } = planned;
         let facts = inputs.facts;
         Ok(Prepared {
             systems: BTreeMap::new(),
-            warnings: Vec::new(),
+            warnings: previews.warnings(),
+            previews,
             plan,
             cloud_orders: Vec::new(),
             vpn,

@@ -47,6 +47,8 @@ pub enum EngineError {
     #[error("{message}")]
     DataAtRisk { message: String, hint: String },
     #[error("{message}")]
+    NodesRefuse { message: String, hint: String },
+    #[error("{message}")]
     Unsupported { message: String, hint: String },
     #[error("the tunnel of {node} does not work: {reason}")]
     Tunnel { node: NodeName, reason: String, hint: String },
@@ -124,6 +126,7 @@ impl EngineError {
             }
             Self::Unconnected { hint, .. }
             | Self::DataAtRisk { hint, .. }
+            | Self::NodesRefuse { hint, .. }
             | Self::Unsupported { hint, .. }
             | Self::Tunnel { hint, .. } => hint.clone(),
             Self::Protected { nodes } => format!(

@@ -132,7 +132,11 @@ impl Trial<'_> {
             *value != self.former.value(setting) && model::part_of(setting).may_refuse.iter().any(|it| it == option)
         });
         let can_wait = is_host_off && self.access_beyond_file().is_subset(&self.ended_access);
-        if !protects && !cannot_change && !can_wait {
+        // The nodes may have completed a command of a killed run, which only a new machine takes back.
+        let mut earlier = self.sequence.steps[..self.steps - 1].iter();
+        let has_run_commands = output.stderr.contains("requires the node to be replaced")
+            && earlier.any(|step| matches!(step.action, Action::Up(Some(Fault::Kill(_))) | Action::Restore));
+        if !protects && !cannot_change && !can_wait && !has_run_commands {
             self.report(Law::Refusal, "up refuses the file", last_lines(output));
         }
     }

@@ -68,7 +68,7 @@ impl Script {
 
 impl Worker {
     pub(super) async fn commands(&mut self, section: Section, range: Range<usize>) -> Result<(), Stop> {
-        let mut due = pending(self, section, range.clone());
+        let mut due = pending(self, range.clone());
         for index in range.clone().filter(|index| !due.contains(index)) {
             self.report_skipped(index);
         }
@@ -85,7 +85,7 @@ impl Worker {
             if self.drive(&mut script, command).await? == Shell::Ended {
                 return Ok(());
             }
-            due = pending(self, section, range.clone());
+            due = pending(self, range.clone());
         }
         Ok(())
     }

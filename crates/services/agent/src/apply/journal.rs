@@ -29,6 +29,9 @@ pub(super) struct StepDetails {
     /// A command of the document has changed the result of this step since, so it is not restored.
     #[serde(default, skip_serializing_if = "is_false")]
     pub(super) adjusted: bool,
+    /// The command ran for an earlier document, and no document with it has succeeded.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub(super) provisional: bool,
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
@@ -134,6 +137,8 @@ pub(super) struct Facts {
     pub(super) finished: Option<(ConfigPhase, String)>,
     /// A finished document is being applied again; after a crash, this has to continue.
     pub(super) repairs: bool,
+    /// Whether the document was applied completely at some time.
+    pub(super) has_succeeded: bool,
 }
 
 impl Facts {
@@ -168,9 +173,15 @@ impl Facts {
             Record::Finished { phase, boot } => {
                 self.running.clear();
                 self.repairs = false;
+                self.has_succeeded |= phase == ConfigPhase::Done;
                 self.finished = Some((phase, boot));
             }
         }
+    }
+
+    /// Whether a command belongs only to failed documents. Taking it back does not cost the machine.
+    pub(super) fn is_provisional(&self, command: &Done) -> bool {
+        !self.has_succeeded && (!command.carried || command.memo.provisional)
     }
 
     /// The record of a step, if it is done with this hash.
@@ -317,7 +328,7 @@ impl Journal {
     }
 
     pub(super) fn finished(&mut self, phase: ConfigPhase, boot: &str) -> io::Result<()> {
-        if self.length - self.begun > GROWTH_BYTES_MAX && self.facts.failed.is_none() {
+        if self.length - self.begun > GROWTH_BYTES_MAX && self.facts.failed.is_none() && phase == ConfigPhase::Done {
             self.compact()?;
         }
         self.append(Record::Finished { phase, boot: boot.to_owned() })?;

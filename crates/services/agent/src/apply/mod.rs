@@ -19,6 +19,7 @@ mod leftovers;
 mod limit;
 mod log;
 mod plan;
+mod preview;
 mod progress;
 mod request;
 mod restore;
@@ -56,7 +57,7 @@ use crate::certificates::CertificateStore;
 
 use journal::{Done, Facts, Journal};
 use log::Logs;
-use progress::{EVENTS_MAX, Failure, Run};
+use progress::{EVENTS_MAX, Failure, Run, Slot};
 use step_runner::{Mode, Worker};
 use steps::{Machine, PowerDue};
 
@@ -129,6 +130,12 @@ impl Shared {
 
     fn facts<T>(&self, with: impl FnOnce(&Facts) -> T) -> T {
         with(self.lock().journal.facts())
+    }
+
+    /// What the journal says, and the steps of its document.
+    fn progress(&self) -> (Facts, Vec<Slot>) {
+        let state = self.lock();
+        (state.journal.facts().clone(), state.run.as_ref().map(|run| run.slots()).unwrap_or_default())
     }
 
     fn set_idle(&self) {

@@ -1,20 +1,22 @@
 //! Compares a new document with the steps that are already done on this node.
 
-use muster_cloudinit::{CloudConfig, Commands, Section, StepKind, align};
+use muster_cloudinit::{CloudConfig, Commands, FileStep, Section, Step, StepKind, align};
 use muster_doc::{Diagnostic, SourceMap};
 
 use super::ApplyRefusal;
-use super::journal::{Done, Facts, Started};
+use super::journal::{Appended, Done, Facts, Started};
 use super::progress::Slot;
+use super::steps::undo::digest;
 
 /// The steps of the new document that are already done.
 pub(super) fn carry(facts: &Facts, old: &[Slot], new: &CloudConfig) -> Result<Vec<Done>, ApplyRefusal> {
-    let is_command = |kind: &StepKind| matches!(kind, StepKind::Command(_));
-    let states = new.steps.iter().filter(|step| !is_command(&step.kind));
+    let is_matched_by_id = |step: &&Step| !matches!(step.kind, StepKind::Command(_)) && addition(step).is_none();
+    let states = new.steps.iter().filter(is_matched_by_id);
     let mut carried: Vec<Done> = states
         .filter_map(|step| facts.done.get(step.id.as_str()))
         .map(|done| Done { carried: true, ..done.clone() })
         .collect();
+    carried.extend(carry_additions(facts, new));
     let mut misfits = Vec::new();
     for section in [Section::Boot, Section::Run] {
         let ran: Vec<&Done> = old
@@ -25,11 +27,12 @@ pub(super) fn carry(facts: &Facts, old: &[Slot], new: &CloudConfig) -> Result<Ve
         let mut commands = Commands::default();
         for done in &ran {
             let rerun = old.iter().any(|slot| slot.id == done.id && slot.rerun);
-            commands.push(&done.id, &done.hash, rerun);
+            commands.push(&done.id, &done.hash, rerun || facts.is_provisional(done));
         }
         match align(&commands, &Commands::of(new, section)) {
             Ok(kept) => carried.extend(new.commands(section).zip(kept).filter_map(|(step, kept)| {
-                let done = ran[kept?].clone();
+                let mut done = ran[kept?].clone();
+                done.memo.provisional = facts.is_provisional(&done);
                 Some(Done { id: step.id.as_str().to_owned(), carried: true, ..done })
             })),
             Err(found) => misfits.extend(found),
@@ -41,6 +44,46 @@ pub(super) fn carry(facts: &Facts, old: &[Slot], new: &CloudConfig) -> Result<Ve
     let steps = misfits.iter().map(|misfit| misfit.id.as_str().to_owned()).collect();
     let reasons: Vec<String> = misfits.into_iter().map(|misfit| misfit.reason).collect();
     Err(ApplyRefusal::Replace { steps, reason: reasons.join("; ") })
+}
+
+fn addition(step: &Step) -> Option<&FileStep> {
+    if let StepKind::File(file) = &step.kind { file.append.then_some(file) } else { None }
+}
+
+/// The ids of several additions to a file only count them. So an addition continues the one with the same text, or else
+/// the first one that the document no longer has.
+fn carry_additions(facts: &Facts, new: &CloudConfig) -> Vec<Done> {
+    let mut unmatched: Vec<(&Done, &Appended)> =
+        facts.done.values().filter_map(|done| Some((done, done.memo.appended.as_ref()?))).collect();
+    unmatched.sort_by_key(|(_, appended)| appended.offset);
+    let mut waiting: Vec<(&Step, &FileStep)> =
+        new.steps.iter().filter_map(|step| Some((step, addition(step)?))).collect();
+
+    let mut carried = Vec::new();
+    for needs_same_text in [true, false] {
+        waiting.retain(|(step, file)| {
+            let name = format!("write_files[{}]", file.path);
+            let sha256 = digest(&file.content);
+            let found = unmatched.iter().position(|(done, appended)| {
+                done.id.starts_with(&name) && (!needs_same_text || appended.sha256 == sha256)
+            });
+            let Some(index) = found else { return true };
+            let (done, _) = unmatched.remove(index);
+            carried.push(Done { id: step.id.to_string(), carried: true, ..done.clone() });
+            false
+        });
+    }
+    carried
+}
+
+/// The commands that ran for a failed document, and that the new one does not have.
+pub(super) fn abandoned(facts: &Facts, old: &[Slot], new: &CloudConfig) -> Vec<String> {
+    let commands = old.iter().filter(|slot| slot.command.is_some() && !slot.rerun);
+    commands
+        .filter_map(|slot| facts.done(&slot.id, &slot.hash))
+        .filter(|done| facts.is_provisional(done) && new.steps.iter().all(|step| step.hash.as_str() != done.hash))
+        .map(|done| done.id.clone())
+        .collect()
 }
 
 /// Notes of steps that were started but failed, if the new document contains the same steps.

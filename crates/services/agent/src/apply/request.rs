@@ -117,10 +117,7 @@ impl Shared {
 
     /// Records the start of the document and starts it.
     async fn begin(self: &Arc<Self>, order: ParsedRequest) -> Result<Arc<Run>, ApplyRefusal> {
-        let (facts, slots) = {
-            let state = self.lock();
-            (state.journal.facts().clone(), state.run.as_ref().map(|run| run.slots()).unwrap_or_default())
-        };
+        let (facts, slots) = self.progress();
         let step_timeout = order.step_timeout();
         let ParsedRequest { request, document, mut warnings } = order;
         let mut opened = None;
@@ -173,6 +170,6 @@ fn switch_journal(state: &mut super::State, opened: Option<Opened>, generation: 
 }
 
 /// Runs on a separate thread, so that the agent can answer other requests meanwhile.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, ApplyRefusal> {
+pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, ApplyRefusal> {
     tokio::task::spawn_blocking(work).await.map_err(|error| ApplyRefusal::Journal(std::io::Error::other(error)))
 }

@@ -14,7 +14,7 @@ use super::steps::{Grants, StepError};
 const STEP: &str = "access";
 
 impl Shared {
-    fn grants(&self) -> Grants<'_> {
+    pub(super) fn grants(&self) -> Grants<'_> {
         Grants { machine: &self.machine, path: &self.grants }
     }
 

@@ -4,12 +4,12 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use axum::Extension;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::response::Response;
-use muster_api::{ApplyRequest, DOCUMENT_BYTES_MAX, StatusReply};
+use axum::{Extension, Json};
+use muster_api::{ApplyRequest, DOCUMENT_BYTES_MAX, PREVIEW, Preview, PreviewRequest, StatusReply};
 use muster_stdx::chain;
 use serde::Deserialize;
 
@@ -37,7 +37,11 @@ pub(crate) fn add(parts: &mut Parts) -> Result<Applier, AgentError> {
     };
     let applier = Applier::open(config, node.supervisor.clone()).map_err(|source| AgentError::Applier { source })?;
     parts.status(ConfigStatus { applier: applier.clone(), node: Arc::clone(&parts.node) });
-    parts.routes(When::Enrolled, applier.clone()).post("/v1/config", configure).get("/v1/logs", logs);
+    parts
+        .routes(When::Enrolled, applier.clone())
+        .post("/v1/config", configure)
+        .post(PREVIEW.path, preview)
+        .get("/v1/logs", logs);
     Ok(applier)
 }
 
@@ -73,6 +77,13 @@ async fn configure(
     node.usage.touch();
     let events = applier.apply(request).await.map_err(|refused| Refusal::from(&refused))?;
     Ok(lines(events, node.limits.heartbeat))
+}
+
+async fn preview(
+    State(applier): State<Applier>,
+    Payload(request): Payload<PreviewRequest, CONFIG_BYTES_MAX>,
+) -> Result<Json<Preview>, Refusal> {
+    applier.preview(request).await.map(Json).map_err(|refused| Refusal::from(&refused))
 }
 
 #[derive(Debug, Deserialize)]

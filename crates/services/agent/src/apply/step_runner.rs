@@ -50,6 +50,23 @@ pub(super) struct Worker {
     pub(super) memory_kills: u64,
 }
 
+impl Shared {
+    /// Whether a finished step has to run again.
+    pub(super) fn has_to_be_done(&self, step: &Step, done: &Done, mode: Mode) -> bool {
+        let machine = &self.machine;
+        let has_rebooted = done.boot != self.boot_id;
+        match (step.class, mode) {
+            (Class::Once { .. }, _) => {
+                has_rebooted
+                    && (matches!(step.kind, StepKind::FinalMessage(_)) || section_of(step) == Some(Section::Boot))
+            }
+            (Class::Converge, _) if done.memo.adjusted => false,
+            (Class::Converge, Mode::Resume) => has_rebooted && steps::lost_by_reboot(machine, &step.kind, &done.memo),
+            (Class::Converge, Mode::Ask | Mode::Boot) => !steps::holds(machine, &step.kind, &done.memo),
+        }
+    }
+}
+
 impl Worker {
     pub(super) async fn work(mut self) -> Result<(), Infallible> {
         let _unwinding = PanicGuard { shared: Arc::clone(&self.shared), run: Arc::clone(&self.run) };
@@ -131,11 +148,11 @@ impl Worker {
     }
 
     /// Whether a command has run; those of `bootcmd` run once per boot.
-    pub(super) fn command_is_done(&self, section: Section, index: usize) -> bool {
+    pub(super) fn command_is_done(&self, index: usize) -> bool {
         let step = &self.document.steps[index];
         self.shared.facts(|facts| {
             let done = facts.done(step.id.as_str(), step.hash.as_str());
-            done.is_some_and(|done| section == Section::Run || done.boot == self.shared.boot_id)
+            done.is_some_and(|done| !self.shared.has_to_be_done(step, done, self.mode))
         })
     }
 
@@ -152,27 +169,12 @@ impl Worker {
         }
     }
 
-    /// Whether a finished step has to run again.
-    fn has_to_be_done(&self, step: &Step, done: &Done) -> bool {
-        let machine = &self.shared.machine;
-        match (step.class, self.mode) {
-            (Class::Once { .. }, _) => {
-                matches!(step.kind, StepKind::FinalMessage(_)) && done.boot != self.shared.boot_id
-            }
-            (Class::Converge, _) if done.memo.adjusted => false,
-            (Class::Converge, Mode::Resume) => {
-                done.boot != self.shared.boot_id && steps::lost_by_reboot(machine, &step.kind, &done.memo)
-            }
-            (Class::Converge, Mode::Ask | Mode::Boot) => !steps::holds(machine, &step.kind, &done.memo),
-        }
-    }
-
     async fn step(&mut self, index: usize) -> Result<(), Stop> {
         let step = &self.document.steps[index];
         let (id, hash) = (step.id.as_str(), step.hash.as_str());
         let (done, note) = self.shared.facts(|facts| (facts.done.get(id).cloned(), facts.notes.get(id).cloned()));
         if let Some(done) = done.as_ref().filter(|done| done.hash == hash)
-            && !self.has_to_be_done(step, done)
+            && !self.shared.has_to_be_done(step, done, self.mode)
         {
             self.report_skipped(index);
             return Ok(());
@@ -419,8 +421,8 @@ fn section_of(step: &Step) -> Option<Section> {
 }
 
 /// The commands of a section that have to run now.
-pub(super) fn pending(worker: &Worker, section: Section, range: Range<usize>) -> Vec<usize> {
-    range.filter(|index| !worker.command_is_done(section, *index)).collect()
+pub(super) fn pending(worker: &Worker, range: Range<usize>) -> Vec<usize> {
+    range.filter(|index| !worker.command_is_done(*index)).collect()
 }
 
 /// An internal error of the agent while a command was running.

@@ -287,6 +287,7 @@ fn change(rendered: &Rendered, record: Option<&NodeRecord>, status: Option<&Stat
         (true, ConfigPhase::Failed) => apply("its last configuration failed"),
         (true, ConfigPhase::Applying) => apply("its configuration is being applied"),
         (false, _) => match recorded {
+            Some((hash, _)) if hash == rendered.hash => apply("an earlier run has left another configuration on it"),
             Some((_, document)) => between(document, &rendered.document),
             None => apply(CHANGED),
         },

@@ -13,6 +13,7 @@ pub(crate) mod ownership;
 pub(crate) mod peer_reports;
 pub(crate) mod preconditions;
 pub(crate) mod preflight;
+pub(crate) mod previews;
 pub(crate) mod probes;
 pub(crate) mod protection;
 pub(crate) mod systems;

@@ -40,7 +40,7 @@ pub(crate) fn between(applied_text: &str, wanted_text: &str) -> Change {
 }
 
 /// The reason for a change that ends the access of users, if it does.
-fn revocation(grants: &[Grant]) -> Option<String> {
+pub(crate) fn revocation(grants: &[Grant]) -> Option<String> {
     let users = grants.chunk_by(|one, other| one.user == other.user).map(|own| {
         let kinds: Vec<String> = own.iter().map(|grant| grant.kind.to_string()).collect();
         format!("{} ({})", own[0].user, kinds.join(", "))

@@ -11,6 +11,7 @@ use muster_types::{Generation, NodeName};
 use crate::agents::link::Replies;
 use crate::compile::DesiredNode;
 use crate::inspect::observe::Observation;
+use crate::inspect::previews::Previews;
 use crate::members::state::InitialState;
 use crate::members::vpn::plan::VpnPlan;
 use crate::planning::overrides::Overrides;
@@ -36,6 +37,7 @@ pub struct Prepared {
     pub(crate) is_partial: bool,
     pub(crate) facts: BTreeMap<NodeName, Facts>,
     pub(crate) replies: Replies,
+    pub(crate) previews: Previews,
     pub(crate) warnings: Vec<String>,
     /// Of nodes that it changes, if their recipes list systems.
     pub(crate) systems: BTreeMap<NodeName, System>,

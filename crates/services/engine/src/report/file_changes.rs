@@ -4,23 +4,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use futures_util::{StreamExt as _, stream};
-use muster_api::{LogStream, NodeFacts};
+use muster_api::{EarlierAddition, LogStream, NodeFacts};
 use muster_cloudinit::{FileStep, Step, StepKind, parse_document, revoked};
 use muster_plan::Verb;
 use muster_recipe::System;
-use muster_types::NodeName;
+use muster_types::{NodeName, Redacted};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::file_diff::{Difference, compare, mark_unknown, parse_files, read_script, written};
 use super::system_diff;
 use crate::compile::{DesiredNode, Members};
+use crate::inspect::previews::NodePreview;
 use crate::planning::prepared::Prepared;
 use crate::{AgentLink, DesiredState, Engine, Redactor, RunEvent};
 
 /// Limits the size of one command and of its output.
 const FILES_PER_COMMAND: usize = 16;
-const CALLS_PER_COMMAND: usize = 64;
+pub(super) const CALLS_PER_COMMAND: usize = 64;
 
 /// The same change of a file on one or more nodes.
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize)]
@@ -37,7 +38,7 @@ pub struct FileChange {
 pub(crate) struct Comparison<'a> {
     engine: &'a Engine,
     desired_state: &'a dyn DesiredState,
-    prepared: &'a Prepared,
+    pub(super) prepared: &'a Prepared,
     /// The members with two different guesses for addresses and facts that are not known yet.
     guesses: [Members; 2],
     redactor: Redactor,
@@ -88,19 +89,55 @@ impl<'a> Comparison<'a> {
         Some(parse_document(&self.desired_state.render(node, &self.guesses[guess]).ok()?.document).ok()?.steps)
     }
 
+    pub(super) fn preview(&self, node: &NodeName) -> Option<&'a NodePreview> {
+        self.prepared.previews.of(node)
+    }
+
+    /// Whether the node's last document has a step with this id, even if that document has failed.
+    pub(super) fn has_tried(&self, node: &NodeName, step: &Step) -> bool {
+        let config = self.prepared.replies.get(node).and_then(|reply| reply.as_ref().ok()?.config.as_ref());
+        config.is_some_and(|config| config.steps.iter().any(|known| known.id == step.id.as_str()))
+    }
+
+    pub(super) fn cleaned(&self, text: &str) -> String {
+        self.redactor.cleaned(text)
+    }
+
+    /// The text that an appending step replaces.
+    fn earlier_addition(&self, node: &NodeName, step: &Step, applied: &[Step]) -> Option<EarlierAddition> {
+        if let Some(preview) = self.preview(node) {
+            return preview.reply.additions.get(step.id.as_str()).cloned();
+        }
+        let StepKind::File(old) = &applied.iter().find(|old| old.id == step.id)?.kind else { return None };
+        old.append.then(|| EarlierAddition { content: Redacted::new(old.content.clone()), offset: None })
+    }
+
     async fn of_node(&self, node: &DesiredNode, verb: Verb) -> Result<BTreeSet<(Option<String>, Difference)>, String> {
-        let steps = self.steps(&node.name).ok_or("their content depends on nodes that have not joined yet")?;
-        let files = self.of_files(node, verb, &steps).await?;
+        let mut steps = self.steps(&node.name).ok_or("their content depends on nodes that have not joined yet")?;
+        let mut applied = self.applied(&node.name, verb);
+        let preview = self.preview(&node.name);
+        let ending = preview.map_or_else(|| revoked(&applied, &steps), NodePreview::revoked);
+        if let Some(preview) = preview {
+            steps.retain(|step| !preview.skipped.contains(&step.hash));
+            // What runs again is new to the node, whatever the record says.
+            applied.retain(|old| steps.iter().all(|step| step.hash != old.hash));
+        }
+
+        let files = self.of_files(node, verb, &steps, &applied).await?;
         let mut differences: BTreeSet<_> =
             files.into_iter().map(|(path, difference)| (Some(path), difference)).collect();
-        let applied = self.applied(&node.name, verb);
         let summary = |text: &str| Difference { summary: self.redactor.cleaned(text), diff: String::new() };
+        let refusals = self.prepared.previews.refusals(&node.name).unwrap_or_default();
+        differences.extend(refusals.iter().map(|(text, _)| (None, summary(&format!("refused: {text}")))));
         // Other users of the node can read the script, and options of mounts may contain secrets.
         let calls = steps.iter().flat_map(|step| {
-            let calls = system_diff::calls(step, &applied).into_iter().map(|call| (self.redactor.cleaned(&call), call));
+            let is_checked = preview.is_some() || self.has_tried(&node.name, step);
+            let calls = system_diff::calls(step, &applied, is_checked)
+                .into_iter()
+                .map(|call| (self.redactor.cleaned(&call), call));
             calls.filter(|(clean, call)| clean == call || system_diff::is_new(step, &applied)).map(|(clean, _)| clean)
         });
-        let calls: Vec<String> = calls.chain(revoked(&applied, &steps).iter().map(system_diff::of_revoked)).collect();
+        let calls: Vec<String> = calls.chain(ending.iter().map(system_diff::of_revoked)).collect();
         for calls in calls.chunks(CALLS_PER_COMMAND) {
             let output = self.run_in_time(node, verb, &system_diff::script(calls, self.is_existing_host(node))).await?;
             let lines = output.lines().filter_map(|line| line.split_once('\t'));
@@ -116,7 +153,7 @@ impl<'a> Comparison<'a> {
         Ok(differences)
     }
 
-    fn is_existing_host(&self, node: &DesiredNode) -> bool {
+    pub(super) fn is_existing_host(&self, node: &DesiredNode) -> bool {
         self.engine
             .config
             .providers
@@ -134,19 +171,23 @@ impl<'a> Comparison<'a> {
         node: &DesiredNode,
         verb: Verb,
         steps: &[Step],
+        applied: &[Step],
     ) -> Result<BTreeMap<String, Difference>, String> {
-        let steps: Vec<&FileStep> = steps
+        let steps: Vec<(&Step, &FileStep)> = steps
             .iter()
-            .filter_map(|step| if let StepKind::File(file) = &step.kind { Some(file) } else { None })
+            .filter_map(|step| if let StepKind::File(file) = &step.kind { Some((step, file)) } else { None })
             .collect();
-        let paths: BTreeSet<&str> = steps.iter().map(|step| step.path.as_str()).collect();
+        let paths: BTreeSet<&str> = steps.iter().map(|(_, file)| file.path.as_str()).collect();
         let mut differences = BTreeMap::new();
         for paths in Vec::from_iter(paths).chunks(FILES_PER_COMMAND) {
             let mut current = parse_files(&self.run_in_time(node, verb, &read_script(paths)).await?).into_iter();
             for path in paths {
                 let old = current.next().flatten();
-                let own = steps.iter().filter(|step| step.path == *path);
-                let new = own.fold(old.clone(), |file, step| Some(written(file, step, self.is_existing_host(node))));
+                let own = steps.iter().filter(|(_, file)| file.path == *path);
+                let new = own.fold(old.clone(), |before, (step, file)| {
+                    let earlier = self.earlier_addition(&node.name, step, applied);
+                    Some(written(before, file, earlier.as_ref(), self.is_existing_host(node)))
+                });
                 let difference = new.and_then(|new| compare(old.as_ref(), &new, &self.redactor));
                 differences.extend(difference.map(|difference| ((*path).to_owned(), difference)));
             }

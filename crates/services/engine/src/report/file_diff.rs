@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use muster_cloudinit::FileStep;
+use muster_api::EarlierAddition;
+use muster_cloudinit::{FileStep, place_addition};
 use muster_types::shell::quote;
 use similar::TextDiff;
 
@@ -56,7 +57,12 @@ fn of_root() -> [(String, String); 2] {
 }
 
 /// The file after a step. On an existing host, it keeps the mode and the owner that the step does not mention.
-pub(super) fn written(before: Option<File>, step: &FileStep, is_existing_host: bool) -> File {
+pub(super) fn written(
+    before: Option<File>,
+    step: &FileStep,
+    earlier: Option<&EarlierAddition>,
+    is_existing_host: bool,
+) -> File {
     let mut file = before.unwrap_or_else(|| File { mode: MODE_DEFAULT, owner: of_root(), content: Vec::new() });
     let keeps = step.append || is_existing_host;
     file.mode = step.mode.unwrap_or(if keeps { file.mode } else { MODE_DEFAULT });
@@ -71,7 +77,10 @@ pub(super) fn written(before: Option<File>, step: &FileStep, is_existing_host: b
     }
     if !step.append {
         file.content.clone_from(&step.content);
-    } else if !String::from_utf8_lossy(&file.content).contains(&*String::from_utf8_lossy(&step.content)) {
+    } else if let Some(earlier) = earlier {
+        let range = place_addition(&file.content, &step.content, earlier.content.expose(), earlier.offset);
+        file.content.splice(range, step.content.iter().copied());
+    } else {
         file.content.extend(&step.content);
     }
     file

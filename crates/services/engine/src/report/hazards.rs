@@ -1,5 +1,5 @@
-//! Finds the steps of a plan that would end the access to an existing host, that need a mount point which is in use, or with
-//! which an agent of version 0.2 would change what the file does not mention. Changes nothing.
+//! Finds the steps of a plan that a node would refuse, that would end the access to an existing host, or with which an
+//! agent of version 0.2 would change what the file does not mention. Changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,18 +8,19 @@ use muster_cloudinit::{Lock, Section, Step, StepKind, revoked};
 use muster_plan::Verb;
 use muster_types::fold_names;
 
-use super::file_changes::Comparison;
+use super::file_changes::{CALLS_PER_COMMAND, Comparison};
 use super::lockouts::{self, Transition};
-use super::system_diff::{call, script};
+use super::system_diff::{self, call, script};
 use crate::compile::DesiredNode;
 use crate::{DesiredState, Engine, EngineError, Prepared};
 
 const UPGRADE: &str = "run `muster upgrade` first";
 const KEEP_ACCESS: &str = "change that in the file, or log in with another account (`user` in `ssh`)";
+const MATCH_ACCOUNT: &str = "remove that setting from the file, or change the account first";
 const FREE_MOUNT_POINT: &str = "use another mount point, or unmount it and remove its line from /etc/fstab";
 
 impl Engine {
-    /// Why a plan must not be carried out on existing hosts, if so.
+    /// Why a plan must not be carried out, if so.
     pub async fn hazard(&self, desired_state: &dyn DesiredState, prepared: &Prepared) -> Option<EngineError> {
         let comparison = Comparison::new(self, desired_state, prepared);
         let changed = prepared.plan.actions().iter().filter(|action| !matches!(action.verb, Verb::Keep | Verb::Remove));
@@ -36,18 +37,16 @@ impl Engine {
             work.push(self.hazards_of(&comparison, node, verb, is_old));
         }
         let results: Vec<_> = stream::iter(work).buffered(self.config.concurrency_max).collect().await;
-        let (mut grouped, mut hints) = (BTreeMap::<String, Vec<&str>>::new(), BTreeSet::new());
-        for (node, hazards) in nodes.iter().zip(results) {
-            for (text, hint) in hazards.unwrap_or_default() {
-                grouped.entry(text).or_default().push(node.name.as_str());
-                hints.insert(hint);
-            }
+        if let Some((lines, hint)) = summarise(&nodes, results.into_iter().map(Option::unwrap_or_default)) {
+            let message = format!("the plan is not safe for these hosts, so nothing was changed:\n  {lines}");
+            return Some(EngineError::DataAtRisk { message, hint });
         }
-        let lines: Vec<_> = grouped.into_iter().map(|(text, nodes)| format!("{}: {text}", fold_names(nodes))).collect();
-        (!lines.is_empty()).then(|| EngineError::DataAtRisk {
-            message: format!("the plan is not safe for these hosts, so nothing was changed:\n  {}", lines.join("\n  ")),
-            hint: Vec::from_iter(hints).join("; "),
-        })
+
+        let work: Vec<_> = nodes.iter().map(|node| comparison.refusals(node, verbs[&node.name])).collect();
+        let results: Vec<_> = stream::iter(work).buffered(self.config.concurrency_max).collect().await;
+        let (lines, hint) = summarise(&nodes, results.into_iter())?;
+        let message = format!("these nodes cannot apply the plan, so nothing was changed:\n  {lines}");
+        Some(EngineError::NodesRefuse { message, hint })
     }
 
     /// Texts with their hints. `None` for other machines, and for a configuration that cannot be rendered.
@@ -93,8 +92,12 @@ impl Engine {
             let users: BTreeSet<String> = revoked(&applied, &steps).into_iter().map(|grant| grant.user).collect();
             hazards
                 .extend(users.iter().map(|user| (format!("its old agent would keep the access of {user}"), UPGRADE)));
+        } else if let Some(preview) = comparison.preview(&node.name) {
+            let in_use = preview.reply.refusals.iter().filter(|refusal| refusal.is_mount_in_use);
+            hazards.extend(in_use.map(|refusal| (comparison.cleaned(&refusal.message), FREE_MOUNT_POINT)));
         } else {
-            let calls = mount_calls(transition, &comparison.render(&node.name, 1).unwrap_or_default());
+            let other_guess = comparison.render(&node.name, 1).unwrap_or_default();
+            let calls = mount_calls(transition, &other_guess, |step| comparison.has_tried(&node.name, step));
             let output = run("", &calls).await.unwrap_or_default();
             hazards.extend(output.lines().map(|line| (line.to_owned(), FREE_MOUNT_POINT)));
         }
@@ -102,20 +105,68 @@ impl Engine {
     }
 }
 
+impl<'a> Comparison<'a> {
+    /// Why the node would fail, with hints. Without an agent that can tell, a script checks the accounts.
+    async fn refusals(&self, node: &DesiredNode, verb: Verb) -> Vec<(String, &'a str)> {
+        if let Some(refusals) = self.prepared.previews.refusals(&node.name) {
+            return refusals.into_iter().map(|(text, hint)| (self.cleaned(&text), hint)).collect();
+        }
+        if verb != Verb::Configure && !self.is_existing_host(node) {
+            return Vec::new();
+        }
+
+        let applied = self.applied(&node.name, verb);
+        let steps = self.render(&node.name, 0).unwrap_or_default();
+        let calls: Vec<String> = Transition { applied: &applied, steps: &steps }
+            .new_steps()
+            .take_while(|step| !matches!(step.kind, StepKind::Command(_)))
+            .filter(|step| matches!(step.kind, StepKind::User(_) | StepKind::Group(_) | StepKind::Password(_)))
+            .flat_map(|step| system_diff::calls(step, &applied, false))
+            .filter(|call| self.cleaned(call) == *call)
+            .collect();
+        let mut refusals = Vec::new();
+        for calls in calls.chunks(CALLS_PER_COMMAND) {
+            // If the script cannot be run, the node fails later with the reason.
+            let output = self.run_in_time(node, verb, &system_diff::refusal_script(calls)).await.unwrap_or_default();
+            refusals.extend(output.lines().map(|line| (line.to_owned(), MATCH_ACCOUNT)));
+        }
+        refusals
+    }
+}
+
+/// One line for each text with all its nodes, and the hints. `None` if no node has a finding.
+fn summarise<'a>(
+    nodes: &[&DesiredNode],
+    findings: impl Iterator<Item = Vec<(String, &'a str)>>,
+) -> Option<(String, String)> {
+    let mut grouped: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    let mut hints = BTreeSet::new();
+    for (node, findings) in nodes.iter().zip(findings) {
+        for (text, hint) in findings {
+            grouped.entry(text).or_default().push(node.name.as_str());
+            hints.insert(if hint.is_empty() { "correct the file or the node" } else { hint });
+        }
+    }
+    let lines: Vec<_> = grouped.into_iter().map(|(text, nodes)| format!("{}: {text}", fold_names(nodes))).collect();
+    (!lines.is_empty()).then(|| (lines.join("\n  "), Vec::from_iter(hints).join("; ")))
+}
+
 /// Checks new mount points, unless an earlier step may free them. A device that differs in `other_guess` is not known yet.
-fn mount_calls(transition: Transition<'_>, other_guess: &[Step]) -> Vec<String> {
+fn mount_calls(transition: Transition<'_>, other_guess: &[Step], was_tried: impl Fn(&Step) -> bool) -> Vec<String> {
     let may_free = |step: &Step| match &step.kind {
         StepKind::Command(command) => command.section == Section::Boot,
         StepKind::File(file) => file.path == "/etc/fstab" && !file.append,
         _ => false,
     };
     let steps = transition.new_steps().take_while(|step| !may_free(step));
-    let calls = steps.filter(|step| transition.applied.iter().all(|old| old.id != step.id)).filter_map(|step| {
-        let StepKind::Mount(mount) = &step.kind else { return None };
-        let is_known = |other: &Step| matches!(&other.kind, StepKind::Mount(other) if other.device == mount.device);
-        (mount.point.starts_with('/') && other_guess.iter().any(is_known))
-            .then(|| call(["refused_mount", mount.point.trim_end_matches('/'), &mount.device]))
-    });
+    let calls = steps
+        .filter(|step| !was_tried(step) && transition.applied.iter().all(|old| old.id != step.id))
+        .filter_map(|step| {
+            let StepKind::Mount(mount) = &step.kind else { return None };
+            let is_known = |other: &Step| matches!(&other.kind, StepKind::Mount(other) if other.device == mount.device);
+            (mount.point.starts_with('/') && other_guess.iter().any(is_known))
+                .then(|| call(["refused_mount", mount.point.trim_end_matches('/'), &mount.device]))
+        });
     calls.collect()
 }
 

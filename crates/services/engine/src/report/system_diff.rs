@@ -10,13 +10,19 @@ pub(super) fn script(calls: &[String], is_existing_host: bool) -> String {
     format!("existing={is_existing_host}\n{FUNCTIONS}{}\nexit 0", calls.join("\n"))
 }
 
+/// A script that prints only the texts of the differences that an agent would refuse.
+pub(super) fn refusal_script(calls: &[String]) -> String {
+    format!("only_refused=true\n{}", script(calls, true))
+}
+
 /// Whether the last configuration did not have this step.
 pub(super) fn is_new(step: &Step, applied: &[Step]) -> bool {
     !applied.iter().any(|old| old.kind == step.kind)
 }
 
-/// The calls for one step. They contain no passwords of accounts.
-pub(super) fn calls(step: &Step, applied: &[Step]) -> Vec<String> {
+/// The calls for one step. They contain no passwords of accounts. `is_checked`: whether the agent decides
+/// about a mount point that is in use.
+pub(super) fn calls(step: &Step, applied: &[Step], is_checked: bool) -> Vec<String> {
     match &step.kind {
         StepKind::User(user) => of_user(user),
         StepKind::Group(group) => {
@@ -25,7 +31,7 @@ pub(super) fn calls(step: &Step, applied: &[Step]) -> Vec<String> {
         }
         StepKind::Password(password) if is_new(step, applied) && !password.set_later => vec![of_password(password)],
         StepKind::AuthorizedKeys(keys) => vec![call(["keys", &keys.user, &keys.keys.join("\n")])],
-        StepKind::Mount(mount) => vec![of_mount(mount, applied.iter().find(|old| old.id == step.id))],
+        StepKind::Mount(mount) => vec![of_mount(mount, applied.iter().find(|old| old.id == step.id), is_checked)],
         StepKind::Timezone(zone) => vec![call(["time_zone", zone])],
         StepKind::Hostname(hostname) => vec![call(["host_name", &hostname.name])],
         StepKind::EtcHosts(hosts) => {
@@ -104,7 +110,7 @@ fn of_password(password: &Password) -> String {
     call(["password", &password.user, sets, lock])
 }
 
-fn of_mount(mount: &Mount, old: Option<&Step>) -> String {
+fn of_mount(mount: &Mount, old: Option<&Step>, is_checked: bool) -> String {
     let is_plain = mount.has_default_options()
         && old.is_none_or(|old| matches!(&old.kind, StepKind::Mount(old) if old.has_default_options()));
     let Mount { device, point, filesystem, options, dump, pass } = mount;
@@ -115,7 +121,7 @@ fn of_mount(mount: &Mount, old: Option<&Step>) -> String {
         target.trim_end_matches('/'),
         device,
         line.trim_end(),
-        &old.is_some().to_string(),
+        &(is_checked || old.is_some()).to_string(),
         &is_plain.to_string(),
     ])
 }

@@ -2,7 +2,14 @@
 # Expects in `existing` whether the machine is an existing host.
 existing=${existing:?}
 
-say() { printf '%s\t%s\n' "$1" "$2"; }
+# PATH TEXT [REFUSAL]
+say() {
+    if [ -z "${only_refused-}" ]; then
+        printf '%s\t%s\n' "$1" "$2${3-}"
+    elif [ -n "${3-}" ]; then
+        printf '%s\n' "$2$3"
+    fi
+}
 
 # DATABASE NAME
 local_entry() { awk -F: -v name="$2" '$1 == name { print; found = 1; exit } END { exit !found }' "/etc/$1" 2>/dev/null; }
@@ -23,7 +30,7 @@ new_user() { entry passwd "$1" >/dev/null || say /etc/passwd "new user $1"; }
 member() {
     case ,$(field group "$2" 4), in *,"$1",*) return ;; esac
     if [ -n "$(refusal group "$2")" ] && id -G "$1" 2>/dev/null | grep -qw "$(field group "$2" 3)"; then return; fi
-    say /etc/group "$1 joins the group $2$(refusal group "$2")"
+    say /etc/group "$1 joins the group $2" "$(refusal group "$2")"
 }
 
 # USER DATABASE NUMBER WHAT VALUE
@@ -35,18 +42,18 @@ setting() {
     id) note=' (refused: files belong to the old id)' ;;
     comment) [ -z "$note" ] || return 0 ;;
     esac
-    [ "$old" = "$5" ] || say "/etc/$2" "the $4 of $1 changes from '$old' to '$5'$note"
+    [ "$old" = "$5" ] || say "/etc/$2" "the $4 of $1 changes from '$old' to '$5'" "$note"
 }
 
 # USER SETS LOCK. SETS is `always`, `first` or `never`.
 password() {
     entry passwd "$1" >/dev/null || return 0
     hash=$(local_entry shadow "$1" | cut -d: -f2) note=$(refusal passwd "$1")
-    case $2:${hash##*!} in always:* | first: | 'first:*') say /etc/shadow "the password of $1 is replaced$note" ;; esac
+    case $2:${hash##*!} in always:* | first: | 'first:*') say /etc/shadow "the password of $1 is replaced" "$note" ;; esac
     case $3:$existing:$hash in
     unlock:*:'!$'*) say /etc/shadow "the password of $1 is unlocked" ;;
     *:'!'* | *:'*'*) ;;
-    lock:* | default:false:*) say /etc/shadow "the password of $1 is locked$note" ;;
+    lock:* | default:false:*) say /etc/shadow "the password of $1 is locked" "$note" ;;
     esac
 }
 
@@ -107,7 +114,6 @@ is_same_file() { inode=$(stat -L -c %d:%i "$1" 2>/dev/null) && [ "$inode" = "$(s
 
 # TARGET DEVICE, after `read_mount`: prints another device for which others use the target, by the rules of the agent.
 other_device() {
-    if grep -qsF "{\"target\":\"$1\"," /var/lib/muster-host/changes/*.json; then return; fi
     device=${old%% *}
     if [ -z "$device" ] && is_same_file "$2" "$1"; then return; fi
     device=$(printf '%s\n' "${device:-$mounted}" | sed 's/\\040/ /g')
@@ -122,7 +128,8 @@ refused_mount() {
     [ -z "$device" ] || printf '%s\n' "$1 is in use for $device, which the cluster has not mounted"
 }
 
-# TARGET DEVICE LINE KNOWN PLAIN. KNOWN: whether the last configuration had this target. PLAIN: whether neither has options for it.
+# TARGET DEVICE LINE KNOWN PLAIN. KNOWN: whether the cluster has used this target, or the agent checks it.
+# PLAIN: whether neither has options for it.
 mount_entry() {
     read_mount "$1"
     if [ "$existing:$5:${old%% *}" = "true:true:$2" ]; then set -- "$1" "$2" "$old" "$4" "$5"; fi

@@ -47,7 +47,7 @@ impl Engine {
         mut prepared: Prepared,
     ) -> Result<Prepared, EngineError> {
         prepared.systems = systems::observe(&self.config, &prepared).await;
-        prepared.warnings = systems::check_plan(&prepared)?;
+        prepared.warnings.extend(systems::check_plan(&prepared)?);
         let of_vpn = Box::pin(vpn::plan::changes(&self.config, desired_state, &mut prepared)).await?;
         let expires = expiries(&prepared).1.is_some_and(|expiry| expiry.ends_at.is_some());
         let cloud::CloudPlan { mut changes, summaries, mut orders, warnings } =

@@ -1,9 +1,12 @@
 //! Appends content to a file exactly once: not again after a crash, and not again in a second run.
 
 use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::path::Path;
 
-use muster_cloudinit::FileStep;
+use muster_api::{DOCUMENT_BYTES_MAX, EarlierAddition};
+use muster_cloudinit::{FileStep, find_addition, place_addition};
+use muster_types::Redacted;
 use nix::fcntl::OFlag;
 
 use super::StepError;
@@ -14,8 +17,8 @@ use crate::apply::steps::context::{Applied, Context, Machine};
 use crate::apply::steps::safe_path::{SafePath, set_owner_and_mode};
 
 const MODE_DEFAULT: u32 = 0o644;
-/// Maximum size of a file in which appended content is replaced.
-const REPLACE_BYTES_MAX: u64 = 16 << 20;
+/// Maximum size of a file that is searched for content which has moved.
+const SEARCH_BYTES_MAX: u64 = 256 << 20;
 
 pub(super) fn apply(file: &FileStep, context: &mut Context<'_>) -> Result<Applied, StepError> {
     let path = resolve(context.machine, &file.path)?;
@@ -25,33 +28,18 @@ pub(super) fn apply(file: &FileStep, context: &mut Context<'_>) -> Result<Applie
     files::prepare(machine, &path, Edit::Append(&file.content), access)?;
     let spot = SafePath::make(&path, ids.unwrap_or_else(Ids::own))?;
     let is_new = spot.found()?.is_none();
-    let ledger = Ledger::of(machine);
     let mut applied = Applied::default();
     let old = context.memo.appended.take();
     let (appended, changed) = match old {
-        Some(old) if is_still_appended(&spot, &old, Some(&file.content))? => (old, context.interrupted),
-        Some(old) if context.interrupted => (after_crash(&spot, &file.content, &old, context)?, true),
-        Some(old) => match replace(machine, &spot, &old, &file.content)? {
-            Some(appended) => {
-                ledger.map_or(Ok(()), |ledger| ledger.replace_addition(&path, &old.sha256))?;
-                (appended, true)
-            }
-            None => {
-                let (appended, added) = add_unless_there(&spot, &file.content, context)?;
-                if added && old.sha256 != appended.sha256 {
-                    let path = &file.path;
-                    applied.warnings.push(format!("{path}: the earlier addition was not found; the new one was added"));
-                }
-                (appended, added)
-            }
-        },
-        None if ledger.is_some_and(|ledger| ledger.is_shared(&path)) => {
-            add_unless_there(&spot, &file.content, context)?
+        Some(old) if is_still_appended(&spot, &old, &file.content)? => (old, context.interrupted),
+        Some(old) if context.interrupted => {
+            remove_partial(&spot, &file.content, &old)?;
+            (update(&spot, file, Some(&old), context)?.0, true)
         }
-        None => (add(&spot, &file.content, context)?, true),
+        old => update(&spot, file, old.as_ref(), context)?,
     };
     applied.changed = changed | set_attributes(&spot, file.mode, ids, is_new)?;
-    applied.memo = StepDetails { appended: Some(appended), adjusted: false };
+    applied.memo = StepDetails { appended: Some(appended), ..StepDetails::default() };
     Ok(applied)
 }
 
@@ -65,8 +53,8 @@ pub(super) fn holds(machine: &Machine, file: &FileStep, memo: &StepDetails) -> R
         None => true,
     };
     let there = match &memo.appended {
-        Some(appended) if is_still_appended(&spot, appended, Some(&file.content))? => true,
-        _ => find(&spot, &file.content)?.is_some(),
+        Some(appended) if is_still_appended(&spot, appended, &file.content)? => true,
+        _ => place_addition(&read(&path)?, &file.content, &file.content, None).len() == file.content.len(),
     };
     Ok(mode && owned && there)
 }
@@ -95,7 +83,7 @@ fn length(spot: &SafePath) -> Result<u64, StepError> {
 /// Records where the content will be, then appends it.
 fn add(spot: &SafePath, content: &[u8], context: &mut Context<'_>) -> Result<Appended, StepError> {
     let appended = Appended { offset: length(spot)?, length: content.len() as u64, sha256: digest(content) };
-    let memo = StepDetails { appended: Some(appended.clone()), adjusted: false };
+    let memo = StepDetails { appended: Some(appended.clone()), ..StepDetails::default() };
     (context.note)(memo).map_err(StepError::Journal)?;
     let file = match spot.change(OFlag::O_WRONLY | OFlag::O_APPEND)? {
         Some(file) => Ok(file),
@@ -105,57 +93,80 @@ fn add(spot: &SafePath, content: &[u8], context: &mut Context<'_>) -> Result<App
     Ok(appended)
 }
 
-fn add_unless_there(spot: &SafePath, content: &[u8], context: &mut Context<'_>) -> Result<(Appended, bool), StepError> {
-    match find(spot, content)? {
-        Some(offset) => Ok((Appended { offset, length: content.len() as u64, sha256: digest(content) }, false)),
-        None => Ok((add(spot, content, context)?, true)),
-    }
-}
-
-/// Continues after a crash: the addition was recorded, and may have been written completely, partly or not at all.
-fn after_crash(
-    spot: &SafePath,
-    content: &[u8],
-    noted: &Appended,
-    context: &mut Context<'_>,
-) -> Result<Appended, StepError> {
-    let end = length(spot)?;
-    if end > noted.offset {
-        let part = read_range(spot, noted.offset, end - noted.offset)?;
-        if content.starts_with(&part) {
-            let Some(file) = spot.change(OFlag::O_WRONLY)? else { return Err(gone(spot)) };
-            file.set_len(noted.offset).map_err(StepError::write(spot.path()))?;
-        }
-    }
-    Ok(add_unless_there(spot, content, context)?.0)
-}
-
-/// Replaces the old content with the new one; returns `None` if the old content is no longer there.
-fn replace(machine: &Machine, spot: &SafePath, old: &Appended, content: &[u8]) -> Result<Option<Appended>, StepError> {
-    if old.sha256 == digest(content) || length(spot)? > REPLACE_BYTES_MAX || !is_still_appended(spot, old, None)? {
-        return Ok(None);
-    }
-    let Some(mut text) = files::read(spot.path())? else { return Ok(None) };
-    let start = usize::try_from(old.offset).unwrap_or(text.len());
-    let end = start + usize::try_from(old.length).unwrap_or(0);
-    text.splice(start..end, content.iter().copied());
-    let Some(found) = spot.found()? else { return Ok(None) };
-    let ids = Ids {
-        user: Some(std::os::unix::fs::MetadataExt::uid(&found)),
-        group: Some(std::os::unix::fs::MetadataExt::gid(&found)),
+/// What the step looks for in the file before it appends. `None` if it appends without looking.
+pub(in crate::apply) fn earlier(
+    machine: &Machine,
+    file: &FileStep,
+    old: Option<&Appended>,
+) -> Result<Option<EarlierAddition>, StepError> {
+    let path = resolve(machine, &file.path)?;
+    let own_content = EarlierAddition { content: Redacted::new(file.content.clone()), offset: None };
+    let Some(old) = old else {
+        // Another node may have appended it already.
+        return Ok(Ledger::of(machine).is_some_and(|ledger| ledger.is_shared(&path)).then_some(own_content));
     };
-    write(machine, spot.path(), &text, (found.permissions().mode() & 0o7777, ids))?;
-    Ok(Some(Appended { offset: old.offset, length: content.len() as u64, sha256: digest(content) }))
+
+    let text = read(&path)?;
+    let length = usize::try_from(old.length).unwrap_or(usize::MAX);
+    let found = find_addition(&text, length, old.offset.try_into().ok(), |found| digest(found) == old.sha256);
+    Ok(Some(found.map_or(own_content, |range| EarlierAddition {
+        offset: Some(range.start),
+        content: Redacted::new(text[range].to_vec()),
+    })))
 }
 
-/// Whether the bytes at this position are still those that were appended, or the given content.
-fn is_still_appended(spot: &SafePath, appended: &Appended, content: Option<&[u8]>) -> Result<bool, StepError> {
+/// Puts the content in the place of the earlier one, or at the end. Also returns whether the file has changed.
+fn update(
+    spot: &SafePath,
+    file: &FileStep,
+    old: Option<&Appended>,
+    context: &mut Context<'_>,
+) -> Result<(Appended, bool), StepError> {
+    let machine = context.machine;
+    let content = &file.content[..];
+    let Some(earlier) = earlier(machine, file, old)? else { return Ok((add(spot, content, context)?, true)) };
+    let mut text = read(spot.path())?;
+    let range = place_addition(&text, content, earlier.content.expose(), earlier.offset);
+    let appended = Appended { offset: range.start as u64, length: content.len() as u64, sha256: digest(content) };
+
+    if range.is_empty() {
+        if old.is_some_and(|old| old.length > 0 && old.sha256 != appended.sha256) {
+            machine.warn(format!("{}: the earlier addition was not found; the new one was added", file.path));
+        }
+        return Ok((add(spot, content, context)?, true));
+    }
+    if text[range.clone()] == *content {
+        return Ok((appended, false));
+    }
+
+    let replaced: Vec<u8> = text.splice(range, content.iter().copied()).collect();
+    let found = spot.found()?.ok_or_else(|| gone(spot))?;
+    let ids = Ids { user: Some(found.uid()), group: Some(found.gid()) };
+    write(machine, spot.path(), &text, (found.mode() & 0o7777, ids))?;
+    Ledger::of(machine).map_or(Ok(()), |ledger| ledger.replace_addition(spot.path(), &digest(&replaced)))?;
+    Ok((appended, true))
+}
+
+/// After a crash, a recorded addition may have been written only in part.
+fn remove_partial(spot: &SafePath, content: &[u8], noted: &Appended) -> Result<(), StepError> {
+    let written = length(spot)?.saturating_sub(noted.offset);
+    if written > 0 && content.starts_with(&read_range(spot, noted.offset, written)?) {
+        let Some(file) = spot.change(OFlag::O_WRONLY)? else { return Err(gone(spot)) };
+        file.set_len(noted.offset).map_err(StepError::write(spot.path()))?;
+    }
+    Ok(())
+}
+
+fn is_still_appended(spot: &SafePath, appended: &Appended, content: &[u8]) -> Result<bool, StepError> {
     let end = appended.offset.saturating_add(appended.length);
     if spot.found()?.is_none_or(|found| found.len() < end) {
         return Ok(false);
     }
-    let there = read_range(spot, appended.offset, appended.length)?;
-    Ok(content.map_or_else(|| digest(&there) == appended.sha256, |content| there == content))
+    Ok(read_range(spot, appended.offset, appended.length)? == content)
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, StepError> {
+    Ok(files::read_at_most(path, SEARCH_BYTES_MAX)?.unwrap_or_default())
 }
 
 /// Reads a range, limited to the maximum size that one document can append.
@@ -163,44 +174,6 @@ fn read_range(spot: &SafePath, offset: u64, length: u64) -> Result<Vec<u8>, Step
     let Some(mut file) = spot.read()? else { return Ok(Vec::new()) };
     file.seek(SeekFrom::Start(offset)).map_err(StepError::read(spot.path()))?;
     let mut bytes = Vec::new();
-    file.take(length.min(REPLACE_BYTES_MAX)).read_to_end(&mut bytes).map_err(StepError::read(spot.path()))?;
+    file.take(length.min(DOCUMENT_BYTES_MAX as u64)).read_to_end(&mut bytes).map_err(StepError::read(spot.path()))?;
     Ok(bytes)
-}
-
-/// Searches the file for the content, one block at a time, and returns its position.
-fn find(spot: &SafePath, content: &[u8]) -> Result<Option<u64>, StepError> {
-    let Some(mut file) = spot.read()? else { return Ok(None) };
-    if content.is_empty() {
-        return Ok(Some(0));
-    }
-    let mut window: Vec<u8> = Vec::new();
-    let mut window_start = 0u64;
-    let mut buffer = vec![0; content.len().max(16 << 10)];
-    loop {
-        let count = file.read(&mut buffer).map_err(StepError::read(spot.path()))?;
-        if count == 0 {
-            return Ok(None);
-        }
-        window.extend_from_slice(&buffer[..count]);
-        if let Some(at) = position(&window, content) {
-            return Ok(Some(window_start + at as u64));
-        }
-        let surplus = window.len().saturating_sub(content.len() - 1);
-        window.drain(..surplus);
-        window_start += surplus as u64;
-    }
-}
-
-/// The position of a needle in a haystack. Candidates are found by their first byte.
-fn position(haystack: &[u8], needle: &[u8]) -> Option<usize> {
-    let last = haystack.len().checked_sub(needle.len())?;
-    let mut from = 0;
-    while from <= last {
-        from += haystack[from..=last].iter().position(|byte| *byte == needle[0])?;
-        if haystack[from..].starts_with(needle) {
-            return Some(from);
-        }
-        from += 1;
-    }
-    None
 }

@@ -28,6 +28,11 @@ impl Machine {
         Self { root, node, answers: Arc::default(), warnings: Arc::default() }
     }
 
+    /// The same machine, which asks directories again.
+    pub(in crate::apply) fn without_cache(&self) -> Self {
+        Self::new(self.root.clone(), self.node.clone())
+    }
+
     pub(in crate::apply) fn directory(&self) -> Directory<'_> {
         Directory::new(&self.root, &self.answers)
     }

@@ -51,6 +51,8 @@ pub(crate) enum StepError {
     NoGroup { group: String },
     #[error("the user `{user}` has the id {found}, not {wanted}")]
     UserNumber { user: String, found: u32, wanted: u32 },
+    #[error("another user has the id {uid}")]
+    NumberInUse { uid: u32 },
     #[error("cannot look up `{name}`: {reason}")]
     Lookup { name: String, reason: String },
     #[error("`{name}` comes from a directory such as LDAP, so its {what} cannot be changed on the node")]
@@ -143,6 +145,7 @@ impl StepError {
             Self::Link { .. } => "use the path that it points to, or replace it with a folder or file",
             Self::Shared { .. } => "remove this link, or replace it with a copy of the file",
             Self::UserNumber { .. } => "remove `uid`, or replace the node: existing files belong to the old id",
+            Self::NumberInUse { .. } => "choose another `uid`",
             Self::SudoRules { .. } => "write rules as in sudoers, without the user: ALL=(ALL) NOPASSWD:ALL",
             Self::Zone { .. } => {
                 "use a name from /usr/share/zoneinfo, such as Europe/Budapest; the node may not have tzdata installed"

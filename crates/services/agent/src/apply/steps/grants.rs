@@ -42,12 +42,19 @@ impl Grants<'_> {
         self.write(&known)
     }
 
+    /// What `revoke_others` would end.
+    pub(in crate::apply) fn ending(&self, steps: &[Step]) -> Result<Vec<Grant>, StepError> {
+        let given = grants(steps);
+        Ok(self.read()?.into_iter().filter(|grant| !given.contains(grant) && !grant.is_managed_by(steps)).collect())
+    }
+
     /// After these steps have run. Returns what has ended; what cannot be revoked stays in the list, and does not stop the rest.
     pub(in crate::apply) async fn revoke_others(&self, steps: &[Step]) -> Result<Vec<Grant>, StepError> {
         let (known, given) = (self.read()?, grants(steps));
         let (mut kept, mut ended, mut failure) = (BTreeSet::new(), Vec::new(), None);
+        let ending = self.ending(steps)?;
         for grant in known.iter().cloned() {
-            if given.contains(&grant) || grant.is_managed_by(steps) {
+            if !ending.contains(&grant) {
                 // Steps remove keys and sudo rules that they no longer list, but not a password.
                 kept.extend((given.contains(&grant) || grant.kind == GrantKind::Password).then_some(grant));
             } else if let Err(error) = revoke(self.machine, &grant).await {

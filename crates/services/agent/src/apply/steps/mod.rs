@@ -16,6 +16,7 @@ mod names;
 mod packages;
 mod passwords;
 mod power;
+mod refusals;
 mod reload;
 mod safe_path;
 pub(super) mod services;
@@ -28,11 +29,13 @@ mod tests;
 use muster_cloudinit::{Step, StepKind, expand_message};
 use muster_types::Timestamp;
 
+pub(super) use append::earlier as earlier_addition;
 pub(super) use context::{Applied, Context, Machine};
 pub(super) use directory::look_up_accounts;
 pub(super) use error::StepError;
 pub(super) use grants::Grants;
 pub(super) use power::PowerDue;
+pub(super) use refusals::refusal;
 pub(crate) use safe_path::{is_guarded_folder, make_folder};
 
 use super::journal::StepDetails;

@@ -15,12 +15,7 @@ pub(super) async fn apply(mount: &Mount, context: &mut Context<'_>) -> Result<Ap
     let found = fstab::read(machine)?;
     let mount = &with_kept_options(machine, mount, &found)?;
     let point = machine.inside(&mount.point);
-    let has_files = || fs_err::read_dir(&point).is_ok_and(|mut entries| entries.next().is_some());
-    let in_memory = fstab::memory_type(&found, mount).filter(|_| is_mounted(mount) && has_files());
-    let stays_in_memory = in_memory.as_ref() == Some(&mount.filesystem);
-    if in_memory.is_some() && !stays_in_memory && Ledger::of(machine).is_some() {
-        return Err(StepError::FilesInMemory { point: mount.point.clone() });
-    }
+    let stays_in_memory = stays_in_memory(machine, mount, &found)?;
     // Recorded before the mount, and so undone after it.
     files::prepare(machine, &path, Edit::Lines, Access::public())?;
     if !is_swap(mount) && !point.exists() {
@@ -64,13 +59,35 @@ pub(super) async fn apply(mount: &Mount, context: &mut Context<'_>) -> Result<Ap
     if is_swap(mount) {
         run(context, "swapon", &["--", &mount.device]).await?;
     } else {
-        if Ledger::of(machine).is_some() && has_files() {
+        if Ledger::of(machine).is_some() && has_files(machine, mount) {
             applied.warnings.push(format!("the mount hides the files that were in {}", mount.point));
         }
         run(context, "mount", &["--", &mount.point]).await?;
     }
     applied.changed = true;
     Ok(applied)
+}
+
+/// Fails if the mount would displace a device of others, or files that exist only in memory.
+pub(super) fn check(machine: &Machine, mount: &Mount) -> Result<(), StepError> {
+    let found = fstab::read(machine)?;
+    let mount = &with_kept_options(machine, mount, &found)?;
+    stays_in_memory(machine, mount, &found)?;
+    Ledger::of(machine).map_or(Ok(()), |ledger| ledger.check_mount(mount, &found))
+}
+
+/// Whether the mount point has files in memory that the mount keeps.
+fn stays_in_memory(machine: &Machine, mount: &Mount, fstab: &[u8]) -> Result<bool, StepError> {
+    let in_memory = fstab::memory_type(fstab, mount).filter(|_| is_mounted(mount) && has_files(machine, mount));
+    let stays = in_memory.as_ref() == Some(&mount.filesystem);
+    if in_memory.is_some() && !stays && Ledger::of(machine).is_some() {
+        return Err(StepError::FilesInMemory { point: mount.point.clone() });
+    }
+    Ok(stays)
+}
+
+fn has_files(machine: &Machine, mount: &Mount) -> bool {
+    fs_err::read_dir(machine.inside(&mount.point)).is_ok_and(|mut entries| entries.next().is_some())
 }
 
 fn with_kept_options(machine: &Machine, mount: &Mount, text: &[u8]) -> Result<Mount, StepError> {

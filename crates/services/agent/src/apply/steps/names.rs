@@ -70,11 +70,13 @@ pub(super) fn etc_hosts_hold(machine: &Machine, hosts: &EtcHosts) -> Result<bool
     Ok(files::read(&resolve(machine, "/etc/hosts")?)?.is_some_and(|found| hosts_text(&found, hosts) == found))
 }
 
+pub(super) fn zone_file(machine: &Machine, zone: &str) -> Result<String, StepError> {
+    let path = format!("{ZONES}/{zone}");
+    if machine.inside(&path).is_file() { Ok(path) } else { Err(StepError::Zone { zone: zone.to_owned() }) }
+}
+
 pub(super) fn timezone(machine: &Machine, zone: &str) -> Result<bool, StepError> {
-    let target = format!("{ZONES}/{zone}");
-    if !machine.inside(&target).is_file() {
-        return Err(StepError::Zone { zone: zone.to_owned() });
-    }
+    let target = zone_file(machine, zone)?;
     let mut changed = has_zone_file(machine)
         && put(machine, &resolve(machine, "/etc/timezone")?, format!("{zone}\n").as_bytes(), Access::public())?;
     let link = machine.inside("/etc/localtime");

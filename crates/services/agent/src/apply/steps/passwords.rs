@@ -14,11 +14,9 @@ pub(super) async fn apply(machine: &Machine, password: &Password) -> Result<bool
     let is_local = machine.directory().known_user(user)?.is_local;
     let is_foreign = !is_local || ledger.as_ref().is_some_and(|ledger| !ledger.has_created_user(user));
     let keeps_lock = is_foreign && password.lock == Lock::LockedIfNew;
-    if password.secret == Secret::Keep && (keeps_lock || !is_local && password.lock == Lock::Unlocked) {
+    check(machine, password)?;
+    if !is_local || keeps_lock && password.secret == Secret::Keep {
         return Ok(false);
-    }
-    if !is_local {
-        return Err(StepError::Directory { name: user.to_owned(), what: "password" });
     }
     let _lock = lock(machine).await?;
     let mut accounts = Accounts::load(machine)?;
@@ -47,6 +45,16 @@ pub(super) async fn apply(machine: &Machine, password: &Password) -> Result<bool
     let changed = accounts.changed();
     accounts.save()?;
     Ok(changed)
+}
+
+/// Fails if the user is missing, or if the step would change the password of a directory.
+pub(super) fn check(machine: &Machine, password: &Password) -> Result<(), StepError> {
+    let changes_nothing =
+        password.secret == Secret::Keep && matches!(password.lock, Lock::LockedIfNew | Lock::Unlocked);
+    if machine.directory().known_user(&password.user)?.is_local || changes_nothing {
+        return Ok(());
+    }
+    Err(StepError::Directory { name: password.user.clone(), what: "password" })
 }
 
 /// Does not compare the password: the user may have changed or locked the password, and `chpasswd` removes locks.

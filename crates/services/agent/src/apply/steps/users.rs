@@ -1,10 +1,10 @@
 //! Creates and updates groups, users, home folders, sudo rules and SSH keys.
 
 use std::ffi::OsString;
-use std::io;
+use std::io::{self, Write as _};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use muster_cloudinit::{AuthorizedKeys, Group, User};
 
@@ -143,6 +143,38 @@ pub(super) fn user_holds(machine: &Machine, user: &User) -> Result<bool, StepErr
         && home
         && sudo_holds(machine, user)?
         && place.authorizes(machine, &user.ssh_authorized_keys)?)
+}
+
+/// Fails if the account cannot get the settings of the step.
+pub(super) fn check_account(machine: &Machine, user: &User) -> Result<(), StepError> {
+    let directory = machine.directory();
+    let mut accounts = Accounts::load(machine)?;
+    if directory.user(&user.name)?.is_none() {
+        let taken = user.uid.filter(|uid| machine.find("useradd").is_some() && accounts.passwd.numbers().contains(uid));
+        return taken.map_or(Ok(()), |uid| Err(StepError::NumberInUse { uid }));
+    }
+
+    let mut user = user.clone();
+    if user.create_groups {
+        let exists = |group: &String| matches!(directory.group(group), Ok(Some(_)));
+        user.groups.retain(exists);
+        user.primary_group = user.primary_group.filter(exists);
+    }
+    accounts.converge(&user)
+}
+
+/// Fails if sudo would not accept the rules. Blocks until it has answered.
+pub(super) fn check_sudo(machine: &Machine, user: &User) -> Result<(), StepError> {
+    let Some(visudo) = machine.find("visudo").filter(|_| !user.sudo.is_empty()) else { return Ok(()) };
+    let ask = || {
+        let mut command = subprocess::command(&visudo, &["--check", "--quiet", "--file", "-"]);
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
+        let written = child.stdin.take().map(|mut input| input.write_all(sudo_rules(user).as_bytes()));
+        let status = child.wait()?;
+        written.transpose().map(|_| status)
+    };
+    let status = ask().map_err(|source| StepError::Program { program: "visudo".to_owned(), source })?;
+    if status.success() { Ok(()) } else { Err(StepError::SudoRules { user: user.name.clone() }) }
 }
 
 /// Adds a user with `useradd` if available. Passwords are never passed as arguments, and group memberships are added later.

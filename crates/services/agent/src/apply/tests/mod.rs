@@ -4,6 +4,7 @@ mod commands;
 mod crash;
 mod day_two;
 mod limits;
+mod preview;
 mod reload;
 mod streams;
 mod tools;

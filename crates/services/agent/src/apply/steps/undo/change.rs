@@ -95,7 +95,7 @@ pub(super) struct Addition {
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct MountChange {
-    /// The mount point, or the device of swap. Plans search the records for it, so it must remain the first field.
+    /// The mount point, or the device of swap.
     pub(super) target: String,
     /// The lines of fstab that were replaced.
     pub(super) before: Vec<u8>,

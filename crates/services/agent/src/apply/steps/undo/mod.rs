@@ -12,7 +12,8 @@ mod mounts;
 mod restore;
 mod system;
 
-pub(super) use change::{Account, digest};
+pub(super) use change::Account;
+pub(in crate::apply) use change::digest;
 pub(super) use file_user::FileUser;
 pub(super) use files::{Edit, has_entries};
 pub(in crate::apply) use import::import;

@@ -73,6 +73,17 @@ impl Ledger<'_> {
 
     /// Fails if others use the mount point for another device. Returns whether they have mounted this one.
     pub(crate) fn record_mount(&self, mount: &Mount, text: &[u8]) -> Result<bool, StepError> {
+        let change = self.mount_change(mount, text)?;
+        let was_mounted = change.was_mounted;
+        self.put(Change::Mount(change)).map(|()| was_mounted)
+    }
+
+    /// Fails like `record_mount`, but records nothing.
+    pub(crate) fn check_mount(&self, mount: &Mount, text: &[u8]) -> Result<(), StepError> {
+        self.mount_change(mount, text).map(drop)
+    }
+
+    fn mount_change(&self, mount: &Mount, text: &[u8]) -> Result<MountChange, StepError> {
         let line = fstab::line(mount);
         let target = fstab::target(line.as_bytes()).unwrap_or_default();
         let (found, source) = (fstab::lines_like(text, &line).concat(), self.mounted(&target));
@@ -100,8 +111,7 @@ impl Ledger<'_> {
         {
             return in_use(source);
         }
-        let was_mounted = change.was_mounted;
-        self.put(Change::Mount(change)).map(|()| was_mounted)
+        Ok(change)
     }
 
     /// Returns what remains, if anything.
