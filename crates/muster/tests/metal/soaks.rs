@@ -150,6 +150,28 @@ fn a_diskless_node_takes_a_new_image_and_goes_back() {
 }
 
 #[test]
+#[ignore = "soak metal-diskless"]
+fn a_diskless_machine_is_installed_before_it_holds_data() {
+    let file = |more: &str| {
+        let hosts = host(1, "redfish", "");
+        format!("{HEAD}, {OWN_DHCP}, boot_timeout: 2s }}\ngroups: {{ db: {{ hosts: [{hosts}], {more} }} }}")
+    };
+    let owner = with_file(&file("metal: { diskless: true }"), "--machine bmc-only");
+    // The machine is recorded, but never boots.
+    assert_ne!(owner.muster("up --yes").code, 0);
+
+    for more in ["", "keep: true"] {
+        owner.sandbox.write("cluster.yaml", &file(more));
+        assert_eq!(owner.muster("plan --json").json()["summary"]["replace"], 1, "{more}");
+    }
+
+    // Version 0.3 has protected such a machine, and left it in memory.
+    let state = rusqlite::Connection::open(owner.sandbox.state().join("muster.db")).unwrap();
+    assert_eq!(state.execute("UPDATE node SET record = json_set(record, '$.keep', json('true'))", []), Ok(1));
+    assert_prints(&owner.muster("up --yes").exits(64), "db-1 would keep running from memory");
+}
+
+#[test]
 #[ignore = "soak metal-discovery"]
 fn a_discovered_machine_without_bmc_and_key_store_is_woken_and_enrolled_at_each_boot() {
     let file = format!(

@@ -208,7 +208,11 @@ impl Engine {
         let reasons = vpn.reasons(&observation, &replies);
         let basis =
             FactInputs { desired_state: &seen, desired: &desired, reports, failing: &failing, reasons: &reasons };
-        let inputs = planning::inputs(self.config.providers.name(), &desired, &observation, policy);
+        let mut inputs = planning::inputs(self.config.providers.name(), &desired, &observation, policy);
+        for node in inputs.desired.iter_mut().filter(|node| node.keep) {
+            // Such a file describes the machine that is to replace the diskless one.
+            node.keep = !self.runs_from_memory(&observation, &node.name);
+        }
         let mut planned = planning::decide(&basis, inputs)?;
         let previews = if asks_health {
             Box::pin(Previews::ask(&self.config, &basis, &agents, &planned)).await
@@ -237,6 +241,10 @@ impl Engine {
             replies,
             generation,
         })
+    }
+
+    pub(crate) fn runs_from_memory(&self, observation: &Observation, node: &NodeName) -> bool {
+        observation.machine(node).is_some_and(|machine| self.config.providers.diskless(&machine.id).is_some())
     }
 
     /// A run that selects only some nodes does not need the providers of the others to answer.

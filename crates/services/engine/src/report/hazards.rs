@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::{StreamExt as _, stream};
 use muster_cloudinit::{Lock, Section, Step, StepKind, revoked};
 use muster_plan::Verb;
-use muster_types::fold_names;
+use muster_types::{NodeName, fold_names};
 
 use super::file_changes::{CALLS_PER_COMMAND, Comparison};
 use super::lockouts::{self, Transition};
@@ -22,6 +22,10 @@ const FREE_MOUNT_POINT: &str = "use another mount point, or unmount it and remov
 impl Engine {
     /// Why a plan must not be carried out, if so.
     pub async fn hazard(&self, desired_state: &dyn DesiredState, prepared: &Prepared) -> Option<EngineError> {
+        if let Some(hazard) = self.data_in_memory(prepared) {
+            return Some(hazard);
+        }
+
         let comparison = Comparison::new(self, desired_state, prepared);
         let changed = prepared.plan.actions().iter().filter(|action| !matches!(action.verb, Verb::Keep | Verb::Remove));
         let verbs: BTreeMap<_, _> = changed.map(|action| (&action.node, action.verb)).collect();
@@ -47,6 +51,26 @@ impl Engine {
         let (lines, hint) = summarise(&nodes, results.into_iter())?;
         let message = format!("these nodes cannot apply the plan, so nothing was changed:\n  {lines}");
         Some(EngineError::NodesRefuse { message, hint })
+    }
+
+    /// A diskless machine that is protected already is not installed, and would lose the data of its group at a boot.
+    fn data_in_memory(&self, prepared: &Prepared) -> Option<EngineError> {
+        let is_to_hold_data = |name: &NodeName| prepared.desired.iter().any(|node| node.name == *name && node.keep);
+        let spared = prepared.plan.actions().iter().filter(|action| action.protected && action.spared.is_some());
+        let nodes: Vec<&str> = spared
+            .filter(|action| is_to_hold_data(&action.node))
+            .filter(|action| self.runs_from_memory(&prepared.observation, &action.node))
+            .map(|action| action.node.as_str())
+            .collect();
+        if nodes.is_empty() || self.config.policy.spare {
+            return None;
+        }
+
+        let nodes = fold_names(nodes);
+        Some(EngineError::DataAtRisk {
+            message: format!("{nodes} would keep running from memory, although the file asks for a disk for the data"),
+            hint: format!("copy away what you need, then install with `muster up --allow-destroy='{nodes}'`"),
+        })
     }
 
     /// Texts with their hints. `None` for other machines, and for a configuration that cannot be rendered.
