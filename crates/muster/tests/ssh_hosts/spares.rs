@@ -42,6 +42,33 @@ fn a_spare_takes_the_place_of_a_host_that_is_offline() {
     }
 }
 
+#[test]
+#[ignore = "soak hosts"]
+fn healing_leaves_a_protected_node_on_its_lost_host() {
+    let lab = Lab::new(5);
+    lab.describe("hosts: [a1], keep: true");
+    lab.muster("up").success();
+    // From now on, only its record protects web-1.
+    let group = "hosts: ['a[1-5]'], spares: 1, files: { /etc/node: '{{ node.name }}' }";
+    lab.describe_with("healing: { quarantine: 1s }", "reboot: true", group);
+    lab.muster("up --yes").success();
+
+    lab.take_offline("a1");
+    lab.take_offline("a2");
+    wait_for("both nodes to be missed", PATIENCE, || {
+        (lab.muster("members").stdout.matches("failed").count() == 2).then_some(())
+    });
+    let controller = lab.sandbox.start(&["serve", "--listen", "127.0.0.1:0"]);
+    wait_for("a node on the spare", 2 * PATIENCE, || lab.try_on("a5", "sleep 1; test -s /etc/node").then_some(()));
+    controller.kill();
+
+    // The only spare goes to the first node that may move.
+    assert_eq!(lab.hosts.run("a5", "cat /etc/node"), "web-2");
+    lab.bring_online("a1");
+    lab.bring_online("a2");
+    assert_eq!(lab.hosts.run("a1", "cat /etc/node"), "web-1");
+}
+
 fn heal(lab: &Lab) {
     let until =
         |host, script| wait_for(script, PATIENCE, || lab.try_on(host, &format!("sleep 1; {script}")).then_some(()));
