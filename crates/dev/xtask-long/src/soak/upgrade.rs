@@ -15,6 +15,7 @@ use crate::soak::upgrade::place::{Installation, UpgradeSetup};
 
 /// The latest release: clusters that it created must remain usable.
 const COMMIT: &str = "ad2c402";
+const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 const WEB: [&str; 2] = ["web-1", "web-2"];
 const ALL: [&str; 3] = ["tasks-1", "web-1", "web-2"];
@@ -63,7 +64,11 @@ fn operate(place: &mut UpgradeSetup) -> Result<usize> {
     place.create_with_released()?;
     place.install_today()?;
     inspect(place)?;
+    edit(place, "for the released agents")?;
+    place.check_agents(&place.released_version.clone())?;
     let restarted = upgrade(place)?;
+    inspect(place)?;
+    edit(place, "after the upgrade")?;
     scale(place)?;
     power(place)?;
     resize(place)?;
@@ -92,6 +97,22 @@ fn inspect(place: &mut UpgradeSetup) -> Result<()> {
     check_services(place)
 }
 
+/// Changes two files of the nodes in `web`, which must keep their machines.
+fn edit(place: &mut UpgradeSetup, text: &'static str) -> Result<()> {
+    place.message = text;
+    place.write_file();
+    let plan = place.today(&["plan"])?;
+    let summary = &plan["summary"];
+    ensure!(summary["configure"] == WEB.len() && summary["keep"] == 1, "the edit concerns two nodes: {plan:#}");
+
+    place.today(&["up"])?;
+    place.check(&ALL, "ready")?;
+    for (node, found) in place.exec(&WEB, &["cat", "/etc/message", "/etc/notice"])? {
+        ensure!(found == text.repeat(2), "{node} has not applied the edit `{text}`: {found}");
+    }
+    place.today(&["plan", "--detailed-exitcode"]).map(drop)
+}
+
 /// The web server behind the published port, and the task queue with its worker.
 fn check_services(place: &mut UpgradeSetup) -> Result<()> {
     let page = place.fetch("/hostname")?;
@@ -105,7 +126,7 @@ fn check_services(place: &mut UpgradeSetup) -> Result<()> {
 
 /// Agents are restarted if today's program has a higher version number, and the nodes start with it.
 fn upgrade(place: &mut UpgradeSetup) -> Result<usize> {
-    let restarts = match (place.is_newer, place.installation) {
+    let restarts = match (place.released_version != VERSION, place.installation) {
         (false, _) => 0,
         (true, Installation::Replaced) => ALL.len(),
         (true, Installation::Beside) => {
@@ -117,6 +138,7 @@ fn upgrade(place: &mut UpgradeSetup) -> Result<usize> {
     let upgraded = place.today(&["upgrade"])?;
     let nodes = upgraded["nodes"].as_array().context("the document has nodes")?;
     ensure!(nodes.len() == restarts, "`upgrade` should restart {restarts} agents: {upgraded:#}");
+    place.check_agents(VERSION)?;
     place.check(&ALL, "ready")?;
     check_services(place)?;
     Ok(restarts)
@@ -150,7 +172,8 @@ fn power(place: &mut UpgradeSetup) -> Result<()> {
 
 /// Supervisors that cannot change the limits of a machine get new machines instead; the plan must know which they are.
 fn resize(place: &mut UpgradeSetup) -> Result<()> {
-    place.write_file("256M");
+    place.memory = "256M";
+    place.write_file();
     let plan = place.today(&["plan"])?;
     let number = |verb: &str| plan["summary"][verb].as_u64().unwrap_or_default();
     let (replaced, changed) = (number("replace"), number("replace") + number("configure"));

@@ -516,10 +516,11 @@ pub const SOAKS: &[Soak] = &[
         what: "Builds the program of an earlier commit that counts as released, and creates a cluster with it: nodes \
                that know each other, and one with a service behind a published port and a task queue with its worker. \
                Today's program then takes over, once at the same path and once at another one, while the supervisor \
-               and the agents keep running: `status`, `plan`, `up`, `drift`, `ls`, `exec`, `upgrade`, `scale`, `node \
-               reboot`, `stop`, `start`, another size, `down`. No machine may be replaced without need, no task lost, \
-               and nothing left. Then the earlier program inspects a cluster of today's, which is not promised to \
-               work.",
+               and the agents keep running: `status`, `plan`, `up`, `drift`, `ls`, `exec` and an edit, each before and \
+               after `upgrade`; then `scale`, `node reboot`, `stop`, `start`, another size, `down`. At the same path, \
+               the agents must reach today's version; at another one, `upgrade` must say why they cannot. No machine \
+               may be replaced without need, no task lost, and nothing left. Then the earlier program inspects a \
+               cluster of today's, which is not promised to work.",
         sources: &[
             PROGRAM,
             SANDBOX,

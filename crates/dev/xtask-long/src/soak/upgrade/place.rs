@@ -26,6 +26,9 @@ groups:
     recipe: hello
     count: 2..4
     size: { memory: MEMORY }
+    files: { /etc/message: MESSAGE }
+    cloud_init:
+      write_files: [{ path: /etc/notice, content: MESSAGE }]
   tasks:
     publish: ["PORT:8000"]
     cloud_init:
@@ -55,8 +58,11 @@ pub(super) struct UpgradeSetup {
     pub(super) installation: Installation,
     released: PathBuf,
     today: PathBuf,
-    /// Whether today's program has another version number than the released one.
-    pub(super) is_newer: bool,
+    pub(super) released_version: String,
+    /// The size of the nodes in `web`.
+    pub(super) memory: &'static str,
+    /// The content of two files on these nodes.
+    pub(super) message: &'static str,
     before: Traces,
     port: u16,
     /// The machine of each node, by name.
@@ -77,28 +83,32 @@ impl UpgradeSetup {
             }
             Installation::Beside => (today.to_owned(), released.program.clone()),
         };
-        let version = |program: &Path| read(command(program, &["--version"]));
-        let is_newer = version(&released)? != version(today)?;
+        let printed = read(command(&released, &["--version"]))?;
+        let released_version = printed.split_whitespace().nth(1).context("`--version` prints no number")?.to_owned();
         let sandbox = Sandbox::new(program);
         let place = Self {
             before: sandbox.traces(),
             sandbox,
             installation,
             released,
-            is_newer,
+            released_version,
+            memory: MEMORY,
+            message: "as created",
             today: today.to_owned(),
             port: free_port(),
             machines: BTreeMap::new(),
             supervisor: String::new(),
             commands: 0,
         };
-        place.write_file(MEMORY);
+        place.write_file();
         Ok(place)
     }
 
-    /// Writes the cluster file, with this size of the nodes in `web`.
-    pub(super) fn write_file(&self, memory: &str) {
-        let text = FILE.replace("PORT", &self.port.to_string()).replace("MEMORY", memory);
+    pub(super) fn write_file(&self) {
+        let text = FILE
+            .replace("PORT", &self.port.to_string())
+            .replace("MEMORY", self.memory)
+            .replace("MESSAGE", self.message);
         self.sandbox.write("cluster.yaml", &text);
     }
 
@@ -187,6 +197,14 @@ impl UpgradeSetup {
         Ok(())
     }
 
+    /// Checks that the agents of all nodes have this version.
+    pub(super) fn check_agents(&mut self, version: &str) -> Result<()> {
+        let status = self.today(&["status"])?;
+        let matching = nodes(&status).filter(|node| node.agent == version).count();
+        ensure!(matching == self.machines.len(), "all agents should have version {version}: {status:#}");
+        Ok(())
+    }
+
     /// After these nodes were replaced on purpose.
     pub(super) fn expect_new_machines(&mut self, names: &[&str]) {
         self.machines.retain(|name, _| !names.contains(&name.as_str()));
@@ -240,6 +258,7 @@ struct Node<'a> {
     name: &'a str,
     phase: &'a str,
     machine: &'a str,
+    agent: &'a str,
 }
 
 /// The nodes in the document of `up` or `status`.
@@ -247,7 +266,7 @@ fn nodes(document: &Value) -> impl Iterator<Item = Node<'_>> {
     let nodes = document["nodes"].as_array().into_iter().flatten();
     nodes.map(|node| {
         let text = |key: &str| node[key].as_str().unwrap_or_default();
-        Node { name: text("name"), phase: text("phase"), machine: text("id") }
+        Node { name: text("name"), phase: text("phase"), machine: text("id"), agent: text("agent") }
     })
 }
 
