@@ -1,5 +1,7 @@
 //! Nodes that partly work: a closed port, a dead link, a full disk. Also power fencing.
 
+use muster_testkit::{PATIENCE, wait_for};
+
 use crate::{Lab, assert_says};
 
 pub(crate) const RESOURCE: &str = r#"#!/bin/sh
@@ -69,4 +71,37 @@ fn with_power_fencing_a_service_moves_only_when_its_node_is_off() {
     lab.muster("service fence n-3 --json").success().json();
     assert_eq!(lab.muster("status --json").json()["nodes"][2]["phase"], "stopped");
     lab.muster("service move san n-1").success();
+}
+
+#[test]
+fn a_node_is_fenced_while_up_watches_an_update() {
+    let lab = Lab::new();
+    let describe = |seconds: u32| {
+        let services = format!(
+            "services:
+  san: {{ command: [perl, /shared/app, san, '0'], fencing: power, nodes: 'n-[1-2]' }}
+  web: {{ command: sleep {seconds}, nodes: n-3, watch: 10m }}"
+        );
+        lab.describe("count: 3", &services);
+    };
+    describe(9998);
+    lab.muster("up").success();
+    lab.expect_events(&["san up n-1"]);
+
+    describe(9999);
+    let update = lab.sandbox.start(&["up", "--yes"]);
+    wait_for("the update", PATIENCE, || update.stderr().contains("Watching the update").then_some(()));
+    let second = lab.sandbox.start(&["up", "--yes"]);
+    wait_for("the second `up`", PATIENCE, || second.stderr().contains("Waiting for another command").then_some(()));
+
+    let fence = lab.sandbox.start(&["service", "fence", "n-1"]);
+    wait_for("the failover", PATIENCE, || {
+        let san = lab.service("san");
+        (san["node"] == "n-2" && san["state"] == "running").then_some(())
+    });
+    assert!(!update.stderr().contains("service web runs"), "the update has ended: {}", update.stderr());
+
+    second.kill();
+    update.kill();
+    fence.wait().success();
 }

@@ -95,6 +95,10 @@ pub async fn apply(request: ApplyRequest, cluster: &ClusterFile, context: &Conte
         saved_plan: request.kept,
     };
 
+    if request.extent != Extent::Nodes {
+        run::services::wait_for_other_changes(opened, context).await?;
+    }
+
     let interrupt = context.reporter.resumable(&request.again)?;
     let engine_options = EngineOptions { parallel: options.parallel, policy, drain: options.drain };
     let mut ready = opened.engine(request.command, engine_options)?;

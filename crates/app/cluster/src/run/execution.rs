@@ -14,8 +14,8 @@ use crate::run::guards::Consent;
 use crate::run::planning::{Goal, Orders, Proposal, plan};
 use crate::run::runner::{Progress, Runner};
 
-/// `ready` has the engine that has made the plan, which keeps the lease afterwards. A cancelled token stops the run at
-/// a point from which the next one continues.
+/// `ready` has the engine that has made the plan, which keeps the lease afterwards, unless a user's run has waited for
+/// services. A cancelled token stops the run at a point from which the next one continues.
 pub fn execute<'a: 'e, 'e>(
     ready: &'e mut Ready,
     approved: Approved<'a>,

@@ -153,7 +153,7 @@ impl FilePlan<'_> {
             runner.token.run_until_cancelled(hosts.finish(compiled)).await;
         }
         let are_installed = certificates::after_plan(cluster, certificates, &runner.token, context).await;
-        let are_running = services::after_plan(cluster, services, &runner.token, context).await;
+        let are_running = services::after_plan(runner.engine, cluster, services, &runner.token, context).await;
         Ok(Finished { is_complete: are_installed && are_running, ..Finished::of(outcome) })
     }
 }

@@ -100,6 +100,8 @@ impl OperationPlan<'_> {
             if !is_drained {
                 services::after_nodes_changed(opened, context).await;
             }
+            // Services may take long to start, and fencing needs the lease.
+            services::warn(runner.engine.release().await.map_err(Failure::from), context);
             !operation.restarts() || !is_done || work.finish().await
         };
         let is_complete = runner.token.run_until_cancelled(Box::pin(finishing)).await != Some(false);

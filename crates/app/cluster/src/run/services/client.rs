@@ -64,6 +64,26 @@ pub(crate) fn stored(cluster: &ClusterName, context: &Context) -> Result<Option<
     Ok(context.pki(cluster).json(STORED)?)
 }
 
+/// Waits until no other command changes the catalog. The lease excludes other machines, if the state is shared.
+pub(super) async fn lock_catalog(opened: &Opened, context: &Context) -> Result<(FileLock, Option<HeldLease>), Failure> {
+    muster_stdx::create_private_dir(&opened.folder)?;
+    let path = opened.folder.join("services.lock");
+    let mut has_told = false;
+    loop {
+        if let Some(lock) = FileLock::try_acquire(muster_stdx::append_private(&path)?, LockMode::Exclusive)? {
+            let Some(server) = context.shared()? else { return Ok((lock, None)) };
+            let lease = server.take_lease(&format!("services/{}", opened.name), "", LOCK_LEASE);
+            if let Some(lease) = lease.map_err(StoreError::from)? {
+                return Ok((lock, Some(lease)));
+            }
+        }
+        if !std::mem::replace(&mut has_told, true) {
+            context.reporter.notice("Waiting for another command that changes services.");
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
 fn request<Q, R>(node: &str, agent: &AgentClient, route: &'static AgentRoute<Q, R>, body: Q) -> Request<R>
 where
     Q: Serialize + Send + Sync + 'static,
@@ -117,22 +137,7 @@ impl<'a> ServiceClient<'a> {
     }
 
     async fn locked(mut self) -> Result<Self, Failure> {
-        muster_stdx::create_private_dir(&self.opened.folder)?;
-        let path = self.opened.folder.join("services.lock");
-        let mut has_told = false;
-        self.lock = loop {
-            if let Some(lock) = FileLock::try_acquire(muster_stdx::append_private(&path)?, LockMode::Exclusive)? {
-                let Some(server) = self.context.shared()? else { break Some((lock, None)) };
-                let lease = server.take_lease(&format!("services/{}", self.opened.name), "", LOCK_LEASE);
-                if let Some(lease) = lease.map_err(StoreError::from)? {
-                    break Some((lock, Some(lease)));
-                }
-            }
-            if !std::mem::replace(&mut has_told, true) {
-                self.context.reporter.notice("Waiting for another command that changes services.");
-            }
-            sleep(Duration::from_millis(100)).await;
-        };
+        self.lock = Some(lock_catalog(self.opened, self.context).await?);
         self.survey(None).await?;
         if !self.is_patient && self.table().assigned.values().any(|found| self.silent.contains_key(&found.node)) {
             // A node that is only busy must not be taken for one without services.

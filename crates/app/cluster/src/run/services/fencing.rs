@@ -22,11 +22,7 @@ pub(crate) async fn confirm_stopped(
     context: &Context,
 ) -> Result<BTreeSet<NodeName>, Failure> {
     let mut client = ServiceClient::change(opened, context).await?;
-    let mut machines = opened.providers.list(&Tags::new()).await?;
-    machines.retain(|machine| machine.state == MachineState::Stopped);
-    let stopped =
-        client.records.iter().filter(|it| machines.iter().any(|machine| it.machine.as_ref() == Some(&machine.id)));
-    let off = stopped.map(|record| record.name.clone()).filter(|name| nodes.contains(name)).collect();
+    let off = client.stopped_among(nodes).await?;
     if !client.is_switched_off() {
         client.confirm_off(&off).await?;
     }
@@ -51,6 +47,33 @@ impl ServiceClient<'_> {
             .filter(|(_, count)| *count > spare)
             .filter_map(|((_, node), _)| NodeName::new(node).ok())
             .collect()
+    }
+
+    /// Tells the voters of nodes that were fenced while this client has locked the catalog, since nobody else can.
+    pub(super) async fn confirm_fenced(&mut self) -> Result<(), Failure> {
+        let suspects = self.nodes_to_fence();
+        if suspects.is_empty() {
+            return Ok(());
+        }
+        let off = self.stopped_among(&suspects).await?;
+        if off.is_empty() {
+            return Ok(());
+        }
+
+        // The client keeps the last answer of a node that has become silent.
+        for node in &off {
+            self.answers.remove(node.as_str());
+        }
+        self.confirm_off(&off).await
+    }
+
+    /// Those of the nodes that the provider lists as stopped.
+    async fn stopped_among(&self, nodes: &BTreeSet<NodeName>) -> Result<BTreeSet<NodeName>, Failure> {
+        let mut machines = self.opened.providers.list(&Tags::new()).await?;
+        machines.retain(|machine| machine.state == MachineState::Stopped);
+        let stopped =
+            self.records.iter().filter(|it| machines.iter().any(|machine| it.machine.as_ref() == Some(&machine.id)));
+        Ok(stopped.map(|record| record.name.clone()).filter(|name| nodes.contains(name)).collect())
     }
 
     /// Whether services keep running if these nodes are powered off.

@@ -131,16 +131,31 @@ async fn vacate(cluster: &ClusterName, nodes: &[NodeName], absence: Absence, con
 }
 
 /// Carries out the plan for services, and waits until they run. Returns whether that has succeeded.
+///
+/// Releases the cluster's lease: an update can take many minutes, in which nodes may have to be fenced or repaired.
 pub(super) async fn after_plan(
+    engine: &Engine,
     cluster: &ClusterFile,
     plan: Option<ServicePlan>,
     token: &CancellationToken,
     context: &Context,
 ) -> bool {
     let Some(ServicePlan { edits, .. }) = plan else { return true };
-    let work =
-        async { ServiceClient::change_all(&cluster.opened, context).await?.apply(&cluster.compiled, edits).await };
+    let work = async {
+        // The catalog is locked first, so that no later run overtakes this one.
+        let mut client = ServiceClient::change_all(&cluster.opened, context).await?;
+        engine.release().await?;
+        client.apply(&cluster.compiled, edits).await
+    };
     token.run_until_cancelled(Box::pin(work)).await.is_some_and(|result| warn(result, context))
+}
+
+/// Waits for a command that is changing services. A plan for the catalog that it has half updated would miss edits.
+pub(super) async fn wait_for_other_changes(opened: &Opened, context: &Context) -> Result<(), Failure> {
+    if exist(&opened.name, context) {
+        client::lock_catalog(opened, context).await?;
+    }
+    Ok(())
 }
 
 /// Stops the services in an orderly way: their storage may outlive the cluster, and existing hosts do.

@@ -21,6 +21,8 @@ const NO_PROGRESS_TIMEOUT: (Duration, Duration) = (Duration::from_secs(1), Durat
 
 /// Voters that have no leader after this long probably cannot reach each other.
 const LEADERLESS: Duration = Duration::from_secs(45);
+/// How often the provider is asked whether a node that has to be fenced is off.
+const FENCING_INTERVAL: Duration = Duration::from_secs(2);
 
 impl ServiceClient<'_> {
     /// The node on which the current revision of a service is running.
@@ -58,7 +60,13 @@ impl ServiceClient<'_> {
         };
         let mut ready_at = None;
         let (mut last, mut changed_at) = (None, Instant::now());
+        let mut fencing_checked_at = Instant::now();
         loop {
+            if fencing_checked_at.elapsed() >= FENCING_INTERVAL {
+                super::warn(Box::pin(self.confirm_fenced()).await, self.context);
+                fencing_checked_at = Instant::now();
+            }
+
             let table = self.table();
             let pending: Vec<&str> =
                 names.iter().map(|name| name.as_str()).filter(|name| self.running(name).is_none()).collect();
