@@ -378,7 +378,7 @@ pub(crate) struct WantedProvider {
 }
 
 /// All providers that a cluster has ever had.
-fn recorded(record: &ClusterRecord) -> Vec<WantedProvider> {
+pub(crate) fn recorded(record: &ClusterRecord) -> Vec<WantedProvider> {
     let parse = |text: &str| muster_doc::parse(&mut muster_doc::SourceMap::default(), "settings", text).0;
     let wanted = |provider: ProviderRecord<'_>| WantedProvider {
         name: provider.name.to_owned(),

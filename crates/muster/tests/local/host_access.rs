@@ -178,6 +178,25 @@ fn within(network: &Running, command: &Command) -> Command {
     inside
 }
 
+#[test]
+fn another_network_is_refused_before_a_machine_is_replaced() {
+    require_nodes();
+    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    let up = |settings: &str| {
+        sandbox.write("cluster.yaml", &format!("cluster: net\nlocal: {{ {settings} }}\ngroups: {{ web: }}\n"));
+        sandbox.muster(&["up", "--yes"])
+    };
+    up("").success();
+    sandbox.muster(&["exec", "web-1", "--", "touch", "/root/kept"]).success();
+
+    for settings in ["subnet: 10.78.0.0/16", "uplink: true"] {
+        let refused = up(settings).exits(65);
+        assert!(refused.stderr.contains("the network of `local` cannot change"), "{refused}");
+    }
+    up("").success();
+    sandbox.muster(&["exec", "web-1", "--", "test", "-e", "/root/kept"]).success();
+}
+
 const UPLINK: &str = "cluster: out\nlocal: { uplink: true }\ngroups:\n  web: { count: 2 }\n";
 
 fn shepherd(sandbox: &Sandbox) -> nix::unistd::Pid {

@@ -6,6 +6,7 @@ pub mod apply;
 mod approval;
 mod execution;
 mod file_edits;
+mod fixed_networks;
 mod goals;
 mod guards;
 pub mod node_operations;

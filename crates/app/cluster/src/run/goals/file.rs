@@ -21,7 +21,7 @@ use crate::run::plan_file::Made;
 use crate::run::runner::Runner;
 use crate::run::scale::{self, RemovalOrder, Wanted};
 use crate::run::services::{self, ServicePlan};
-use crate::run::{file_edits, schedules};
+use crate::run::{file_edits, fixed_networks, schedules};
 use crate::state::outdated;
 
 /// The goal of `up`, `scale`, `start`, `node replace` and `node rm`.
@@ -111,7 +111,10 @@ impl<'a> FileGoal<'a> {
             prepared = prepared.expiring_after(time);
         }
         let preconditions = Preconditions::of(&prepared);
-        let hazard = Box::pin(engine.hazard(compiled, &prepared)).await;
+        let mut hazard = Box::pin(engine.hazard(compiled, &prepared)).await;
+        if let Some(record) = &record {
+            hazard = Box::pin(fixed_networks::hazard(record, opened, context)).await.or(hazard);
+        }
         Ok(FilePlan { prepared, services, hazard, cluster, extent, certificates, hosts, reviewable, preconditions })
     }
 }
