@@ -265,11 +265,12 @@ function Drift({ cluster }: { cluster: string }) {
   const live = useOnce(cluster, (signal) => printed<"drift">({ words }, signal));
   return (
     <Card title="Drift" words={words}>
-      <p class="quiet">What has changed on the nodes since the file was applied.</p>
+      <p class="quiet">How the nodes and the other resources differ from the file.</p>
       <Loaded live={live} waiting="Examining the nodes">
-        {({ findings, nodes, conditions }) => (
+        {({ findings, nodes, conditions, changes = [] }) => (
           <>
             <ResourceProblems status={{ cluster, conditions }} />
+            {changes.length > 0 && <Changes changes={changes} />}
             <Table columns={["Level", "Nodes and difference"]} empty={`No drift on ${plural(nodes, "node")}.`}>
               {groupBy(findings, ({ what, remedy }) => what + remedy).map(([, same]) => (
                 <tr class="wraps">

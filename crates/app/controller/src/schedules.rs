@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
-use muster_cluster::run::schedules;
+use muster_cluster::resources::schedules;
 use muster_queue_sql::{ScheduleEntry, TaskQueue};
 use muster_server::Controller;
 use muster_store::Store;

@@ -93,13 +93,14 @@ pub async fn down(request: DownRequest, context: &Context) -> Result<(Removal, E
 }
 
 /// Returns the plan of `down`, and warns if that would be refused. Changes nothing, and needs no lease.
-pub async fn preview(cluster: Option<&str>, context: &Context) -> Result<Plan, Failure> {
+pub async fn preview(cluster: Option<&str>, keeps_files: bool, context: &Context) -> Result<Plan, Failure> {
     let (name, record) = choose(cluster, context).await?;
     let Some((opened, _)) = look(&name, record.is_some(), context).await? else {
         return Ok(Plan::of_removal(name, String::new(), Vec::new()));
     };
     let engine = opened.engine("down", EngineOptions::default())?.engine;
-    let proposal = run::plan(&engine, Goal::Remove(RemovalGoal::by_user(&opened)), context).await?;
+    let goal = RemovalGoal { keeps_files, ..RemovalGoal::by_user(&opened) };
+    let proposal = run::plan(&engine, Goal::Remove(goal), context).await?;
     let plan = proposal.plan().expect("a removal has entries").clone();
 
     if let Err(refused) = run::approve(proposal, &Consent::yes())

@@ -28,6 +28,8 @@ pub enum ResourceKind {
     Certificate,
     /// A recurring task of the cluster file.
     Schedule,
+    /// The processes that run queued tasks on the nodes of a group.
+    Worker,
     /// The automatic removal of the cluster.
     Expiry,
     /// The cluster file as it was last applied, by which the controller repairs and scales.
@@ -51,6 +53,7 @@ impl ResourceKind {
             Self::Service => "service",
             Self::Certificate => "certificate",
             Self::Schedule => "schedule",
+            Self::Worker => "worker",
             Self::Expiry => "expiry",
             Self::File => "file",
             Self::Backup => "backup",

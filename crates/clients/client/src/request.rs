@@ -52,6 +52,7 @@ requests! {
     "start": Start => RunResult,
     "stop": Stop => RunResult,
     "down": Down => Option<RunResult>,
+    "down-plan": PlanDown => Value,
     "extend": Extend => Value,
     "node": ChangeNodes => RunResult,
     "exec": Exec => ExecResult,
@@ -250,6 +251,16 @@ pub struct Down {
     /// Forget the cluster even if its hosts or its cloud cannot be reached.
     #[serde(default)]
     pub give_up: bool,
+}
+
+/// Shows what `down` would remove, and changes nothing.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PlanDown {
+    pub cluster: ClusterName,
+    /// Plan to leave the changes on existing hosts.
+    #[serde(default)]
+    pub keep_files: bool,
 }
 
 /// Postpones the expiry of a cluster.

@@ -60,12 +60,13 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
     let printer = &context.printer;
     let Args { cluster, keep_files, give_up, dry_run } = args;
     if dry_run {
-        let plan = Box::pin(preview(cluster.as_deref(), context)).await?;
+        let plan = Box::pin(preview(cluster.as_deref(), keep_files, context)).await?;
         if printer.is_text() {
-            if !plan.is_empty() {
-                printer.line(&format!("{plan}\n"));
+            if plan.is_empty() {
+                printer.line(&format!("Only the folder of {} is left, and would be deleted.", plan.cluster()));
+            } else {
+                printer.line(plan.to_string().trim_end());
             }
-            printer.line(&format!("The networks, keys and records of {} would be deleted.", plan.cluster()));
         } else {
             printer.json(&RemovalPreview { plan })?;
         }

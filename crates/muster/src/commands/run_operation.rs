@@ -63,7 +63,7 @@ async fn carry_out(job: &Job, runner: &Runner, context: &CommandContext) -> Resu
         operation::command(&job.request, uploads).map_err(|message| Failure::usage(message, ""))?;
     if let Some(name) = &cluster {
         // `down` also removes what is left of a cluster without a record.
-        let (store, is_down) = (context.store()?, matches!(job.request, AnyRequest::Down(_)));
+        let (store, is_down) = (context.store()?, matches!(job.request, AnyRequest::Down(_) | AnyRequest::PlanDown(_)));
         if store.cluster(name).await?.is_none() && !(is_down && orphans::names(context).await?.contains(name)) {
             let failure = context.unknown_cluster(store.as_ref(), name).await?;
             runner.refuse("no_cluster", &failure);

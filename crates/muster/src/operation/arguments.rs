@@ -48,6 +48,9 @@ impl Arguments {
             AnyRequest::Down(down) => {
                 Self::new("down", &down.cluster).flag("keep-files", down.keep_files).flag("give-up", down.give_up)
             }
+            AnyRequest::PlanDown(down) => {
+                Self::new("down", &down.cluster).flag("dry-run", true).flag("keep-files", down.keep_files)
+            }
             AnyRequest::Extend(extend) => Self::new("extend", &extend.cluster)
                 .targets(Some(&extend.by).filter(|by| *by != "forever"))
                 .flag("forever", extend.by == "forever"),

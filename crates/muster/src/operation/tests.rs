@@ -53,6 +53,7 @@ fn examples() -> Vec<(&'static str, Value)> {
         ("stop", json!({ "drain_timeout": "1m" })),
         ("stop", json!({ "no_drain": true })),
         ("down", json!({ "keep_files": true, "give_up": true })),
+        ("down-plan", json!({ "keep_files": true })),
         ("extend", json!({ "by": "forever" })),
         ("extend", json!({ "by": "4h" })),
         ("node", json!({ "action": "reboot", "nodes": "*", "batch": "1", "apply": { "drain_timeout": "1m" } })),

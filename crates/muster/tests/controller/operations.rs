@@ -6,7 +6,7 @@ use std::os::unix::net::UnixStream;
 
 use muster_client::operation::{Answer, EventKind, Operation, OperationState};
 use muster_client::request::{
-    Apply, ChangeNodes, Confirm, CopyFiles, Down, Exec, File, NodeAction, Options, Plan, Scale, Source, Up,
+    Apply, ChangeNodes, Confirm, CopyFiles, Down, Exec, File, NodeAction, Options, Plan, PlanDown, Scale, Source, Up,
 };
 use muster_client::result::ExecResult;
 use muster_client::{Client, ClusterName, Credentials, Endpoint, Error, Redacted};
@@ -112,6 +112,9 @@ async fn a_remote_operator_plans_applies_changes_and_removes_a_cluster() {
 
     let audit = sandbox.muster(&["audit", "lab"]).success().stdout;
     assert!(audit.contains("ada: exec @web: cat /srv/password"), "{audit}");
+    let preview = client.run(&PlanDown { cluster: lab(), keep_files: false }, &with(Confirm::Yes)).await.unwrap();
+    assert_eq!(preview["summary"]["remove"], 2, "{preview}");
+    assert_eq!(preview["changes"][0]["kind"], "network", "{preview}");
     let down = Down { cluster: lab(), keep_files: false, give_up: false };
     assert_eq!(client.run(&down, &with(Confirm::Yes)).await.unwrap().unwrap().removed.len(), 2);
     assert_eq!(fs_err::read_dir(sandbox.state().join("controller/files/ada")).unwrap().count(), 0);

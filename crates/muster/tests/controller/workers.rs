@@ -16,7 +16,13 @@ fn nodes_of_a_group_that_works_run_tasks_and_end_them_before_they_leave() {
     let sandbox = new_sandbox();
     sandbox.write("crew.yaml", "cluster: crew\ngroups:\n  desk:\n  hand: { count: 1..2, worker: true }\n");
     let serving = Serving::start(&sandbox, &[]);
+    let assert_planned = |entry: &str| {
+        let plan = sandbox.muster(&["plan", "crew.yaml", "--detailed-exitcode"]).exits(2);
+        assert!(plan.stdout.contains(entry), "{plan}");
+    };
+    assert_planned("add worker hand: the nodes of this group take tasks of all queues");
     sandbox.muster(&["up", "crew.yaml"]).success();
+    sandbox.muster(&["plan", "crew.yaml", "--detailed-exitcode"]).success();
     let where_it_ran = sandbox.muster(&["task", "submit", "--wait", "--", "hostname"]).success();
     assert_eq!(where_it_ran.stdout, "hand-1\n", "{where_it_ran}");
     // The socket on the node only gives access to tasks for workers.
@@ -51,7 +57,10 @@ fn nodes_of_a_group_that_works_run_tasks_and_end_them_before_they_leave() {
     explains("hand-1, which could take it, was drained or stopped");
     sandbox.muster(&["node", "resume", "hand-1"]).success();
     sandbox.muster(&["task", "wait", "last"]).success();
+    sandbox.write("crew.yaml", "cluster: crew\ngroups:\n  desk:\n  hand: { count: 1..2, worker: { queues: [gpu] } }\n");
+    assert_planned("update worker hand: the nodes of this group take tasks of the queue gpu");
     sandbox.write("crew.yaml", "cluster: crew\ngroups:\n  desk:\n  hand: { count: 1..2 }\n");
+    assert_planned("remove worker hand");
     sandbox.muster(&["up", "crew.yaml"]).success();
     wait_for("the node's worker to leave", PATIENCE, || {
         let workers = sandbox.muster(&["task", "workers", "--json"]).success().json();

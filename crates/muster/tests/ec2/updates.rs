@@ -85,6 +85,39 @@ fn tags_credits_and_open_ports_change_on_the_same_encrypted_machine() {
 }
 
 #[test]
+fn security_groups_have_a_condition_and_are_in_the_preview_of_down() {
+    let user = User::with_image();
+    user.file("groups: { web: { ec2: { open: { 443: 192.0.2.0/24 } } } }");
+    user.muster("up --yes").success();
+    let state = |code| {
+        let status = user.muster("status --json").exits(code).json();
+        status["conditions"].as_array().unwrap().iter().find(|found| found["kind"] == "firewall").unwrap()["state"]
+            .clone()
+    };
+    assert_eq!(state(0), "healthy");
+    let preview = user.muster("down --dry-run").success();
+    assert_says(&preview, "the security group is deleted; it allows TCP 443 from 192.0.2.0/24");
+    assert_says(&preview, "remove network ec2:");
+
+    for group in &mut user.cloud.model().resources {
+        group.rules.retain(|rule| !rule.contains(">443<"));
+    }
+    assert_eq!(state(0), "warning");
+    // `explain` does not read the groups, and shows the last result.
+    assert_says(&user.muster("explain firewall/ec2"), "has no rule for TCP 443 from 192.0.2.0/24");
+
+    user.cloud.model().forbidden.insert("DescribeSecurityGroups");
+    assert_eq!(state(3), "unknown");
+    assert_says(&user.muster("down --dry-run").success(), "remove firewall ec2/*: cannot be listed:");
+    user.cloud.model().forbidden.clear();
+
+    user.muster("up --yes").success();
+    assert_eq!(state(0), "healthy");
+    user.muster("down --yes").success();
+    user.assert_nothing_left();
+}
+
+#[test]
 #[ignore = "soak ec2"]
 fn tagged_machines_of_the_released_version_are_kept() {
     let Some(released) = std::env::var_os("MUSTER_TEST_RELEASED") else {

@@ -75,7 +75,8 @@ fn a_preview_of_down_stops_nothing_and_an_expiry_stops_services_in_order() {
     assert!(!preview.stdout.contains("--allow-destroy") && preview.stderr.is_empty(), "{preview}");
     let plan = lab.muster("down --dry-run --json").success().json();
     assert_eq!(plan["summary"]["remove"], 1);
-    assert_eq!(plan["changes"][0]["name"], "index");
+    let names: Vec<_> = plan["changes"].as_array().unwrap().iter().map(|change| &change["name"]).collect();
+    assert_eq!(names, ["local", "index", "store", ""]);
     lab.expect_events(&[]);
 
     lab.muster("up --expires 3s").success();

@@ -64,6 +64,13 @@ fn open_and_close(machines: &Machines) {
     let pair = rules();
     machines.run("ufw-1", &format!("bash -c ': </dev/tcp/{}/7374'", address("zones-1")));
 
+    let restored = "remove host ufw-1: its agent is removed, and it is restored";
+    let closed = "remove firewall n-1/ufw: no longer allow TCP 7374, 7376, 7378 from n-2";
+    assert_says(&muster("down --dry-run").success(), &[restored, closed]);
+    assert_says(&muster("status --json").success(), &["ufw admits the other nodes"]);
+    machines.run("ufw-1", &format!("ufw delete allow from {} to any port 7378 proto tcp", address("zones-1")));
+    assert_says(&muster("status").success(), &["ufw has no rule for TCP 7378 from n-2"]);
+
     describe("ufw-1, zones-1, ufw-2", true);
     assert_says(&muster("up").success(), &["n-1: ufw has rules that deny TCP 7378 from n-3"]);
     assert!(rules()[2].contains(&format!("\"{}\"", address("ufw-2"))));

@@ -47,8 +47,8 @@ pub use image_builder::{
 };
 pub use muster_store::Documents;
 pub use network_boot::{
-    AgentStream, Agents, BootChange, BootChangeKind, BootPlan, ListedMachine, ListedMachines, MACHINE_KEY, NetworkBoot,
-    WantedMachine,
+    AgentStream, Agents, BootChange, BootChangeKind, BootPlan, BootServiceReport, BootServiceState, ListedMachine,
+    ListedMachines, MACHINE_KEY, NetworkBoot, WantedMachine,
 };
 pub use program::{PROGRAM_HINT, program_for, require_static};
 pub use settings::{Setting, SettingKeys, SettingKind};

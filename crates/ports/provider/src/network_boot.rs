@@ -3,6 +3,7 @@
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use muster_doc::Tree;
@@ -88,6 +89,26 @@ pub struct BootPlan {
     pub warnings: Vec<String>,
 }
 
+/// A boot service that machines depend on.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BootServiceReport {
+    /// The group whose first node runs it; `None`: it runs on this machine.
+    pub group: Option<String>,
+    pub machines: Vec<NodeName>,
+    pub state: BootServiceState,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum BootServiceState {
+    Serving,
+    /// `cause` continues a sentence about the service, as in `does not run`.
+    Broken {
+        cause: String,
+        remedy: String,
+    },
+    Unknown(String),
+}
+
 #[async_trait]
 pub trait NetworkBoot: Send + Sync {
     /// Called once, after the provider was opened.
@@ -102,6 +123,9 @@ pub trait NetworkBoot: Send + Sync {
 
     /// Gives the boot services what the machines need, and ends those that are no longer needed. Returns the errors of single ones.
     async fn update_services(&self) -> Vec<ProviderError>;
+
+    /// Asks the boot services that are needed now, each for at most `limit`. Starts none.
+    async fn services(&self, limit: Duration) -> Result<Vec<BootServiceReport>, ProviderError>;
 
     /// Starts the boot service on this machine with its last configuration, if it is needed and does not run. Needs no lease.
     async fn resume_service(&self) -> Result<(), ProviderError>;

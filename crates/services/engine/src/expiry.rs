@@ -9,7 +9,7 @@ use muster_types::{ClusterName, Timestamp};
 use crate::config::EngineConfig;
 use crate::inspect::observe::observe;
 use crate::lease::LeaseGuard;
-use crate::resources::expiry::later;
+use crate::resources::expiry::term::later;
 use crate::{Engine, EngineError};
 
 /// How the expiry of a cluster is changed.

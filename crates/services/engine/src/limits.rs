@@ -29,6 +29,8 @@ pub struct Limits {
     pub gather: Duration,
     /// Timeout of a request to one agent when all agents are queried.
     pub ask: Duration,
+    /// Timeout for reading the rules of a firewall for a status or a preview.
+    pub firewall: Duration,
     /// How many times the machines are listed to verify a removal.
     pub lists_max: u32,
     /// Maximum number of agents that are contacted at once.
@@ -52,6 +54,7 @@ impl Default for Limits {
             silence: Duration::from_secs(30),
             gather: Duration::from_secs(5),
             ask: Duration::from_secs(3),
+            firewall: Duration::from_secs(10),
             lists_max: 6,
             agents_max: 256,
             renew_before: Duration::from_hours(10 * 24),

@@ -6,15 +6,15 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::future::join_all;
 use muster_provider::{
-    AgentUpdate, Agents, BootChange, BootChangeKind, BootPlan, Capabilities, Dialer, Finding, Machine, MachineBatch,
-    MachineRequest, MachineState, NetworkBoot, PowerOff, Properties, Provider, ProviderError, Repair, Tags,
-    WantedMachine,
+    AgentUpdate, Agents, BootChange, BootChangeKind, BootPlan, BootServiceReport, Capabilities, Dialer, Finding,
+    Machine, MachineBatch, MachineRequest, MachineState, NetworkBoot, PowerOff, Properties, Provider, ProviderError,
+    Repair, Tags, WantedMachine,
 };
 use muster_stdx::chain;
 use muster_types::{MachineId, Redacted};
 
 use crate::boot::console::{self, Recorder};
-use crate::boot::{attempt, services};
+use crate::boot::{attempt, health, services};
 use crate::file::definition::{Definition, Mode};
 use crate::file::installer::{Installer, Target};
 use crate::messages::PROGRAM;
@@ -237,6 +237,10 @@ impl NetworkBoot for Metal {
         let mut errors = services::update_all(self).await;
         errors.extend(self.keep_images().err());
         errors
+    }
+
+    async fn services(&self, limit: Duration) -> Result<Vec<BootServiceReport>, ProviderError> {
+        health::observe(self, limit).await
     }
 
     async fn resume_service(&self) -> Result<(), ProviderError> {

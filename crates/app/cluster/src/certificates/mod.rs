@@ -1,7 +1,5 @@
 //! Keeps the certificates of named CAs on the nodes of a cluster current.
 
-mod plan;
-
 use std::collections::BTreeMap;
 
 use futures_util::{StreamExt as _, stream};
@@ -11,9 +9,6 @@ use muster_engine::certificates::{Observed, Occasion};
 use muster_stdx::chain;
 use muster_store::NodeRecord;
 use muster_types::{ClusterName, NodeName, Phase};
-
-pub use plan::CertificatePlan;
-pub(crate) use plan::after_plan;
 
 use crate::context::Context;
 use crate::open::Opened;
@@ -93,6 +88,6 @@ pub(crate) fn revoke_all(cluster: &ClusterName, context: &Context) {
 }
 
 /// Whether its agent should answer, and no run is working on it.
-fn is_settled(phase: Phase) -> bool {
+pub(crate) fn is_settled(phase: Phase) -> bool {
     matches!(phase, Phase::Ready | Phase::Failed | Phase::Draining)
 }

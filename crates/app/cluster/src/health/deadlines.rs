@@ -16,7 +16,7 @@ const OPERATOR_NOTICE: SignedDuration = SignedDuration::from_hours(30 * 24);
 /// The removal of a cluster is announced when only this fraction of its time is left.
 const EXPIRY_NOTICE_DIVISOR: i32 = 10;
 
-pub(super) fn of_cluster_ca(authority: Option<&Authority>, now: Timestamp) -> Condition {
+pub(crate) fn of_cluster_ca(authority: Option<&Authority>, now: Timestamp) -> Condition {
     match authority.and_then(|authority| of_ca("ca", authority, now)) {
         Some(condition) => condition.with_remedy("a CA is not renewed: move the work to a new cluster before that day"),
         None => {
@@ -31,7 +31,7 @@ fn of_ca(name: &str, authority: &Authority, now: Timestamp) -> Option<Condition>
 }
 
 /// The certificates of the controller that need attention. They concern each of its clusters.
-pub(super) fn of_controller(context: &Context, now: Timestamp) -> Vec<Condition> {
+pub(crate) fn of_controller(context: &Context, now: Timestamp) -> Vec<Condition> {
     let read = || -> Result<Vec<Condition>, Failure> {
         let place = ControllerDir::of(&context.paths);
         let Some(authority) = place.existing_authority()? else { return Ok(Vec::new()) };

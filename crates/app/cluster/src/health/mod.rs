@@ -1,32 +1,34 @@
 //! Observes the health of all resources of a cluster. Everything that shows health gets it from here.
 
-pub mod certificates;
 pub mod deadlines;
 pub mod drift;
 pub mod record;
-pub mod services;
 
 use muster_api::{Condition, HealthState, StatusDocument};
 use muster_app::error::Failure;
-use muster_engine::FAILED_CHECK;
+use muster_engine::{FAILED_CHECK, Probes};
 use muster_store::ClusterRecord;
-use muster_types::{ResourceKind, Timestamp};
+use muster_types::ResourceKind;
 
 use crate::context::Context;
 use crate::file::saved_files;
 use crate::open::{EngineOptions, Opened};
-use crate::state::{backup_log, outdated, rollback};
+use crate::resources;
+use crate::resources::resource::HealthInputs;
+use crate::state::rollback;
 use record::Recorder;
 
 /// For larger clusters, status shows the last health results: running the checks would take longer than everything else.
 pub const HEALTH_NODES_MAX: usize = 32;
 
-/// Whether the health checks of nodes are run. Otherwise their last results count.
+/// Whether the health checks of nodes are run, and firewalls are read. Otherwise their last results count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Checks {
     Run,
     /// Up to `HEALTH_NODES_MAX` nodes.
     RunIfSmall,
+    /// The same without firewalls, for callers that ask every few seconds.
+    NodesIfSmall,
     Skip,
 }
 
@@ -36,13 +38,15 @@ pub async fn observe(opened: &Opened, checks: Checks, context: &Context) -> Resu
         return Ok(opened.engine("status", EngineOptions::default())?.engine.status(&opened.name).await?);
     };
     let runs_checks = match checks {
-        Checks::RunIfSmall => opened.nodes().await?.len() <= HEALTH_NODES_MAX,
+        Checks::RunIfSmall | Checks::NodesIfSmall => opened.nodes().await?.len() <= HEALTH_NODES_MAX,
         checks => checks == Checks::Run,
     };
     // Health must be shown even if the result cannot be stored.
     rollback::check(&*opened.store, context).await.ok();
     let recorder = Recorder::begin(&*opened.store, &cluster).await?;
-    let mut status = match Box::pin(ask(opened, &cluster, runs_checks, context)).await {
+    let firewalls = (runs_checks && checks != Checks::NodesIfSmall) || has_outdated_firewall_problem(&recorder);
+    let probes = Probes { health_checks: runs_checks, firewalls };
+    let mut status = match Box::pin(ask(opened, &cluster, probes, recorder.previous(), context)).await {
         Ok(status) => status,
         Err(failure) => {
             recorder.fail(&opened.redactor().cleaned(&failure.message())).await;
@@ -61,33 +65,35 @@ pub async fn observe(opened: &Opened, checks: Checks, context: &Context) -> Resu
 async fn ask(
     opened: &Opened,
     cluster: &ClusterRecord,
-    runs_checks: bool,
+    probes: Probes,
+    known: &[Condition],
     context: &Context,
 ) -> Result<StatusDocument, Failure> {
     let engine = opened.engine("status", EngineOptions::default())?.engine;
     // Only checks need the secrets.
-    let file = if runs_checks {
+    let file = if probes.health_checks {
         saved_files::look(cluster, context).await
     } else {
         saved_files::compile(cluster, context).ok()
     };
     let mut status = match &file {
-        Some(file) => engine.status_of_file(file, runs_checks).await?,
+        Some(file) => engine.status_of_file(file, probes).await?,
         None => engine.status(&opened.name).await?,
     };
-    services::add(&mut status, opened, context).await;
-    let of_certificates = certificates::conditions(&status, opened, context).await;
-    status.conditions.extend(of_certificates);
-    status.conditions.extend(crate::run::schedules::conditions(&opened.name, context));
-    let now = Timestamp::now();
-    status.conditions.push(deadlines::of_cluster_ca(opened.authority.as_deref(), now));
-    status.conditions.extend(deadlines::of_controller(context, now));
-    status.conditions.extend(deadlines::of_expiry(cluster, status.used_at, context));
-    status.conditions.extend(outdated::condition(&context.pki(&opened.name))?);
-    status.conditions.extend(backup_log::condition(&context.documents())?);
+    if !probes.firewalls || file.is_none() {
+        status.conditions.extend(known.iter().filter(|known| known.kind == ResourceKind::Firewall).cloned());
+    }
+    resources::add_conditions(HealthInputs { opened, cluster, context }, &mut status).await?;
+
     let redactor = opened.redactor();
     status.conditions.iter_mut().for_each(|condition| redactor.clean(&mut condition.cause));
     Ok(status)
+}
+
+/// Whether a command has run since a problem of a firewall was recorded, and may have repaired it.
+fn has_outdated_firewall_problem(recorder: &Recorder<'_>) -> bool {
+    let is_problem = |known: &Condition| known.kind == ResourceKind::Firewall && known.needs_attention();
+    recorder.current().is_empty() && recorder.previous().iter().any(is_problem)
 }
 
 /// Agents do not know the results of checks from outside, so only running the checks can show that a node has recovered.

@@ -127,6 +127,16 @@ impl Hosts<'_> {
         self.show_remains();
     }
 
+    /// The hosts that the cluster holds, also as spares.
+    pub(crate) fn recorded(&self) -> Result<BTreeSet<String>, Failure> {
+        Ok(self.provider.recorded()?.into_iter().map(|(host, _)| host).collect())
+    }
+
+    /// From now on, hosts that leave keep the changes of the cluster.
+    pub(crate) fn keep_files(&self) {
+        self.provider.keep_files();
+    }
+
     /// For `show_remains`; must be called while the nodes still have their records.
     pub async fn read_data(&self) -> Result<(), Failure> {
         let nodes = self.opened.nodes().await?.into_iter().map(|node| {

@@ -5,7 +5,6 @@
 pub mod apply;
 mod approval;
 mod execution;
-mod file_edits;
 mod fixed_networks;
 mod goals;
 mod guards;
@@ -14,7 +13,6 @@ pub mod plan_file;
 mod planning;
 mod runner;
 pub mod scale;
-pub mod schedules;
 pub mod services;
 
 pub use approval::{Approved, Refused, approve};

@@ -62,7 +62,7 @@ pub(super) async fn take(
     let checks = match purpose {
         // Also for viewers: while there are some, the history uses their samples.
         _ if checks_due <= started && (last.is_some() || purpose == Purpose::History) => Checks::Run,
-        Purpose::Viewer => Checks::RunIfSmall,
+        Purpose::Viewer => Checks::NodesIfSmall,
         Purpose::History => Checks::Skip,
     };
     let status = health::observe(&opened, checks, context).await?;

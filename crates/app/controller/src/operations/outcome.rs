@@ -34,9 +34,10 @@ const fn field(
     ResultField { field, type_name, document, kinds }
 }
 
-pub(super) const RESULTS: [ResultField; 10] = [
+pub(super) const RESULTS: [ResultField; 11] = [
     field("plan", "PlanResult", "plan", &["plan"]),
     field("run", "RunResult", "up", &["up", "scale", "start", "stop", "down", "node"]),
+    field("removal", "RemovalPreview", "down-dry-run", &["down-plan"]),
     field("expiry", "ExtendResult", "extend", &["extend"]),
     field("exec", "ExecResult", "exec", &["exec"]),
     field("copy", "CopyResult", "copy", &["copy"]),

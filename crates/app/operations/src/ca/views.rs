@@ -2,7 +2,7 @@
 
 use muster_api::Condition;
 use muster_app::error::Failure;
-use muster_cluster::health::certificates::of_ca;
+use muster_cluster::resources::certificates::conditions::of_ca;
 use muster_pki::named::{Kind, NamedCa, Reason, Record};
 use muster_types::Timestamp;
 use schemars::JsonSchema;

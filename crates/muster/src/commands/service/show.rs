@@ -4,7 +4,7 @@ use muster_api::ServiceStatus;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::units::duration;
-use muster_cluster::health::services as health;
+use muster_cluster::resources::services::conditions as health;
 use muster_cluster::run::services::ServiceClient;
 use muster_console::context::CommandContext;
 use muster_console::output::table::table;

@@ -12,7 +12,6 @@ use muster_spec::OnFailure;
 use muster_store::{Intent, IntentAction};
 use muster_types::NodeName;
 
-use crate::EngineError;
 use crate::compile::DesiredNode;
 use crate::inspect::affected::concerned;
 use crate::inspect::facts::{FactInputs, facts, forget_left, leaving, members};
@@ -22,6 +21,7 @@ use crate::members::state::InitialState;
 use crate::node::resize::{describe, other_size};
 use crate::planning::overrides::Overrides;
 use crate::run::rollback::RolledBack;
+use crate::{DesiredState, EngineError};
 
 /// How to plan.
 pub(crate) struct PlanOptions<'a> {
@@ -83,6 +83,12 @@ pub(crate) fn decide(basis: &FactInputs<'_>, mut inputs: Inputs) -> Result<Plann
         let found = inputs.facts.iter().filter(|(_, facts)| replacing(facts));
         reasons.extend(found.map(|(node, facts)| (node.clone(), facts.change.clone())));
     }
+}
+
+/// The nodes of a file, with the recorded sizes of its groups.
+pub(crate) fn recorded_nodes(desired_state: &dyn DesiredState, observation: &Observation) -> Vec<DesiredNode> {
+    let overrides = Overrides::of(observation.cluster.as_ref(), &Overrides::default());
+    desired_state.desired(&overrides.staying(observation.existing()), &overrides.scaled)
 }
 
 /// The inputs that do not depend on the plan.

@@ -6,7 +6,7 @@ use muster_store::ClusterRecord;
 use muster_types::{GroupName, NodeName};
 
 use crate::planning::extent::Extent;
-use crate::resources::expiry;
+use crate::resources::expiry::term::WantedExpiry;
 
 /// Recorded with the first step of the run that applies them, so that a later run chooses the same nodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub struct Overrides {
     /// The nodes that groups are to have. Only their number is recorded.
     pub chosen: BTreeMap<GroupName, BTreeSet<NodeName>>,
     /// Counts from the run that applies it; `None` does not change the cluster's expiry.
-    pub lifetime: Option<expiry::WantedExpiry>,
+    pub lifetime: Option<WantedExpiry>,
     pub extent: Extent,
 }
 

@@ -15,17 +15,14 @@ use crate::inspect::previews::Previews;
 use crate::members::state::InitialState;
 use crate::members::vpn::plan::VpnPlan;
 use crate::planning::overrides::Overrides;
-use crate::resources::cloud::CloudOrder;
-use crate::resources::network_boot::BootOrders;
+use crate::resources::orders::Orders;
 
 /// A plan with the orders for its entries. `Engine::up` consumes it.
 pub struct Prepared {
     pub(crate) plan: Plan,
-    /// The calls for its changes of firewall rules and other resources of clouds.
-    pub(crate) cloud_orders: Vec<CloudOrder>,
+    /// The calls for its entries besides the nodes.
+    pub(crate) orders: Vec<Box<dyn Orders>>,
     pub(crate) vpn: VpnPlan,
-    /// `None` without a provider that boots machines from the network.
-    pub(crate) boot_orders: Option<BootOrders>,
     pub(crate) desired: Vec<DesiredNode>,
     pub(crate) observation: Observation,
     pub(crate) known: InitialState,

@@ -10,4 +10,3 @@ pub(crate) mod last_run;
 mod lockouts;
 pub(crate) mod status;
 mod system_diff;
-mod volume_health;

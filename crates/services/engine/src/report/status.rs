@@ -18,21 +18,30 @@ use crate::inspect::health_checks::{CheckInputs, FOR_DISPLAY, diagnose, is_start
 use crate::inspect::observe::{Observation, node_of, observe_available};
 use crate::inspect::ownership::unrecorded_members;
 use crate::inspect::peer_reports::peer_reports;
-use crate::members::vpn;
-use crate::planning::overrides::Overrides;
+use crate::planning::recorded_nodes;
 use crate::redact::Redactor;
+use crate::report::conditions;
 use crate::report::last_run::{LastRun, last_run};
-use crate::report::{conditions, volume_health};
+use crate::resources::resource::HealthInputs;
+use crate::resources::{self, volumes};
 use crate::{Engine, EngineError, expiry};
 
 /// The reason of a node whose health checks fail begins with this.
 pub const FAILED_CHECK: &str = "a health check fails";
 
+/// The slower observations that a status includes.
+#[derive(Debug, Clone, Copy)]
+pub struct Probes {
+    pub health_checks: bool,
+    /// Reads the security groups of clouds, and logs in to the hosts whose firewalls Muster changes.
+    pub firewalls: bool,
+}
+
 impl Engine {
     /// Reports every recorded or listed node. A node is ready only if its agent confirms it now, and if its health checks passed
     /// when they last ran.
     pub async fn status(&self, cluster: &ClusterName) -> Result<StatusDocument, EngineError> {
-        self.status_by(cluster, None, None).await
+        self.status_by(cluster, None, None, false).await
     }
 
     /// The same, after running the health checks of all nodes, or of one.
@@ -41,13 +50,13 @@ impl Engine {
         desired_state: &dyn DesiredState,
         only: Option<&NodeName>,
     ) -> Result<StatusDocument, EngineError> {
-        self.status_by(desired_state.cluster(), Some(HealthRequest { desired_state, only }), None).await
+        self.status_by(desired_state.cluster(), Some(HealthRequest { desired_state, only }), None, false).await
     }
 
     /// The same for all nodes, with the volumes that the file defines.
-    pub async fn status_of_file(&self, file: &Compiled, runs_checks: bool) -> Result<StatusDocument, EngineError> {
-        let asked = runs_checks.then_some(HealthRequest { desired_state: file, only: None });
-        self.status_by(file.cluster(), asked, Some(file)).await
+    pub async fn status_of_file(&self, file: &Compiled, probes: Probes) -> Result<StatusDocument, EngineError> {
+        let asked = probes.health_checks.then_some(HealthRequest { desired_state: file, only: None });
+        self.status_by(file.cluster(), asked, Some(file), probes.firewalls).await
     }
 
     async fn status_by(
@@ -55,8 +64,11 @@ impl Engine {
         cluster: &ClusterName,
         asked: Option<HealthRequest<'_>>,
         file: Option<&Compiled>,
+        reads_firewalls: bool,
     ) -> Result<StatusDocument, EngineError> {
-        let observation = observe_available(&self.config, cluster).await?.partial()?;
+        let available = observe_available(&self.config, cluster).await?;
+        let silent = available.silent.keys().cloned().collect();
+        let observation = available.partial()?;
         let agents = agents(&self.config, &observation);
         let mut replies = ask_agents(&self.config, &agents).await;
         if let Some(asked) = asked {
@@ -95,14 +107,23 @@ impl Engine {
         let used_at = term.filter(|term| term.idle_ms.is_some()).and_then(|term| expiry::last_use(term, answers));
         let (renewals, now) = (self.config.links.renewals(), Timestamp::now());
         let mut conditions = conditions::of_nodes(&nodes, Reports { observation: &observation, replies: &replies });
-        let defined = file.into_iter().flat_map(Compiled::volumes);
-        let (volumes, of_volumes): (_, Vec<_>) = volume_health::all(defined, &conditions, &replies).into_iter().unzip();
-        conditions.extend(conditions::of_network(&nodes, &replies, now));
-        let network = self.config.providers.vpn().and_then(vpn::Vpn::known);
-        conditions.extend(network.map(|network| vpn::condition(&network, &replies)));
+
+        let compared = file.filter(|_| reads_firewalls).map(|file| recorded_nodes(file, &observation));
+        let inputs = HealthInputs {
+            config: &self.config,
+            observation: &observation,
+            silent: &silent,
+            replies: &replies,
+            nodes: &nodes,
+            node_conditions: &conditions,
+            file,
+            firewalls_of: compared.as_deref().unwrap_or_default(),
+        };
+        let volumes = volumes::observe(inputs).into_iter().map(|(volume, _)| volume).collect();
+        let of_resources = resources::conditions(inputs).await;
+        conditions.extend(of_resources);
+
         conditions.extend(conditions::of_unrecorded(&unrecorded_members(&self.config, cluster, &replies).await?));
-        conditions.extend(of_volumes);
-        conditions.extend(file.into_iter().flat_map(|file| conditions::of_kept_data(file, &observation)));
         conditions.extend(conditions::of_reboots(&replies));
         conditions.extend(conditions::of_warnings(&replies));
         conditions.extend(conditions::of_certificates(&replies, &renewals, now + self.config.limits.renew_before));
@@ -139,8 +160,7 @@ impl Engine {
         agents: &Agents,
         replies: &mut Replies,
     ) {
-        let overrides = Overrides::of(observation.cluster.as_ref(), &Overrides::default());
-        let desired = desired_state.desired(&overrides.staying(observation.existing()), &overrides.scaled);
+        let desired = recorded_nodes(desired_state, observation);
         let reports = Reports { observation, replies };
         let members = members(&desired, reports, &BTreeSet::new());
         let asked = desired.iter().map(|node| &node.name).filter(|node| only.is_none_or(|only| only == *node));

@@ -1,42 +1,55 @@
-//! Adds the resources other than nodes to a plan; see `docs/decisions/0080-one-plan.md`.
+//! Plans and observes the kinds of resources that change together with the nodes.
 //!
 //! Each kind returns its entries together with the orders that carry them out, and a run has nothing but those orders.
 
 mod access;
-pub(crate) mod cloud;
-mod cloud_routes;
+mod boot;
+mod cloud;
 mod data;
 pub(crate) mod expiry;
 mod firewall;
-pub(crate) mod network_boot;
+pub(crate) mod kind;
+mod networks;
+pub(crate) mod orders;
+pub(crate) mod resource;
 pub mod schedules;
-mod volumes;
+pub(crate) mod volumes;
+mod vpn;
 
-use std::time::Duration;
-
+use futures_util::future::join_all;
+use muster_api::Condition;
 use muster_plan::ResourceChange;
-use muster_spec::Lifetime;
-use muster_store::Expiry;
-use muster_types::{ResourceKind, Timestamp};
 
 use crate::inspect::systems;
-use crate::members::vpn;
 use crate::planning::prepared::Prepared;
 use crate::{DesiredState, Engine, EngineError};
+use kind::Kind;
+use resource::{HealthInputs, PlanInputs, RemovalInputs, Resource};
 
-impl Prepared {
-    /// The same plan with this expiry instead of that of the file.
-    pub fn expiring_after(mut self, time: Duration) -> Self {
-        self.requested.lifetime.get_or_insert_default().given = Some(time);
-        self.overrides.lifetime = self.requested.lifetime;
-        let change = expiry_change(&self);
-        Self { plan: self.plan.without_changes_of(ResourceKind::Expiry).with_changes(change), ..self }
+/// `None` for a kind that the caller of the engine implements.
+fn implementation(kind: Kind) -> Option<&'static dyn Resource> {
+    match kind {
+        Kind::Networks => Some(&networks::Networks),
+        Kind::Cloud => Some(&cloud::Cloud),
+        Kind::HostFirewalls => Some(&firewall::HostFirewalls),
+        Kind::Vpn => Some(&vpn::PrivateNetwork),
+        Kind::Boot => Some(&boot::Boot),
+        Kind::Volumes => Some(&volumes::Volumes),
+        Kind::Data => Some(&data::Data),
+        Kind::Access => Some(&access::AccessSettings),
+        Kind::Expiry => Some(&expiry::ClusterExpiry),
+        Kind::Hosts
+        | Kind::State
+        | Kind::Certificates
+        | Kind::Schedules
+        | Kind::Ports
+        | Kind::Workers
+        | Kind::Services => None,
     }
+}
 
-    /// The lifetime that the cluster has after the run.
-    pub fn lifetime(&self) -> Lifetime {
-        expiries(self).1.map(expiry::lifetime).unwrap_or_default()
-    }
+fn all() -> Vec<&'static dyn Resource> {
+    Kind::ALL.iter().copied().filter_map(implementation).collect()
 }
 
 impl Engine {
@@ -48,36 +61,27 @@ impl Engine {
     ) -> Result<Prepared, EngineError> {
         prepared.systems = systems::observe(&self.config, &prepared).await;
         prepared.warnings.extend(systems::check_plan(&prepared)?);
-        let of_vpn = Box::pin(vpn::plan::changes(&self.config, desired_state, &mut prepared)).await?;
-        let expires = expiries(&prepared).1.is_some_and(|expiry| expiry.ends_at.is_some());
-        let cloud::CloudPlan { mut changes, summaries, mut orders, warnings } =
-            Box::pin(cloud::plan(&self.config, &prepared, expires)).await?;
-        prepared.warnings.extend(warnings);
-        let of_hosts = Box::pin(firewall::plan(&self.config, &prepared)).await;
-        changes.extend(of_vpn.into_iter().chain(of_hosts.changes));
-        orders.extend(of_hosts.orders.into_iter().map(cloud::CloudOrder::of_host));
-        prepared.warnings.extend(of_hosts.warnings);
-        changes.extend(Box::pin(network_boot::plan(&self.config, &mut prepared)).await?);
-        changes.extend(volumes::plan(&self.config, &prepared).await?);
-        changes.extend(data::plan(&self.config, desired_state, &prepared).await?);
-        changes.extend(Box::pin(access::plan(self, desired_state, &prepared)).await);
-        changes.extend(expiry_change(&prepared));
+
+        let mut changes = Vec::new();
+        let mut clouds = Vec::new();
+        for resource in all() {
+            let planned = resource.plan(PlanInputs { engine: self, desired_state, prepared: &prepared }).await?;
+            changes.extend(planned.changes);
+            clouds.extend(planned.clouds);
+            prepared.warnings.extend(planned.warnings);
+            prepared.orders.extend(planned.orders);
+        }
+
         prepared.plan =
-            prepared.plan.with_changes(changes).with_clouds(summaries).with_hosts(&desired_state.reading().hosts);
-        prepared.cloud_orders = orders;
+            prepared.plan.with_changes(changes).with_clouds(clouds).with_hosts(&desired_state.reading().hosts);
         Ok(prepared)
     }
 }
 
-/// The expiry before and after the run.
-fn expiries(prepared: &Prepared) -> (Option<Expiry>, Option<Expiry>) {
-    let Prepared { observation, overrides, .. } = prepared;
-    let old = observation.cluster.as_ref().and_then(|record| record.term);
-    (old, overrides.lifetime.map_or(old, |wanted| expiry::next(old, wanted, overrides.extent, Timestamp::now())))
+pub(crate) async fn plan_removal(inputs: RemovalInputs<'_>) -> Vec<ResourceChange> {
+    join_all(all().into_iter().map(|resource| resource.plan_removal(inputs))).await.concat()
 }
 
-fn expiry_change(prepared: &Prepared) -> Option<ResourceChange> {
-    let (old, new) = expiries(prepared);
-    let is_given = prepared.overrides.lifetime?.given.is_some();
-    Some(expiry::change(old, new)?.intended_if(is_given || prepared.observation.machines.is_empty()))
+pub(crate) async fn conditions(inputs: HealthInputs<'_>) -> Vec<Condition> {
+    join_all(all().into_iter().map(|resource| resource.conditions(inputs))).await.concat()
 }

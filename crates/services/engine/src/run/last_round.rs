@@ -8,7 +8,7 @@ use crate::config::EngineConfig;
 use crate::desired_state::DesiredState;
 use crate::planning::PlanOptions;
 use crate::planning::prepared::Prepared;
-use crate::resources::cloud::CloudOrder;
+use crate::resources::orders::{Round, RoundOrders};
 use crate::run::RunContext;
 use crate::run::outcome::NodeOutcome;
 use crate::run::results::Parts;
@@ -22,9 +22,8 @@ impl Engine {
         (prepared, (last, rounds)): (Prepared, (&[NodeName], &dyn Rounds)),
         token: &CancellationToken,
     ) -> Result<Parts, EngineError> {
-        let Prepared { plan: approved, cloud_orders, requested, .. } = prepared;
+        let Prepared { plan: approved, orders, requested, .. } = prepared;
         let policy = &self.config.policy;
-        let (closing, opening) = cloud_orders.into_iter().partition(CloudOrder::closes_access);
         let (replaced_last, replaced_first) = policy.replace.iter().cloned().partition(|node| last.contains(node));
         let others = approved.actions().iter().map(|action| &action.node);
         let others = others.filter(|node| policy.asks_for(node) && !last.contains(node)).cloned().collect();
@@ -34,9 +33,9 @@ impl Engine {
         };
         let options = PlanOptions::new(config.policy.clone(), &requested);
         let first = Box::pin(self.prepare_round(desired_state, options, &approved)).await?;
-        let (first, narrowed) =
-            (Prepared { cloud_orders: opening, ..first }, RunContext { config: &config, ..context });
-        let mut parts = Box::pin(self.execute_until_true(narrowed, desired_state, first, token)).await?;
+        let narrowed = RunContext { config: &config, ..context };
+        let due = RoundOrders { all: &orders, round: Round::Without(last) };
+        let mut parts = Box::pin(self.execute_until_true(narrowed, desired_state, first, due, token)).await?;
         if parts.interrupted {
             return Ok(parts);
         }
@@ -56,9 +55,9 @@ impl Engine {
             Some(Ok(())) => {
                 let options = PlanOptions::new(Policy { replace: replaced_last, ..policy.clone() }, &requested);
                 let rest = Box::pin(self.prepare_round(desired_state, options, &approved)).await?;
-                let rest = Prepared { cloud_orders: closing, ..rest };
-                parts =
-                    parts.followed_by(Box::pin(self.execute_until_true(context, desired_state, rest, token)).await?);
+                let due = RoundOrders { all: &orders, round: Round::Last(last) };
+                parts = parts
+                    .followed_by(Box::pin(self.execute_until_true(context, desired_state, rest, due, token)).await?);
             }
         }
         Ok(parts)

@@ -18,17 +18,18 @@ use crate::compile::DesiredNode;
 use crate::config::EngineConfig;
 use crate::desired_state::DesiredState;
 use crate::events::Emitter;
+use crate::inspect::facts::Reports;
 use crate::inspect::observe::Observation;
 use crate::inspect::preflight;
 use crate::lease::LeaseGuard;
-use crate::members::vpn;
 use crate::node::context::{NodePart, NodeRun};
 use crate::node::unlisted;
 use crate::node::{self, NodeResult};
 use crate::planning::PlanOptions;
 use crate::planning::overrides::Overrides;
 use crate::planning::prepared::Prepared;
-use crate::resources::{self, cloud, network_boot};
+use crate::resources::expiry::term;
+use crate::resources::orders::{Execution, Round, RoundOrders, Stage};
 use crate::run::outcome::{NodeOutcome, Outcome};
 use crate::run::results::{Parts, emit_end};
 use crate::run::rollback::Added;
@@ -75,7 +76,7 @@ impl Engine {
         let cluster = desired_state.cluster();
         let hold = self.hold(cluster).await?;
         let emitter = self.emitter(cluster);
-        let prepared = Box::pin(self.prepared_for(desired_state, plan, hold.generation())).await?;
+        let mut prepared = Box::pin(self.prepared_for(desired_state, plan, hold.generation())).await?;
         let protected = prepared.plan.consent(&self.config.policy.allow_destroy).allow_destroy;
         if !protected.is_empty() {
             return Err(EngineError::protected(&prepared.plan, protected));
@@ -90,7 +91,11 @@ impl Engine {
         let has_cluster_health = prepared.desired.iter().any(|node| node.recipes.has_cluster_health);
         let mut result = match last {
             Some(last) => Box::pin(self.execute_in_rounds(context, desired_state, (prepared, last), &token)).await,
-            None => Box::pin(self.execute_until_true(context, desired_state, prepared, &token)).await,
+            None => {
+                let all = std::mem::take(&mut prepared.orders);
+                let orders = RoundOrders { all: &all, round: Round::Only };
+                Box::pin(self.execute_until_true(context, desired_state, prepared, orders, &token)).await
+            }
         };
         if let Some(parts) = result.as_mut().ok().filter(|parts| has_cluster_health && !parts.interrupted) {
             let check = Box::pin(self.check_cluster(desired_state, &requested, &emitter, &mut parts.nodes));
@@ -123,12 +128,14 @@ impl Engine {
         context: RunContext<'_>,
         desired_state: &dyn DesiredState,
         prepared: Prepared,
+        orders: RoundOrders<'_>,
         token: &CancellationToken,
     ) -> Result<Parts, EngineError> {
         let approved = prepared.plan.clone();
         let requested = prepared.requested.clone();
         let added = Added::by(&prepared);
-        let parts = execute(context, desired_state, prepared, token).await?;
+        let parts = execute(context, desired_state, prepared, orders, token).await?;
+        let follow_up = RoundOrders { round: Round::FollowUp, ..orders };
         if let Some(undone) = added.after(&parts).filter(|_| !parts.interrupted) {
             undone.emit(context.emitter).await;
             let options = PlanOptions { undone: Some(&undone), ..PlanOptions::new(undone.policy(), &requested) };
@@ -136,7 +143,7 @@ impl Engine {
             if !undone.covers(&rest.plan, &approved) {
                 return Ok(parts);
             }
-            let rest = execute(context, desired_state, rest, token).await?;
+            let rest = execute(context, desired_state, rest, follow_up, token).await?;
             return Ok(undone.account(parts, rest));
         }
         let is_ready = parts.nodes.iter().all(NodeOutcome::is_as_asked);
@@ -150,7 +157,7 @@ impl Engine {
         if again.plan.is_empty() || !again.plan.destroys_beyond(&approved).is_empty() {
             return Ok(parts);
         }
-        let more = execute(context, desired_state, again, token).await?;
+        let more = execute(context, desired_state, again, follow_up, token).await?;
         Ok(parts.followed_by(more))
     }
 
@@ -179,11 +186,10 @@ async fn execute(
     context: RunContext<'_>,
     desired_state: &dyn DesiredState,
     prepared: Prepared,
+    orders: RoundOrders<'_>,
     token: &CancellationToken,
 ) -> Result<Parts, EngineError> {
-    let Prepared { plan, cloud_orders, desired, observation, mut known, overrides, is_partial, replies, vpn, .. } =
-        prepared;
-    let boot_orders = prepared.boot_orders;
+    let Prepared { plan, desired, observation, mut known, overrides, is_partial, replies, vpn, .. } = prepared;
     for event in preflight::check(context.config, desired_state, &plan, &desired).await? {
         context.emitter.emit(event).await;
     }
@@ -193,18 +199,17 @@ async fn execute(
     }
     let noted = Noted { observation: &observation, desired: &desired, overrides };
     note_cluster(context.config, context.hold, desired_state, noted).await?;
-    // Machines that are removed may need the old rules until they are drained.
-    let (last, first) = cloud_orders.into_iter().partition(|order| order.closes_access() && plan.is_destructive());
-    Box::pin(cloud::carry_out(context, first)).await?;
+
     let start = Start { desired: &desired, observation: &observation, replies: &replies, known };
-    Box::pin(vpn::run::begin(context, &vpn, &start)).await?;
     let run = Run::new(context, desired_state, start, Some(&plan));
+    let reports = Reports { observation: &observation, replies: &replies };
+    let execution = Execution { context, run: &run, orders, plan: &plan, desired: &desired, reports, vpn: &vpn, token };
+    execution.apply(Stage::Begin).await?;
     if !is_partial {
         unlisted::finish_strays(&run, &plan, &observation.intents).await?;
     }
-    if let Some(orders) = boot_orders {
-        token.run_until_cancelled(Box::pin(network_boot::begin(&run, &desired, orders))).await.transpose()?;
-    }
+    execution.apply(Stage::BeforeNodes).await?;
+
     let (mut result, mut outcomes) = (Parts::default(), BTreeMap::new());
     let tasks: FuturesUnordered<Task<'_>> = FuturesUnordered::new();
     for part in parts(&plan, &desired, &observation) {
@@ -228,9 +233,8 @@ async fn execute(
     })
     .await?;
     if !result.interrupted {
-        Box::pin(vpn::run::finish(context, &vpn, &replies)).await?;
-        Box::pin(cloud::carry_out(context, last)).await?;
-        token.run_until_cancelled(Box::pin(network_boot::finish(&run))).await.transpose()?;
+        execution.apply(Stage::AfterNodes).await?;
+        execution.apply(Stage::End).await?;
     }
     result.removed.sort_by(|a, b| (a.index(), a).cmp(&(b.index(), b)));
     result.has_moved = run.state.has_moved();
@@ -301,7 +305,7 @@ pub(crate) async fn note_cluster(
     let Overrides { scaled, leaving, lifetime, extent, .. } = overrides;
     (record.scaled, record.leaving) = (scaled, leaving);
     if let Some(wanted) = lifetime {
-        record.term = resources::expiry::next(record.term, wanted, extent, Timestamp::now());
+        record.term = term::next(record.term, wanted, extent, Timestamp::now());
     }
     expiry::set_on_machines(config, hold, record.term).await?;
     if observation.cluster.as_ref() == Some(&record) {

@@ -4,6 +4,7 @@
 #![expect(clippy::disallowed_methods, reason = "tests the engine, without the guards of commands")]
 
 mod audit;
+mod boot;
 mod cost;
 mod crash;
 mod drain;

@@ -3,6 +3,7 @@
 pub(crate) mod attempt;
 pub(crate) mod config;
 pub(crate) mod console;
+pub(crate) mod health;
 pub(crate) mod link;
 pub(crate) mod own_service;
 pub(crate) mod services;

@@ -47,11 +47,7 @@ async fn assignment(metal: &Metal) -> Result<BTreeMap<Server, Vec<Record>>, Prov
     let heads: BTreeSet<NodeName> = metal.documents.json(HEADS)?.unwrap_or_default();
     let mut all: BTreeMap<_, _> =
         heads.into_iter().map(Server::Head).chain([Server::Own]).map(|server| (server, Vec::new())).collect();
-    let mut groups: BTreeMap<Option<String>, Vec<Record>> = BTreeMap::new();
-    for record in metal.records.all()?.into_iter().filter(Record::is_served) {
-        groups.entry(record.boot.boot_from.clone()).or_default().push(record);
-    }
-    for (group, records) in groups {
+    for (group, records) in served(metal)? {
         if let Some(server) = server_of(metal, group.as_deref()).await? {
             all.entry(server).or_default().extend(records);
         }
@@ -59,7 +55,16 @@ async fn assignment(metal: &Metal) -> Result<BTreeMap<Server, Vec<Record>>, Prov
     Ok(all)
 }
 
-async fn connect(metal: &Metal, server: &Server) -> io::Result<BootClient> {
+/// The machines that need a boot service now, by the group that serves them.
+pub(super) fn served(metal: &Metal) -> Result<BTreeMap<Option<String>, Vec<Record>>, ProviderError> {
+    let mut groups: BTreeMap<Option<String>, Vec<Record>> = BTreeMap::new();
+    for record in metal.records.all()?.into_iter().filter(Record::is_served) {
+        groups.entry(record.boot.boot_from.clone()).or_default().push(record);
+    }
+    Ok(groups)
+}
+
+pub(super) async fn connect(metal: &Metal, server: &Server) -> io::Result<BootClient> {
     let connection = match server {
         Server::Own => Connection::over(metal.own_service.connect().await?, &metal.supervisor).await,
         Server::Head(node) => Connection::over(metal.agents()?.connect(node).await?, &metal.supervisor).await,

@@ -1,5 +1,6 @@
 //! Tests the orders and the plans with a real boot service, and a scripted first stage in another network.
 
+mod health;
 mod orders;
 mod plans;
 mod power;

@@ -1,5 +1,6 @@
 //! Applies a cluster file: to the nodes, and to all other resources.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use muster_app::error::Failure;
@@ -11,18 +12,18 @@ use muster_plan::Plan;
 use muster_store::ClusterRecord;
 
 use super::Finished;
-use crate::certificates::{self, CertificatePlan};
 use crate::context::Context;
-use crate::file::{ClusterFile, saved_files, secrets};
-use crate::hosts::{self, Hosts};
+use crate::file::{ClusterFile, saved_files};
+use crate::hosts;
 use crate::remove::remove_unrecorded_folder;
+use crate::resources;
+use crate::resources::resource::{Execution, PlanInputs, ResourcePlan, Stage};
+use crate::run::fixed_networks;
 use crate::run::guards::Findings;
 use crate::run::plan_file::Made;
 use crate::run::runner::Runner;
 use crate::run::scale::{self, RemovalOrder, Wanted};
 use crate::run::services::{self, ServicePlan};
-use crate::run::{file_edits, fixed_networks, schedules};
-use crate::state::outdated;
 
 /// The goal of `up`, `scale`, `start`, `node replace` and `node rm`.
 pub struct FileGoal<'a> {
@@ -44,10 +45,7 @@ pub struct FilePlan<'a> {
     /// Why the plan is not safe for the nodes.
     pub hazard: Option<EngineError>,
     cluster: &'a ClusterFile,
-    extent: Extent,
-    /// `None`: the cluster has no certificates of named CAs.
-    certificates: Option<CertificatePlan>,
-    hosts: Option<Hosts<'a>>,
+    resources: ResourcePlan<'a>,
     /// `muster plan` has no `--expires`, so a reviewed plan is compared with this one, which lacks it too.
     reviewable: Plan,
     preconditions: Preconditions,
@@ -71,7 +69,7 @@ impl<'a> FileGoal<'a> {
         let Self { cluster, extent, expires, .. } = self;
         let ClusterFile { compiled, opened } = cluster;
         let sizes = scale::overrides(engine, compiled, &self.scale, self.victims).await?;
-        let hosts = opened.hosts(context);
+        let hosts = opened.hosts(context).map(Arc::new);
         if engine.generation().await.is_some() {
             hosts.iter().try_for_each(|hosts| hosts.begin(compiled))?;
         }
@@ -87,24 +85,19 @@ impl<'a> FileGoal<'a> {
             }
         }
 
-        let mut prepared = Box::pin(hosts::plan(engine, compiled, &overrides, hosts.as_ref())).await?;
+        let mut prepared = Box::pin(hosts::plan(engine, compiled, &overrides, hosts.as_deref())).await?;
         for warning in prepared.warnings() {
             context.reporter.warning(warning);
         }
 
-        let nodes = prepared.plan();
-        let services = Box::pin(ServicePlan::new(opened, compiled, nodes, extent, context)).await?;
-        let mut changes = services.as_ref().map(|services| services.changes.clone()).unwrap_or_default();
-        let certificates = Box::pin(CertificatePlan::new(engine, cluster, nodes, context)).await?;
-        changes.extend(certificates.iter().flat_map(|certificates| certificates.changes.clone()));
+        let inputs =
+            PlanInputs { cluster, context, hosts, extent, engine, nodes: prepared.plan(), applied: applied.as_ref() };
+        let mut resources = resources::plan(&inputs).await?;
+        let services = resources.services.take();
         if extent != Extent::Nodes {
-            changes.extend(Box::pin(hosts::recognition::changes(cluster, nodes)).await?);
-            changes.extend(schedules::changes(compiled, context)?);
-            changes.extend(file_edits::changes(applied.as_ref(), cluster, nodes));
-            changes.extend(secrets::changed(compiled, context)?.keys().map(|name| file_edits::of_secret(name)));
             prepared = prepared.with_open_ports(compiled.open_ports());
         }
-        prepared = prepared.with_changes(changes);
+        prepared = prepared.with_changes(resources.changes.clone());
 
         let reviewable = prepared.plan().clone();
         if let Some(time) = expires {
@@ -115,7 +108,7 @@ impl<'a> FileGoal<'a> {
         if let Some(record) = &record {
             hazard = Box::pin(fixed_networks::hazard(record, opened, context)).await.or(hazard);
         }
-        Ok(FilePlan { prepared, services, hazard, cluster, extent, certificates, hosts, reviewable, preconditions })
+        Ok(FilePlan { prepared, services, hazard, cluster, resources, reviewable, preconditions })
     }
 }
 
@@ -136,28 +129,21 @@ impl FilePlan<'_> {
     }
 
     pub(in crate::run) async fn execute(self, runner: &mut Runner<'_>) -> Result<Finished, Failure> {
-        let Self { prepared, services, cluster, extent, certificates, hosts, .. } = self;
+        let Self { prepared, services, cluster, resources, .. } = self;
         let ClusterFile { compiled, opened } = cluster;
         let context = runner.context;
-        store_approved(compiled, extent, context)?;
+        let mut execution = Execution::new(runner.engine, runner.token.clone());
+        resources.apply(Stage::BeforeNodes, &mut execution).await?;
 
         let handover = services::handover(runner.engine, cluster, services.as_ref(), context);
-        let last = &handover.last.nodes;
-        let moving = Box::pin(services::before_first_round(runner.engine, compiled, (prepared.plan(), last), context));
-        runner.token.run_until_cancelled(moving).await.transpose()?;
-
-        let result = runner.up(compiled, prepared, Some((last, &handover))).await;
+        let result = runner.up(compiled, prepared, Some((&handover.last.nodes, &handover))).await;
         if let Err(EngineError::Provider { .. } | EngineError::Clock { .. }) = &result {
             remove_unrecorded_folder(opened, context).await;
         }
         let outcome = result?;
 
-        if let Some(hosts) = &hosts {
-            runner.token.run_until_cancelled(hosts.finish(compiled)).await;
-        }
-        let are_installed = certificates::after_plan(cluster, certificates, &runner.token, context).await;
-        let are_running = services::after_plan(runner.engine, cluster, services, &runner.token, context).await;
-        Ok(Finished { is_complete: are_installed && are_running, ..Finished::of(outcome) })
+        resources.apply(Stage::AfterNodes, &mut execution).await?;
+        Ok(Finished { is_complete: execution.is_complete, ..Finished::of(outcome) })
     }
 }
 
@@ -179,20 +165,4 @@ fn has_unrecorded_expires(record: &ClusterRecord, applied: Option<&Compiled>, co
     record.term.is_some_and(has_unknown_length)
         && compiled.spec.lifetime.expires.is_none()
         && applied.is_some_and(|applied| applied.spec.lifetime == compiled.spec.lifetime)
-}
-
-/// Stores the parts of the file that the engine does not.
-fn store_approved(compiled: &Compiled, extent: Extent, context: &Context) -> Result<(), Failure> {
-    secrets::store_changed(compiled, context)?;
-    saved_files::keep(compiled, context)?;
-    let pki = context.pki(&compiled.spec.name.value);
-    if extent == Extent::Everything {
-        outdated::clear(&pki)?;
-    } else {
-        outdated::warn(&pki, context)?;
-    }
-    if extent != Extent::Nodes {
-        schedules::store(compiled, context)?;
-    }
-    Ok(())
 }

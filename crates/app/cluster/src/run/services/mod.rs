@@ -133,7 +133,7 @@ async fn vacate(cluster: &ClusterName, nodes: &[NodeName], absence: Absence, con
 /// Carries out the plan for services, and waits until they run. Returns whether that has succeeded.
 ///
 /// Releases the cluster's lease: an update can take many minutes, in which nodes may have to be fenced or repaired.
-pub(super) async fn after_plan(
+pub(crate) async fn after_plan(
     engine: &Engine,
     cluster: &ClusterFile,
     plan: Option<ServicePlan>,
@@ -159,7 +159,7 @@ pub(super) async fn wait_for_other_changes(opened: &Opened, context: &Context) -
 }
 
 /// Stops the services in an orderly way: their storage may outlive the cluster, and existing hosts do.
-pub(super) async fn before_down(opened: &Opened, context: &Context) {
+pub(crate) async fn before_down(opened: &Opened, context: &Context) {
     if !exist(&opened.name, context) {
         return;
     }

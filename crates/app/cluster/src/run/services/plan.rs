@@ -20,6 +20,7 @@ use crate::context::Context;
 use crate::open::Opened;
 
 /// The entries of a plan for services and voters, and the edits of the catalog that they stand for.
+#[derive(Clone)]
 pub struct ServicePlan {
     pub(crate) changes: Vec<ResourceChange>,
     /// `None` removes the service.

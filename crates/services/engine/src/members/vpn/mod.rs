@@ -4,14 +4,12 @@
 //! `docs/decisions/0093-private-network.md`.
 
 pub(crate) mod dialer;
-mod health;
 mod network;
 pub(crate) mod plan;
 pub(crate) mod run;
 mod settings;
 mod state;
 
-pub(crate) use health::condition;
 pub use network::{Invitation, Member, Network, Person, TunnelEnd};
 pub use settings::Settings;
 pub(crate) use settings::VpnSection;

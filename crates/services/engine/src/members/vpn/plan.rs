@@ -101,12 +101,6 @@ impl VpnPlan {
         Ok((plan, links, replies))
     }
 
-    /// The port of the hubs, if one of them is on this provider.
-    pub(crate) fn hub_port(&self, provider: &str, desired: &[DesiredNode]) -> Option<u16> {
-        let Settings { hub, port, .. } = &self.wanted.as_ref()?.settings;
-        desired.iter().any(|node| node.group == *hub && node.provider == provider).then_some(*port)
-    }
-
     pub(crate) fn is_used(&self) -> bool {
         self.stored.is_some() || self.wanted.is_some()
     }
@@ -149,15 +143,22 @@ impl VpnPlan {
     }
 }
 
+/// The port of the hubs, if one of them is on this provider.
+pub(crate) fn hub_port(network: Option<&Network>, provider: &str, desired: &[DesiredNode]) -> Option<u16> {
+    let Settings { hub, port, .. } = &network?.settings;
+    desired.iter().any(|node| node.group == *hub && node.provider == provider).then_some(*port)
+}
+
 fn entry(verb: ResourceVerb, reason: String) -> ResourceChange {
     ResourceChange::new(verb, ResourceKind::Network, "vpn", reason)
 }
 
-/// Changes nothing. Adds warnings to `prepared`.
+/// Changes nothing.
 pub(crate) async fn changes(
     config: &EngineConfig,
     desired_state: &dyn DesiredState,
-    prepared: &mut Prepared,
+    prepared: &Prepared,
+    warnings: &mut Vec<String>,
 ) -> Result<Vec<ResourceChange>, EngineError> {
     let VpnPlan { stored, wanted, .. } = &prepared.vpn;
     let stored = stored.as_deref().filter(|stored| !stored.is_ending);
@@ -190,8 +191,7 @@ pub(crate) async fn changes(
         }
         Some(stored) => changes.extend(outdated(stored, &prepared.replies)),
     }
-    let warnings = check_hubs(prepared, wanted)?;
-    prepared.warnings.extend(warnings);
+    warnings.extend(check_hubs(prepared, wanted)?);
     Ok(changes)
 }
 

@@ -17,10 +17,11 @@ use super::plan::{VpnPlan, too_small, tunnel_of};
 use super::{INVITED, Network, Vpn, site_address};
 use crate::agents::link::{LinkError, Replies};
 use crate::compile::DesiredNode;
+use crate::inspect::facts::Reports;
 use crate::inspect::foreign_data::host_of;
 use crate::node::context::NodeRun;
+use crate::run::RunContext;
 use crate::run::fault::{Fault, Stop};
-use crate::run::{RunContext, Start};
 use crate::{EngineConfig, EngineError};
 
 const RECORD: &str = "record the VPN";
@@ -31,7 +32,12 @@ const OLD_AGENT: &str = "its agent is too old for a VPN";
 type Key = (PublicKey, Vec<InterfaceAddress>);
 
 /// Records the VPN. Running nodes move into it only when the tunnels of all of them work.
-pub(crate) async fn begin(context: RunContext<'_>, plan: &VpnPlan, start: &Start<'_>) -> Result<(), EngineError> {
+pub(crate) async fn begin(
+    context: RunContext<'_>,
+    plan: &VpnPlan,
+    desired: &[DesiredNode],
+    reports: Reports<'_>,
+) -> Result<(), EngineError> {
     let config = context.config;
     let Some(vpn) = config.providers.vpn().filter(|_| plan.is_used()) else { return Ok(()) };
     context.hold.check()?;
@@ -39,10 +45,10 @@ pub(crate) async fn begin(context: RunContext<'_>, plan: &VpnPlan, start: &Start
         return vpn.update(|network| network.is_ending = true).map(drop).map_err(EngineError::store(RECORD));
     };
     let moving =
-        start.desired.iter().filter(|node| plan.moves(start.observation, &node.name) || plan.redirects(&node.name));
-    let moving = moving.filter(|node| matches!(start.replies.get(&node.name), Some(Ok(_))));
+        desired.iter().filter(|node| plan.moves(reports.observation, &node.name) || plan.redirects(&node.name));
+    let moving = moving.filter(|node| matches!(reports.replies.get(&node.name), Some(Ok(_))));
     let keys = join_all(moving.map(async |node| {
-        let machine = start.observation.machine(&node.name)?;
+        let machine = reports.observation.machine(&node.name)?;
         Some((node, machine, ask_key(config, &node.name, *machine.addresses.first()?).await))
     }));
     let keys: Vec<_> = keys.await.into_iter().flatten().collect();
@@ -54,8 +60,8 @@ pub(crate) async fn begin(context: RunContext<'_>, plan: &VpnPlan, start: &Start
         let mut network = stored.clone().unwrap_or_else(|| Network::new(wanted.settings.clone()));
         let fits = network.admit(&wanted.settings, &plan.nodes);
         // Also for hubs that do not answer.
-        for node in start.desired.iter().filter(|node| plan.redirects(&node.name)) {
-            if let Some(machine) = start.observation.machine(&node.name) {
+        for node in desired.iter().filter(|node| plan.redirects(&node.name)) {
+            if let Some(machine) = reports.observation.machine(&node.name) {
                 set_endpoints(&mut network, node, machine);
             }
         }

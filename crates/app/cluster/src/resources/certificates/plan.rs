@@ -14,13 +14,13 @@ use muster_store::NodeRecord;
 use muster_types::{NodeName, Phase, ResourceKind, fold};
 use tokio_util::sync::CancellationToken;
 
-use super::{AT_ONCE, is_settled, problems, update};
+use crate::certificates::{AT_ONCE, is_settled, problems, update};
 use crate::context::Context;
 use crate::file::ClusterFile;
 use crate::open::Opened;
 
-pub struct CertificatePlan {
-    pub(crate) changes: Vec<ResourceChange>,
+pub(super) struct CertificatePlan {
+    pub(super) changes: Vec<ResourceChange>,
     /// The nodes that get the certificates of the file; others keep theirs.
     nodes: BTreeSet<NodeName>,
 }
@@ -35,7 +35,7 @@ struct Entry {
 
 impl CertificatePlan {
     /// `None` for a cluster without certificates.
-    pub(crate) async fn new(
+    pub(super) async fn new(
         engine: &Engine,
         cluster: &ClusterFile,
         plan: &Plan,
@@ -107,13 +107,12 @@ impl CertificatePlan {
 }
 
 /// Carries out the plan, and returns whether all nodes that are ready have their certificates.
-pub(crate) async fn after_plan(
+pub(super) async fn after_plan(
     cluster: &ClusterFile,
-    plan: Option<CertificatePlan>,
+    plan: &CertificatePlan,
     token: &CancellationToken,
     context: &Context,
 ) -> bool {
-    let Some(plan) = plan else { return true };
     let Some(found) = token.run_until_cancelled(Box::pin(plan.update(cluster, context))).await else { return false };
     let found = found.unwrap_or_else(|failure| vec![failure.message()]);
     for problem in &found {

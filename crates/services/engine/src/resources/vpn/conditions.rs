@@ -6,14 +6,14 @@ use muster_api::{Condition, HealthState};
 use muster_types::{ResourceKind, fold_names};
 use muster_wireguard::Report;
 
-use super::Network;
 use crate::agents::link::Replies;
+use crate::members::vpn::Network;
 
 const UP: &str = "run `muster up`";
 const UDP: &str = "check that the hubs run and admit UDP; `muster vpn status` shows all paths";
 
 /// The worst problem, with the nodes that have it. Nodes that do not answer have conditions of their own.
-pub(crate) fn condition(network: &Network, replies: &Replies) -> Condition {
+pub(super) fn condition(network: &Network, replies: &Replies) -> Condition {
     let mut problems: BTreeMap<(HealthState, String, &str), Vec<&str>> = BTreeMap::new();
     let mut answers = 0;
     for (node, _) in network.members.iter().filter(|(_, member)| member.tunnel.is_some()) {

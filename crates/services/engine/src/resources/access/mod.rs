@@ -1,21 +1,39 @@
 //! Plans changes of a node's firewall and sshd by recipes: lists the programs and accounts that would lose their access.
 
+use async_trait::async_trait;
 use futures_util::{StreamExt as _, stream};
+use muster_api::Condition;
 use muster_plan::{Action, ResourceChange, ResourceVerb, Risk, Verb};
 use muster_types::ResourceKind;
 
+use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};
 use crate::compile::{DesiredNode, HookKind};
 use crate::inspect::foreign_data::{Access, find, host_of};
 use crate::planning::prepared::Prepared;
 use crate::report::file_changes::Comparison;
 use crate::run::access::differs;
-use crate::{DesiredState, Engine};
+use crate::{DesiredState, Engine, EngineError};
 
-pub(super) async fn plan(
-    engine: &Engine,
-    desired_state: &dyn DesiredState,
-    prepared: &Prepared,
-) -> Vec<ResourceChange> {
+pub(super) struct AccessSettings;
+
+#[async_trait]
+impl Resource for AccessSettings {
+    async fn plan(&self, inputs: PlanInputs<'_>) -> Result<ResourcePlan, EngineError> {
+        Ok(ResourcePlan::of(plan(inputs.engine, inputs.desired_state, inputs.prepared).await))
+    }
+
+    async fn plan_removal(&self, _: RemovalInputs<'_>) -> Vec<ResourceChange> {
+        // The settings are files, which the entries of their machines and hosts cover.
+        Vec::new()
+    }
+
+    async fn conditions(&self, _: HealthInputs<'_>) -> Vec<Condition> {
+        // The health checks of the recipes test the settings.
+        Vec::new()
+    }
+}
+
+async fn plan(engine: &Engine, desired_state: &dyn DesiredState, prepared: &Prepared) -> Vec<ResourceChange> {
     let nodes = prepared.desired.iter().filter(|node| !node.recipes.access.is_empty());
     let nodes: std::collections::BTreeMap<_, _> = nodes.map(|node| (&node.name, node)).collect();
     if nodes.is_empty() {

@@ -12,11 +12,11 @@ use muster_volume::{
 };
 use serde::Deserialize as _;
 
-use super::data::lost;
 use crate::inspect::held_data::is_lost;
 use crate::inspect::observe::volumes_of;
 use crate::node::removal::open_removal;
 use crate::planning::prepared::Prepared;
+use crate::resources::data::plan::lost;
 use crate::{EngineConfig, EngineError, VolumeNode, VolumeProgress};
 
 struct NoProgress;

@@ -75,7 +75,7 @@ fn protected_only_by_claims(record: &NodeRecord, of_group: &DesiredNode) -> Vec<
     left_data(record, of_group).into_iter().map(entry).collect()
 }
 
-pub(super) fn lost(kind: ResourceKind, name: String, node: &NodeName) -> ResourceChange {
+pub(in crate::resources) fn lost(kind: ResourceKind, name: String, node: &NodeName) -> ResourceChange {
     let reason = "the machine with its only copy is gone, and a new one starts without it";
     ResourceChange::new(ResourceVerb::Remove, kind, name, reason).destroying_data_of(node)
 }

@@ -1,29 +1,24 @@
-//! Plans and changes what a cluster has in clouds besides machines: firewall rules, addresses, tags, and the remains of lost machines.
+//! Plans what a cluster has in clouds besides machines: firewall rules, addresses, tags, and the remains of lost machines.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
-use muster_doc::Tree;
 use muster_plan::{CloudSummary, MachineCount, ResourceChange, ResourceVerb, Risk, Verb};
 use muster_provider::{
     Abandoned, AbandonedPurpose, CloudLocation, CloudResources, FirewallRule, MachineBatch, MachineChoice,
     MachineDifference, ProviderError, SecurityGroup, Tags,
 };
-use muster_types::{MachineId, NodeName, ResourceKind, fold_names};
+use muster_types::{NodeName, ResourceKind, fold_names};
 
+use super::apply::{ABANDONED_TIMEOUT, CloudCall, CloudOrder, failed, within};
+use super::routes;
 use crate::compile::DesiredNode;
 use crate::inspect::made_from::is_as_wanted;
 use crate::inspect::observe::MADE_FROM_TAG;
 use crate::inspect::preflight::{add_to_batches, is_selected};
+use crate::members::vpn::plan::hub_port;
 use crate::planning::extent::Extent;
 use crate::planning::prepared::Prepared;
-use crate::resources::cloud_routes;
-use crate::resources::firewall::{self, FirewallOrder};
-use crate::run::RunContext;
 use crate::{EngineConfig, EngineError};
-
-/// The remains of lost machines must not hold up a command when a service of the cloud is slow.
-const ABANDONED_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Default)]
 pub(super) struct CloudPlan {
@@ -31,35 +26,6 @@ pub(super) struct CloudPlan {
     pub(super) summaries: Vec<CloudSummary>,
     pub(super) orders: Vec<CloudOrder>,
     pub(super) warnings: Vec<String>,
-}
-
-pub(crate) struct CloudOrder {
-    provider: String,
-    call: CloudCall,
-}
-
-enum CloudCall {
-    AddRule {
-        group: String,
-        rule: FirewallRule,
-    },
-    RemoveRule {
-        group: String,
-        rule: FirewallRule,
-    },
-    Update {
-        /// The provider's own id.
-        machine: MachineId,
-        settings: Option<Tree>,
-        /// Set first: the hash of an earlier version is recognised only by the tags that are about to change.
-        tags: Tags,
-    },
-    /// An error: they could not be listed, which the run reports.
-    RemoveAbandoned(Result<Vec<Abandoned>, ProviderError>),
-    /// A disk with the data of a volume.
-    ReportKept(Abandoned),
-    /// Rules of an existing host, which change at the same points of a run as those of clouds.
-    OfHost(Box<FirewallOrder>),
 }
 
 /// One provider while it is planned.
@@ -81,7 +47,7 @@ pub(super) async fn plan(config: &EngineConfig, prepared: &Prepared, expires: bo
             continue;
         };
         let provider = selected.name();
-        cloud.set_hub_port(prepared.vpn.hub_port(provider, &prepared.desired));
+        cloud.set_hub_port(hub_port(prepared.vpn.wanted.as_ref(), provider, &prepared.desired));
         let has_machines = prepared.observation.machines.keys().any(|id| config.providers.of(id).name() == provider);
         let target = Target { provider, cloud, has_machines, expires, extent: prepared.overrides.extent };
         let planned = within(config.limits.provider_call, Box::pin(plan.add(target, prepared))).await;
@@ -110,7 +76,7 @@ impl CloudPlan {
         let mut warnings = target.cloud.warnings(&all, &new, target.expires).await;
         if !target.has_machines {
             warnings.extend(
-                cloud_routes::unreachable_first(target.provider, target.cloud, &prepared.plan, &prepared.desired).await,
+                routes::unreachable_first(target.provider, target.cloud, &prepared.plan, &prepared.desired).await,
             );
         }
         let distinct: BTreeSet<String> = warnings.into_iter().collect();
@@ -221,72 +187,10 @@ impl CloudPlan {
             if found.is_empty() {
                 return;
             }
-            self.changes.extend(found.iter().map(|Abandoned { resource, purpose }| {
-                let kind =
-                    if *purpose == AbandonedPurpose::Address { ResourceKind::Network } else { ResourceKind::Disk };
-                ResourceChange::new(ResourceVerb::Remove, kind, resource.to_string(), "its machine is gone")
-            }));
+            self.changes.extend(found.iter().map(of_abandoned));
         }
         self.orders.push(CloudOrder { provider: target.provider.to_owned(), call: CloudCall::RemoveAbandoned(found) });
     }
-}
-
-impl CloudOrder {
-    pub(super) fn of_host(order: FirewallOrder) -> Self {
-        Self { provider: String::new(), call: CloudCall::OfHost(Box::new(order)) }
-    }
-
-    pub(crate) fn closes_access(&self) -> bool {
-        match &self.call {
-            CloudCall::OfHost(order) => order.removes,
-            call => matches!(call, CloudCall::RemoveRule { .. }),
-        }
-    }
-}
-
-pub(crate) async fn carry_out(context: RunContext<'_>, orders: Vec<CloudOrder>) -> Result<(), EngineError> {
-    let limit = context.config.limits.provider_call;
-    let mut of_hosts = Vec::new();
-    for CloudOrder { provider, call } in orders {
-        if let CloudCall::OfHost(order) = call {
-            of_hosts.push(*order);
-            continue;
-        }
-        let selected = context.config.providers.named(&provider)?;
-        let cloud = selected.capabilities().cloud_resources.expect("the order was planned with this provider");
-        context.hold.check()?;
-        match call {
-            CloudCall::OfHost(_) => unreachable!("they are collected above"),
-            CloudCall::AddRule { group, rule } => {
-                within(limit, cloud.add_rule(&group, &rule)).await.map_err(failed(&provider, "add a firewall rule"))?;
-            }
-            CloudCall::RemoveRule { group, rule } => {
-                let removed = within(limit, cloud.remove_rule(&group, &rule)).await;
-                removed.map_err(failed(&provider, "remove a firewall rule"))?;
-            }
-            CloudCall::Update { machine, settings, tags } => {
-                let update = async {
-                    cloud.tag(&machine, &tags).await?;
-                    cloud.update(&machine, settings.as_ref()).await
-                };
-                within(limit, update).await.map_err(failed(&provider, "update a machine"))?;
-            }
-            CloudCall::ReportKept(Abandoned { resource, .. }) => {
-                let message = format!(
-                    "{resource} has data of a lost machine: it stays, and costs money, until you or `muster down` delete it"
-                );
-                context.emitter.warn(None, message).await;
-            }
-            CloudCall::RemoveAbandoned(found) => {
-                if let Err(error) = within(ABANDONED_TIMEOUT, async { cloud.remove_abandoned(&found?).await }).await {
-                    let message =
-                        format!("unused ports, addresses or volumes may remain until the next command: {error}");
-                    context.emitter.warn(None, message).await;
-                }
-            }
-        }
-    }
-    firewall::carry_out(context, of_hosts).await
 }
 
 /// All machines that the provider is to have, and the new ones among them.
@@ -317,11 +221,12 @@ fn by_source(rules: &BTreeSet<FirewallRule>) -> BTreeMap<Option<&str>, String> {
         .collect()
 }
 
-async fn within<T>(limit: Duration, call: impl Future<Output = Result<T, ProviderError>>) -> Result<T, ProviderError> {
-    let late = |_| Err(ProviderError::temporary("call the cloud", format!("no answer within {} s", limit.as_secs())));
-    tokio::time::timeout(limit, call).await.unwrap_or_else(late)
+pub(super) fn traffic(rules: &BTreeSet<FirewallRule>) -> String {
+    by_source(rules).into_values().collect::<Vec<_>>().join(" and ")
 }
 
-fn failed(provider: &str, operation: &'static str) -> impl FnOnce(ProviderError) -> EngineError {
-    move |source| EngineError::Provider { provider: provider.to_owned(), operation, source: Box::new(source) }
+pub(super) fn of_abandoned(Abandoned { resource, purpose }: &Abandoned) -> ResourceChange {
+    let kind = if *purpose == AbandonedPurpose::Address { ResourceKind::Network } else { ResourceKind::Disk };
+    ResourceChange::new(ResourceVerb::Remove, kind, resource.to_string(), "its machine is gone")
+        .with_risk(Risk::LOSES_DATA.only_if(*purpose == AbandonedPurpose::DataDisk))
 }

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::os::unix::net::UnixStream;
 
-use muster_api::{Condition, HealthState};
+use async_trait::async_trait;
+use muster_api::{Condition, HealthState, StatusDocument};
 use muster_app::error::Failure;
 use muster_engine::compile::Compiled;
 use muster_engine::schedules::Schedules;
@@ -12,11 +13,51 @@ use muster_queue_sql::{ScheduleEntry, stored_schedules};
 use muster_task::{ScheduleRequest, TaskState};
 use muster_types::{ClusterName, ResourceKind};
 
+use super::resource::{Execution, HealthInputs, Orders, PlanInputs, RemovalInputs, Resource, ResourcePlan, Stage};
 use crate::context::Context;
 use crate::controller_dir::ControllerDir;
 use crate::state::controllers::Controllers;
 
 const DOCUMENT: &str = "schedules";
+
+pub(super) struct TaskSchedules;
+
+#[async_trait]
+impl Resource for TaskSchedules {
+    async fn plan<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<ResourcePlan<'a>, Failure> {
+        if !inputs.applies_edits() {
+            return Ok(ResourcePlan::default());
+        }
+        let compiled = &inputs.cluster.compiled;
+        let context = inputs.context;
+        Ok(ResourcePlan::of(changes(compiled, context)?).with_orders(Storing { compiled, context }))
+    }
+
+    fn plan_removal<'a>(&self, inputs: &RemovalInputs<'a, '_>) -> ResourcePlan<'a> {
+        let names = applied(&inputs.opened.name, inputs.context).map(|schedules| schedules.into_keys().collect());
+        ResourcePlan::removing(ResourceKind::Schedule, names, "it submits no further tasks")
+    }
+
+    async fn conditions(&self, inputs: HealthInputs<'_>, status: &mut StatusDocument) -> Result<(), Failure> {
+        status.conditions.extend(conditions(&inputs.opened.name, inputs.context));
+        Ok(())
+    }
+}
+
+struct Storing<'a> {
+    compiled: &'a Compiled,
+    context: &'a Context,
+}
+
+#[async_trait]
+impl Orders for Storing<'_> {
+    async fn apply(&self, stage: Stage, _: &mut Execution<'_>) -> Result<(), Failure> {
+        if stage == Stage::BeforeNodes {
+            store(self.compiled, self.context)?;
+        }
+        Ok(())
+    }
+}
 
 /// The schedules of the last `up`, as the queue names them.
 pub fn entries(cluster: &ClusterName, context: &Context) -> Result<Vec<ScheduleEntry>, Failure> {
@@ -27,7 +68,7 @@ pub fn entries(cluster: &ClusterName, context: &Context) -> Result<Vec<ScheduleE
     Ok(applied(cluster, context)?.into_iter().map(entry).collect())
 }
 
-pub(crate) fn changes(compiled: &Compiled, context: &Context) -> Result<Vec<ResourceChange>, Failure> {
+fn changes(compiled: &Compiled, context: &Context) -> Result<Vec<ResourceChange>, Failure> {
     let (old, new) = (applied(&compiled.spec.name.value, context)?, compiled.spec.section::<Schedules>().0);
     let changed = new.iter().filter(|(name, schedule)| old.get(*name) != Some(*schedule)).map(|(name, schedule)| {
         let verb = if old.contains_key(name) { ResourceVerb::Update } else { ResourceVerb::Add };
@@ -43,7 +84,7 @@ pub(crate) fn changes(compiled: &Compiled, context: &Context) -> Result<Vec<Reso
 }
 
 /// Carries out `changes`.
-pub(crate) fn store(compiled: &Compiled, context: &Context) -> Result<(), Failure> {
+fn store(compiled: &Compiled, context: &Context) -> Result<(), Failure> {
     let (cluster, new) = (&compiled.spec.name.value, compiled.spec.section::<Schedules>().0);
     if applied(cluster, context)? != new {
         context.documents_of(cluster).put_json(DOCUMENT, &new)?;
@@ -54,7 +95,7 @@ pub(crate) fn store(compiled: &Compiled, context: &Context) -> Result<(), Failur
     Ok(())
 }
 
-pub(crate) fn conditions(cluster: &ClusterName, context: &Context) -> Vec<Condition> {
+fn conditions(cluster: &ClusterName, context: &Context) -> Vec<Condition> {
     observe(cluster, context).unwrap_or_else(|failure| {
         vec![Condition::new(ResourceKind::Schedule, "*", HealthState::Unknown, failure.message())]
     })
@@ -90,7 +131,7 @@ fn observe(cluster: &ClusterName, context: &Context) -> Result<Vec<Condition>, F
     Ok(wanted.into_iter().map(condition).collect())
 }
 
-pub(super) fn applied(cluster: &ClusterName, context: &Context) -> Result<BTreeMap<String, ScheduleRequest>, Failure> {
+fn applied(cluster: &ClusterName, context: &Context) -> Result<BTreeMap<String, ScheduleRequest>, Failure> {
     Ok(context.documents_of(cluster).json(DOCUMENT)?.unwrap_or_default())
 }
 

@@ -1,12 +1,11 @@
-//! Compares a cluster file with the one that was last applied, for the changes that no observation of machines shows: published
-//! ports, volumes that go with their machines, and the settings of the controller.
+//! Compares a cluster file with the one that was last applied, for the changes that no observation of machines shows:
+//! volumes that go with their machines, and the settings of the controller.
 
 use std::collections::BTreeMap;
 
 use muster_engine::compile::Compiled;
-use muster_engine::{GROUP_TAG, sources_hash};
+use muster_engine::sources_hash;
 use muster_plan::{Plan, ResourceChange, ResourceVerb, Risk};
-use muster_provider::Publication;
 use muster_spec::{ClusterSpec, GroupSpec};
 use muster_types::{GroupName, ResourceKind};
 
@@ -15,9 +14,8 @@ use crate::file::ClusterFile;
 /// `applied`: `None` for a new cluster.
 pub(super) fn changes(applied: Option<&Compiled>, cluster: &ClusterFile, plan: &Plan) -> Vec<ResourceChange> {
     let compiled = &cluster.compiled;
-    let mut changes = ports(&applied.map(Compiled::publications).unwrap_or_default(), &compiled.publications(), plan);
-    let Some(applied) = applied else { return changes };
-    changes.extend(lost_volumes(applied, cluster, plan));
+    let Some(applied) = applied else { return Vec::new() };
+    let mut changes = lost_volumes(applied, cluster, plan);
     let mut edits = settings(&applied.spec, &compiled.spec);
     edits.extend(protection(applied, compiled));
     if plan.is_partial() && sources_hash(&applied.sources) != sources_hash(&compiled.sources) {
@@ -31,23 +29,6 @@ pub(super) fn changes(applied: Option<&Compiled>, cluster: &ClusterFile, plan: &
 pub(super) fn of_secret(name: &str) -> ResourceChange {
     let reason = format!("the secret `{name}` has a new value; a service gets it at its next start");
     ResourceChange::new(ResourceVerb::Update, ResourceKind::File, "", reason)
-}
-
-fn ports(old: &[Publication], new: &[Publication], plan: &Plan) -> Vec<ResourceChange> {
-    let entry = |verb, port: &Publication| {
-        let group = port.tags.get(GROUP_TAG).map_or("", String::as_str);
-        let users = if port.anyone { ", for all users of this machine" } else { "" };
-        let reason = format!("forwarded to port {} of group {group}{users}", port.target);
-        let has_machines =
-            plan.actions().iter().any(|action| action.group.as_str() == group && action.machine.is_some());
-        ResourceChange::new(verb, ResourceKind::Port, port.port.to_string(), reason).intended_if(!has_machines)
-    };
-    let removed = old.iter().filter(|port| !new.contains(port));
-    let removed =
-        removed.map(|port| entry(ResourceVerb::Remove, port).with_risk(Risk::INTERRUPTS_WORK).intended_if(true));
-    let added = new.iter().filter(|port| !old.contains(port));
-    let added = added.map(|port| entry(ResourceVerb::Add, port).with_risk(Risk::OPENS_ACCESS.only_if(port.anyone)));
-    removed.chain(added).collect()
 }
 
 /// Existing hosts keep their disks.

@@ -1,0 +1,63 @@
+//! Plans, installs and observes the certificates of named CAs, and announces the ends of the other CAs.
+
+pub mod conditions;
+mod plan;
+
+use async_trait::async_trait;
+use muster_api::StatusDocument;
+use muster_app::error::Failure;
+use muster_types::{ResourceKind, Timestamp};
+
+use super::resource::{Execution, HealthInputs, Orders, PlanInputs, RemovalInputs, Resource, ResourcePlan, Stage};
+use crate::context::Context;
+use crate::file::ClusterFile;
+use crate::health::deadlines;
+use plan::CertificatePlan;
+
+pub(super) struct Certificates;
+
+#[async_trait]
+impl Resource for Certificates {
+    async fn plan<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<ResourcePlan<'a>, Failure> {
+        let PlanInputs { cluster, context, engine, nodes, .. } = *inputs;
+        let Some(plan) = CertificatePlan::new(engine, cluster, nodes, context).await? else {
+            return Ok(ResourcePlan::default());
+        };
+        Ok(ResourcePlan::of(plan.changes.clone()).with_orders(Installation { plan, cluster, context }))
+    }
+
+    fn plan_removal<'a>(&self, inputs: &RemovalInputs<'a, '_>) -> ResourcePlan<'a> {
+        let names = inputs.opened.certificates.all().map_err(Failure::from).map(|nodes| {
+            nodes.into_values().flat_map(|node| node.definitions).map(|definition| definition.name).collect()
+        });
+        // `remove::forget` revokes them, because that must also happen for a cluster that is given up without a run.
+        ResourcePlan::removing(ResourceKind::Certificate, names, "it is revoked")
+    }
+
+    async fn conditions(&self, inputs: HealthInputs<'_>, status: &mut StatusDocument) -> Result<(), Failure> {
+        let HealthInputs { opened, context, .. } = inputs;
+        let of_named_cas = conditions::conditions(status, opened, context).await;
+        status.conditions.extend(of_named_cas);
+
+        let now = Timestamp::now();
+        status.conditions.push(deadlines::of_cluster_ca(opened.authority.as_deref(), now));
+        status.conditions.extend(deadlines::of_controller(context, now));
+        Ok(())
+    }
+}
+
+struct Installation<'a> {
+    plan: CertificatePlan,
+    cluster: &'a ClusterFile,
+    context: &'a Context,
+}
+
+#[async_trait]
+impl Orders for Installation<'_> {
+    async fn apply(&self, stage: Stage, execution: &mut Execution<'_>) -> Result<(), Failure> {
+        if stage == Stage::AfterNodes {
+            execution.is_complete &= plan::after_plan(self.cluster, &self.plan, &execution.token, self.context).await;
+        }
+        Ok(())
+    }
+}

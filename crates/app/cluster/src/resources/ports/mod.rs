@@ -1,0 +1,52 @@
+//! Plans the ports of this machine that are forwarded to nodes. The engine passes them to the provider.
+
+use async_trait::async_trait;
+use muster_api::StatusDocument;
+use muster_app::error::Failure;
+use muster_engine::GROUP_TAG;
+use muster_engine::compile::Compiled;
+use muster_plan::{Plan, ResourceChange, ResourceVerb, Risk};
+use muster_provider::Publication;
+use muster_types::ResourceKind;
+
+use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};
+
+pub(super) struct Ports;
+
+#[async_trait]
+impl Resource for Ports {
+    async fn plan<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<ResourcePlan<'a>, Failure> {
+        if !inputs.applies_edits() {
+            return Ok(ResourcePlan::default());
+        }
+        let old = inputs.applied.map(Compiled::publications).unwrap_or_default();
+        Ok(ResourcePlan::of(changes(&old, &inputs.cluster.compiled.publications(), inputs.nodes)))
+    }
+
+    fn plan_removal<'a>(&self, inputs: &RemovalInputs<'a, '_>) -> ResourcePlan<'a> {
+        let ports = inputs.applied.into_iter().flat_map(Compiled::publications).map(|port| port.port.to_string());
+        ResourcePlan::removing(ResourceKind::Port, Ok(ports.collect()), "it is no longer forwarded")
+    }
+
+    async fn conditions(&self, _: HealthInputs<'_>, _: &mut StatusDocument) -> Result<(), Failure> {
+        // Providers do not report the state of forwarded ports.
+        Ok(())
+    }
+}
+
+fn changes(old: &[Publication], new: &[Publication], plan: &Plan) -> Vec<ResourceChange> {
+    let entry = |verb, port: &Publication| {
+        let group = port.tags.get(GROUP_TAG).map_or("", String::as_str);
+        let users = if port.anyone { ", for all users of this machine" } else { "" };
+        let reason = format!("forwarded to port {} of group {group}{users}", port.target);
+        let has_machines =
+            plan.actions().iter().any(|action| action.group.as_str() == group && action.machine.is_some());
+        ResourceChange::new(verb, ResourceKind::Port, port.port.to_string(), reason).intended_if(!has_machines)
+    };
+    let removed = old.iter().filter(|port| !new.contains(port));
+    let removed =
+        removed.map(|port| entry(ResourceVerb::Remove, port).with_risk(Risk::INTERRUPTS_WORK).intended_if(true));
+    let added = new.iter().filter(|port| !old.contains(port));
+    let added = added.map(|port| entry(ResourceVerb::Add, port).with_risk(Risk::OPENS_ACCESS.only_if(port.anyone)));
+    removed.chain(added).collect()
+}

@@ -1,0 +1,143 @@
+//! Defines what a run and a status ask of each kind of resource outside the engine.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use muster_api::StatusDocument;
+use muster_app::error::Failure;
+use muster_engine::compile::Compiled;
+use muster_engine::{Engine, Extent};
+use muster_plan::{Plan, ResourceChange, ResourceVerb, Risk};
+use muster_store::ClusterRecord;
+use muster_types::ResourceKind;
+use tokio_util::sync::CancellationToken;
+
+use crate::context::Context;
+use crate::file::ClusterFile;
+use crate::hosts::Hosts;
+use crate::open::Opened;
+use crate::run::services::ServicePlan;
+
+/// No method changes a resource: only the `Orders` of a plan do.
+#[async_trait]
+pub(super) trait Resource: Sync {
+    /// Observes the resources, and compares them with the file.
+    async fn plan<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<ResourcePlan<'a>, Failure>;
+
+    /// Plans towards no cluster. What cannot be observed gets an entry too, and never prevents the removal.
+    fn plan_removal<'a>(&self, inputs: &RemovalInputs<'a, '_>) -> ResourcePlan<'a>;
+
+    /// Observes the resources, and adds their health to a status that has the nodes.
+    async fn conditions(&self, inputs: HealthInputs<'_>, status: &mut StatusDocument) -> Result<(), Failure>;
+}
+
+/// The steps that carry out the entries of one kind.
+#[async_trait]
+pub(super) trait Orders: Send + Sync {
+    /// Is called once for each stage.
+    async fn apply(&self, stage: Stage, execution: &mut Execution<'_>) -> Result<(), Failure>;
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Stage {
+    BeforeNodes,
+    AfterNodes,
+}
+
+/// Orders may keep what lives for `'a`.
+pub(crate) struct PlanInputs<'a, 'p> {
+    pub(crate) cluster: &'a ClusterFile,
+    pub(crate) context: &'a Context,
+    pub(crate) hosts: Option<Arc<Hosts<'a>>>,
+    pub(crate) extent: Extent,
+    pub(crate) engine: &'p Engine,
+    pub(crate) nodes: &'p Plan,
+    /// The file of the last `up`; `None` for a new cluster.
+    pub(crate) applied: Option<&'p Compiled>,
+}
+
+pub(crate) struct RemovalInputs<'a, 'p> {
+    pub(crate) opened: &'a Opened,
+    pub(crate) context: &'a Context,
+    /// Existing hosts keep the changes of the cluster.
+    pub(crate) keeps_files: bool,
+    /// Nobody reads the output of the run.
+    pub(crate) is_unattended: bool,
+    /// The file of the last `up`, if a preview could read it.
+    pub(crate) applied: Option<&'p Compiled>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct HealthInputs<'a> {
+    pub(crate) opened: &'a Opened,
+    pub(crate) cluster: &'a ClusterRecord,
+    pub(crate) context: &'a Context,
+}
+
+/// Entries of one or more kinds, with their orders.
+#[derive(Default)]
+pub(crate) struct ResourcePlan<'a> {
+    pub(crate) changes: Vec<ResourceChange>,
+    /// Services also decide which nodes are replaced last.
+    pub(crate) services: Option<ServicePlan>,
+    pub(super) orders: Vec<Box<dyn Orders + 'a>>,
+}
+
+/// A run in progress.
+pub(crate) struct Execution<'a> {
+    pub(super) engine: &'a Engine,
+    pub(super) token: CancellationToken,
+    /// False after a failure that has been reported, and has not ended the run.
+    pub(crate) is_complete: bool,
+    /// What remains on machines that outlive a removed cluster.
+    pub(crate) remains: Vec<String>,
+}
+
+impl PlanInputs<'_, '_> {
+    /// Whether the run applies edits of the file, which `start` does not.
+    pub(super) fn applies_edits(&self) -> bool {
+        self.extent != Extent::Nodes
+    }
+}
+
+impl<'a> ResourcePlan<'a> {
+    pub(super) fn of(changes: Vec<ResourceChange>) -> Self {
+        Self { changes, ..Self::default() }
+    }
+
+    /// Entries that remove resources by their names, or one entry for all if these cannot be read.
+    pub(super) fn removing(kind: ResourceKind, names: Result<BTreeSet<String>, Failure>, reason: &str) -> Self {
+        let entry = |name: &str, reason: &str| {
+            ResourceChange::new(ResourceVerb::Remove, kind, name, reason).with_risk(Risk::INTERRUPTS_WORK)
+        };
+        Self::of(match names {
+            Ok(names) => names.iter().map(|name| entry(name, reason)).collect(),
+            Err(failure) => vec![entry("*", &format!("they cannot be listed: {}", failure.message()))],
+        })
+    }
+
+    pub(super) fn with_orders(mut self, orders: impl Orders + 'a) -> Self {
+        self.orders.push(Box::new(orders));
+        self
+    }
+
+    pub(super) fn append(&mut self, other: Self) {
+        self.changes.extend(other.changes);
+        self.services = self.services.take().or(other.services);
+        self.orders.extend(other.orders);
+    }
+
+    pub(crate) async fn apply(&self, stage: Stage, execution: &mut Execution<'_>) -> Result<(), Failure> {
+        for orders in &self.orders {
+            orders.apply(stage, execution).await?;
+        }
+        Ok(())
+    }
+}
+
+impl<'a> Execution<'a> {
+    pub(crate) fn new(engine: &'a Engine, token: CancellationToken) -> Self {
+        Self { engine, token, is_complete: true, remains: Vec::new() }
+    }
+}

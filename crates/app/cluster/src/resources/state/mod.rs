@@ -1,0 +1,69 @@
+//! Plans and stores the applied file and its secrets, and observes whether the state is current and backed up.
+
+mod edits;
+
+use async_trait::async_trait;
+use muster_api::StatusDocument;
+use muster_app::error::Failure;
+use muster_engine::Extent;
+use muster_engine::compile::Compiled;
+use muster_plan::{ResourceChange, ResourceVerb};
+use muster_types::ResourceKind;
+
+use super::resource::{Execution, HealthInputs, Orders, PlanInputs, RemovalInputs, Resource, ResourcePlan, Stage};
+use crate::context::Context;
+use crate::file::{saved_files, secrets};
+use crate::state::{backup_log, outdated};
+
+pub(super) struct State;
+
+#[async_trait]
+impl Resource for State {
+    async fn plan<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<ResourcePlan<'a>, Failure> {
+        let PlanInputs { cluster, context, extent, nodes, applied, .. } = *inputs;
+        let compiled = &cluster.compiled;
+        let mut changes = Vec::new();
+        if inputs.applies_edits() {
+            changes = edits::changes(applied, cluster, nodes);
+            changes.extend(secrets::changed(compiled, context)?.keys().map(|name| edits::of_secret(name)));
+        }
+        Ok(ResourcePlan::of(changes).with_orders(Saving { compiled, extent, context }))
+    }
+
+    fn plan_removal<'a>(&self, _: &RemovalInputs<'a, '_>) -> ResourcePlan<'a> {
+        let reason = "its saved copy is deleted, with the keys, secrets and records of the cluster";
+        ResourcePlan::of(vec![ResourceChange::new(ResourceVerb::Remove, ResourceKind::File, "", reason)])
+    }
+
+    async fn conditions(&self, inputs: HealthInputs<'_>, status: &mut StatusDocument) -> Result<(), Failure> {
+        status.conditions.extend(outdated::condition(&inputs.context.pki(&inputs.opened.name))?);
+        status.conditions.extend(backup_log::condition(&inputs.context.documents())?);
+        Ok(())
+    }
+}
+
+struct Saving<'a> {
+    compiled: &'a Compiled,
+    extent: Extent,
+    context: &'a Context,
+}
+
+#[async_trait]
+impl Orders for Saving<'_> {
+    async fn apply(&self, stage: Stage, _: &mut Execution<'_>) -> Result<(), Failure> {
+        if stage != Stage::BeforeNodes {
+            return Ok(());
+        }
+        let Self { compiled, extent, context } = *self;
+        secrets::store_changed(compiled, context)?;
+        saved_files::keep(compiled, context)?;
+
+        let pki = context.pki(&compiled.spec.name.value);
+        if extent == Extent::Everything {
+            outdated::clear(&pki)?;
+        } else {
+            outdated::warn(&pki, context)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,77 @@
+//! Plans, changes and observes what machines need to boot from the network.
+
+mod apply;
+mod plan;
+
+use async_trait::async_trait;
+use muster_api::{Condition, HealthState};
+use muster_plan::{ResourceChange, ResourceVerb};
+use muster_provider::{BootServiceReport, BootServiceState, ProviderError};
+use muster_types::{ResourceKind, fold};
+
+use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};
+use crate::{EngineConfig, EngineError};
+
+const NAME: &str = "boot";
+
+pub(super) struct Boot;
+
+#[async_trait]
+impl Resource for Boot {
+    async fn plan(&self, inputs: PlanInputs<'_>) -> Result<ResourcePlan, EngineError> {
+        plan::plan(&inputs.engine.config, inputs.prepared).await
+    }
+
+    async fn plan_removal(&self, inputs: RemovalInputs<'_>) -> Vec<ResourceChange> {
+        let entry =
+            |name: &str, reason: String| ResourceChange::new(ResourceVerb::Remove, ResourceKind::Network, name, reason);
+        let ending = |service: &BootServiceReport| {
+            entry(&name(service), format!("the boot service of {} ends", fold(&service.machines)))
+        };
+        match observe(inputs.config).await {
+            Ok(services) => services.iter().map(ending).collect(),
+            Err(error) => vec![entry(NAME, format!("the boot services end; they cannot be listed: {}", error.message))],
+        }
+    }
+
+    async fn conditions(&self, inputs: HealthInputs<'_>) -> Vec<Condition> {
+        match observe(inputs.config).await {
+            Ok(services) => services.iter().map(|service| condition(inputs, service)).collect(),
+            Err(error) => vec![
+                Condition::new(ResourceKind::Network, NAME, HealthState::Unknown, error.message)
+                    .with_remedy(error.hint),
+            ],
+        }
+    }
+}
+
+async fn observe(config: &EngineConfig) -> Result<Vec<BootServiceReport>, ProviderError> {
+    let Some((_, boot)) = config.providers.network_boot() else { return Ok(Vec::new()) };
+    boot.services(config.limits.ask).await
+}
+
+fn name(service: &BootServiceReport) -> String {
+    service.group.as_ref().map_or_else(|| NAME.to_owned(), |group| format!("{NAME}@{group}"))
+}
+
+fn condition(inputs: HealthInputs<'_>, service: &BootServiceReport) -> Condition {
+    let new = |state, cause: String| Condition::new(ResourceKind::Network, name(service), state, cause);
+    let machines = fold(&service.machines);
+    let found = match &service.state {
+        BootServiceState::Serving => return new(HealthState::Healthy, format!("it serves {machines}")),
+        BootServiceState::Broken { cause, remedy } => {
+            new(HealthState::Failed, format!("the boot service of {machines} {cause}")).with_remedy(remedy)
+        }
+        BootServiceState::Unknown(cause) => new(HealthState::Unknown, format!("{machines}: {cause}"))
+            .with_remedy("check the machine that runs the boot service, then run `muster up`"),
+    };
+
+    let states: Vec<_> = service.machines.iter().map(|node| inputs.state_of(node)).collect();
+    if states.iter().all(|state| *state == Some(HealthState::Inactive)) {
+        Condition { state: HealthState::Inactive, ..found }
+    } else if states.contains(&Some(HealthState::Changing)) {
+        Condition { state: HealthState::Changing, ..found }
+    } else {
+        found
+    }
+}

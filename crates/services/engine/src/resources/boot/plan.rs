@@ -1,0 +1,56 @@
+//! Plans what happens to machines that boot from the network: their disks, their power, their images and the boot services.
+
+use std::collections::BTreeSet;
+
+use muster_plan::{ResourceChange, ResourceVerb, Risk, Verb};
+use muster_provider::{BootChange, BootChangeKind, BootPlan, WantedMachine};
+use muster_types::{NodeName, ResourceKind};
+
+use super::apply::{BootOrders, failed};
+use crate::compile::DesiredNode;
+use crate::planning::prepared::Prepared;
+use crate::resources::resource::ResourcePlan;
+use crate::{EngineConfig, EngineError};
+
+pub(super) async fn plan(config: &EngineConfig, prepared: &Prepared) -> Result<ResourcePlan, EngineError> {
+    let Some((provider, boot)) = config.providers.network_boot() else { return Ok(ResourcePlan::default()) };
+    let builder = config.providers.named(provider)?.capabilities().image_builder;
+    let new = prepared.plan.actions().iter().filter(|action| matches!(action.verb, Verb::Create | Verb::Replace));
+    let new: BTreeSet<&NodeName> = new.map(|action| &action.node).collect();
+    let wanted = |node: &DesiredNode| WantedMachine {
+        name: node.name.clone(),
+        is_new: new.contains(&node.name),
+        is_selected: config.policy.asks_for(&node.name),
+        may_destroy: config.policy.allow_destroy.contains(&node.name),
+        image: node.image.clone(),
+        content: builder.as_deref().map(|builder| node.image_content(builder)).unwrap_or_default(),
+        settings: node.settings.clone(),
+    };
+    let wanted: Vec<_> = prepared.desired.iter().filter(|node| node.provider == provider).map(wanted).collect();
+    let BootPlan { mut changes, warnings } = boot.plan(&wanted).await.map_err(failed(provider))?;
+    if config.policy.spare {
+        // Nobody confirms a repair, so it only starts what is there.
+        changes.retain(|change| change.kind == BootChangeKind::Service);
+    }
+    let entries = changes.iter().map(entry).collect();
+    Ok(ResourcePlan { warnings, orders: Some(Box::new(BootOrders { wanted, changes })), ..ResourcePlan::of(entries) })
+}
+
+fn entry(BootChange { kind, node, name, reason }: &BootChange) -> ResourceChange {
+    let (verb, resource, risk) = match kind {
+        BootChangeKind::Install => (ResourceVerb::Add, ResourceKind::Disk, Risk::NONE),
+        BootChangeKind::Overwrite(_) => (ResourceVerb::Update, ResourceKind::Disk, Risk::LOSES_DATA),
+        BootChangeKind::Reset | BootChangeKind::Bmc => {
+            (ResourceVerb::Update, ResourceKind::Host, Risk::INTERRUPTS_WORK)
+        }
+        BootChangeKind::Image | BootChangeKind::Settings => (ResourceVerb::Update, ResourceKind::Host, Risk::NONE),
+        BootChangeKind::Certificate => (ResourceVerb::Update, ResourceKind::Certificate, Risk::OPENS_ACCESS),
+        BootChangeKind::Service => (ResourceVerb::Add, ResourceKind::Network, Risk::NONE),
+    };
+    let change = ResourceChange::new(verb, resource, name, reason).with_risk(risk);
+    match node {
+        Some(node) if risk.loses_data => change.destroying_data_of(node),
+        Some(node) => change.on(node),
+        None => change,
+    }
+}

@@ -1,0 +1,39 @@
+//! Plans, changes and observes what a cluster has in clouds besides machines.
+
+mod apply;
+mod conditions;
+mod observe;
+mod plan;
+mod removal;
+mod routes;
+
+use async_trait::async_trait;
+use futures_util::future::join_all;
+use muster_api::Condition;
+use muster_plan::ResourceChange;
+
+use super::expiry::expiries;
+use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};
+use crate::EngineError;
+use plan::CloudPlan;
+
+pub(super) struct Cloud;
+
+#[async_trait]
+impl Resource for Cloud {
+    async fn plan(&self, inputs: PlanInputs<'_>) -> Result<ResourcePlan, EngineError> {
+        let expires = expiries(inputs.prepared).1.is_some_and(|expiry| expiry.ends_at.is_some());
+        let CloudPlan { changes, summaries, orders, warnings } =
+            plan::plan(&inputs.engine.config, inputs.prepared, expires).await?;
+        Ok(ResourcePlan { changes, warnings, clouds: summaries, orders: Some(Box::new(orders)) })
+    }
+
+    async fn plan_removal(&self, inputs: RemovalInputs<'_>) -> Vec<ResourceChange> {
+        join_all(inputs.config.providers.each().map(|provider| removal::of_provider(inputs, provider))).await.concat()
+    }
+
+    async fn conditions(&self, inputs: HealthInputs<'_>) -> Vec<Condition> {
+        let asking = inputs.config.providers.each().map(|provider| conditions::of_provider(inputs, provider));
+        join_all(asking).await.into_iter().flatten().collect()
+    }
+}

@@ -1,0 +1,35 @@
+//! Reports protected data that the file no longer declares. Pure.
+
+use std::collections::BTreeMap;
+
+use muster_api::{Condition, HealthState};
+use muster_types::ResourceKind;
+
+use crate::compile::Compiled;
+use crate::inspect::observe::Observation;
+use crate::inspect::protection::{is_protected, left_data};
+
+/// A warning for each machine that is protected although the file does not say so.
+pub(super) fn of_kept_data(file: &Compiled, observation: &Observation) -> Vec<Condition> {
+    let one_each = file.spec.groups.iter().map(|group| (group.name.clone(), 1)).collect();
+    let desired = file.desired(&BTreeMap::new(), &one_each);
+
+    let mut conditions = Vec::new();
+    for record in observation.records.values().filter(|record| observation.machine(&record.name).is_some()) {
+        let Some(of_group) = desired.iter().find(|node| node.group == record.group) else { continue };
+        if of_group.keep || !is_protected(record, of_group) {
+            continue;
+        }
+
+        let left = left_data(record, of_group);
+        let data = if left.is_empty() { "data".to_owned() } else { left.join(", ") };
+        let cause = format!("its machine stays protected: it holds {data}, which the file no longer declares");
+        let remedy = format!(
+            "give group {} `keep: true`, or `keep: false` if the data may be lost, and run `muster up`",
+            record.group
+        );
+        let condition = Condition::new(ResourceKind::Data, record.name.as_str(), HealthState::Warning, cause);
+        conditions.push(condition.with_remedy(remedy));
+    }
+    conditions
+}

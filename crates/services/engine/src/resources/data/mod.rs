@@ -1,0 +1,38 @@
+//! Plans and observes the data that recipes declare. The steps of its nodes claim it.
+
+mod conditions;
+pub(super) mod plan;
+
+use async_trait::async_trait;
+use muster_api::Condition;
+use muster_plan::{ResourceChange, ResourceVerb, Risk};
+use muster_types::{NodeName, ResourceKind};
+
+use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};
+use crate::EngineError;
+
+pub(super) struct Data;
+
+#[async_trait]
+impl Resource for Data {
+    async fn plan(&self, inputs: PlanInputs<'_>) -> Result<ResourcePlan, EngineError> {
+        plan::plan(&inputs.engine.config, inputs.desired_state, inputs.prepared).await.map(ResourcePlan::of)
+    }
+
+    async fn plan_removal(&self, inputs: RemovalInputs<'_>) -> Vec<ResourceChange> {
+        let mut changes = Vec::new();
+        for record in inputs.deleted() {
+            changes.extend(record.data.claims.keys().map(|name| deleted(ResourceKind::Data, name, &record.name)));
+        }
+        changes
+    }
+
+    async fn conditions(&self, inputs: HealthInputs<'_>) -> Vec<Condition> {
+        inputs.file.map(|file| conditions::of_kept_data(file, inputs.observation)).unwrap_or_default()
+    }
+}
+
+pub(super) fn deleted(kind: ResourceKind, name: &str, node: &NodeName) -> ResourceChange {
+    let change = ResourceChange::new(ResourceVerb::Remove, kind, name, "it is deleted with the machine");
+    change.on(node).with_risk(Risk::LOSES_DATA)
+}

@@ -1,0 +1,42 @@
+//! Lists the kinds of resources besides nodes; see `docs/decisions/0104-resource-kinds.md`.
+
+macro_rules! kinds {
+    ($($(#[$doc:meta])* $name:ident,)+) => {
+        /// A kind of resource with its own planner. Its entries and conditions are labelled with `ResourceKind`s.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub enum Kind {
+            $($(#[$doc])* $name,)+
+        }
+
+        impl Kind {
+            /// Kinds are planned in this order, and so are the orders of each stage carried out.
+            pub const ALL: &[Self] = &[$(Self::$name,)+];
+        }
+    };
+}
+
+kinds! {
+    /// The networks that providers give their machines.
+    Networks,
+    /// Security groups, addresses and tags.
+    Cloud,
+    /// The rules in ufw and firewalld of existing hosts.
+    HostFirewalls,
+    Vpn,
+    /// Boot services, and the disks and images of bare-metal machines.
+    Boot,
+    Volumes,
+    Data,
+    /// The settings of firewall and sshd that recipes make.
+    Access,
+    Expiry,
+    Hosts,
+    /// The saved cluster file with its secrets, and the backups of the state.
+    State,
+    Certificates,
+    Schedules,
+    Ports,
+    Workers,
+    /// They must come last, because their update releases the cluster's lease.
+    Services,
+}
