@@ -53,7 +53,7 @@ pub(crate) async fn remove_unrecorded_folder(opened: &Opened, context: &Context)
 
 /// Deletes the files of a cluster of which no machine is left, and the records that other programs' commands have of it.
 pub fn forget(context: &Context, name: &ClusterName) -> Result<(), Failure> {
-    crate::certificates::revoke_all(name, context);
+    crate::resources::certificates::renewal::revoke_all(name, context);
     finish(context, name)?;
     context.registry.formats.iter().try_for_each(|format| format.removed(&context.paths, name))
 }

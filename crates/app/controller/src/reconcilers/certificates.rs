@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use muster_app::error::Failure;
-use muster_cluster::certificates;
+use muster_cluster::resources::certificates::renewal;
 use muster_engine::certificates::Occasion;
 use muster_server::Next;
 use muster_types::Timestamp;
@@ -37,7 +37,7 @@ impl ClusterReconciler for Certificates {
             return Ok(Next::Again);
         }
         let opened = context.open(Some(name.as_str())).await?;
-        let updating = Box::pin(certificates::update(&opened, Occasion::Controller, context));
+        let updating = Box::pin(renewal::update(&opened, Occasion::Controller, context));
         let Some(updates) = cluster.token.run_until_cancelled(updating).await.transpose()? else {
             return Ok(Next::Again);
         };

@@ -1,8 +1,8 @@
 //! Creates the named CAs that the cluster of a test needs, and removes them afterwards.
 
 use muster_app::error::Failure;
-use muster_cluster::certificates::clusters_using;
 use muster_cluster::context::Context;
+use muster_cluster::resources::certificates::renewal::clusters_using;
 use muster_engine::compile::Compiled;
 use muster_pki::named::{Authorities, NewCa};
 

@@ -11,7 +11,7 @@ use muster_pki::named::{Authorities, NamedCa};
 use muster_stdx::chain;
 use muster_types::{NodeName, Phase, ResourceKind, SignedDuration, Timestamp};
 
-use crate::certificates::AT_ONCE;
+use super::renewal::AT_ONCE;
 use crate::context::Context;
 use crate::open::Opened;
 

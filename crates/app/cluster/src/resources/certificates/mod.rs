@@ -2,6 +2,7 @@
 
 pub mod conditions;
 mod plan;
+pub mod renewal;
 
 use async_trait::async_trait;
 use muster_api::StatusDocument;

@@ -14,7 +14,7 @@ use muster_store::NodeRecord;
 use muster_types::{NodeName, Phase, ResourceKind, fold};
 use tokio_util::sync::CancellationToken;
 
-use crate::certificates::{AT_ONCE, is_settled, problems, update};
+use super::renewal::{AT_ONCE, is_settled, problems, update};
 use crate::context::Context;
 use crate::file::ClusterFile;
 use crate::open::Opened;
