@@ -7,11 +7,12 @@ Json = dict[str, Any]
 
 
 class Error(Exception):
-    """`code` is stable and meant for programs; `hint` says what to do, and may be empty."""
+    """`code` and the more specific `cause` are meant for programs; `hint` says what to do, and may be empty."""
 
     def __init__(self, code: str, message: str, hint: str = "") -> None:
         super().__init__(code, message, hint)
         self.code = code
+        self.cause = code
         self.message = message
         self.hint = hint
 
@@ -89,5 +90,6 @@ def of_operation(operation: Json, result: Json) -> OperationFailed:
     else:
         kinds: dict[str, type[OperationFailed]] = {"command_failed": CommandFailed, "no_cluster": _NoCluster}
         error = kinds.get(code, OperationFailed)(code, message, hint)
+    error.cause = found.get("cause") or code
     error.operation, error.result = operation["id"], result
     return error

@@ -115,8 +115,9 @@ def test_a_temporary_cluster_spares_one_that_takes_its_name_meanwhile(monkeypatc
         return up(*arguments, **options)
 
     monkeypatch.setattr(muster._cluster.Source, "up", after_another)
-    with pytest.raises(muster.OperationFailed, match="plan has changed"), muster.temporary(name="lab"):
+    with pytest.raises(muster.OperationFailed) as caught, muster.temporary(name="lab"):
         pass
+    assert (caught.value.code, caught.value.cause) == ("failed", "plan_changed")
     assert names() == ["lab"]
     command("down", "--yes", "lab")
 

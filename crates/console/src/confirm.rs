@@ -4,6 +4,7 @@ use std::io::{BufRead as _, IsTerminal as _, Write as _};
 
 use nix::sys::termios::{LocalFlags, SetArg, Termios, tcgetattr, tcsetattr};
 
+use muster_app::code::ErrorCode;
 use muster_app::error::Failure;
 
 /// The end of a prompt that waits for an answer.
@@ -17,7 +18,8 @@ pub(crate) fn confirm(question: &str) -> Result<bool, Failure> {
         return Err(Failure::usage(
             format!("cannot ask for confirmation: {question}"),
             "there is no terminal; add `--yes` to confirm in advance",
-        ));
+        )
+        .because(ErrorCode::ConfirmationRequired));
     }
     let mut stderr = std::io::stderr().lock();
     write!(stderr, "{question}{PROMPT_END}")?;

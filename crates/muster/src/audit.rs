@@ -1,17 +1,17 @@
 //! Writes commands to the audit log.
 
 use muster_app::error::Failure;
-use muster_app::exit::ExitStatus;
+use muster_app::exit::HasStatus;
 use muster_cluster::audit::{AuditedCommand, record};
-use muster_console::context::CommandContext;
+use muster_cluster::context::Context;
 use muster_types::{ClusterName, split_cluster};
 
 /// Runs a command, and logs who ordered it and how it ended.
-pub(crate) async fn recorded(
+pub(crate) async fn recorded<T: HasStatus>(
     order: Option<AuditedCommand>,
-    context: &CommandContext,
-    work: impl AsyncFnOnce() -> Result<ExitStatus, Failure>,
-) -> Result<ExitStatus, Failure> {
+    context: &Context,
+    work: impl AsyncFnOnce() -> Result<T, Failure>,
+) -> Result<T, Failure> {
     let Some(order) = order else { return work().await };
     // Without a cluster, the command itself reports the mistake and does nothing.
     let store = context.store()?;

@@ -6,6 +6,7 @@ use muster_api::Permission;
 use muster_app::document::DocumentType;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
+use muster_app::outcome::RunEnd;
 use muster_cluster::audit::AuditedCommand;
 use muster_cluster::file::read::ReadOptions;
 use muster_console::context::CommandContext;
@@ -53,6 +54,17 @@ pub(crate) enum Run<A> {
 }
 
 pub(crate) type Running<'c> = Pin<Box<dyn Future<Output = Result<ExitStatus, Failure>> + 'c>>;
+
+/// Runs a command whose plan and outcome the reporter prints. The work returns `None` if the user declines.
+pub(crate) fn reported<'c>(work: impl Future<Output = Result<Option<RunEnd>, Failure>> + 'c) -> Running<'c> {
+    let work = Box::pin(work);
+    Box::pin(async { Ok(work.await?.map_or(ExitStatus::FAILED, |end| end.status())) })
+}
+
+/// The failure for a command to which no request of the API leads.
+pub(crate) fn no_operation() -> Failure {
+    Failure::usage("this is not an operation", "run it as a command")
+}
 
 /// How a command is executed. `Execution::new` has the values that suit most commands.
 pub(crate) struct Execution {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use muster_app::error::Failure;
-use muster_app::exit::ExitStatus;
+use muster_app::exit::{ExitStatus, HasStatus};
 use muster_engine::Redactor;
 use muster_pki::Secrets;
 use muster_server::OrderLog;
@@ -99,18 +99,18 @@ impl From<String> for AuditedCommand {
 }
 
 /// Runs the work and logs the order. A failure to log is only a warning: a full disk must not prevent the repair of a cluster.
-pub async fn record(
+pub async fn record<T: HasStatus>(
     context: &Context,
     cluster: Option<ClusterName>,
     order: AuditedCommand,
-    work: impl AsyncFnOnce() -> Result<ExitStatus, Failure>,
-) -> Result<ExitStatus, Failure> {
+    work: impl AsyncFnOnce() -> Result<T, Failure>,
+) -> Result<T, Failure> {
     let warn = |failure: &Failure| {
         context.reporter.warning(&format!("the audit log could not be written: {}", failure.message()));
     };
     let begun = OpenAction::write(context, cluster, order).inspect_err(warn).ok();
     let result = work().await;
-    let status = result.as_ref().map_or_else(Failure::status, |status| *status);
+    let status = result.as_ref().map_or_else(Failure::status, T::status);
     if let Some(begun) = begun {
         begun.end(status).unwrap_or_else(|failure| warn(&failure));
     }

@@ -115,11 +115,11 @@ impl GossipClient {
         let hint = format!("list the nodes: `muster status {}`", self.opened.name);
         match last {
             Some(error @ TransportError::Refused { .. }) => refused(error),
-            Some(error) => Failure::Error {
-                error: anyhow::Error::from(error).context("no agent of the cluster answered"),
+            Some(error) => Failure::of(
+                anyhow::Error::from(error).context("no agent of the cluster answered"),
                 hint,
-                status: ExitStatus::UNREACHABLE,
-            },
+                ExitStatus::UNREACHABLE,
+            ),
             None => Failure::new(format!("cluster {} has no nodes", self.opened.name), hint, ExitStatus::FAILED),
         }
     }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use muster_api::Event;
+use muster_app::code::ErrorCode;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::paths;
@@ -141,10 +142,9 @@ impl Context {
     /// Like `look_at`, but for commands that create machines: also creates the cluster's CA and secrets if missing.
     pub async fn create(&self, compiled: &mut Compiled) -> Result<Opened, Failure> {
         for name in providers_in(compiled) {
-            self.factory(&name)?.permitted().map_err(|error| Failure::Error {
-                hint: error.hint.clone(),
-                error: error.into(),
-                status: ExitStatus::NO_PERMISSION,
+            self.factory(&name)?.permitted().map_err(|error| {
+                let hint = error.hint.clone();
+                Failure::of(error, hint, ExitStatus::NO_PERMISSION).because(ErrorCode::NoPermission)
             })?;
         }
         let opened = self.look_at(compiled).await?;
@@ -211,7 +211,8 @@ impl Context {
             format!("existing clusters: {}", names.join(", "))
         };
         let gone = removed::describe(store, name).await?.map(|words| format!(": {words}")).unwrap_or_default();
-        Ok(Failure::new(format!("there is no cluster `{name}`{gone}"), hint, ExitStatus::FAILED))
+        Ok(Failure::new(format!("there is no cluster `{name}`{gone}"), hint, ExitStatus::FAILED)
+            .because(ErrorCode::NoCluster))
     }
 
     /// The providers of a cluster that is in the state, with the settings and credentials of its last `up`.

@@ -1,27 +1,86 @@
-//! The error type of operations: a message, a hint and an exit code.
+//! The error type of operations: a message, a hint, an error code and an exit code.
 
 use std::fmt;
 
 use muster_doc::{Diagnostic, SourceMap};
 
+use crate::code::ErrorCode;
 use crate::exit::ExitStatus;
 
 /// An error that ends a command. Only `main` prints it.
 #[derive(Debug)]
 pub enum Failure {
     /// Any error: the chain says what happened, the hint what to do.
-    Error { error: anyhow::Error, hint: String, status: ExitStatus },
+    Error { error: anyhow::Error, hint: String, status: ExitStatus, cause: ErrorCode },
     /// A file has one or more mistakes.
     Rejected { sources: SourceMap, diagnostics: Vec<Diagnostic> },
 }
 
 impl Failure {
     pub fn new(message: impl fmt::Display, hint: impl Into<String>, status: ExitStatus) -> Self {
-        Self::Error { error: anyhow::anyhow!("{message}"), hint: hint.into(), status }
+        Self::of(anyhow::anyhow!("{message}"), hint, status)
+    }
+
+    /// The cause follows from the types in the chain of the error, or else from the exit code.
+    pub fn of(error: impl Into<anyhow::Error>, hint: impl Into<String>, status: ExitStatus) -> Self {
+        let error: anyhow::Error = error.into();
+        let cause = ErrorCode::of_error(error.as_ref()).unwrap_or(ErrorCode::of_status(status));
+        Self::Error { error, hint: hint.into(), status, cause }
+    }
+
+    /// Names the first of the problems of several nodes.
+    pub fn of_nodes(first: &str, others: usize, hint: &str, status: ExitStatus) -> Self {
+        match others {
+            0 => Self::new(first, hint, status),
+            _ => Self::new(format!("{first}; and {others} more nodes"), hint, status),
+        }
+    }
+
+    /// The user has answered a question with no.
+    pub fn declined(message: impl fmt::Display, hint: impl Into<String>) -> Self {
+        Self::new(message, hint, ExitStatus::FAILED).because(ErrorCode::Declined)
     }
 
     pub fn usage(message: impl fmt::Display, hint: impl Into<String>) -> Self {
         Self::new(message, hint, ExitStatus::USAGE)
+    }
+
+    /// Sets the cause. Mistakes in a file keep theirs.
+    #[must_use]
+    pub fn because(mut self, code: ErrorCode) -> Self {
+        if let Self::Error { cause, .. } = &mut self {
+            *cause = code;
+        }
+        self
+    }
+
+    /// The most specific code.
+    pub fn cause(&self) -> ErrorCode {
+        match self {
+            Self::Error { cause, .. } => *cause,
+            Self::Rejected { .. } => ErrorCode::BadFile,
+        }
+    }
+
+    /// The general code. The API has released its values, so new causes do not change it.
+    pub fn code(&self) -> ErrorCode {
+        match self.cause() {
+            general @ (ErrorCode::NoCluster
+            | ErrorCode::CommandFailed
+            | ErrorCode::ConfirmationRequired
+            | ErrorCode::Declined
+            | ErrorCode::Cancelled
+            | ErrorCode::Interrupted) => general,
+            _ => ErrorCode::of_status(self.status()),
+        }
+    }
+
+    /// What to do; may be empty.
+    pub fn hint(&self) -> &str {
+        match self {
+            Self::Error { hint, .. } => hint,
+            Self::Rejected { .. } => "",
+        }
     }
 
     /// The whole error on one line.
@@ -44,7 +103,7 @@ impl Failure {
 
 impl From<anyhow::Error> for Failure {
     fn from(error: anyhow::Error) -> Self {
-        Self::Error { error, hint: String::new(), status: ExitStatus::FAILED }
+        Self::of(error, "", ExitStatus::FAILED)
     }
 }
 
@@ -54,14 +113,21 @@ impl From<std::io::Error> for Failure {
             std::io::ErrorKind::PermissionDenied => ExitStatus::NO_PERMISSION,
             _ => ExitStatus::FAILED,
         };
-        Self::Error { error: error.into(), hint: String::new(), status }
+        Self::of(error, "", status)
     }
 }
 
 impl From<muster_engine::EngineError> for Failure {
     fn from(error: muster_engine::EngineError) -> Self {
         let (hint, status) = (error.hint(), ExitStatus(error.exit_code()));
-        Self::Error { error: error.into(), hint, status }
+        Self::of(error, hint, status)
+    }
+}
+
+impl From<&muster_engine::EngineError> for Failure {
+    fn from(error: &muster_engine::EngineError) -> Self {
+        let cause = ErrorCode::of_error(error).unwrap_or(ErrorCode::Failed);
+        Self::new(muster_stdx::chain(error), error.hint(), ExitStatus(error.exit_code())).because(cause)
     }
 }
 
@@ -78,7 +144,7 @@ impl From<muster_store::StoreError> for Failure {
             _ => ("check that the state folder can be written and is not full", ExitStatus::FAILED),
         };
         let hint = error.hint().unwrap_or(hint).to_owned();
-        Self::Error { error: error.into(), hint, status }
+        Self::of(error, hint, status)
     }
 }
 
@@ -86,7 +152,7 @@ impl From<muster_provider::ProviderError> for Failure {
     fn from(error: muster_provider::ProviderError) -> Self {
         let status = if error.is_temporary() { ExitStatus::UNREACHABLE } else { ExitStatus::FAILED };
         let hint = error.hint.clone();
-        Self::Error { error: error.into(), hint, status }
+        Self::of(error, hint, status)
     }
 }
 
@@ -98,13 +164,14 @@ impl From<muster_pki::named::CaError> for Failure {
             CaError::Invalid { .. } | CaError::PasswordNeeded => ExitStatus::USAGE,
             _ => ExitStatus::FAILED,
         };
-        Self::Error { hint: error.hint(), error: error.into(), status }
+        let hint = error.hint();
+        Self::of(error, hint, status)
     }
 }
 
 impl From<muster_pki::PkiError> for Failure {
     fn from(error: muster_pki::PkiError) -> Self {
-        let hint = "the cluster's keys are in `clusters/NAME/pki` of the state folder";
-        Self::Error { error: error.into(), hint: hint.to_owned(), status: ExitStatus::FAILED }
+        let hint = error.hint().to_owned();
+        Self::of(error, hint, ExitStatus::FAILED)
     }
 }

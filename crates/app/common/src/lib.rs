@@ -1,6 +1,7 @@
 //! What all operations share: errors with hints and exit codes, paths, the trait through which they report, and the common parts
 //! of their results.
 
+pub mod code;
 pub mod document;
 pub mod durations;
 pub mod env;

@@ -1,14 +1,25 @@
-//! The result of a run, as a document.
+//! The result of a run, as a value and as a document.
 
 use std::net::IpAddr;
 
-use muster_engine::{NodeOutcome, Outcome};
+use muster_engine::{Exit, NodeOutcome, Outcome};
 use muster_plan::Verb;
 use muster_types::{ClusterName, GroupName, MachineId, NodeName, Phase, RunId};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use crate::code::ErrorCode;
 use crate::document::{VERSION, Version, milliseconds};
+use crate::error::Failure;
+use crate::exit::ExitStatus;
+
+/// How a run has ended.
+#[derive(Debug)]
+pub struct RunEnd {
+    pub outcome: Outcome,
+    /// Why it was no complete success.
+    pub failure: Option<Failure>,
+}
 
 /// The result of a run that changes nodes. With `--jsonl`, the events replace this document.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -75,6 +86,18 @@ struct RunNode<'a> {
     duration_ms: u64,
 }
 
+impl RunEnd {
+    /// `status` also covers the steps after the nodes, and an interruption.
+    pub fn new(outcome: Outcome, status: ExitStatus) -> Self {
+        let failure = (status != ExitStatus::DONE).then(|| failure_of(&outcome, status));
+        Self { outcome, failure }
+    }
+
+    pub fn status(&self) -> ExitStatus {
+        self.failure.as_ref().map_or(ExitStatus::DONE, Failure::status)
+    }
+}
+
 impl<'a> RunResult<'a> {
     pub fn new(outcome: &'a Outcome) -> Self {
         let counts = outcome.counts();
@@ -121,6 +144,32 @@ impl<'a> RunNode<'a> {
             addresses: &node.addresses,
             changed: node.changed,
             duration_ms: milliseconds(node.took),
+        }
+    }
+}
+
+/// Puts the name of a node before a message, unless that begins with it already.
+pub fn about_node(node: &str, message: &str) -> String {
+    if message.starts_with(node) { message.to_owned() } else { format!("{node}: {message}") }
+}
+
+fn failure_of(outcome: &Outcome, status: ExitStatus) -> Failure {
+    let hint = "its events say more";
+    let mut failed = outcome.nodes.iter().filter(|node| node.phase == Phase::Failed);
+    if let Some(first) = failed.next() {
+        let message = about_node(first.name.as_str(), &first.reason);
+        return Failure::of_nodes(&message, failed.count(), &first.hint, status).because(ErrorCode::NodesFailed);
+    }
+    if let Some(leftover) = outcome.leftovers.first() {
+        return Failure::new(leftover, hint, status).because(ErrorCode::Leftovers);
+    }
+
+    match outcome.exit {
+        Exit::Done => Failure::new("the nodes are done, but services or certificates are not", hint, status)
+            .because(ErrorCode::ResourcesFailed),
+        Exit::Interrupted => Failure::new("the run was interrupted", "run it again to continue", status),
+        Exit::Partly | Exit::Failed | Exit::TimedOut => {
+            Failure::new("not all nodes have reached the requested state", hint, status).because(ErrorCode::NodesFailed)
         }
     }
 }

@@ -72,9 +72,5 @@ pub(super) async fn known(name: &str, context: &Context) -> Result<ClusterName, 
 
 /// Converts the error that a command would have printed.
 pub(super) fn problem(failure: &Failure) -> Problem {
-    let hint = match failure {
-        Failure::Error { hint, .. } => hint.as_str(),
-        Failure::Rejected { .. } => "",
-    };
-    Problem::new(StatusCode::CONFLICT, "failed", failure.message(), hint)
+    Problem::new(StatusCode::CONFLICT, "failed", failure.message(), failure.hint())
 }

@@ -27,7 +27,7 @@ pub(super) fn add(controller: &mut Controller, context: &Context, lease: Duratio
     let queue = TaskQueue::open_at(context.queue_place()?, settings).map_err(|error| {
         let of_file = format!("check the disk; to start with an empty queue, move {} away", folder.display());
         let hint = if is_shared { "check the database".to_owned() } else { of_file };
-        Failure::Error { error: error.into(), hint, status: ExitStatus::FAILED }
+        Failure::of(error, hint, ExitStatus::FAILED)
     })?;
     muster_server::tasks::add(controller, &queue, audit::task_log(context));
     Ok(queue)

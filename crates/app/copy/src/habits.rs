@@ -1,7 +1,6 @@
 //! Protects users who expect slashes to mean what they mean to rsync.
 
 use muster_app::error::Failure;
-use muster_app::exit::ExitStatus;
 use muster_storage::plan::{differs_from_rsync, is_into};
 use muster_storage::{ErrorKind, Excludes, Location, StorageError, StoragePath, name};
 
@@ -87,9 +86,5 @@ pub(crate) fn ask(copy: &Copy<'_>, target: &Location, machines: &str, name: &str
     let question = format!(
         "Remove {folder}, and all else in {target} that the source lacks? To update that folder instead, end the destination with a slash."
     );
-    if copy.request.reporter.confirm(&question)? {
-        Ok(())
-    } else {
-        Err(Failure::new("nothing was copied", "", ExitStatus::FAILED))
-    }
+    if copy.request.reporter.confirm(&question)? { Ok(()) } else { Err(Failure::declined("nothing was copied", "")) }
 }

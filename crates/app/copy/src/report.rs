@@ -3,9 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use muster_app::code::ErrorCode;
 use muster_app::document::{VERSION, Version, milliseconds};
 use muster_app::documents;
+use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
+use muster_app::outcome::about_node;
 use muster_distribution::{NodeResult, Outcome, Sources};
 use muster_storage::{Change, Report, StorageError, Transfer};
 use schemars::JsonSchema;
@@ -127,6 +130,20 @@ impl Summary {
             storage: self.storage.as_ref(),
             transfer: self.transfer.as_ref(),
         }
+    }
+
+    /// Why the copy is not complete.
+    pub fn failure(&self) -> Option<Failure> {
+        let mut of_nodes = self.nodes.iter().filter_map(|node| Some(about_node(&node.node, node.error.as_ref()?)));
+        let failure = if let Some(first) = of_nodes.next() {
+            Failure::of_nodes(&first, of_nodes.count(), "", self.status())
+        } else if let Some(first) = self.not_read.first() {
+            Failure::new(first, "", self.status())
+        } else {
+            let first = self.storage.as_ref()?.failures.first()?;
+            Failure::new(&first.message, &first.hint, self.status())
+        };
+        Some(failure.because(ErrorCode::CopyFailed))
     }
 
     pub fn status(&self) -> ExitStatus {

@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use muster_app::code::ErrorCode;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::report::Reporter;
@@ -51,7 +52,8 @@ pub fn failure(error: StorageError) -> Failure {
         ErrorKind::Temporary => ExitStatus::UNREACHABLE,
         _ => ExitStatus::FAILED,
     };
-    Failure::new(error.message, error.hint, status)
+    let failure = Failure::new(error.message, error.hint, status);
+    if error.kind == ErrorKind::Full { failure.because(ErrorCode::DiskFull) } else { failure }
 }
 
 impl<'a> Copy<'a> {

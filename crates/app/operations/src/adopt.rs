@@ -1,8 +1,9 @@
-//! Finds the clusters to adopt.
+//! Recovers clusters whose state was lost.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use muster_app::error::Failure;
+use muster_cluster::adoption::{self, Adoption};
 use muster_cluster::context::Context;
 use muster_cluster::file::read::ReadOptions;
 use muster_cluster::open::Opened;
@@ -10,8 +11,36 @@ use muster_cluster::state::orphans;
 use muster_engine::compile::Compiled;
 use muster_types::ClusterName;
 
-/// Default: all that have a folder but no state.
-pub async fn open(cluster: Option<&ClusterName>, context: &Context) -> Result<Vec<Opened>, Failure> {
+pub struct AdoptRequest {
+    /// Default: that of the file, or all that have a folder but no state.
+    pub cluster: Option<ClusterName>,
+    pub file: Option<PathBuf>,
+    pub reading: ReadOptions,
+    /// Whether the next `up` may generate the secrets that cannot be read from the nodes.
+    pub new_secrets: bool,
+}
+
+/// Passes the result for each cluster to `adopted` at once, since the next cluster may fail.
+pub async fn adopt(
+    request: &AdoptRequest,
+    mut adopted: impl FnMut(ClusterName, Adoption),
+    context: &Context,
+) -> Result<(), Failure> {
+    let cluster = request.cluster.as_ref();
+    if let Some(file) = &request.file {
+        let mut compiled = compile(file, cluster, &request.reading, context)?;
+        let adoption = Box::pin(adoption::with_file(&mut compiled, request.new_secrets, context)).await?;
+        adopted(compiled.spec.name.value.clone(), adoption);
+        return Ok(());
+    }
+
+    for opened in open(cluster, context).await? {
+        adopted(opened.name.clone(), Box::pin(adoption::without_file(&opened, "adopt", context)).await?);
+    }
+    Ok(())
+}
+
+async fn open(cluster: Option<&ClusterName>, context: &Context) -> Result<Vec<Opened>, Failure> {
     let store = context.store()?;
     let names = match cluster {
         Some(name) => vec![name.clone()],
@@ -31,7 +60,7 @@ pub async fn open(cluster: Option<&ClusterName>, context: &Context) -> Result<Ve
 }
 
 /// Fails unless the file describes `cluster`.
-pub fn compile(
+fn compile(
     file: &Path,
     cluster: Option<&ClusterName>,
     reading: &ReadOptions,

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use muster_app::code::ErrorCode;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
@@ -117,10 +118,9 @@ pub fn image_builder(provider: &str, context: &Context) -> Result<Arc<dyn ImageB
 
 /// Building and removing images needs the same permissions as creating machines.
 pub fn permitted(provider: &str, context: &Context) -> Result<(), Failure> {
-    context.factory(provider)?.permitted().map_err(|error| Failure::Error {
-        hint: error.hint.clone(),
-        error: error.into(),
-        status: ExitStatus::NO_PERMISSION,
+    context.factory(provider)?.permitted().map_err(|error| {
+        let hint = error.hint.clone();
+        Failure::of(error, hint, ExitStatus::NO_PERMISSION).because(ErrorCode::NoPermission)
     })
 }
 

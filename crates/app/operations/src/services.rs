@@ -1,5 +1,7 @@
 //! Reads the state and the output of highly available services, and fences their nodes.
 
+mod change;
+
 use std::collections::BTreeMap;
 
 use muster_api::{ServiceStatus, ServiceVoter};
@@ -18,6 +20,8 @@ use muster_failover::{LOG_MARK, base_name};
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio_util::sync::CancellationToken;
+
+pub use change::{ServiceChange, change, fence};
 
 /// The services of a cluster.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -48,6 +52,20 @@ pub struct ServiceLogLine {
     pub text: String,
 }
 
+/// The services, with the verdict of `service status`.
+pub struct ServiceHealth {
+    pub list: ServiceList,
+    /// Whether each service that should run does, and only once.
+    pub is_healthy: bool,
+}
+
+/// Why a service runs where it does.
+pub struct Placement {
+    pub list: ServiceList,
+    /// The last failure of the service, keyed by node.
+    pub failures: BTreeMap<String, String>,
+}
+
 impl ServiceList {
     pub fn new(client: &ServiceClient<'_>, only: Option<&str>) -> Result<Self, Failure> {
         only.iter().try_for_each(|name| client.entries(name).map(drop))?;
@@ -68,13 +86,40 @@ impl ServiceList {
     }
 }
 
+pub async fn list(context: &Context) -> Result<ServiceList, Failure> {
+    Ok(status(None, context).await?.list)
+}
+
+/// A service that is asked for by name must be running; others may also have been stopped.
+pub async fn status(name: Option<&str>, context: &Context) -> Result<ServiceHealth, Failure> {
+    let opened = context.open(None).await?;
+    let client = ServiceClient::look(&opened, None, context).await?;
+    let list = ServiceList::new(&client, name)?;
+
+    let is_healthy = list.services.iter().all(|service| match service.state.as_str() {
+        "running" => health::duplicated(&client, &service.name).is_none(),
+        "stopped" | "maintenance" => name.is_none() || list.services.iter().any(|copy| copy.state == "running"),
+        _ => false,
+    });
+    Ok(ServiceHealth { list, is_healthy })
+}
+
+pub async fn explain(name: &str, context: &Context) -> Result<Placement, Failure> {
+    let opened = context.open(None).await?;
+    let client = ServiceClient::look(&opened, Some(name), context).await?;
+    let mut list = ServiceList::new(&client, Some(name))?;
+    list.obstacles = client.answers.values().flat_map(|answer| answer.obstacles.clone()).collect();
+
+    let answers = client.answers.iter();
+    let failures = answers.filter_map(|(node, answer)| Some((node.clone(), answer.failures.get(name)?.clone())));
+    Ok(Placement { list, failures: failures.collect() })
+}
+
 /// The last lines of a service from all nodes on which it has run, in the order of its starts.
-pub async fn log_lines(
-    client: &mut ServiceClient<'_>,
-    name: &str,
-    count: usize,
-    context: &Context,
-) -> Result<Vec<ServiceLogLine>, Failure> {
+pub async fn log_lines(name: &str, count: usize, context: &Context) -> Result<Vec<ServiceLogLine>, Failure> {
+    let opened = context.open(None).await?;
+    let mut client = ServiceClient::look(&opened, None, context).await?;
+
     let mut lines = Vec::new();
     for (node, log) in client.logs(base_name(name)).await {
         // If the beginning was cut off, it belongs to a start before the first one that is marked, or to the current one.
@@ -103,7 +148,7 @@ fn fence_of(line: &str) -> Option<u64> {
 }
 
 /// Powers nodes off, so that their services can start elsewhere.
-pub async fn power_off(nodes: &str, context: &Context) -> Result<(), Failure> {
+async fn power_off(nodes: &str, context: &Context) -> Result<(), Failure> {
     let cluster = &file::open_applied(context, None, None).await?;
     let opened = &cluster.opened;
     let nodes = &choose(nodes, opened).await?.into_iter().map(|node| node.name).collect();

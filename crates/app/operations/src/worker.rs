@@ -84,7 +84,7 @@ pub async fn run(
     supervisor.shutdown(Duration::ZERO).await;
     result.map_err(|error| {
         let hint = "check the error of the queue, and whether it runs the same version of muster";
-        Failure::Error { error: error.into(), hint: hint.to_owned(), status: ExitStatus::FAILED }
+        Failure::of(error, hint, ExitStatus::FAILED)
     })?;
     Ok(ExitStatus::DONE)
 }

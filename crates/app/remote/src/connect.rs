@@ -20,7 +20,7 @@ pub async fn add(contexts: &mut Contexts, name: &str, access: RemoteAccess) -> R
     let health: Result<Health, _> = access.client()?.get("the health", "/api/v1/health").await;
     let health = health.map_err(|error| {
         let hint = error.hint().to_owned();
-        Failure::Error { error: error.into(), hint, status: ExitStatus::UNREACHABLE }
+        Failure::of(error, hint, ExitStatus::UNREACHABLE)
     })?;
     contexts.known.insert(name.to_owned(), access);
     contexts.current = Some(name.to_owned());
@@ -61,7 +61,7 @@ pub fn parse_fingerprint(fingerprint: &str) -> Result<String, Failure> {
 pub async fn ask_fingerprint(host: &str, port: u16, context: &Context) -> Result<String, Failure> {
     let found = ControllerClient::look(host, port).await.map_err(|error| {
         let hint = error.hint().to_owned();
-        Failure::Error { error: error.into(), hint, status: ExitStatus::UNREACHABLE }
+        Failure::of(error, hint, ExitStatus::UNREACHABLE)
     })?;
     context.reporter.notice(&format!("The certificate of {host} is signed by {found}"));
     if !context.reporter.is_interactive() {

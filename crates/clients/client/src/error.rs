@@ -42,6 +42,14 @@ impl Error {
         }
     }
 
+    /// The specific reason, such as `plan_changed` or `disk_full`; the same as [`Self::code`] if none is known.
+    pub fn cause_code(&self) -> &str {
+        match self {
+            Self::Operation { error, .. } => error.cause.as_deref().unwrap_or(&error.code),
+            _ => self.code(),
+        }
+    }
+
     /// What to do; may be empty.
     pub fn hint(&self) -> &str {
         match self {

@@ -67,6 +67,9 @@ pub struct OperationError {
     /// `failed`, `partly_done`, `timed_out`, `locked`, `usage`, `bad_file`, `unreachable`, `no_permission`, `no_cluster`,
     /// `command_failed`, `confirmation_required`, `declined`, `cancelled` or `interrupted`.
     pub code: String,
+    /// The specific reason, such as `plan_changed` or `disk_full`; the same as `code` if none is known. Null if a version
+    /// before 0.4.0 has run the operation.
+    pub cause: Option<String>,
     pub message: String,
     /// What to do; may be empty.
     pub hint: String,
@@ -78,7 +81,14 @@ pub struct OperationError {
 
 impl OperationError {
     pub fn new(code: &str, message: impl Into<String>, hint: impl Into<String>) -> Self {
-        Self { code: code.to_owned(), message: message.into(), hint: hint.into(), mistakes: Vec::new(), excerpt: None }
+        Self {
+            code: code.to_owned(),
+            cause: Some(code.to_owned()),
+            message: message.into(),
+            hint: hint.into(),
+            mistakes: Vec::new(),
+            excerpt: None,
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Explains errors of the databases to the user.
 
+use std::io;
 use std::sync::Arc;
 
 use muster_store::StoreError;
@@ -69,7 +70,7 @@ pub enum Cause {
     #[error("{DAMAGED}")]
     Damaged(#[source] rusqlite::Error),
     #[error("the disk is full; free some space and run the command again")]
-    Full(#[source] rusqlite::Error),
+    Full(#[source] io::Error),
     #[error("another process kept the state locked for too long; wait for it to end and run the command again")]
     Busy(#[source] rusqlite::Error),
     #[error("the file cannot be read and written here; check its owner and that its disk is not read-only")]
@@ -82,7 +83,8 @@ impl Cause {
     pub fn of(error: rusqlite::Error) -> Self {
         match error.sqlite_error_code() {
             Some(ErrorCode::NotADatabase | ErrorCode::DatabaseCorrupt) => Self::Damaged(error),
-            Some(ErrorCode::DiskFull) => Self::Full(error),
+            // Callers that do not know SQLite recognise a full disk by this kind.
+            Some(ErrorCode::DiskFull) => Self::Full(io::Error::new(io::ErrorKind::StorageFull, error)),
             Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked) => Self::Busy(error),
             Some(ErrorCode::CannotOpen | ErrorCode::ReadOnly | ErrorCode::PermissionDenied) => Self::Access(error),
             _ => Self::Other(error),

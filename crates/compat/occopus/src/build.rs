@@ -68,7 +68,7 @@ pub(crate) async fn run(args: Build, context: &Context, voice: &OccopusLog) -> R
 fn described(args: &Build, id: &str, session: &Session) -> Result<Record, Failure> {
     let source = muster_cluster::file::read::source(Some(&args.file), None).map_err(|failure| match failure {
         Failure::Error { error, status, .. } => {
-            Failure::Error { error, status, hint: "give an infrastructure description, such as infra.yaml".to_owned() }
+            Failure::of(error, "give an infrastructure description, such as infra.yaml", status)
         }
         rejected @ Failure::Rejected { .. } => rejected,
     })?;

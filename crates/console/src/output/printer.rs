@@ -4,9 +4,9 @@
 use std::borrow::Cow;
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, IsTerminal as _, Write as _};
-use std::sync::{Arc, LazyLock, OnceLock};
+use std::sync::{LazyLock, OnceLock};
 
-use muster_api::{LogStream, WindowSize};
+use muster_api::WindowSize;
 use muster_app::document::{Document, VERSION, Version};
 use muster_app::env::UPLOAD_ROOT;
 use muster_app::error::Failure;
@@ -35,17 +35,6 @@ static STDOUT_ENDED: OnceLock<io::Error> = OnceLock::new();
 static OWN_ESCAPE: LazyLock<String> = LazyLock::new(|| format!("\x1b{:020}", RandomState::new().hash_one(())));
 const HOME_AND_CLEAR: &str = "\x1b[H\x1b[J";
 
-/// Receives what a command prints, if it runs as an operation of the API.
-pub trait Capture: std::fmt::Debug + Send + Sync {
-    /// The result, as JSON.
-    fn document(&self, json: &str);
-
-    fn note(&self, text: &str);
-
-    /// A line that a program on a node has printed.
-    fn output(&self, node: &str, stream: LogStream, text: &str);
-}
-
 #[derive(Debug, Clone)]
 pub struct Printer {
     pub format: Format,
@@ -57,7 +46,6 @@ pub struct Printer {
     /// The folder that contains the files of a remote client. It is removed from paths, so that the client's users see
     /// their own paths.
     upload_root: Option<String>,
-    pub capture: Option<Arc<dyn Capture>>,
 }
 
 /// The document that any command prints when it fails, except for mistakes in a file: those are printed as by `validate`.
@@ -69,6 +57,10 @@ pub(crate) struct ErrorDocument<'a> {
 
 #[derive(Debug, Serialize, JsonSchema)]
 struct ErrorReport<'a> {
+    /// The general kind of the failure, as `docs/reference/errors.md` lists them.
+    code: &'static str,
+    /// The specific reason, such as `plan_changed` or `disk_full`; the same as `code` if none is known.
+    cause: &'static str,
     message: String,
     /// How to fix it; may be empty.
     hint: &'a str,
@@ -111,12 +103,7 @@ impl Printer {
             live,
             width: terminal_size().0,
             upload_root: std::env::var(UPLOAD_ROOT).ok(),
-            capture: None,
         }
-    }
-
-    pub fn captured(capture: Arc<dyn Capture>) -> Self {
-        Self { capture: Some(capture), ..Self::new(Format::Json) }
     }
 
     pub fn width(&self) -> usize {
@@ -148,10 +135,6 @@ impl Printer {
 
     /// Writes a document; on a single line with `--jsonl`.
     pub fn json<T: Document>(&self, value: &T) -> Result<(), Failure> {
-        if let Some(capture) = &self.capture {
-            capture.document(&serde_json::to_string(value).map_err(anyhow::Error::from)?);
-            return Ok(());
-        }
         if self.format == Format::JsonLines {
             return self.json_line(value);
         }
@@ -168,10 +151,7 @@ impl Printer {
 
     /// Writes everything that is not data to stderr.
     pub fn note(&self, text: &str) {
-        match &self.capture {
-            Some(capture) => capture.note(text),
-            None => self.drawn(&shown(text)),
-        }
+        self.drawn(&shown(text));
     }
 
     fn drawn(&self, text: &str) {
@@ -235,13 +215,19 @@ impl Printer {
             Failure::Rejected { sources, diagnostics } => {
                 self.json_line(&muster_doc::documents(diagnostics, sources)).ok();
             }
-            Failure::Error { error, hint, status } if self.is_text() => {
+            Failure::Error { error, hint, status, .. } if self.is_text() => {
                 self.note(&format!("{} {}", self.tone("error:", Tone::Bad), in_one_line(error)));
                 self.hint(hint);
                 tracing::debug!(exit = status.0, "failed");
             }
-            Failure::Error { error, hint, status } => {
-                let error = ErrorReport { message: in_one_line(error), hint, exit: status.0 };
+            Failure::Error { error, hint, status, .. } => {
+                let error = ErrorReport {
+                    code: failure.code().as_str(),
+                    cause: failure.cause().as_str(),
+                    message: in_one_line(error),
+                    hint,
+                    exit: status.0,
+                };
                 self.json_line(&ErrorDocument { version: VERSION, error }).ok();
             }
         }

@@ -8,12 +8,12 @@ use muster_app::document::{VERSION, Version};
 use muster_app::documents;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_cluster::adoption::{self, Adoption};
+use muster_cluster::adoption::Adoption;
 use muster_cluster::file::read::ReadOptions;
 use muster_console::context::CommandContext;
 use muster_console::output::printer::Tone;
 use muster_engine::Adopted;
-use muster_operations::adopt::{compile, open};
+use muster_operations::adopt::{AdoptRequest, adopt};
 use muster_types::{ClusterName, NodeName};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -91,10 +91,13 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 };
 
 async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
+    let reading = ReadOptions { profiles: args.profiles, name: args.name, ..ReadOptions::default() };
+    let request = AdoptRequest { cluster: args.cluster, file: args.file, reading, new_secrets: args.new_secrets };
+
     let mut clusters = Vec::new();
-    let mut report = |name: ClusterName, Adoption { adopted, has_new_keys, lost_secrets }| {
+    let report = |name: ClusterName, Adoption { adopted, has_new_keys, lost_secrets }| {
         if context.printer.is_text() {
-            show(&name, &adopted, args.file.is_some(), context);
+            show(&name, &adopted, request.file.is_some(), context);
         }
         for secret in &lost_secrets {
             context.printer.note(&format!("warning: the secret `{secret}` cannot be read from the nodes"));
@@ -104,17 +107,8 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
         let silent = silent.into_iter().map(|(node, why)| SilentNode { node, why }).collect();
         clusters.push(AdoptedCluster { name, was_known, nodes, silent, has_new_keys, lost_secrets });
     };
-    if let Some(file) = &args.file {
-        let reading =
-            ReadOptions { profiles: args.profiles.clone(), name: args.name.clone(), ..ReadOptions::default() };
-        let mut compiled = compile(file, args.cluster.as_ref(), &reading, context)?;
-        let adoption = Box::pin(adoption::with_file(&mut compiled, args.new_secrets, context)).await?;
-        report(compiled.spec.name.value.clone(), adoption);
-    } else {
-        for opened in open(args.cluster.as_ref(), context).await? {
-            report(opened.name.clone(), Box::pin(adoption::without_file(&opened, "adopt", context)).await?);
-        }
-    }
+    adopt(&request, report, context).await?;
+
     let is_whole = clusters.iter().all(|cluster| cluster.silent.is_empty() && cluster.lost_secrets.is_empty());
     if !context.printer.is_text() {
         context.printer.json(&AdoptResult { version: VERSION, clusters })?;

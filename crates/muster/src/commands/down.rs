@@ -5,7 +5,9 @@ use muster_app::document::DocumentType;
 use muster_app::documents;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
+use muster_cluster::context::Context;
 use muster_console::context::CommandContext;
+use muster_console::output::Printer;
 use muster_console::output::outcome::summary;
 use muster_operations::down::{DownRequest, Removal, down, preview};
 use muster_plan::Plan;
@@ -36,9 +38,14 @@ pub(crate) struct Args {
 
 /// What `muster down` would remove.
 #[derive(Debug, Serialize, JsonSchema)]
-struct RemovalPreview {
+pub(crate) struct RemovalPreview {
     #[serde(flatten)]
     plan: Plan,
+}
+
+pub(crate) enum Performed {
+    Preview(RemovalPreview),
+    Removal(Removal, ExitStatus),
 }
 
 documents! {
@@ -58,43 +65,59 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 
 async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let printer = &context.printer;
-    let Args { cluster, keep_files, give_up, dry_run } = args;
-    if dry_run {
-        let plan = Box::pin(preview(cluster.as_deref(), keep_files, context)).await?;
-        if printer.is_text() {
-            if plan.is_empty() {
-                printer.line(&format!("Only the folder of {} is left, and would be deleted.", plan.cluster()));
-            } else {
-                printer.line(plan.to_string().trim_end());
-            }
-        } else {
-            printer.json(&RemovalPreview { plan })?;
-        }
-        return Ok(ExitStatus::DONE);
-    }
+    let (removal, status) = match perform(args, context).await? {
+        Performed::Preview(preview) => return show_preview(&preview, printer).map(|()| ExitStatus::DONE),
+        Performed::Removal(removal, status) => (removal, status),
+    };
 
-    let (removal, status) = Box::pin(down(DownRequest { cluster, keep_files, give_up }, context)).await?;
     match removal {
-        Removal::NothingLeft(name) => printer.note(&format!("{name}: nothing is left")),
-        Removal::Declined => printer.note("Nothing was changed."),
+        Removal::NothingLeft(_) | Removal::Declined => {}
+        Removal::Forgotten(_) if printer.is_text() => {}
         Removal::Removed { outcome, left } if printer.is_text() => {
             let took = muster_app::units::duration(outcome.took.as_millis());
             printer.note(&format!("{}: {} removed, {left} is left, in {took}", outcome.cluster, outcome.removed.len()));
         }
-        Removal::Removed { outcome, .. } | Removal::Incomplete(outcome) => summary(&outcome, printer)?,
-        Removal::Forgotten(outcome) => {
-            for warning in &outcome.warnings {
-                printer.note(&format!("warning: {warning}"));
-            }
-            printer.note(&format!(
-                "{} is forgotten. This may remain:\n  {}",
-                outcome.cluster,
-                outcome.leftovers.join("\n  ")
-            ));
-            if !printer.is_text() {
-                summary(&outcome, printer)?;
-            }
+        Removal::Removed { outcome, .. } | Removal::Incomplete(outcome) | Removal::Forgotten(outcome) => {
+            summary(&outcome, printer)?
         }
     }
     Ok(status)
+}
+
+pub(crate) async fn perform(args: Args, context: &Context) -> Result<Performed, Failure> {
+    let Args { cluster, keep_files, give_up, dry_run } = args;
+    if dry_run {
+        let plan = Box::pin(preview(cluster.as_deref(), keep_files, context)).await?;
+        return Ok(Performed::Preview(RemovalPreview { plan }));
+    }
+
+    let reporter = &context.reporter;
+    let (removal, status) = Box::pin(down(DownRequest { cluster, keep_files, give_up }, context)).await?;
+    match &removal {
+        Removal::NothingLeft(name) => reporter.notice(&format!("{name}: nothing is left")),
+        Removal::Declined => reporter.notice("Nothing was changed."),
+        Removal::Forgotten(outcome) => {
+            for warning in &outcome.warnings {
+                reporter.warning(warning);
+            }
+            let leftovers = outcome.leftovers.join("\n  ");
+            reporter.notice(&format!("{} is forgotten. This may remain:\n  {leftovers}", outcome.cluster));
+        }
+        Removal::Removed { .. } | Removal::Incomplete(_) => {}
+    }
+    Ok(Performed::Removal(removal, status))
+}
+
+fn show_preview(preview: &RemovalPreview, printer: &Printer) -> Result<(), Failure> {
+    if !printer.is_text() {
+        return printer.json(preview);
+    }
+
+    let plan = &preview.plan;
+    if plan.is_empty() {
+        printer.line(&format!("Only the folder of {} is left, and would be deleted.", plan.cluster()));
+    } else {
+        printer.line(plan.to_string().trim_end());
+    }
+    Ok(())
 }

@@ -12,12 +12,16 @@ use muster_app::documents;
 use muster_app::env::SSH_CONFIG;
 use muster_app::error::Failure;
 use muster_app::exit::{CODE_BROKEN_PIPE, ExitStatus};
+use muster_app::outcome::about_node;
 use muster_cluster::audit::AuditedCommand;
+use muster_cluster::context::Context;
 use muster_console::context::CommandContext;
 use muster_console::output::printer::{Tone, with_head};
 use muster_console::output::{Format, Printer};
 use muster_console::values::parse_duration;
-use muster_operations::exec::{self, Delivery, ExecReport, InputSource, Machines, OutputSink, Request, exit_status};
+use muster_operations::exec::{
+    self, Delivery, ExecReport, InputSource, Machines, OpenSink, OutputSink, Request, exit_status,
+};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -122,6 +126,14 @@ fn execution(args: &Args) -> Execution {
 }
 
 async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
+    let open = |names: &[String]| -> Arc<dyn OutputSink> {
+        let width = names.iter().map(String::len).max().unwrap_or(0);
+        Arc::new(ExecPrinter { printer: context.printer.clone(), machines: names.len(), width })
+    };
+    conclude(&perform(args, &open, context).await?, context)
+}
+
+pub(crate) async fn perform(args: Args, open: OpenSink<'_>, context: &Context) -> Result<Vec<ExecReport>, Failure> {
     let Args { nodes, hosts, ssh_config, command, no_stdin, timeout, fanout, user, cwd } = args;
     let machines =
         nodes.map_or_else(|| Machines::Hosts { hosts: hosts.unwrap_or_default(), ssh_config }, Machines::Nodes);
@@ -130,12 +142,14 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
         (false, true) => InputSource::Terminal,
         (false, false) => InputSource::FileOrPipe,
     };
-    let open = |names: &[String]| -> Arc<dyn OutputSink> {
-        let width = names.iter().map(String::len).max().unwrap_or(0);
-        Arc::new(ExecPrinter { printer: context.printer.clone(), machines: names.len(), width })
-    };
     let request = Request { command, input, timeout, fanout, user, cwd };
-    conclude(&exec::run(machines, request, &open, context).await?, context)
+    exec::run(machines, request, open, context).await
+}
+
+impl<'a> ExecResult<'a> {
+    pub(crate) fn new(nodes: &'a [ExecReport], status: ExitStatus) -> Self {
+        Self { version: VERSION, exit: status.0, nodes }
+    }
 }
 
 struct ExecPrinter {
@@ -148,7 +162,6 @@ struct ExecPrinter {
 impl OutputSink for ExecPrinter {
     fn delivery(&self) -> Delivery {
         match self.printer.format {
-            Format::Json if self.printer.capture.is_some() => Delivery::LinesAndResult,
             Format::Json => Delivery::Result,
             Format::Text if self.machines == 1 => Delivery::Bytes,
             Format::Text | Format::JsonLines => Delivery::Lines,
@@ -162,9 +175,7 @@ impl OutputSink for ExecPrinter {
     fn line(&self, node: &str, stream: LogStream, text: &str, goes_on: bool) {
         let Self { printer, width, .. } = self;
         let name = format!("{node:<width$}");
-        if let Some(capture) = &printer.capture {
-            capture.output(node, stream, text);
-        } else if !printer.is_text() {
+        if !printer.is_text() {
             // Names and strings can always be serialised.
             printer.json_line(&Line::Output { v: EVENT_VERSION, node, stream, text, goes_on }).ok();
         } else if stream == LogStream::Stderr {
@@ -191,7 +202,7 @@ fn conclude(reports: &[ExecReport], context: &CommandContext) -> Result<ExitStat
     };
     match printer.format {
         Format::Json => {
-            printer.json(&ExecResult { version: VERSION, exit: status.0, nodes: reports })?;
+            printer.json(&ExecResult::new(reports, status))?;
             return Ok(status);
         }
         Format::JsonLines => {
@@ -216,9 +227,7 @@ fn conclude(reports: &[ExecReport], context: &CommandContext) -> Result<ExitStat
             printer.tone("error:", Tone::Bad)
         };
         match &report.error {
-            // The message already contains the node's name.
-            Some(why) if why.starts_with(report.node.as_str()) => printer.note(&format!("{error} {why}")),
-            Some(why) => printer.note(&format!("{error} {}: {why}", report.node)),
+            Some(why) => printer.note(&format!("{error} {}", about_node(&report.node, why))),
             None => printer.note(&format!("{error} {}: exit {}", report.node, report.code)),
         }
     }

@@ -7,6 +7,7 @@ use muster_app::document::{VERSION, Version};
 use muster_app::documents;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
+use muster_cluster::context::Context;
 use muster_cluster::expiry::{check, text};
 use muster_console::context::CommandContext;
 use muster_console::values::parse_duration;
@@ -40,9 +41,9 @@ pub(crate) struct Args {
 
 /// When a cluster expires.
 #[derive(Debug, Serialize, JsonSchema)]
-pub(crate) struct ExtendResult<'a> {
+pub(crate) struct ExtendResult {
     version: Version,
-    cluster: &'a str,
+    cluster: String,
     /// Null: no fixed time.
     ends_at: Option<Timestamp>,
     /// The cluster also expires when it was not used for this long.
@@ -51,7 +52,7 @@ pub(crate) struct ExtendResult<'a> {
 
 documents! {
     const DOCUMENTS:
-    "extend" => ExtendResult<'_>,
+    "extend" => ExtendResult,
 }
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
@@ -67,6 +68,24 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
     show(&record, how, context)?;
     check::warn(&record, context).await;
     Ok(ExitStatus::DONE)
+}
+
+pub(crate) async fn perform(args: Args, context: &Context) -> Result<ExtendResult, Failure> {
+    let (cluster, how) = args.read()?;
+    let record = extend(cluster.as_deref(), how, context).await?;
+    check::warn(&record, context).await;
+    Ok(ExtendResult::new(&record))
+}
+
+impl ExtendResult {
+    fn new(record: &ClusterRecord) -> Self {
+        Self {
+            version: VERSION,
+            cluster: record.name.to_string(),
+            ends_at: record.term.and_then(|term| term.ends_at),
+            idle_ms: record.term.and_then(|term| term.idle_ms),
+        }
+    }
 }
 
 impl Args {
@@ -88,8 +107,7 @@ impl Args {
 fn show(record: &ClusterRecord, how: ExpiryChange, context: &CommandContext) -> Result<(), Failure> {
     let name = record.name.as_str();
     if !context.printer.is_text() {
-        let (ends_at, idle_ms) = record.term.map_or((None, None), |term| (term.ends_at, term.idle_ms));
-        return context.printer.json(&ExtendResult { version: VERSION, cluster: name, ends_at, idle_ms });
+        return context.printer.json(&ExtendResult::new(record));
     }
     context.printer.note(&match &record.term {
         Some(term) => text::sentence(name, term.ends_at, term.idle_ms),

@@ -235,5 +235,5 @@ fn failed(error: OperatorError) -> Failure {
         OperatorError::Known(_) | OperatorError::Unknown(_) | OperatorError::Name(_) => ExitStatus::USAGE,
         _ => ExitStatus::FAILED,
     };
-    Failure::Error { error: error.into(), hint, status }
+    Failure::of(error, hint, status)
 }

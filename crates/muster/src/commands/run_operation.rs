@@ -1,17 +1,12 @@
 //! `muster run-operation`: carries out one operation of the API. Hidden; started by the controller.
 
-use std::sync::Arc;
-
-use muster_api::LogStream;
 use muster_app::error::Failure;
-use muster_app::exit::ExitStatus;
+use muster_app::exit::{ExitStatus, HasStatus as _};
 use muster_client::request::{AnyRequest, Confirm};
 use muster_cluster::context::Context;
 use muster_cluster::state::orphans;
 use muster_console::context::CommandContext;
-use muster_console::output::Printer;
-use muster_console::output::printer::Capture;
-use muster_controller::operations::{Job, Runner};
+use muster_controller::operations::{Ended, Job, Runner};
 
 use crate::declaration::{Declaration, Execution, Route, Run};
 use crate::{audit, operation};
@@ -32,32 +27,15 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
     run: Run::Command(|_, context| Box::pin(run(context))),
 };
 
-#[derive(Debug)]
-struct Captured(Runner);
-
-impl Capture for Captured {
-    fn document(&self, json: &str) {
-        self.0.set_document(json);
-    }
-
-    fn note(&self, text: &str) {
-        self.0.note(text);
-    }
-
-    fn output(&self, node: &str, stream: LogStream, text: &str) {
-        self.0.output(node, stream, text);
-    }
-}
-
 async fn run(context: &CommandContext) -> Result<ExitStatus, Failure> {
     let job = Job::read()?;
     let runner = Runner::claim(&job, context)?;
-    let ended = Box::pin(carry_out(&job, &runner, context)).await;
+    let ended = Box::pin(carry_out(&job, &runner, context)).await.unwrap_or_else(Ended::from);
     runner.finish(&ended)?;
-    ended
+    Ok(ended.status())
 }
 
-async fn carry_out(job: &Job, runner: &Runner, context: &CommandContext) -> Result<ExitStatus, Failure> {
+async fn carry_out(job: &Job, runner: &Runner, context: &Context) -> Result<Ended, Failure> {
     let uploads = context.reach.as_ref().map(|reach| reach.root.as_path());
     let (command, cluster) =
         operation::command(&job.request, uploads).map_err(|message| Failure::usage(message, ""))?;
@@ -65,18 +43,13 @@ async fn carry_out(job: &Job, runner: &Runner, context: &CommandContext) -> Resu
         // `down` also removes what is left of a cluster without a record.
         let (store, is_down) = (context.store()?, matches!(job.request, AnyRequest::Down(_) | AnyRequest::PlanDown(_)));
         if store.cluster(name).await?.is_none() && !(is_down && orphans::names(context).await?.contains(name)) {
-            let failure = context.unknown_cluster(store.as_ref(), name).await?;
-            runner.refuse("no_cluster", &failure);
-            return Err(failure);
+            return Err(context.unknown_cluster(store.as_ref(), name).await?);
         }
     }
     let cluster = cluster.map(|name| name.to_string());
-    let context = &CommandContext {
-        app: Context { reporter: runner.reporter(), cluster, yes: job.confirm == Confirm::Yes, ..context.app.clone() },
-        printer: Printer::captured(Arc::new(Captured(runner.clone()))),
-        controller: None,
-        is_direct: true,
-    };
+    let context =
+        &Context { reporter: runner.reporter(), cluster, yes: job.confirm == Confirm::Yes, ..context.clone() };
     let order = command.execution().order;
-    audit::recorded(order, context, async || runner.run(command.run(context)).await).await
+    audit::recorded(order, context, async || runner.run(Box::pin(operation::perform(command, runner, context))).await)
+        .await
 }

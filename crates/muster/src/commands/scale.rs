@@ -5,14 +5,14 @@ use std::path::PathBuf;
 use muster_api::Permission;
 use muster_app::document::DocumentType;
 use muster_app::error::Failure;
-use muster_app::exit::ExitStatus;
+use muster_app::outcome::RunEnd;
+use muster_cluster::context::Context;
 use muster_cluster::file;
 use muster_cluster::run::apply::{ApplyRequest, apply};
 use muster_cluster::run::scale::{RemovalOrder, Wanted};
-use muster_console::context::CommandContext;
 use muster_engine::Extent;
 
-use crate::declaration::{Declaration, Execution, Route, Run, Section};
+use crate::declaration::{Declaration, Execution, Route, Run, Section, reported};
 use crate::options::ApplyArgs;
 
 const HINT: &str = "use for example `muster scale compute=4`";
@@ -47,10 +47,10 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: Some(Section::Build(4)),
     documents: &[&[DocumentType::of::<muster_app::outcome::RunResult<'_>>("scale")]],
     execution: |_| Execution { needs_secrets: true, ..Execution::new(Route::Change(Permission::Operate)) },
-    run: Run::Command(|args, context| Box::pin(run(args, context))),
+    run: Run::Command(|args, context| reported(perform(args, context))),
 };
 
-async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
+pub(crate) async fn perform(args: Args, context: &Context) -> Result<Option<RunEnd>, Failure> {
     let (cluster, scale) = read(&args.words)?;
     let cluster = file::open(context, cluster, args.file.as_deref()).await?;
     let again = format!("muster scale {}", args.words.join(" "));

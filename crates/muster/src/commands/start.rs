@@ -5,16 +5,13 @@ use std::path::PathBuf;
 use muster_api::Permission;
 use muster_app::document::DocumentType;
 use muster_app::error::Failure;
-use muster_app::exit::ExitStatus;
+use muster_app::outcome::RunEnd;
+use muster_cluster::context::Context;
 use muster_cluster::file;
-use muster_cluster::open::EngineOptions;
-use muster_cluster::run::apply::{ApplyRequest, apply};
-use muster_console::context::CommandContext;
 use muster_engine::Extent;
-use muster_plan::Policy;
-use muster_types::Phase;
+use muster_operations::nodes;
 
-use crate::declaration::{Declaration, Execution, Route, Run, Section};
+use crate::declaration::{Declaration, Execution, Route, Run, Section, reported};
 use crate::options::ApplyArgs;
 
 /// Start the stopped nodes of a cluster and verify them; their data is kept, and nothing else is changed
@@ -37,17 +34,11 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
         needs_secrets: args.file.is_some(),
         ..Execution::new(Route::Change(Permission::Operate))
     },
-    run: Run::Command(|args, context| Box::pin(run(args, context))),
+    run: Run::Command(|args, context| reported(perform(args, context))),
 };
 
-async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
+pub(crate) async fn perform(args: Args, context: &Context) -> Result<Option<RunEnd>, Failure> {
     let cluster = file::open_applied(context, args.cluster.as_deref(), args.file.as_deref()).await?;
-    let opened = &cluster.opened;
-    let status = opened.engine("start", EngineOptions::default())?.engine.status(&opened.name).await?;
-    let stopped = status.nodes.into_iter().filter(|node| node.phase == Phase::Stopped).map(|node| node.name);
-    let policy = Policy { only: Some(stopped.collect()), spare: true, ..Policy::default() };
-    let again = format!("muster start {}", opened.name);
     let extent = if args.file.is_some() { Extent::Edits } else { Extent::Nodes };
-    apply(ApplyRequest { policy, ..ApplyRequest::new("start", again, extent, args.apply.options()) }, &cluster, context)
-        .await
+    nodes::start_all(&cluster, extent, args.apply.options(), context).await
 }

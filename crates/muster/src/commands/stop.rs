@@ -5,13 +5,12 @@ use std::path::PathBuf;
 use muster_api::Permission;
 use muster_app::document::DocumentType;
 use muster_app::error::Failure;
-use muster_app::exit::ExitStatus;
+use muster_app::outcome::RunEnd;
+use muster_cluster::context::Context;
 use muster_cluster::file;
-use muster_cluster::run::node_operations::{OperationRequest, operate};
-use muster_console::context::CommandContext;
-use muster_engine::NodeOperation;
+use muster_operations::nodes;
 
-use crate::declaration::{Declaration, Execution, Route, Run, Section};
+use crate::declaration::{Declaration, Execution, Route, Run, Section, reported};
 use crate::options::DrainOptions;
 
 /// Power off all nodes of a cluster; their data is kept, and `muster start` starts them again
@@ -38,20 +37,10 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
         needs_secrets: args.file.is_some(),
         ..Execution::new(Route::Change(Permission::Operate))
     },
-    run: Run::Command(|args, context| Box::pin(run(args, context))),
+    run: Run::Command(|args, context| reported(perform(args, context))),
 };
 
-async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
+pub(crate) async fn perform(args: Args, context: &Context) -> Result<Option<RunEnd>, Failure> {
     let cluster = file::open_applied(context, args.cluster.as_deref(), args.file.as_deref()).await?;
-    let opened = &cluster.opened;
-    let nodes = opened.nodes().await?.into_iter().filter(|node| node.machine.is_some()).map(|node| node.name);
-    let again = format!("muster stop {}", opened.name);
-    let request = OperationRequest {
-        kind: NodeOperation::Stop,
-        nodes: nodes.collect(),
-        again,
-        drain: args.draining.drain(),
-        batch: None,
-    };
-    operate(request, &cluster, context).await
+    nodes::stop_all(&cluster, args.draining.drain(), context).await.map(Some)
 }

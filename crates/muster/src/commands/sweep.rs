@@ -8,7 +8,7 @@ use muster_app::exit::ExitStatus;
 use muster_console::context::CommandContext;
 use muster_console::output::printer::Tone;
 use muster_console::output::table::table;
-use muster_operations::sweep::{AccountSearch, Stray, find, forget_host, remove};
+use muster_operations::sweep::{AccountSearch, Stray, SweepRequest, Swept, forget_host, sweep};
 use muster_types::ClusterName;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -83,24 +83,17 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
     let printer = &context.printer;
     let AccountArgs { provider, settings, scopes } = args.account;
     let account = provider.map(|provider| AccountSearch { provider, settings, scopes });
-    let mut strays = find(account.as_ref(), context).await?;
-    if printer.is_text() {
-        show(&strays, context);
-    }
-    if strays.is_empty() || args.dry_run {
-        let status = if strays.is_empty() { ExitStatus::DONE } else { ExitStatus::PENDING };
-        if !printer.is_text() {
-            printer.json(&SweepResult { version: VERSION, found: &strays, removed: false })?;
-        }
-        return Ok(status);
-    }
-    if !context.confirm("Remove all of this, with its data?")? {
+    let request = SweepRequest { account, unneeded: args.unneeded, dry_run: args.dry_run };
+    let Some(Swept { strays, removed, status }) = sweep(&request, |found| show(found, context), context).await? else {
         printer.note("Nothing was changed.");
         return Ok(ExitStatus::FAILED);
-    }
-    let status = remove(&mut strays, account.as_ref(), &args.unneeded, context).await?;
+    };
+
     if !printer.is_text() {
-        printer.json(&SweepResult { version: VERSION, found: &strays, removed: true })?;
+        printer.json(&SweepResult { version: VERSION, found: &strays, removed })?;
+        return Ok(status);
+    }
+    if !removed {
         return Ok(status);
     }
     for stray in strays.iter().filter(|stray| stray.error.is_some()) {
@@ -116,6 +109,9 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
 }
 
 fn show(strays: &[Stray], context: &CommandContext) {
+    if !context.printer.is_text() {
+        return;
+    }
     if strays.is_empty() {
         context.printer.note("Nothing to remove.");
         return;

@@ -7,6 +7,7 @@ use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::units::age;
 use muster_cluster::audit::AuditedCommand;
+use muster_cluster::context::Context;
 use muster_console::context::CommandContext;
 use muster_console::output::table::table;
 use muster_copy::describe;
@@ -54,14 +55,14 @@ enum Verb {
 
 /// Copies between storage systems.
 #[derive(Serialize, JsonSchema)]
-struct TransferList<'a> {
+pub(crate) struct TransferList {
     version: Version,
-    transfers: &'a [Transfer],
+    transfers: Vec<Transfer>,
 }
 
 documents! {
     const DOCUMENTS:
-    "transfer-cancel" | "transfer-ls" | "transfer-wait" => TransferList<'_>,
+    "transfer-cancel" | "transfer-ls" | "transfer-wait" => TransferList,
 }
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
@@ -74,27 +75,32 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
         },
         _ => Execution::new(Route::Look(Permission::Admin)),
     },
-    run: Run::Command(|args, context| Box::pin(run(args.verb, context))),
+    run: Run::Command(|args, context| Box::pin(run(args, context))),
 };
 
-async fn run(verb: Verb, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    let (transfers, printer) = (storage::transfers(context), &context.printer);
+pub(crate) async fn perform(args: Args, context: &Context) -> Result<TransferList, Failure> {
+    let transfers = storage::transfers(context);
     transfers.ensure_runner().map_err(failure)?;
-    let (all, mut status) = (transfers.list(), ExitStatus::DONE);
-    let shown = match verb {
+    let all = transfers.list();
+    let transfers = match args.verb {
         Verb::Ls => all,
-        Verb::Wait { ids } => {
-            let ended = wait(&transfers, &all, &ids, context).await?;
-            if ended.iter().any(|transfer| transfer.state != State::Done) {
-                status = ExitStatus::FAILED;
-            }
-            ended
-        }
+        Verb::Wait { ids } => wait(&transfers, &all, &ids, context).await?,
         Verb::Cancel { ids } => cancel(&transfers, &all, &ids, context).await?,
     };
+    Ok(TransferList { version: VERSION, transfers })
+}
+
+async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
+    let printer = &context.printer;
+    let is_waiting = matches!(args.verb, Verb::Wait { .. });
+    let list = perform(args, context).await?;
+    let shown = &list.transfers;
+    let has_failed = is_waiting && shown.iter().any(|transfer| transfer.state != State::Done);
+    let status = if has_failed { ExitStatus::FAILED } else { ExitStatus::DONE };
     if !printer.is_text() {
-        return printer.json(&TransferList { version: VERSION, transfers: &shown }).map(|()| status);
+        return printer.json(&list).map(|()| status);
     }
+
     let row = |transfer: &Transfer| {
         let Transfer { id, state, sources, target, created_at, counts, .. } = transfer;
         let progress =

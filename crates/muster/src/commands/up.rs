@@ -5,18 +5,12 @@ use std::path::PathBuf;
 use muster_api::Permission;
 use muster_app::document::DocumentType;
 use muster_app::error::Failure;
-use muster_app::exit::ExitStatus;
-use muster_cluster::file::{self, ClusterFile};
-use muster_cluster::hosts;
-use muster_cluster::open::Opened;
-use muster_cluster::run::apply::{ApplyRequest, apply};
-use muster_cluster::run::plan_file::PlanFile;
-use muster_cluster::select::choose;
-use muster_console::context::CommandContext;
-use muster_engine::Extent;
-use muster_plan::{Batch, Policy};
+use muster_app::outcome::RunEnd;
+use muster_cluster::context::Context;
+use muster_operations::up::{Source, up};
+use muster_plan::Batch;
 
-use crate::declaration::{Declaration, Execution, Route, Run, Section};
+use crate::declaration::{Declaration, Execution, Route, Run, Section, reported};
 use crate::options::{ApplyArgs, FileOption, ReadingArgs};
 
 /// Create a cluster, or update it to match its file: create, start, join, configure and verify its nodes
@@ -61,57 +55,15 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
         needs_secrets: true,
         ..Execution::new(Route::Change(Permission::Operate))
     },
-    run: Run::Command(|args, context| Box::pin(run(args, context))),
+    run: Run::Command(|args, context| reported(perform(args, context))),
 };
 
-async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    let kept = args
-        .file_option
-        .or(args.file.as_deref())
-        .map(|file| PlanFile::read(file, context.reach.as_ref()))
-        .transpose()?
-        .flatten();
-    if kept.is_some() && (args.reading.options().is_given() || args.replace.is_some()) {
-        let hint = "create another plan with them: `muster plan --replace NODES -o FILE.plan`";
-        let message = "`--provider`, `--node-definitions`, `--image`, `--name`, `--profile` and `--replace` cannot be combined with a saved plan";
-        return Err(Failure::usage(message, hint));
-    }
-    let (file, reading) = match &kept {
-        Some(kept) => (Some(kept.file.as_path()), kept.reading()),
-        None => (args.file_option.or(args.file.as_deref()), args.reading.options()),
+pub(crate) async fn perform(args: Args, context: &Context) -> Result<Option<RunEnd>, Failure> {
+    let source = Source {
+        file: args.file_option.or(args.file.as_deref()),
+        is_saved: args.saved,
+        reading: args.reading.options(),
+        replace: args.replace.as_deref(),
     };
-    let (mut compiled, opened, again) = if args.saved {
-        let mut compiled = file::compile_saved(context).await?;
-        let opened = context.with_saved_secrets().reopen(&mut compiled).await?;
-        let again = format!("muster up --saved -c {}", opened.name);
-        (compiled, opened, again)
-    } else {
-        let mut compiled = file::compile(context, file, &reading).await?;
-        let again = format!(
-            "muster up {}",
-            args.file_option.or(args.file.as_deref()).map_or(compiled.path.clone(), |file| file.display().to_string())
-        );
-        let opened = context.create(&mut compiled).await?;
-        (compiled, opened, again)
-    };
-    let mut policy = match &kept {
-        Some(kept) => Policy { replace: kept.replace.clone(), ..Policy::default() },
-        None => policy(args.replace.as_deref(), &opened).await?,
-    };
-    hosts::replace(&policy.replace, &mut compiled, &opened, context).await?;
-    policy.batch = args.batch;
-    let request = ApplyRequest {
-        policy,
-        kept,
-        is_saved_file: args.saved,
-        ..ApplyRequest::new("up", again, Extent::Everything, args.apply.options())
-    };
-    apply(request, &ClusterFile { compiled, opened }, context).await
-}
-
-/// The options that change the plan.
-pub(crate) async fn policy(replace: Option<&str>, opened: &Opened) -> Result<Policy, Failure> {
-    let Some(expression) = replace else { return Ok(Policy::default()) };
-    let chosen = choose(expression, opened).await?;
-    Ok(Policy { replace: chosen.into_iter().map(|node| node.name).collect(), ..Policy::default() })
+    up(source, args.batch, args.apply.options(), context).await
 }

@@ -3,9 +3,10 @@
 use muster_api::Permission;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
+use muster_cluster::context::Context;
 use muster_console::context::CommandContext;
 use muster_console::output::table::table;
-use muster_operations::volumes::{self, Change, ChangeRequest, Listed, NewDisk};
+use muster_operations::volumes::{self, Change, ChangeRequest, Listed, NewDisk, VolumeList};
 use muster_types::ByteSize;
 use muster_volume::{check_name, check_path, check_size};
 
@@ -154,11 +155,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let printer = &context.printer;
     let is_listing = matches!(args.command, Subcommand::Ls);
-    let list = match args.command {
-        Subcommand::Ls => Some(volumes::list(context).await?),
-        Subcommand::Change(change) => Box::pin(volumes::change(&change.request(), context)).await?,
-    };
-    let Some(list) = list else {
+    let Some(list) = perform(args, context).await? else {
         printer.note("Nothing was changed.");
         return Ok(ExitStatus::FAILED);
     };
@@ -170,7 +167,15 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
     } else if is_listing && list.unreachable.is_empty() {
         printer.note("The cluster has no volumes.");
     }
-    Ok(if list.unreachable.is_empty() { ExitStatus::DONE } else { ExitStatus::PARTLY })
+    Ok(list.failure().map_or(ExitStatus::DONE, |failure| failure.status()))
+}
+
+/// Returns `None` if the user declines.
+pub(crate) async fn perform(args: Args, context: &Context) -> Result<Option<VolumeList>, Failure> {
+    match args.command {
+        Subcommand::Ls => volumes::list(context).await.map(Some),
+        Subcommand::Change(change) => Box::pin(volumes::change(&change.request(), context)).await,
+    }
 }
 
 fn row(volume: &Listed) -> Vec<String> {

@@ -1,6 +1,7 @@
 //! Turns the requests of operations into the commands that carry them out, which declare the permission and the audit entry.
 
 mod arguments;
+mod perform;
 
 #[cfg(test)]
 mod tests;
@@ -15,6 +16,8 @@ use muster_types::ClusterName;
 use crate::cli::{self, Command};
 use crate::commands;
 use arguments::Arguments;
+
+pub(crate) use perform::perform;
 
 const SUMMARY_CHARS_MAX: usize = 200;
 

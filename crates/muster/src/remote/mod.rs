@@ -144,7 +144,7 @@ fn unreachable(error: TransportError, process: Option<i32>) -> Failure {
         _ if error.hint().is_empty() => "`muster --direct …` works without the controller".to_owned(),
         _ => error.hint().to_owned(),
     };
-    Failure::Error { error: error.into(), hint, status: ExitStatus::UNREACHABLE }
+    Failure::of(error, hint, ExitStatus::UNREACHABLE)
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 mod access;
 mod commands;
 mod documents;
+mod errors;
 mod forward;
 mod guards;
 mod guide;

@@ -78,7 +78,7 @@ async fn a_remote_operator_plans_applies_changes_and_removes_a_cluster() {
     let hash = client.run(&plan, &uploaded(FILE)).await.unwrap().hash;
     let up = Up { source: plan.source, batch: None, apply: Apply { expect_plan: Some(hash), ..Apply::default() } };
     let changed = client.run(&up, &uploaded(&FILE.replace("1..4", "2..4"))).await.unwrap_err();
-    assert!(changed.to_string().contains("the plan has changed"), "{changed}");
+    assert_eq!((changed.code(), changed.cause_code()), ("failed", "plan_changed"));
     assert_eq!(client.run(&up, &uploaded(FILE)).await.unwrap().nodes.len(), 1);
     assert_eq!(client.run(&scale(3), &plain).await.unwrap().nodes.len(), 3);
 
@@ -233,5 +233,28 @@ fn oversized_and_mistyped_requests_are_refused_at_once() {
     let (status, body) = serving.ask(&["-d", r#"{"cluster":"lab","keepfiles":true}"#], "/api/v1/operations/down");
     assert!(status == "400" && body.contains("unknown field `keepfiles`"), "{status} {body}");
     assert_eq!(serving.ask(&[], "/api/v1/operations").1, r#"{"operations":[]}"#);
+    serving.end().success();
+}
+
+#[tokio::test]
+async fn an_operation_that_fails_in_part_has_a_result_and_a_cause() {
+    let sandbox = small_cluster();
+    let serving = Serving::start(&sandbox, &[]);
+    let client = owner(&serving);
+    let file = "cluster: lab\ngroups:\n  web: {}\n  db:\n    cloud_init: { runcmd: [exit 9] }\n";
+    let options = Options { files: vec![File::new("/lab.yaml", file.as_bytes())], ..Options::default() };
+    let up = Up { source: Source::file("/lab.yaml"), batch: None, apply: Apply::default() };
+
+    let Err(Error::Operation { id, error }) = client.run(&up, &options).await else { panic!("db-1 has not failed") };
+    assert_eq!((error.code.as_str(), error.cause.as_deref()), ("partly_done", Some("nodes_failed")), "{error:?}");
+    assert!(error.message.starts_with("db-1: "), "{error:?}");
+    assert_eq!(ended(&client, &id).await.exit, Some(3));
+    let run: Value = client.result(&id).await.unwrap();
+    assert_eq!(run["counts"]["failed"], 1);
+
+    let exec = Exec::new(lab(), "web-1", &["sh", "-c", "exit 5"]);
+    let id = client.start(&exec, &Options::default(), "exec").await.unwrap().id;
+    let error = ended(&client, &id).await.error.unwrap();
+    assert_eq!((error.code.as_str(), error.message.as_str()), ("command_failed", "web-1: exit code 5"));
     serving.end().success();
 }

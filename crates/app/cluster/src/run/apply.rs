@@ -8,6 +8,7 @@ use std::time::Duration;
 use muster_app::durations::{SHOWN_MIN, UsualDurations};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
+use muster_app::outcome::RunEnd;
 use muster_app::report::Report;
 use muster_engine::{Drain, Engine, Extent};
 use muster_plan::{Plan, Policy};
@@ -77,8 +78,8 @@ impl ApplyRequest {
     }
 }
 
-/// Reports the plan, the events and the outcome of the run.
-pub async fn apply(request: ApplyRequest, cluster: &ClusterFile, context: &Context) -> Result<ExitStatus, Failure> {
+/// Reports the plan, the events and the outcome of the run. Returns `None` if the user declines.
+pub async fn apply(request: ApplyRequest, cluster: &ClusterFile, context: &Context) -> Result<Option<RunEnd>, Failure> {
     let opened = &cluster.opened;
     let options = request.options;
     let policy = Policy { allow_destroy: options.named_losses(cluster).await?, ..request.policy };
@@ -115,14 +116,19 @@ pub async fn apply(request: ApplyRequest, cluster: &ClusterFile, context: &Conte
     let proposal = run::plan(&ready.engine, Goal::Apply(goal), context).await?;
     let Some(approved) = Box::pin(review(&ready.engine, proposal, consent)).await? else {
         context.reporter.notice("Nothing was changed.");
-        return Ok(ExitStatus::FAILED);
+        return Ok(None);
     };
     let finished = run::execute(&mut ready, approved, Progress::Reported, interrupt.token.clone()).await?;
 
     context.reporter.report(Report::RunEnded { outcome: &finished.outcome, operation: None });
-    report_expiry(opened, context).await?;
     let status = finished.status();
-    Ok(interrupt.status().filter(|_| status != ExitStatus::DONE).unwrap_or(status))
+    let status = interrupt.status().filter(|_| status != ExitStatus::DONE).unwrap_or(status);
+    let mut end = RunEnd::new(finished.outcome, status);
+    if let Err(failure) = report_expiry(opened, context).await {
+        context.reporter.report(Report::Failed(&failure));
+        end.failure = Some(failure);
+    }
+    Ok(Some(end))
 }
 
 /// Shows the plan, and asks the questions of the guards. Returns `None` if the user declines.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use muster_app::error::Failure;
-use muster_app::exit::ExitStatus;
+use muster_app::outcome::RunEnd;
 use muster_app::report::Report;
 use muster_engine::{Drain, Exit, NodeOperation, NodeOrder, Overrides};
 use muster_plan::{Batch, Policy};
@@ -27,11 +27,7 @@ pub struct OperationRequest {
 }
 
 /// Reports the events and the outcome of the run.
-pub async fn operate(
-    request: OperationRequest,
-    cluster: &ClusterFile,
-    context: &Context,
-) -> Result<ExitStatus, Failure> {
+pub async fn operate(request: OperationRequest, cluster: &ClusterFile, context: &Context) -> Result<RunEnd, Failure> {
     let OperationRequest { kind, nodes, again, drain, batch } = request;
     let opened = &cluster.opened;
     let reporter = &*context.reporter;
@@ -52,5 +48,6 @@ pub async fn operate(
     let finished = run::carry_out(&mut ready, goal, &Consent::default(), interrupt.token.clone(), context).await?;
 
     reporter.report(Report::RunEnded { outcome: &finished.outcome, operation: Some(kind) });
-    Ok(interrupt.status().filter(|_| finished.outcome.exit != Exit::Done).unwrap_or(finished.status()))
+    let status = interrupt.status().filter(|_| finished.outcome.exit != Exit::Done).unwrap_or(finished.status());
+    Ok(RunEnd::new(finished.outcome, status))
 }

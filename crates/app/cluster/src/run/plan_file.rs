@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use muster_app::code::ErrorCode;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_doc::SourceMap;
@@ -167,7 +168,8 @@ impl PlanFile {
             message,
             "review a new plan: `muster plan`, with `-o FILE.plan` to save it",
             ExitStatus::FAILED,
-        ))
+        )
+        .because(ErrorCode::PlanChanged))
     }
 
     /// Lists the differences between the actions, if there is no other explanation.

@@ -2,6 +2,7 @@
 //! has applied its current file.
 
 use muster_api::{Condition, HealthState};
+use muster_app::code::ErrorCode;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_store::Documents;
@@ -52,7 +53,7 @@ pub(crate) fn get(pki: &Documents) -> Result<Option<Outdated>, Failure> {
 }
 
 pub(crate) fn failure() -> Failure {
-    Failure::new(CAUSE, REMEDY, ExitStatus::FAILED)
+    Failure::new(CAUSE, REMEDY, ExitStatus::FAILED).because(ErrorCode::OutdatedState)
 }
 
 pub fn is_set(pki: &Documents) -> Result<bool, Failure> {

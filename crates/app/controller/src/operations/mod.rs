@@ -13,5 +13,6 @@ pub(crate) mod takeover;
 pub(crate) use launch::remove_unused_uploads;
 pub use launch::{Examine, Job, Requirements};
 pub(crate) use openapi::describe;
+pub use outcome::Ended;
 pub(crate) use routes::add;
 pub use runner::Runner;

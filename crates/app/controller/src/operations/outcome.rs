@@ -4,11 +4,11 @@ use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
+use muster_app::document::Document;
 use muster_app::error::Failure;
-use muster_app::exit::ExitStatus;
+use muster_app::exit::{ExitStatus, HasStatus};
 use muster_client::operation::{Mistake, OperationError};
 use muster_client::request::File;
-use serde_json::Value;
 
 /// The field of a result with the files that a copy has fetched.
 pub(super) const FILES: &str = "files";
@@ -48,23 +48,44 @@ pub(super) const RESULTS: [ResultField; 11] = [
     field("transfers", "TransferList", "transfer-cancel", &["transfer-cancel"]),
 ];
 
-fn code(status: ExitStatus) -> &'static str {
-    match status {
-        ExitStatus::PARTLY => "partly_done",
-        ExitStatus(4) => "timed_out",
-        ExitStatus::LOCKED => "locked",
-        ExitStatus::USAGE => "usage",
-        ExitStatus::BAD_FILE => "bad_file",
-        ExitStatus::UNREACHABLE => "unreachable",
-        ExitStatus::NO_PERMISSION => "no_permission",
-        _ => "failed",
+/// What the work of an operation has returned. Work that has succeeded in part has both a result and a failure.
+#[derive(Debug, Default)]
+pub struct Ended {
+    /// The result, as the JSON that is stored.
+    pub(super) document: Option<String>,
+    pub(super) failure: Option<Failure>,
+}
+
+impl Ended {
+    pub fn new(result: &impl Document, failure: Option<Failure>) -> Result<Self, Failure> {
+        let document = serde_json::to_string(result).map_err(anyhow::Error::from)?;
+        Ok(Self { document: Some(document), failure })
+    }
+
+    pub fn done(result: &impl Document) -> Result<Self, Failure> {
+        Self::new(result, None)
+    }
+}
+
+impl From<Failure> for Ended {
+    fn from(failure: Failure) -> Self {
+        Self { document: None, failure: Some(failure) }
+    }
+}
+
+impl HasStatus for Ended {
+    fn status(&self) -> ExitStatus {
+        self.failure.as_ref().map_or(ExitStatus::DONE, Failure::status)
     }
 }
 
 pub(super) fn error_of_failure(failure: &Failure) -> OperationError {
-    let code = code(failure.status());
+    let error = OperationError {
+        cause: Some(failure.cause().as_str().to_owned()),
+        ..OperationError::new(failure.code().as_str(), failure.message(), failure.hint())
+    };
     let (sources, diagnostics) = match failure {
-        Failure::Error { hint, .. } => return OperationError::new(code, failure.message(), hint),
+        Failure::Error { .. } => return error,
         Failure::Rejected { sources, diagnostics } => (sources, diagnostics),
     };
     let mistakes: Vec<Mistake> = muster_doc::documents(diagnostics, sources)
@@ -82,39 +103,7 @@ pub(super) fn error_of_failure(failure: &Failure) -> OperationError {
         .collect();
     let hint = mistakes.first().map(|first| first.hint.clone()).unwrap_or_default();
     let excerpt = Some(muster_doc::report(diagnostics, sources, false, EXCERPT_COLUMNS));
-    OperationError { mistakes, excerpt, ..OperationError::new(code, failure.message(), hint) }
-}
-
-/// The error of a command that has printed its result, and ended with this exit code. `warning` is its last one.
-pub(super) fn error_of_status(
-    kind: &str,
-    status: ExitStatus,
-    document: &Value,
-    warning: Option<&str>,
-) -> OperationError {
-    let text = |value: &Value| value.as_str().filter(|text| !text.is_empty()).map(str::to_owned);
-    let problem = |node: &Value| {
-        let exit = node["code"].as_i64().filter(|code| *code != 0).map(|code| format!("exit code {code}"));
-        let reason = text(&node["reason"]).filter(|_| node["phase"] == "failed").or(text(&node["error"])).or(exit)?;
-        let name = text(&node["name"]).or(text(&node["node"]))?;
-        let message = if reason.starts_with(&name) { reason } else { format!("{name}: {reason}") };
-        Some((message, text(&node["hint"]).unwrap_or_default()))
-    };
-    let problems: Vec<_> = document["nodes"].as_array().into_iter().flatten().filter_map(problem).collect();
-    let (message, hint) = match problems.as_slice() {
-        [] => {
-            let listed =
-                [&document["leftovers"][0], &document["not_read"][0], &document["storage"]["failures"][0]["message"]];
-            let reason = listed.into_iter().find_map(text).or(warning.map(str::to_owned));
-            (
-                reason.unwrap_or_else(|| format!("{kind} ended with exit code {}", status.0)),
-                "its events say more".to_owned(),
-            )
-        }
-        [one] => one.clone(),
-        [(first, hint), others @ ..] => (format!("{first}; and {} more nodes", others.len()), hint.clone()),
-    };
-    OperationError::new(if kind == "exec" { "command_failed" } else { code(status) }, message, hint)
+    OperationError { hint, mistakes, excerpt, ..error }
 }
 
 /// The regular files below a folder. Links could lead to files of the controller's machine, and are reported to `skipped`.

@@ -6,7 +6,6 @@ use async_trait::async_trait;
 use muster_api::{Event, EventBody, StepOutcome};
 use muster_app::error::Failure;
 use muster_app::interrupt::Interrupt;
-use muster_app::outcome::RunResult;
 use muster_app::paths::Paths;
 use muster_app::report::{Report, Reporter};
 use muster_client::operation::{EventKind, OperationEvent};
@@ -58,9 +57,8 @@ impl Reporter for EventReporter {
                 self.runner.set_cluster(plan.cluster());
                 add(EventKind::Plan, plan.to_string().trim_end());
             }
-            Report::RunEnded { outcome, .. } => {
-                self.runner.set_document(&serde_json::to_string(&RunResult::new(outcome)).unwrap_or_default());
-            }
+            // The command returns the outcome as its result.
+            Report::RunEnded { .. } => {}
         }
     }
 

@@ -6,8 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use muster_api::LogStream;
+use muster_app::code::ErrorCode;
 use muster_app::error::Failure;
-use muster_app::exit::ExitStatus;
+use muster_app::exit::{ExitStatus, HasStatus as _};
 use muster_client::operation::{EventKind, OperationError, OperationEvent, OperationState, Question};
 use muster_client::request::Confirm;
 use muster_cluster::context::Context;
@@ -20,7 +21,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use super::launch::Job;
-use super::outcome::{FILES, RESULTS, error_of_failure, error_of_status, fetched_files};
+use super::outcome::{Ended, FILES, RESULTS, error_of_failure, fetched_files};
 use super::store::{OperationStore, Process, Record};
 
 /// How often events are stored, and the record is read: the store announces no changes of documents.
@@ -61,13 +62,10 @@ struct Progress {
     events: u32,
     event_bytes: usize,
     has_dropped: bool,
-    last_warning: Option<String>,
     questions: u32,
-    /// Why a question was not confirmed, or the work has not begun.
-    refusal: Option<OperationError>,
+    /// Why a question was not confirmed.
+    refusal: Option<Failure>,
     cluster: Option<ClusterName>,
-    /// The result, as JSON.
-    document: Option<String>,
 }
 
 pub(super) fn event(kind: EventKind, text: impl Into<String>) -> OperationEvent {
@@ -101,7 +99,7 @@ impl Runner {
     }
 
     /// Runs the work until it ends or is aborted, and stores its events meanwhile.
-    pub async fn run(&self, work: impl Future<Output = Result<ExitStatus, Failure>>) -> Result<ExitStatus, Failure> {
+    pub async fn run(&self, work: impl Future<Output = Result<Ended, Failure>>) -> Result<Ended, Failure> {
         let (supervisor, runner, mut terminate) = (Supervisor::new(), self.clone(), signal(SignalKind::terminate())?);
         supervisor.spawn("record of the operation", OnError::Log, async move {
             let mut signals = 0;
@@ -113,7 +111,7 @@ impl Runner {
         });
         let result = self.0.aborted.run_until_cancelled(work).await;
         supervisor.shutdown(Duration::from_secs(5)).await;
-        result.unwrap_or(Ok(ExitStatus::INTERRUPTED))
+        result.unwrap_or_else(|| Err(cancellation_failure()))
     }
 
     /// Errors of the store are ignored: the next call tries again.
@@ -165,16 +163,8 @@ impl Runner {
         new.text = self.for_client(&new.text);
         progress.events += 1;
         progress.event_bytes += serde_json::to_vec(&new).map_or(0, |text| text.len());
-        if new.kind == EventKind::Warning {
-            progress.last_warning = Some(new.text.clone());
-        }
         let number = progress.events;
         progress.unsaved.push(OperationEvent { number, ..new });
-    }
-
-    /// A message of the command.
-    pub fn note(&self, text: &str) {
-        self.add(event(EventKind::Notice, text));
     }
 
     /// A line that a command on a node has printed.
@@ -184,11 +174,6 @@ impl Runner {
             stream: Some(stream),
             ..event(EventKind::Output, text)
         });
-    }
-
-    /// The result of the command, as JSON.
-    pub fn set_document(&self, json: &str) {
-        self.0.progress.lock().document = Some(self.for_client(json));
     }
 
     pub(super) fn set_cluster(&self, cluster: &ClusterName) {
@@ -203,11 +188,6 @@ impl Runner {
         self.0.store.change(&self.0.id, |record| record.has_begun = true).ok();
     }
 
-    /// Gives the failure of the work a code that its exit code cannot express.
-    pub fn refuse(&self, code: &str, failure: &Failure) {
-        self.0.progress.lock().refusal = Some(OperationError { code: code.to_owned(), ..error_of_failure(failure) });
-    }
-
     /// The token for work that stops by itself.
     pub(super) fn cancellation(&self) -> CancellationToken {
         self.0.stops_itself.store(true, Ordering::SeqCst);
@@ -216,13 +196,13 @@ impl Runner {
 
     pub(super) fn ask(&self, text: &str) -> Result<bool, Failure> {
         let Shared { store, id, confirm, progress, cancelled, .. } = &*self.0;
-        let refuse = |code: &str, message: String, hint: &str| {
-            progress.lock().refusal = Some(OperationError::new(code, message, hint));
+        let refuse = |code: ErrorCode, message: String, hint: &str| {
+            progress.lock().refusal = Some(Failure::new(message, hint, ExitStatus::FAILED).because(code));
             Ok(false)
         };
         if *confirm != Confirm::Ask {
             return refuse(
-                "confirmation_required",
+                ErrorCode::ConfirmationRequired,
                 format!("not confirmed: {text}"),
                 "send the request with `confirm`: `yes`",
             );
@@ -241,15 +221,15 @@ impl Runner {
         while let Some(record) = store.get(id)?.filter(|_| !cancelled.is_cancelled()) {
             match record.answer.filter(|(answer, _)| answer.question == number) {
                 Some((answer, by)) if answer.yes => {
-                    self.note(&format!("{text} Confirmed by {by}."));
+                    self.add(event(EventKind::Notice, format!("{text} Confirmed by {by}.")));
                     return Ok(true);
                 }
-                Some((_, by)) => return refuse("declined", format!("{by} has declined: {text}"), ""),
+                Some((_, by)) => return refuse(ErrorCode::Declined, format!("{by} has declined: {text}"), ""),
                 None if !record.cancelled_by.is_empty() => cancelled.cancel(),
                 None if backoff.wait_blocking() => {}
                 None => {
                     return refuse(
-                        "declined",
+                        ErrorCode::Declined,
                         format!("nobody has answered in time: {text}"),
                         "send the request again",
                     );
@@ -260,29 +240,20 @@ impl Runner {
     }
 
     /// Stores the result and the last events, and marks the operation as ended.
-    pub fn finish(&self, ended: &Result<ExitStatus, Failure>) -> Result<(), Failure> {
-        let Shared { id, kind, store, progress, cancelled, upload_root, .. } = &*self.0;
-        let status = ended.as_ref().map_or_else(Failure::status, |status| *status);
-        let (document, result) = match self.result() {
-            Ok((document, result)) => (Ok(document), result),
-            Err(error) => (Err(error), Map::new()),
-        };
-        let (refusal, warning, cluster) = {
-            let mut progress = progress.lock();
-            (progress.refusal.take(), progress.last_warning.take(), progress.cluster.take())
-        };
-        let (state, error) = match (ended, document) {
-            (_, Err(error)) => (OperationState::Failed, Some(error)),
-            (Ok(ExitStatus::DONE), _) => (OperationState::Succeeded, None),
-            _ if cancelled.is_cancelled() => {
-                let hint = "send the request again with a new key to continue";
-                (OperationState::Cancelled, Some(OperationError::new("cancelled", "the operation was cancelled", hint)))
-            }
-            _ if refusal.is_some() => (OperationState::Failed, refusal),
+    pub fn finish(&self, ended: &Ended) -> Result<(), Failure> {
+        let Shared { id, store, progress, cancelled, upload_root, .. } = &*self.0;
+        let status = ended.status();
+        let result = self.result(ended);
+        let refusal = progress.lock().refusal.take();
+        let cluster = progress.lock().cluster.take();
+
+        let (state, error) = match (&result, &ended.failure) {
             (Err(failure), _) => (OperationState::Failed, Some(error_of_failure(failure))),
-            (Ok(status), Ok(document)) => {
-                (OperationState::Failed, Some(error_of_status(kind, *status, &document, warning.as_deref())))
+            (_, None) => (OperationState::Succeeded, None),
+            _ if cancelled.is_cancelled() => {
+                (OperationState::Cancelled, Some(error_of_failure(&cancellation_failure())))
             }
+            (_, Some(failure)) => (OperationState::Failed, Some(error_of_failure(refusal.as_ref().unwrap_or(failure)))),
         };
         let error = serde_json::to_string(&error).and_then(|text| serde_json::from_str(&self.for_client(&text)));
         let error: Option<OperationError> = error.map_err(anyhow::Error::from)?;
@@ -293,7 +264,7 @@ impl Runner {
             return Ok(());
         }
         self.save_events()?;
-        store.put_result(id, &result)?;
+        store.put_result(id, &result.unwrap_or_default())?;
         store.change(id, |record| {
             record.end(state, error.clone());
             record.operation.exit = Some(status.0);
@@ -302,21 +273,24 @@ impl Runner {
         Ok(store.prune(Timestamp::now())?)
     }
 
-    /// The document of the command, and the result that contains it.
-    fn result(&self) -> Result<(Value, Map<String, Value>), OperationError> {
-        let too_large =
-            |message: String| OperationError::new("failed", message, "use the command line for so much data");
-        let (text, mut result) = (self.0.progress.lock().document.take().unwrap_or_default(), Map::new());
+    /// The result as clients get it.
+    fn result(&self, ended: &Ended) -> Result<Map<String, Value>, Failure> {
+        let too_large = |message: String| {
+            Failure::new(message, "use the command line for so much data", ExitStatus::FAILED)
+                .because(ErrorCode::ResultTooLarge)
+        };
+        let mut result = Map::new();
+        let Some(text) = &ended.document else { return Ok(result) };
         if text.len() > RESULT_BYTES_MAX {
             return Err(too_large(format!(
                 "the work has ended, but its result has more than {} MiB",
                 RESULT_BYTES_MAX >> 20
             )));
         }
-        let document: Value = serde_json::from_str(&text).unwrap_or_default();
+        let document: Value = serde_json::from_str(&self.for_client(text)).map_err(anyhow::Error::from)?;
         let field = RESULTS.iter().find(|result| result.kinds.contains(&self.0.kind.as_str()));
-        result.extend(field.filter(|_| !document.is_null()).map(|field| (field.field.to_owned(), document.clone())));
-        if self.0.returns_files && !document.is_null() {
+        result.extend(field.map(|field| (field.field.to_owned(), document)));
+        if self.0.returns_files {
             let skipped = |path: &std::path::Path| {
                 self.add(event(
                     EventKind::Warning,
@@ -326,6 +300,11 @@ impl Runner {
             let files = std::env::current_dir().and_then(|folder| fetched_files(&folder, &skipped));
             result.insert(FILES.to_owned(), serde_json::json!(files.map_err(|error| too_large(chain(&error)))?));
         }
-        Ok((document, result))
+        Ok(result)
     }
+}
+
+fn cancellation_failure() -> Failure {
+    let hint = "send the request again with a new key to continue";
+    Failure::new("the operation was cancelled", hint, ExitStatus::INTERRUPTED).because(ErrorCode::Cancelled)
 }

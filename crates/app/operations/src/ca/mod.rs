@@ -1,5 +1,6 @@
 //! The work of `muster ca`: named CAs, their certificates, and the files for other programs.
 
+pub mod changed;
 pub mod changes;
 pub mod files;
 pub mod import;

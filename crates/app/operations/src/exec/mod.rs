@@ -12,8 +12,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use muster_api::{ExecRequest, LogStream, WORDS_BYTES_MAX};
+use muster_app::code::ErrorCode;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
+use muster_app::outcome::about_node;
 use muster_cluster::agents::Agents;
 use muster_cluster::context::Context;
 use muster_cluster::select::select;
@@ -106,8 +108,7 @@ impl ExecReport {
     pub(crate) fn problem(&self) -> Option<String> {
         let last = self.stderr.lines().rfind(|line| !line.trim().is_empty()).map(str::to_owned);
         let reason = self.error.clone().or(last).unwrap_or_else(|| format!("exit code {}", self.code));
-        (self.code != 0)
-            .then(|| if reason.starts_with(&self.node) { reason } else { format!("{}: {reason}", self.node) })
+        (self.code != 0).then(|| about_node(&self.node, &reason))
     }
 }
 
@@ -136,6 +137,21 @@ pub fn exit_status(reports: &[ExecReport]) -> ExitStatus {
         _ if good == reports.iter().filter(|report| !report.is_gone).count() => ExitStatus::DONE,
         _ => ExitStatus::PARTLY,
     }
+}
+
+/// Why the command has not succeeded on all machines.
+pub fn failure(reports: &[ExecReport]) -> Option<Failure> {
+    let status = exit_status(reports);
+    if status == ExitStatus::DONE {
+        return None;
+    }
+
+    let mut problems = reports.iter().filter(|report| report.code != 0).map(|report| match &report.error {
+        Some(error) => about_node(&report.node, error),
+        None => format!("{}: exit code {}", report.node, report.code),
+    });
+    let first = problems.next().unwrap_or_else(|| "the command has run on no machine".to_owned());
+    Some(Failure::of_nodes(&first, problems.count(), "", status).because(ErrorCode::CommandFailed))
 }
 
 /// Runs a command without input on one node, whose output goes to `sink`.

@@ -114,5 +114,5 @@ async fn run_with(words: &[String], socket: OwnedFd) -> std::io::Result<()> {
 fn taken(port: u16, error: std::io::Error) -> Failure {
     let message = anyhow::Error::from(error).context(format!("cannot open port {port} on this machine"));
     let hint = format!("choose another port, or find the program that uses it: ss -ltnp sport = :{port}");
-    Failure::Error { error: message, hint, status: ExitStatus::FAILED }
+    Failure::of(message, hint, ExitStatus::FAILED)
 }

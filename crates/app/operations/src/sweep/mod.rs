@@ -65,8 +65,44 @@ impl Stray {
     }
 }
 
+pub struct SweepRequest {
+    /// `None`: this machine is searched.
+    pub account: Option<AccountSearch>,
+    /// The clusters whose machines may be removed although a shared state might just have forgotten them.
+    pub unneeded: Vec<ClusterName>,
+    pub dry_run: bool,
+}
+
+pub struct Swept {
+    pub strays: Vec<Stray>,
+    /// Whether their removal was attempted.
+    pub removed: bool,
+    pub status: ExitStatus,
+}
+
+/// Finds leftovers, passes them to `show`, and removes them after a question. Returns `None` if the user declines.
+pub async fn sweep(
+    request: &SweepRequest,
+    show: impl FnOnce(&[Stray]),
+    context: &Context,
+) -> Result<Option<Swept>, Failure> {
+    let account = request.account.as_ref();
+    let mut strays = find(account, context).await?;
+    show(&strays);
+    if strays.is_empty() || request.dry_run {
+        let status = if strays.is_empty() { ExitStatus::DONE } else { ExitStatus::PENDING };
+        return Ok(Some(Swept { strays, removed: false, status }));
+    }
+
+    if !context.confirm("Remove all of this, with its data?")? {
+        return Ok(None);
+    }
+    let status = remove(&mut strays, account, &request.unneeded, context).await?;
+    Ok(Some(Swept { strays, removed: true, status }))
+}
+
 /// Searches the account of a cloud, or else this machine.
-pub async fn find(account: Option<&AccountSearch>, context: &Context) -> Result<Vec<Stray>, Failure> {
+async fn find(account: Option<&AccountSearch>, context: &Context) -> Result<Vec<Stray>, Failure> {
     let store = context.store()?;
     let Some(account) = account else { return on_this_machine(context, store.as_ref()).await };
     let provider = context.factory(&account.provider)?.name();
@@ -78,9 +114,8 @@ pub async fn find(account: Option<&AccountSearch>, context: &Context) -> Result<
     Ok(account.find(context, store.as_ref()).await?.into_iter().map(stray).collect())
 }
 
-/// Removes what `find` has returned for the same account, and notes the errors there. `unneeded`: the clusters whose machines
-/// may be removed although a shared state might just have forgotten them.
-pub async fn remove(
+/// Removes what `find` has returned for the same account, and notes the errors there.
+async fn remove(
     strays: &mut [Stray],
     account: Option<&AccountSearch>,
     unneeded: &[ClusterName],

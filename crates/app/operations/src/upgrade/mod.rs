@@ -43,7 +43,7 @@ pub async fn upgrade(
     }
     let again = format!("muster upgrade {}", opened.name);
     let request = OperationRequest { kind: NodeOperation::Upgrade, nodes, again, drain, batch: Some(batch) };
-    let done = operate(request, cluster, context).await?;
+    let done = operate(request, cluster, context).await?.status();
     let left = behind(&status(opened).await?);
     if done != ExitStatus::DONE || left.is_empty() {
         return Ok(if done == ExitStatus::DONE { at_best } else { done });

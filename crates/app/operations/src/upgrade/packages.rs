@@ -1,20 +1,27 @@
-//! Finds the nodes whose packages have updates, or that need a reboot.
+//! Finds the nodes whose packages have updates, or that need a reboot, and updates them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
+use muster_app::outcome::RunEnd;
 use muster_cluster::agents::Agents;
+use muster_cluster::context::Context;
+use muster_cluster::file::ClusterFile;
 use muster_cluster::open::Opened;
-use muster_engine::UPDATE_SCRIPT;
+use muster_cluster::run::node_operations::{OperationRequest, operate};
+use muster_engine::{Drain, Extent, NodeOperation, UPDATE_SCRIPT};
+use muster_plan::Batch;
 use muster_store::{Drained, NodeRecord};
 use muster_types::{NodeName, OneLine};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::exec::{self, Collected};
+use crate::nodes::Selection;
 
 /// Includes the wait for another run of the package manager.
 const LIST_TIMEOUT: Duration = Duration::from_mins(30);
@@ -33,6 +40,35 @@ pub struct PendingUpdate {
     pub unfinished: bool,
 }
 
+/// The pending updates of the selected nodes.
+pub struct Updates {
+    pub nodes: Vec<PendingUpdate>,
+    cluster: ClusterFile,
+    /// The command that resumes an interrupted installation.
+    again: String,
+}
+
+impl Updates {
+    pub async fn find(selection: Selection<'_>, context: &Context) -> Result<Self, Failure> {
+        let (cluster, nodes) = selection.open(Extent::Nodes, context).await?;
+        context.reporter.detail("Fetching the lists of packages on the nodes.");
+        let nodes = pending(&cluster.opened, nodes).await?;
+        Ok(Self { nodes, cluster, again: format!("muster node update {}", selection.nodes) })
+    }
+
+    /// Asks, and updates the nodes that need it.
+    pub async fn install(self, drain: Drain, batch: Batch, context: &Context) -> Result<RunEnd, Failure> {
+        let Self { nodes, cluster, again } = self;
+        let nodes: BTreeSet<_> = nodes.into_iter().filter(PendingUpdate::has_work).map(|update| update.node).collect();
+        if !nodes.is_empty() && !context.confirm("Drain and update these nodes, and reboot those that need it?")? {
+            return Err(Failure::declined("not confirmed; nothing was updated", ""));
+        }
+
+        let request = OperationRequest { kind: NodeOperation::Update, nodes, again, drain, batch: Some(batch) };
+        Box::pin(operate(request, &cluster, context)).await
+    }
+}
+
 impl PendingUpdate {
     pub fn has_work(&self) -> bool {
         !self.packages.is_empty() || self.reboot.is_some() || self.unfinished
@@ -40,7 +76,7 @@ impl PendingUpdate {
 }
 
 /// Fetches the lists of packages on each node, and returns the nodes that are not up to date. Fails if one of them cannot tell.
-pub async fn pending(opened: &Opened, nodes: Vec<NodeRecord>) -> Result<Vec<PendingUpdate>, Failure> {
+async fn pending(opened: &Opened, nodes: Vec<NodeRecord>) -> Result<Vec<PendingUpdate>, Failure> {
     let agents = Arc::new(Agents::new(opened)?);
     let results = stream::iter(nodes).map(|node| of_node(&agents, node)).buffered(NODES_AT_ONCE);
     let (mut found, mut problems) = (Vec::new(), Vec::new());

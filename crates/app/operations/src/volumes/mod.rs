@@ -4,15 +4,17 @@ mod change;
 
 use async_trait::async_trait;
 use futures_util::{StreamExt as _, stream};
+use muster_app::code::ErrorCode;
 use muster_app::document::{VERSION, Version};
 use muster_app::documents;
 use muster_app::error::Failure;
+use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
 use muster_cluster::open::Opened;
 use muster_engine::{AgentLinks as _, Engine, EngineError, VolumeError, VolumeNode, VolumeProgress};
 use muster_stdx::chain;
 use muster_store::NodeRecord;
-use muster_types::{ClusterName, NodeName};
+use muster_types::{ClusterName, NodeName, fold};
 use muster_volume::{Report, Volume};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -131,6 +133,17 @@ pub async fn list(context: &Context) -> Result<VolumeList, Failure> {
 }
 
 impl VolumeList {
+    /// Why the list is not complete.
+    pub fn failure(&self) -> Option<Failure> {
+        if self.unreachable.is_empty() {
+            return None;
+        }
+        let message = format!("the volumes of {} are unknown", fold(&self.unreachable));
+        Some(
+            Failure::new(message, "`muster status` shows why", ExitStatus::PARTLY).because(ErrorCode::NodesUnreachable),
+        )
+    }
+
     fn new(volumes: Vec<Listed>, steps: Vec<String>) -> Self {
         Self { version: VERSION, volumes, steps, unreachable: Vec::new() }
     }

@@ -101,7 +101,7 @@ fn failed(error: TransportError) -> Failure {
             let is_silent = matches!(error, TransportError::Closed { .. } | TransportError::Timeout { .. });
             let hint =
                 if is_silent { "check that `muster serve` is running, and try again" } else { error.hint() }.to_owned();
-            Failure::Error { error: error.into(), hint, status: ExitStatus::UNREACHABLE }
+            Failure::of(error, hint, ExitStatus::UNREACHABLE)
         }
     }
 }

@@ -3,19 +3,18 @@
 use std::path::PathBuf;
 
 use muster_api::certificates::KeyType;
-use muster_app::document::{VERSION, Version};
-use muster_app::documents;
+use muster_app::document::VERSION;
 use muster_app::error::Failure;
-use muster_app::exit::ExitStatus;
+use muster_app::exit::{ExitStatus, HasStatus as _};
+use muster_cluster::context::Context;
 use muster_console::context::CommandContext;
 use muster_operations::ca::authorities;
+use muster_operations::ca::changed::ChangedCa;
 use muster_operations::ca::changes::{self, OutdatedNode};
 use muster_operations::ca::import::ImportRequest;
-use muster_operations::ca::views::{CaSummary, CertificateSummary, certificate, describe};
+use muster_operations::ca::views::{CaSummary, certificate, describe};
 use muster_pki::named::{NamedCa, NewCa, Reason};
 use muster_types::SignedDuration;
-use schemars::JsonSchema;
-use serde::Serialize;
 
 use super::show::{certificate_table, print_keys};
 use super::{duration, one_of};
@@ -113,21 +112,6 @@ pub(super) struct Rm {
     pub(super) ca: String,
 }
 
-/// A CA after a change, or before its removal.
-#[derive(Debug, Serialize, JsonSchema)]
-struct ChangedCa {
-    version: Version,
-    authority: CaSummary,
-    revoked: Vec<CertificateSummary>,
-    /// The nodes that do not have the change.
-    outdated: Vec<OutdatedNode>,
-}
-
-documents! {
-    pub(super) const DOCUMENTS:
-    "ca-create" | "ca-import" | "ca-revoke" | "ca-rm" | "ca-rotate" => ChangedCa,
-}
-
 pub(super) fn create(args: Create, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let new = NewCa { organization: args.organization, key: args.key, lifetime: args.lifetime };
     report_key(&authorities(context).create(&args.ca, &new)?, Vec::new(), context)
@@ -142,20 +126,32 @@ pub(super) fn import(args: Import, context: &CommandContext) -> Result<ExitStatu
     report_key(&ca, Vec::new(), context)
 }
 
+impl Revoke {
+    /// The entry for the audit log.
+    pub(super) fn order(&self) -> String {
+        format!("ca revoke {} {}", self.ca, self.certificates.join(" "))
+    }
+
+    pub(super) async fn perform(&self, context: &Context) -> Result<ChangedCa, Failure> {
+        let mut ca = authorities(context).open(&self.ca)?;
+        let (records, outdated) = changes::revoke(&mut ca, &self.certificates, self.reason, context).await?;
+        let revoked = records.iter().map(|record| certificate(&ca, record)).collect();
+        Ok(ChangedCa { version: VERSION, authority: describe(&ca)?.0, revoked, outdated })
+    }
+}
+
 pub(super) async fn revoke(args: Revoke, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    let mut ca = authorities(context).open(&args.ca)?;
-    let (records, outdated) = changes::revoke(&mut ca, &args.certificates, args.reason, context).await?;
-    let revoked: Vec<_> = records.iter().map(|record| certificate(&ca, record)).collect();
-    if context.printer.is_text() && revoked.is_empty() {
+    let changed = args.perform(context).await?;
+    if context.printer.is_text() && changed.revoked.is_empty() {
         context.printer.note("Nothing was revoked, because these certificates have expired.");
     } else if context.printer.is_text() {
-        context.printer.line(&certificate_table(&revoked, context));
+        context.printer.line(&certificate_table(&changed.revoked, context));
         context.printer.hint(&format!(
             "servers that Muster does not manage need the new list: `muster ca crl {0}` or `muster ca export {0}`",
             args.ca
         ));
     }
-    finish(ChangedCa { version: VERSION, authority: describe(&ca)?.0, revoked, outdated }, context)
+    finish(&changed, context)
 }
 
 pub(super) async fn rotate(args: Rotate, context: &CommandContext) -> Result<ExitStatus, Failure> {
@@ -173,7 +169,7 @@ pub(super) async fn remove(args: Rm, context: &CommandContext) -> Result<ExitSta
     let (authority, _) = describe(&ca)?;
     changes::remove(&ca, context).await?;
     context.reporter.detail(&format!("The CA {} was deleted.", args.ca));
-    finish(ChangedCa { version: VERSION, authority, revoked: Vec::new(), outdated: Vec::new() }, context)
+    finish(&ChangedCa { version: VERSION, authority, revoked: Vec::new(), outdated: Vec::new() }, context)
 }
 
 fn report_key(ca: &NamedCa, outdated: Vec<OutdatedNode>, context: &CommandContext) -> Result<ExitStatus, Failure> {
@@ -182,19 +178,13 @@ fn report_key(ca: &NamedCa, outdated: Vec<OutdatedNode>, context: &CommandContex
         print_keys(&authority, context);
         context.printer.hint(BACK_UP);
     }
-    finish(ChangedCa { version: VERSION, authority, revoked: Vec::new(), outdated }, context)
+    finish(&ChangedCa { version: VERSION, authority, revoked: Vec::new(), outdated }, context)
 }
 
-fn finish(changed: ChangedCa, context: &CommandContext) -> Result<ExitStatus, Failure> {
+fn finish(changed: &ChangedCa, context: &CommandContext) -> Result<ExitStatus, Failure> {
     if !context.printer.is_text() {
-        context.printer.json(&changed)?;
+        context.printer.json(changed)?;
     }
-    let status = if changed.outdated.is_empty() { ExitStatus::DONE } else { ExitStatus::PARTLY };
-    for node in changed.outdated {
-        context.reporter.warning(&format!("{} does not have the change: {}", node.name(), node.reason));
-    }
-    if status != ExitStatus::DONE {
-        context.reporter.hint("they get it from `muster up`, `muster node start`, a controller, or this command again");
-    }
-    Ok(status)
+    changed.warn_of_outdated_nodes(context);
+    Ok(changed.status())
 }

@@ -10,10 +10,12 @@ use muster_api::Permission;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::audit;
+use muster_cluster::context::Context;
 use muster_console::context::CommandContext;
+use muster_operations::ca::changed::{self, ChangedCa};
 use muster_types::{SignedDuration, Timestamp};
 
-use crate::declaration::{Declaration, Execution, Route, Run, Section};
+use crate::declaration::{Declaration, Execution, Route, Run, Section, no_operation};
 
 /// Run certificate authorities for hosts and people
 ///
@@ -50,7 +52,7 @@ enum Action {
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: Some(Section::Manage(6)),
-    documents: &[change::DOCUMENTS, issue::DOCUMENTS, show::DOCUMENTS],
+    documents: &[changed::DOCUMENTS, issue::DOCUMENTS, show::DOCUMENTS],
     execution: |args| {
         Execution::new(match args.action {
             Action::Ls | Action::Show(_) | Action::Verify(_) | Action::Crl(_) => Route::Look(Permission::Read),
@@ -71,7 +73,7 @@ async fn run(Args { action }: Args, context: &CommandContext) -> Result<ExitStat
         Action::Import(args) => Some(format!("ca import {}", args.ca)),
         Action::Issue(args) => Some(format!("ca issue {} {}", args.ca, args.holder.name())),
         Action::Sign(args) => Some(format!("ca sign {} {}", args.ca, args.holder.name())),
-        Action::Revoke(args) => Some(format!("ca revoke {} {}", args.ca, args.certificates.join(" "))),
+        Action::Revoke(args) => Some(args.order()),
         Action::Rotate(args) => Some(format!("ca rotate {}", args.ca)),
         Action::Rm(args) => Some(format!("ca rm {}", args.ca)),
     };
@@ -80,6 +82,13 @@ async fn run(Args { action }: Args, context: &CommandContext) -> Result<ExitStat
         Some(order) => audit::record(context, None, order.into(), work).await,
         None => work().await,
     }
+}
+
+pub(crate) async fn perform(args: Args, context: &Context) -> Result<ChangedCa, Failure> {
+    let Action::Revoke(args) = args.action else { return Err(no_operation()) };
+    let changed = audit::record(context, None, args.order().into(), async || args.perform(context).await).await?;
+    changed.warn_of_outdated_nodes(context);
+    Ok(changed)
 }
 
 async fn carry_out(action: Action, context: &CommandContext) -> Result<ExitStatus, Failure> {

@@ -11,9 +11,10 @@ use muster_api::Permission;
 use muster_app::env::SSH_CONFIG;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
+use muster_cluster::context::Context;
 use muster_console::context::CommandContext;
-use muster_copy::Request;
 use muster_copy::relay::Program;
+use muster_copy::{Request, Summary};
 use muster_storage::{Access, CopyOptions};
 use muster_types::{ByteSize, Redacted};
 
@@ -84,7 +85,23 @@ fn parse_rate(text: &str) -> Result<u64, String> {
     format!("{text}{unit}").parse().map(|ByteSize(rate)| rate).map_err(|error| error.to_string())
 }
 
-async fn run(mut args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
+async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
+    let mut options: Vec<OsString> = context.is_direct.then(|| "--direct".into()).into_iter().collect();
+    options.extend(context.controller.iter().flat_map(|name| ["--context".into(), name.into()]));
+
+    let is_dry_run = args.dry_run;
+    let started = Instant::now();
+    let summary = perform(args, options, context).await?;
+    if context.printer.is_text() {
+        report::print(&summary, started.elapsed(), is_dry_run, &context.printer);
+    } else {
+        context.printer.json(&summary.document())?;
+    }
+    Ok(summary.status())
+}
+
+/// `options` tell the processes that reach the nodes where their commands run.
+pub(crate) async fn perform(mut args: Args, mut options: Vec<OsString>, context: &Context) -> Result<Summary, Failure> {
     // Each machine has a process with pipes, and many open files.
     muster_sys::limits::raise_open_files().ok();
     let mut access = Access::of_process();
@@ -92,10 +109,7 @@ async fn run(mut args: Args, context: &CommandContext) -> Result<ExitStatus, Fai
         let file = if file.starts_with("~") { file } else { std::path::absolute(file)? };
         access.variables.insert(SSH_CONFIG.to_owned(), Redacted::new(file.to_string_lossy().into()));
     }
-    let mut options: Vec<OsString> = context.is_direct.then(|| "--direct".into()).into_iter().collect();
-    for (flag, value) in [("--context", &context.controller), ("--cluster", &context.cluster)] {
-        options.extend(value.iter().flat_map(|value| [flag.into(), value.into()]));
-    }
+    options.extend(context.cluster.iter().flat_map(|name| ["--cluster".into(), name.into()]));
     let request = Request {
         target: args.paths.pop().expect("there are two paths"),
         sources: args.paths,
@@ -118,12 +132,5 @@ async fn run(mut args: Args, context: &CommandContext) -> Result<ExitStatus, Fai
         cache: context.paths.cache.clone(),
         reporter: Arc::clone(&context.reporter),
     };
-    let started = Instant::now();
-    let summary = muster_copy::run(&request).await?;
-    if context.printer.is_text() {
-        report::print(&summary, started.elapsed(), args.dry_run, &context.printer);
-    } else {
-        context.printer.json(&summary.document())?;
-    }
-    Ok(summary.status())
+    muster_copy::run(&request).await
 }

@@ -3,26 +3,19 @@
 mod snapshot;
 mod update;
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use muster_api::Permission;
 use muster_app::document::DocumentType;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_cluster::file::{self, ClusterFile};
-use muster_cluster::hosts;
-use muster_cluster::run::apply::{ApplyRequest, apply};
-use muster_cluster::run::node_operations::{OperationRequest, operate};
-use muster_cluster::run::scale::{RemovalOrder, Wanted};
-use muster_cluster::select::{choose, wrong};
+use muster_app::outcome::RunEnd;
+use muster_cluster::context::Context;
 use muster_console::context::CommandContext;
-use muster_engine::{Extent, NodeOperation};
-use muster_plan::Policy;
-use muster_store::NodeRecord;
-use muster_types::{ClusterName, NodeName, NodeSet, split_cluster};
+use muster_engine::NodeOperation;
+use muster_operations::nodes::{NodeChange, Selection};
 
-use crate::declaration::{Declaration, Execution, Route, Run, Section};
+use crate::declaration::{Declaration, Execution, Route, Run, Section, no_operation, reported};
 use crate::options::{ApplyArgs, OperationOptions};
 
 /// Operate on single nodes: drain, resume, stop, start, reboot, update, replace or remove them
@@ -110,72 +103,43 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 
 async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
     match args.verb {
-        Verb::Drain(arguments) => run_operation(NodeOperation::Drain, arguments, context).await,
-        Verb::Resume(chosen) => {
-            run_operation(
-                NodeOperation::Resume,
-                NodeOperationArgs { chosen, manner: OperationOptions::default() },
-                context,
-            )
-            .await
-        }
-        Verb::Stop(arguments) => run_operation(NodeOperation::Stop, arguments, context).await,
-        Verb::Reboot(arguments) => run_operation(NodeOperation::Reboot, arguments, context).await,
         Verb::Update(args) => Box::pin(update::run(args, context)).await,
-        Verb::Start(worked) => run_plan("start", worked, context).await,
-        Verb::Replace(worked) => run_plan("replace", worked, context).await,
-        Verb::Snapshot(args) => snapshot::run(args, context).await,
-        Verb::Rm(worked) => run_plan("rm", worked, context).await,
+        Verb::Snapshot(args) => Box::pin(snapshot::run(args, context)).await,
+        _ => reported(perform(args, context)).await,
     }
 }
 
-async fn run_operation(
-    kind: NodeOperation,
-    arguments: NodeOperationArgs,
-    context: &CommandContext,
-) -> Result<ExitStatus, Failure> {
-    let NodeOperationArgs { chosen, manner } = arguments;
-    let (cluster, nodes) = chosen.open(Extent::Nodes, context).await?;
-    let nodes = nodes.into_iter().map(|node| node.name).collect();
-    let again = format!("muster node {} {}", kind.as_str(), chosen.nodes);
-    let request = OperationRequest { kind, nodes, again, drain: manner.draining.drain(), batch: manner.batch };
-    operate(request, &cluster, context).await
-}
-
-async fn run_plan(verb: &'static str, worked: Worked, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    let extent = if verb == "start" && worked.chosen.file.is_none() { Extent::Nodes } else { Extent::Edits };
-    let (mut cluster, nodes) = worked.chosen.open(extent, context).await?;
-    let names: BTreeSet<NodeName> = nodes.iter().map(|node| node.name.clone()).collect();
-    let mut policy = Policy { only: Some(names.clone()), ..Policy::default() };
-    let (mut scale, mut victims) = (Vec::new(), RemovalOrder::Highest);
-    match verb {
-        // Keeps the data, even if the file has changed since: `up` reports what would require a new machine.
-        "start" => policy.spare = true,
-        "replace" => policy.replace.clone_from(&names),
-        "rm" => {
-            scale = Wanted::without(nodes.iter().map(|node| &node.group));
-            victims = RemovalOrder::Named(names);
+pub(crate) async fn perform(args: Args, context: &Context) -> Result<Option<RunEnd>, Failure> {
+    match args.verb {
+        Verb::Drain(args) => args.operate(NodeOperation::Drain, context).await,
+        Verb::Resume(chosen) => {
+            let args = NodeOperationArgs { chosen, manner: OperationOptions::default() };
+            args.operate(NodeOperation::Resume, context).await
         }
-        _ => {}
+        Verb::Stop(args) => args.operate(NodeOperation::Stop, context).await,
+        Verb::Reboot(args) => args.operate(NodeOperation::Reboot, context).await,
+        Verb::Update(args) => Box::pin(update::perform(args, context)).await.map(Some),
+        Verb::Start(args) => args.change(NodeChange::Start, context).await,
+        Verb::Replace(args) => args.change(NodeChange::Replace, context).await,
+        Verb::Rm(args) => args.change(NodeChange::Remove, context).await,
+        Verb::Snapshot(_) => Err(no_operation()),
     }
-    hosts::replace(&policy.replace, &mut cluster.compiled, &cluster.opened, context).await?;
-    let again = format!("muster node {verb} {}", worked.chosen.nodes);
-    let request =
-        ApplyRequest { policy, scale, victims, ..ApplyRequest::new("node", again, extent, worked.apply.options()) };
-    apply(request, &cluster, context).await
+}
+
+impl NodeOperationArgs {
+    async fn operate(self, kind: NodeOperation, context: &Context) -> Result<Option<RunEnd>, Failure> {
+        self.chosen.selection().operate(kind, self.manner.draining.drain(), self.manner.batch, context).await.map(Some)
+    }
+}
+
+impl Worked {
+    async fn change(self, change: NodeChange, context: &Context) -> Result<Option<RunEnd>, Failure> {
+        self.chosen.selection().change(change, self.apply.options(), context).await
+    }
 }
 
 impl Chosen {
-    async fn open(&self, extent: Extent, context: &CommandContext) -> Result<(ClusterFile, Vec<NodeRecord>), Failure> {
-        let (cluster, expression) = split_cluster(&self.nodes).map_err(wrong)?;
-        // Reports a syntax error before anything else is read.
-        NodeSet::parse(expression).map_err(wrong)?;
-        let (name, file) = (cluster.as_ref().map(ClusterName::as_str), self.file.as_deref());
-        let cluster = match extent {
-            Extent::Nodes => file::open_applied(context, name, file).await?,
-            Extent::Edits | Extent::Everything => file::open(context, name, file).await?,
-        };
-        let nodes = choose(expression, &cluster.opened).await?;
-        Ok((cluster, nodes))
+    fn selection(&self) -> Selection<'_> {
+        Selection { nodes: &self.nodes, file: self.file.as_deref() }
     }
 }

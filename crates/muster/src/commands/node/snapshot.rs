@@ -7,12 +7,14 @@ use muster_app::exit::ExitStatus;
 use muster_app::units::age;
 use muster_console::context::CommandContext;
 use muster_console::output::table::table;
+use muster_operations::nodes::NodeChange;
 use muster_operations::snapshots::{self, NodeSnapshots, SnapshotRequest};
 use muster_provider::SnapshotAction;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::{Chosen, Worked, run_plan};
+use super::{Chosen, Worked};
+use crate::declaration::reported;
 
 const NAME_BYTES_MAX: usize = 100;
 
@@ -74,13 +76,13 @@ pub(super) async fn run(args: Args, context: &CommandContext) -> Result<ExitStat
         Verb::Rm(Named { on, name }) => change(SnapshotAction::Remove, &on, &name, context).await,
         Verb::Restore(Named { on, name }) => {
             let status = change(SnapshotAction::Restore, &on.chosen, &name, context).await?;
-            if status == ExitStatus::DONE { Box::pin(run_plan("start", on, context)).await } else { Ok(status) }
+            if status == ExitStatus::DONE { reported(on.change(NodeChange::Start, context)).await } else { Ok(status) }
         }
     }
 }
 
 async fn list(chosen: &Chosen, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    let (cluster, nodes) = chosen.open(muster_engine::Extent::Nodes, context).await?;
+    let (cluster, nodes) = chosen.selection().open(muster_engine::Extent::Nodes, context).await?;
     let nodes = snapshots::list(&cluster.opened, &nodes).await?;
     let printer = &context.printer;
     let rows = nodes.iter().flat_map(|state| {
@@ -105,7 +107,7 @@ async fn change(
     name: &str,
     context: &CommandContext,
 ) -> Result<ExitStatus, Failure> {
-    let (cluster, nodes) = chosen.open(muster_engine::Extent::Nodes, context).await?;
+    let (cluster, nodes) = chosen.selection().open(muster_engine::Extent::Nodes, context).await?;
     let request = SnapshotRequest { action, name, nodes: &nodes, expression: &chosen.nodes };
     let Some((nodes, status)) = snapshots::change(request, &cluster.opened, context).await? else {
         context.printer.note("Nothing was changed.");

@@ -4,16 +4,17 @@ use muster_app::document::{VERSION, Version};
 use muster_app::documents;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_cluster::run::node_operations::{OperationRequest, operate};
+use muster_app::outcome::RunEnd;
+use muster_cluster::context::Context;
 use muster_console::context::CommandContext;
 use muster_console::output::printer::one_line;
-use muster_engine::{Extent, NodeOperation};
-use muster_operations::upgrade::packages::{PendingUpdate, pending};
+use muster_operations::upgrade::packages::{PendingUpdate, Updates};
 use muster_plan::Batch;
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::Chosen;
+use crate::declaration::no_operation;
 use crate::options::DrainOptions;
 
 /// Update packages and kernel: drain each node, install, reboot it if needed, check it, and put it back into service
@@ -48,12 +49,11 @@ documents! {
 }
 
 pub(super) async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    let (cluster, nodes) = args.chosen.open(Extent::Nodes, context).await?;
     let printer = &context.printer;
-    context.reporter.detail("Fetching the lists of packages on the nodes.");
-    let nodes = pending(&cluster.opened, nodes).await?;
+    let updates = Updates::find(args.chosen.selection(), context).await?;
     if printer.is_text() {
-        for update in &nodes {
+        let nodes = &updates.nodes;
+        for update in nodes {
             printer.line(&one_line(&describe(update)));
         }
         if nodes.is_empty() {
@@ -63,25 +63,22 @@ pub(super) async fn run(args: Args, context: &CommandContext) -> Result<ExitStat
             return Ok(ExitStatus::DONE);
         }
     } else if args.dry_run {
-        printer.json(&PendingUpdates { version: VERSION, nodes })?;
+        printer.json(&PendingUpdates { version: VERSION, nodes: updates.nodes })?;
         return Ok(ExitStatus::DONE);
-    } else {
-        for update in &nodes {
-            context.reporter.detail(&describe(update));
-        }
     }
-    let nodes: Vec<_> = nodes.into_iter().filter(PendingUpdate::has_work).collect();
-    if !nodes.is_empty() && !context.confirm("Drain and update these nodes, and reboot those that need it?")? {
-        return Err(Failure::new("not confirmed; nothing was updated", "", ExitStatus::FAILED));
+    Ok(updates.install(args.draining.drain(), args.batch, context).await?.status())
+}
+
+pub(super) async fn perform(args: Args, context: &Context) -> Result<RunEnd, Failure> {
+    if args.dry_run {
+        return Err(no_operation());
     }
-    let request = OperationRequest {
-        kind: NodeOperation::Update,
-        nodes: nodes.into_iter().map(|update| update.node).collect(),
-        again: format!("muster node update {}", args.chosen.nodes),
-        drain: args.draining.drain(),
-        batch: Some(args.batch),
-    };
-    operate(request, &cluster, context).await
+
+    let updates = Updates::find(args.chosen.selection(), context).await?;
+    for update in &updates.nodes {
+        context.reporter.detail(&describe(update));
+    }
+    updates.install(args.draining.drain(), args.batch, context).await
 }
 
 fn describe(PendingUpdate { node, packages, kept_back, reboot, unfinished }: &PendingUpdate) -> String {

@@ -4,7 +4,6 @@ use muster_app::document::{VERSION, Version};
 use muster_app::documents;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_cluster::run::services::ServiceClient;
 use muster_console::context::CommandContext;
 use muster_operations::services::{ServiceLogLine, log_lines};
 use schemars::JsonSchema;
@@ -32,12 +31,8 @@ documents! {
     "service-logs" => ServiceLog,
 }
 
-pub(super) async fn run(
-    args: &Args,
-    client: &mut ServiceClient<'_>,
-    context: &CommandContext,
-) -> Result<ExitStatus, Failure> {
-    let lines = log_lines(client, &args.name, args.lines, context).await?;
+pub(super) async fn run(args: &Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
+    let lines = log_lines(&args.name, args.lines, context).await?;
     if context.printer.is_text() {
         for line in &lines {
             context.printer.line(&line.text);

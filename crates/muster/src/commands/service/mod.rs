@@ -8,15 +8,11 @@ use muster_api::Permission;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::audit::AuditedCommand;
-use muster_cluster::file;
-use muster_cluster::open::EngineOptions;
-use muster_cluster::run::services::ServiceClient;
-use muster_cluster::select::{choose, wrong};
+use muster_cluster::context::Context;
 use muster_console::context::CommandContext;
-use muster_operations::services::power_off;
-use muster_types::NodeSet;
+use muster_operations::services::{self, ServiceChange, ServiceList};
 
-use crate::declaration::{Declaration, Execution, Route, Run, Section};
+use crate::declaration::{Declaration, Execution, Route, Run, Section, no_operation};
 
 /// Run programs that move to another node when theirs fails
 ///
@@ -120,61 +116,45 @@ impl Verb {
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: Some(Section::UseNodes(8)),
-    documents: &[muster_operations::services::DOCUMENTS, logs::DOCUMENTS],
+    documents: &[services::DOCUMENTS, logs::DOCUMENTS],
     execution: |args| match args.verb.order() {
         Some(order) => Execution { order: Some(order), ..Execution::new(Route::Change(Permission::Operate)) },
         None => Execution::new(Route::Look(Permission::Read)),
     },
-    run: Run::Command(|args, context| Box::pin(run(args.verb, context))),
+    run: Run::Command(|args, context| Box::pin(run(args, context))),
 };
 
-async fn run(verb: Verb, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    let opened = context.open(None).await?;
-    let mut client = match &verb {
-        Verb::Explain(Named { name }) => ServiceClient::look(&opened, Some(name), context).await?,
-        Verb::Fence { nodes, already_off: false } => {
-            Box::pin(power_off(nodes, context)).await?;
-            ServiceClient::look(&opened, None, context).await?
-        }
-        verb if verb.order().is_none() => ServiceClient::look(&opened, None, context).await?,
-        _ => {
-            opened.engine("service", EngineOptions::default())?.engine.require_ownership(&opened.name).await?;
-            ServiceClient::change(&opened, context).await?
-        }
-    };
-    match verb {
-        Verb::Ls => return show::list(&client, context),
-        Verb::Status { name } => return show::status(&client, name.as_deref(), context),
-        Verb::Explain(Named { name }) => return show::explain(&client, &name, context),
-        Verb::Logs(args) => return logs::run(&args, &mut client, context).await,
-        Verb::Add(args) => {
-            let (compiled, definition) = (file::compile_saved(context).await?, args.definition()?);
-            Box::pin(client.add(&compiled, &args.name, definition)).await?;
-        }
-        Verb::Move { name, node } => Box::pin(client.relocate(&name, &node)).await?,
-        Verb::Stop(Named { name }) => Box::pin(client.stop(&name)).await?,
-        Verb::Start(Named { name }) => Box::pin(client.start(&name)).await?,
-        Verb::Restart(Named { name }) => Box::pin(client.restart(&name)).await?,
-        Verb::Rm(Named { name }) => Box::pin(client.remove(&name)).await?,
-        Verb::Maintenance { name, mode } => Box::pin(client.set_maintenance(&name, mode == "on")).await?,
-        Verb::Fence { nodes, already_off } => {
-            if already_off {
-                let off = choose(&nodes, &opened).await?.into_iter().map(|node| node.name).collect();
-                Box::pin(client.confirm_off(&off)).await?;
+async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
+    match &args.verb {
+        Verb::Status { name } => show::status(name.as_deref(), context).await,
+        Verb::Explain(Named { name }) => show::explain(name, context).await,
+        Verb::Logs(args) => logs::run(args, context).await,
+        verb => {
+            let is_listing = matches!(verb, Verb::Ls);
+            let list = Box::pin(perform(args, context)).await?;
+            if is_listing || !context.printer.is_text() {
+                show::list(&list, context)?;
             }
-            context
-                .printer
-                .note(&format!("The voters know that {nodes} is off. `muster up` puts it back into service."));
-        }
-        Verb::Recover { voters } => {
-            let set = NodeSet::parse(&voters).map_err(wrong)?;
-            let names = set
-                .names()
-                .ok_or_else(|| Failure::usage("lost voters must be named", "write them as in head-[1-2]"))?;
-            client.confirmed_off = names.into_iter().map(str::to_owned).collect();
-            let compiled = file::compile_saved(context).await?;
-            Box::pin(client.refresh(&compiled)).await?;
+            Ok(ExitStatus::DONE)
         }
     }
-    if context.printer.is_text() { Ok(ExitStatus::DONE) } else { show::list(&client, context) }
+}
+
+pub(crate) async fn perform(args: Args, context: &Context) -> Result<ServiceList, Failure> {
+    let change = match args.verb {
+        Verb::Status { .. } | Verb::Logs(_) => return Err(no_operation()),
+        Verb::Ls => return services::list(context).await,
+        Verb::Explain(Named { name }) => return Ok(services::explain(&name, context).await?.list),
+        Verb::Fence { nodes, already_off: false } => return services::fence(&nodes, context).await,
+        Verb::Fence { nodes, already_off: true } => ServiceChange::ConfirmOff { nodes },
+        Verb::Add(args) => ServiceChange::Add { definition: Box::new(args.definition()?), name: args.name },
+        Verb::Move { name, node } => ServiceChange::Move { name, node },
+        Verb::Stop(Named { name }) => ServiceChange::Stop { name },
+        Verb::Start(Named { name }) => ServiceChange::Start { name },
+        Verb::Restart(Named { name }) => ServiceChange::Restart { name },
+        Verb::Rm(Named { name }) => ServiceChange::Remove { name },
+        Verb::Maintenance { name, mode } => ServiceChange::Maintenance { name, is_on: mode == "on" },
+        Verb::Recover { voters } => ServiceChange::Recover { voters },
+    };
+    services::change(change, context).await
 }

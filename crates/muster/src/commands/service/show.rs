@@ -4,24 +4,16 @@ use muster_api::ServiceStatus;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::units::duration;
-use muster_cluster::resources::services::conditions as health;
-use muster_cluster::run::services::ServiceClient;
 use muster_console::context::CommandContext;
 use muster_console::output::table::table;
-use muster_operations::services::ServiceList;
+use muster_operations::services::{self, Placement, ServiceHealth, ServiceList};
 
-pub(super) fn list(client: &ServiceClient<'_>, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    let document = ServiceList::new(client, None)?;
-    print(&document, context, || services_table(&document, context))?;
-    Ok(ExitStatus::DONE)
+pub(super) fn list(list: &ServiceList, context: &CommandContext) -> Result<(), Failure> {
+    print(list, context, || services_table(list, context))
 }
 
-pub(super) fn status(
-    client: &ServiceClient<'_>,
-    name: Option<&str>,
-    context: &CommandContext,
-) -> Result<ExitStatus, Failure> {
-    let document = ServiceList::new(client, name)?;
+pub(super) async fn status(name: Option<&str>, context: &CommandContext) -> Result<ExitStatus, Failure> {
+    let ServiceHealth { list: document, is_healthy } = services::status(name, context).await?;
     print(&document, context, || {
         let mut lines = vec![services_table(&document, context)];
         for row in &document.services {
@@ -41,24 +33,18 @@ pub(super) fn status(
         }
         lines.join("\n")
     })?;
-    let is_well = |row: &ServiceStatus| match row.state.as_str() {
-        "running" => health::duplicated(client, &row.name).is_none(),
-        "stopped" | "maintenance" => name.is_none() || document.services.iter().any(|copy| copy.state == "running"),
-        _ => false,
-    };
-    Ok(if document.services.iter().all(is_well) { ExitStatus::DONE } else { ExitStatus::FAILED })
+    Ok(if is_healthy { ExitStatus::DONE } else { ExitStatus::FAILED })
 }
 
-pub(super) fn explain(client: &ServiceClient<'_>, name: &str, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    let mut document = ServiceList::new(client, Some(name))?;
-    document.obstacles = client.answers.values().flat_map(|answer| answer.obstacles.clone()).collect();
+pub(super) async fn explain(name: &str, context: &CommandContext) -> Result<ExitStatus, Failure> {
+    let Placement { list: document, failures } = services::explain(name, context).await?;
     print(&document, context, || {
         let lines = document.services.iter().map(|ServiceStatus { name, state, node, reason, .. }| {
             let place = node.as_ref().map(|node| format!(" on {node}")).unwrap_or_default();
             format!("{name} is {}{place}: {reason}", if state == "maintenance" { "in maintenance" } else { state })
         });
         let rows = document.obstacles.iter().map(|(node, obstacle)| {
-            let failure = client.answers.get(node).and_then(|answer| answer.failures.get(name));
+            let failure = failures.get(node);
             let verdict = obstacle.as_ref().map_or("yes".to_owned(), |obstacle| format!("no, it {obstacle}"));
             [node.clone(), verdict, failure.cloned().unwrap_or_default()]
         });

@@ -76,5 +76,5 @@ fn failure(error: TunnelError) -> Failure {
         TunnelError::Overlap { .. } => "the cluster needs another `range` under `vpn`",
         _ => "remove the cause, and run the command again",
     };
-    Failure::Error { error: error.into(), hint: hint.to_owned(), status: ExitStatus::FAILED }
+    Failure::of(error, hint, ExitStatus::FAILED)
 }

@@ -9,6 +9,7 @@ use muster_api::Permission;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::units::duration;
+use muster_cluster::context::Context;
 use muster_console::context::CommandContext;
 use muster_console::output::table::table;
 use muster_console::values::parse_duration;
@@ -16,7 +17,7 @@ use muster_operations::vpn::status::{self, NodeTunnel};
 use muster_operations::vpn::{invitations, no_vpn, people};
 use muster_types::NodeName;
 
-use crate::declaration::{Declaration, Execution, Input, Route, Run, Section};
+use crate::declaration::{Declaration, Execution, Input, Route, Run, Section, no_operation};
 
 /// Show the private network, and let machines and people into it
 ///
@@ -99,6 +100,11 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
         Command::Peer(command) => Box::pin(peer::run(command, context)).await?,
     }
     Ok(ExitStatus::DONE)
+}
+
+pub(crate) async fn perform(args: Args, context: &Context) -> Result<people::People, Failure> {
+    let Command::Peer(peer::Command::Rm { name }) = args.command else { return Err(no_operation()) };
+    people::remove(&name, context).await
 }
 
 async fn show_status(context: &CommandContext) -> Result<(), Failure> {

@@ -5,11 +5,11 @@ mod tests;
 
 use std::collections::BTreeSet;
 
+use muster_app::code::ErrorCode;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_engine::{EngineError, NewerOwner};
 use muster_plan::{Action, Plan, Policy, Verb};
-use muster_stdx::chain;
 use muster_types::{ClusterName, GroupName, NodeName, fold, fold_names};
 
 use crate::run::plan_file::{Made, PlanFile};
@@ -236,7 +236,7 @@ fn few_losses(facts: &Facts<'_>, consent: &Consent) -> Result<(), Refusal> {
 
 fn safe_steps(facts: &Facts<'_>, _: &Consent) -> Result<(), Refusal> {
     let Some(hazard) = facts.findings.hazard else { return Ok(()) };
-    Err(Refusal::Hazard(Failure::new(chain(hazard), hazard.hint(), ExitStatus(hazard.exit_code()))))
+    Err(Refusal::Hazard(hazard.into()))
 }
 
 fn ownership(facts: &Facts<'_>, _: &Consent) -> Result<(), Refusal> {
@@ -294,7 +294,8 @@ impl From<Refusal> for Failure {
             Refusal::ChangedSinceReview => failed(
                 "the plan has changed since it was reviewed, so nothing was done",
                 "review the new plan: `muster plan`",
-            ),
+            )
+            .because(ErrorCode::PlanChanged),
             Refusal::ManyLosses(nodes) => {
                 let count = nodes.len();
                 let names = fold_names(nodes.iter().map(NodeName::as_str));
@@ -304,7 +305,7 @@ impl From<Refusal> for Failure {
                 let hint = format!(
                     "if this is intended, add `--allow-destroy={count}`; otherwise check the changes in the file"
                 );
-                Self::usage(message, hint)
+                Self::usage(message, hint).because(ErrorCode::ManyLosses)
             }
             Refusal::UnknownHosts { cluster, nodes } => failed(
                 &format!("the hosts of {} are not known here, and may still run their agents", fold(&nodes)),
@@ -312,12 +313,15 @@ impl From<Refusal> for Failure {
                     "find them with `muster state adopt --file FILE`, or leave them as they are: \
                      `muster down {cluster} --give-up`"
                 ),
-            ),
+            )
+            .because(ErrorCode::UnknownHosts),
             Refusal::NoMajority => {
                 Self::usage("no majority of the voters would be left", "`muster node stop` appoints other voters first")
+                    .because(ErrorCode::NoMajority)
             }
             Refusal::Unanswered(question) => {
                 Self::usage(format!("this needs confirmation: {}", question.text()), "add `--yes`")
+                    .because(ErrorCode::ConfirmationRequired)
             }
             Refusal::NoLease => failed("the plan was made without the cluster's lease", "report this as a bug"),
         }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use muster_api::AgentRoute;
+use muster_app::code::ErrorCode;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_engine::Redactor;
@@ -206,7 +207,7 @@ impl<'a> ServiceClient<'a> {
         let message = format!("no majority of the voters answers; missing: {}{why}", fold_names(missing));
         let hint =
             "start them, or give them new machines with `muster node replace`; `muster up` then appoints new voters";
-        Err(Failure::new(message, hint, ExitStatus::UNREACHABLE))
+        Err(Failure::new(message, hint, ExitStatus::UNREACHABLE).because(ErrorCode::NoMajority))
     }
 
     /// Asks the nodes that have answered so far again.

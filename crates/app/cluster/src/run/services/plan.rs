@@ -35,7 +35,7 @@ pub struct ServicePlan {
 pub struct Preview {
     /// `add service db`.
     changes: Vec<String>,
-    failover: FailoverTime,
+    pub failover: FailoverTime,
 }
 
 impl ServicePlan {

@@ -1,0 +1,115 @@
+//! Finds out what `up` would do, without changing anything.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use muster_app::documents;
+use muster_app::error::Failure;
+use muster_cluster::context::Context;
+use muster_cluster::file::{self, ClusterFile};
+use muster_cluster::hosts;
+use muster_cluster::open::EngineOptions;
+use muster_cluster::run::plan_file::{self, PlanFile};
+use muster_cluster::run::services::{Preview, ServicePlan};
+use muster_cluster::run::{FileGoal, FilePlan};
+use muster_engine::FileChange;
+use muster_engine::compile::Compiled;
+use muster_plan::{Consent, Plan};
+use muster_spec::Lifetime;
+use muster_stdx::chain;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::up::Source;
+
+pub struct PlanRequest<'a> {
+    pub source: Source<'a>,
+    /// Also compare the files with those that the nodes have.
+    pub diff: bool,
+    /// Where to save the plan.
+    pub output: Option<&'a Path>,
+}
+
+/// What `muster up` would do.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct PlanResult {
+    #[serde(flatten)]
+    pub plan: Plan,
+    pub consent: Consent,
+    /// The changes in files; only with `--diff`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub files: Option<Vec<FileChange>>,
+    /// Only if the cluster has services.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub services: Option<Preview>,
+    #[serde(skip)]
+    pub lifetime: Lifetime,
+}
+
+documents! {
+    pub const DOCUMENTS:
+    "plan" => PlanResult,
+}
+
+/// `show` gets the result before providers and hosts are checked, which takes time and leads only to warnings.
+pub async fn plan(
+    request: PlanRequest<'_>,
+    show: impl FnOnce(&PlanResult) -> Result<(), Failure>,
+    context: &Context,
+) -> Result<PlanResult, Failure> {
+    let PlanRequest { source, diff, output } = request;
+    if output.is_some() && context.reach.is_some() {
+        let message = "a plan must be saved on the machine that holds the cluster's state, which is another one";
+        let hint = "run `muster plan -o` on the controller's machine, or print the plan with `--json`";
+        return Err(Failure::usage(message, hint));
+    }
+
+    let context = &if source.is_saved { context.with_saved_secrets() } else { context.clone() };
+    let mut compiled = if source.is_saved {
+        file::compile_saved(context).await?
+    } else {
+        file::compile(context, source.file, &source.reading).await?
+    };
+    let opened = context.look_at(&mut compiled).await?;
+    let policy = source.policy(&opened).await?;
+    let replace = policy.replace.clone();
+    hosts::replace(&replace, &mut compiled, &opened, context).await?;
+
+    let engine = opened.engine("plan", EngineOptions { policy, ..EngineOptions::default() })?.engine;
+    let cluster = ClusterFile { compiled, opened };
+    let ClusterFile { compiled, opened } = &cluster;
+    let planned = Box::pin(FileGoal::whole(&cluster).plan(&engine, context)).await?;
+    let FilePlan { prepared, services, hazard, .. } = &planned;
+    let plan = prepared.plan();
+    let result = PlanResult {
+        plan: plan.clone(),
+        consent: plan.consent(&BTreeSet::new()),
+        files: if diff { Some(engine.file_changes(compiled, prepared).await) } else { None },
+        services: services.as_ref().map(ServicePlan::preview),
+        lifetime: prepared.lifetime(),
+    };
+
+    if let Some(path) = output {
+        check_output(path, compiled)?;
+        PlanFile::new(Path::new(&compiled.path), &source.reading, replace, &planned.made())?.write(path)?;
+        context.reporter.notice(&format!("Apply it with: muster up {}", path.display()));
+    }
+    show(&result)?;
+
+    if let Some(error) = engine.obstacle(prepared).await.as_ref().or(hazard.as_ref()) {
+        context.reporter.problem(&format!("`up` will be refused: {}", chain(error)), &error.hint());
+    } else if let Some(hosts) = opened.hosts(context) {
+        hosts.warn_of_problems(plan, compiled).await;
+    }
+    Ok(result)
+}
+
+/// Whether the plan can be saved to this file, and applied later.
+fn check_output(path: &Path, compiled: &Compiled) -> Result<(), Failure> {
+    plan_file::check_name(path)?;
+    if compiled.path == "-" {
+        let hint = "save the cluster file to disk first: it is read again when the plan is applied";
+        return Err(Failure::usage("a plan for standard input cannot be saved", hint));
+    }
+    Ok(())
+}

@@ -1,0 +1,87 @@
+//! Creates a cluster, or updates it to match its file or a saved plan.
+
+use std::path::Path;
+
+use muster_app::error::Failure;
+use muster_app::outcome::RunEnd;
+use muster_cluster::context::Context;
+use muster_cluster::file::read::ReadOptions;
+use muster_cluster::file::{self, ClusterFile};
+use muster_cluster::hosts;
+use muster_cluster::open::Opened;
+use muster_cluster::run::apply::{ApplyOptions, ApplyRequest, apply};
+use muster_cluster::run::plan_file::PlanFile;
+use muster_cluster::select::choose;
+use muster_engine::Extent;
+use muster_plan::{Batch, Policy};
+
+/// What `up` and `plan` make their plan from.
+pub struct Source<'a> {
+    pub file: Option<&'a Path>,
+    /// Use the copy of the file and the secrets of the last `up`.
+    pub is_saved: bool,
+    pub reading: ReadOptions,
+    /// The node set whose machines are replaced.
+    pub replace: Option<&'a str>,
+}
+
+/// Returns `None` if the user declines.
+pub async fn up(
+    source: Source<'_>,
+    batch: Option<Batch>,
+    options: ApplyOptions,
+    context: &Context,
+) -> Result<Option<RunEnd>, Failure> {
+    let saved_plan = source.saved_plan(context)?;
+    let mut compiled = match &saved_plan {
+        Some(plan) => file::compile(context, Some(&plan.file), &plan.reading()).await?,
+        None if source.is_saved => file::compile_saved(context).await?,
+        None => file::compile(context, source.file, &source.reading).await?,
+    };
+    let opened = if source.is_saved {
+        context.with_saved_secrets().reopen(&mut compiled).await?
+    } else {
+        context.create(&mut compiled).await?
+    };
+
+    let mut policy = match &saved_plan {
+        Some(plan) => Policy { replace: plan.replace.clone(), ..Policy::default() },
+        None => source.policy(&opened).await?,
+    };
+    policy.batch = batch;
+    hosts::replace(&policy.replace, &mut compiled, &opened, context).await?;
+
+    let again = match source.file {
+        Some(file) => format!("muster up {}", file.display()),
+        None if source.is_saved => format!("muster up --saved -c {}", opened.name),
+        None => format!("muster up {}", compiled.path),
+    };
+    let request = ApplyRequest {
+        policy,
+        kept: saved_plan,
+        is_saved_file: source.is_saved,
+        ..ApplyRequest::new("up", again, Extent::Everything, options)
+    };
+    Box::pin(apply(request, &ClusterFile { compiled, opened }, context)).await
+}
+
+impl Source<'_> {
+    pub(crate) async fn policy(&self, opened: &Opened) -> Result<Policy, Failure> {
+        let Some(expression) = self.replace else { return Ok(Policy::default()) };
+        let chosen = choose(expression, opened).await?;
+        Ok(Policy { replace: chosen.into_iter().map(|node| node.name).collect(), ..Policy::default() })
+    }
+
+    /// Reads the file if it is a saved plan.
+    fn saved_plan(&self, context: &Context) -> Result<Option<PlanFile>, Failure> {
+        let Some(file) = self.file else { return Ok(None) };
+        let plan = PlanFile::read(file, context.reach.as_ref())?;
+        if plan.is_some() && (self.reading.is_given() || self.replace.is_some()) {
+            let message = "`--provider`, `--node-definitions`, `--image`, `--name`, `--profile` and `--replace` \
+                           cannot be combined with a saved plan";
+            let hint = "create another plan with them: `muster plan --replace NODES -o FILE.plan`";
+            return Err(Failure::usage(message, hint));
+        }
+        Ok(plan)
+    }
+}

@@ -1,0 +1,55 @@
+//! The codes of failures on the command line.
+
+use muster_app::code::ErrorCode;
+use muster_app::error::Failure;
+use muster_client::operation::OperationError;
+use muster_testkit::require_nodes;
+use serde_json::{Value, json};
+
+use crate::new_sandbox;
+
+#[test]
+fn failures_with_the_same_exit_code_have_different_causes() {
+    require_nodes();
+    let sandbox = new_sandbox();
+    let check = |words: &[&str], code: &str, cause: &str, exit: u8| {
+        let output = sandbox.muster(&[words, &["--json"]].concat());
+        let document: Value = serde_json::from_str(&output.stdout).unwrap();
+        let error = &document["error"];
+        assert_eq!(json!([error["code"], error["cause"], error["exit"]]), json!([code, cause, exit]), "{document}");
+    };
+    sandbox.write("cluster.yaml", "cluster: lab\ngroups:\n  db: { keep: true }\n");
+    check(&["status", "other"], "no_cluster", "no_cluster", 1);
+
+    sandbox.muster(&["plan", "-o", "first.plan"]).success();
+    sandbox.muster(&["up"]).success();
+    check(&["up", "first.plan"], "failed", "plan_changed", 1);
+    check(&["up", "--expect-plan", "0"], "failed", "plan_changed", 1);
+    check(&["node", "replace", "db-1", "--yes"], "usage", "protected_data", 64);
+    check(&["down"], "confirmation_required", "confirmation_required", 64);
+    check(&["scale", "lab"], "usage", "usage", 64);
+}
+
+#[test]
+fn a_full_disk_is_found_below_other_errors() {
+    let error = fs_err::write("/dev/full", "text").unwrap_err();
+    let source = Box::new(muster_store::StoreError::Io { operation: "write", source: Box::new(error) });
+    let failure = Failure::from(muster_engine::EngineError::Store { operation: "record a node", source });
+    assert_eq!((failure.code(), failure.cause()), (ErrorCode::Failed, ErrorCode::DiskFull));
+}
+
+#[test]
+fn the_error_of_an_earlier_version_has_no_cause() {
+    let stored = json!({ "code": "failed", "message": "", "hint": "", "mistakes": [], "excerpt": null });
+    let error: OperationError = serde_json::from_value(stored).unwrap();
+    assert_eq!(muster_client::Error::Operation { id: String::new(), error: Box::new(error) }.cause_code(), "failed");
+}
+
+#[test]
+fn the_manual_lists_exactly_the_codes_that_exist() {
+    let page = include_str!("../../../../docs/reference/errors.md");
+    let (_, tables) = page.split_once("## General codes").unwrap();
+    let names = tables.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next());
+    let listed: Vec<&str> = names.filter(|name| !["code", "cause"].contains(name)).collect();
+    assert_eq!(listed, ErrorCode::ALL.iter().map(|code| code.as_str()).collect::<Vec<_>>());
+}
