@@ -7,11 +7,10 @@ import type { Api } from "./api/types";
 export const Caller = createContext<Api["Health"]>(undefined!);
 
 export function useCaller() {
-  const { caller, role } = useContext(Caller);
-  // Names of invited operators have no spaces.
+  const { role, is_owner } = useContext(Caller);
   return {
     mayOperate: role !== "read",
     isAdmin: role === "admin",
-    isOwner: role === "admin" && caller.startsWith("user "),
+    isOwner: is_owner,
   };
 }

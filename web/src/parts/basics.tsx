@@ -42,19 +42,16 @@ export const Badge = ({ state, tone = toneOf(state) }: { state: string; tone?: T
   <span class={`badge marked ${tone}`}>{state}</span>
 );
 
-/** A message of the program, in which commands are between backticks. A failed check and its output are set apart. */
-export function Message({ text }: { text: string }) {
-  const [, prose = text, check, output] = text.match(/^(.*?health check fails): (?:command )?(.+?): (.*)/s) ?? [];
+/** A message of the program, in which commands are between backticks. Failed `checks` in it are set apart. */
+export function Message({ text, checks }: { text: string; checks?: string[] }) {
+  const start = checks?.length ? text.indexOf(checks[0]) : -1;
+  const prose = start < 0 ? text : text.slice(0, start);
   return (
     <>
       {sentence(prose)
         .split(/`([^`]+)`/)
         .map((part, index) => (index % 2 ? <code class="quoted">{part}</code> : part))}
-      {check && (
-        <>
-          : <code class="quoted">{check}</code> <samp>{output}</samp>
-        </>
-      )}
+      {start >= 0 && <samp>{text.slice(start)}</samp>}
     </>
   );
 }

@@ -20,7 +20,7 @@ export const resourceProblems = ({ conditions }: Observed) =>
 
 export const CauseAndRemedy = ({ condition }: { condition: Condition }) => (
   <>
-    <Message text={condition.cause} />
+    <Message text={condition.cause} checks={condition.failing_checks} />
     {condition.remedy && (
       <div class="quiet">
         <Message text={condition.remedy} />
@@ -40,7 +40,7 @@ export function ResourceProblems({ status }: { status: Observed }) {
             {resourceOf(condition)} {condition.state}
           </strong>
           <span class="grow">
-            <Message text={condition.cause} />
+            <Message text={condition.cause} checks={condition.failing_checks} />
           </span>
           <a href={`#/clusters/${status.cluster}/${TABS[condition.kind] ?? "health"}`}>Details</a>
         </li>

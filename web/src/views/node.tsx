@@ -147,14 +147,14 @@ function Explanation({ cluster, node }: Props) {
             facts={{
               [tone === "good" ? "Finding" : "Likely cause"]: (
                 <strong>
-                  <Message text={cause} />
+                  <Message text={cause} checks={node.health?.failing} />
                 </strong>
               ),
               "Waiting for": waiting_for,
               Remedy: (
                 <>
                   <Message text={remedy} />
-                  {mayOperate && remedy.includes("`muster up`") && (
+                  {mayOperate && tone !== "good" && (
                     <p>
                       <a href={`#/clusters/${cluster}/plan`}>Review what muster up would do</a>
                     </p>

@@ -137,7 +137,10 @@ export function Problems({ status: { cluster, nodes } }: { status: Api["Status"]
             </strong>
             <span class="grow">
               {areSeveral && <code class="clamped">{nodeSet(same.map(({ name }) => name))}</code>}
-              <Message text={areSeveral && why(node) ? `for each: ${why(node)}` : why(node)} />
+              <Message
+                text={areSeveral && why(node) ? `for each: ${why(node)}` : why(node)}
+                checks={node.health?.failing}
+              />
             </span>
             <a href={nodeLink(cluster, node.name)}>Cause and remedy{areSeveral && ` for ${node.name}`}</a>
           </li>
@@ -311,7 +314,7 @@ const NodeTable = ({ tiles }: { tiles: TileProps[] }) => (
         <td>{load && loadText("memory", load)}</td>
         <td>{load && loadText("disk", load)}</td>
         <td class="text">
-          <Message text={why(node)} />
+          <Message text={why(node)} checks={node.health?.failing} />
         </td>
       </tr>
     ))}

@@ -167,7 +167,7 @@ function Actions({ actions }: { actions: Api["Action"][] }) {
           <td class="text">
             <Names of={same} />
             <p>
-              <Message text={same[0].reason} />
+              <Message text={same[0].reason} checks={same[0].failing} />
             </p>
             {remarks(same[0]).map((remark) => (
               <p>

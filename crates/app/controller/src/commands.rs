@@ -136,7 +136,7 @@ async fn take(
         let message = format!("this route requires an upgrade to {PROTOCOL} or to a WebSocket");
         Problem::new(StatusCode::UPGRADE_REQUIRED, "upgrade_required", message, "")
     })?;
-    let places = if is_owner(&caller) { &commands.owner_places } else { &commands.places };
+    let places = if caller.is_owner() { &commands.owner_places } else { &commands.places };
     let place = places.take(&caller.name).map_err(|full| {
         let message = match full {
             LimitReached::Caller => format!("{} has reached the limit of {COMMANDS_EACH_MAX} concurrent commands", caller.name),
@@ -162,11 +162,6 @@ async fn take(
     response.headers_mut().insert(header::UPGRADE, HeaderValue::from_static(PROTOCOL));
     response.headers_mut().extend(web_socket.unwrap_or_default());
     Ok(response)
-}
-
-/// Whether the caller could change the state files directly.
-pub(crate) fn is_owner(caller: &Caller) -> bool {
-    caller.role == Role::Admin && caller.uid.is_some()
 }
 
 type Prepared = (ExecRequest, Pipes, Option<TempDir>);
@@ -212,7 +207,7 @@ impl Commands {
             return Err(refused(ExitStatus::NO_PERMISSION, format!("{message}; {hint}")));
         }
         // The owner sends files only from a browser; they are treated like those of a remote client.
-        let is_own = is_owner(caller) && request.files.is_empty();
+        let is_own = caller.is_owner() && request.files.is_empty();
         // Remote clients may only refer to files that they sent, not to files of the controller's machine.
         let root = if is_own {
             None

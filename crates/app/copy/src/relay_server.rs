@@ -43,7 +43,7 @@ pub async fn run(nodes: &str, is_source: bool, output: Output, context: &Context
         inputs.push(input);
         jobs.spawn(async move {
             let reason = connect(&agents, (&node, &[]), frames, |bytes| emit(&output, number, OUTPUT, bytes)).await;
-            emit(&output, number, ENDED, reason.as_bytes());
+            emit(&output, number, ENDED, reason.as_deref().unwrap_or(INPUT_ENDED).as_bytes());
         });
     }
     let forwarding = spawn_blocking(move || {
@@ -73,24 +73,24 @@ async fn send(agents: &Agents, node: &NodeRecord, output: &Output) -> Result<Exi
         {}
     })?;
     match connect(agents, (node, &["--send"]), requests, |bytes| output(bytes)).await {
-        reason if reason == INPUT_ENDED => Ok(ExitStatus::DONE),
-        reason => Err(Failure::new(reason, "", ExitStatus::FAILED)),
+        None => Ok(ExitStatus::DONE),
+        Some(reason) => Err(Failure::new(reason, "", ExitStatus::FAILED)),
     }
 }
 
-/// Returns why the helper on the node has ended. It starts with its first input.
+/// Returns why the helper on the node has ended; `None` if the input has ended first. It starts with its first input.
 async fn connect(
     agents: &Agents,
     (node, options): (&NodeRecord, &[&str]),
     mut input: mpsc::Receiver<Vec<u8>>,
     output: impl Fn(&[u8]),
-) -> String {
+) -> Option<String> {
     let mut next = input.recv().await;
     let request = ExecRequest { command: Vec::new(), env: [].into(), cwd: None, user: None, tty: None };
     let args = [&["/proc/self/exe", "copy-helper"], options].concat();
     let (mut sender, mut receiver) = match agents.exec(node, &request, &args).await {
         Ok(stream) => stream.split(),
-        Err(absence) => return absence.to_string(),
+        Err(absence) => return Some(absence.to_string()),
     };
     let sending = async {
         while let Some(bytes) = next.map(bytes::Bytes::from) {
@@ -103,7 +103,6 @@ async fn connect(
             }
             next = input.recv().await;
         }
-        INPUT_ENDED.to_owned()
     };
     let receiving = async {
         loop {
@@ -117,9 +116,9 @@ async fn connect(
     };
     tokio::select! {
         // Closing the connection ends the receiver.
-        reason = sending => reason,
+        () = sending => None,
         // Nothing more can be sent.
-        reason = receiving => reason,
+        reason = receiving => Some(reason),
     }
 }
 

@@ -72,11 +72,7 @@ pub async fn ask_fingerprint(host: &str, port: u16, context: &Context) -> Result
     if context.reporter.confirm("Does this match the output of `muster serve` on that machine?")? {
         return Ok(found);
     }
-    Err(Failure::new(
-        "fingerprint not confirmed; no context was added",
-        "ask the administrator of the controller",
-        ExitStatus::FAILED,
-    ))
+    Err(Failure::declined("fingerprint not confirmed; no context was added", "ask the administrator of the controller"))
 }
 
 pub fn read_key(path: &Path) -> Result<Redacted<String>, Failure> {

@@ -24,6 +24,8 @@ pub struct CloudMachine {
     pub public: Option<IpAddr>,
     /// Whether its image has the agent.
     pub brings_agent: bool,
+    /// Whether it counts as stopped, but is not off yet.
+    pub is_stopping: bool,
 }
 
 #[async_trait]

@@ -32,15 +32,22 @@ pub struct StorageError {
     pub message: String,
     /// What to do about it; may be empty.
     pub hint: String,
+    /// Whether the server has answered that it is overloaded, so that its address is right.
+    pub(crate) is_busy: bool,
 }
 
 impl StorageError {
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
-        Self { kind, message: message.into(), hint: String::new() }
+        Self { kind, message: message.into(), hint: String::new(), is_busy: false }
     }
 
     pub fn hint(self, hint: impl Into<String>) -> Self {
         Self { hint: hint.into(), ..self }
+    }
+
+    pub(crate) fn busy(self) -> Self {
+        let hint = "the server is overloaded or has a fault; run the command again later";
+        Self { kind: ErrorKind::Temporary, is_busy: true, ..self.hint(hint) }
     }
 
     /// Names the file that it concerns.

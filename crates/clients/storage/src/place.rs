@@ -173,7 +173,7 @@ impl StoragePath {
                     return result;
                 }
             };
-            let is_known = self.has_answered.load(Ordering::Relaxed) || error.hint == systems::BUSY;
+            let is_known = self.has_answered.load(Ordering::Relaxed) || error.is_busy;
             if failing_since.get_or_insert_with(Instant::now).elapsed()
                 >= if is_known { *patience } else { FIRST_CONTACT }
             {

@@ -121,3 +121,10 @@ pub enum State {
     /// Has lost the lease.
     Killing,
 }
+
+impl Incident {
+    /// Whether the service could not be stopped. Agents of all versions store that as a mark before the reason.
+    pub fn has_left_it_active(&self) -> bool {
+        self.text.starts_with(LEFT_ACTIVE)
+    }
+}

@@ -7,7 +7,6 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 
-use crate::planner::NOT_SELECTED;
 use crate::{CloudSummary, OpenPort, ResourceChange, ResourceVerb, Risk};
 
 /// Version of the JSON form.
@@ -50,6 +49,7 @@ impl Verb {
 
 /// What happens to one node, or to one surplus machine.
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Action {
     pub verb: Verb,
     pub node: NodeName,
@@ -69,6 +69,9 @@ pub struct Action {
     /// Nothing is done now: the node is configured again after nodes that its configuration refers to were added, removed
     /// or changed, if that changes its configuration.
     pub follows: bool,
+    /// The node is kept because the run does not select it, whether or not it matches the file.
+    #[serde(skip)]
+    pub is_left_out: bool,
     /// Groups that must be ready before this starts.
     pub needs: Vec<GroupName>,
     /// Nodes whose addresses the configuration needs, but that have none yet.
@@ -109,6 +112,7 @@ impl Action {
             host: None,
             extra: false,
             follows: false,
+            is_left_out: false,
             needs: Vec::new(),
             waits_for: Vec::new(),
             steps: Vec::new(),
@@ -266,7 +270,7 @@ impl Plan {
 
     /// Whether it leaves out nodes because the run does not select them.
     pub fn is_partial(&self) -> bool {
-        self.actions.iter().any(|action| action.reason == NOT_SELECTED)
+        self.actions.iter().any(|action| action.is_left_out)
     }
 
     pub fn keeps_all_nodes(&self) -> bool {

@@ -13,7 +13,7 @@ use crate::{
 /// How many nodes a reason lists by name; the rest are only counted.
 const NODES_SHOWN_MAX: usize = 4;
 /// Reason for keeping a node that this run does not select, whether or not it matches the file.
-pub(crate) const NOT_SELECTED: &str = "not selected for this run";
+const NOT_SELECTED: &str = "not selected for this run";
 
 /// Makes the plan. Panics only if the plan breaks one of its own invariants, never because of provider data or a file.
 pub fn plan(inputs: &Inputs) -> Plan {
@@ -126,6 +126,7 @@ impl<'a> Known<'a> {
             machine: self.machine(&desired.name).map(|(machine, _)| machine.id.clone()),
             provider: self.provider_of(desired),
             needs: if verb == Verb::Keep { Vec::new() } else { desired.needs.clone() },
+            is_left_out: moved.is_empty(),
             waits_for: moved.into_keys().collect(),
             ..Action::new(verb, &desired.name, desired.group.clone(), reason)
         }

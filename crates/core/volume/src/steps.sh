@@ -18,7 +18,7 @@ flush() { pvs --noheadings -o pv_name --select "vg_name=$group" 2>/dev/null | gr
 # A step whose connection was lost may still be running.
 locked() {
     exec 9>/run/muster-volumes.lock
-    flock --nonblock 9 || { echo "waiting for an earlier step"; flock 9; }
+    flock --nonblock 9 || { echo "progress: waiting for an earlier step"; flock 9; }
     "$@"
     flush
 }

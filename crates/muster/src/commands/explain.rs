@@ -1,28 +1,22 @@
 //! `muster explain`: explains the code of a message, or the state of a node or another resource.
 
-use muster_api::{Condition, Event, EventBody, Permission};
+use muster_api::{Condition, Event, Permission};
 use muster_app::document::{VERSION, Version};
 use muster_app::documents;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::units::age;
-use muster_cluster::file::saved_files;
-use muster_cluster::health::{self, Checks};
-use muster_cluster::open::{EngineOptions, Opened};
-use muster_cluster::select::wrong;
 use muster_console::context::CommandContext;
 use muster_console::output::conditions;
 use muster_console::output::events::tone;
 use muster_console::output::printer::{Tone, one_line};
-use muster_engine::{DesiredState, Explanation};
-use muster_types::{ClusterName, NodeName, split_cluster};
+use muster_engine::Explanation;
+use muster_operations::explain::{Explained, explain};
+use muster_types::ClusterName;
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
-
-const EVENTS_SEARCHED: usize = 5_000;
-const EVENTS_SHOWN_MAX: usize = 10;
 
 /// Explain the code of a message, or the state of a node, service or volume
 #[derive(Debug, clap::Args)]
@@ -77,7 +71,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 
 async fn run(args: &Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
     match &args.subject {
-        Some(subject) if !is_code(subject) => node(subject, context).await,
+        Some(subject) if !is_code(subject) => resource(subject, context).await,
         subject => codes(subject.as_deref(), context),
     }
 }
@@ -86,62 +80,24 @@ fn is_code(text: &str) -> bool {
     text.strip_prefix(['M', 'm']).is_some_and(|digits| digits.len() == 4 && digits.bytes().all(|b| b.is_ascii_digit()))
 }
 
-async fn node(subject: &str, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    let (cluster, subject) = split_cluster(subject).map_err(wrong)?;
-    let opened = context.open(cluster.as_ref().map(ClusterName::as_str)).await?;
-    let Ok(name) = subject.strip_prefix("node/").unwrap_or(subject).parse::<NodeName>() else {
-        return resources(&opened, subject, context).await;
-    };
-    let record = opened.store.cluster(&opened.name).await?;
-    let file = match record {
-        Some(record) => saved_files::look(&record, context).await,
-        None => None,
-    };
-    let desired_state = file.as_ref().map(|file| file as &dyn DesiredState);
-    let engine = opened.engine("explain", EngineOptions::default())?.engine;
-    let found = engine.explain(&opened.name, desired_state, &name).await?;
-    let Some(found) = found else {
-        return resources(&opened, subject, context).await;
-    };
-    if context.printer.is_text() {
-        show(&found, context);
-    } else {
-        context.printer.json(&ExplainResult::Node(found))?;
+async fn resource(subject: &str, context: &CommandContext) -> Result<ExitStatus, Failure> {
+    let printer = &context.printer;
+    match Box::pin(explain(subject, context)).await? {
+        Explained::Node(found) if printer.is_text() => show(&found, context),
+        Explained::Node(found) => printer.json(&ExplainResult::Node(found))?,
+        Explained::Resources { conditions, events, .. } if printer.is_text() => {
+            show_resources(&conditions, &events, context)
+        }
+        Explained::Resources { cluster, conditions, events } => {
+            printer.json(&ExplainResult::Resources { version: VERSION, cluster, conditions, events })?
+        }
     }
     Ok(ExitStatus::DONE)
 }
 
-async fn resources(opened: &Opened, subject: &str, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    let is_meant = |condition: &Condition| {
-        let kind = condition.kind.as_str();
-        let name = subject.strip_prefix(&format!("{kind}/")).unwrap_or(subject);
-        subject == kind
-            || name == condition.name
-            || condition.name.split_once('@').is_some_and(|(short, _)| short == name)
-    };
-    let mut found = health::observe(opened, Checks::Skip, context).await?.conditions;
-    found.retain(is_meant);
-    if found.is_empty() {
-        let message = format!("cluster {} has no node `{subject}`, and no other resource of this name", opened.name);
-        return Err(Failure::usage(message, "give a name from `muster status`, or a code such as M0104"));
-    }
-    // Events of an earlier cluster with the same name are skipped.
-    let begun = opened.store.cluster(&opened.name).await?.map(|cluster| cluster.created_at);
-    let mut events = opened.store.events(&opened.name, EVENTS_SEARCHED).await?;
-    events.retain(|event| {
-        Some(event.at) >= begun && matches!(&event.body, EventBody::Health { condition, .. } if is_meant(condition))
-    });
-    let (events, printer) = (events.split_off(events.len().saturating_sub(EVENTS_SHOWN_MAX)), &context.printer);
-    if !printer.is_text() {
-        printer.json(&ExplainResult::Resources {
-            version: VERSION,
-            cluster: opened.name.clone(),
-            conditions: found,
-            events,
-        })?;
-        return Ok(ExitStatus::DONE);
-    }
-    for condition in &found {
+fn show_resources(found: &[Condition], events: &[Event], context: &CommandContext) {
+    let printer = &context.printer;
+    for condition in found {
         let since = condition.since.map(|since| format!(" for {}", age(since))).unwrap_or_default();
         printer.line(&format!(
             "{}: {}{since}",
@@ -158,14 +114,13 @@ async fn resources(opened: &Opened, subject: &str, context: &CommandContext) -> 
     if !events.is_empty() {
         printer.line("last changes:");
     }
-    for event in &events {
+    for event in events {
         printer.line(&format!(
             "  {} {}",
             event.at.strftime("%Y-%m-%d %H:%M:%S"),
             one_line(&super::logs::describe_event(&event.body))
         ));
     }
-    Ok(ExitStatus::DONE)
 }
 
 fn show(found: &Explanation, context: &CommandContext) {

@@ -1,16 +1,17 @@
 //! `muster status`: shows the state of every node, and the health of the other resources.
 
-use muster_api::{Condition, Permission, StatusDocument};
+use muster_api::{Permission, StatusDocument};
 use muster_app::document::DocumentType;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::units::age;
 use muster_cluster::expiry::text;
-use muster_cluster::health::{self, Checks, HEALTH_NODES_MAX};
+use muster_cluster::health::HEALTH_NODES_MAX;
 use muster_console::context::CommandContext;
 use muster_console::output::events::tone;
 use muster_console::output::table::table;
 use muster_console::output::{Printer, conditions};
+use muster_operations::status::{ClusterStatus, status};
 use muster_operations::upgrade;
 use muster_types::{Phase, ResourceKind, fold};
 
@@ -36,29 +37,16 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 };
 
 async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    let opened = context.open(args.cluster.as_deref()).await?;
-    let record = opened.store.cluster(&opened.name).await?;
-    let is_leaving = record.as_ref().is_some_and(|record| record.removing);
-    if let Some(hosts) = opened.providers.existing_hosts() {
-        hosts.check_logins();
-    }
-    let document = health::observe(&opened, Checks::RunIfSmall, context).await?;
-    let ready = document.nodes.iter().filter(|node| node.phase == Phase::Ready).count();
-    let status = match document.nodes.len() {
-        _ if is_leaving => ExitStatus::FAILED,
-        total if ready == total && !document.conditions.iter().any(Condition::is_outage) => ExitStatus::DONE,
-        _ if ready > 0 => ExitStatus::PARTLY,
-        _ => ExitStatus::FAILED,
-    };
+    let ClusterStatus { document, is_leaving, status } = Box::pin(status(args.cluster.as_deref(), context)).await?;
     if !context.printer.is_text() {
         context.printer.json(&document)?;
         return Ok(status);
     }
     if is_leaving {
-        let name = &opened.name;
+        let name = &document.cluster;
         context.printer.note(&format!("Cluster {name} is being removed; to continue, run `muster down {name}`."));
     } else if document.nodes.is_empty() {
-        context.printer.note(&format!("Cluster {} has no nodes.", opened.name));
+        context.printer.note(&format!("Cluster {} has no nodes.", document.cluster));
     }
     if document.nodes.is_empty() {
         return Ok(status);

@@ -1,5 +1,6 @@
-//! The codes of failures on the command line.
+//! The codes of failures on the command line, and the facts that earlier versions gave only as sentences.
 
+use muster_api::{Condition, EventBody, OrderingProcess, sentences};
 use muster_app::code::ErrorCode;
 use muster_app::error::Failure;
 use muster_client::operation::OperationError;
@@ -52,4 +53,29 @@ fn the_manual_lists_exactly_the_codes_that_exist() {
     let names = tables.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next());
     let listed: Vec<&str> = names.filter(|name| !["code", "cause"].contains(name)).collect();
     assert_eq!(listed, ErrorCode::ALL.iter().map(|code| code.as_str()).collect::<Vec<_>>());
+}
+
+#[test]
+fn an_order_names_its_process_in_a_field_or_in_the_words_of_an_earlier_version() {
+    let process = |event: Value| serde_json::from_value::<EventBody>(event).unwrap().ordering_process();
+    let expected = Some(OrderingProcess { pid: 7, command: "muster serve".to_owned() });
+    assert_eq!(process(json!({ "type": "ordered", "by": "process 7 on head (muster serve)", "plan": "" })), expected);
+    assert_eq!(process(json!({ "type": "ordered", "by": "other words", "plan": "", "process": expected })), expected);
+    assert_eq!(process(json!({ "type": "ordered", "by": "other words", "plan": "" })), None);
+}
+
+#[test]
+fn stored_conditions_and_warnings_of_earlier_versions_are_understood() {
+    let checks = |cause: &str| {
+        let stored = json!({ "kind": "node", "name": "db-1", "state": "failed", "cause": cause, "remedy": "" });
+        let mut condition: Condition = serde_json::from_value(stored).unwrap();
+        sentences::add_failing_checks(&mut condition);
+        condition.failing_checks
+    };
+    assert_eq!(checks("a health check fails: port 80: refused"), ["port 80: refused"]);
+    assert!(checks("its machine has failed").is_empty());
+
+    let warning = "write_files[/etc/a]: a command has changed the result of this step; the change is kept";
+    assert_eq!(sentences::file_changed_by_command(warning), Some("/etc/a"));
+    assert_eq!(sentences::file_changed_by_command(&sentences::changed_by_command("users[ada]")), None);
 }

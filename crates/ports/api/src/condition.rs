@@ -23,6 +23,9 @@ pub struct Condition {
     /// When it was first seen in this state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<Timestamp>,
+    /// The failing health checks of a node that was ready, each with its reason.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failing_checks: Vec<String>,
 }
 
 /// Ordered from best to worst.
@@ -43,7 +46,16 @@ pub enum HealthState {
 
 impl Condition {
     pub fn new(kind: ResourceKind, name: impl Into<String>, state: HealthState, cause: impl Into<String>) -> Self {
-        Self { kind, name: name.into(), state, cause: cause.into(), remedy: String::new(), deadline: None, since: None }
+        Self {
+            kind,
+            name: name.into(),
+            state,
+            cause: cause.into(),
+            remedy: String::new(),
+            deadline: None,
+            since: None,
+            failing_checks: Vec::new(),
+        }
     }
 
     /// Healthy resources get no remedy.

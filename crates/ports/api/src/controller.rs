@@ -110,6 +110,9 @@ pub struct Health {
     /// The operator as whom the request was authenticated.
     pub caller: String,
     pub role: Role,
+    /// Whether the caller is a user of the controller's machine who could change its state directly.
+    #[serde(default)]
+    pub is_owner: bool,
 }
 
 /// A command line for the controller to run. It is sent in the first frames after the upgrade of `POST

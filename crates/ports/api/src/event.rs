@@ -43,6 +43,9 @@ pub enum EventBody {
     Ordered {
         by: String,
         plan: String,
+        /// The same as `by`, for programs. Missing in events of versions before 0.4.0.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        process: Option<OrderingProcess>,
     },
     /// The planned action for a node, and the reason.
     Decided {
@@ -138,4 +141,20 @@ pub enum EventBody {
         total: usize,
         duration_ms: u64,
     },
+}
+
+/// The process that has started a run.
+#[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+pub struct OrderingProcess {
+    pub pid: u32,
+    /// The name under which it holds the lease, such as `muster up`.
+    pub command: String,
+}
+
+impl EventBody {
+    /// The process of an event `ordered` of any version.
+    pub fn ordering_process(&self) -> Option<OrderingProcess> {
+        let Self::Ordered { by, process, .. } = self else { return None };
+        process.clone().or_else(|| crate::sentences::ordering_process(by))
+    }
 }

@@ -12,6 +12,7 @@ mod membership;
 mod mounts;
 mod preview;
 mod route;
+pub mod sentences;
 mod status;
 
 pub use agent::{
@@ -23,7 +24,7 @@ pub use agent::{
 pub use bootstrap::{AGENT_PORT, BOOTSTRAP_FILE, BOOTSTRAP_VERSION, Bootstrap};
 pub use condition::{Condition, HealthState};
 pub use controller::{COMMAND_BYTES_MAX, CONTROLLER_PORT, CommandRequest, Health, Permission, Role, SentFile};
-pub use event::{EVENT_VERSION, Event, EventBody};
+pub use event::{EVENT_VERSION, Event, EventBody, OrderingProcess};
 pub use frame::{FRAME_BYTES_MAX, Frame, FrameError, FrameKind, WORDS_BYTES_MAX};
 pub use load::{LOAD, LoadReply};
 pub use membership::{

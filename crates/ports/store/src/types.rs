@@ -184,6 +184,9 @@ pub struct NodeRecord {
     /// Whether the last requested drain has ended; `drained` is set when it begins.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_drain_complete: bool,
+    /// In the phase `failed`: whether an update of its packages was the cause. Versions before 0.4.0 did not store it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed_in_update: Option<bool>,
     /// The file declares that its machine holds data: it must not be removed unless the node is named explicitly.
     #[serde(default)]
     pub keep: bool,
@@ -306,5 +309,13 @@ impl StoreError {
 impl From<StoreError> for std::io::Error {
     fn from(error: StoreError) -> Self {
         Self::other(error)
+    }
+}
+
+impl NodeRecord {
+    /// Whether a successful update of its packages makes the node ready again.
+    pub fn has_failed_update(&self) -> bool {
+        // Older records say it only in these words.
+        self.phase == Phase::Failed && self.failed_in_update.unwrap_or_else(|| self.reason.contains("its update hook"))
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use muster_api::{EVENT_VERSION, Event, EventBody};
+use muster_api::{EVENT_VERSION, Event, EventBody, OrderingProcess};
 use muster_plan::{Plan, Verb};
 use muster_stdx::chain;
 use muster_store::Store;
@@ -83,7 +83,8 @@ impl Emitter {
     pub(crate) async fn ordered(&self, config: &EngineConfig, plan: &str) {
         let holder = &config.holder;
         let by = format!("process {} on {} ({})", holder.pid, holder.host, holder.command);
-        self.emit(EventBody::Ordered { by, plan: plan.to_owned() }).await;
+        let process = Some(OrderingProcess { pid: holder.pid, command: holder.command.clone() });
+        self.emit(EventBody::Ordered { by, plan: plan.to_owned(), process }).await;
     }
 
     /// Logs the planned action of each node that is changed.

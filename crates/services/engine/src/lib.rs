@@ -48,7 +48,7 @@ pub use redact::Redactor;
 pub use report::drift::{DRIFT_VERSION, DriftReport, Finding, Level};
 pub use report::explain::{EXPLANATION_VERSION, Explanation};
 pub use report::file_changes::FileChange;
-pub use report::status::{FAILED_CHECK, Probes};
+pub use report::status::Probes;
 pub use resources::expiry::term::{WantedExpiry, has_unknown_length};
 pub use resources::kind::Kind;
 pub use resources::schedules;

@@ -35,6 +35,11 @@ pub struct Caller {
 }
 
 impl Caller {
+    /// Whether the caller could change the state files directly.
+    pub fn is_owner(&self) -> bool {
+        self.role == Role::Admin && self.uid.is_some()
+    }
+
     /// The reason for refusing a request that needs this permission, and a hint; `None` if it is allowed.
     pub fn refusal(&self, needed: Permission) -> Option<(String, String)> {
         if self.role.may(needed) {

@@ -221,6 +221,7 @@ async fn health(State(started_at): State<Timestamp>, Extension(caller): Extensio
         version: env!("CARGO_PKG_VERSION").to_owned(),
         pid: std::process::id(),
         started_at,
+        is_owner: caller.is_owner(),
         caller: caller.name,
         role: caller.role,
     })

@@ -25,7 +25,7 @@ pub(crate) const CREDITS_TAG: &str = "muster.cpu-credits";
 /// On instances that were launched with encrypted volumes.
 pub(crate) const ENCRYPTED_TAG: &str = "muster.encrypted";
 /// The detail of a machine that cannot be started yet.
-pub(crate) const STOPPING: &str = "it is still shutting down";
+const STOPPING: &str = "it is still shutting down";
 
 pub(crate) struct Instances {
     pub(crate) region: Arc<Region>,
@@ -99,6 +99,7 @@ pub(crate) fn machine(instance: &Xml, tags: Tags) -> Option<CloudMachine> {
     };
     Some(CloudMachine {
         public: instance.text("ipAddress").parse().ok(),
+        is_stopping: instance.text("instanceState/name") == "stopping",
         brings_agent: machine.tags.contains_key(AGENT_TAG),
         machine,
     })

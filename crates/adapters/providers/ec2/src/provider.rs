@@ -20,7 +20,6 @@ use crate::catalog::Catalog;
 use crate::errors::ApiError;
 use crate::expiry::Expiry;
 use crate::firewall::Firewall;
-use crate::instances::STOPPING;
 use crate::launch::SPOT_NOTE;
 use crate::notes::UNSEEN_MACHINE;
 use crate::query::Query;
@@ -204,9 +203,7 @@ impl Interruptions for Ec2Provider {
 impl PowerOff for Ec2Provider {
     async fn stop(&self, id: &MachineId) -> Result<()> {
         self.order("StopInstances", id).await?;
-        let is_off = |found: &CloudMachine| {
-            found.machine.state == MachineState::Stopped && found.machine.detail.as_deref() != Some(STOPPING)
-        };
+        let is_off = |found: &CloudMachine| found.machine.state == MachineState::Stopped && !found.is_stopping;
         self.listing.until(id, |found| found.is_none_or(is_off)).await.map(drop)
     }
 }

@@ -45,7 +45,7 @@ pub(crate) struct Metal {
     pub(crate) permits: Mutex<Vec<(NodeName, BootChangeKind)>>,
     /// Those that the file names, and those that are being given to machines.
     pub(crate) reserved: Mutex<BTreeSet<Ipv4Addr>>,
-    pub(crate) waiting_for: Mutex<BTreeMap<MachineId, String>>,
+    pub(crate) waiting_for: Mutex<BTreeMap<MachineId, Wait>>,
     pub(crate) warnings: Mutex<Vec<String>>,
     /// What removed machines have kept.
     pub(crate) remains: Mutex<Vec<String>>,
@@ -139,4 +139,11 @@ impl Metal {
     pub(crate) fn warn(&self, node: &NodeName, text: &str) {
         self.warnings.lock().push(format!("{node}: {text}"));
     }
+}
+
+/// What the boot of a machine waits for.
+pub(crate) struct Wait {
+    pub(crate) reason: String,
+    /// Whether that is the upload of files to the boot service, which adds its progress to the reason.
+    pub(crate) is_upload: bool,
 }

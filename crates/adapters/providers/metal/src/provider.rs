@@ -151,7 +151,7 @@ impl AgentUpdate for Metal {
 
 impl muster_provider::Progress for Metal {
     fn booting(&self, id: &MachineId) -> Option<String> {
-        self.waiting_for.lock().get(id).cloned()
+        self.waiting_for.lock().get(id).map(|wait| wait.reason.clone())
     }
 
     fn take_warnings(&self) -> Vec<String> {

@@ -107,7 +107,12 @@ impl Server {
             detail: (!matches!(self.status.as_str(), "ACTIVE" | "SHUTOFF")).then(|| self.describe()),
             size: None,
         };
-        Some(CloudMachine { machine, public: public.and_then(|address| address.parse().ok()), brings_agent: false })
+        Some(CloudMachine {
+            machine,
+            public: public.and_then(|address| address.parse().ok()),
+            brings_agent: false,
+            is_stopping: false,
+        })
     }
 }
 

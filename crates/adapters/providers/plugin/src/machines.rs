@@ -109,7 +109,7 @@ impl Machines {
             detail: entry.detail.clone(),
             size: None,
         };
-        Ok(Some(CloudMachine { machine, public: entry.public_address, brings_agent: false }))
+        Ok(Some(CloudMachine { machine, public: entry.public_address, brings_agent: false, is_stopping: false }))
     }
 
     /// Many clouds list no address for a machine that is off, but the files of other nodes still contain it.

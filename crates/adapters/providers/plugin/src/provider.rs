@@ -147,7 +147,12 @@ impl PluginProvider {
             detail: None,
             size: None,
         };
-        self.listing.created(CloudMachine { machine: machine.clone(), public: None, brings_agent: false });
+        self.listing.created(CloudMachine {
+            machine: machine.clone(),
+            public: None,
+            brings_agent: false,
+            is_stopping: false,
+        });
         Ok(machine)
     }
 

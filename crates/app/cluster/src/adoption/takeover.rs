@@ -91,11 +91,7 @@ impl Takeover<'_> {
         if self.context.confirm("Restart their agents with new keys, and refuse the previous owner from now on?")? {
             return Ok(());
         }
-        Err(Failure::new(
-            "nothing was changed",
-            "with a backup, `muster state restore` needs no restart",
-            ExitStatus::FAILED,
-        ))
+        Err(Failure::declined("nothing was changed", "with a backup, `muster state restore` needs no restart"))
     }
 
     /// Only the CA that the claims of all hosts name is trusted, so that one host cannot add services for the others.

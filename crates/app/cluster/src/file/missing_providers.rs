@@ -36,18 +36,28 @@ impl Context {
         let mut factories = self.factories()?;
         let first = compile(&factories);
         let Err(Failure::Rejected { diagnostics, .. }) = &first else { return first };
-        let missing = self.registry.formats.iter().flat_map(|format| format.missing_providers());
-        let is_about_one = |found: &&Diagnostic| {
-            found.code == codes::PROVIDER_UNKNOWN
-                && missing.clone().any(|name| found.message.contains(&format!("`{name}`")))
-        };
-        let warning = |found: &Diagnostic| Diagnostic { severity: Severity::Warning, ..found.clone() };
-        let warnings: Vec<Diagnostic> = diagnostics.iter().filter(is_about_one).map(warning).collect();
-        if warnings.is_empty() {
+        let is_unknown = |found: &&Diagnostic| found.code == codes::PROVIDER_UNKNOWN;
+        let mut unknown: Vec<&Diagnostic> = diagnostics.iter().filter(is_unknown).collect();
+        if unknown.is_empty() {
             return first;
         }
+
+        let missing = self.registry.formats.iter().flat_map(|format| format.missing_providers());
         factories.extend(missing.map(|name| Arc::new(Missing(name)) as Arc<dyn Factory>));
-        let mut compiled = compile(&factories)?;
+        let second = compile(&factories);
+        let remaining = match &second {
+            Ok(compiled) => &compiled.warnings,
+            Err(Failure::Rejected { diagnostics, .. }) => diagnostics,
+            Err(Failure::Error { .. }) => return second,
+        };
+        // The providers of other programs are those that are no longer unknown.
+        unknown.retain(|found| remaining.iter().filter(is_unknown).all(|other| other.span != found.span));
+        if unknown.is_empty() {
+            return first;
+        }
+
+        let mut compiled = second?;
+        let warnings = unknown.into_iter().map(|found| Diagnostic { severity: Severity::Warning, ..found.clone() });
         compiled.warnings.extend(warnings);
         Ok(compiled)
     }

@@ -6,7 +6,7 @@ pub mod record;
 
 use muster_api::{Condition, HealthState, StatusDocument};
 use muster_app::error::Failure;
-use muster_engine::{FAILED_CHECK, Probes};
+use muster_engine::Probes;
 use muster_store::ClusterRecord;
 use muster_types::ResourceKind;
 
@@ -86,7 +86,10 @@ async fn ask(
     resources::add_conditions(HealthInputs { opened, cluster, context }, &mut status).await?;
 
     let redactor = opened.redactor();
-    status.conditions.iter_mut().for_each(|condition| redactor.clean(&mut condition.cause));
+    for condition in &mut status.conditions {
+        redactor.clean(&mut condition.cause);
+        condition.failing_checks.iter_mut().for_each(|check| redactor.clean(check));
+    }
     Ok(status)
 }
 
@@ -98,7 +101,7 @@ fn has_outdated_firewall_problem(recorder: &Recorder<'_>) -> bool {
 
 /// Agents do not know the results of checks from outside, so only running the checks can show that a node has recovered.
 fn keep_failed_checks(conditions: &mut [Condition], known: &[Condition]) {
-    for failed in known.iter().filter(|known| known.cause.starts_with(FAILED_CHECK)) {
+    for failed in known.iter().filter(|known| !known.failing_checks.is_empty()) {
         let same = conditions.iter_mut().find(|condition| condition.key() == failed.key());
         if let Some(condition) = same.filter(|condition| condition.state == HealthState::Healthy) {
             condition.clone_from(failed);

@@ -48,7 +48,8 @@ impl<'a> Recorder<'a> {
         let revision = found.as_ref().map_or(0, |found| found.revision);
         // An unreadable record is replaced, and so is that of an earlier cluster with the same name.
         let last = found.and_then(|found| documents.parse::<HealthRecord>(&found).ok());
-        let last = last.filter(|last| last.at >= cluster.created_at);
+        let mut last = last.filter(|last| last.at >= cluster.created_at);
+        last.iter_mut().flat_map(|last| &mut last.conditions).for_each(muster_api::sentences::add_failing_checks);
         Ok(Self { store, cluster, generation: store.generation(&cluster.name).await?, revision, last })
     }
 

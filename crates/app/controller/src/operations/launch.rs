@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use tokio::process::{Child, Command};
 
 use super::store::OperationStore;
-use crate::commands::{environment, is_owner};
+use crate::commands::environment;
 use crate::files::below;
 
 /// Begins the name of an operation's folder among the uploads; its id follows.
@@ -82,7 +82,7 @@ impl Launch {
     /// Whether it can use only the files of its request, and none of the controller's machine.
     pub(super) fn is_confined(&self) -> bool {
         let is_copy = matches!(self.request, AnyRequest::CopyFiles(_));
-        !is_owner(&self.caller) || !self.options.files.is_empty() || (is_copy && self.options.folder.is_none())
+        !self.caller.is_owner() || !self.options.files.is_empty() || (is_copy && self.options.folder.is_none())
     }
 
     /// Why its options cannot be used.

@@ -27,7 +27,6 @@ use sha2::{Digest as _, Sha256};
 use super::launch::{Examine, Launch, upload_folder};
 use super::store::{OperationStore, Process, Record, key_name, new_id};
 use super::takeover::saved_request;
-use crate::commands::is_owner;
 
 /// Concurrent operations, each of which is a process. The owner of the controller has a separate limit.
 const OPERATIONS_MAX: usize = 64;
@@ -171,7 +170,7 @@ impl Operations {
     }
 
     pub(super) fn take_place(&self, caller: &Caller) -> Result<ConnectionPermit, Problem> {
-        let places = if is_owner(caller) { &self.owner_places } else { &self.places };
+        let places = if caller.is_owner() { &self.owner_places } else { &self.places };
         places.take(&caller.name).map_err(|_| {
             let message =
                 format!("too many operations are running: {OPERATIONS_EACH_MAX} of each operator are allowed, {OPERATIONS_MAX} in all");

@@ -6,7 +6,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use muster_api::{EventBody, Role};
+use muster_api::{EventBody, OrderingProcess, Role};
 use muster_app::error::Failure;
 use muster_client::operation::{EventKind, OperationEvent, OperationState};
 use muster_client::request::{AnyRequest, Confirm, Options};
@@ -112,9 +112,11 @@ async fn take_over(operations: &Operations, id: &str) -> Result<(), Failure> {
 async fn is_undisturbed(record: &Record, context: &Context) -> Result<bool, Failure> {
     let (store, Some(cluster)) = (context.store()?, &record.operation.cluster) else { return Ok(true) };
     rollback::check(&*store, context).await?;
-    let (events, own) = (store.events(cluster, EVENTS_MAX).await?, format!("process {} ", record.process.pid()));
+    let events = store.events(cluster, EVENTS_MAX).await?;
     let recent = || events.iter().filter(|event| event.at >= record.operation.created_at);
-    let is_of_others = |body: &EventBody| matches!(body, EventBody::Ordered { by, .. } if !by.starts_with(&own) && !by.contains(HOLDER));
+    let is_ours = |process: OrderingProcess| process.pid == record.process.pid() || process.command == HOLDER;
+    let is_of_others =
+        |body: &EventBody| matches!(body, EventBody::Ordered { .. }) && !body.ordering_process().is_some_and(is_ours);
     Ok(!outdated::is_set(&context.pki(cluster))?
         && recent().count() < EVENTS_MAX
         && !recent().any(|event| is_of_others(&event.body)))

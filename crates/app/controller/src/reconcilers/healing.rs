@@ -42,11 +42,15 @@ pub(super) struct Healing {
     states: Mutex<BTreeMap<ClusterName, HealingState>>,
 }
 
+fn is_our_order(body: &EventBody) -> bool {
+    body.ordering_process().is_some_and(|process| process.command == HOLDER)
+}
+
 /// Whether the last run was the controller's, and was interrupted.
 fn was_interrupted_by_us(events: &[Event]) -> bool {
     let mut last = events.iter().rev().filter_map(|event| match &event.body {
         EventBody::RunFinished { .. } => Some(false),
-        EventBody::Ordered { by, .. } => Some(by.contains(HOLDER)),
+        EventBody::Ordered { .. } => Some(is_our_order(&event.body)),
         _ => None,
     });
     last.next().unwrap_or(false)
@@ -57,7 +61,7 @@ fn failed_repairs(events: &[Event]) -> BTreeSet<NodeName> {
     let (mut ours, mut left) = (BTreeSet::new(), BTreeSet::new());
     for Event { run, body, .. } in events {
         match body {
-            EventBody::Ordered { by, .. } if by.contains(HOLDER) => drop(ours.insert(run)),
+            EventBody::Ordered { .. } if is_our_order(body) => drop(ours.insert(run)),
             EventBody::Failed { node: Some(node), .. } if ours.contains(run) => drop(left.insert(node.clone())),
             EventBody::Failed { node: Some(node), .. } | EventBody::Phase { node, phase: Phase::Ready, .. } => {
                 left.remove(node);
@@ -322,7 +326,8 @@ mod tests {
     #[test]
     fn failed_repairs_are_remembered_until_the_node_is_ready_or_others_work_on_it() {
         let event = |run: &str, body| Event { v: 1, at: Timestamp::now(), run: RunId::new(run), body };
-        let ordered = |run, by: &str| event(run, EventBody::Ordered { by: by.to_owned(), plan: String::new() });
+        let ordered =
+            |run, by: &str| event(run, EventBody::Ordered { by: by.to_owned(), plan: String::new(), process: None });
         let node = |name: &str| NodeName::new(name).unwrap();
         let failed = |run, name| {
             let (message, log, hint) = (String::new(), Vec::new(), String::new());

@@ -112,10 +112,7 @@ async fn refuse_if_used(name: &str, context: &Context) -> Result<(), Failure> {
 }
 
 fn agree(question: &str, context: &Context) -> Result<(), Failure> {
-    context
-        .confirm(question)?
-        .then_some(())
-        .ok_or_else(|| Failure::new("the CA was not changed", "", ExitStatus::FAILED))
+    context.confirm(question)?.then_some(()).ok_or_else(|| Failure::declined("the CA was not changed", ""))
 }
 
 fn some(names: &[String]) -> String {

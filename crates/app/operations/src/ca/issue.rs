@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 
 use muster_api::certificates::KeyType;
 use muster_app::error::Failure;
-use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
 use muster_pki::named::{Issued, NamedCa, Pkcs12Cipher, PrivateKey, PublicKey, Request, pkcs12};
 use muster_pki::{SecretForm, SecretShape};
@@ -114,11 +113,7 @@ pub fn sign(ca: &mut NamedCa, file: &Path, mut holder: Holder, context: &Context
     }
     let request = holder.request(key.is_ssh())?;
     if takes_names && !context.confirm(&format!("Sign a certificate for the host {}?", holder.hosts.join(", ")))? {
-        return Err(Failure::new(
-            "nothing was signed",
-            "choose the names with `--host` or `--user`",
-            ExitStatus::FAILED,
-        ));
+        return Err(Failure::declined("nothing was signed", "choose the names with `--host` or `--user`"));
     }
     sign_key(ca, &request, &key, context)
 }

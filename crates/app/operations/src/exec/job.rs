@@ -17,8 +17,6 @@ use super::input::Input;
 /// The exit code for a node that could not be reached, the same as ssh uses.
 pub(super) const CODE_UNREACHABLE: i32 = 255;
 pub(super) const CODE_TIMED_OUT: i32 = 124;
-/// The error of older agents, which do not support a command that follows the request.
-const NO_COMMAND: &str = "no command was given";
 
 /// What to run on every node.
 pub(super) struct NodeCommand {
@@ -119,7 +117,7 @@ impl Job {
             .map_err(|error| Failed::unreachable(format!("cannot parse its exit status: {error}")))?;
         self.input.was_read(exit.stdin_bytes);
         let is_given = self.command.args.first().is_some_and(|program| !program.is_empty());
-        if is_given && exit.error.as_deref() == Some(NO_COMMAND) {
+        if is_given && muster_api::sentences::has_missed_command(&exit) {
             let reason = "its agent is older and accepts only commands of up to 64 kB in UTF-8: run `muster upgrade`";
             return Err(Failed::unreachable(reason.to_owned()));
         }

@@ -3,3 +3,4 @@
 pub mod console;
 mod entry;
 pub mod journal;
+pub mod steps;

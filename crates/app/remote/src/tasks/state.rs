@@ -30,7 +30,8 @@ pub fn why(task: &TaskView) -> String {
             (None, None) => "it is about to end".to_owned(),
         },
         TaskState::Failed if task.items.is_some() => {
-            format!("{}; the first failed item {}", items(task), ended().unwrap_or_default().trim_start_matches("it "))
+            let outcome = task.outcome.as_ref().map(ToString::to_string).unwrap_or_default();
+            format!("{}; the first failed item {outcome}", items(task))
         }
         TaskState::Succeeded => match (&task.worker, task.items) {
             (Some(worker), None) => format!("on {worker}, attempt {}", task.attempts),

@@ -14,7 +14,6 @@ mod web;
 use std::sync::Arc;
 
 pub(crate) use files::read_range;
-pub(crate) use rest::BUSY;
 pub use sftp::{PASSWORD_VARIABLE, serve_files};
 pub(crate) use spool::Spool;
 pub(crate) use web::read_only;

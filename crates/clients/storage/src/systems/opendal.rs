@@ -14,7 +14,7 @@ use opendal::{Buffer, HttpBody, HttpTransport, HttpTransporter, Metadata, Operat
 use tokio::io::AsyncReadExt as _;
 
 use super::Spool;
-use super::rest::{self, BUSY};
+use super::rest;
 use crate::error::found;
 use crate::plan::Layout;
 use crate::system::{Features, Part, Sink, Source, System, Upload};
@@ -137,13 +137,13 @@ fn translate(error: &opendal::Error, prefix: &str) -> StorageError {
         }
         opendal::ErrorKind::PermissionDenied => (ErrorKind::Denied, settings.as_str()),
         opendal::ErrorKind::ConfigInvalid => (ErrorKind::Invalid, settings.as_str()),
-        opendal::ErrorKind::RateLimited => (ErrorKind::Temporary, BUSY),
         _ if error.is_temporary() => (ErrorKind::Temporary, settings.as_str()),
         _ => (ErrorKind::Failed, ""),
     };
     // The whole error contains the URL of the request, which may contain a token.
     let message = if error.message().is_empty() { error.kind().into_static() } else { error.message() };
-    StorageError::new(kind, format!("{:.300}", OneLine(message).to_string())).hint(hint)
+    let translated = StorageError::new(kind, format!("{:.300}", OneLine(message).to_string())).hint(hint);
+    if error.kind() == opendal::ErrorKind::RateLimited { translated.busy() } else { translated }
 }
 
 #[async_trait]

@@ -14,8 +14,6 @@ use super::buffers::Buffer;
 use crate::system::{PART_BYTES, Source};
 use crate::{Entry, ErrorKind, Kind, Result, StorageError};
 
-/// The hint for a server that answers, but cannot serve the request now.
-pub(crate) const BUSY: &str = "the server is overloaded or has a fault; run the command again later";
 /// For listings and error messages.
 pub(super) const DOCUMENT_BYTES_MAX: usize = 256 << 20;
 /// An upload that is slower counts as stuck.
@@ -204,16 +202,17 @@ async fn body(mut response: Streamed, length: u64) -> Result<Bytes> {
 
 /// `detail` is the server's own explanation, and `credentials` says where they come from.
 pub(super) fn failure(response: &Response, detail: &str, credentials: &str) -> StorageError {
+    let detail = if detail.is_empty() { String::new() } else { format!(": {:.300}", OneLine(detail).to_string()) };
+    let message = format!("the server answers {}{detail}", response.status);
     let (kind, hint) = match response.status.as_u16() {
         404 | 410 => return StorageError::not_found(),
         412 | 416 => return StorageError::changed(),
         401 | 403 => (ErrorKind::Denied, credentials),
         507 => (ErrorKind::Full, "make room, then run the command again"),
-        408 | 423 | 429 | 498 | 500 | 502..=504 => (ErrorKind::Temporary, BUSY),
+        408 | 423 | 429 | 498 | 500 | 502..=504 => return StorageError::new(ErrorKind::Temporary, message).busy(),
         _ => (ErrorKind::Failed, ""),
     };
-    let detail = if detail.is_empty() { String::new() } else { format!(": {:.300}", OneLine(detail).to_string()) };
-    StorageError::new(kind, format!("the server answers {}{detail}", response.status)).hint(hint)
+    StorageError::new(kind, message).hint(hint)
 }
 
 #[cfg(test)]

@@ -2,26 +2,20 @@
 
 mod journal;
 
-use std::time::Duration;
-
-use muster_api::{EventBody, LogStream, Permission};
+use muster_api::{EventBody, LogLine, LogStream, Permission};
 use muster_app::document::DocumentType;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_cluster::agents::{Agents, NodeUnavailable};
 use muster_cluster::open::Opened;
 use muster_console::context::CommandContext;
 use muster_console::output::printer::{Tone, one_line, with_head};
-use muster_operations::logs::console;
-use muster_provider::Tags;
+use muster_operations::logs::{console, steps};
 use muster_types::NodeName;
 
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
 
 /// Maximum number of lines that can be requested.
 const LINES_MAX: u32 = 100_000;
-/// A slow provider must not hold back the log.
-const REMARK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Show a cluster's events, the output of a node's configuration, or the journals of nodes
 #[derive(Debug, clap::Args)]
@@ -54,7 +48,7 @@ pub(crate) struct Args {
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: Some(Section::Inspect(4)),
-    documents: &[&[DocumentType::of::<muster_api::LogLine>("logs")], journal::DOCUMENTS],
+    documents: &[&[DocumentType::of::<LogLine>("logs")], journal::DOCUMENTS],
     execution: |args| match args.node.as_ref().filter(|_| args.journal) {
         Some(nodes) => journal::execution(nodes),
         None => Execution { ends_with_reader: true, ..Execution::new(Route::Look(Permission::Read)) },
@@ -73,35 +67,10 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
     if args.console {
         return show_console(&args, node, &opened, context).await;
     }
-    let record = opened.nodes().await?.into_iter().find(|record| record.name == *node);
-    let record = record.ok_or_else(|| unknown(node, &opened))?;
-    let agents = Agents::new(&opened)?;
-    let lines = usize::try_from(args.lines).unwrap_or(usize::MAX);
-    let client = agents.of(&record).await.map_err(|absence| with_console(absence, node))?;
-    let remark = async {
-        if let Some(remark) = client.status().await.ok()?.remark {
-            return Some(remark);
-        }
-        let mut machines = opened.providers.list(&Tags::new()).await.ok()?.into_iter();
-        machines.find(|machine| Some(&machine.id) == record.machine.as_ref())?.detail.filter(|text| !text.is_empty())
-    };
-    if let Ok(Some(remark)) = tokio::time::timeout(REMARK_TIMEOUT, remark).await {
-        context.printer.note(&format!("warning: {node}: {}", one_line(&remark)));
-    }
-    let mut stream = match client.logs(lines, args.step.as_deref(), args.follow).await {
-        Ok(stream) => stream,
-        Err(error) => return Err(with_console(agents.explain(&record, &error).await, node)),
-    };
+    let record = steps::find_node(&opened, node).await?;
     let mut empty = true;
-    let redactor = opened.redactor();
-    loop {
-        let mut line = match stream.next().await {
-            Ok(Some(line)) => line,
-            Ok(None) => break,
-            Err(error) => return Err(with_console(agents.explain(&record, &error).await, node)),
-        };
+    let print = |line: LogLine| {
         empty = false;
-        redactor.clean(&mut line.text);
         if context.printer.is_text() {
             let mark = if line.stream == LogStream::Stderr { "!" } else { " " };
             let head = context
@@ -111,22 +80,18 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
         } else {
             context.printer.json_line(&line)?;
         }
-    }
+        Ok(())
+    };
+    let request = steps::Request {
+        lines: usize::try_from(args.lines).unwrap_or(usize::MAX),
+        step: args.step.as_deref(),
+        follow: args.follow,
+    };
+    steps::read(&opened, &record, request, print, context).await?;
     if empty && context.printer.is_text() {
         context.printer.note(&format!("The configuration steps of {node} have no output."));
     }
     Ok(ExitStatus::DONE)
-}
-
-/// Suggests the console, which the provider keeps, if a node does not answer.
-fn with_console(absence: NodeUnavailable, node: &NodeName) -> Failure {
-    let console = format!("see the console of its machine: `muster logs {node} --console`");
-    absence.or_else_hint(console).into()
-}
-
-fn unknown(node: &NodeName, opened: &Opened) -> Failure {
-    let hint = format!("`muster status {}` lists its nodes", opened.name);
-    Failure::usage(format!("cluster {} has no node `{node}`", opened.name), hint)
 }
 
 async fn show_console(
@@ -135,8 +100,7 @@ async fn show_console(
     opened: &Opened,
     context: &CommandContext,
 ) -> Result<ExitStatus, Failure> {
-    let record = opened.nodes().await?.into_iter().find(|record| record.name == *node);
-    let record = record.ok_or_else(|| unknown(node, opened))?;
+    let record = steps::find_node(opened, node).await?;
     let Some(machine) = &record.machine else {
         return Err(Failure::new(format!("{node} has no machine yet"), "create it: `muster up`", ExitStatus::FAILED));
     };
@@ -185,8 +149,8 @@ pub(crate) fn describe_event(body: &EventBody) -> String {
         EventBody::Image { image, step, .. } if step.is_empty() => format!("image {image}: ready"),
         EventBody::Image { image, step, detail } if detail.is_empty() => format!("image {image}: {step}"),
         EventBody::Image { image, step, detail } => format!("image {image}: {step}: {detail}"),
-        EventBody::Ordered { by, plan } if plan.is_empty() => format!("by {by}"),
-        EventBody::Ordered { by, plan } => format!("by {by}, plan {plan}"),
+        EventBody::Ordered { by, plan, .. } if plan.is_empty() => format!("by {by}"),
+        EventBody::Ordered { by, plan, .. } => format!("by {by}, plan {plan}"),
         EventBody::Decided { node, verb, reason, machine } => {
             let machine = machine.as_ref().map(|machine| format!(" (machine {machine})")).unwrap_or_default();
             format!("{node}: decided to {verb}: {reason}{machine}")

@@ -66,6 +66,7 @@ pub fn node(index: u32) -> NodeRecord {
         facts: None,
         drained: None,
         is_drain_complete: false,
+        failed_in_update: None,
         keep: false,
         data: muster_types::NodeData::default(),
         values: std::collections::BTreeMap::new(),

@@ -378,8 +378,7 @@ impl Worker {
             }
             done.memo.adjusted = adjusted;
             if adjusted {
-                self.run
-                    .warn(format!("{}: a command has changed the result of this step; the change is kept", step.id));
+                self.run.warn(muster_api::sentences::changed_by_command(&step.id));
             }
             if let Err(error) = self.shared.journal(|journal| journal.done(done)) {
                 tracing::warn!(%error, "cannot record the changes made by commands");

@@ -9,7 +9,7 @@ use muster_failover::Check;
 
 use super::address;
 use super::commands::{Job, shell};
-use super::process::{STOPPED, finish, spawn};
+use super::process::{End, finish, spawn};
 use crate::checks::attempt::{Miss, attempt};
 
 const TIMEOUT_MS: u64 = 10_000;
@@ -20,19 +20,21 @@ pub(super) fn timeout_ms(job: &Job) -> u64 {
 }
 
 /// A command is cancelled when `stop` is readable.
-pub(super) fn run(job: &Job, stop: BorrowedFd<'_>) -> Result<(), String> {
+pub(super) fn run(job: &Job, stop: BorrowedFd<'_>) -> Result<(), End> {
     match (&job.program.check, &job.program.options.check_url) {
         (Some(Check::Command(command)), _) => script(job, command, stop, "its check failed"),
-        (Some(Check::Port(port)), _) => connect(job, *port),
-        (None, Some(url)) => get(url, timeout_ms(job)).map_err(|reason| format!("its HTTP check failed: {reason}")),
+        (Some(Check::Port(port)), _) => Ok(connect(job, *port)?),
+        (None, Some(url)) => {
+            get(url, timeout_ms(job)).map_err(|reason| format!("its HTTP check failed: {reason}").into())
+        }
         (None, None) => Ok(()),
     }
 }
 
 /// `meaning`: what it means if the script fails.
-pub(super) fn script(job: &Job, script: &str, stop: BorrowedFd<'_>, meaning: &str) -> Result<(), String> {
+pub(super) fn script(job: &Job, script: &str, stop: BorrowedFd<'_>, meaning: &str) -> Result<(), End> {
     finish(spawn(job, &shell(script))?, timeout_ms(job), Some(stop))
-        .map_err(|reason| if reason == STOPPED { reason } else { format!("{meaning}: {reason}") })
+        .map_err(|end| if end == End::Stopped { end } else { End::Failed(format!("{meaning}: {end}")) })
 }
 
 fn connect(job: &Job, port: u16) -> Result<(), String> {

@@ -12,10 +12,25 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use super::commands::{Job, shell};
 use crate::exec::Account;
 
-pub(super) const STOPPED: &str = "it was stopped";
+/// Why a service, or one of its commands, does not continue.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum End {
+    #[error("it was stopped")]
+    Stopped,
+    #[error("its main process has ended")]
+    MainExited,
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl From<String> for End {
+    fn from(reason: String) -> Self {
+        Self::Failed(reason)
+    }
+}
 
 pub(super) fn run_script(job: &Job, script: &str, limit_ms: u64) -> Result<(), String> {
-    finish(spawn(job, &shell(script))?, limit_ms, None)
+    finish(spawn(job, &shell(script))?, limit_ms, None).map_err(|end| end.to_string())
 }
 
 /// The user of the service's commands. That of a container exists only inside it.
@@ -44,7 +59,7 @@ pub(super) fn spawn(job: &Job, words: &[String]) -> Result<SessionChild, String>
 }
 
 /// Waits for a command. Kills it when the time is over or `stop` is readable.
-pub(super) fn finish(started: SessionChild, limit_ms: u64, stop: Option<BorrowedFd<'_>>) -> Result<(), String> {
+pub(super) fn finish(started: SessionChild, limit_ms: u64, stop: Option<BorrowedFd<'_>>) -> Result<(), End> {
     let SessionChild { mut child, pidfd } = started;
     let first = first_readable(&[pidfd.as_fd()].into_iter().chain(stop).collect::<Vec<_>>(), limit_ms);
     if first != Some(0) {
@@ -52,11 +67,11 @@ pub(super) fn finish(started: SessionChild, limit_ms: u64, stop: Option<Borrowed
     }
     let status = child.wait().map_err(|error| error.to_string())?;
     match (first, status.code()) {
-        (None, _) => Err(format!("it did not end within {limit_ms} ms")),
+        (None, _) => Err(End::Failed(format!("it did not end within {limit_ms} ms"))),
         (Some(0), Some(0)) => Ok(()),
-        (Some(0), Some(code)) => Err(format!("it ended with exit code {code}")),
-        (Some(0), None) => Err(format!("it ended by {status}")),
-        (Some(_), _) => Err(STOPPED.to_owned()),
+        (Some(0), Some(code)) => Err(End::Failed(format!("it ended with exit code {code}"))),
+        (Some(0), None) => Err(End::Failed(format!("it ended by {status}"))),
+        (Some(_), _) => Err(End::Stopped),
     }
 }
 

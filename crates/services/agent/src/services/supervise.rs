@@ -18,7 +18,7 @@ use nix::unistd::{Pid, getpgid};
 
 use super::clock::now;
 use super::commands::{Job, RUN_FOLDER};
-use super::process::{STOPPED, account, finish, first_readable, is_descendant, run_script, spawn};
+use super::process::{End, account, finish, first_readable, is_descendant, run_script, spawn};
 use super::unit::Unit;
 use super::watchdog::{Notice, notify};
 use super::{address, check, marks};
@@ -27,7 +27,6 @@ use super::{address, check, marks};
 const CHECK_FAILURES: u32 = 3;
 /// How long the successor of a daemon's main process may take to write the pid file.
 const HANDOVER_MS: u64 = 1000;
-const MAIN_ENDED: &str = "its main process has ended";
 
 /// A service that is being started or runs.
 struct Supervised<'a> {
@@ -47,8 +46,9 @@ pub(super) fn run(job: &Job, stop: &PipeReader, maintenance: &AtomicBool) -> Str
     job.note("starting");
     let started = service.start();
     let was_ready = started.is_ok();
-    let reason = started.err().unwrap_or_else(|| service.watch(maintenance));
-    if reason != STOPPED {
+    let end = started.err().unwrap_or_else(|| service.watch(maintenance));
+    let reason = end.to_string();
+    if end != End::Stopped {
         job.note(&reason);
         if was_ready {
             // The agent first stops the services that require this one.
@@ -74,10 +74,10 @@ pub(super) fn stop_by_command(job: &Job) -> Result<(), String> {
 }
 
 impl Supervised<'_> {
-    fn start(&mut self) -> Result<(), String> {
+    fn start(&mut self) -> Result<(), End> {
         let (job, program) = (self.job, &self.job.program);
         if let Some(name) = program.secrets.values().find(|name| !job.secrets.contains_key(*name)) {
-            return Err(format!("this node does not have the secret `{name}`; `muster up` sends it"));
+            return Err(End::Failed(format!("this node does not have the secret `{name}`; `muster up` sends it")));
         }
         prepare(job).map_err(|error| format!("cannot prepare its start: {}", chain(&error)))?;
         marks::set_started(job);
@@ -90,9 +90,9 @@ impl Supervised<'_> {
             self.child = Some(child);
         }
         let mut pause_ms = 2;
-        while let Err(reason) = self.find_daemon().and_then(|()| check::run(job, self.stop)) {
+        while let Err(reason) = self.find_daemon().map_err(End::Failed).and_then(|()| check::run(job, self.stop)) {
             if now() >= until {
-                return Err(format!("it was not ready in time: {reason}"));
+                return Err(End::Failed(format!("it was not ready in time: {reason}")));
             }
             self.wait(pause_ms)?;
             pause_ms = (pause_ms * 2).min(200);
@@ -103,19 +103,19 @@ impl Supervised<'_> {
     }
 
     /// Returns why the service must stop.
-    fn watch(&mut self, maintenance: &AtomicBool) -> String {
+    fn watch(&mut self, maintenance: &AtomicBool) -> End {
         let (program, mut failures) = (&self.job.program, 0);
         let is_unsupervised = || maintenance.load(Ordering::Relaxed);
         loop {
             let mut result = self.wait(program.check_interval_ms);
             while is_unsupervised() {
                 if first_readable(&[self.stop], 100).is_some() {
-                    return STOPPED.to_owned();
+                    return End::Stopped;
                 }
                 failures = 0;
             }
             // A unit may have been started again by hand.
-            if result.as_ref().is_err_and(|reason| reason == MAIN_ENDED) {
+            if result == Err(End::MainExited) {
                 result = self.follow_main();
             }
             if let Err(reason) = result {
@@ -134,16 +134,16 @@ impl Supervised<'_> {
         }
     }
 
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), End> {
         // Restores the address if it was removed, and corrects neighbours that have missed the first announcement.
         self.job.program.address.map_or(Ok(()), |ip| address::add(ip, drop)).map_err(|error| error.to_string())?;
         check::run(self.job, self.stop)
     }
 
-    fn monitor(&mut self) -> Result<(), String> {
+    fn monitor(&mut self) -> Result<(), End> {
         match self.job.monitor_script() {
             Some(script) => check::script(self.job, &script, self.stop, "it is no longer running"),
-            None => self.monitor_unit(),
+            None => Ok(self.monitor_unit()?),
         }
     }
 
@@ -184,32 +184,34 @@ impl Supervised<'_> {
     }
 
     /// Fails at once if the service ends or is to stop.
-    fn wait(&mut self, ms: u64) -> Result<(), String> {
+    fn wait(&mut self, ms: u64) -> Result<(), End> {
         let child = self.child.as_ref().map(|child| child.pidfd.as_fd());
         let watched: Vec<_> =
             [Some(self.stop), child, self.main.as_ref().map(OwnedFd::as_fd)].into_iter().flatten().collect();
         match (first_readable(&watched, ms), child.is_some()) {
             (None, _) => Ok(()),
-            (Some(0), _) => Err(STOPPED.to_owned()),
+            (Some(0), _) => Err(End::Stopped),
             (Some(1), true) => {
                 let ended = self.child.take().map_or(Ok(()), |child| finish(child, 0, None));
-                ended.and_then(|()| self.job.pid_file().map(drop).ok_or_else(|| "it ended with exit code 0".to_owned()))
+                ended.and_then(|()| {
+                    self.job.pid_file().map(drop).ok_or_else(|| End::Failed("it ended with exit code 0".to_owned()))
+                })
             }
             (Some(_), _) => {
                 self.main = None;
-                Err(MAIN_ENDED.to_owned())
+                Err(End::MainExited)
             }
         }
     }
 
     /// Finds the process to which the main one has handed over.
-    fn follow_main(&mut self) -> Result<(), String> {
+    fn follow_main(&mut self) -> Result<(), End> {
         let until = now() + HANDOVER_MS;
         self.monitor_unit().ok();
         while self.find_daemon().is_err() && !orphans().is_empty() && now() < until {
             self.wait(20)?;
         }
-        self.main.as_ref().map(drop).ok_or_else(|| MAIN_ENDED.to_owned())
+        self.main.as_ref().map(drop).ok_or(End::MainExited)
     }
 
     fn find_daemon(&mut self) -> Result<(), String> {

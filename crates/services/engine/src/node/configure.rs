@@ -283,10 +283,10 @@ async fn apply_once(
     Err(LinkError::Unreachable { reason: "the connection was closed before the configuration finished".to_owned() })
 }
 
-/// Whether a warning is about a file that commands are meant to change. Agents of all versions begin it in this way.
+/// Whether a warning is about a file that commands are meant to change.
 fn is_intended(node: &NodeRun<'_>, warning: &str) -> bool {
-    let file = warning.strip_prefix("write_files[").and_then(|rest| rest.split_once("]: a command has changed "));
-    file.zip(node.desired).is_some_and(|((path, _), desired)| desired.recipes.changed_by_commands.contains(path))
+    let file = muster_api::sentences::file_changed_by_command(warning);
+    file.zip(node.desired).is_some_and(|(path, desired)| desired.recipes.changed_by_commands.contains(path))
 }
 
 async fn emit_event(node: &NodeRun<'_>, event: ApplyEvent, progress: &mut Progress) {

@@ -229,6 +229,17 @@ impl<'a> NodeRun<'a> {
     }
 
     pub(crate) async fn write_end(&mut self, phase: Phase, reason: &str) -> Result<(), EngineError> {
+        self.record.failed_in_update = (phase == Phase::Failed).then_some(false);
+        self.write_phase(phase, reason).await
+    }
+
+    /// The same for a node whose packages could not be updated.
+    pub(crate) async fn write_failed_update(&mut self, reason: &str) -> Result<(), EngineError> {
+        self.record.failed_in_update = Some(true);
+        self.write_phase(Phase::Failed, reason).await
+    }
+
+    async fn write_phase(&mut self, phase: Phase, reason: &str) -> Result<(), EngineError> {
         self.record.phase = phase;
         self.record.reason = self.run.emitter.redactor.cleaned(reason);
         self.record.since = Timestamp::now();
@@ -316,6 +327,7 @@ fn blank(run: &Run<'_>, action: &Action, machine: Option<&Machine>) -> NodeRecor
         facts: None,
         drained: None,
         is_drain_complete: false,
+        failed_in_update: None,
         keep: false,
         data: muster_types::NodeData::default(),
         values: std::collections::BTreeMap::new(),

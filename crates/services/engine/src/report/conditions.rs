@@ -76,7 +76,12 @@ fn of_node(node: &NodeStatus, reports: Reports<'_>) -> Condition {
     };
     let (likely, remedy) = diagnose(node, reports);
     let cause = if node.phase == Phase::Failed && !node.reason.is_empty() { node.reason.clone() } else { likely };
-    Condition::new(ResourceKind::Node, node.name.as_str(), state, cause).with_remedy(remedy)
+    let mut condition = Condition::new(ResourceKind::Node, node.name.as_str(), state, cause).with_remedy(remedy);
+    if let Some(health) = node.health.as_ref().filter(|_| node.phase == Phase::Failed && recorded == Some(Phase::Ready))
+    {
+        condition.failing_checks.clone_from(&health.failing);
+    }
+    condition
 }
 
 /// Asking a node renews its certificate, so one that still ends before `due` could not be renewed. `None` if no node has shown one.

@@ -26,9 +26,6 @@ use crate::resources::resource::HealthInputs;
 use crate::resources::{self, volumes};
 use crate::{Engine, EngineError, expiry};
 
-/// The reason of a node whose health checks fail begins with this.
-pub const FAILED_CHECK: &str = "a health check fails";
-
 /// The slower observations that a status includes.
 #[derive(Debug, Clone, Copy)]
 pub struct Probes {
@@ -232,7 +229,7 @@ fn recorded(observation: &Observation, record: &NodeRecord, replies: &Replies) -
             let view = if is_starting(reply) {
                 View { waiting_for: failing, ..View::new(Phase::Checking, "") }
             } else {
-                View::new(Phase::Failed, format!("{FAILED_CHECK}: {failing}"))
+                View::new(Phase::Failed, format!("a health check fails: {failing}"))
             };
             (view, health.since)
         }

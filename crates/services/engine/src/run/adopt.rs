@@ -151,6 +151,7 @@ fn recorded(cluster: &ClusterName, machine: &Machine, reply: Option<&StatusReply
         facts: reply.map(|reply| reply.facts.clone()),
         drained: None,
         is_drain_complete: false,
+        failed_in_update: None,
         keep: false,
         data: muster_types::NodeData::default(),
         values: std::collections::BTreeMap::new(),

@@ -403,10 +403,10 @@ async fn update(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     drain::withdraw(node, Drained::Stopped, Reason::Reboot).await?;
     let installed = update::install(node).await;
     if let Err(Stop::Node(fault)) = &installed {
-        node.write_end(Phase::Failed, &fault.reason).await?;
+        node.write_failed_update(&fault.reason).await?;
     }
     let needs_reboot = installed?;
-    if node.record.phase == Phase::Failed && node.record.reason.contains("its update hook") {
+    if node.record.has_failed_update() {
         node.write_end(Phase::Ready, "").await?;
     }
     if needs_reboot {

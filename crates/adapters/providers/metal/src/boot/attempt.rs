@@ -13,7 +13,7 @@ use crate::encryption::{encrypt_for, fingerprint};
 use crate::file::definition::Mode;
 use crate::hardware::Marks;
 use crate::messages::{DiskOrder, Facts, Order};
-use crate::metal::Metal;
+use crate::metal::{Metal, Wait};
 use crate::network::has_agent;
 use crate::observe::{describe, own_status};
 use crate::power;
@@ -79,7 +79,7 @@ impl Watch<'_> {
     }
 
     fn show(&self, reason: String) {
-        self.metal.waiting_for.lock().insert(self.record.id(), reason);
+        self.metal.waiting_for.lock().insert(self.record.id(), Wait { reason, is_upload: false });
     }
 
     fn change(&mut self, change: impl FnOnce(&mut Record)) -> Result<(), ProviderError> {
@@ -113,7 +113,8 @@ impl Watch<'_> {
             record.attempt.consented_at = runs_installer.then(Timestamp::now);
         })?;
         if self.record.is_served() {
-            self.show(services::UPDATING.to_owned());
+            let wait = Wait { reason: services::UPDATING.to_owned(), is_upload: true };
+            metal.waiting_for.lock().insert(self.record.id(), wait);
             if let Err(error) = self.update_service().await {
                 self.change(|record| (record.progress, record.attempt.consented_at) = (before, None))?;
                 return Err(error);

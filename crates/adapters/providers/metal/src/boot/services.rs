@@ -178,8 +178,8 @@ async fn send(metal: &Metal, server: &Server, mut records: Vec<Record>) -> Resul
 fn show_upload(metal: &Metal, records: &[Record], progress: &str) {
     let mut reasons = metal.waiting_for.lock();
     for record in records {
-        if let Some(reason) = reasons.get_mut(&record.id()).filter(|reason| reason.starts_with(UPDATING)) {
-            *reason = format!("{UPDATING}: {progress}");
+        if let Some(wait) = reasons.get_mut(&record.id()).filter(|wait| wait.is_upload) {
+            wait.reason = format!("{UPDATING}: {progress}");
         }
     }
 }

@@ -3,7 +3,7 @@
 use muster_api::{Condition, HealthState, ServiceStatus, ServiceVoter, StatusDocument};
 use muster_app::error::Failure;
 use muster_app::units::duration;
-use muster_failover::{Catalog, LEFT_ACTIVE, Service, Stage, State, Table, base_name};
+use muster_failover::{Catalog, Incident, Service, Stage, State, Table, base_name};
 use muster_types::{ResourceKind, fold_names};
 
 use crate::context::Context;
@@ -150,9 +150,10 @@ fn of_service(client: &ServiceClient<'_>, service: &ServiceStatus) -> Condition 
         client.answers.get(node).and_then(|answer| answer.instances.get(name)).map_or(0, |found| found.failures);
     let failure = service.last_failure.as_ref().map(|failure| format!("; last failure: {failure}")).unwrap_or_default();
     let last = client.answers.get(node).and_then(|answer| answer.incidents.get(base_name(name)));
+    let is_left_active = last.is_some_and(Incident::has_left_it_active);
     let last = last.map_or("", |incident| &incident.text);
     let (health, cause) = match state.as_str() {
-        "stopping" if last.starts_with(LEFT_ACTIVE) => (HealthState::Failed, format!("on {node}, it was {last}")),
+        "stopping" if is_left_active => (HealthState::Failed, format!("on {node}, it was {last}")),
         // The token changes with each start.
         "running" => {
             let runs = format!("it runs on {node} with fencing token {}", service.fence.unwrap_or(0));

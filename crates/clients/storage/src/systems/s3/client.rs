@@ -142,7 +142,7 @@ impl Client {
             "InvalidPart" => with(ErrorKind::Changed),
             "BadDigest" | "XAmzContentChecksumMismatch" | "XAmzContentSHA256Mismatch" => StorageError::damaged(),
             "RequestTimeout" | "IncompleteBody" | "ExpiredToken" | "SlowDown" | "InternalError"
-            | "OperationAborted" => with(ErrorKind::Temporary).hint(rest::BUSY),
+            | "OperationAborted" => with(ErrorKind::Temporary).busy(),
             "QuotaExceeded" | "XMinioAdminBucketQuotaExceeded" => {
                 with(ErrorKind::Full).hint("make room, then run the command again")
             }

@@ -134,7 +134,7 @@ impl Login {
                 }
                 (Problem::Denied | Problem::TooManyKeys, hint) => (ErrorKind::Denied, hint),
                 (Problem::Busy, _) if self.route == Route::Host => {
-                    (ErrorKind::Temporary, crate::systems::BUSY.to_owned())
+                    return StorageError::new(ErrorKind::Temporary, error.to_string()).busy();
                 }
                 (problem, hint) if problem.is_temporary() => (ErrorKind::Temporary, hint),
                 (_, hint) => (ErrorKind::Failed, hint),

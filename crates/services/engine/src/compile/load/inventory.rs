@@ -12,7 +12,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::ansible::UserMachine;
 use super::tables::Tables;
-use super::{NO_SUCH_FILE, REACH, list_folder, read_bounded};
+use super::{REACH, Unreadable, list_folder, read_bounded, read_limited};
 use crate::compile::layers::Folders;
 
 /// The pattern for all hosts of an inventory.
@@ -227,13 +227,12 @@ struct Below<'a> {
 
 impl Files for Below<'_> {
     fn read(&self, path: &str) -> Option<Vec<u8>> {
-        let found = read_bounded(&self.folder.join(path))
-            .and_then(|content| content.ok_or_else(|| "it is too large".to_owned()));
+        let found = read_limited(&self.folder.join(path)).and_then(|content| content.ok_or(Unreadable::TooLarge));
         match &found {
             Ok(content) => {
                 self.hash.borrow_mut().update(Sha256::new_with_prefix(path).chain_update(content).finalize());
             }
-            Err(reason) if reason == NO_SUCH_FILE => {}
+            Err(Unreadable::Missing) => {}
             Err(reason) => drop(self.unreadable.replace(Some(format!("{path} cannot be read: {reason}")))),
         }
         found.ok()

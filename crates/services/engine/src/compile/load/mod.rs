@@ -29,8 +29,6 @@ const FILE_BYTES_MAX: u64 = 4 << 20;
 const RECIPE_FILES_MAX: usize = 200;
 const RECIPE_DEPTH_MAX: usize = 4;
 
-const NO_SUCH_FILE: &str = "there is no such file";
-
 /// The folder for recipes next to the cluster file.
 const RECIPES: &str = "recipes";
 
@@ -276,17 +274,33 @@ pub fn within<T>(reach: Option<Reach>, work: impl FnOnce() -> T) -> T {
 /// Reads a file that a cluster refers to; returns `None` if it is too large. Respects `within`, and records the file for
 /// `files_of`.
 pub fn read_bounded(path: &Path) -> Result<Option<Vec<u8>>, String> {
-    // Only the kind of error is needed, since the message contains the path already.
+    read_limited(path).map_err(|error| error.to_string())
+}
+
+/// Only the kind of an error is kept, since messages contain the path already.
+#[derive(Debug, thiserror::Error)]
+enum Unreadable {
+    #[error("there is no such file")]
+    Missing,
+    #[error("it is not a regular file")]
+    NotRegular,
+    #[error("it is too large")]
+    TooLarge,
+    #[error("{0}")]
+    Io(io::ErrorKind),
+}
+
+fn read_limited(path: &Path) -> Result<Option<Vec<u8>>, Unreadable> {
     let reason = |error: io::Error| match error.kind() {
-        io::ErrorKind::NotFound => NO_SUCH_FILE.to_owned(),
-        kind => kind.to_string(),
+        io::ErrorKind::NotFound => Unreadable::Missing,
+        kind => Unreadable::Io(kind),
     };
     let path = &REACH
         .with_borrow(|reach| reach.as_ref().map_or_else(|| Ok(path.to_owned()), |reach| reach.leads(path)))
         .map_err(reason)?;
     let metadata = fs_err::metadata(path).map_err(reason)?;
     if !metadata.is_file() {
-        return Err("it is not a regular file".to_owned());
+        return Err(Unreadable::NotRegular);
     }
     if metadata.len() > FILE_BYTES_MAX {
         return Ok(None);

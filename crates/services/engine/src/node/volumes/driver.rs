@@ -209,7 +209,9 @@ impl<'a> VolumeNode<'a> {
                     RunEvent::Ended { code } if errors.is_empty() => return Err(failed(format!("exit code {code}"))),
                     RunEvent::Ended { .. } => return Err(failed(errors.join(" "))),
                     RunEvent::Output { stream: LogStream::Stdout, text } => {
-                        if text.contains("Moved: ") || text.starts_with("waiting for") {
+                        if let Some(progress) = text.strip_prefix("progress: ") {
+                            self.progress.detail(progress.trim()).await;
+                        } else if text.contains("Moved: ") {
                             self.progress.detail(text.trim()).await;
                         } else if stdout.len() < OUTPUT_BYTES_MAX {
                             stdout.extend([text.as_str(), "\n"]);

@@ -16,10 +16,19 @@ use crate::planning::prepared::Prepared;
 
 pub(super) const LATE: &str = "no answer in time";
 
-/// Logs in to the host. An error says why its rules are unknown.
-pub(super) async fn read(hosts: &dyn ExistingHosts, host: &Tree, limit: Duration) -> Result<HostFirewall, String> {
+/// Why the rules of a host are unknown.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Unread {
+    #[error("{LATE}")]
+    TimedOut,
+    #[error("{0}")]
+    Failed(String),
+}
+
+/// Logs in to the host.
+pub(super) async fn read(hosts: &dyn ExistingHosts, host: &Tree, limit: Duration) -> Result<HostFirewall, Unread> {
     let answer = tokio::time::timeout(limit, hosts.firewall(host)).await;
-    answer.map_err(|_| LATE.to_owned())?.map_err(|error| error.message)
+    answer.map_err(|_| Unread::TimedOut)?.map_err(|error| Unread::Failed(error.message))
 }
 
 /// The addresses of the nodes that the cluster is to have.

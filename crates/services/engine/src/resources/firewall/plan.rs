@@ -9,7 +9,7 @@ use muster_provider::HostFirewall;
 use muster_types::{NodeName, ResourceKind, fold_names};
 
 use super::apply::FirewallOrder;
-use super::observe::{LATE, Peers, describe, ports, read};
+use super::observe::{Peers, Unread, describe, ports, read};
 use crate::EngineConfig;
 use crate::compile::DesiredNode;
 use crate::inspect::foreign_data::host_of;
@@ -65,7 +65,7 @@ pub(super) async fn plan(config: &EngineConfig, prepared: &Prepared) -> Firewall
                 describe(ports(node, peers.has_vpn))
             ),
             // A host that cannot be reached is reported by its own check.
-            Err(reason) if hosts.opens_firewall(host) || reason == LATE => {
+            Err(reason) if hosts.opens_firewall(host) || matches!(reason, Unread::TimedOut) => {
                 format!("the firewall is not checked: {reason}")
             }
             Ok(_) | Err(_) => continue,
