@@ -6,6 +6,7 @@ use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
 use muster_cluster::lease;
 use muster_cluster::open::{EngineOptions, Opened};
+use muster_cluster::run::{DirectGoal, Permit};
 use muster_provider::{Snapshot, SnapshotAction, Snapshots};
 use muster_stdx::chain;
 use muster_store::NodeRecord;
@@ -51,6 +52,9 @@ pub async fn change(
     let SnapshotRequest { action, name, nodes, expression } = request;
     let engine = opened.engine("node snapshot", EngineOptions::default())?.engine;
     lease::take(&engine, &opened.name, context).await?;
+
+    let goal = if action == SnapshotAction::Restore { DirectGoal::Revert } else { DirectGoal::Adjust };
+    let proposal = goal.plan(&engine, opened, context).await?;
     let mut targets = targets(opened, nodes).await?;
     check(action, name, nodes, &targets)?;
     let (doing, question) = match action {
@@ -58,13 +62,10 @@ pub async fn change(
         SnapshotAction::Restore => ("Restoring", Some(format!("Discard all changes since `{name}` on {expression}?"))),
         SnapshotAction::Remove => ("Removing", Some(format!("Remove the snapshot `{name}` of {expression}?"))),
     };
-    if let Some(question) = question
-        && !context.confirm(&question)?
-    {
-        return Ok(None);
-    }
+    let Some(permit) = proposal.review(question, context).await? else { return Ok(None) };
+
     context.reporter.detail(&format!("{doing} the snapshot `{name}`: waiting for the disks"));
-    join_all(targets.iter_mut().map(|target| target.change(action, name, context))).await;
+    join_all(targets.iter_mut().map(|target| target.change(&permit, action, name, context))).await;
     engine.release().await?;
     let errors: Vec<&str> = targets.iter().filter_map(|target| target.state.error.as_deref()).collect();
     let status = match errors.len() {
@@ -120,7 +121,7 @@ impl Target<'_> {
         self.state.snapshots.iter().any(|snapshot| snapshot.name == name)
     }
 
-    async fn change(&mut self, action: SnapshotAction, name: &str, context: &Context) {
+    async fn change(&mut self, _: &Permit, action: SnapshotAction, name: &str, context: &Context) {
         let is_kept = action == SnapshotAction::Create && self.has(name);
         let done = self.provider.snapshot(&self.machine, action, name).await;
         let result = match done.and(self.provider.list_snapshots(&self.machine).await) {

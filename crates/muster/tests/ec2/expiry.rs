@@ -43,7 +43,8 @@ fn neither_the_previous_owner_nor_its_expiry_removes_a_restored_cluster_that_is_
         user.muster(command).success();
     }
     user.sandbox.use_state_home("state");
-    for command in ["down --yes", "up --yes", "stop", "extend 1m", "service add clock -- true"] {
+    for command in ["down --yes", "up --yes", "stop", "extend 1m", "volume rm data --yes", "service add clock -- true"]
+    {
         assert_says(&user.muster(command).exits(5), "another owner");
     }
     let expire = "UPDATE cluster SET record = json_set(record, '$.term.ends_at', '2026-01-01T00:00:00Z')";

@@ -162,7 +162,7 @@ fn an_old_backup_undoes_no_later_configuration_secret_or_key() {
     lab.muster("keys rotate").success();
     let password = lab.hosts.run("a1", "cat /etc/ledger.conf");
     lab.sandbox.use_state_home("other");
-    for (command, code) in [("restore saved", 0), ("start", 1)] {
+    for (command, code) in [("restore saved", 0), ("start", 1), ("metal rollback web-1", 1)] {
         assert_says(&lab.muster(command).exits(code), &["may have been changed"]);
     }
     assert_says(&lab.muster("status"), &["may have been changed"]);

@@ -39,6 +39,10 @@ fn tunnels_follow_the_section_and_removed_people_stay_removed() {
     let listed = lab.muster("vpn peer ls").success().stdout;
     assert!(listed.contains("carol") && !listed.contains("alice"), "{listed}");
 
+    lab.sandbox.use_state_home("state");
+    assert_says(&lab.muster("vpn peer add dave").exits(5), "another owner");
+    lab.sandbox.use_state_home("other");
+
     apply("hub: two");
     assert_eq!(lab.tunnel("one-1")["hub"], "two-1");
     assert_eq!(people(&lab, "hub1"), 0);

@@ -56,7 +56,6 @@ impl Engine {
         how: ExpiryChange,
     ) -> Result<Option<ClusterRecord>, EngineError> {
         let hold = self.hold(cluster).await?;
-        self.require_ownership(cluster).await?;
         let store = &self.config.store;
         let record = store.cluster(cluster).await.map_err(EngineError::store("read the cluster"))?;
         let Some(mut record) = record else { return Ok(None) };

@@ -4,6 +4,7 @@
 
 pub mod apply;
 mod approval;
+mod direct;
 mod execution;
 mod fixed_networks;
 mod goals;
@@ -16,6 +17,7 @@ pub mod scale;
 pub mod services;
 
 pub use approval::{Approved, Refused, approve};
+pub use direct::{DirectGoal, DirectProposal, Permit};
 pub use execution::{carry_out, execute};
 pub use goals::fence::FenceGoal;
 pub use goals::file::{FileGoal, FilePlan};

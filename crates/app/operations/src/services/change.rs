@@ -3,7 +3,6 @@
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
 use muster_cluster::file;
-use muster_cluster::open::EngineOptions;
 use muster_cluster::run::services::ServiceClient;
 use muster_cluster::select::{choose, wrong};
 use muster_failover::Definition;
@@ -27,8 +26,7 @@ pub enum ServiceChange {
 /// Returns the services after the change.
 pub async fn change(change: ServiceChange, context: &Context) -> Result<ServiceList, Failure> {
     let opened = context.open(None).await?;
-    opened.engine("service", EngineOptions::default())?.engine.require_ownership(&opened.name).await?;
-    let mut client = ServiceClient::change(&opened, context).await?;
+    let mut client = ServiceClient::for_command(&opened, context).await?;
 
     match change {
         ServiceChange::Add { name, definition } => {

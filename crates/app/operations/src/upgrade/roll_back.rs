@@ -3,8 +3,10 @@
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
 use muster_cluster::lease;
-use muster_cluster::open::EngineOptions;
+use muster_cluster::open::{EngineOptions, Opened};
+use muster_cluster::run::{Consent, DirectGoal, Permit};
 use muster_cluster::select::select;
+use muster_store::NodeRecord;
 use muster_types::NodeName;
 
 /// Returns for each node the image that it boots from now on, or why that is unchanged.
@@ -12,14 +14,20 @@ pub async fn roll_back(nodes: &str, context: &Context) -> Result<Vec<(NodeName, 
     let (opened, records) = select(nodes, context).await?;
     let engine = opened.engine("metal rollback", EngineOptions::default())?.engine;
     lease::take(&engine, &opened.name, context).await?;
+    let permit = DirectGoal::Revert.plan(&engine, &opened, context).await?.approve(&Consent::default())?;
+
     let mut results = Vec::new();
     for record in records {
-        let result = match record.machine.as_ref().and_then(|machine| opened.providers.diskless(machine)) {
-            Some((boot, id)) => boot.roll_back(&id).await.map_err(|error| format!("{}; {}", error.message, error.hint)),
-            None => Err("it is not diskless".to_owned()),
-        };
+        let result = roll_back_node(&permit, &opened, &record).await;
         results.push((record.name, result));
     }
     engine.release().await?;
     Ok(results)
+}
+
+async fn roll_back_node(_: &Permit, opened: &Opened, record: &NodeRecord) -> Result<String, String> {
+    match record.machine.as_ref().and_then(|machine| opened.providers.diskless(machine)) {
+        Some((boot, id)) => boot.roll_back(&id).await.map_err(|error| format!("{}; {}", error.message, error.hint)),
+        None => Err("it is not diskless".to_owned()),
+    }
 }

@@ -5,6 +5,7 @@ use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
 use muster_cluster::open::EngineOptions;
+use muster_cluster::run::{Consent, DirectGoal, Permit};
 use muster_cluster::{file, lease};
 use muster_engine::{VolumeError, VolumeNode, volumes_of};
 use muster_stdx::chain;
@@ -60,9 +61,14 @@ pub async fn change(request: &ChangeRequest, context: &Context) -> Result<Option
     let engine = opened.engine(&format!("volume {verb}"), EngineOptions::default())?.engine;
     if !request.dry_run {
         lease::take(&engine, &opened.name, context).await?;
-        engine.require_ownership(&opened.name).await?;
         opened.generation = opened.store.generation(&opened.name).await?;
     }
+    let proposal = if request.dry_run { None } else { Some(DirectGoal::Adjust.plan(&engine, &opened, context).await?) };
+    // The guards run before the steps are known too, since `create` first prepares the node.
+    if let Some(proposal) = &proposal {
+        proposal.approve(&Consent::default())?;
+    }
+
     let progress = StepReporter { context, lease: Some((&engine, &opened.name)) };
     let nodes = super::nodes(&opened, &progress).await?;
     let defined = compiled.volumes().find(|volume| volume.name == name);
@@ -89,14 +95,10 @@ pub async fn change(request: &ChangeRequest, context: &Context) -> Result<Option
             context.reporter.notice(&format!("{number:3}. {step}"));
         }
     }
-    if !steps.is_empty() && !request.dry_run {
-        if let Some(question) = question(name, &steps)
-            && !context.confirm(&question)?
-        {
-            return Ok(None);
-        }
+    if let Some(proposal) = proposal.filter(|_| !steps.is_empty()) {
+        let Some(permit) = proposal.review(question(name, &steps), context).await? else { return Ok(None) };
         let clients = Clients { nodes: &nodes, server: record, volume: name, context };
-        Box::pin(carry_out(node, &report, &steps, &clients)).await.map_err(failure)?;
+        Box::pin(carry_out(&permit, node, &report, &steps, &clients)).await.map_err(failure)?;
         report = node.observe(&[]).await.map_err(failure)?;
     }
     if !request.dry_run {
@@ -127,6 +129,7 @@ fn updated(record: &NodeRecord, request: &ChangeRequest, report: &Report, define
 
 /// Clients lose their mounts only after the volume is gone.
 async fn carry_out(
+    _: &Permit,
     node: &VolumeNode<'_>,
     report: &Report,
     steps: &[Step],

@@ -48,7 +48,7 @@ documents! {
 
 /// Replaces an earlier invitation for the node.
 pub async fn invite(node: &NodeName, valid_for: Duration, context: &Context) -> Result<Invited, Failure> {
-    let open = OpenVpn::open(context).await?;
+    let open = OpenVpn::for_admission(context).await?;
     check(&open, node, valid_for).await?;
     let (key, enrol_token, expires_at) =
         (PrivateKey::generate(), muster_pki::new_token()?, Timestamp::now() + valid_for);

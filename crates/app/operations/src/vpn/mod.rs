@@ -10,7 +10,8 @@ use futures_util::future::join_all;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
-use muster_cluster::open::Opened;
+use muster_cluster::open::{EngineOptions, Opened};
+use muster_cluster::run::{Consent, DirectGoal};
 use muster_engine::vpn::{Network, Vpn};
 use muster_engine::{LinkError, TransportLinks};
 use muster_types::NodeName;
@@ -35,6 +36,14 @@ impl OpenVpn {
 
     async fn open(context: &Context) -> Result<Self, Failure> {
         Self::find(context).await?.ok_or_else(no_vpn)
+    }
+
+    /// Opens the VPN to let somebody in, if the guards admit that.
+    async fn for_admission(context: &Context) -> Result<Self, Failure> {
+        let open = Self::open(context).await?;
+        let engine = open.opened.engine("vpn", EngineOptions::default())?.engine;
+        DirectGoal::Admit.plan(&engine, &open.opened, context).await?.approve(&Consent::default())?;
+        Ok(open)
     }
 
     /// Changes the record, unless `change` fails.

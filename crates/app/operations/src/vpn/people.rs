@@ -70,7 +70,8 @@ pub fn check_name(text: &str) -> Result<String, String> {
 }
 
 pub async fn add(request: AddRequest, context: &Context) -> Result<NewProfile, Failure> {
-    let (open, AddRequest { name, hub, key }) = (OpenVpn::open(context).await?, request);
+    let AddRequest { name, hub, key } = request;
+    let open = OpenVpn::for_admission(context).await?;
     let mut hubs = open.network.hubs().filter(|(name, _)| hub.as_ref().is_none_or(|hub| hub == *name));
     let found = hubs.find_map(|(name, member)| Some((name, member.tunnel.as_ref()?)));
     let Some((hub, tunnel, endpoint)) = found.and_then(|(hub, tunnel)| Some((hub, tunnel, tunnel.endpoints.first()?)))

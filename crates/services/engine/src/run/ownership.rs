@@ -51,11 +51,6 @@ impl Prepared {
 }
 
 impl Engine {
-    /// Fails if another owner has taken the cluster over. For changes without a plan; needs no lease.
-    pub async fn require_ownership(&self, cluster: &ClusterName) -> Result<(), EngineError> {
-        self.ownership(cluster).await?.newer_owner.map_or(Ok(()), |owner| Err(owner.error(cluster)))
-    }
-
     /// Asks the providers and a few agents. Needs no lease.
     pub async fn ownership(&self, cluster: &ClusterName) -> Result<Ownership, EngineError> {
         let records = self.config.store.nodes(cluster).await.map_err(EngineError::store("read the cluster's nodes"))?;

@@ -12,6 +12,7 @@ use muster_engine::{EngineError, NewerOwner};
 use muster_plan::{Action, Plan, Policy, Verb};
 use muster_types::{ClusterName, GroupName, NodeName, fold, fold_names};
 
+use crate::run::direct::DirectGoal;
 use crate::run::plan_file::{Made, PlanFile};
 use crate::state::outdated::{self, Outdated};
 
@@ -52,6 +53,7 @@ pub(crate) enum Purpose {
     AutomaticFence,
     Down,
     Expire,
+    Direct(DirectGoal),
 }
 
 /// Everything that guards know about a run.
@@ -75,6 +77,8 @@ pub(crate) struct Findings<'a> {
     pub(crate) newer_owner: Option<NewerOwner>,
     /// Nodes on existing hosts that the state has no way to reach.
     pub(crate) unknown_hosts: &'a [NodeName],
+    /// The question that follows from the steps of a direct change.
+    pub(crate) question: Option<&'a str>,
     pub(crate) loses_majority: bool,
     pub(crate) has_expired: bool,
     /// The database may have lost an extension of the expiry.
@@ -167,8 +171,9 @@ pub(crate) fn current_state(facts: &Facts<'_>, _: &Consent) -> Result<(), Refusa
     let Some(outdated) = facts.outdated else { return Ok(()) };
     let is_refused = match facts.purpose {
         Purpose::Edit | Purpose::Repair | Purpose::AutomaticOperate => true,
-        // The nodes of a stopped cluster cannot be asked until they are started.
-        Purpose::Start => outdated == Outdated::Certainly,
+        // The nodes of a stopped cluster cannot be asked until they are started. The same holds for nodes that
+        // need their previous image or an invitation.
+        Purpose::Start | Purpose::Direct(DirectGoal::Revert | DirectGoal::Admit) => outdated == Outdated::Certainly,
         Purpose::Rebuild => facts.policy.spare && facts.findings.plan.is_some_and(Plan::is_destructive),
         Purpose::Up
         | Purpose::UpSaved
@@ -176,7 +181,8 @@ pub(crate) fn current_state(facts: &Facts<'_>, _: &Consent) -> Result<(), Refusa
         | Purpose::Fence
         | Purpose::AutomaticFence
         | Purpose::Down
-        | Purpose::Expire => false,
+        | Purpose::Expire
+        | Purpose::Direct(DirectGoal::Adjust | DirectGoal::Service) => false,
     };
     if is_refused { Err(Refusal::OutdatedState) } else { Ok(()) }
 }
@@ -267,6 +273,7 @@ fn confirmation(facts: &Facts<'_>, consent: &Consent) -> Result<(), Refusal> {
         let risks = facts.findings.plan.and_then(|plan| plan.consent(&facts.policy.allow_destroy).question);
         questions.extend(risks.map(Question::Risks));
     }
+    questions.extend(facts.findings.question.map(|text| Question::Risks(text.to_owned())));
     if facts.purpose == Purpose::Down {
         questions.push(Question::Removal);
     }
@@ -277,7 +284,8 @@ fn confirmation(facts: &Facts<'_>, consent: &Consent) -> Result<(), Refusal> {
 
 /// Without the lease, the cluster may have changed since the facts were collected.
 fn lease(facts: &Facts<'_>, _: &Consent) -> Result<(), Refusal> {
-    if facts.has_lease { Ok(()) } else { Err(Refusal::NoLease) }
+    let needs_lease = !matches!(facts.purpose, Purpose::Direct(DirectGoal::Service | DirectGoal::Admit));
+    if facts.has_lease || !needs_lease { Ok(()) } else { Err(Refusal::NoLease) }
 }
 
 impl From<Refusal> for Failure {

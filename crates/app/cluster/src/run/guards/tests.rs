@@ -10,7 +10,7 @@ use super::*;
 use crate::file::read::ReadOptions;
 
 /// The columns of the table.
-const PURPOSES: [Purpose; 12] = [
+const PURPOSES: [Purpose; 16] = [
     Purpose::Up,
     Purpose::UpSaved,
     Purpose::Edit,
@@ -23,6 +23,10 @@ const PURPOSES: [Purpose; 12] = [
     Purpose::AutomaticFence,
     Purpose::Down,
     Purpose::Expire,
+    Purpose::Direct(DirectGoal::Adjust),
+    Purpose::Direct(DirectGoal::Revert),
+    Purpose::Direct(DirectGoal::Service),
+    Purpose::Direct(DirectGoal::Admit),
 ];
 
 /// A situation, with `x` for each goal that is refused in it, and the beginning of that refusal's `Debug` form.
@@ -31,35 +35,39 @@ struct Row(&'static str, &'static str, fn(&mut Case) -> &mut Case);
 #[rustfmt::skip]
 const TABLE: &[Row] = &[
     // Up, UpSaved, Edit, Start | Rebuild, Repair | Operate by user, controller | Fence by the same | Down, Expire
-    Row(".... .. .. .. ..", "", |case| case),
-    Row("..x. .x .x .. ..", "OutdatedState", |case| case.outdated(Outdated::Possibly)),
-    Row("..xx .x .x .. ..", "OutdatedState", |case| case.outdated(Outdated::Certainly)),
-    Row("..x. .x .x .. ..", "OutdatedState", |case| case.outdated(Outdated::Possibly).removing(1)),
-    Row("..x. xx .x .. ..", "OutdatedState", |case| case.outdated(Outdated::Possibly).removing(1).sparing()),
-    Row(".... .. .. .. .x", "NotExpired", |case| case.with(|it| it.findings.has_expired = false)),
-    Row(".... .. .. .. .x", "UnconfirmedExpiry", |case| case.with(|it| it.findings.is_expiry_unconfirmed = true)),
-    Row("xxxx xx xx xx xx", "ChangedSinceSaved", |case| case.saved().removing(1)),
-    Row(".... .. .. .. ..", "", |case| case.removing(1).saved()),
-    Row("xxxx xx xx xx xx", "ChangedSinceReview", |case| case.reviewed().removing(1)),
-    Row(".... .. .. .. ..", "", |case| case.removing(1).reviewed()),
-    Row("xxxx xx xx xx ..", "ProtectedData", |case| case.removing(1).protected()),
-    Row("xxxx xx xx xx ..", "ProtectedData", |case| case.removing(1).protected().allowing_losses(9).saved()),
-    Row("xxxx xx xx xx ..", "ProtectedData", |case| case.removing(1).protected().allowing_destroy(2)),
-    Row(".... .. .. .. ..", "", |case| case.removing(1).protected().allowing_destroy(1)),
-    Row("xxxx .. .. .. ..", "ManyLosses", |case| case.removing(3)),
-    Row("xxxx .. .. .. ..", "ManyLosses", |case| case.removing(3).allowing_losses(2)),
-    Row(".... .. .. .. ..", "", |case| case.removing(3).allowing_losses(3)),
-    Row(".... .. .. .. ..", "", |case| case.removing(3).with(|it| it.consent.scaled_groups = [group()].into())),
-    Row(".... .. .. .. ..", "", |case| case.removing(2).with(|it| it.consent.removed_nodes = [node(1)].into())),
-    Row("xxxx xx xx xx xx", "Hazard", |case| case.with(|it| it.hazard = Some(lockout()))),
-    Row("xxxx xx xx xx xx", "NewerOwner", |case| case.taken_over()),
-    Row("xxxx xx xx xx xx", "NewerOwner", |case| case.taken_over().removing(1).without_yes()),
-    Row(".... .. .. .. xx", "UnknownHosts", |case| case.with(|it| it.unknown_hosts = vec![node(1)])),
-    Row(".... .. .. x. ..", "NoMajority", |case| case.with(|it| it.findings.loses_majority = true)),
-    Row(".... .. .. .. x.", "Unanswered", |case| case.without_yes()),
-    Row("xxxx .. .. .. x.", "Unanswered", |case| case.removing(1).without_yes()),
-    Row(".... .. .. .. x.", "Unanswered", |case| case.removing(1).saved().without_yes()),
-    Row("xxxx xx xx xx xx", "NoLease", |case| case.with(|it| it.lacks_lease = true)),
+    // | Adjust, Revert, Service, Admit
+    Row(".... .. .. .. .. ....", "", |case| case),
+    Row("..x. .x .x .. .. ....", "OutdatedState", |case| case.outdated(Outdated::Possibly)),
+    Row("..xx .x .x .. .. .x.x", "OutdatedState", |case| case.outdated(Outdated::Certainly)),
+    Row("..x. .x .x .. .. ....", "OutdatedState", |case| case.outdated(Outdated::Possibly).removing(1)),
+    Row("..x. xx .x .. .. ....", "OutdatedState", |case| case.outdated(Outdated::Possibly).removing(1).sparing()),
+    Row(".... .. .. .. .x ....", "NotExpired", |case| case.with(|it| it.findings.has_expired = false)),
+    Row(".... .. .. .. .x ....", "UnconfirmedExpiry", |case| case.with(|it| it.findings.is_expiry_unconfirmed = true)),
+    Row("xxxx xx xx xx xx xxxx", "ChangedSinceSaved", |case| case.saved().removing(1)),
+    Row(".... .. .. .. .. ....", "", |case| case.removing(1).saved()),
+    Row("xxxx xx xx xx xx xxxx", "ChangedSinceReview", |case| case.reviewed().removing(1)),
+    Row(".... .. .. .. .. ....", "", |case| case.removing(1).reviewed()),
+    Row("xxxx xx xx xx .. xxxx", "ProtectedData", |case| case.removing(1).protected()),
+    Row("xxxx xx xx xx .. xxxx", "ProtectedData", |case| case.removing(1).protected().allowing_losses(9).saved()),
+    Row("xxxx xx xx xx .. xxxx", "ProtectedData", |case| case.removing(1).protected().allowing_destroy(2)),
+    Row(".... .. .. .. .. ....", "", |case| case.removing(1).protected().allowing_destroy(1)),
+    Row("xxxx .. .. .. .. ....", "ManyLosses", |case| case.removing(3)),
+    Row("xxxx .. .. .. .. ....", "ManyLosses", |case| case.removing(3).allowing_losses(2)),
+    Row(".... .. .. .. .. ....", "", |case| case.removing(3).allowing_losses(3)),
+    Row(".... .. .. .. .. ....", "", |case| case.removing(3).with(|it| it.consent.scaled_groups = [group()].into())),
+    Row(".... .. .. .. .. ....", "", |case| case.removing(2).with(|it| it.consent.removed_nodes = [node(1)].into())),
+    Row("xxxx xx xx xx xx xxxx", "Hazard", |case| case.with(|it| it.hazard = Some(lockout()))),
+    Row("xxxx xx xx xx xx xxxx", "NewerOwner", |case| case.taken_over()),
+    Row("xxxx xx xx xx xx xxxx", "NewerOwner", |case| case.taken_over().removing(1).without_yes()),
+    Row(".... .. .. .. xx ....", "UnknownHosts", |case| case.with(|it| it.unknown_hosts = vec![node(1)])),
+    Row(".... .. .. x. .. ....", "NoMajority", |case| case.with(|it| it.findings.loses_majority = true)),
+    Row(".... .. .. .. x. ....", "Unanswered", |case| case.without_yes()),
+    Row("xxxx .. .. .. x. ....", "Unanswered", |case| case.removing(1).without_yes()),
+    Row(".... .. .. .. x. ....", "Unanswered", |case| case.removing(1).saved().without_yes()),
+    Row("xxxx xx xx xx xx xxxx", "Unanswered", |case| case.asking().without_yes()),
+    Row("xxxx xx xx xx xx xxxx", "NewerOwner", |case| case.asking().without_yes().taken_over()),
+    Row(".... .. .. .. .. ....", "", |case| case.asking()),
+    Row("xxxx xx xx xx xx xx..", "NoLease", |case| case.with(|it| it.lacks_lease = true)),
 ];
 
 #[derive(Default)]
@@ -114,6 +122,10 @@ impl Case {
 
     fn allowing_losses(&mut self, count: usize) -> &mut Self {
         self.with(|case| case.consent.losses_max = count)
+    }
+
+    fn asking(&mut self) -> &mut Self {
+        self.with(|case| case.findings.question = Some("Shrink the volume?"))
     }
 
     fn without_yes(&mut self) -> &mut Self {

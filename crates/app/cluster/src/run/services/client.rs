@@ -24,7 +24,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::agents::Agents;
 use crate::context::Context;
-use crate::open::Opened;
+use crate::open::{EngineOptions, Opened};
+use crate::run::{Consent, DirectGoal};
 
 const CATALOG: AgentRoute<Publication, NodeStatus> = AgentRoute::post("the catalog of services", CATALOG_PATH);
 const STATUS: AgentRoute<Query, NodeStatus> = AgentRoute::post("the services", STATUS_PATH);
@@ -103,8 +104,15 @@ impl<'a> ServiceClient<'a> {
     }
 
     /// The same, after waiting for other commands that change the catalog.
-    pub async fn change(opened: &'a Opened, context: &'a Context) -> Result<Self, Failure> {
+    pub(crate) async fn change(opened: &'a Opened, context: &'a Context) -> Result<Self, Failure> {
         Self::new(opened, context).await?.locked().await
+    }
+
+    /// The same for a command outside a run, if the guards admit it.
+    pub async fn for_command(opened: &'a Opened, context: &'a Context) -> Result<Self, Failure> {
+        let engine = opened.engine("service", EngineOptions::default())?.engine;
+        DirectGoal::Service.plan(&engine, opened, context).await?.approve(&Consent::default())?;
+        Self::change(opened, context).await
     }
 
     /// The same where there may be new machines, which get their first catalog only from an operator.
