@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use muster_store::StoreError;
 use rusqlite::ErrorCode;
+use rusqlite::ffi::SQLITE_IOERR_SHMSIZE;
 
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
@@ -81,13 +82,32 @@ pub enum Cause {
 
 impl Cause {
     pub fn of(error: rusqlite::Error) -> Self {
-        match error.sqlite_error_code() {
+        // Without any free block, opening fails already, because the index of the write-ahead log cannot grow.
+        let cannot_grow = error.sqlite_error().is_some_and(|error| error.extended_code == SQLITE_IOERR_SHMSIZE);
+        let code = if cannot_grow { Some(ErrorCode::DiskFull) } else { error.sqlite_error_code() };
+        match code {
             Some(ErrorCode::NotADatabase | ErrorCode::DatabaseCorrupt) => Self::Damaged(error),
             // Callers that do not know SQLite recognise a full disk by this kind.
             Some(ErrorCode::DiskFull) => Self::Full(io::Error::new(io::ErrorKind::StorageFull, error)),
             Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked) => Self::Busy(error),
             Some(ErrorCode::CannotOpen | ErrorCode::ReadOnly | ErrorCode::PermissionDenied) => Self::Access(error),
             _ => Self::Other(error),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rusqlite::ffi;
+
+    use super::*;
+
+    #[test]
+    fn a_full_disk_is_recognised_when_writing_and_when_opening() {
+        for (code, is_full) in [(ffi::SQLITE_FULL, true), (SQLITE_IOERR_SHMSIZE, true), (ffi::SQLITE_IOERR_READ, false)]
+        {
+            let cause = Cause::of(rusqlite::Error::SqliteFailure(ffi::Error::new(code), None));
+            assert_eq!(matches!(cause, Cause::Full(_)), is_full, "{code}");
         }
     }
 }
