@@ -7,6 +7,8 @@
 //! command runs only if it comes after all those that have run. One that was changed, removed, moved or inserted before
 //! others cannot be corrected on a machine that has already run commands, so the machine has to be replaced. Reload steps
 //! run when they or their files are new or changed; removing one has no effect.
+//!
+//! A document with `prune` may lack commands that have run, and treats those with an `undo` like those with `rerun`.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +35,7 @@ pub fn diff(old: &CloudConfig, new: &CloudConfig) -> Change {
     let mut wanted = BTreeMap::new();
     let mut misfits = Vec::new();
     for section in [Section::Boot, Section::Run] {
-        match align(&Commands::of(old, section), &Commands::of(new, section)) {
+        match align(&Commands::of(old, section, new.prunes), new, section) {
             Ok(kept) => wanted.extend(new.commands(section).zip(kept).map(|(step, kept)| (&step.id, kept.is_none()))),
             Err(found) => misfits.extend(found),
         }
@@ -72,10 +74,12 @@ struct Mark {
 }
 
 impl Commands {
-    pub fn of(document: &CloudConfig, section: Section) -> Self {
+    /// `prunes` is that of the new document.
+    pub fn of(document: &CloudConfig, section: Section, prunes: bool) -> Self {
         let mut commands = Self::default();
         for step in document.commands(section) {
-            commands.push(step.id.as_str(), step.hash.as_str(), step.class == Class::Once { rerun: true });
+            let rerun = step.class == Class::Once { rerun: true } || prunes && step.undo.is_some();
+            commands.push(step.id.as_str(), step.hash.as_str(), rerun);
         }
         commands
     }
@@ -94,7 +98,12 @@ pub struct MisplacedCommand {
 }
 
 /// For each new command, the index of the matching old one, or `None` if it has to run.
-pub fn align(old: &Commands, new: &Commands) -> Result<Vec<Option<usize>>, Vec<MisplacedCommand>> {
+pub fn align(
+    old: &Commands,
+    document: &CloudConfig,
+    section: Section,
+) -> Result<Vec<Option<usize>>, Vec<MisplacedCommand>> {
+    let new = &Commands::of(document, section, document.prunes);
     let mut kept = common(&old.0, &new.0);
     let mut gone: Vec<bool> = vec![true; old.0.len()];
     for index in kept.iter().flatten() {
@@ -108,7 +117,7 @@ pub fn align(old: &Commands, new: &Commands) -> Result<Vec<Option<usize>>, Vec<M
             *kept = Some(index);
         }
     }
-    let misfits = misfits(old, new, &order, &kept, &gone);
+    let misfits = misfits(old, new, &order, &kept, &gone, document.prunes);
     if misfits.is_empty() { Ok(kept) } else { Err(misfits) }
 }
 
@@ -119,6 +128,7 @@ fn misfits(
     order: &[Option<usize>],
     kept: &[Option<usize>],
     gone: &[bool],
+    prunes: bool,
 ) -> Vec<MisplacedCommand> {
     let mut found = Vec::new();
     let (mut old_start, mut new_start) = (0, 0);
@@ -131,7 +141,13 @@ fn misfits(
         let removed: Vec<&Mark> =
             (old_start..at.unwrap_or(old.0.len())).filter(|&i| gone[i] && !old.0[i].rerun).map(|i| &old.0[i]).collect();
         let added: Vec<&Mark> = (new_start..place).filter(|&i| kept[i].is_none()).map(|i| &new.0[i]).collect();
-        judge(&removed, &added, at.is_none(), &mut found);
+        // A command that was only moved would run twice.
+        let is_moved =
+            |gone: &&Mark| new.0.iter().zip(kept).any(|(mark, kept)| kept.is_none() && mark.hash == gone.hash);
+        let only_removes = added.iter().all(|mark| mark.rerun) && !removed.iter().any(is_moved);
+        if !(prunes && only_removes) {
+            judge(&removed, &added, at.is_none(), &mut found);
+        }
         old_start = at.map_or(old_start, |index| index + 1);
         new_start = place + 1;
     }

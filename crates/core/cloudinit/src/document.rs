@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use muster_doc::{Diagnostic, SourceMap, Tree};
 
 use crate::draft::Draft;
-use crate::fields::Fields;
+use crate::fields::{Fields, present};
 use crate::fingerprint;
 use crate::keys;
 use crate::read;
@@ -18,6 +18,8 @@ pub const STEPS_MAX: usize = 2_000;
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct CloudConfig {
     pub steps: Vec<Step>,
+    /// Whether the node undoes what the previous document had and this one lacks.
+    pub prunes: bool,
     /// Unknown keys and keys without effect; spans point into the parsed text.
     pub warnings: Vec<Diagnostic>,
 }
@@ -51,6 +53,7 @@ pub fn read_document(tree: &Tree) -> Result<CloudConfig, Vec<Diagnostic>> {
         keys::check(&mut fields, entries);
         drafts = read::steps(&mut fields, tree);
     }
+    let prunes = present(tree, "muster").is_some_and(|own| fields.flag(own, "prune", false));
     if drafts.len() > STEPS_MAX {
         fields.too_many(tree, drafts.len(), STEPS_MAX);
     }
@@ -60,21 +63,21 @@ pub fn read_document(tree: &Tree) -> Result<CloudConfig, Vec<Diagnostic>> {
     if !errors.is_empty() {
         return Err(errors.into_iter().chain(warnings).collect());
     }
-    Ok(CloudConfig { steps: finish(drafts), warnings })
+    Ok(CloudConfig { steps: finish(drafts), prunes, warnings })
 }
 
 fn finish(mut drafts: Vec<Draft>) -> Vec<Step> {
     mark_followed(&mut drafts);
     let mut taken = BTreeSet::new();
     let mut steps: Vec<Step> = Vec::with_capacity(drafts.len());
-    for Draft { name, mut kind, class } in drafts {
+    for Draft { name, mut kind, class, undo } in drafts {
         if let StepKind::Reload(reload) = &mut kind {
             let watched = steps.iter().filter(|step| reload.watches(&step.kind));
             reload.watched = watched.map(|step| step.hash.clone()).collect();
         }
         let hash = fingerprint::of(&kind);
         let id = StepId(unique(&name, &mut taken));
-        steps.push(Step { id, hash, kind, class });
+        steps.push(Step { id, hash, kind, class, undo });
     }
     steps
 }

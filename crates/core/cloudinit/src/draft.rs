@@ -8,14 +8,15 @@ pub(crate) struct Draft {
     pub(crate) name: String,
     pub(crate) kind: StepKind,
     pub(crate) class: Class,
+    pub(crate) undo: Option<String>,
 }
 
 impl Draft {
     pub(crate) fn converge(name: impl Into<String>, kind: StepKind) -> Self {
-        Self { name: name.into(), kind, class: Class::Converge }
+        Self { name: name.into(), kind, class: Class::Converge, undo: None }
     }
 
     pub(crate) fn once(name: impl Into<String>, kind: StepKind, rerun: bool) -> Self {
-        Self { name: name.into(), kind, class: Class::Once { rerun } }
+        Self { name: name.into(), kind, class: Class::Once { rerun }, undo: None }
     }
 }

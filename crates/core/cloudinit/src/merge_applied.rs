@@ -13,7 +13,7 @@ const RERUN: Class = Class::Once { rerun: true };
 pub fn with_past(applied: &Tree, done: &CloudConfig, wanted: &Tree, new: &CloudConfig) -> Tree {
     let mut result = wanted.clone();
     for section in [Section::Boot, Section::Run] {
-        if align(&Commands::of(done, section), &Commands::of(new, section)).is_ok() {
+        if align(&Commands::of(done, section, new.prunes), new, section).is_ok() {
             continue;
         }
         let key = section.key();

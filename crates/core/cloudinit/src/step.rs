@@ -43,6 +43,8 @@ pub struct Step {
     pub hash: StepHash,
     pub kind: StepKind,
     pub class: Class,
+    /// Shell text that takes back what a command or reload has done.
+    pub undo: Option<String>,
 }
 
 /// How a step is handled when it, or the state it created, has changed.

@@ -75,6 +75,7 @@ pub fn to_cluster(
         return (None, out);
     }
     let spec = cluster.map(|cluster| ClusterSpec {
+        defaults: muster_spec::Defaults::default(),
         name: Spanned { value: cluster, span: name.span },
         providers: Vec::new(),
         vars: infrastructure.variables.clone(),

@@ -8,7 +8,7 @@ use muster_types::{ClusterName, GroupName};
 
 use crate::model::{ClusterSpec, Lifetime};
 use crate::section::KnownSection;
-use crate::{group, healing, names, needs, ports_mounts, secrets, values};
+use crate::{edition, group, healing, names, needs, ports_mounts, secrets, values};
 
 /// Names from outside the file that it may refer to.
 #[derive(Debug, Clone, Copy)]
@@ -46,6 +46,7 @@ fn cluster(tree: &Tree, context: &Context<'_>, sections: &[KnownSection], out: &
             None
         }
     };
+    let defaults = edition::read(&mut map, out);
     let providers = values::providers(&mut map, context, out);
     let vars = values::vars(&mut map, out);
     let healing = healing::read(&mut map, out);
@@ -67,7 +68,7 @@ fn cluster(tree: &Tree, context: &Context<'_>, sections: &[KnownSection], out: &
         let stand_in = ClusterName::new(PLACEHOLDER_NAME).ok()?;
         Some(Spanned { value: stand_in, span: tree.span })
     });
-    Some(ClusterSpec { name: name?, providers, vars, healing, blocks, secrets, groups, on, lifetime })
+    Some(ClusterSpec { name: name?, defaults, providers, vars, healing, blocks, secrets, groups, on, lifetime })
 }
 
 fn groups(map: &mut MapReader<'_>, context: &Context<'_>, out: &mut Findings) -> Vec<crate::GroupSpec> {

@@ -1,6 +1,7 @@
 //! Defines the typed model of a cluster file and reads it from a YAML tree. Pure: files that it refers to are read elsewhere.
 
 mod cluster;
+mod edition;
 mod files;
 mod group;
 mod healing;
@@ -18,6 +19,7 @@ mod variant;
 mod work;
 
 pub use cluster::{Context, read, read_with};
+pub use edition::Defaults;
 pub use health::read_health;
 pub use hosts::number_hosts;
 pub use model::{

@@ -19,6 +19,7 @@ pub const DEFAULT_CHECK_TIMEOUT: Duration = Duration::from_mins(1);
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct ClusterSpec {
+    pub defaults: crate::Defaults,
     pub name: Spanned<ClusterName>,
     /// In order of preference; empty if the file names none.
     pub providers: Vec<Spanned<String>>,

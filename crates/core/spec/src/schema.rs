@@ -71,6 +71,8 @@ pub fn schema(context: &SchemaContext<'_>) -> Value {
 fn cloud_config() -> Entries {
     let line =
         json!({"description": "A shell command, or a list of words", "type": ["string", "number", "boolean", "array"]});
+    let mut undo = line.clone().example("systemctl stop app");
+    undo["description"] = "The command that takes it back when it leaves the file".into();
     let timeout = || {
         let description = "How long it may run before it is killed with all its child processes; the `timeout` of the \
                            group applies if that is longer";
@@ -80,6 +82,7 @@ fn cloud_config() -> Entries {
         "command": line.clone().example("make install"),
         "rerun": flag("Whether it runs again after it was changed").defaults_to(false).example(true),
         "timeout": timeout(),
+        "undo": undo.clone(),
     }});
     let commands = |description: &str| {
         let items = json!({"anyOf": [&line, &command, {"type": "null"}]});
@@ -97,6 +100,7 @@ fn cloud_config() -> Entries {
             ("files", files.example(json!(["/etc/app.conf"]))),
             ("command", line.clone().example("systemctl restart app")),
             ("timeout", timeout()),
+            ("undo", undo.clone()),
         ]),
     );
     let reload = json!({
@@ -109,6 +113,12 @@ fn cloud_config() -> Entries {
         (
             "keep_going",
             flag("Whether to continue after a command has failed; files of Occopus do")
+                .defaults_to(false)
+                .example(true),
+        ),
+        (
+            "prune",
+            flag("Whether nodes undo what leaves the file; the default with `edition: 2027`")
                 .defaults_to(false)
                 .example(true),
         ),
@@ -268,6 +278,10 @@ fn file(context: &SchemaContext<'_>) -> Entries {
             one_or_many(providers, words(context.providers)).defaults_to(DEFAULT_PROVIDER).example("docker"),
         ),
         ("vars", reference("vars")),
+        ("edition", json!({
+            "description": "Selects newer defaults: nodes undo what leaves the file",
+            "enum": [crate::edition::LATEST, crate::edition::LATEST.to_string(), null],
+        }).example(crate::edition::LATEST)),
         ("expires", text("Remove the cluster this long after the last `muster up`").example("8h")),
         ("idle", text("Remove the cluster after it was unused for this long").example("1h")),
         ("healing", healing()),

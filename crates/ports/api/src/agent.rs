@@ -199,6 +199,9 @@ pub struct ApplyRequest {
     /// Runs reload steps again even if nothing has changed. Agents of earlier versions ignore it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reload: bool,
+    /// Agents before version 0.4 ignore it.
+    #[serde(default)]
+    pub origins: crate::Origins,
 }
 
 /// Largest document that an agent accepts.

@@ -7,6 +7,7 @@ mod condition;
 mod controller;
 mod event;
 mod frame;
+mod kept;
 mod load;
 mod membership;
 mod mounts;
@@ -26,6 +27,7 @@ pub use condition::{Condition, HealthState};
 pub use controller::{COMMAND_BYTES_MAX, CONTROLLER_PORT, CommandRequest, Health, Permission, Role, SentFile};
 pub use event::{EVENT_VERSION, Event, EventBody, OrderingProcess};
 pub use frame::{FRAME_BYTES_MAX, Frame, FrameError, FrameKind, WORDS_BYTES_MAX};
+pub use kept::{CHANGE_KEPT, KEPT_PART, Kept, KeptAction, KeptRequest, Origins, Removal};
 pub use load::{LOAD, LoadReply};
 pub use membership::{
     Answer, FORGET_NODES, GOSSIP_PORT, GossipConfig, HandlerReply, InfoReply, JoinRequest, KeyReply, KeysReply,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use muster_types::Redacted;
 use serde::{Deserialize, Serialize};
 
-use crate::AgentRoute;
+use crate::{AgentRoute, Kept, Origins, Removal};
 
 /// Changes nothing on the node. Agents before version 0.4 do not have this route.
 pub const PREVIEW: AgentRoute<PreviewRequest, Preview> =
@@ -14,6 +14,8 @@ pub const PREVIEW: AgentRoute<PreviewRequest, Preview> =
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct PreviewRequest {
     pub document: Redacted<String>,
+    #[serde(default)]
+    pub origins: Origins,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,6 +27,9 @@ pub struct Preview {
     pub revoked: Vec<String>,
     /// The commands that ran for a document that has failed, and that the new one does not have.
     pub abandoned: Vec<String>,
+    pub removals: Vec<Removal>,
+    /// Everything that would be kept afterwards.
+    pub kept: Vec<Kept>,
     pub refusals: Vec<StepRefusal>,
     /// The text that each appending step would look for and replace, by the id of the step.
     pub additions: BTreeMap<String, EarlierAddition>,

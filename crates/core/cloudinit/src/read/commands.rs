@@ -10,9 +10,9 @@ use crate::draft::Draft;
 use crate::fields::{Fields, is_split_text, present};
 use crate::step::{Command, Section, StepKind};
 
-const KEYS: &[&str] = &["command", "rerun", "timeout"];
+const KEYS: &[&str] = &["command", "rerun", "timeout", "undo"];
 
-/// An item is a shell command, a list of words, or a mapping with `command`, `rerun` and `timeout`. Null items (as a lone
+/// An item is a shell command, a list of words, or a mapping with `command`, `rerun`, `timeout` and `undo`. Null items (as a lone
 /// comment) are skipped; the others keep their index in the list.
 pub(crate) fn read(fields: &mut Fields, tree: &Tree, section: Section) -> Vec<Draft> {
     let key = section.key();
@@ -46,7 +46,12 @@ fn command(fields: &mut Fields, section: Section, keep_going: bool, index: usize
         fields.unsuitable(item, format!("`{name}` contains a NUL byte"), "remove it: shells cannot read it");
         return None;
     }
-    Some(Draft::once(name, StepKind::Command(Command { section, text, keep_going, timeout }), rerun))
+    let kind = StepKind::Command(Command { section, text, keep_going, timeout });
+    Some(Draft { undo: undo(fields, item), ..Draft::once(name, kind, rerun) })
+}
+
+pub(crate) fn undo(fields: &mut Fields, item: &Tree) -> Option<String> {
+    shell(fields, "undo", present(item, "undo")?)
 }
 
 /// The time limit of a command.

@@ -11,11 +11,13 @@ mod system;
 mod users;
 mod vendor;
 
+use std::path::Path;
+
 use muster_doc::Tree;
 
 use crate::draft::Draft;
 use crate::fields::Fields;
-use crate::step::Section;
+use crate::step::{Section, StepKind};
 
 /// The mappings of cloud-init below the top level, each with its supported keys.
 pub(crate) const NESTED_KEYS: [(&str, &[&str]); 6] = [
@@ -33,8 +35,11 @@ pub(crate) const NESTED_KEYS: [(&str, &[&str]); 6] = [
 pub(crate) fn steps(fields: &mut Fields, tree: &Tree) -> Vec<Draft> {
     let (early, deferred) = files::read(fields, tree);
     let mut drafts = commands::read(fields, tree, Section::Boot);
+    let mounts = system::mounts(fields, tree);
+    let (on_mounts, early): (Vec<Draft>, Vec<Draft>) = early.into_iter().partition(|file| is_hidden(file, &mounts));
     drafts.extend(early);
-    drafts.extend(system::mounts(fields, tree));
+    drafts.extend(mounts);
+    drafts.extend(on_mounts);
     drafts.extend(system::hostname(fields, tree));
     drafts.extend(accounts::read(fields, tree));
     drafts.extend(system::timezone(fields, tree));
@@ -48,4 +53,16 @@ pub(crate) fn steps(fields: &mut Fields, tree: &Tree) -> Vec<Draft> {
     drafts.extend(system::final_message(fields, tree));
     drafts.extend(system::power_state(fields, tree));
     drafts
+}
+
+/// Whether a mount would hide the file if that were written first. A file that a mount names must come first anyway.
+fn is_hidden(file: &Draft, mounts: &[Draft]) -> bool {
+    let StepKind::File(file) = &file.kind else { return false };
+    let mut mounts = mounts.iter().filter_map(|draft| match &draft.kind {
+        StepKind::Mount(mount) => Some(mount),
+        _ => None,
+    });
+    let is_needed = mounts.clone().any(|mount| mount.device == file.path || mount.options.contains(&file.path));
+    let folder = Path::new(&file.path).parent().unwrap_or(Path::new("/"));
+    !is_needed && mounts.any(|mount| mount.point != "/" && folder.starts_with(&mount.point))
 }

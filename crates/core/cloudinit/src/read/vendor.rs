@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use muster_doc::{Key, Tree, codes, suggest};
 
-use super::commands::{shell, timeout};
+use super::commands::{shell, timeout, undo};
 use super::files::plain_path;
 use crate::draft::Draft;
 use crate::fields::{Fields, present};
@@ -17,7 +17,7 @@ const NAME_LENGTH_MAX: usize = 64;
 pub(crate) fn reloads(fields: &mut Fields, tree: &Tree, before: &[Draft]) -> Vec<Draft> {
     let Some(block) = present(tree, "muster") else { return Vec::new() };
     let Some(entries) = fields.mapping(block, "`muster`") else { return Vec::new() };
-    closed_keys(fields, entries, "`muster`", &["keep_going", "reload"]);
+    closed_keys(fields, entries, "`muster`", &["keep_going", "prune", "reload"]);
     let items = present(block, "reload").and_then(|tree| fields.list(tree, "`reload`")).unwrap_or_default();
     let written: BTreeSet<&str> = before.iter().filter_map(written_path).collect();
     let written: Vec<&str> = written.into_iter().collect();
@@ -31,7 +31,8 @@ pub(crate) fn reloads(fields: &mut Fields, tree: &Tree, before: &[Draft]) -> Vec
             fields.unsuitable(place, message, "merge them, or rename one of them");
             continue;
         }
-        drafts.push(Draft::once(format!("reload[{name}]"), StepKind::Reload(reload), true));
+        let draft = Draft::once(format!("reload[{name}]"), StepKind::Reload(reload), true);
+        drafts.push(Draft { undo: undo(fields, item), ..draft });
     }
     drafts
 }
@@ -45,7 +46,7 @@ fn written_path(draft: &Draft) -> Option<&str> {
 
 fn reload(fields: &mut Fields, item: &Tree, written: &[&str]) -> Option<(String, Reload)> {
     let entries = fields.mapping(item, "an item of `reload`")?;
-    closed_keys(fields, entries, "an item of `reload`", &["name", "files", "command", "timeout"]);
+    closed_keys(fields, entries, "an item of `reload`", &["name", "files", "command", "timeout", "undo"]);
     let (name, timeout) = (name(fields, item), timeout(fields, item));
     let files = files(fields, item, written);
     let command = match present(item, "command") {

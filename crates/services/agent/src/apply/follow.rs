@@ -61,6 +61,11 @@ impl Follower {
             return Ok(Next::Event(ApplyEvent::Warning { message: message.clone() }));
         }
         let total = state.slots.len();
+        // Steps that end access follow those that a failure has left out.
+        if state.finished.is_some() {
+            self.step +=
+                state.slots.iter().skip(self.step).take_while(|slot| slot.outcome == StepOutcome::Pending).count();
+        }
         let Some(slot) = state.slots.get(self.step).filter(|slot| slot.outcome != StepOutcome::Pending) else {
             return Ok(self.finished(state.finished, total));
         };

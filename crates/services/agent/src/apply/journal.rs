@@ -32,6 +32,9 @@ pub(super) struct StepDetails {
     /// The command ran for an earlier document, and no document with it has succeeded.
     #[serde(default, skip_serializing_if = "is_false")]
     pub(super) provisional: bool,
+    /// The flags that the kernel showed for a mount, such as `rw,nosuid,dev,exec`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) mount_flags: Option<String>,
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
@@ -47,7 +50,7 @@ pub(super) struct Appended {
 }
 
 /// A finished step, with the hash that it had then.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Done {
     pub(super) id: String,
     pub(super) hash: String,
@@ -181,7 +184,8 @@ impl Facts {
 
     /// Whether a command belongs only to failed documents. Taking it back does not cost the machine.
     pub(super) fn is_provisional(&self, command: &Done) -> bool {
-        !self.has_succeeded && (!command.carried || command.memo.provisional)
+        let has_failed = matches!(self.finished, Some((ConfigPhase::Failed, _)));
+        !self.has_succeeded && (command.memo.provisional || has_failed && !command.carried)
     }
 
     /// The record of a step, if it is done with this hash.

@@ -21,6 +21,7 @@ mod log;
 mod plan;
 mod preview;
 mod progress;
+mod removal;
 mod request;
 mod restore;
 mod revocation;
@@ -40,7 +41,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use muster_api::{ConfigPhase, ConfigState, LogLine};
+use muster_api::{ConfigPhase, ConfigState, Kept, LogLine, Origins};
 use muster_cloudinit::{CloudConfig, parse_document};
 use muster_stdx::{OnError, Supervisor, create_private_dir};
 use muster_types::{Generation, NodeName};
@@ -58,6 +59,7 @@ use crate::certificates::CertificateStore;
 use journal::{Done, Facts, Journal};
 use log::Logs;
 use progress::{EVENTS_MAX, Failure, Run, Slot};
+use removal::{List, Transition};
 use step_runner::{Mode, Worker};
 use steps::{Machine, PowerDue};
 
@@ -93,6 +95,8 @@ pub struct Applier {
 struct Shared {
     machine: Machine,
     logs: Logs,
+    /// Contains the journal and all other files of the applier.
+    folder: PathBuf,
     /// Contains scripts, and the state that shells pass on to later ones.
     scratch: PathBuf,
     /// File with a scheduled reboot or shutdown.
@@ -116,6 +120,7 @@ struct State {
     /// The current run, or the last one.
     run: Option<Arc<Run>>,
     busy: bool,
+    kept: Vec<Kept>,
 }
 
 impl Shared {
@@ -136,6 +141,17 @@ impl Shared {
     fn progress(&self) -> (Facts, Vec<Slot>) {
         let state = self.lock();
         (state.journal.facts().clone(), state.run.as_ref().map(|run| run.slots()).unwrap_or_default())
+    }
+
+    /// The steps of the new document that are done, and the list of removed items with those that it lacks.
+    fn compare(&self, new: &CloudConfig, origins: &Origins) -> Result<(Vec<Done>, List), ApplyRefusal> {
+        let (facts, slots) = self.progress();
+        let list = List::read(&self.folder).map_err(ApplyRefusal::Journal)?;
+        let carried = plan::carry(&facts, &slots, new, &list)?;
+        let run = self.lock().run.clone();
+        let old = run.as_ref().map(|run| run.steps()).unwrap_or_default();
+        let list = list.after(&Transition { old, facts: &facts, new, carried: &carried, origins });
+        Ok((carried, list))
     }
 
     fn set_idle(&self) {
@@ -164,6 +180,7 @@ impl Applier {
             machine: Machine::new(config.root, config.node),
             logs: Logs::new(folder.join("logs")),
             scratch,
+            folder: folder.clone(),
             power: folder.join("power.json"),
             services: folder.join("services.json"),
             grants: folder.join("grants"),
@@ -171,14 +188,20 @@ impl Applier {
             memory_kills: config.memory_kills,
             supervisor,
             orders: tokio::sync::Mutex::new(()),
-            state: Mutex::new(State { journal, run: None, busy: false }),
+            state: Mutex::new(State { journal, run: None, busy: false, kept: Vec::new() }),
         });
         if let Err(error) = steps::undo::import(&shared.machine, text.as_deref()) {
             tracing::error!(error = error.one_line(), "cannot convert the backups of an earlier version");
         }
+        let earlier = text.as_deref().and_then(|text| parse_document(text).ok()).unwrap_or_default();
+        if let Err(error) = steps::undo::record_earlier_steps(&shared.machine, &earlier.steps) {
+            tracing::error!(error = error.one_line(), "cannot record the changes of an earlier version");
+        }
         if let Some(text) = text {
             shared.import_grants(&text);
             shared.continue_from_journal(&text);
+            let examining = Arc::clone(&shared);
+            shared.supervisor.spawn("kept items", OnError::Log, request::blocking(move || examining.refresh_kept()));
         }
         if let Some(due) = PowerDue::read(&shared.power, &shared.boot_id) {
             let waiting = Arc::clone(&shared);
@@ -274,7 +297,8 @@ impl Shared {
             return Vec::new();
         };
         self.machine.directory().forget_failures();
-        let drifted = run.converging().iter().filter(|step| {
+        self.refresh_kept();
+        let drifted = run.steps().iter().filter(|step| {
             let done = facts.done(step.id.as_str(), step.hash.as_str());
             done.is_some_and(|done| !done.memo.adjusted && !steps::holds(&self.machine, &step.kind, &done.memo))
         });

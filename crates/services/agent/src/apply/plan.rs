@@ -1,22 +1,23 @@
 //! Compares a new document with the steps that are already done on this node.
 
-use muster_cloudinit::{CloudConfig, Commands, FileStep, Section, Step, StepKind, align};
+use muster_cloudinit::{CloudConfig, Commands, FileStep, Item, Section, Step, StepKind, align};
 use muster_doc::{Diagnostic, SourceMap};
 
 use super::ApplyRefusal;
-use super::journal::{Appended, Done, Facts, Started};
+use super::journal::{Appended, Done, Facts, Started, StepDetails};
 use super::progress::Slot;
+use super::removal::List;
 use super::steps::undo::digest;
 
 /// The steps of the new document that are already done.
-pub(super) fn carry(facts: &Facts, old: &[Slot], new: &CloudConfig) -> Result<Vec<Done>, ApplyRefusal> {
+pub(super) fn carry(facts: &Facts, old: &[Slot], new: &CloudConfig, removed: &List) -> Result<Vec<Done>, ApplyRefusal> {
     let is_matched_by_id = |step: &&Step| !matches!(step.kind, StepKind::Command(_)) && addition(step).is_none();
     let states = new.steps.iter().filter(is_matched_by_id);
     let mut carried: Vec<Done> = states
         .filter_map(|step| facts.done.get(step.id.as_str()))
         .map(|done| Done { carried: true, ..done.clone() })
         .collect();
-    carried.extend(carry_additions(facts, new));
+    carried.extend(carry_additions(facts, new, removed));
     let mut misfits = Vec::new();
     for section in [Section::Boot, Section::Run] {
         let ran: Vec<&Done> = old
@@ -26,10 +27,10 @@ pub(super) fn carry(facts: &Facts, old: &[Slot], new: &CloudConfig) -> Result<Ve
             .collect();
         let mut commands = Commands::default();
         for done in &ran {
-            let rerun = old.iter().any(|slot| slot.id == done.id && slot.rerun);
+            let rerun = old.iter().any(|slot| slot.id == done.id && (slot.rerun || new.prunes && slot.has_undo));
             commands.push(&done.id, &done.hash, rerun || facts.is_provisional(done));
         }
-        match align(&commands, &Commands::of(new, section)) {
+        match align(&commands, new, section) {
             Ok(kept) => carried.extend(new.commands(section).zip(kept).filter_map(|(step, kept)| {
                 let mut done = ran[kept?].clone();
                 done.memo.provisional = facts.is_provisional(&done);
@@ -52,7 +53,7 @@ fn addition(step: &Step) -> Option<&FileStep> {
 
 /// The ids of several additions to a file only count them. So an addition continues the one with the same text, or else
 /// the first one that the document no longer has.
-fn carry_additions(facts: &Facts, new: &CloudConfig) -> Vec<Done> {
+fn carry_additions(facts: &Facts, new: &CloudConfig, removed: &List) -> Vec<Done> {
     let mut unmatched: Vec<(&Done, &Appended)> =
         facts.done.values().filter_map(|done| Some((done, done.memo.appended.as_ref()?))).collect();
     unmatched.sort_by_key(|(_, appended)| appended.offset);
@@ -67,7 +68,16 @@ fn carry_additions(facts: &Facts, new: &CloudConfig) -> Vec<Done> {
             let found = unmatched.iter().position(|(done, appended)| {
                 done.id.starts_with(&name) && (!needs_same_text || appended.sha256 == sha256)
             });
-            let Some(index) = found else { return true };
+            let Some(index) = found else {
+                if !removed.has(&Item::Addition { path: file.path.clone(), sha256: sha256.clone() }) {
+                    return true;
+                }
+                // The file has kept this text. Without a hash the step runs, and finds it.
+                let appended = Appended { offset: 0, length: file.content.len() as u64, sha256 };
+                let memo = StepDetails { appended: Some(appended), ..StepDetails::default() };
+                carried.push(Done { id: step.id.to_string(), carried: true, memo, ..Done::default() });
+                return false;
+            };
             let (done, _) = unmatched.remove(index);
             carried.push(Done { id: step.id.to_string(), carried: true, ..done.clone() });
             false
@@ -78,7 +88,7 @@ fn carry_additions(facts: &Facts, new: &CloudConfig) -> Vec<Done> {
 
 /// The commands that ran for a failed document, and that the new one does not have.
 pub(super) fn abandoned(facts: &Facts, old: &[Slot], new: &CloudConfig) -> Vec<String> {
-    let commands = old.iter().filter(|slot| slot.command.is_some() && !slot.rerun);
+    let commands = old.iter().filter(|slot| slot.command.is_some() && !(slot.rerun || new.prunes && slot.has_undo));
     commands
         .filter_map(|slot| facts.done(&slot.id, &slot.hash))
         .filter(|done| facts.is_provisional(done) && new.steps.iter().all(|step| step.hash.as_str() != done.hash))
@@ -95,7 +105,7 @@ pub(super) fn notes(facts: &Facts, new: &CloudConfig) -> Vec<Started> {
 /// Messages about steps that were done on the node but are no longer in the document.
 pub(super) fn left_over(facts: &Facts, old: &[Slot], new: &CloudConfig) -> Vec<String> {
     let gone = old.iter().filter(|slot| slot.command.is_none() && new.step(&slot.id).is_none());
-    gone.filter(|slot| facts.done.contains_key(&slot.id) && !slot.rerun)
+    gone.filter(|slot| facts.done.contains_key(&slot.id) && !slot.rerun && !new.prunes)
         .filter_map(|slot| {
             let kept = match slot.id.split_once('[').map_or(slot.id.as_str(), |(key, _)| key) {
                 "users" if slot.id.ends_with(']') => "the account and its home are kept",

@@ -1,9 +1,10 @@
 //! Predicts what a document would do on this node, with the code that applies it. Changes nothing.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 
-use muster_api::{Preview, PreviewRequest, StepRefusal};
+use muster_api::{Origins, Preview, PreviewRequest, Removal, StepRefusal};
 use muster_cloudinit::{Grant, Step, StepKind, parse_document};
 use muster_stdx::chain;
 
@@ -15,32 +16,34 @@ use super::{Applier, ApplyRefusal, Shared, plan, steps};
 impl Applier {
     pub async fn preview(&self, request: PreviewRequest) -> Result<Preview, ApplyRefusal> {
         let shared = Arc::clone(&self.shared);
-        blocking(move || shared.preview(request.document.expose())).await?
+        blocking(move || shared.preview(request.document.expose(), &request.origins)).await?
     }
 }
 
 impl Shared {
-    fn preview(&self, text: &str) -> Result<Preview, ApplyRefusal> {
+    fn preview(&self, text: &str, origins: &Origins) -> Result<Preview, ApplyRefusal> {
         let document = parse_document(text)
             .map_err(|findings| ApplyRefusal::Invalid { findings: plan::messages(text, &findings) })?;
         let (facts, slots) = self.progress();
-        let carried = plan::carry(&facts, &slots, &document)?;
+        let (carried, removed) = self.compare(&document, origins)?;
         let carried: BTreeMap<&str, &Done> = carried.iter().map(|done| (done.id.as_str(), done)).collect();
         let machine = self.machine.without_cache();
 
         let mut preview = Preview { abandoned: plan::abandoned(&facts, &slots, &document), ..Preview::default() };
+        (preview.removals, preview.kept) = removed.predict(&self.undoer(&document.steps));
         let mut running: Vec<&Step> = Vec::new();
         for step in &document.steps {
             let earlier = carried.get(step.id.as_str());
             let done = earlier.filter(|done| done.hash == step.hash.as_str());
             let runs = done.is_none_or(|done| self.has_to_be_done(step, done, Mode::Ask))
-                || running.iter().any(|before| causes(before, step));
+                || running.iter().any(|before| overwrites(before, step) || steps::makes_due(&machine, before, step));
             if !runs {
                 continue;
             }
 
             // A repair that fails on one node must not keep other nodes from their changes.
             if done.is_none()
+                && !preview.removals.iter().any(|removal| may_make_room(removal, step))
                 && let Some(error) = steps::refusal(&machine, step, &running)
             {
                 let message = format!("{}: {}", step.id, chain(&error));
@@ -64,11 +67,18 @@ impl Shared {
     }
 }
 
-/// Whether a step that is done has to run again after another one.
-fn causes(before: &Step, step: &Step) -> bool {
-    match (&before.kind, &step.kind) {
-        (_, StepKind::Reload(reload)) => reload.watches(&before.kind),
-        (StepKind::File(first), StepKind::File(second)) => !first.append && first.path == second.path,
+/// Whether a removal, which comes first, may remove what is in the way of a file or mount.
+fn may_make_room(removal: &Removal, step: &Step) -> bool {
+    match (&step.kind, &removal.path) {
+        (StepKind::File(file), Some(path)) => {
+            Path::new(path).starts_with(&file.path) || Path::new(&file.path).starts_with(path)
+        }
+        (StepKind::File(_) | StepKind::Mount(_), None) => removal.interrupts_work,
         _ => false,
     }
+}
+
+fn overwrites(before: &Step, step: &Step) -> bool {
+    matches!((&before.kind, &step.kind), (StepKind::File(first), StepKind::File(second))
+        if !first.append && first.path == second.path)
 }

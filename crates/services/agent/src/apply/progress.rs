@@ -24,6 +24,7 @@ pub(super) struct Slot {
     pub(super) hash: String,
     pub(super) command: Option<Section>,
     pub(super) rerun: bool,
+    pub(super) has_undo: bool,
     pub(super) outcome: StepOutcome,
     pub(super) exit_code: Option<i32>,
     pub(super) duration_ms: Option<u64>,
@@ -47,6 +48,7 @@ impl Slot {
             hash: hash.to_owned(),
             command: None,
             rerun: false,
+            has_undo: false,
             outcome: StepOutcome::Pending,
             exit_code: None,
             duration_ms: None,
@@ -110,8 +112,7 @@ impl LogEnd {
 pub(super) struct Run {
     hash: String,
     of_boot: bool,
-    /// Steps whose results can be checked.
-    converging: Vec<Step>,
+    steps: Vec<Step>,
     /// Cancelled if another document is to be applied.
     replaced: CancellationToken,
     state: Mutex<State>,
@@ -130,12 +131,18 @@ impl Run {
                 _ => (None, None),
             };
             let rerun = step.class == Class::Once { rerun: true };
-            Slot { command, rerun, timeout, ..Slot::new(step.id.as_str(), step.hash.as_str()) }
+            Slot {
+                command,
+                rerun,
+                has_undo: step.undo.is_some(),
+                timeout,
+                ..Slot::new(step.id.as_str(), step.hash.as_str())
+            }
         });
         Self {
             hash,
             of_boot: false,
-            converging: document.steps.iter().filter(|step| step.class == Class::Converge).cloned().collect(),
+            steps: document.steps.clone(),
             replaced: CancellationToken::new(),
             state: Mutex::new(State { slots: slots.collect(), warnings, finished: None }),
             version: watch::Sender::new(0),
@@ -210,8 +217,8 @@ impl Run {
         }
     }
 
-    pub(super) fn converging(&self) -> &[Step] {
-        &self.converging
+    pub(super) fn steps(&self) -> &[Step] {
+        &self.steps
     }
 
     pub(super) fn hash(&self) -> &str {

@@ -99,7 +99,7 @@ impl Shared {
             return Ok(None);
         }
         // A document that this node would reject must not stop anything.
-        let carried = plan::carry(&self.facts(Clone::clone), &run.slots(), &order.document);
+        let carried = self.compare(&order.document, &order.request.origins);
         carried.map_err(|refusal| self.refuse(order.request.generation, refusal))?;
         let running = run.running();
         run.replace();
@@ -121,9 +121,11 @@ impl Shared {
         let step_timeout = order.step_timeout();
         let ParsedRequest { request, document, mut warnings } = order;
         let mut opened = None;
+        let compared = self.compare(&document, &request.origins);
+        let (carried, removed) = compared.map_err(|refusal| self.refuse(request.generation, refusal))?;
+        let folder = self.folder.clone();
+        blocking(move || removed.write(&folder)).await?.map_err(ApplyRefusal::Journal)?;
         if facts.hash != request.hash {
-            let carried =
-                plan::carry(&facts, &slots, &document).map_err(|refusal| self.refuse(request.generation, refusal))?;
             warnings.extend(plan::left_over(&facts, &slots, &document));
             let opening = Opening {
                 generation: request.generation,

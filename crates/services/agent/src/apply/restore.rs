@@ -2,24 +2,46 @@
 
 use std::path::Path;
 
-use muster_cloudinit::{StepKind, parse_document};
+use muster_api::Origins;
+use muster_cloudinit::{CloudConfig, StepKind, parse_document};
 use muster_types::NodeName;
 
 use super::journal::Journal;
+use super::removal::{List, Transition};
 use super::steps::Machine;
-use super::steps::undo::{self, Restored, SharedFiles};
+use super::steps::undo::{self, Restored, SharedFiles, Undoer};
 
 /// Can be repeated after an error, which is one line with its hint. `None` only for `SharedFiles::Undecided`.
 pub async fn restore_host(shared: SharedFiles) -> Result<Option<Restored>, String> {
     let machine = Machine::new("/".into(), NodeName::new("host").expect("it is a valid name"));
     // Without the document, more files count as changed by others, and are kept.
-    let text = Journal::open(Path::new("/var/lib/muster/apply")).ok().and_then(|(_, text)| text);
+    let folder = Path::new("/var/lib/muster/apply");
+    let (facts, text) =
+        Journal::open(folder).map(|(journal, text)| (journal.facts().clone(), text)).unwrap_or_default();
     undo::import(&machine, text.as_deref()).map_err(|error| error.one_line())?;
+    if shared == SharedFiles::Undecided && undo::has_shared_files(&machine).map_err(|error| error.one_line())? {
+        return Ok(None);
+    }
+
+    let steps = text.and_then(|text| parse_document(&text).ok()).map(|document| document.steps).unwrap_or_default();
+    let earlier = List::read(folder).map_err(|error| muster_stdx::chain(&error))?;
+    let nothing = CloudConfig::default();
+    let transition =
+        Transition { old: &steps, facts: &facts, new: &nothing, carried: &[], origins: &Origins::default() };
+    let undoer = Undoer { machine: &machine, folder, wanted: &[] };
+    let failures = earlier.clone().after(&transition).undo_for_good(&undoer).await;
+
     let restored = undo::restore(&machine, shared).await;
     let Some(mut restored) = restored.map_err(|error| error.one_line())? else { return Ok(None) };
     crate::certificates::remove_all(Path::new("/var/lib/muster"), Path::new("/")).await?;
-    let steps = text.and_then(|text| parse_document(&text).ok()).map(|document| document.steps).unwrap_or_default();
-    if steps.iter().any(|step| matches!(step.kind, StepKind::Command(_) | StepKind::Reload(_) | StepKind::Upgrade)) {
+
+    restored.remaining.extend(failures);
+    let (homes, had_commands) = earlier.lasting();
+    restored.remaining.extend(homes.into_iter().map(|home| format!("{home}: a home that the cluster has created")));
+    let mut lasting = steps.iter().filter(|step| step.undo.is_none());
+    if had_commands
+        || lasting.any(|step| matches!(step.kind, StepKind::Command(_) | StepKind::Reload(_) | StepKind::Upgrade))
+    {
         restored.remaining.push("whatever the commands of the configuration have changed".to_owned());
     }
     Ok(Some(restored))

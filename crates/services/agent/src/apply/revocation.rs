@@ -1,14 +1,15 @@
 //! Ends the access of users that a document no longer mentions, and reports that as a step.
 
+use std::collections::BTreeSet;
 use std::time::Instant;
 
 use muster_api::StepOutcome;
-use muster_cloudinit::{Grant, parse_document};
+use muster_cloudinit::{Grant, StepKind, parse_document};
 
 use super::Shared;
 use super::progress::{Failure, milliseconds};
 use super::step_runner::{Stop, Worker};
-use super::steps::{Grants, StepError};
+use super::steps::{Grants, StepError, look_up_accounts};
 
 /// The name of the step in progress reports; it is not part of the document.
 const STEP: &str = "access";
@@ -30,14 +31,17 @@ impl Shared {
 }
 
 impl Worker {
-    pub(super) fn record_grants(&self) -> Result<(), Stop> {
-        self.shared.grants().add(&self.document.steps).map_err(|error| self.fail_access(0, &error))
+    /// Returns the users who had access before.
+    pub(super) fn record_grants(&self) -> Result<BTreeSet<String>, Stop> {
+        let grants = self.shared.grants();
+        let holders = grants.holders().and_then(|holders| grants.add(&self.document.steps).map(|()| holders));
+        holders.map_err(|error| self.fail_access(0, &error))
     }
 
     /// Runs last, so that an account which takes the place of a removed one works by then.
-    pub(super) async fn revoke_grants(&self) -> Result<(), Stop> {
+    pub(super) async fn revoke_grants(&self, spared: &[String]) -> Result<(), Stop> {
         let begun = Instant::now();
-        let result = self.shared.grants().revoke_others(&self.document.steps).await;
+        let result = self.shared.grants().revoke_others(&self.document.steps, spared).await;
         let duration_ms = milliseconds(begun.elapsed());
         for warning in self.shared.machine.take_warnings() {
             self.run.warn(format!("{STEP}: {warning}"));
@@ -49,6 +53,36 @@ impl Worker {
             self.run.ended(self.start_access(), StepOutcome::Done, duration_ms, Some(detail));
         }
         Ok(())
+    }
+
+    /// Runs the edited steps of the `holders` of access, which may take a key or a rule away, and then the revocations.
+    pub(super) async fn revoke_after_failure(&mut self, holders: &BTreeSet<String>) -> Result<(), Stop> {
+        if self.run.replaced().is_cancelled() {
+            return Ok(());
+        }
+        // The step that has failed may have been meant to replace an account's only way in.
+        let mut spared = Vec::new();
+        for (index, slot) in self.run.slots().into_iter().enumerate().take(self.document.steps.len()) {
+            let kind = &self.document.steps[index].kind;
+            let user = match kind {
+                StepKind::User(user) => user.name.clone(),
+                StepKind::Password(password) => password.user.clone(),
+                StepKind::AuthorizedKeys(keys) => keys.user.clone(),
+                _ => continue,
+            };
+            look_up_accounts(&self.shared.machine, kind).await;
+            let is_due = slot.outcome == StepOutcome::Pending
+                && self.shared.facts(|facts| facts.done(&slot.id, &slot.hash).is_none())
+                && holders.contains(&user)
+                && !matches!(self.shared.machine.directory().user(&user), Ok(None));
+            if slot.outcome == StepOutcome::Failed || is_due && self.step(index).await.is_err() {
+                if holders.contains(&user) {
+                    self.run.warn(format!("{user} may still have the earlier access, because {} has failed", slot.id));
+                }
+                spared.push(user);
+            }
+        }
+        self.revoke_grants(&spared).await
     }
 
     fn start_access(&self) -> usize {

@@ -9,7 +9,10 @@ use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use axum::{Extension, Json};
-use muster_api::{ApplyRequest, DOCUMENT_BYTES_MAX, PREVIEW, Preview, PreviewRequest, StatusReply};
+use muster_api::{
+    ApplyRequest, CHANGE_KEPT, DOCUMENT_BYTES_MAX, KEPT_PART, Kept, KeptRequest, PREVIEW, Preview, PreviewRequest,
+    StatusReply,
+};
 use muster_stdx::chain;
 use serde::Deserialize;
 
@@ -41,6 +44,7 @@ pub(crate) fn add(parts: &mut Parts) -> Result<Applier, AgentError> {
         .routes(When::Enrolled, applier.clone())
         .post("/v1/config", configure)
         .post(PREVIEW.path, preview)
+        .post(CHANGE_KEPT.path, change_kept)
         .get("/v1/logs", logs);
     Ok(applier)
 }
@@ -61,6 +65,10 @@ impl StatusPart for ConfigStatus {
         }
         status.generation = self.applier.generation();
         status.config = self.applier.state();
+        let kept = self.applier.kept();
+        if !kept.is_empty() {
+            status.parts.insert(KEPT_PART.to_owned(), serde_json::json!(kept));
+        }
     }
 }
 
@@ -77,6 +85,13 @@ async fn configure(
     node.usage.touch();
     let events = applier.apply(request).await.map_err(|refused| Refusal::from(&refused))?;
     Ok(lines(events, node.limits.heartbeat))
+}
+
+async fn change_kept(
+    State(applier): State<Applier>,
+    Payload(request): Payload<KeptRequest, DOCUMENT_BYTES_MAX>,
+) -> Result<Json<Vec<Kept>>, Refusal> {
+    applier.change_kept(request).await.map(Json).map_err(|refused| Refusal::from(&refused))
 }
 
 async fn preview(

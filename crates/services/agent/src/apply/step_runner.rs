@@ -7,13 +7,14 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use muster_api::{ConfigPhase, StepOutcome};
-use muster_cloudinit::{Class, CloudConfig, PowerState, Section, Step, StepKind};
+use muster_cloudinit::{Class, CloudConfig, PowerState, Section, Step, StepId, StepKind};
 use tokio_util::sync::CancellationToken;
 
 use super::Shared;
 use super::journal::{Done, Failed, Started, StepDetails};
 use super::limit::{Limit, PACKAGES_TIMEOUT};
 use super::progress::{Failure, Run, milliseconds};
+use super::removal::Stage;
 use super::steps::{self, PowerDue, StepError};
 use crate::apply::steps::{Applied, Context};
 use crate::apply::subprocess::StepLog;
@@ -61,8 +62,10 @@ impl Shared {
                     && (matches!(step.kind, StepKind::FinalMessage(_)) || section_of(step) == Some(Section::Boot))
             }
             (Class::Converge, _) if done.memo.adjusted => false,
-            (Class::Converge, Mode::Resume) => has_rebooted && steps::lost_by_reboot(machine, &step.kind, &done.memo),
-            (Class::Converge, Mode::Ask | Mode::Boot) => !steps::holds(machine, &step.kind, &done.memo),
+            (Class::Converge, Mode::Resume | Mode::Boot) => {
+                has_rebooted && steps::lost_by_reboot(machine, &step.kind, &done.memo)
+            }
+            (Class::Converge, Mode::Ask) => !steps::holds(machine, &step.kind, &done.memo),
         }
     }
 }
@@ -72,16 +75,24 @@ impl Worker {
         let _unwinding = PanicGuard { shared: Arc::clone(&self.shared), run: Arc::clone(&self.run) };
         self.end_leftovers().await;
         let services = self.services_before().await;
-        let phase = match self.steps().await {
+        let drifted = if self.mode == Mode::Boot { self.drifted_before_boot() } else { Vec::new() };
+        let phase = match self.converge().await {
             Ok(()) => ConfigPhase::Done,
             Err(Stop) => ConfigPhase::Failed,
         };
         if self.commands_ran {
-            self.settle();
+            self.settle(&drifted);
         }
         if phase == ConfigPhase::Done && self.mode == Mode::Ask {
             self.start_services().await;
         }
+        if phase == ConfigPhase::Done
+            && self.mode == Mode::Ask
+            && let Err(error) = self.tidy_removed()
+        {
+            tracing::warn!(%error, "cannot update the list of kept items");
+        }
+        self.shared.refresh_kept();
         let power = self.power(phase);
         self.finish(phase);
         if phase == ConfigPhase::Done {
@@ -119,8 +130,20 @@ impl Worker {
         }
     }
 
+    /// A removal that fails does not keep the steps from running, and nothing keeps access from ending.
+    async fn converge(&mut self) -> Result<(), Stop> {
+        let holders = self.record_grants()?;
+        let settings = self.undo_removed(Stage::Access).await;
+        let removed = self.undo_removed(Stage::BeforeSteps).await;
+        if self.steps().await.is_err() {
+            return self.revoke_after_failure(&holders).await.and(Err(Stop));
+        }
+        let revoked = self.revoke_grants(&[]).await;
+        let attributes = self.undo_removed(Stage::AfterSteps).await;
+        settings.and(removed).and(revoked).and(attributes)
+    }
+
     async fn steps(&mut self) -> Result<(), Stop> {
-        self.record_grants()?;
         let mut index = 0;
         while index < self.document.steps.len() {
             if self.run.replaced().is_cancelled() {
@@ -138,7 +161,7 @@ impl Worker {
             }
             self.shared.certificates.assign_owners();
         }
-        self.revoke_grants().await
+        Ok(())
     }
 
     fn section_end(&self, first: usize) -> usize {
@@ -169,7 +192,7 @@ impl Worker {
         }
     }
 
-    async fn step(&mut self, index: usize) -> Result<(), Stop> {
+    pub(super) async fn step(&mut self, index: usize) -> Result<(), Stop> {
         let step = &self.document.steps[index];
         let (id, hash) = (step.id.as_str(), step.hash.as_str());
         let (done, note) = self.shared.facts(|facts| (facts.done.get(id).cloned(), facts.notes.get(id).cloned()));
@@ -267,11 +290,11 @@ impl Worker {
     }
 
     /// Marks all reload steps that depend on a file before it is written, and a reload step before it runs, so that they
-    /// run even after a crash or failure.
+    /// run even after a crash or failure. The same holds for the password of an account that is created again.
     fn mark_reloads(&self, begun: &Step) -> io::Result<()> {
-        let is_due = |step: &&Step| match &step.kind {
-            StepKind::Reload(reload) => step.id == begun.id || reload.watches(&begun.kind),
-            _ => false,
+        let is_due = |step: &&Step| {
+            let is_itself = matches!(step.kind, StepKind::Reload(_)) && step.id == begun.id;
+            is_itself || steps::makes_due(&self.shared.machine, begun, step)
         };
         let mut reloads = self.document.steps.iter().filter(is_due);
         reloads.try_for_each(|reload| self.shared.journal(|journal| journal.due(reload.id.as_str())))
@@ -366,10 +389,23 @@ impl Worker {
         Stop
     }
 
+    /// The steps whose results are missing before the commands of a boot run.
+    fn drifted_before_boot(&self) -> Vec<StepId> {
+        let has_drifted = |step: &&Step| {
+            let done = self.shared.facts(|facts| facts.done(step.id.as_str(), step.hash.as_str()).cloned());
+            done.is_some_and(|done| !steps::holds(&self.shared.machine, &step.kind, &done.memo))
+        };
+        self.document.steps.iter().filter(has_drifted).map(|step| step.id.clone()).collect()
+    }
+
     /// Checks which results of other steps were changed by commands. These changes are intended, so they are not reverted
-    /// later.
-    fn settle(&self) {
-        for step in self.document.steps.iter().filter(|step| step.class == Class::Converge) {
+    /// later. A step that this run has not reached, or that had `drifted` before, may have been changed by hand.
+    fn settle(&self, drifted: &[StepId]) {
+        for (step, slot) in self.document.steps.iter().zip(self.run.slots()) {
+            let is_reached = matches!(slot.outcome, StepOutcome::Done | StepOutcome::Unchanged);
+            if step.class != Class::Converge || !is_reached || drifted.contains(&step.id) {
+                continue;
+            }
             let done = self.shared.facts(|facts| facts.done(step.id.as_str(), step.hash.as_str()).cloned());
             let Some(mut done) = done else { continue };
             let adjusted = !steps::holds(&self.shared.machine, &step.kind, &done.memo);

@@ -32,6 +32,7 @@ fn order(document: impl Into<String>) -> ApplyRequest {
         document,
         step_timeout_ms: None,
         reload: false,
+        origins: muster_api::Origins::default(),
     }
 }
 

@@ -92,6 +92,7 @@ pub struct RecipeSettings {
     /// The ports on which its nodes listen.
     pub ports: BTreeSet<u16>,
     pub access: Vec<AccessSpec>,
+    pub origins: muster_api::Origins,
     /// By the names of those of its recipes that list systems.
     pub systems: BTreeMap<String, SupportedSystems>,
 }

@@ -55,7 +55,9 @@ impl Previews {
                 continue;
             };
             work.push(async move {
-                let request = PreviewRequest { document: Redacted::new(next_document(inputs, planned, node)?) };
+                let document = Redacted::new(next_document(inputs, planned, node)?);
+                let origins = inputs.desired.iter().find(|desired| desired.name == *node)?.recipes.origins.clone();
+                let request = PreviewRequest { document, origins };
                 let reply = tokio::time::timeout(config.limits.list, link.ask(&PREVIEW, &request)).await;
                 let reply =
                     reply.unwrap_or_else(|_| Err(LinkError::Unreachable { reason: "no answer in time".to_owned() }));

@@ -210,6 +210,7 @@ pub(crate) async fn apply(
             document: rendered.document.clone(),
             step_timeout_ms: node.desired.and_then(|desired| desired.timeout).and_then(milliseconds),
             reload: progress.reloads,
+            origins: node.desired.map(|desired| desired.recipes.origins.clone()).unwrap_or_default(),
         };
         let applied = tokio::time::timeout_at(deadline, apply_once(node, link, &request, &mut progress)).await;
         let error = match applied {
@@ -322,7 +323,12 @@ async fn emit_event(node: &NodeRun<'_>, event: ApplyEvent, progress: &mut Progre
             let log = if log.is_empty() { progress.log.iter().cloned().collect() } else { log };
             let reason = format!("{step} failed: {message}{code}");
             let fault = Fault::new(reason, logs_hint(node));
-            progress.failed = Some(Fault { step: Some(step), log: last_lines(log), ..fault });
+            if progress.failed.as_ref().is_some_and(|first| first.step.as_ref() != Some(&step)) {
+                // Removals and revocations go on after a failure.
+                node.run.emitter.warn(Some(node.name()), fault.reason).await;
+            } else {
+                progress.failed = Some(Fault { step: Some(step), log: last_lines(log), ..fault });
+            }
         }
         ApplyEvent::Finished { .. } => {}
     }

@@ -18,16 +18,16 @@ const LOCK_WAIT: Duration = Duration::from_secs(15);
 const PAUSE_FIRST: Duration = Duration::from_millis(5);
 const PAUSE_LONGEST: Duration = Duration::from_millis(500);
 
-const PASSWD_GID: usize = 3;
-const PASSWD_GECOS: usize = 4;
-const PASSWD_HOME: usize = 5;
-const PASSWD_SHELL: usize = 6;
+pub(super) const PASSWD_GID: usize = 3;
+pub(super) const PASSWD_GECOS: usize = 4;
+pub(super) const PASSWD_HOME: usize = 5;
+pub(super) const PASSWD_SHELL: usize = 6;
 pub(super) const SHADOW_HASH: usize = 1;
 pub(super) const SHADOW_CHANGED: usize = 2;
 /// Unlike `!`, it does not make sshd refuse keys as well.
 pub(super) const NO_PASSWORD: &[u8] = b"*";
-const SHADOW_INACTIVE: usize = 6;
-const SHADOW_EXPIRES: usize = 7;
+pub(super) const SHADOW_INACTIVE: usize = 6;
+pub(super) const SHADOW_EXPIRES: usize = 7;
 
 /// Ids for new users and groups, as in Debian's login.defs.
 const NUMBERS: std::ops::RangeInclusive<u32> = 1000..=60_000;
@@ -90,7 +90,7 @@ impl Accounts {
     /// Saves the secrets first: a user who is in passwd but not in shadow could log in without a password on some systems.
     pub(super) fn save(&mut self) -> Result<(), StepError> {
         for table in [&mut self.gshadow, &mut self.group, &mut self.shadow, &mut self.passwd] {
-            Ledger::of(&self.machine).map_or(Ok(()), |ledger| ledger.record_accounts(table))?;
+            Ledger::on(&self.machine).record_accounts(table)?;
             table.save(&self.machine)?;
         }
         Ok(())

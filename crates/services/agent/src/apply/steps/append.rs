@@ -143,7 +143,7 @@ fn update(
     let found = spot.found()?.ok_or_else(|| gone(spot))?;
     let ids = Ids { user: Some(found.uid()), group: Some(found.gid()) };
     write(machine, spot.path(), &text, (found.mode() & 0o7777, ids))?;
-    Ledger::of(machine).map_or(Ok(()), |ledger| ledger.replace_addition(spot.path(), &digest(&replaced)))?;
+    Ledger::on(machine).replace_addition(spot.path(), &digest(&replaced))?;
     Ok((appended, true))
 }
 

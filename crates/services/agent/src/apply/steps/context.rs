@@ -19,13 +19,15 @@ pub(in crate::apply) struct Machine {
     root: PathBuf,
     node: NodeName,
     answers: Arc<Answers>,
+    /// The number of the newest record in the ledger, once that has been read.
+    pub(super) last_order: Arc<Mutex<Option<usize>>>,
     /// Of the step that is running.
     warnings: Arc<Mutex<Vec<String>>>,
 }
 
 impl Machine {
     pub(in crate::apply) fn new(root: PathBuf, node: NodeName) -> Self {
-        Self { root, node, answers: Arc::default(), warnings: Arc::default() }
+        Self { root, node, answers: Arc::default(), last_order: Arc::default(), warnings: Arc::default() }
     }
 
     /// The same machine, which asks directories again.
@@ -37,7 +39,7 @@ impl Machine {
         Directory::new(&self.root, &self.answers)
     }
 
-    pub(super) fn warn(&self, warning: String) {
+    pub(in crate::apply) fn warn(&self, warning: String) {
         let mut warnings = self.warnings.lock();
         if !warnings.contains(&warning) {
             warnings.push(warning);

@@ -67,6 +67,10 @@ pub(crate) enum StepError {
     Revoke { user: String, kind: GrantKind, reason: String },
     #[error("the backups that an earlier version has made on this host could not be converted")]
     NotImported,
+    #[error("its `undo` {reason}")]
+    Undo { reason: String },
+    #[error("systemd cannot stop it")]
+    UnitRuns,
     #[error("there is no free user or group id")]
     NoNumber,
     #[error("another program holds the lock on the user database")]

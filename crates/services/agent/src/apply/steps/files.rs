@@ -103,16 +103,16 @@ pub(super) fn apply(machine: &Machine, file: &FileStep) -> Result<bool, StepErro
     put(machine, &resolve(machine, &file.path)?, &file.content, Access::of(machine, file)?)
 }
 
-/// Writes a whole file, so that it can be undone on an existing host.
+/// Writes a whole file, so that it can be undone.
 pub(super) fn put(machine: &Machine, path: &Path, content: &[u8], access: Access) -> Result<bool, StepError> {
     prepare(machine, path, Edit::Whole(content), access)?;
     update(machine, path, content, access)
 }
 
-/// Creates the folders of a file, and on an existing host records the edit that follows.
+/// Creates the folders of a file, and records the edit that follows.
 pub(super) fn prepare(machine: &Machine, path: &Path, edit: Edit<'_>, access: Access) -> Result<(), StepError> {
     make_folders(machine, path, access.ids.unwrap_or(access.default.1))?;
-    Ledger::of(machine).map_or(Ok(()), |ledger| ledger.record_file(path, edit, access))
+    Ledger::on(machine).record_file(path, edit, access)
 }
 
 /// Writes a file whose edit has been recorded.
@@ -133,8 +133,14 @@ pub(super) fn holds(machine: &Machine, file: &FileStep) -> Result<bool, StepErro
 }
 
 /// Whether a file belongs to the kernel, is a mount point, or is on a memory file system, and is therefore lost at reboot.
+/// That also holds for files which systems write or delete at boot, and for one that a power failure has left empty.
 pub(super) fn is_made_at_boot(machine: &Machine, path: &str) -> bool {
-    let path = machine.inside(path);
+    const RENEWED: [&str; 6] = ["/etc/hostname", "/etc/hosts", "/etc/resolv.conf", "/run", "/tmp", "/var/tmp"];
+    let is_renewed = RENEWED.iter().any(|renewed| Path::new(path).starts_with(renewed));
+    let path = resolve(machine, path).unwrap_or_else(|_| machine.inside(path));
+    if is_renewed || fs_err::metadata(&path).is_ok_and(|found| found.len() == 0) {
+        return true;
+    }
     let folder = path.ancestors().skip(1).find(|folder| folder.is_dir());
     let kind = folder.and_then(|folder| statfs(folder).ok()).map(|found| found.filesystem_type());
     let passing = [TMPFS_MAGIC, PROC_SUPER_MAGIC, SYSFS_MAGIC];
@@ -307,6 +313,6 @@ fn write_in_place(file: &mut File, content: &[u8]) -> io::Result<()> {
 
 /// Creates missing folders above a path; they get the same owner as the file.
 pub(super) fn make_folders(machine: &Machine, path: &Path, ids: Ids) -> Result<(), StepError> {
-    Ledger::of(machine).map_or(Ok(()), |ledger| ledger.record_folders(path))?;
+    Ledger::on(machine).record_folders(path)?;
     SafePath::make(path, ids).map(drop)
 }

@@ -42,6 +42,10 @@ impl Grants<'_> {
         self.write(&known)
     }
 
+    pub(in crate::apply) fn holders(&self) -> Result<BTreeSet<String>, StepError> {
+        Ok(self.read()?.into_iter().map(|grant| grant.user).collect())
+    }
+
     /// What `revoke_others` would end.
     pub(in crate::apply) fn ending(&self, steps: &[Step]) -> Result<Vec<Grant>, StepError> {
         let given = grants(steps);
@@ -49,12 +53,18 @@ impl Grants<'_> {
     }
 
     /// After these steps have run. Returns what has ended; what cannot be revoked stays in the list, and does not stop the rest.
-    pub(in crate::apply) async fn revoke_others(&self, steps: &[Step]) -> Result<Vec<Grant>, StepError> {
+    pub(in crate::apply) async fn revoke_others(
+        &self,
+        steps: &[Step],
+        spared: &[String],
+    ) -> Result<Vec<Grant>, StepError> {
         let (known, given) = (self.read()?, grants(steps));
         let (mut kept, mut ended, mut failure) = (BTreeSet::new(), Vec::new(), None);
         let ending = self.ending(steps)?;
         for grant in known.iter().cloned() {
-            if !ending.contains(&grant) {
+            if spared.contains(&grant.user) {
+                kept.insert(grant);
+            } else if !ending.contains(&grant) {
                 // Steps remove keys and sudo rules that they no longer list, but not a password.
                 kept.extend((given.contains(&grant) || grant.kind == GrantKind::Password).then_some(grant));
             } else if let Err(error) = revoke(self.machine, &grant).await {
@@ -95,7 +105,7 @@ async fn revoke(machine: &Machine, Grant { user, kind }: &Grant) -> Result<(), S
             let mut accounts = Accounts::load(machine)?;
             accounts.remove_member(group, user);
             accounts.save()?;
-            Ledger::of(machine).map_or(Ok(()), |ledger| ledger.forget_member(group, user))
+            Ledger::on(machine).forget_member(group, user)
         }
     }
 }

@@ -43,6 +43,7 @@ use super::journal::StepDetails;
 /// Applies a step that is not a command.
 pub(super) async fn apply(step: &Step, context: &mut Context<'_>) -> Result<Applied, StepError> {
     undo::require_import(context.machine)?;
+    undo::record_unit(context.machine, &step.kind).await?;
     let new_paths = labels::new_paths(&step.kind, context);
     let applied = apply_kind(step, context).await;
     // Also after a failure, since the next attempt finds what this one has created.
@@ -94,7 +95,7 @@ pub(super) fn holds(machine: &Machine, kind: &StepKind, memo: &StepDetails) -> b
     let holds = match kind {
         StepKind::File(file) if file.append => append::holds(machine, file, memo),
         StepKind::File(file) => files::holds(machine, file),
-        StepKind::Mount(mount) => mounts::holds(machine, mount),
+        StepKind::Mount(mount) => mounts::holds(machine, mount, memo),
         StepKind::Hostname(hostname) => names::hostname_holds(machine, hostname),
         StepKind::EtcHosts(hosts) => names::etc_hosts_hold(machine, hosts),
         StepKind::Group(group) => users::group_holds(machine, group),
@@ -113,6 +114,17 @@ pub(super) fn holds(machine: &Machine, kind: &StepKind, memo: &StepDetails) -> b
     };
     // If the check fails, the step runs again and reports the error.
     holds.unwrap_or(false)
+}
+
+/// Whether a step that is about to run makes a later one run again, although that one would see no reason.
+pub(super) fn makes_due(machine: &Machine, first: &Step, later: &Step) -> bool {
+    match (&first.kind, &later.kind) {
+        (_, StepKind::Reload(reload)) => reload.watches(&first.kind),
+        (StepKind::User(user), StepKind::Password(password)) => {
+            user.name == password.user && matches!(machine.directory().user(&user.name), Ok(None))
+        }
+        _ => false,
+    }
 }
 
 /// Whether a reboot has removed the result of a step. Files that survive reboots are not checked, because a command may

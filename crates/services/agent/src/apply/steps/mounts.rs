@@ -6,10 +6,38 @@ use super::StepError;
 use super::files::{self, Access, Ids, make_folders, resolve};
 use super::undo::fstab::{self, FSTAB, device_path, escape, is_swap};
 use super::undo::{Edit, Ledger};
+use crate::apply::journal::StepDetails;
 use crate::apply::steps::context::{Applied, Context, Machine};
 use crate::apply::subprocess;
 
 pub(super) async fn apply(mount: &Mount, context: &mut Context<'_>) -> Result<Applied, StepError> {
+    let mut applied = ensure_mounted(mount, context).await?;
+    let may_be_foreign = Ledger::of(context.machine).is_some() && mount.has_default_options();
+    if !context.machine.is_live() || may_be_foreign || !applied.warnings.is_empty() {
+        return Ok(applied);
+    }
+
+    if let Some(earlier) = context.memo.mount_flags.take().filter(|_| !applied.changed)
+        && flags(mount).is_some_and(|now| now != earlier)
+    {
+        run(context, "mount", &["-o", &format!("remount,{earlier}"), "--", &mount.point]).await?;
+        applied.changed = true;
+    }
+    applied.memo.mount_flags = flags(mount);
+    Ok(applied)
+}
+
+/// The flags of the mount as options that set them. Other options differ between fstab and the kernel.
+fn flags(mount: &Mount) -> Option<String> {
+    let point = escape(mount.point.trim_end_matches('/'));
+    let text = fs_err::read_to_string("/proc/self/mountinfo").ok()?;
+    let line = text.lines().rfind(|line| line.split(' ').nth(4) == Some(&point) && !line.contains(" - autofs "))?;
+    let options: Vec<&str> = line.split(' ').nth(5)?.split(',').collect();
+    let pairs = [("ro", "rw"), ("nosuid", "suid"), ("nodev", "dev"), ("noexec", "exec")];
+    Some(pairs.map(|(set, unset)| if options.contains(&set) { set } else { unset }).join(","))
+}
+
+async fn ensure_mounted(mount: &Mount, context: &mut Context<'_>) -> Result<Applied, StepError> {
     let machine = context.machine;
     let path = resolve(machine, FSTAB)?;
     let found = fstab::read(machine)?;
@@ -21,7 +49,7 @@ pub(super) async fn apply(mount: &Mount, context: &mut Context<'_>) -> Result<Ap
     if !is_swap(mount) && !point.exists() {
         make_folders(machine, &point.join("x"), Ids::own())?;
     }
-    let is_foreign = Ledger::of(machine).map_or(Ok(false), |ledger| ledger.record_mount(mount, &found))?;
+    let is_foreign = Ledger::on(machine).record_mount(mount, &found)? && Ledger::of(machine).is_some();
     let wanted = with_line(&found, mount);
     let mut applied = Applied::default();
     let rewritten = found != wanted;
@@ -107,11 +135,12 @@ async fn run(context: &mut Context<'_>, name: &str, arguments: &[&str]) -> Resul
     }
 }
 
-pub(super) fn holds(machine: &Machine, mount: &Mount) -> Result<bool, StepError> {
+pub(super) fn holds(machine: &Machine, mount: &Mount, memo: &StepDetails) -> Result<bool, StepError> {
     let found = fstab::read(machine)?;
     let mount = &with_kept_options(machine, mount, &found)?;
     let there = !machine.is_live() || is_mounted(mount) || may_be_absent(mount);
-    Ok(found == with_line(&found, mount) && there)
+    let has_flags = memo.mount_flags.as_ref().is_none_or(|earlier| flags(mount).is_none_or(|now| now == *earlier));
+    Ok(found == with_line(&found, mount) && there && has_flags)
 }
 
 /// `nofail` only ignores a missing device, not other errors.

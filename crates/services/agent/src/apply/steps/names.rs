@@ -82,7 +82,7 @@ pub(super) fn timezone(machine: &Machine, zone: &str) -> Result<bool, StepError>
     let link = machine.inside("/etc/localtime");
     if !is_link_to(&link, &target) {
         make_folders(machine, &link, Ids::own())?;
-        Ledger::of(machine).map_or(Ok(()), |ledger| ledger.record_link(&link, Path::new(&target)))?;
+        Ledger::on(machine).record_link(&link, Path::new(&target))?;
         let making = link.with_file_name(".localtime.muster-new");
         match fs_err::remove_file(&making) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(StepError::write(&making)(error)),

@@ -60,7 +60,7 @@ pub(in crate::apply) fn note(
     muster_stdx::write_atomic(path, &serde_json::to_vec(&kept)?, 0o600)
 }
 
-/// Services that were running when this document was done but are not running now.
+/// Services that were running when this document was done but are stopped or disabled now.
 pub(in crate::apply) fn missing(machine: &Machine, path: &Path, document: &str) -> io::Result<Vec<String>> {
     let Kept { services, own, .. } = Kept::read(path, document);
     let kept = if Ledger::of(machine).is_some() { &services & &own } else { services };
@@ -68,9 +68,25 @@ pub(in crate::apply) fn missing(machine: &Machine, path: &Path, document: &str) 
         return Ok(Vec::new());
     }
     let names: Vec<&str> = kept.iter().map(String::as_str).collect();
-    let running: BTreeSet<String> =
-        show(machine, &names)?.unwrap_or_default().into_iter().filter(|unit| unit.runs).map(|unit| unit.name).collect();
+    let running: BTreeSet<String> = show(machine, &names)?
+        .unwrap_or_default()
+        .into_iter()
+        .filter(|unit| unit.runs && unit.is_enabled)
+        .map(|unit| unit.name)
+        .collect();
     Ok(kept.difference(&running).cloned().collect())
+}
+
+/// Whether a unit of any kind is active or enabled.
+pub(super) fn is_in_use(machine: &Machine, unit: &str) -> io::Result<bool> {
+    let Some(program) = machine.find("systemctl").filter(|_| machine.has_systemd()) else { return Ok(false) };
+    let output =
+        subprocess::command(&program, &["show", "--property=ActiveState,UnitFileState", "--", unit]).output()?;
+    if !output.status.success() {
+        return Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim().to_owned()));
+    }
+    let has = |line: &str| String::from_utf8_lossy(&output.stdout).lines().any(|found| found == line);
+    Ok(has("UnitFileState=enabled") || !(has("ActiveState=inactive") || has("ActiveState=failed")))
 }
 
 /// Whether systemd is still booting the node; services that are not running may start soon.

@@ -52,7 +52,7 @@ pub(super) fn group_holds(machine: &Machine, group: &Group) -> Result<bool, Step
     Ok(!accounts.changed() && machine.directory().group(&group.name)?.is_some())
 }
 
-/// Whether a user or group has to be created. An existing host records the answer.
+/// Whether a user or group has to be created. The ledger records the answer.
 async fn is_missing(machine: &Machine, account: &Account) -> Result<bool, StepError> {
     let is_local = match account {
         Account::User(name) => machine.directory().user(name)?.map(|user| user.is_local),
@@ -64,6 +64,7 @@ async fn is_missing(machine: &Machine, account: &Account) -> Result<bool, StepEr
             Some(service) => return Err(StepError::DirectoryDown { account: account.key(), service }),
             None => ledger.record_creation(account)?,
         },
+        (None, None) => Ledger::on(machine).record_creation(account)?,
         (Some(ledger), Some(false)) => ledger.record_in_directory(account)?,
         _ => {}
     }

@@ -6,6 +6,7 @@ mod day_two;
 mod limits;
 mod preview;
 mod reload;
+mod removal;
 mod streams;
 mod tools;
 
@@ -106,6 +107,7 @@ impl Gate {
 fn request(generation: u64, document: &str) -> ApplyRequest {
     ApplyRequest {
         reload: false,
+        origins: muster_api::Origins::default(),
         generation: Generation(generation),
         hash: hex::encode(Sha256::digest(document.as_bytes())),
         document: document.to_owned(),

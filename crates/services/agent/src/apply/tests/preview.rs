@@ -1,6 +1,6 @@
 //! Compares previews with what the documents then do.
 
-use muster_api::{Preview, PreviewRequest};
+use muster_api::{Origins, Preview, PreviewRequest};
 use muster_types::Redacted;
 
 use super::{Agent, Node, last};
@@ -8,7 +8,9 @@ use crate::apply::ApplyRefusal;
 
 impl Agent {
     pub(super) async fn preview(&self, document: &str) -> Result<Preview, ApplyRefusal> {
-        self.applier.preview(PreviewRequest { document: Redacted::new(document.to_owned()) }).await
+        self.applier
+            .preview(PreviewRequest { document: Redacted::new(document.to_owned()), origins: Origins::default() })
+            .await
     }
 }
 

@@ -148,6 +148,7 @@ impl FromRecipes {
             }
             added.extend(part.on.as_ref().and_then(|on| handlers(on, &place, out)).map(Piece::from));
         }
+        self.add_origin(function, &added);
         self.pieces.extend(added.into_iter().map(|piece| Piece { recipe: at, ..piece }));
         for (kind, hook) in function.hooks() {
             if !self.hooks.iter().any(|(_, of, known)| *of == kind && known.command.span == hook.command.span) {
@@ -169,6 +170,17 @@ impl FromRecipes {
         let changed = function.parts.iter().flat_map(|part| &part.files).filter(|file| file.changed_by_commands);
         self.for_owner.changed_by_commands.extend(changed.map(|file| file.path.value.clone()));
         self.each.push(OfRecipe { health: function.health().cloned(), ..own });
+    }
+
+    fn add_origin(&mut self, function: &Function<'_>, pieces: &[Piece]) {
+        let origins = &mut self.for_owner.origins;
+        let name = &function.recipe.name;
+        let files = pieces.iter().filter_map(|piece| piece.tree.get("write_files")?.as_seq()).flatten();
+        let paths = files.filter_map(|file| file.get("path")?.as_str());
+        origins.recipes.extend(paths.map(|path| (path.to_owned(), name.clone())));
+        if function.keep() {
+            origins.with_data.insert(name.clone());
+        }
     }
 
     fn add_data(&mut self, at: usize, function: &Function<'_>) {

@@ -144,6 +144,9 @@ impl Compiled {
     ) -> Tree {
         let span = self.spec.name.span;
         let mut merged = Tree { node: Node::Map(Vec::new()), span };
+        if self.spec.defaults.prune {
+            merged = Tree::map([("muster", Tree::map([("prune", Tree::plain("true", span))], span))], span);
+        }
         let index = name.index().unwrap_or(1);
         for (recipe, part) in group.parts(index) {
             match render(recipe, part) {

@@ -30,6 +30,8 @@ impl Compiled {
         };
         let found: Vec<BTreeSet<OpenPort>> = self.groups.iter().map(of_group).collect();
         for (group, ports) in self.groups.values_mut().zip(found) {
+            let numbered = ports.iter().filter_map(|open| Some((open.port?, open.what.clone())));
+            Arc::make_mut(&mut group.for_owner).origins.open_ports = numbered.collect();
             group.open_ports = ports;
         }
         out.diagnostics

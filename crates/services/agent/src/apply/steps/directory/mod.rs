@@ -35,7 +35,7 @@ impl<'a> Directory<'a> {
         Self { database: Database::below(root), answers }
     }
 
-    pub(super) fn user(self, name: &str) -> Result<Option<User>, StepError> {
+    pub(in crate::apply) fn user(self, name: &str) -> Result<Option<User>, StepError> {
         match self.database.local_user(name) {
             Ok(Some(user)) => Ok(Some(user)),
             _ => cached(&self.answers.users, name, || self.database.user(name)),

@@ -251,7 +251,7 @@ async fn a_password_that_is_set_later_is_never_locked_again() {
         assert!(entry.starts_with("old:$6$"), "{entry}");
         assert!(node.holds(&document), "the next run changes nothing");
         let users = Node::document(&document).step("users[old].password").unwrap().clone();
-        let only = muster_cloudinit::CloudConfig { steps: vec![users], warnings: Vec::new() };
+        let only = muster_cloudinit::CloudConfig { steps: vec![users], ..CloudConfig::default() };
         node.step(&only, 0, StepDetails::default(), false).await.unwrap();
         assert_eq!(node.entry("etc/shadow", "old"), entry, "not even when the user is changed");
     }

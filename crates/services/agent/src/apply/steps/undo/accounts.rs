@@ -13,7 +13,7 @@ const HASH: usize = 1;
 const LAST_CHANGE: usize = 2;
 
 impl Ledger<'_> {
-    fn has_created(&self, account: &Account) -> bool {
+    pub(super) fn has_created(&self, account: &Account) -> bool {
         matches!(self.get(&account.key()), Ok(Some(Change::Created(_))))
     }
 
@@ -56,7 +56,7 @@ impl Ledger<'_> {
         Ok(remaining.collect())
     }
 
-    fn field(&self, file: &str, name: &str, index: usize) -> Result<Option<Setting<Vec<u8>>>, StepError> {
+    pub(super) fn field(&self, file: &str, name: &str, index: usize) -> Result<Option<Setting<Vec<u8>>>, StepError> {
         Ok(if let Some(Change::Field { value, .. }) = self.get(&field_key(file, name, index))? {
             Some(value)
         } else {
@@ -89,7 +89,7 @@ impl Ledger<'_> {
             match edit {
                 // The account remains, but without the password that the cluster has given it.
                 TableEdit::Field { name, index, old, new } if self.has_created_user(&name) => {
-                    if (file.as_str(), index) == (SHADOW, HASH) && is_usable(&new) {
+                    if (file.as_str(), index) == (SHADOW, HASH) && (is_usable(&new) || new.contains(&b'$')) {
                         let Setting { written, .. } = Setting::after(self.field(&file, &name, index)?, old, new);
                         let value = Setting { before: NO_PASSWORD.to_vec(), written };
                         self.put(Change::Field { file, name, index, value })?;
@@ -141,7 +141,7 @@ impl Ledger<'_> {
 }
 
 /// The password to restore. If somebody has locked that of the cluster, only the lock is theirs.
-fn earlier_hash(hash: &Setting<Vec<u8>>, found: &[u8]) -> Option<Vec<u8>> {
+pub(super) fn earlier_hash(hash: &Setting<Vec<u8>>, found: &[u8]) -> Option<Vec<u8>> {
     hash.undone(&found.to_vec()).cloned().or_else(|| {
         let before = hash.undone(&found.strip_prefix(b"!")?.to_vec())?;
         Some([b"!", before.strip_prefix(b"!").unwrap_or(before)].concat())

@@ -32,12 +32,14 @@ pub(super) enum Change {
         group: String,
         user: String,
     },
+    /// The unit was started for the cluster, and did not run before.
+    Unit(String),
     Created(Account),
     /// No change: it was found in a directory, and must not be created while that is down.
     InDirectory(Account),
     /// What cannot be undone, as text for people.
     Remaining(String),
-    /// Takes the place of the record with this key, because the number of records determines the order of new ones.
+    /// Takes the place of the record with this key.
     Undone(String),
 }
 
@@ -75,6 +77,9 @@ pub(super) struct FileChange {
     pub(super) written: Option<Vec<String>>,
     /// It had the cluster's content already, probably from another node.
     pub(super) found_written: bool,
+    /// An earlier version has written it, and has not recorded what was there.
+    #[serde(default)]
+    pub(super) is_origin_unknown: bool,
     /// The lines of the cluster's block.
     pub(super) block: Option<Vec<String>>,
     /// Whether it had other lines than comments outside of that block.
@@ -134,6 +139,7 @@ impl Change {
         match self {
             Self::File(file) => file.key(),
             Self::Folder(path) => format!("folder {}", path.display()),
+            Self::Unit(name) => format!("unit {name}"),
             Self::Link { path, .. } => link_key(path),
             Self::Mount(mount) => mount_key(&mount.target),
             Self::Field { file, name, index, .. } => field_key(file, name, *index),

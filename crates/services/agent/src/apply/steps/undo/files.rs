@@ -71,7 +71,7 @@ impl Addition {
 
 impl FileChange {
     /// Removes the cluster's block and additions from a text. Also returns whether they were as the cluster wrote them.
-    fn without_edits(&self, text: &[u8], is_shared: bool) -> (Vec<u8>, bool) {
+    pub(super) fn without_edits(&self, text: &[u8], is_shared: bool) -> (Vec<u8>, bool) {
         let (mut text, mut is_intact) = (text.to_vec(), true);
         if let Some(lines) = &self.block {
             let block = Block::find(&text);
@@ -91,11 +91,11 @@ impl FileChange {
         (text, is_intact)
     }
 
-    fn is_original(&self, content: &[u8]) -> bool {
+    pub(super) fn is_original(&self, content: &[u8]) -> bool {
         self.original.as_ref().is_some_and(|(known, _)| *known == digest(content))
     }
 
-    fn is_written(&self, content: &[u8]) -> bool {
+    pub(super) fn is_written(&self, content: &[u8]) -> bool {
         self.written.as_ref().is_some_and(|written| written.contains(&digest(content)))
     }
 
@@ -128,7 +128,7 @@ impl Ledger<'_> {
         FileChange { path: path.to_owned(), mount_point, ..FileChange::default() }
     }
 
-    fn file(&self, path: &Path) -> Result<Option<FileChange>, StepError> {
+    pub(super) fn file(&self, path: &Path) -> Result<Option<FileChange>, StepError> {
         Ok(if let Some(Change::File(file)) = self.get(&self.new_file(path).key())? { Some(*file) } else { None })
     }
 
@@ -156,9 +156,13 @@ impl Ledger<'_> {
         if self.is_below(path, KERNEL_FOLDERS) {
             return self.record_remaining(format!("{}: its value, until the next boot", path.display()));
         }
-        let found = Found::at(path)?;
+        let found = match Found::at(path) {
+            Err(StepError::Large { .. }) if !self.is_existing_host => return Ok(()),
+            found => found?,
+        };
         let mut file = match (self.file(path)?, &found) {
             (Some(file), Some(_)) => file,
+            (Some(_), None) if !self.is_existing_host => self.new_file(path),
             (known, _) => {
                 // Somebody has deleted it, so the original does not come back.
                 if let Some(saved) = known.map(|known| self.save_original(&known)).transpose()?.flatten() {
@@ -200,10 +204,10 @@ impl Ledger<'_> {
             return self.put_backup(&file.key(), &theirs);
         }
         let is_known = theirs.is_empty() || theirs == content || file.is_written(&theirs) || file.is_original(&theirs);
-        if is_known { Ok(()) } else { self.save_edited(&file.path, &found.content) }
+        if is_known || !self.is_existing_host { Ok(()) } else { self.save_edited(&file.path, &found.content) }
     }
 
-    fn save_edited(&self, path: &Path, content: &[u8]) -> Result<(), StepError> {
+    pub(super) fn save_edited(&self, path: &Path, content: &[u8]) -> Result<(), StepError> {
         let saved = self.save(path, content)?;
         self.machine.warn(format!(
             "{} was changed on the host; that version is now {}",
@@ -311,7 +315,7 @@ impl Ledger<'_> {
     }
 }
 
-fn link_value(path: &Path) -> Result<LinkValue, StepError> {
+pub(super) fn link_value(path: &Path) -> Result<LinkValue, StepError> {
     match fs_err::read_link(path) {
         Ok(target) => Ok(LinkValue::Link(target)),
         Err(_) => Ok(Found::at(path)?.map_or(LinkValue::Missing, |found| LinkValue::File(found.content))),

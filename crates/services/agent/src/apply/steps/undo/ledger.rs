@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use muster_stdx::{create_private_dir, write_atomic};
+use muster_stdx::{create_private_dir, write_atomic, write_whole};
 use serde::{Deserialize, Serialize};
 
 use super::change::{Change, digest};
@@ -14,13 +14,16 @@ use crate::apply::steps::context::Machine;
 
 /// The provider's folder, which only existing hosts have.
 pub(super) const HOME: &str = "/var/lib/muster-host";
+/// The records of a machine that was created for the cluster.
+const OWN_RECORDS: &str = "/var/lib/muster/apply/changes";
 /// For content of others that would be lost otherwise. It outlives the cluster.
 const SAVED: &str = "/var/backups/muster";
 
-/// The changes of an existing host.
+/// The changes of a node.
 pub(in crate::apply) struct Ledger<'a> {
     pub(super) machine: &'a Machine,
-    folder: PathBuf,
+    pub(super) folder: PathBuf,
+    pub(super) is_existing_host: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -33,9 +36,16 @@ struct Entry {
 impl<'a> Ledger<'a> {
     /// `None` on a machine that was created for the cluster.
     pub(crate) fn of(machine: &'a Machine) -> Option<Self> {
+        Some(Self::on(machine)).filter(|ledger| ledger.is_existing_host)
+    }
+
+    /// The ledger of any node.
+    pub(crate) fn on(machine: &'a Machine) -> Self {
         let _own = FileUser::own();
         let home = machine.inside(HOME);
-        home.join("claim.json").exists().then(|| Self { machine, folder: home.join("changes") })
+        let is_existing_host = home.join("claim.json").exists();
+        let folder = if is_existing_host { home.join("changes") } else { machine.inside(OWN_RECORDS) };
+        Self { machine, folder, is_existing_host }
     }
 
     /// Whether other hosts may see this file.
@@ -61,25 +71,48 @@ impl<'a> Ledger<'a> {
         let path = self.path(&change.key(), "json");
         let order = match read_entry(&path)? {
             Some(entry) => entry.order,
-            None => self.paths()?.len(),
+            None => self.next_order()?,
         };
         let text = serde_json::to_vec(&Entry { order, change }).map_err(io::Error::other);
-        write_private(&path, &text.map_err(StepError::write(&path))?)
+        let text = text.map_err(StepError::write(&path))?;
+        if self.is_existing_host {
+            return write_private(&path, &text);
+        }
+        // A sync would slow down every new node. If a power failure loses a record, its change is never undone.
+        create_private_dir(&self.folder)
+            .and_then(|()| write_whole(&path, &text, 0o600))
+            .map_err(StepError::write(&path))
+    }
+
+    fn next_order(&self) -> Result<usize, StepError> {
+        let mut last = self.machine.last_order.lock();
+        let known = match *last {
+            Some(known) => known,
+            None => self.entries()?.last().map_or(0, |entry| entry.order),
+        };
+        Ok(*last.insert(known + 1))
     }
 
     pub(super) fn remove(&self, change: &Change) -> Result<(), StepError> {
         let path = self.path(&change.key(), "json");
-        fs_err::remove_file(&path).map_err(StepError::write(&path))
+        fs_err::remove_file(&path).map_err(StepError::write(&path))?;
+        // Most records have no backup.
+        fs_err::remove_file(path.with_extension("original")).ok();
+        Ok(())
     }
 
     /// The newest first.
     pub(super) fn all(&self) -> Result<Vec<Change>, StepError> {
+        Ok(self.entries()?.into_iter().rev().map(|entry| entry.change).collect())
+    }
+
+    fn entries(&self) -> Result<Vec<Entry>, StepError> {
         let mut entries = Vec::new();
         for path in self.paths()? {
             entries.extend(read_entry(&path)?);
         }
         entries.sort_by_key(|entry| entry.order);
-        Ok(entries.into_iter().rev().map(|entry| entry.change).collect())
+        Ok(entries)
     }
 
     fn paths(&self) -> Result<Vec<PathBuf>, StepError> {
@@ -119,6 +152,7 @@ fn read_entry(path: &Path) -> Result<Option<Entry>, StepError> {
     let _own = FileUser::own();
     match fs_err::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Ok(text) if text.is_empty() => Ok(None),
         text => text.and_then(|text| Ok(serde_json::from_slice(&text)?)).map_err(StepError::read(path)),
     }
 }

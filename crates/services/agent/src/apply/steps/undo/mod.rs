@@ -1,4 +1,4 @@
-//! Records what steps change on an existing host, and undoes only that when the host leaves its cluster.
+//! Records what steps change on a node, and undoes only that: when it leaves the document, or a host its cluster.
 
 mod accounts;
 mod change;
@@ -7,6 +7,7 @@ mod file_user;
 mod files;
 pub(super) mod fstab;
 mod import;
+mod items;
 mod ledger;
 mod mounts;
 mod restore;
@@ -18,6 +19,8 @@ pub(super) use file_user::FileUser;
 pub(super) use files::{Edit, has_entries};
 pub(in crate::apply) use import::import;
 pub(super) use import::require_import;
+pub(super) use items::record_unit;
+pub(in crate::apply) use items::{Assessment, Undoer, record_earlier_steps};
 pub(super) use ledger::Ledger;
-pub(in crate::apply) use restore::restore;
 pub use restore::{Restored, SharedFiles};
+pub(in crate::apply) use restore::{has_shared_files, restore};

@@ -13,7 +13,7 @@ use crate::apply::steps::StepError;
 use crate::apply::steps::files::{self, Access};
 
 impl MountChange {
-    fn has_written(&self, lines: &[u8]) -> bool {
+    pub(super) fn has_written(&self, lines: &[u8]) -> bool {
         self.written.iter().any(|line| fstab::is_same(lines, line))
     }
 }
@@ -29,7 +29,7 @@ fn is_same_device(one: &str, other: &str) -> bool {
 
 impl Ledger<'_> {
     /// The device that is mounted at a target, or used as swap.
-    fn mounted(&self, target: &str) -> Option<String> {
+    pub(super) fn mounted(&self, target: &str) -> Option<String> {
         let swaps = fs_err::read(self.machine.inside("/proc/swaps")).unwrap_or_default();
         let mut swaps = swaps.split(|byte| *byte == b'\n').map(device_of).filter(|device| !device.is_empty());
         let systems = FileSystems::read(self.machine);
@@ -98,7 +98,7 @@ impl Ledger<'_> {
             },
         };
         if !change.has_written(&found) {
-            if !found.is_empty() && !is_same_device(&device_of(&found), &mount.device) {
+            if self.is_existing_host && !found.is_empty() && !is_same_device(&device_of(&found), &mount.device) {
                 return in_use(device_of(&found));
             }
             change.before = found;
@@ -106,8 +106,9 @@ impl Ledger<'_> {
         remember(&mut change.written, line);
         // A device that the cluster has mounted may be replaced.
         let mut own = change.written.iter().take(if change.was_mounted { 1 } else { usize::MAX });
-        if let Some(source) =
-            source.filter(|source| !own.any(|line| self.is_mount_of(line.as_bytes(), &target, source)))
+        if self.is_existing_host
+            && let Some(source) =
+                source.filter(|source| !own.any(|line| self.is_mount_of(line.as_bytes(), &target, source)))
         {
             return in_use(source);
         }

@@ -28,13 +28,19 @@ pub struct Restored {
     pub shared: Vec<PathBuf>,
 }
 
+/// Whether the host has changed files that other hosts may see.
+pub(in crate::apply) fn has_shared_files(machine: &Machine) -> Result<bool, StepError> {
+    let systems = FileSystems::read(machine);
+    Ok(Ledger::on(machine).all()?.iter().filter_map(Change::path).any(|path| systems.is_shared(path)))
+}
+
 /// `None` if there are shared files, and `shared` leaves them undecided.
 pub(in crate::apply) async fn restore(machine: &Machine, shared: SharedFiles) -> Result<Option<Restored>, StepError> {
     let mut restored = Restored::default();
     let Some(ledger) = Ledger::of(machine) else { return Ok(Some(restored)) };
     let (changes, systems) = (ledger.all()?, FileSystems::read(machine));
     let is_shared = |change: &Change| change.path().is_some_and(|path| systems.is_shared(path));
-    if shared == SharedFiles::Undecided && changes.iter().any(is_shared) {
+    if shared == SharedFiles::Undecided && has_shared_files(machine)? {
         return Ok(None);
     }
     restored.remaining = stop_units(machine, &changes).await;
@@ -56,15 +62,20 @@ pub(in crate::apply) async fn restore(machine: &Machine, shared: SharedFiles) ->
         ledger.undo_accounts(&changes)?;
     }
     restored.remaining.extend(ledger.remaining_passwords(&changes)?);
-    let has_changed =
-        |folder| changes.iter().filter_map(Change::path).any(|path| path.starts_with(machine.inside(folder)));
-    if changes.iter().any(|change| change.path().is_some()) {
+    let paths: Vec<&Path> = changes.iter().filter_map(Change::path).collect();
+    reload_daemons(machine, &paths).await;
+    Ok(Some(restored))
+}
+
+/// Makes systemd and sshd read their settings after these files were undone.
+pub(super) async fn reload_daemons(machine: &Machine, paths: &[&Path]) {
+    let has_changed = |folder| paths.iter().any(|path| path.starts_with(machine.inside(folder)));
+    if ["/etc/systemd", "/etc/fstab", "/lib/systemd", "/usr"].into_iter().any(has_changed) {
         systemctl(machine, &["daemon-reload"]).await;
     }
     if has_changed("/etc/ssh") && !systemctl(machine, &["try-reload-or-restart", "sshd"]).await {
         systemctl(machine, &["try-reload-or-restart", "ssh"]).await;
     }
-    Ok(Some(restored))
 }
 
 impl Restored {
@@ -96,6 +107,7 @@ async fn undo(ledger: &Ledger<'_>, change: &Change, sharing: Option<SharedFiles>
         Change::Remaining(text) => Some(text.clone()),
         // The provider lists new users, together with those of packages.
         Change::Created(Account::User(_))
+        | Change::Unit(_)
         | Change::InDirectory(_)
         | Change::Field { .. }
         | Change::Member { .. }

@@ -1,0 +1,237 @@
+//! Lists the lasting effects of steps. What one document has and the next one lacks has left the configuration.
+//!
+//! Nodes store these types, so later versions must be able to read them.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use muster_types::Redacted;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+
+use crate::step::{Class, FileStep, Lock, Secret, Step, StepKind, User};
+
+/// A recipe starts each of its systemd units with a script of the unit's name in this folder.
+const UNIT_SCRIPTS: &str = "/etc/muster/units/";
+const UNIT_FILES: &str = "/etc/systemd/system/";
+/// The paths of files that restrict access begin with one of these.
+const RESTRICTIONS: [&str; 8] = [
+    "/etc/firewalld/",
+    "/etc/hosts.deny",
+    "/etc/iptables/",
+    "/etc/nftables",
+    "/etc/pam.d/",
+    "/etc/security/",
+    "/etc/ssh/sshd_config",
+    "/etc/ufw/",
+];
+
+/// A thing on a node. It stays the same item when its content or value is edited.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Item {
+    File(String),
+    Addition {
+        path: String,
+        sha256: String,
+    },
+    Mode(String),
+    Owner(String),
+    /// The mount point, or the device of swap.
+    Mount(String),
+    Unit(String),
+    User(String),
+    Group(String),
+    Home(String),
+    Setting {
+        user: String,
+        field: AccountField,
+    },
+    Package(String),
+    Timezone,
+    HostsEntry,
+    /// The hash of an item of `runcmd` or `bootcmd`.
+    Command(String),
+    /// The id of a reload step.
+    Reload(String),
+    /// A TCP port that answers without a login.
+    Port(u16),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AccountField {
+    PrimaryGroup,
+    Gecos,
+    Homedir,
+    Shell,
+    Inactive,
+    Expiredate,
+    Password,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Effect {
+    pub item: Item,
+    /// The id of the step that had it.
+    pub step: String,
+    /// The value of a setting, or the `undo` of a command.
+    pub value: Option<Redacted<String>>,
+}
+
+impl Item {
+    /// The file that it is, or is a part of.
+    pub fn path(&self) -> Option<&str> {
+        match self {
+            Self::File(path) | Self::Addition { path, .. } | Self::Mode(path) | Self::Owner(path) => Some(path),
+            _ => None,
+        }
+    }
+
+    /// Access ends whether or not a document asks for removals.
+    pub fn gives_access(&self) -> bool {
+        matches!(self, Self::Setting { field: AccountField::PrimaryGroup, .. })
+    }
+
+    pub fn removal_interrupts_work(&self) -> bool {
+        matches!(self, Self::Unit(_) | Self::Mount(_) | Self::Command(_) | Self::Reload(_))
+            || matches!(self, Self::Setting { field: AccountField::Homedir, .. })
+    }
+
+    /// Whether it may be a restriction.
+    pub fn removal_opens_access(&self) -> bool {
+        match self {
+            Self::Mode(_) => true,
+            Self::Setting { field, .. } => {
+                !matches!(field, AccountField::PrimaryGroup | AccountField::Gecos | AccountField::Homedir)
+            }
+            _ => self.path().is_some_and(|path| RESTRICTIONS.iter().any(|start| path.starts_with(start))),
+        }
+    }
+
+    /// Whether it has left, given the items of the next document. The settings of a file go with the file. Those of an
+    /// account stay with the account: an expired one must not work again.
+    pub fn has_left(&self, wanted: &BTreeSet<Self>) -> bool {
+        let stands_alone = match self {
+            Self::Mode(path) | Self::Owner(path) => wanted.iter().any(|item| item.path() == Some(path)),
+            Self::Setting { user, .. } => self.gives_access() || wanted.contains(&Self::User(user.clone())),
+            _ => true,
+        };
+        stands_alone && !wanted.contains(self)
+    }
+}
+
+/// One word, by which commands name the item.
+impl fmt::Display for Item {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::File(path) => write!(f, "file:{path}"),
+            Self::Addition { path, sha256 } => write!(f, "lines:{path}:{sha256:.8}"),
+            Self::Mode(path) => write!(f, "mode:{path}"),
+            Self::Owner(path) => write!(f, "owner:{path}"),
+            Self::Mount(target) => write!(f, "mount:{target}"),
+            Self::Unit(name) => write!(f, "unit:{name}"),
+            Self::User(name) => write!(f, "user:{name}"),
+            Self::Group(name) => write!(f, "group:{name}"),
+            Self::Home(path) => write!(f, "home:{path}"),
+            Self::Setting { user, field } => {
+                field.serialize(&mut *f)?;
+                write!(f, ":{user}")
+            }
+            Self::Package(name) => write!(f, "package:{name}"),
+            Self::Timezone => f.write_str("timezone"),
+            Self::HostsEntry => f.write_str("manage_etc_hosts"),
+            Self::Command(hash) => write!(f, "command:{hash:.8}"),
+            Self::Reload(id) => f.write_str(&id.replace('[', ":").replace(']', "")),
+            Self::Port(port) => write!(f, "port:{port}"),
+        }
+    }
+}
+
+impl FileStep {
+    /// The systemd unit that this file defines or starts.
+    pub fn unit(&self) -> Option<String> {
+        let started = self.path.strip_prefix(UNIT_SCRIPTS).map(|name| format!("{name}.service"));
+        let name = started.or_else(|| self.path.strip_prefix(UNIT_FILES).map(str::to_owned))?;
+        let runs = matches!(name.rsplit('.').next(), Some("service" | "socket" | "timer" | "path"));
+        (runs && !self.append && !name.contains('/') && !name.contains("@.")).then_some(name)
+    }
+
+    /// Whether it is the script with which a recipe starts a unit.
+    pub fn starts_unit(&self) -> bool {
+        self.path.starts_with(UNIT_SCRIPTS)
+    }
+}
+
+impl Step {
+    /// Keys, sudo rules and memberships are not among them; see [`crate::grants`].
+    pub fn effects(&self) -> Vec<Effect> {
+        let items = match &self.kind {
+            StepKind::File(file) => of_file(file),
+            StepKind::Mount(mount) if mount.filesystem == "swap" => vec![(Item::Mount(mount.device.clone()), None)],
+            StepKind::Mount(mount) => vec![(Item::Mount(format!("/{}", mount.point.trim_matches('/'))), None)],
+            StepKind::EtcHosts(_) => vec![(Item::HostsEntry, None)],
+            StepKind::Timezone(_) => vec![(Item::Timezone, None), (Item::File("/etc/timezone".to_owned()), None)],
+            StepKind::Group(group) => vec![(Item::Group(group.name.clone()), None)],
+            StepKind::User(user) => of_user(user),
+            StepKind::Password(password) if password.secret != Secret::Keep || password.lock == Lock::Locked => {
+                vec![(Item::Setting { user: password.user.clone(), field: AccountField::Password }, None)]
+            }
+            StepKind::Packages(list) => {
+                list.packages.iter().map(|package| (Item::Package(package.name.clone()), None)).collect()
+            }
+            StepKind::Command(_) => vec![(Item::Command(self.hash.to_string()), self.undo.clone())],
+            StepKind::Reload(_) => vec![(Item::Reload(self.id.to_string()), self.undo.clone())],
+            _ => Vec::new(),
+        };
+        let effect = |(item, value): (Item, Option<String>)| Effect {
+            item,
+            step: self.id.to_string(),
+            value: value.map(Redacted::new),
+        };
+        items.into_iter().map(effect).collect()
+    }
+
+    /// Whether its effects matter after it has left. A command that may run again only makes other settings take effect.
+    pub fn is_lasting(&self) -> bool {
+        self.undo.is_some() || self.class != Class::Once { rerun: true }
+    }
+}
+
+/// Everything that these steps want on a node.
+pub fn items(steps: &[Step]) -> BTreeSet<Item> {
+    steps.iter().flat_map(Step::effects).map(|effect| effect.item).collect()
+}
+
+fn of_file(file: &FileStep) -> Vec<(Item, Option<String>)> {
+    let path = file.path.clone();
+    let content = if file.append {
+        Item::Addition { path: path.clone(), sha256: hex::encode(Sha256::digest(&file.content)) }
+    } else {
+        Item::File(path.clone())
+    };
+    let mut items = vec![content];
+    items.extend(file.mode.map(|_| Item::Mode(path.clone())));
+    items.extend(file.owner.as_ref().map(|_| Item::Owner(path.clone())));
+    items.extend(file.unit().map(Item::Unit));
+    items.into_iter().map(|item| (item, None)).collect()
+}
+
+fn of_user(user: &User) -> Vec<(Item, Option<String>)> {
+    let home = user.home.clone().unwrap_or_else(|| format!("/home/{}", user.name));
+    let mut items = vec![(Item::User(user.name.clone()), None)];
+    items.extend(user.create_home.then(|| (Item::Home(home), Some(user.name.clone()))));
+    items.extend(user.groups.iter().chain(&user.primary_group).map(|group| (Item::Group(group.clone()), None)));
+
+    let settings = [
+        (AccountField::PrimaryGroup, user.primary_group.clone()),
+        (AccountField::Gecos, user.gecos.clone()),
+        (AccountField::Homedir, user.home.clone()),
+        (AccountField::Shell, user.shell.clone()),
+        (AccountField::Inactive, user.inactive_days.map(|days| days.to_string())),
+        (AccountField::Expiredate, user.expires_day.map(|day| day.to_string())),
+    ];
+    let given = settings.into_iter().filter(|(_, value)| value.is_some());
+    items.extend(given.map(|(field, value)| (Item::Setting { user: user.name.clone(), field }, value)));
+    items
+}

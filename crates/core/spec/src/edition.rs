@@ -1,0 +1,23 @@
+//! Reads `edition`, which selects the defaults of settings that can also be written one by one.
+
+use muster_doc::read::{Findings, MapReader};
+
+/// The value of `edition` for new files.
+pub(crate) const LATEST: u16 = 2027;
+
+/// The settings whose default depends on the edition. `Default` gives those of a file without one.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Defaults {
+    /// `muster.prune` of cloud-config.
+    pub prune: bool,
+}
+
+pub(crate) fn read(map: &mut MapReader<'_>, out: &mut Findings) -> Defaults {
+    let Some(field) = map.field("edition") else { return Defaults::default() };
+    if field.tree.as_str().and_then(|text| text.trim().parse().ok()) == Some(LATEST) {
+        return Defaults { prune: true };
+    }
+    let hint = format!("write `edition: {LATEST}`; a later edition needs a newer version of Muster");
+    field.wrong("a known edition", &hint, out);
+    Defaults::default()
+}

@@ -1,0 +1,71 @@
+//! What has left the configuration of a node: what the node would remove, and what it keeps.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use muster_types::Generation;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::{AgentRoute, StatusReply};
+
+/// The key in `StatusReply::parts` of a list of [`Kept`]. It is missing if the list is empty.
+pub const KEPT_PART: &str = "kept";
+
+/// Answers with those of the named items that are still kept.
+pub const CHANGE_KEPT: AgentRoute<KeptRequest, Vec<Kept>> = AgentRoute::post("what it has kept", "/v1/config/kept");
+
+/// Something that has left the file, and is still on its node.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+pub struct Kept {
+    /// Its kind and name, such as `file:/etc/motd`, `user:anna` or `port:11211`.
+    pub item: String,
+    /// The recipe that brought it, if that is known.
+    pub recipe: Option<String>,
+    /// Why it is kept, as text for people.
+    pub reason: String,
+}
+
+/// Something that a node would undo.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Removal {
+    pub item: String,
+    /// The file that changes.
+    pub path: Option<String>,
+    /// What happens, as text for people.
+    pub effect: String,
+    pub interrupts_work: bool,
+    pub opens_access: bool,
+}
+
+/// What the owner knows about a document beyond its steps.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Origins {
+    /// The recipe of each file, by its path.
+    pub recipes: BTreeMap<String, String>,
+    /// The recipes that keep data on the node.
+    pub with_data: BTreeSet<String>,
+    /// What others get at each port that answers without a login.
+    pub open_ports: BTreeMap<u16, String>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct KeptRequest {
+    pub generation: Generation,
+    pub action: KeptAction,
+    pub items: BTreeSet<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum KeptAction {
+    Remove,
+    /// It stays on the node, and is no longer listed.
+    Forget,
+}
+
+impl StatusReply {
+    pub fn kept(&self) -> Vec<Kept> {
+        self.parts.get(KEPT_PART).and_then(|list| Vec::deserialize(list).ok()).unwrap_or_default()
+    }
+}

@@ -1,0 +1,168 @@
+//! Stores what has left the documents of this node: what is still to be undone, and what is kept.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::Path;
+
+use muster_api::{Kept, Origins};
+use muster_cloudinit::{CloudConfig, Effect, Item, Step, StepKind, items};
+use muster_types::Redacted;
+use serde::{Deserialize, Serialize};
+
+use crate::apply::journal::{Done, Facts};
+
+const FILE: &str = "removed.json";
+/// Beyond this, the oldest of the kept items are forgotten.
+const KEPT_MAX: usize = 5000;
+const NOT_PRUNED: &str = "it left a file without `edition: 2027` or `prune`";
+const FOR_DATA: &str = "the data of its recipe may need this secret";
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(in crate::apply) struct List {
+    /// Those of the current document.
+    origins: Origins,
+    /// In the order of their steps.
+    pub(super) entries: Vec<Entry>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Entry {
+    pub(super) effect: Effect,
+    pub(super) recipe: Option<String>,
+    /// Why it is kept. `None`: it is to be undone.
+    pub(super) reason: Option<String>,
+}
+
+/// The change from one document to the next.
+pub(in crate::apply) struct Transition<'a> {
+    pub(in crate::apply) old: &'a [Step],
+    pub(in crate::apply) facts: &'a Facts,
+    pub(in crate::apply) new: &'a CloudConfig,
+    pub(in crate::apply) carried: &'a [Done],
+    pub(in crate::apply) origins: &'a Origins,
+}
+
+impl List {
+    pub(in crate::apply) fn read(folder: &Path) -> io::Result<Self> {
+        match fs_err::read(folder.join(FILE)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
+            text => Ok(serde_json::from_slice(&text?)?),
+        }
+    }
+
+    pub(in crate::apply) fn write(&self, folder: &Path) -> io::Result<()> {
+        if Self::read(folder)? == *self {
+            return Ok(());
+        }
+        muster_stdx::write_atomic(&folder.join(FILE), &serde_json::to_vec(self)?, 0o600)
+    }
+
+    /// Adds what the node has done for the old document, as far as the new one lacks it.
+    pub(in crate::apply) fn after(mut self, transition: &Transition<'_>) -> Self {
+        let old_origins = std::mem::replace(&mut self.origins, transition.origins.clone());
+        let wanted = self.wanted(&transition.new.steps);
+        for step in transition.old.iter().filter(|step| step.is_lasting()) {
+            let file = if let StepKind::File(file) = &step.kind { Some(file) } else { None };
+            let recipe = file.and_then(|file| old_origins.recipes.get(&file.path));
+            let is_secret = file.and_then(|file| file.mode).is_some_and(|mode| mode & 0o104 == 0);
+            let is_needed = is_secret && recipe.is_some_and(|recipe| old_origins.with_data.contains(recipe));
+            for effect in transition.effects(step).into_iter().filter(|effect| effect.item.has_left(&wanted)) {
+                let reason = (is_needed && matches!(effect.item, Item::File(_))).then(|| FOR_DATA.to_owned());
+                self.add(Entry { effect, recipe: recipe.cloned(), reason });
+            }
+        }
+        for (port, what) in old_origins.open_ports.into_iter().filter(|(port, _)| Item::Port(*port).has_left(&wanted)) {
+            let effect = Effect { item: Item::Port(port), step: String::new(), value: Some(Redacted::new(what)) };
+            self.add(Entry { effect, recipe: None, reason: None });
+        }
+
+        if !transition.new.prunes {
+            for entry in self.entries.iter_mut().filter(|entry| !entry.effect.item.gives_access()) {
+                entry.reason.get_or_insert_with(|| NOT_PRUNED.to_owned());
+            }
+        }
+        self
+    }
+
+    fn add(&mut self, entry: Entry) {
+        self.remove(&entry.effect.item);
+        if self.entries.len() >= KEPT_MAX
+            && let Some(oldest) = self.entries.iter().position(|known| known.reason.is_some())
+        {
+            self.entries.remove(oldest);
+        }
+        self.entries.push(entry);
+    }
+
+    pub(super) fn remove(&mut self, item: &Item) {
+        self.entries.retain(|known| known.effect.item != *item);
+    }
+
+    pub(in crate::apply) fn has(&self, item: &Item) -> bool {
+        self.entries.iter().any(|entry| entry.effect.item == *item)
+    }
+
+    pub(super) fn wanted(&self, steps: &[Step]) -> BTreeSet<Item> {
+        items(steps).into_iter().chain(self.origins.open_ports.keys().copied().map(Item::Port)).collect()
+    }
+
+    /// The entries that these steps do not bring back, in the order of their removal: the reverse of their steps, except
+    /// that units stop before anything that they may need is removed.
+    pub(super) fn left(&self, steps: &[Step]) -> Vec<Entry> {
+        if self.entries.is_empty() {
+            return Vec::new();
+        }
+        let wanted = self.wanted(steps);
+        let mut left: Vec<Entry> =
+            self.entries.iter().rev().filter(|entry| entry.effect.item.has_left(&wanted)).cloned().collect();
+        left.sort_by_key(|entry| match entry.effect.item {
+            Item::Reload(_) => 0,
+            Item::Unit(_) => 1,
+            Item::Port(_) => 3,
+            _ => 2,
+        });
+        left
+    }
+}
+
+impl Transition<'_> {
+    /// What the node has of a step of the old document.
+    fn effects(&self, step: &Step) -> Vec<Effect> {
+        let id = step.id.as_str();
+        let done = self.facts.done.get(id);
+        let has_begun = self.facts.failed.as_ref().is_some_and(|failed| failed.id == id)
+            || self.facts.running.iter().any(|started| started.id == id);
+        let has_effects = match &step.kind {
+            StepKind::Command(_) => done.is_some(),
+            // The journal forgets a reload whenever it is due again.
+            StepKind::Reload(reload) => {
+                self.old.iter().any(|file| reload.watches(&file.kind) && self.facts.done.contains_key(file.id.as_str()))
+            }
+            _ => done.is_some() || has_begun,
+        };
+
+        let mut effects = if has_effects { step.effects() } else { Vec::new() };
+        if let Some(appended) = done.and_then(|done| done.memo.appended.as_ref()) {
+            // The file has the text that was last applied, and an edit replaces that where it is.
+            let name = id.rsplit_once(']').map_or(id, |(name, _)| name);
+            let continues = |done: &Done| done.id.starts_with(name) && done.memo.appended.as_ref() == Some(appended);
+            effects.retain_mut(|effect| {
+                let Item::Addition { sha256, .. } = &mut effect.item else { return true };
+                sha256.clone_from(&appended.sha256);
+                !self.carried.iter().any(continues)
+            });
+        }
+        effects
+    }
+}
+
+impl Entry {
+    pub(super) fn kept(&self, reason: &str) -> Kept {
+        let reason = match (&self.effect.item, &self.effect.value) {
+            (Item::Port(_), Some(what)) => format!("{reason}: {}", what.expose()),
+            (Item::Command(_), _) => format!("the effects of the former {}: {reason}", self.effect.step),
+            _ => reason.to_owned(),
+        };
+        Kept { item: self.effect.item.to_string(), recipe: self.recipe.clone(), reason }
+    }
+}

@@ -1,0 +1,228 @@
+//! Undoes what has left the document, and lists what is kept.
+//!
+//! An item is put on the list before the journal forgets its step, and leaves the list after it was undone. So a run that is
+//! killed at any point is continued by the next one.
+
+mod list;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Instant;
+
+use muster_api::{Kept, KeptAction, KeptRequest, Removal, StepOutcome};
+use muster_cloudinit::{AccountField, Item, Step};
+
+use list::Entry;
+pub(super) use list::{List, Transition};
+
+use super::progress::{Failure, milliseconds};
+use super::request::blocking;
+use super::step_runner::{Stop, Worker};
+use super::steps::StepError;
+use super::steps::undo::{Assessment, Undoer};
+use super::{Applier, ApplyRefusal, Shared};
+
+/// When an item is undone.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// No other failure keeps access from ending.
+    Access,
+    /// A new program may need the port of an old one, and a reload must not see the old files.
+    BeforeSteps,
+    /// A file becomes readable only when it has its new content.
+    AfterSteps,
+}
+
+impl Stage {
+    fn of(item: &Item) -> Self {
+        match item {
+            Item::Setting { field: AccountField::PrimaryGroup | AccountField::Password, .. } => Self::Access,
+            Item::Mode(_) | Item::Owner(_) => Self::AfterSteps,
+            _ => Self::BeforeSteps,
+        }
+    }
+}
+
+impl List {
+    /// What would be undone, and what would be kept. Changes nothing, but may block.
+    pub(super) fn predict(&self, undoer: &Undoer<'_>) -> (Vec<Removal>, Vec<Kept>) {
+        let mut removals: Vec<Removal> = Vec::new();
+        let mut kept = Vec::new();
+        for entry in self.left(undoer.wanted) {
+            let may_close = matches!(entry.effect.item, Item::Port(_))
+                && entry.reason.is_none()
+                && removals.iter().any(|removal| removal.interrupts_work);
+            match (undoer.assess(&entry.effect), &entry.reason) {
+                (Ok(Assessment::Gone), _) => {}
+                _ if may_close => {}
+                (Ok(Assessment::Undo(effect)), None) => removals.push(removal(&entry.effect.item, effect)),
+                (Ok(Assessment::Undo(_)), Some(reason)) => kept.push(entry.kept(reason)),
+                (Ok(Assessment::OnRequest(reason) | Assessment::Stays(reason)), _) => kept.push(entry.kept(reason)),
+                (Err(error), _) => kept.push(entry.kept(&muster_stdx::chain(&error))),
+            }
+        }
+        kept.sort();
+        (removals, kept)
+    }
+
+    /// Undoes an entry if that is allowed, and stores the result. Returns whether the node has changed.
+    async fn undo(&mut self, undoer: &Undoer<'_>, entry: &Entry, is_named: bool) -> Result<bool, StepError> {
+        let assessment = undoer.assess(&entry.effect);
+        let (reason, has_changed) = match assessment {
+            Ok(Assessment::Gone) => (None, false),
+            Ok(Assessment::OnRequest(reason)) if !is_named => (Some(reason), false),
+            Ok(Assessment::Stays(reason)) => (Some(reason), false),
+            Ok(Assessment::Undo(_) | Assessment::OnRequest(_)) => (undoer.undo(&entry.effect).await?, true),
+            // A user may have put a link or a folder in its place.
+            Err(_) if entry.effect.item.path().is_some() => (Some("it could not be read"), false),
+            Err(error) => return Err(error),
+        };
+        match (reason, self.entries.iter_mut().find(|known| known.effect.item == entry.effect.item)) {
+            (Some(reason), Some(known)) => known.reason = Some(reason.to_owned()),
+            _ => self.remove(&entry.effect.item),
+        }
+        self.write(undoer.folder).map_err(StepError::Journal)?;
+        Ok(has_changed)
+    }
+
+    /// For a host that leaves its cluster: undoes what the ledger alone does not. Returns what remains, for people.
+    pub(super) async fn undo_for_good(mut self, undoer: &Undoer<'_>) -> Vec<String> {
+        let mut remaining = Vec::new();
+        for entry in self.left(&[]) {
+            let item = &entry.effect.item;
+            let is_undone = match item {
+                Item::Command(_) | Item::Reload(_) => entry.effect.value.is_some(),
+                Item::Unit(_) => entry.recipe.is_some(),
+                _ => item.gives_access(),
+            };
+            if is_undone && let Err(error) = self.undo(undoer, &entry, false).await {
+                remaining.push(format!("{item} of {}: {}", entry.effect.step, error.one_line()));
+            }
+        }
+        remaining
+    }
+
+    /// The homes that are kept, and whether the effects of commands are.
+    pub(super) fn lasting(&self) -> (Vec<&str>, bool) {
+        let mut effects = self.entries.iter().map(|entry| &entry.effect);
+        let homes = effects.clone().filter_map(|effect| match &effect.item {
+            Item::Home(path) => Some(path.as_str()),
+            _ => None,
+        });
+        (homes.collect(), effects.any(|effect| matches!(effect.item, Item::Command(_)) && effect.value.is_none()))
+    }
+}
+
+fn removal(item: &Item, effect: &str) -> Removal {
+    Removal {
+        item: item.to_string(),
+        path: item.path().map(str::to_owned),
+        effect: effect.to_owned(),
+        interrupts_work: item.removal_interrupts_work(),
+        opens_access: item.removal_opens_access(),
+    }
+}
+
+impl Shared {
+    pub(super) fn undoer<'a>(&'a self, wanted: &'a [Step]) -> Undoer<'a> {
+        Undoer { machine: &self.machine, folder: &self.folder, wanted }
+    }
+
+    /// Examines the kept items again, for the node's status. May block.
+    pub(super) fn refresh_kept(&self) {
+        let Some(run) = self.lock().run.clone() else { return };
+        let mut list = match List::read(&self.folder) {
+            Ok(list) => list,
+            Err(error) => return tracing::error!(%error, "cannot read the list of kept items"),
+        };
+        for entry in &mut list.entries {
+            entry.reason.get_or_insert_with(|| "its removal has not succeeded yet".to_owned());
+        }
+        let (_, kept) = list.predict(&self.undoer(run.steps()));
+        self.lock().kept = kept;
+    }
+}
+
+impl Worker {
+    /// Each item that is undone is reported as a step. The first failure ends the stage, since a command or unit that is
+    /// still there may need the files which would follow.
+    pub(super) async fn undo_removed(&self, stage: Stage) -> Result<(), Stop> {
+        let undoer = self.shared.undoer(&self.document.steps);
+        let mut list =
+            List::read(undoer.folder).map_err(|error| self.fail_removal("list", &StepError::Journal(error)))?;
+        let is_due = |entry: &&Entry| entry.reason.is_none() && Stage::of(&entry.effect.item) == stage;
+        for entry in list.left(undoer.wanted).iter().filter(is_due) {
+            if self.run.replaced().is_cancelled() {
+                return Err(Stop);
+            }
+            let begun = Instant::now();
+            let item = entry.effect.item.to_string();
+            if list.undo(&undoer, entry, false).await.map_err(|error| self.fail_removal(&item, &error))? {
+                self.run.ended(self.start_removal(&item), StepOutcome::Done, milliseconds(begun.elapsed()), None);
+            }
+        }
+        Ok(())
+    }
+
+    /// After a complete run, drops the entries that the document has brought back, and those that no longer exist.
+    pub(super) fn tidy_removed(&self) -> std::io::Result<()> {
+        let undoer = self.shared.undoer(&self.document.steps);
+        let mut list = List::read(undoer.folder)?;
+        let left = list.left(undoer.wanted);
+        let existing = left.iter().filter(|entry| !matches!(undoer.assess(&entry.effect), Ok(Assessment::Gone)));
+        let existing: BTreeSet<&Item> = existing.map(|entry| &entry.effect.item).collect();
+        list.entries.retain(|entry| existing.contains(&entry.effect.item));
+        list.write(undoer.folder)
+    }
+
+    fn start_removal(&self, item: &str) -> usize {
+        let index = self.run.add(&format!("remove[{item}]"));
+        self.run.started(index);
+        index
+    }
+
+    fn fail_removal(&self, item: &str, error: &StepError) -> Stop {
+        let message = format!("{}; `muster kept forget` gives up a removal", error.one_line());
+        self.run.failed(self.start_removal(item), 0, Failure { exit_code: None, message, last_lines: Vec::new() });
+        Stop
+    }
+}
+
+impl Applier {
+    /// What has left the document and is still on the node, as last examined.
+    pub fn kept(&self) -> Vec<Kept> {
+        self.shared.lock().kept.clone()
+    }
+
+    /// Returns those of the named items that are still kept.
+    pub async fn change_kept(&self, request: KeptRequest) -> Result<Vec<Kept>, ApplyRefusal> {
+        let _turn = self.shared.orders.lock().await;
+        self.check_generation(request.generation)?;
+        if self.is_busy() {
+            return Err(ApplyRefusal::Busy { step: "a step".to_owned() });
+        }
+        let Some(run) = self.shared.lock().run.clone() else { return Ok(Vec::new()) };
+
+        let undoer = self.shared.undoer(run.steps());
+        let mut list = List::read(undoer.folder).map_err(ApplyRefusal::Journal)?;
+        let mut failure = None;
+        for entry in
+            list.left(run.steps()).iter().filter(|entry| request.items.contains(&entry.effect.item.to_string()))
+        {
+            if request.action == KeptAction::Forget {
+                list.remove(&entry.effect.item);
+            } else if let Err(error) = list.undo(&undoer, entry, true).await {
+                failure = Some(entry.kept(&error.one_line()));
+                break;
+            }
+        }
+        list.write(undoer.folder).map_err(ApplyRefusal::Journal)?;
+        // They would be reported with the next step.
+        self.shared.machine.take_warnings();
+
+        let shared = Arc::clone(&self.shared);
+        blocking(move || shared.refresh_kept()).await?;
+        let named = self.kept().into_iter().filter(|kept| request.items.contains(&kept.item));
+        Ok(named.map(|kept| failure.take_if(|failed| failed.item == kept.item).unwrap_or(kept)).collect())
+    }
+}

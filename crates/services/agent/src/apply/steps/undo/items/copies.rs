@@ -1,0 +1,52 @@
+//! Keeps copies of the files that were removed most recently.
+
+use std::io;
+use std::path::Path;
+
+use muster_stdx::{create_private_dir, write_atomic};
+
+use crate::apply::steps::undo::digest;
+
+const COPIES_MAX: usize = 500;
+const BYTES_MAX: u64 = 64 << 20;
+/// A file name has at most 255 bytes, and a character at most 4.
+const NAME_CHARACTERS: usize = 56;
+
+/// The new copy stays, whatever its size.
+pub(super) fn keep(folder: &Path, file: &Path, content: &[u8]) -> io::Result<()> {
+    create_private_dir(folder)?;
+    let mut older = Vec::new();
+    for entry in fs_err::read_dir(folder)? {
+        let entry = entry?;
+        let found = entry.metadata()?;
+        older.push((found.modified()?, found.len(), entry.path()));
+    }
+    older.sort();
+
+    let mut bytes = content.len() as u64;
+    for (newer, (_, length, path)) in (1..).zip(older.iter().rev()) {
+        bytes += length;
+        if newer >= COPIES_MAX || bytes > BYTES_MAX {
+            fs_err::remove_file(path)?;
+        }
+    }
+
+    let name = file.file_name().unwrap_or_default().to_string_lossy();
+    write_atomic(&folder.join(format!("{name:.NAME_CHARACTERS$}.{:.12}", digest(content))), content, 0o600)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn old_copies_make_room() {
+        let folder = tempfile::tempdir().unwrap();
+        fs_err::File::create(folder.path().join("large")).unwrap().set_len(BYTES_MAX).unwrap();
+
+        keep(folder.path(), Path::new("/etc/motd"), b"hello").unwrap();
+
+        let names: Vec<_> = fs_err::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
+        assert_eq!(names, ["motd.2cf24dba5fb0"]);
+    }
+}

@@ -1,0 +1,101 @@
+//! Decides whether one item that has left the document can be undone, and undoes it.
+
+mod copies;
+mod earlier;
+mod files;
+mod settings;
+mod system;
+
+use std::path::Path;
+
+use muster_cloudinit::{Effect, Item, Package, Packages, Step};
+
+pub(in crate::apply) use earlier::record_earlier_steps;
+pub(in crate::apply) use system::record_unit;
+
+use super::change::Account;
+use super::ledger::Ledger;
+use crate::apply::steps::context::Machine;
+use crate::apply::steps::{StepError, packages};
+
+const NO_RECORD: &str = "there is no record of what was there before";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::apply) enum Assessment {
+    /// Nothing of the cluster is left of it.
+    Gone,
+    /// Says what undoing it does.
+    Undo(&'static str),
+    /// It is undone only if the user names it. Has the reason.
+    OnRequest(&'static str),
+    /// Muster cannot undo it. Has the reason.
+    Stays(&'static str),
+}
+
+pub(in crate::apply) struct Undoer<'a> {
+    pub(in crate::apply) machine: &'a Machine,
+    /// The private folder for scripts, and for copies of removed files.
+    pub(in crate::apply) folder: &'a Path,
+    /// The steps of the document that the items have left.
+    pub(in crate::apply) wanted: &'a [Step],
+}
+
+impl Undoer<'_> {
+    fn ledger(&self) -> Ledger<'_> {
+        Ledger::on(self.machine)
+    }
+
+    /// Changes nothing, but may block.
+    pub(in crate::apply) fn assess(&self, effect: &Effect) -> Result<Assessment, StepError> {
+        let machine = self.machine;
+        let value = effect.value.as_ref().map_or("", |value| value.expose());
+        let stays_if = |exists: bool, reason| Ok(if exists { Assessment::Stays(reason) } else { Assessment::Gone });
+        match &effect.item {
+            Item::File(path) => self.assess_file(path),
+            Item::Addition { path, sha256 } => self.assess_addition(path, sha256),
+            Item::Mode(path) | Item::Owner(path) => self.assess_attribute(&effect.item, path),
+            Item::Mount(target) => self.assess_mount(target),
+            Item::Unit(name) => self.assess_unit(name),
+            Item::Timezone => self.assess_timezone(),
+            Item::HostsEntry => self.assess_hosts_entry(),
+            Item::Setting { user, field } => self.assess_setting(user, *field, value),
+            Item::User(name) => {
+                let exists = self.ledger().has_created_user(name) && machine.directory().user(name)?.is_some();
+                stays_if(exists, "files may belong to the account")
+            }
+            Item::Group(name) => {
+                let is_own = self.ledger().has_created(&Account::Group(name.clone()));
+                stays_if(is_own && machine.directory().group(name)?.is_some(), "files may belong to the group")
+            }
+            Item::Home(path) => {
+                stays_if(self.ledger().has_created_user(value) && machine.inside(path).exists(), "it may hold data")
+            }
+            Item::Package(name) => {
+                let list = Packages { packages: vec![Package { name: name.clone(), version: None }] };
+                stays_if(packages::missing(machine, &list)?.is_empty(), "other software may need it")
+            }
+            Item::Command(_) | Item::Reload(_) if effect.value.is_some() => Ok(Assessment::Undo("its `undo` runs")),
+            Item::Command(_) | Item::Reload(_) => Ok(Assessment::Stays("it has no `undo`")),
+            Item::Port(port) => stays_if(system::is_listening(machine, *port)?, "it answers without a login"),
+        }
+    }
+
+    /// For an item that was assessed as `Undo` or `OnRequest`. Can be repeated. Returns why it stays after all, if so.
+    pub(in crate::apply) async fn undo(&self, effect: &Effect) -> Result<Option<&'static str>, StepError> {
+        match &effect.item {
+            Item::File(path) => return self.undo_file(path).await,
+            Item::Mount(target) => return self.undo_mount(target).await,
+            Item::Addition { path, sha256 } => self.undo_addition(path, sha256).await?,
+            Item::Mode(path) | Item::Owner(path) => self.undo_attribute(&effect.item, path)?,
+            Item::Unit(name) => self.undo_unit(name).await?,
+            Item::Timezone => self.undo_timezone()?,
+            Item::HostsEntry => self.undo_hosts_entry()?,
+            Item::Setting { user, field } => self.undo_setting(user, *field).await?,
+            Item::Command(_) | Item::Reload(_) => self.run_undo(effect).await?,
+            Item::User(_) | Item::Group(_) | Item::Home(_) | Item::Package(_) | Item::Port(_) => {
+                return Ok(Some("Muster cannot remove it"));
+            }
+        }
+        Ok(None)
+    }
+}

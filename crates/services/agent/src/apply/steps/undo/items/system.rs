@@ -1,0 +1,164 @@
+//! Undoes units, mounts, commands, the time zone and the entry in `/etc/hosts`.
+
+use std::io;
+
+use muster_cloudinit::{Effect, StepKind};
+use tokio::time::Instant;
+
+use super::{Assessment, NO_RECORD, Undoer};
+use crate::apply::limit::COMMAND_TIMEOUT;
+use crate::apply::steps::blocks::Block;
+use crate::apply::steps::context::Machine;
+use crate::apply::steps::files::{self, Access, resolve};
+use crate::apply::steps::undo::change::{Change, MountChange, link_key, mount_key};
+use crate::apply::steps::undo::files::{link_value, undo_link};
+use crate::apply::steps::undo::system::systemctl;
+use crate::apply::steps::undo::{Ledger, fstab};
+use crate::apply::steps::{StepError, services};
+use crate::apply::{run_briefly, shell};
+
+/// The script of a recipe's unit leaves a file here, without which the unit does not start.
+const UNITS_DONE: &str = "/var/lib/muster-units";
+const LOCALTIME: &str = "/etc/localtime";
+/// The state `LISTEN` in `/proc/net/tcp`.
+const LISTENS: &str = "0A";
+
+/// Before the first script that starts a unit is written, records that the unit is the cluster's. One that an existing
+/// host uses already is not.
+pub(in crate::apply) async fn record_unit(machine: &Machine, kind: &StepKind) -> Result<(), StepError> {
+    let StepKind::File(file) = kind else { return Ok(()) };
+    let Some(unit) = file.unit().filter(|_| file.starts_unit() && !machine.inside(&file.path).exists()) else {
+        return Ok(());
+    };
+    let ledger = Ledger::on(machine);
+    for question in ["is-active", "is-enabled"] {
+        if ledger.is_existing_host && systemctl(machine, &[question, "--", &unit]).await {
+            return Ok(());
+        }
+    }
+    ledger.put(Change::Unit(unit))
+}
+
+/// Whether a program other than the agent may listen on the port. The agent closes its own ports.
+pub(super) fn is_listening(machine: &Machine, port: u16) -> Result<bool, StepError> {
+    let ending = format!(":{port:04X}");
+    let descriptors = fs_err::read_dir(machine.inside("/proc/self/fd")).into_iter().flatten().flatten();
+    let own: Vec<_> = descriptors.filter_map(|entry| fs_err::read_link(entry.path()).ok()).collect();
+    let listens = |line: &str| {
+        let fields: Vec<&str> = line.split_whitespace().collect();
+        matches!(fields[..], [_, address, _, LISTENS, _, _, _, _, _, inode, ..]
+            if address.ends_with(&ending) && !own.contains(&format!("socket:[{inode}]").into()))
+    };
+
+    let mut sockets = String::new();
+    for path in ["/proc/net/tcp", "/proc/net/tcp6"].map(|path| machine.inside(path)) {
+        match fs_err::read_to_string(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            text => sockets += &text.map_err(StepError::read(&path))?,
+        }
+    }
+    Ok(sockets.lines().any(listens))
+}
+
+impl Undoer<'_> {
+    pub(super) fn assess_unit(&self, name: &str) -> Result<Assessment, StepError> {
+        let machine = self.machine;
+        let is_in_use = services::is_in_use(machine, name);
+        if !is_in_use.map_err(|source| StepError::Program { program: "systemctl".to_owned(), source })? {
+            return Ok(Assessment::Gone);
+        }
+
+        let unit_file = |folder: &str| machine.inside(folder).join("systemd/system").join(name);
+        let is_of_package = unit_file("/lib").exists() || unit_file("/usr/lib").exists();
+        let record = self.ledger().file(&unit_file("/etc"))?;
+        let has_defined = !is_of_package && record.is_some_and(|file| file.original.is_none());
+        let has_started = self.ledger().get(&Change::Unit(name.to_owned()).key())?.is_some();
+        Ok(if has_defined || has_started {
+            Assessment::Undo("it is stopped and disabled")
+        } else {
+            Assessment::OnRequest("it may have run before the cluster configured it")
+        })
+    }
+
+    pub(super) async fn undo_unit(&self, name: &str) -> Result<(), StepError> {
+        // Without its file, a unit cannot be disabled, but can still run.
+        systemctl(self.machine, &["disable", "--", name]).await;
+        if !systemctl(self.machine, &["stop", "--", name]).await {
+            return Err(StepError::UnitRuns);
+        }
+        // Units of other origins have no such file.
+        fs_err::remove_file(self.machine.inside(UNITS_DONE).join(name.trim_end_matches(".service"))).ok();
+        let record = self.ledger().get(&Change::Unit(name.to_owned()).key())?;
+        record.map_or(Ok(()), |record| self.ledger().remove(&record))
+    }
+
+    fn mount(&self, target: &str) -> Result<Option<MountChange>, StepError> {
+        Ok(if let Some(Change::Mount(mount)) = self.ledger().get(&mount_key(target))? { Some(mount) } else { None })
+    }
+
+    pub(super) fn assess_mount(&self, target: &str) -> Result<Assessment, StepError> {
+        let Some(mount) = self.mount(target)? else { return Ok(Assessment::Gone) };
+        let text = fstab::read(self.machine)?;
+        let found = mount.written.first().map(|line| fstab::lines_like(&text, line).concat()).unwrap_or_default();
+        let is_listed = !found.is_empty() && found != mount.before;
+        let is_mounted = !mount.was_mounted && self.ledger().mounted(target).is_some();
+        Ok(if is_listed && !mount.has_written(&found) {
+            Assessment::Stays("somebody has changed its line in /etc/fstab")
+        } else if is_mounted {
+            Assessment::Undo("it leaves /etc/fstab, and is unmounted unless it is in use or has files only in memory")
+        } else if is_listed {
+            Assessment::Undo("/etc/fstab gets its earlier line back, or none")
+        } else {
+            Assessment::Gone
+        })
+    }
+
+    pub(super) async fn undo_mount(&self, target: &str) -> Result<Option<&'static str>, StepError> {
+        let ledger = self.ledger();
+        let Some(mount) = self.mount(target)? else { return Ok(None) };
+        let remaining = ledger.undo_mount(&mount).await?;
+        ledger.file(&resolve(self.machine, fstab::FSTAB)?)?.map_or(Ok(()), |file| self.release(file))?;
+        if remaining.is_none() {
+            self.remove_empty_folders(&self.machine.inside(target))?;
+            ledger.remove(&Change::Mount(mount))?;
+        }
+        Ok(remaining)
+    }
+
+    pub(super) fn assess_timezone(&self) -> Result<Assessment, StepError> {
+        let Some(Change::Link { path, value }) = self.ledger().get(&link_key(&self.machine.inside(LOCALTIME)))? else {
+            return Ok(Assessment::Stays(NO_RECORD));
+        };
+        let is_own = value.undone(&link_value(&path)?).is_some();
+        Ok(if is_own { Assessment::Undo("the earlier time zone returns") } else { Assessment::Gone })
+    }
+
+    pub(super) fn undo_timezone(&self) -> Result<(), StepError> {
+        match self.ledger().get(&link_key(&self.machine.inside(LOCALTIME)))? {
+            Some(Change::Link { path, value }) => undo_link(&path, &value),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn assess_hosts_entry(&self) -> Result<Assessment, StepError> {
+        let text = files::read(&resolve(self.machine, "/etc/hosts")?)?.unwrap_or_default();
+        Ok(if Block::find(&text).exists() { Assessment::Undo("its line leaves /etc/hosts") } else { Assessment::Gone })
+    }
+
+    pub(super) fn undo_hosts_entry(&self) -> Result<(), StepError> {
+        let path = resolve(self.machine, "/etc/hosts")?;
+        let Some(text) = files::read(&path)? else { return Ok(()) };
+        let text = self.ledger().rescue_from_block(&path, text, &[])?;
+        files::update(self.machine, &path, &Block::find(&text).replaced(b""), Access::public()).map(drop)
+    }
+
+    pub(super) async fn run_undo(&self, effect: &Effect) -> Result<(), StepError> {
+        let Some(command) = &effect.value else { return Ok(()) };
+        // The script is passed in a file, because other users can see arguments.
+        let path = self.folder.join("undo");
+        let script = format!("cd {}\n{}\n", shell::quote(self.machine.root()), command.expose());
+        shell::write_private(&path, &script).map_err(StepError::write(&path))?;
+        let result = run_briefly(&format!(". {}", shell::quote(&path)), Instant::now() + COMMAND_TIMEOUT).await;
+        result.map_err(|reason| StepError::Undo { reason })
+    }
+}
