@@ -49,8 +49,30 @@ export function ResourceProblems({ status }: { status: Observed }) {
   );
 }
 
-/** Healthy nodes are left to their own view. */
 export const Health = ({ status }: { status: Status }) => (
+  <>
+    <Conditions status={status} />
+    {status.kept && <Kept status={status} />}
+  </>
+);
+
+const Kept = ({ status }: { status: Status }) => (
+  <Card title="Kept, although no longer in the file" words={["node", "kept", "ls", "*", "-c", status.cluster]}>
+    <Table columns={["Item", "Nodes", "Recipe", "Why"]} empty="Nothing is kept.">
+      {(status.kept ?? []).map(({ item, nodes, recipe, reason }) => (
+        <tr key={`${item} ${nodes.join()}`}>
+          <td>{item}</td>
+          <td class="text">{nodes.join(", ")}</td>
+          <td>{recipe}</td>
+          <td class="text">{reason}</td>
+        </tr>
+      ))}
+    </Table>
+  </Card>
+);
+
+/** Healthy nodes are left to their own view. */
+const Conditions = ({ status }: { status: Status }) => (
   <Card title="Health" words={["status", status.cluster]}>
     <Table columns={["Resource", "Health", "Since", "Expires", "Cause and remedy"]} empty="Nothing is observed.">
       {status.conditions

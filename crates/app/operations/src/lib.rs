@@ -13,6 +13,7 @@ pub mod extend;
 pub mod forward;
 pub mod gossip;
 pub mod images;
+pub mod kept;
 pub mod logs;
 pub mod nodes;
 pub mod plan;

@@ -1,6 +1,7 @@
 //! Identifiers, names and quantities that all crates share. No I/O, few dependencies.
 
 mod ids;
+mod kept;
 mod mac;
 mod names;
 mod natural;
@@ -16,6 +17,7 @@ mod size;
 
 pub use ids::{ClientToken, Generation, MachineId, RunId};
 pub use jiff::{SignedDuration, Timestamp};
+pub use kept::KeptItem;
 pub use mac::{Mac, MacError};
 pub use names::{ClusterName, GroupName, NameError, NodeName};
 pub use natural::natural_order;

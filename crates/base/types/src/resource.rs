@@ -34,6 +34,8 @@ pub enum ResourceKind {
     Expiry,
     /// The cluster file as it was last applied, by which the controller repairs and scales.
     File,
+    /// A file, unit, mount or setting that a configuration has put on nodes.
+    Configuration,
     /// The backups of the state that a controller writes on a schedule.
     Backup,
 }
@@ -56,6 +58,7 @@ impl ResourceKind {
             Self::Worker => "worker",
             Self::Expiry => "expiry",
             Self::File => "file",
+            Self::Configuration => "configuration",
             Self::Backup => "backup",
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use muster_types::{ClientToken, ClusterName, GroupName, MachineId, NodeName, ResourceKind};
+use muster_types::{ClientToken, ClusterName, GroupName, KeptItem, MachineId, NodeName, ResourceKind};
 use schemars::JsonSchema;
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
@@ -158,6 +158,9 @@ pub struct Plan {
     /// The ports that answer other machines without a login after the run, whether it changes them or not.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     open_ports: Vec<OpenPort>,
+    /// What is no longer in the file, and stays on the nodes after the run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    kept: Vec<KeptItem>,
 }
 
 impl Plan {
@@ -185,6 +188,7 @@ impl Plan {
             changes: Vec::new(),
             clouds: Vec::new(),
             open_ports: Vec::new(),
+            kept: Vec::new(),
         };
         plan.hashed()
     }
@@ -222,6 +226,15 @@ impl Plan {
     /// They follow from the file, and are not part of the hash.
     pub fn with_open_ports(self, open_ports: Vec<OpenPort>) -> Self {
         Self { open_ports, ..self }
+    }
+
+    /// They do not change, and are not part of the hash.
+    pub fn with_kept(self, kept: Vec<KeptItem>) -> Self {
+        Self { kept, ..self }
+    }
+
+    pub fn kept(&self) -> &[KeptItem] {
+        &self.kept
     }
 
     pub fn open_ports(&self) -> &[OpenPort] {

@@ -10,6 +10,9 @@ const STEPS_SHOWN_MAX: usize = 4;
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.write_entries(f)?;
+        if let Some(kept) = muster_types::KeptItem::summary(self.kept()) {
+            write!(f, "\n\n{kept}")?;
+        }
         if !self.open_ports().is_empty() {
             f.write_str("\n\nThese ports answer other machines without a login:")?;
         }

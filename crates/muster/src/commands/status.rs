@@ -13,7 +13,7 @@ use muster_console::output::table::table;
 use muster_console::output::{Printer, conditions};
 use muster_operations::status::{ClusterStatus, status};
 use muster_operations::upgrade;
-use muster_types::{Phase, ResourceKind, fold};
+use muster_types::{KeptItem, Phase, ResourceKind, fold};
 
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
 
@@ -96,6 +96,9 @@ fn show_resources(document: &StatusDocument, printer: &Printer) {
     if !shown.is_empty() {
         printer.line("");
         conditions::print(printer, &shown);
+    }
+    if let Some(kept) = KeptItem::summary(&document.kept) {
+        printer.line(&format!("\n{kept}"));
     }
     if !document.renewed.is_empty() {
         printer.note(&format!("Renewed the certificate of {}.", fold(&document.renewed)));

@@ -35,7 +35,13 @@ pub(crate) fn random(seed: u64) -> Sequence {
     if generator.dice.once_in(6) {
         generator.add(Action::Expire.into());
     }
-    Sequence { machines, controller, steps: generator.steps }
+    let sequence = Sequence { machines, controller, steps: generator.steps };
+    if seed.is_multiple_of(2) { with_edition(sequence) } else { sequence }
+}
+
+pub(crate) fn with_edition(mut sequence: Sequence) -> Sequence {
+    sequence.steps[0].edits.insert(0, Edit { setting: "edition".to_owned(), value: 1 });
+    sequence
 }
 
 /// Gives all settings of a feature each of their values in turn, then removes the options, and then the parts.

@@ -68,11 +68,28 @@ pub(crate) fn items(list: &Value) -> impl Iterator<Item = &Value> {
 
 /// The changes for which the JSON of `plan --diff` has no entry.
 pub(crate) fn unplanned(plan: &Value, changes: Vec<Difference>) -> Vec<Difference> {
+    unexplained(changes, |place| entries_for(plan, place))
+}
+
+/// The differences from a fresh cluster that the list `kept` of a status does not explain. If the cluster `prunes`, only
+/// what cannot be undone may be kept.
+pub(crate) fn not_kept(status: &Value, prunes: bool, differences: Vec<Difference>) -> Vec<Difference> {
+    const LASTING: [&str; 6] = ["user:", "group:", "home:", "package:", "command:", "mount:"];
+    unexplained(differences, |place| {
+        let own =
+            items(&status["kept"]).filter(|kept| place == CLUSTER || items(&kept["nodes"]).any(|node| node == place));
+        let names = own.filter_map(|kept| kept["item"].as_str());
+        let allowed = names.filter(|name| !prunes || LASTING.iter().any(|kind| name.starts_with(kind)));
+        allowed.map(|name| format!("item {name}")).collect()
+    })
+}
+
+fn unexplained(changes: Vec<Difference>, entries: impl Fn(&str) -> Vec<String>) -> Vec<Difference> {
     let places: BTreeSet<&str> = changes.iter().map(|change| change.place.as_str()).collect();
     let mut planned = BTreeSet::new();
     for place in places {
         let mut patterns = BTreeSet::new();
-        for entry in entries_for(plan, place) {
+        for entry in entries(place) {
             for (pattern, facts) in EFFECTS.iter() {
                 let Some(found) = pattern.captures(&entry) else { continue };
                 patterns.insert(facts.replace("$1", &regex::escape(found.get(1).map_or("", |name| name.as_str()))));
@@ -102,6 +119,8 @@ pub(crate) fn entries_for(plan: &Value, place: &str) -> Vec<String> {
         entries.push(format!("path {}", text(&file["path"])));
     }
     entries.extend(items(&plan["changes"]).map(|change| format!("resource {}", text(&change["kind"]))));
+    let removals = items(&plan["changes"]).filter(|change| change["kind"] == "configuration");
+    entries.extend(removals.map(|change| format!("item {}", text(&change["name"]))));
     entries
 }
 

@@ -12,10 +12,16 @@ fn quick_known_failures_still_fail() {
 }
 
 /// Sequences of failures that have been repaired.
-const REPAIRED: [&str; 3] = [
-    "sandbox: up numbered.uid=1; up numbered.uid=2 job=1",
-    "sandbox: up store=1; up store=0",
+const REPAIRED: &[&str] = &[
+    "sandbox: up store=1 team=2; up store=0 team=0",
     "sandbox: up app=1; expire",
+    "sandbox: up numbered.uid=1; up numbered.uid=2 job=1",
+    "sandbox: up store=1 cleanup=1 bob=1; up cleanup=0 bob=0",
+    "sandbox: up job=1 scratch=1 below-mount=1; hand:job.edit; reboot; fail:boot; back; hand:scratch.read-only; up",
+    "sandbox: up bob.plain_text_passwd=1; hand:bob.delete; up",
+    "hosts: up edition=1 anna.primary_group=1 job.mode=1 line-a=1 line-b=1 renamed=1 scratch=1 undone-runcmd=1; \
+     up anna=0 job.mode=0 line-a=0 renamed=2 scratch=0 undone-runcmd=0",
+    "systemd: up edition=1 daemon=1; hand:daemon.disable; up; up daemon=0",
 ];
 
 #[test]
@@ -37,6 +43,7 @@ fn every_setting_is_set_changed_and_removed() {
     for (name, feature) in FEATURES.iter() {
         if chosen.as_ref().is_none_or(|names| names.split(',').any(|chosen| chosen == name)) {
             sequences.extend(feature.machines.iter().map(|machines| generate::systematic(feature, *machines)));
+            sequences.push(generate::with_edition(generate::systematic(feature, *feature.machines.last().unwrap())));
         }
     }
     assert!(!sequences.is_empty(), "MUSTER_EDITS_FEATURES names no feature");

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use muster_types::Generation;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{AgentRoute, StatusReply};
@@ -14,14 +13,11 @@ pub const KEPT_PART: &str = "kept";
 /// Answers with those of the named items that are still kept.
 pub const CHANGE_KEPT: AgentRoute<KeptRequest, Vec<Kept>> = AgentRoute::post("what it has kept", "/v1/config/kept");
 
-/// Something that has left the file, and is still on its node.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+/// What one node reports for a [`muster_types::KeptItem`].
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Kept {
-    /// Its kind and name, such as `file:/etc/motd`, `user:anna` or `port:11211`.
     pub item: String,
-    /// The recipe that brought it, if that is known.
     pub recipe: Option<String>,
-    /// Why it is kept, as text for people.
     pub reason: String,
 }
 

@@ -1,6 +1,6 @@
 //! The output of `muster status --json`.
 
-use muster_types::{ClusterName, GroupName, NodeName, Phase, Timestamp};
+use muster_types::{ClusterName, GroupName, KeptItem, NodeName, Phase, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -35,6 +35,9 @@ pub struct StatusDocument {
     pub voters: Vec<ServiceVoter>,
     #[serde(default)]
     pub volumes: Vec<VolumeStatus>,
+    /// What has left the file, and is still on the nodes that answer.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub kept: Vec<KeptItem>,
     /// Nodes whose certificates were renewed while they were asked.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub renewed: Vec<NodeName>,

@@ -28,7 +28,8 @@ fn implementation(kind: Kind) -> Option<&'static dyn Resource> {
         | Kind::Boot
         | Kind::Volumes
         | Kind::Data
-        | Kind::Access => None,
+        | Kind::Access
+        | Kind::Configuration => None,
         Kind::Expiry => Some(&expiry::Expiry),
         Kind::Hosts => Some(&hosts::ExistingHosts),
         Kind::State => Some(&state::State),

@@ -136,6 +136,7 @@ mod tests {
             services: Vec::new(),
             voters: Vec::new(),
             volumes: Vec::new(),
+            kept: Vec::new(),
             renewed: Vec::new(),
         }
     }

@@ -1,5 +1,6 @@
 //! `muster node`: operations on single nodes, while the others keep running.
 
+mod kept;
 mod snapshot;
 mod update;
 
@@ -53,6 +54,7 @@ enum Verb {
     /// Remove exactly these nodes; reduces the node count of their group
     Rm(Worked),
     Snapshot(snapshot::Args),
+    Kept(kept::Args),
 }
 
 #[derive(Debug, clap::Args)]
@@ -83,6 +85,7 @@ struct Worked {
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: Some(Section::Build(5)),
     documents: &[
+        kept::DOCUMENTS,
         snapshot::DOCUMENTS,
         update::DOCUMENTS,
         &[
@@ -104,6 +107,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
     match args.verb {
         Verb::Update(args) => Box::pin(update::run(args, context)).await,
+        Verb::Kept(args) => Box::pin(kept::run(args, context)).await,
         Verb::Snapshot(args) => Box::pin(snapshot::run(args, context)).await,
         _ => reported(perform(args, context)).await,
     }
@@ -122,7 +126,7 @@ pub(crate) async fn perform(args: Args, context: &Context) -> Result<Option<RunE
         Verb::Start(args) => args.change(NodeChange::Start, context).await,
         Verb::Replace(args) => args.change(NodeChange::Replace, context).await,
         Verb::Rm(args) => args.change(NodeChange::Remove, context).await,
-        Verb::Snapshot(_) => Err(no_operation()),
+        Verb::Snapshot(_) | Verb::Kept(_) => Err(no_operation()),
     }
 }
 

@@ -153,7 +153,15 @@ impl Trial<'_> {
         for fact in missing_effects(&fresh, &self.settings).collect::<Vec<_>>() {
             self.report(Law::Effect, format!("missing {fact}"), "a fresh cluster is ready without it".to_owned());
         }
-        self.expect_none(Law::History, |lab| lab.with_probes(lab.snapshot()).differences_from(&fresh));
+        let was_edited = self.sequence.steps[..self.steps].iter().any(|step| matches!(step.action, Action::Hand(_)));
+        let prunes = self.history.iter().all(|file| file.0.is_empty() || file.value("edition") > 0) && !was_edited;
+        self.expect_none(Law::History, |lab| {
+            let differences = lab.with_probes(lab.snapshot()).differences_from(&fresh);
+            if differences.is_empty() {
+                return differences;
+            }
+            laws::not_kept(&lab.muster("status --json").any_json(), prunes, differences)
+        });
 
         let plan = self.lab.plan("").success().any_json();
         if !laws::is_empty(&plan) {

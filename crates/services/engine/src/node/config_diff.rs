@@ -18,7 +18,9 @@ pub(crate) fn between(applied_text: &str, wanted_text: &str) -> Change {
     let revocation = revocation(&revoked(&applied.steps, &wanted.steps));
     match diff(&applied, &wanted) {
         Difference::None => {
-            let reason = if applied.steps.iter().any(|step| wanted.step(step.id.as_str()).is_none()) {
+            let reason = if applied.prunes || wanted.prunes {
+                CHANGED
+            } else if applied.steps.iter().any(|step| wanted.step(step.id.as_str()).is_none()) {
                 "steps were removed from its configuration; their results are kept"
             } else {
                 "its configuration is formatted differently"
@@ -30,10 +32,15 @@ pub(crate) fn between(applied_text: &str, wanted_text: &str) -> Change {
         }
         Difference::Replace { steps, reason } => {
             let possible = possible(applied_text, wanted_text).and_then(|(tree, _)| read_document(&tree).ok());
-            let rest = match possible.map(|possible| diff(&applied, &possible)) {
+            let mut rest = match possible.as_ref().map(|possible| diff(&applied, possible)) {
                 Some(Difference::Converge(steps)) => message(&steps),
                 _ => Vec::new(),
             };
+            // A protected node keeps its machine, but not the access and the settings that have left.
+            rest.extend(revocation.map(|_| "access".to_owned()));
+            if rest.is_empty() && possible.is_some_and(|possible| possible.steps.len() < applied.steps.len()) {
+                rest.push("removed settings".to_owned());
+            }
             Change::Replace { steps: message(&steps), reason, rest }
         }
     }

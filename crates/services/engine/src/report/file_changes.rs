@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use futures_util::{StreamExt as _, stream};
 use muster_api::{EarlierAddition, LogStream, NodeFacts};
-use muster_cloudinit::{FileStep, Step, StepKind, parse_document, revoked};
+use muster_cloudinit::{CloudConfig, FileStep, Step, StepKind, parse_document, revoked};
 use muster_plan::Verb;
 use muster_recipe::System;
 use muster_types::{NodeName, Redacted};
@@ -86,7 +86,11 @@ impl<'a> Comparison<'a> {
 
     /// The steps of the node's configuration with one of the guesses.
     pub(crate) fn render(&self, node: &NodeName, guess: usize) -> Option<Vec<Step>> {
-        Some(parse_document(&self.desired_state.render(node, &self.guesses[guess]).ok()?.document).ok()?.steps)
+        Some(self.document(node, guess)?.steps)
+    }
+
+    pub(crate) fn document(&self, node: &NodeName, guess: usize) -> Option<CloudConfig> {
+        parse_document(&self.desired_state.render(node, &self.guesses[guess]).ok()?.document).ok()
     }
 
     pub(super) fn preview(&self, node: &NodeName) -> Option<&'a NodePreview> {
@@ -99,7 +103,7 @@ impl<'a> Comparison<'a> {
         config.is_some_and(|config| config.steps.iter().any(|known| known.id == step.id.as_str()))
     }
 
-    pub(super) fn cleaned(&self, text: &str) -> String {
+    pub(crate) fn cleaned(&self, text: &str) -> String {
         self.redactor.cleaned(text)
     }
 
@@ -129,6 +133,14 @@ impl<'a> Comparison<'a> {
         let summary = |text: &str| Difference { summary: self.redactor.cleaned(text), diff: String::new() };
         let refusals = self.prepared.previews.refusals(&node.name).unwrap_or_default();
         differences.extend(refusals.iter().map(|(text, _)| (None, summary(&format!("refused: {text}")))));
+        for removal in
+            preview.iter().flat_map(|preview| &preview.reply.removals).filter(|removal| removal.path.is_some())
+        {
+            differences.insert((
+                removal.path.clone(),
+                summary(&format!("{} has left the file: {}", removal.item, removal.effect)),
+            ));
+        }
         // Other users of the node can read the script, and options of mounts may contain secrets.
         let calls = steps.iter().flat_map(|step| {
             let is_checked = preview.is_some() || self.has_tried(&node.name, step);

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt as _, stream};
-use muster_cloudinit::{Lock, Section, Step, StepKind, revoked};
+use muster_cloudinit::{CloudConfig, Lock, Section, Step, StepKind, revoked};
 use muster_plan::Verb;
 use muster_types::{NodeName, fold_names};
 
@@ -140,7 +140,11 @@ impl<'a> Comparison<'a> {
         }
 
         let applied = self.applied(&node.name, verb);
-        let steps = self.render(&node.name, 0).unwrap_or_default();
+        let CloudConfig { steps, prunes, .. } = self.document(&node.name, 0).unwrap_or_default();
+        if self.prepared.previews.has_old_agent(&node.name) && (prunes || steps.iter().any(|step| step.undo.is_some()))
+        {
+            return vec![("`edition`, `prune` and `undo` need an agent of version 0.4".to_owned(), UPGRADE)];
+        }
         let calls: Vec<String> = Transition { applied: &applied, steps: &steps }
             .new_steps()
             .take_while(|step| !matches!(step.kind, StepKind::Command(_)))

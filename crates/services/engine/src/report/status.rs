@@ -136,6 +136,7 @@ impl Engine {
             services: Vec::new(),
             voters: Vec::new(),
             volumes,
+            kept: crate::resources::configuration::kept_now(&self.config, &replies),
             renewed: renewals.into_iter().filter_map(|(node, result)| result.ok().map(|()| node)).collect(),
         })
     }

@@ -29,6 +29,8 @@ kinds! {
     Data,
     /// The settings of firewall and sshd that recipes make.
     Access,
+    /// What has left the configuration of nodes.
+    Configuration,
     Expiry,
     Hosts,
     /// The saved cluster file with its secrets, and the backups of the state.

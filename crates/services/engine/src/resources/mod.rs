@@ -5,6 +5,7 @@
 mod access;
 mod boot;
 mod cloud;
+pub(crate) mod configuration;
 mod data;
 pub(crate) mod expiry;
 mod firewall;
@@ -37,6 +38,7 @@ fn implementation(kind: Kind) -> Option<&'static dyn Resource> {
         Kind::Volumes => Some(&volumes::Volumes),
         Kind::Data => Some(&data::Data),
         Kind::Access => Some(&access::AccessSettings),
+        Kind::Configuration => Some(&configuration::Configuration),
         Kind::Expiry => Some(&expiry::ClusterExpiry),
         Kind::Hosts
         | Kind::State
@@ -72,8 +74,13 @@ impl Engine {
             prepared.orders.extend(planned.orders);
         }
 
-        prepared.plan =
-            prepared.plan.with_changes(changes).with_clouds(clouds).with_hosts(&desired_state.reading().hosts);
+        let kept = configuration::kept_after(&self.config, &prepared);
+        prepared.plan = prepared
+            .plan
+            .with_changes(changes)
+            .with_clouds(clouds)
+            .with_kept(kept)
+            .with_hosts(&desired_state.reading().hosts);
         Ok(prepared)
     }
 }

@@ -182,7 +182,7 @@ impl Worker {
     }
 
     fn fail_removal(&self, item: &str, error: &StepError) -> Stop {
-        let message = format!("{}; `muster kept forget` gives up a removal", error.one_line());
+        let message = format!("{}; `muster node kept forget` gives up a removal", error.one_line());
         self.run.failed(self.start_removal(item), 0, Failure { exit_code: None, message, last_lines: Vec::new() });
         Stop
     }

@@ -67,7 +67,13 @@ pub(super) fn etc_hosts(machine: &Machine, hosts: &EtcHosts) -> Result<bool, Ste
 }
 
 pub(super) fn etc_hosts_hold(machine: &Machine, hosts: &EtcHosts) -> Result<bool, StepError> {
-    Ok(files::read(&resolve(machine, "/etc/hosts")?)?.is_some_and(|found| hosts_text(&found, hosts) == found))
+    let Some(found) = files::read(&resolve(machine, "/etc/hosts")?)? else { return Ok(false) };
+    let entry = own_entry(hosts);
+    // Other names, such as those of services, may follow the block.
+    let text = String::from_utf8_lossy(&found);
+    let mut later = text.lines().rev().take_while(|line| *line != entry[0]).flat_map(str::split_whitespace);
+    let hides_address = later.any(|name| name == hosts.hostname || name == hosts.fqdn);
+    Ok(with_block(&found, &entry) == found && !hides_address)
 }
 
 pub(super) fn zone_file(machine: &Machine, zone: &str) -> Result<String, StepError> {

@@ -1,0 +1,64 @@
+//! Lists, removes and forgets what has left the cluster file and is still on nodes.
+
+use std::collections::BTreeSet;
+
+use muster_api::KeptAction;
+use muster_app::document::{VERSION, Version};
+use muster_app::error::Failure;
+use muster_cluster::context::Context;
+use muster_cluster::lease;
+use muster_cluster::open::{EngineOptions, Opened};
+use muster_cluster::run::DirectGoal;
+use muster_types::{KeptItem, NodeName, fold};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+/// What nodes keep. After `rm` and `forget`, it has only those of the named items that are still kept.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct KeptList {
+    version: Version,
+    pub kept: Vec<KeptItem>,
+    /// The nodes that do not answer.
+    pub unknown: Vec<NodeName>,
+}
+
+impl muster_app::document::Document for KeptList {}
+
+pub async fn list(opened: &Opened, nodes: &BTreeSet<NodeName>) -> Result<KeptList, Failure> {
+    let engine = opened.engine("node kept", EngineOptions::default())?.engine;
+    let (kept, unknown) = Box::pin(engine.kept(&opened.name, nodes)).await?;
+    Ok(KeptList { version: VERSION, kept, unknown })
+}
+
+/// `names` are items, or `recipe:NAME` for all items of a recipe. Returns `None` if the user declines.
+pub async fn change(
+    opened: &Opened,
+    nodes: &BTreeSet<NodeName>,
+    action: KeptAction,
+    names: &[String],
+    context: &Context,
+) -> Result<Option<KeptList>, Failure> {
+    let engine = opened.engine("node kept", EngineOptions::default())?.engine;
+    lease::take(&engine, &opened.name, context).await?;
+    let proposal = DirectGoal::Adjust.plan(&engine, opened, context).await?;
+
+    let (mut items, unknown) = Box::pin(engine.kept(&opened.name, nodes)).await?;
+    if let Some(name) = names.iter().find(|name| !items.iter().any(|kept| is_named(kept, name))) {
+        let message = format!("no node of {} that answers keeps `{name}`", fold(&Vec::from_iter(nodes.clone())));
+        return Err(Failure::usage(message, "`muster node kept ls '*'` shows the names"));
+    }
+    items.retain(|kept| names.iter().any(|name| is_named(kept, name)));
+
+    let lines: Vec<String> = items.iter().map(ToString::to_string).collect();
+    let question = (action == KeptAction::Remove).then(|| format!("{}\nRemove this?", lines.join("\n")));
+    if proposal.review(question, context).await?.is_none() {
+        return Ok(None);
+    }
+    let kept = Box::pin(engine.change_kept(&opened.name, action, &items)).await?;
+    engine.release().await?;
+    Ok(Some(KeptList { version: VERSION, kept, unknown }))
+}
+
+fn is_named(kept: &KeptItem, name: &str) -> bool {
+    name.strip_prefix("recipe:").map_or(kept.item == name, |recipe| kept.recipe.as_deref() == Some(recipe))
+}

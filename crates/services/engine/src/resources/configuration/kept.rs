@@ -1,0 +1,89 @@
+//! Lists what nodes have kept, and has them remove or forget it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::{StreamExt as _, stream};
+use muster_api::{CHANGE_KEPT, Kept, KeptAction, KeptRequest};
+use muster_types::{ClusterName, KeptItem, NodeName};
+
+use crate::agents::link::Replies;
+use crate::inspect::facts::{agents, query_agents};
+use crate::inspect::observe::observe;
+use crate::planning::prepared::Prepared;
+use crate::{Engine, EngineConfig, EngineError, Redactor};
+
+impl Engine {
+    /// What these nodes keep, and those of them that do not answer.
+    pub async fn kept(
+        &self,
+        cluster: &ClusterName,
+        nodes: &BTreeSet<NodeName>,
+    ) -> Result<(Vec<KeptItem>, Vec<NodeName>), EngineError> {
+        let mut agents = agents(&self.config, &observe(&self.config, cluster).await?);
+        agents.retain(|node, _| nodes.contains(node));
+        let replies = query_agents(&self.config, &agents).await;
+        let silent = nodes.iter().filter(|node| !replies.get(*node).is_some_and(Result::is_ok)).cloned().collect();
+        Ok((kept_now(&self.config, &replies), silent))
+    }
+
+    /// Returns those of the items that are still kept, or may be.
+    pub async fn change_kept(
+        &self,
+        cluster: &ClusterName,
+        action: KeptAction,
+        items: &[KeptItem],
+    ) -> Result<Vec<KeptItem>, EngineError> {
+        let generation = self.hold(cluster).await?.check()?;
+        let agents = agents(&self.config, &observe(&self.config, cluster).await?);
+        let nodes: BTreeSet<&NodeName> = items.iter().flat_map(|kept| &kept.nodes).collect();
+
+        let mut work = Vec::new();
+        for node in nodes {
+            let own = items.iter().filter(|kept| kept.nodes.contains(node)).map(|kept| kept.item.clone());
+            let request = KeptRequest { generation, action, items: own.collect() };
+            let link = agents.get(node);
+            work.push(async move {
+                let reply = match link {
+                    Some(link) => link.ask(&CHANGE_KEPT, &request).await.map_err(|error| error.to_string()),
+                    None => Err("its machine does not run".to_owned()),
+                };
+                let unchanged = |reason: String| {
+                    request.items.into_iter().map(|item| Kept { item, recipe: None, reason: reason.clone() }).collect()
+                };
+                (node, reply.unwrap_or_else(unchanged))
+            });
+        }
+        let replies: Vec<_> = stream::iter(work).buffered(self.config.concurrency_max).collect().await;
+        Ok(grouped(&self.config, replies))
+    }
+}
+
+pub(crate) fn kept_now(config: &EngineConfig, replies: &Replies) -> Vec<KeptItem> {
+    grouped(config, replies.iter().filter_map(|(node, reply)| Some((node, reply.as_ref().ok()?.kept()))))
+}
+
+/// What the nodes keep after the plan has run.
+pub(crate) fn kept_after(config: &EngineConfig, prepared: &Prepared) -> Vec<KeptItem> {
+    let staying = prepared.plan.actions().iter().filter(|action| !action.verb.is_destructive());
+    let lists = staying.filter_map(|action| {
+        let kept = match prepared.previews.of(&action.node) {
+            Some(preview) => preview.reply.kept.clone(),
+            None => prepared.replies.get(&action.node)?.as_ref().ok()?.kept(),
+        };
+        Some((&action.node, kept))
+    });
+    grouped(config, lists)
+}
+
+fn grouped<'a>(config: &EngineConfig, lists: impl IntoIterator<Item = (&'a NodeName, Vec<Kept>)>) -> Vec<KeptItem> {
+    let mut grouped: BTreeMap<Kept, Vec<NodeName>> = BTreeMap::new();
+    for (node, list) in lists {
+        for kept in list {
+            grouped.entry(kept).or_default().push(node.clone());
+        }
+    }
+    let redactor = Redactor::new(config.redact.clone());
+    let item =
+        |(Kept { item, recipe, reason }, nodes)| KeptItem { item, nodes, recipe, reason: redactor.cleaned(&reason) };
+    grouped.into_iter().map(item).collect()
+}

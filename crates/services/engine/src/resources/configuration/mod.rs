@@ -1,0 +1,84 @@
+//! Plans the removal of what has left the configuration of nodes. The agents carry it out with their next document.
+
+mod kept;
+
+use std::collections::BTreeMap;
+
+use async_trait::async_trait;
+use muster_api::{Condition, Removal};
+use muster_cloudinit::{Item, Step, items};
+use muster_plan::{Action, ResourceChange, ResourceVerb, Risk, Verb};
+use muster_types::{NodeName, ResourceKind, fold};
+
+pub(crate) use kept::{kept_after, kept_now};
+
+use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};
+use crate::EngineError;
+use crate::report::file_changes::Comparison;
+
+pub(super) struct Configuration;
+
+#[async_trait]
+impl Resource for Configuration {
+    async fn plan(&self, inputs: PlanInputs<'_>) -> Result<ResourcePlan, EngineError> {
+        let keeps_machine = |action: &&Action| matches!(action.verb, Verb::Configure | Verb::Start) && !action.extra;
+        let actions: Vec<&Action> = inputs.prepared.plan.actions().iter().filter(keeps_machine).collect();
+        if actions.is_empty() {
+            return Ok(ResourcePlan::default());
+        }
+
+        let comparison = Comparison::new(inputs.engine, inputs.desired_state, inputs.prepared);
+        let mut grouped: BTreeMap<Removal, Vec<NodeName>> = BTreeMap::new();
+        for action in actions {
+            let removals = match inputs.prepared.previews.of(&action.node) {
+                Some(preview) => preview.reply.removals.clone(),
+                None if action.follows => Vec::new(),
+                None => from_record(&comparison, action),
+            };
+            for removal in removals {
+                grouped.entry(removal).or_default().push(action.node.clone());
+            }
+        }
+
+        let change = |(removal, nodes): (Removal, Vec<NodeName>)| {
+            let Removal { item, effect, interrupts_work, opens_access, .. } = removal;
+            let reason = format!("on {}: {effect}", fold(&nodes));
+            ResourceChange::new(ResourceVerb::Remove, ResourceKind::Configuration, comparison.cleaned(&item), reason)
+                .with_risk(Risk { interrupts_work, opens_access, loses_data: false })
+        };
+        Ok(ResourcePlan::of(grouped.into_iter().map(change).collect()))
+    }
+
+    async fn plan_removal(&self, _: RemovalInputs<'_>) -> Vec<ResourceChange> {
+        // The entries of the machines and hosts cover it.
+        Vec::new()
+    }
+
+    async fn conditions(&self, _: HealthInputs<'_>) -> Vec<Condition> {
+        // A removal that fails makes its node fail, and what is kept has its own list in the status.
+        Vec::new()
+    }
+}
+
+/// What a node that could not be asked may remove.
+fn from_record(comparison: &Comparison<'_>, action: &Action) -> Vec<Removal> {
+    let Some(new) = comparison.document(&action.node, 0) else { return Vec::new() };
+    let wanted = items(&new.steps);
+    let applied = comparison.applied(&action.node, action.verb);
+    let left = applied.iter().flat_map(Step::effects).filter(|effect| {
+        let can_be_undone = match effect.item {
+            Item::User(_) | Item::Group(_) | Item::Home(_) | Item::Package(_) => false,
+            Item::Command(_) | Item::Reload(_) => effect.value.is_some(),
+            _ => true,
+        };
+        can_be_undone && (new.prunes || effect.item.gives_access()) && effect.item.has_left(&wanted)
+    });
+    let removals = left.map(|effect| Removal {
+        item: effect.item.to_string(),
+        path: None,
+        effect: "it is undone if it is unchanged; the node could not be asked".to_owned(),
+        interrupts_work: effect.item.removal_interrupts_work(),
+        opens_access: effect.item.removal_opens_access(),
+    });
+    removals.collect()
+}
