@@ -314,3 +314,29 @@ fn all_edits_of_an_administrator_survive_up_and_down() {
         assert_eq!(lab.hosts.run("a1", &own), "", "MUSTER_SEED={seed}");
     }
 }
+
+#[test]
+fn another_uid_is_refused_before_the_host_is_claimed() {
+    let lab = Lab::new(1);
+    lab.describe("hosts: [a1], cloud_init: { users: [{ name: asked, uid: 7 }] }");
+    assert_says(&lab.muster("up").exits(1), &["nothing was changed", "the id of asked changes"]);
+    assert_eq!(lab.hosts.run("a1", TRACES), "");
+}
+
+#[test]
+fn what_is_kept_is_listed_until_it_is_removed_or_forgotten() {
+    let lab = Lab::new(1);
+    lab.describe("hosts: [a1], files: { /etc/own/one: x, /etc/own/two: x }");
+    lab.muster("up").success();
+    lab.describe("hosts: [a1]");
+    assert_says(&lab.muster("up").success(), &["file:/etc/own/one on web-1", "edition: 2027"]);
+    assert_says(&lab.muster("status").success(), &["file:/etc/own/one", "file:/etc/own/two"]);
+
+    lab.muster("node kept rm web-1 file:/etc/passwd --yes").exits(64);
+    lab.muster("node kept rm web-1 file:/etc/own/one").exits(64);
+    lab.muster("node kept rm web-1 file:/etc/own/one --yes").success();
+    lab.muster("node kept forget web-1 file:/etc/own/two").success();
+
+    assert_eq!(lab.muster("node kept ls web-1 --json").success().json()["kept"], serde_json::json!([]));
+    assert_eq!(lab.hosts.run("a1", "ls /etc/own"), "two\n");
+}
