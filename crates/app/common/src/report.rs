@@ -46,10 +46,7 @@ pub enum Report<'a> {
 impl Report<'_> {
     /// Whether only people need it; programs get the same from results and events.
     pub fn is_detail(self) -> bool {
-        matches!(
-            self,
-            Self::Detail(_) | Self::Advice(_) | Self::Progress { .. } | Self::Diagnostics { .. } | Self::Planned { .. }
-        )
+        matches!(self, Self::Detail(_) | Self::Advice(_) | Self::Progress { .. } | Self::Planned { .. })
     }
 }
 

@@ -36,6 +36,9 @@ pub struct PlanResult {
     #[serde(flatten)]
     pub plan: Plan,
     pub consent: Consent,
+    /// Why `up` would refuse the plan, if it is not safe or not possible on the nodes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub refusal: Option<String>,
     /// The changes in files; only with `--diff`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub files: Option<Vec<FileChange>>,
@@ -84,6 +87,7 @@ pub async fn plan(
     let result = PlanResult {
         plan: plan.clone(),
         consent: plan.consent(&BTreeSet::new()),
+        refusal: hazard.as_ref().map(|error| chain(error)),
         files: if diff { Some(engine.file_changes(compiled, prepared).await) } else { None },
         services: services.as_ref().map(ServicePlan::preview),
         lifetime: prepared.lifetime(),

@@ -101,6 +101,25 @@ pub fn revoked(old: &[Step], new: &[Step]) -> Vec<Grant> {
     grants(old).into_iter().filter(|grant| !grant.is_managed_by(new)).collect()
 }
 
+/// Whether the new steps take any access away, be it only one of a user's keys or sudo rules.
+pub fn ends_access(old: &[Step], new: &[Step]) -> bool {
+    fn rights(steps: &[Step]) -> BTreeSet<(&String, &String)> {
+        let mut rights = BTreeSet::new();
+        for step in steps {
+            match &step.kind {
+                StepKind::User(user) => {
+                    let own = user.ssh_authorized_keys.iter().chain(&user.sudo).chain(&user.primary_group);
+                    rights.extend(own.map(|right| (&user.name, right)));
+                }
+                StepKind::AuthorizedKeys(keys) => rights.extend(keys.keys.iter().map(|key| (&keys.user, key))),
+                _ => {}
+            }
+        }
+        rights
+    }
+    !revoked(old, new).is_empty() || !rights(old).is_subset(&rights(new))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

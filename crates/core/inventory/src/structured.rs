@@ -36,6 +36,7 @@ pub(crate) fn read(file: &str, tree: &Tree, inventory: &mut Inventory) -> Result
     if let Some(values) = tree.get("_meta").and_then(|meta| meta.get("hostvars")) {
         return reader.printed(groups, values).map_err(wrong);
     }
+    reader.note_empty_entries("a group", tree);
     groups.iter().try_for_each(|(name, group)| reader.group(&name.text, group).map(drop)).map_err(wrong)
 }
 
@@ -72,6 +73,7 @@ impl Reader<'_> {
                 ("hosts", None) => {
                     for (host, values) in self.mapping(&path, part) {
                         let variables = self.variables(&format!("{path}.{}", host.text), values);
+                        self.note_empty_entries(&format!("a variable of `{}`", host.text), values);
                         self.add_hosts(&host.text, &variables, group)?;
                     }
                 }
@@ -79,6 +81,17 @@ impl Reader<'_> {
             }
         }
         Ok(group)
+    }
+
+    /// An entry without a value may be a host with the wrong indentation, unless its name cannot be that of a host.
+    fn note_empty_entries(&mut self, meaning: &str, tree: &Tree) {
+        for (Key { text: name, .. }, value) in tree.as_map().unwrap_or_default() {
+            if value.is_null() && !name.contains('_') && !matches!(name.as_str(), "all" | "ungrouped") {
+                let message = format!("`{name}` is empty, and is read as {meaning}");
+                let fix = "if it is a host, indent it like the other hosts";
+                self.inventory.skipped.push(Skipped::warning(self.file, name, message, fix));
+            }
+        }
     }
 
     fn add_hosts(&mut self, pattern: &str, variables: &Variables, group: usize) -> Result<(), String> {
@@ -217,4 +230,19 @@ pub(crate) fn variables(file: &str, entries: &[(Key, Tree)], skipped: &mut Vec<S
 
 fn is_connection_setting(name: &str) -> bool {
     name.strip_prefix("ansible_").is_some_and(|rest| CONNECTION_SETTINGS.contains(&rest.trim_start_matches("ssh_")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_host_with_the_wrong_indentation_is_reported() {
+        for (indent, reports) in [(0, 1), (4, 0), (6, 1)] {
+            let text = format!("web:\n  hosts:\n    n2:\n{}n3:\n", " ".repeat(indent));
+            let mut inventory = Inventory::default();
+            read("hosts.yaml", &parse("hosts.yaml", &text).unwrap().unwrap(), &mut inventory).unwrap();
+            assert_eq!(inventory.skipped.len(), reports, "{text}");
+        }
+    }
 }

@@ -30,6 +30,9 @@ pub struct ResourceChange {
     /// It is carried out only if `--allow-destroy` names its node.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub protected: bool,
+    /// Its node cannot carry it out, for the cause in `reason`.
+    #[serde(skip)]
+    pub is_refused: bool,
     /// The node that has the resource.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeName>,
@@ -88,6 +91,7 @@ impl ResourceChange {
             risk: Risk::NONE,
             intended: false,
             protected: false,
+            is_refused: false,
             node: None,
             steps: None,
             digest: None,

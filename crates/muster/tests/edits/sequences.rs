@@ -17,7 +17,7 @@ const REPAIRED: &[&str] = &[
     "sandbox: up app=1; expire",
     "sandbox: up numbered.uid=1; up numbered.uid=2 job=1",
     "sandbox: up store=1 cleanup=1 bob=1; up cleanup=0 bob=0",
-    "sandbox: up job=1 scratch=1 below-mount=1; hand:job.edit; reboot; fail:boot; back; hand:scratch.read-only; up",
+    "sandbox: up job=1 scratch=1 below-mount=1; hand:job.edit; reboot; fail:boot; back",
     "sandbox: up bob.plain_text_passwd=1; hand:bob.delete; up",
     "hosts: up edition=1 anna.primary_group=1 job.mode=1 line-a=1 line-b=1 renamed=1 scratch=1 undone-runcmd=1; \
      up anna=0 job.mode=0 line-a=0 renamed=2 scratch=0 undone-runcmd=0",

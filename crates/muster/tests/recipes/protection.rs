@@ -127,3 +127,35 @@ fn a_recipe_with_data_passes_the_scenario_remove() {
 ";
     sandbox_with(&format!("{WITH_FILE}{test}")).muster(&["recipe", "test", "store", "--only=remove"]).success();
 }
+
+#[test]
+fn no_failure_policy_deletes_a_protected_machine_that_was_never_ready() {
+    let sandbox =
+        sandbox_with("{ data: { rows: { paths: /srv/rows } }, cloud_init: { runcmd: [mkdir /srv/rows, 'false'] } }");
+    describe(&sandbox, "recipe: store");
+    sandbox.muster(&["up"]).exits(1);
+    sandbox.muster(&["exec", "db-1", "--", "touch", "/srv/rows/1"]).success();
+    for policy in ["replace", "rollback"] {
+        describe(&sandbox, &format!("recipe: store, on_failure: {policy}"));
+        sandbox.muster(&["up", "--yes"]).exits(1);
+        assert!(has_rows(&sandbox), "{policy}");
+    }
+}
+
+#[test]
+fn neither_an_undo_nor_a_lost_state_ends_the_data_of_a_removed_recipe() {
+    let sandbox =
+        cluster_with_rows(&STORE.replace("mkdir /srv/rows", "{ command: mkdir /srv/rows, undo: rm -r /srv/rows }"));
+    apply(&sandbox, "cloud_init: { muster: { prune: true } }");
+    lose_state_and_adopt(&sandbox);
+    sandbox.muster(&["node", "replace", "db-1", "--yes"]).exits(64);
+    assert!(has_rows(&sandbox));
+}
+
+#[test]
+fn warnings_about_the_file_are_printed_with_json_too() {
+    let sandbox = sandbox_with(STORE);
+    describe(&sandbox, "vars: { password: ~ }, files: { /etc/login: '{{ vars.password }}' }");
+    let plan = sandbox.muster(&["plan", "--json"]).success();
+    assert!(plan.stderr.contains("None"), "{plan}");
+}

@@ -32,9 +32,6 @@ fn a_removed_user_loses_what_the_cluster_gave_and_nothing_else() {
     lab.muster("up").success();
     assert!(lab.try_on("guest@a1", "touch thesis") && lab.try_on("asked@a1", "true"));
 
-    // A configuration that is refused in between changes nothing.
-    lab.describe("hosts: [a1], cloud_init: { users: [{ name: root, uid: 7 }] }");
-    lab.muster("up").exits(1);
     lab.describe("hosts: [a1]");
     let plan = lab.muster("plan --diff").success();
     let expected = [

@@ -340,3 +340,23 @@ fn what_is_kept_is_listed_until_it_is_removed_or_forgotten() {
     assert_eq!(lab.muster("node kept ls web-1 --json").success().json()["kept"], serde_json::json!([]));
     assert_eq!(lab.hosts.run("a1", "ls /etc/own"), "two\n");
 }
+
+#[test]
+fn a_step_that_will_fail_does_not_hold_back_a_revocation() {
+    let lab = Lab::new(1);
+    lab.describe("hosts: [a1], cloud_init: { users: [{ name: bob, groups: [adm] }] }");
+    lab.muster("up").success();
+    lab.describe("hosts: [a1], files: { /srv: a folder }");
+    assert_says(&lab.muster("up").exits(1), &["the plan ends access", "/srv is a folder"]);
+    assert_eq!(lab.hosts.run("a1", "id -nG bob"), "bob\n");
+}
+
+#[test]
+fn up_restores_the_restrictions_of_a_mount_and_lifts_none() {
+    let lab = Lab::new(1);
+    lab.describe("hosts: [a1], cloud_init: { mounts: [[own, /srv/own, tmpfs, noexec]] }");
+    lab.muster("up").success();
+    lab.hosts.run("a1", "mount -o remount,ro,exec /srv/own");
+    assert_says(&lab.muster("up").success(), &["/srv/own stays ro"]);
+    lab.hosts.run("a1", "grep '/srv/own tmpfs ro,noexec' /proc/mounts");
+}

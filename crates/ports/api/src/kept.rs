@@ -43,6 +43,10 @@ pub struct Origins {
     pub with_data: BTreeSet<String>,
     /// What others get at each port that answers without a login.
     pub open_ports: BTreeMap<u16, String>,
+    /// Whether the machine holds protected data.
+    pub is_protected: bool,
+    /// The hash of the last document that the owner has recorded for the node.
+    pub recorded: Option<String>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -61,6 +65,9 @@ pub enum KeptAction {
 }
 
 impl StatusReply {
+    /// The entry of `parts` that exists if the machine was protected when it got its last document.
+    pub const PROTECTED: &str = "protected";
+
     pub fn kept(&self) -> Vec<Kept> {
         self.parts.get(KEPT_PART).and_then(|list| Vec::deserialize(list).ok()).unwrap_or_default()
     }

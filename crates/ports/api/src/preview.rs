@@ -27,6 +27,8 @@ pub struct Preview {
     pub revoked: Vec<String>,
     /// The commands that ran for a document that has failed, and that the new one does not have.
     pub abandoned: Vec<String>,
+    /// The commands that would run although the effects of an earlier run of them are kept.
+    pub repeated: Vec<String>,
     pub removals: Vec<Removal>,
     /// Everything that would be kept afterwards.
     pub kept: Vec<Kept>,

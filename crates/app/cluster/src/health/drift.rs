@@ -16,7 +16,14 @@ pub async fn drift(cluster: &ClusterFile, context: &Context) -> Result<DriftRepo
     let ClusterFile { compiled, opened } = cluster;
     let engine = opened.engine("drift", EngineOptions::default())?.engine;
     let mut report = match Box::pin(FileGoal::whole(cluster).plan(&engine, &context.quiet())).await {
-        Ok(plan) => engine.drift_of(&plan.prepared),
+        Ok(plan) => {
+            let mut report = engine.drift_of(&plan.prepared);
+            report.conditions.extend(plan.hazard.map(|error| {
+                let cause = format!("`up` will be refused: {error}");
+                Condition::new(ResourceKind::File, "plan", HealthState::Warning, cause).with_remedy(error.hint())
+            }));
+            report
+        }
         // The nodes can still be compared if the planner of another resource has failed.
         Err(failure) => {
             let cause = format!("only the nodes were compared: {}", opened.redactor().cleaned(&failure.message()));

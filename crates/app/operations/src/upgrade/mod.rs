@@ -50,7 +50,7 @@ pub async fn upgrade(
     }
     let names: Vec<String> = left.iter().map(ToString::to_string).collect();
     let message = format!("agents still older than {VERSION} after a restart: {}", names.join(", "));
-    let hint = "their machines start with another program than this one: replace them with `muster node replace`";
+    let hint = "their machines start with another program than this one: put this one at that path, and upgrade again";
     Err(Failure::new(message, hint, ExitStatus::FAILED))
 }
 

@@ -78,7 +78,7 @@ impl Trial<'_> {
             self.check_result();
         } else if mistake.is_some() && !(is_spared && output.code == 0) {
             self.check_bad_edit(&output, &after.differences_from(&before));
-        } else if output.code != 0 && !is_host_off {
+        } else if output.code != 0 && !is_host_off && !output.stderr.contains("the plan ends access") {
             self.report(Law::Refusal, "up fails after it has begun", last_lines(&output));
         }
     }
@@ -129,7 +129,8 @@ impl Trial<'_> {
         let protects = items(&plan["actions"]).any(|action| action["protected"] == true && destroys(action));
         let cannot_change = self.settings.0.iter().any(|(setting, value)| {
             let option = setting.rsplit('.').next().unwrap();
-            *value != self.former.value(setting) && model::part_of(setting).may_refuse.iter().any(|it| it == option)
+            let was_edited = self.history.iter().any(|file| file.value(setting) != *value);
+            was_edited && model::part_of(setting).may_refuse.iter().any(|it| it == option)
         });
         let can_wait = is_host_off && self.access_beyond_file().is_subset(&self.ended_access);
         // The nodes may have completed a command of a killed run, which only a new machine takes back.

@@ -142,6 +142,8 @@ pub(super) struct Facts {
     pub(super) repairs: bool,
     /// Whether the document was applied completely at some time.
     pub(super) has_succeeded: bool,
+    /// The owner has not seen the document succeed, as after a killed run. The journal does not store this.
+    pub(super) is_unrecorded: bool,
 }
 
 impl Facts {
@@ -182,10 +184,11 @@ impl Facts {
         }
     }
 
-    /// Whether a command belongs only to failed documents. Taking it back does not cost the machine.
+    /// Whether a command belongs only to failed or killed runs. Taking it back does not cost the machine.
     pub(super) fn is_provisional(&self, command: &Done) -> bool {
         let has_failed = matches!(self.finished, Some((ConfigPhase::Failed, _)));
-        !self.has_succeeded && (command.memo.provisional || has_failed && !command.carried)
+        let is_new = !command.carried && (has_failed || self.is_unrecorded);
+        (!self.has_succeeded || self.is_unrecorded) && (command.memo.provisional || is_new)
     }
 
     /// The record of a step, if it is done with this hash.

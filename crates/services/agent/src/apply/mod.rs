@@ -121,6 +121,7 @@ struct State {
     run: Option<Arc<Run>>,
     busy: bool,
     kept: Vec<Kept>,
+    is_protected: bool,
 }
 
 impl Shared {
@@ -138,14 +139,16 @@ impl Shared {
     }
 
     /// What the journal says, and the steps of its document.
-    fn progress(&self) -> (Facts, Vec<Slot>) {
+    fn progress(&self, origins: &Origins) -> (Facts, Vec<Slot>) {
         let state = self.lock();
-        (state.journal.facts().clone(), state.run.as_ref().map(|run| run.slots()).unwrap_or_default())
+        let mut facts = state.journal.facts().clone();
+        facts.is_unrecorded = origins.recorded.as_ref().is_some_and(|recorded| *recorded != facts.hash);
+        (facts, state.run.as_ref().map(|run| run.slots()).unwrap_or_default())
     }
 
     /// The steps of the new document that are done, and the list of removed items with those that it lacks.
     fn compare(&self, new: &CloudConfig, origins: &Origins) -> Result<(Vec<Done>, List), ApplyRefusal> {
-        let (facts, slots) = self.progress();
+        let (facts, slots) = self.progress(origins);
         let list = List::read(&self.folder).map_err(ApplyRefusal::Journal)?;
         let carried = plan::carry(&facts, &slots, new, &list)?;
         let run = self.lock().run.clone();
@@ -188,7 +191,7 @@ impl Applier {
             memory_kills: config.memory_kills,
             supervisor,
             orders: tokio::sync::Mutex::new(()),
-            state: Mutex::new(State { journal, run: None, busy: false, kept: Vec::new() }),
+            state: Mutex::new(State { journal, run: None, busy: false, kept: Vec::new(), is_protected: false }),
         });
         if let Err(error) = steps::undo::import(&shared.machine, text.as_deref()) {
             tracing::error!(error = error.one_line(), "cannot convert the backups of an earlier version");

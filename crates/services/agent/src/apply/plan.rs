@@ -52,11 +52,12 @@ fn addition(step: &Step) -> Option<&FileStep> {
 }
 
 /// The ids of several additions to a file only count them. So an addition continues the one with the same text, or else
-/// the first one that the document no longer has.
+/// the first one that the document no longer has. If their number stays, each continues the one in its position, which
+/// keeps their order.
 fn carry_additions(facts: &Facts, new: &CloudConfig, removed: &List) -> Vec<Done> {
     let mut unmatched: Vec<(&Done, &Appended)> =
         facts.done.values().filter_map(|done| Some((done, done.memo.appended.as_ref()?))).collect();
-    unmatched.sort_by_key(|(_, appended)| appended.offset);
+    unmatched.sort_by_key(|(done, _)| (done.id.len(), done.id.clone()));
     let mut waiting: Vec<(&Step, &FileStep)> =
         new.steps.iter().filter_map(|step| Some((step, addition(step)?))).collect();
 
@@ -64,6 +65,12 @@ fn carry_additions(facts: &Facts, new: &CloudConfig, removed: &List) -> Vec<Done
     for needs_same_text in [true, false] {
         waiting.retain(|(step, file)| {
             let name = format!("write_files[{}]", file.path);
+            let before = facts.done.values().filter(|done| done.memo.appended.is_some() && done.id.starts_with(&name));
+            let after = new.steps.iter().filter_map(addition).filter(|other| other.path == file.path);
+            if needs_same_text && before.count() == after.count() {
+                return true;
+            }
+
             let sha256 = digest(&file.content);
             let found = unmatched.iter().position(|(done, appended)| {
                 done.id.starts_with(&name) && (!needs_same_text || appended.sha256 == sha256)

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use muster_api::{Origins, Preview, PreviewRequest, Removal, StepRefusal};
-use muster_cloudinit::{Grant, Step, StepKind, parse_document};
+use muster_cloudinit::{Grant, Item, Section, Step, StepKind, parse_document};
 use muster_stdx::chain;
 
 use super::journal::Done;
@@ -24,7 +24,7 @@ impl Shared {
     fn preview(&self, text: &str, origins: &Origins) -> Result<Preview, ApplyRefusal> {
         let document = parse_document(text)
             .map_err(|findings| ApplyRefusal::Invalid { findings: plan::messages(text, &findings) })?;
-        let (facts, slots) = self.progress();
+        let (facts, slots) = self.progress(origins);
         let (carried, removed) = self.compare(&document, origins)?;
         let carried: BTreeMap<&str, &Done> = carried.iter().map(|done| (done.id.as_str(), done)).collect();
         let machine = self.machine.without_cache();
@@ -56,6 +56,10 @@ impl Shared {
                 && let Ok(Some(addition)) = steps::earlier_addition(&machine, file, old)
             {
                 preview.additions.insert(step.id.to_string(), addition);
+            }
+            let runs_once = matches!(&step.kind, StepKind::Command(command) if command.section == Section::Run);
+            if runs_once && removed.has(&Item::Command(step.hash.to_string())) {
+                preview.repeated.push(step.id.to_string());
             }
             running.push(step);
         }

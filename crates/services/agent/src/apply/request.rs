@@ -117,7 +117,7 @@ impl Shared {
 
     /// Records the start of the document and starts it.
     async fn begin(self: &Arc<Self>, order: ParsedRequest) -> Result<Arc<Run>, ApplyRefusal> {
-        let (facts, slots) = self.progress();
+        let (facts, slots) = self.progress(&order.request.origins);
         let step_timeout = order.step_timeout();
         let ParsedRequest { request, document, mut warnings } = order;
         let mut opened = None;

@@ -29,7 +29,7 @@ pub async fn restore_host(shared: SharedFiles) -> Result<Option<Restored>, Strin
     let transition =
         Transition { old: &steps, facts: &facts, new: &nothing, carried: &[], origins: &Origins::default() };
     let undoer = Undoer { machine: &machine, folder, wanted: &[] };
-    let failures = earlier.clone().after(&transition).undo_for_good(&undoer).await;
+    let failures = earlier.clone().undo_for_good(&transition, &undoer).await;
 
     let restored = undo::restore(&machine, shared).await;
     let Some(mut restored) = restored.map_err(|error| error.one_line())? else { return Ok(None) };

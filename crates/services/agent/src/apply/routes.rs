@@ -65,6 +65,9 @@ impl StatusPart for ConfigStatus {
         }
         status.generation = self.applier.generation();
         status.config = self.applier.state();
+        if self.applier.is_protected() {
+            status.parts.insert(StatusReply::PROTECTED.to_owned(), true.into());
+        }
         let kept = self.applier.kept();
         if !kept.is_empty() {
             status.parts.insert(KEPT_PART.to_owned(), serde_json::json!(kept));

@@ -12,6 +12,7 @@ use crate::agents::link::{Agents, LinkError};
 use crate::compile::written;
 use crate::config::EngineConfig;
 use crate::inspect::facts::FactInputs;
+use crate::inspect::protection::origins;
 use crate::node::config_diff::{possible, revocation};
 use crate::planning::Planned;
 
@@ -56,7 +57,8 @@ impl Previews {
             };
             work.push(async move {
                 let document = Redacted::new(next_document(inputs, planned, node)?);
-                let origins = inputs.desired.iter().find(|desired| desired.name == *node)?.recipes.origins.clone();
+                let record = inputs.reports.observation.records.get(node);
+                let origins = origins(record, inputs.desired.iter().find(|desired| desired.name == *node)?);
                 let request = PreviewRequest { document, origins };
                 let reply = tokio::time::timeout(config.limits.list, link.ask(&PREVIEW, &request)).await;
                 let reply =

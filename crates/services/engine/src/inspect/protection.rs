@@ -1,5 +1,6 @@
 //! Decides which machines are protected; see `docs/decisions/0103-protection-belongs-to-data.md`. Pure.
 
+use muster_api::Origins;
 use muster_plan::{ResourceChange, ResourceVerb};
 use muster_store::NodeRecord;
 use muster_types::{DataKind, NodeName, ResourceKind};
@@ -13,6 +14,15 @@ pub(crate) fn is_protected(record: &NodeRecord, desired: &DesiredNode) -> bool {
     // Version 0.3 cleared `keep` when a recipe left, but kept its claims until a configuration had succeeded.
     let has_left_data = !desired.recipes.lifts_protection && !left_data(record, desired).is_empty();
     record.keep || desired.keep || has_left_data
+}
+
+/// What an agent is told besides its document.
+pub(crate) fn origins(record: Option<&NodeRecord>, desired: &DesiredNode) -> Origins {
+    Origins {
+        is_protected: record.map_or(desired.keep, |record| is_protected(record, desired)),
+        recorded: record.and_then(|record| record.document_hash.clone()),
+        ..desired.recipes.origins.clone()
+    }
 }
 
 /// The keys of the lasting data on the machine that no recipe of its group declares any more.

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use crate::agents::link::{AgentLink, LinkError};
 use crate::compile::{Members, RenderFault, Rendered, written};
 use crate::inspect::foreign_data::host_of;
-use crate::inspect::systems;
+use crate::inspect::{protection, systems};
 use crate::members::state::Blocked;
 use crate::members::versions::Version;
 use crate::node::config_diff::possible;
@@ -210,7 +210,7 @@ pub(crate) async fn apply(
             document: rendered.document.clone(),
             step_timeout_ms: node.desired.and_then(|desired| desired.timeout).and_then(milliseconds),
             reload: progress.reloads,
-            origins: node.desired.map(|desired| desired.recipes.origins.clone()).unwrap_or_default(),
+            origins: node.desired.map(|desired| protection::origins(Some(&node.record), desired)).unwrap_or_default(),
         };
         let applied = tokio::time::timeout_at(deadline, apply_once(node, link, &request, &mut progress)).await;
         let error = match applied {

@@ -334,11 +334,11 @@ fn blank(run: &Run<'_>, action: &Action, machine: Option<&Machine>) -> NodeRecor
     }
 }
 
-/// Whether its machine was configured before this run, and may be replaced only with explicit permission.
+/// Whether its machine is older than this run, and may be replaced only with explicit permission.
 fn is_protected(run: &Run<'_>, desired: &DesiredNode, record: &NodeRecord) -> bool {
-    // Of the configuration of an adopted node, only the hash is known.
-    let was_configured = record.document_hash.is_some();
-    let holds_data = protection::is_protected(record, desired) && was_configured || !volumes_of(record).is_empty();
+    // A configuration that has failed or was not recorded may have started the software all the same.
+    let has_existed = record.machine.is_some() || record.document_hash.is_some();
+    let holds_data = protection::is_protected(record, desired) && has_existed || !volumes_of(record).is_empty();
     holds_data && !run.config.policy.allow_destroy.contains(&desired.name)
 }
 

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt as _, stream};
-use muster_cloudinit::{CloudConfig, Lock, Section, Step, StepKind, revoked};
+use muster_cloudinit::{CloudConfig, Lock, Section, Step, StepKind, ends_access, revoked};
 use muster_plan::Verb;
 use muster_types::{NodeName, fold_names};
 
@@ -21,7 +21,12 @@ const FREE_MOUNT_POINT: &str = "use another mount point, or unmount it and remov
 
 impl Engine {
     /// Why a plan must not be carried out, if so.
-    pub async fn hazard(&self, desired_state: &dyn DesiredState, prepared: &Prepared) -> Option<EngineError> {
+    pub async fn hazard(
+        &self,
+        desired_state: &dyn DesiredState,
+        prepared: &Prepared,
+        warn: impl Fn(&str),
+    ) -> Option<EngineError> {
         if let Some(hazard) = self.data_in_memory(prepared) {
             return Some(hazard);
         }
@@ -49,6 +54,10 @@ impl Engine {
         let work: Vec<_> = nodes.iter().map(|node| comparison.refusals(node, verbs[&node.name])).collect();
         let results: Vec<_> = stream::iter(work).buffered(self.config.concurrency_max).collect().await;
         let (lines, hint) = summarise(&nodes, results.into_iter())?;
+        if nodes.iter().any(|node| comparison.ends_access(&node.name, verbs[&node.name])) {
+            warn(&format!("the plan ends access, so it is carried out although these nodes will fail:\n  {lines}"));
+            return None;
+        }
         let message = format!("these nodes cannot apply the plan, so nothing was changed:\n  {lines}");
         Some(EngineError::NodesRefuse { message, hint })
     }
@@ -130,8 +139,22 @@ impl Engine {
 }
 
 impl<'a> Comparison<'a> {
+    fn ends_access(&self, node: &NodeName, verb: Verb) -> bool {
+        self.preview(node).is_some_and(|preview| !preview.reply.revoked.is_empty())
+            || self.render(node, 0).is_some_and(|steps| ends_access(&self.applied(node, verb), &steps))
+    }
+
     /// Why the node would fail, with hints. Without an agent that can tell, a script checks the accounts.
     async fn refusals(&self, node: &DesiredNode, verb: Verb) -> Vec<(String, &'a str)> {
+        let refused = self
+            .prepared
+            .plan
+            .changes()
+            .iter()
+            .find(|change| change.is_refused && change.node.as_ref() == Some(&node.name));
+        if let Some(change) = refused {
+            return vec![(format!("{}: {}", change.title(), change.reason), "")];
+        }
         if let Some(refusals) = self.prepared.previews.refusals(&node.name) {
             return refusals.into_iter().map(|(text, hint)| (self.cleaned(&text), hint)).collect();
         }

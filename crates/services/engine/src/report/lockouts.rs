@@ -40,7 +40,11 @@ impl<'a> Transition<'a> {
             StepKind::Mount(_) => true,
             _ => false,
         };
-        self.new_steps().any(affects) || !revoked(self.applied, self.steps).is_empty()
+        let loses_group =
+            |step: &Step| matches!(&step.kind, StepKind::User(user) if self.loses_primary_sudo(&user.name));
+        self.new_steps().any(affects)
+            || self.applied.iter().any(loses_group)
+            || !revoked(self.applied, self.steps).is_empty()
     }
 
     /// The reasons that do not depend on the host.
@@ -91,9 +95,12 @@ impl<'a> Transition<'a> {
         let lost = self.lost(name);
         let is_lost = |group: &&str| lost.contains(&GrantKind::Group((*group).to_owned()));
         let groups: Vec<&str> = ADMINISTRATORS.into_iter().filter(is_lost).collect();
-        let joins = |user: &User| user.groups.iter().any(|group| ADMINISTRATORS.contains(&group.as_str()));
-        if new.is_empty() && !(old.is_empty() && groups.is_empty()) && !self.changed_user(name).is_some_and(joins) {
-            calls.push(format!("{} {}", call(["dropped_sudo", name, &old.len().to_string()]), groups.join(" ")));
+        let lost_rules = old.len() + usize::from(self.loses_primary_sudo(name));
+        let joins = |user: &User| {
+            user.groups.iter().chain(&user.primary_group).any(|group| ADMINISTRATORS.contains(&group.as_str()))
+        };
+        if new.is_empty() && (lost_rules > 0 || !groups.is_empty()) && !self.changed_user(name).is_some_and(joins) {
+            calls.push(format!("{} {}", call(["dropped_sudo", name, &lost_rules.to_string()]), groups.join(" ")));
         }
         calls
     }
@@ -125,6 +132,12 @@ impl<'a> Transition<'a> {
             }
         }
         calls
+    }
+
+    /// Whether the account leaves a primary group whose members may use `sudo`.
+    fn loses_primary_sudo(self, name: &str) -> bool {
+        let primary = |steps| user(steps, name).and_then(|user| user.primary_group.as_deref());
+        primary(self.applied).is_some_and(|old| ADMINISTRATORS.contains(&old) && primary(self.steps) != Some(old))
     }
 
     fn lost(self, name: &str) -> Vec<GrantKind> {
@@ -179,4 +192,21 @@ fn keys<'a>(steps: &'a [Step], name: &str) -> impl Iterator<Item = &'a String> {
         StepKind::AuthorizedKeys(keys) if keys.user == name => keys.keys.as_slice(),
         _ => &[],
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_primary_group_counts_as_a_right_to_use_sudo() {
+        let steps = |text| muster_cloudinit::parse_document(text).unwrap().steps;
+        let applied = steps("users: [{name: ops, primary_group: wheel}]");
+        let account = LoginAccount { name: "ops".to_owned(), sudo_needs_password: false };
+        for document in ["{}", "users: [ops]", "users: [{name: ops, primary_group: staff}]"] {
+            let transition = Transition { applied: &applied, steps: &steps(document) };
+            assert!(transition.affects_accounts());
+            assert_eq!(transition.account_calls(&account).concat().trim(), "dropped_sudo ops 1");
+        }
+    }
 }

@@ -152,7 +152,7 @@ fn recorded(cluster: &ClusterName, machine: &Machine, reply: Option<&StatusReply
         drained: None,
         is_drain_complete: false,
         failed_in_update: None,
-        keep: false,
+        keep: reply.is_some_and(|reply| reply.parts.contains_key(StatusReply::PROTECTED)),
         data: muster_types::NodeData::default(),
         values: std::collections::BTreeMap::new(),
     }

@@ -7,7 +7,8 @@ use muster_spec::OnFailure;
 use muster_types::{GroupName, NodeName, Phase};
 
 use crate::events::Emitter;
-use crate::inspect::observe::Observation;
+use crate::inspect::observe::{Observation, volumes_of};
+use crate::inspect::protection::is_protected;
 use crate::planning::overrides::Overrides;
 use crate::planning::prepared::Prepared;
 use crate::run::outcome::NodeOutcome;
@@ -63,7 +64,13 @@ fn is_new(prepared: &Prepared, action: &Action) -> bool {
     let record = prepared.observation.records.get(&action.node);
     match action.verb {
         Verb::Create => record.is_none_or(|record| record.document_hash.is_none()),
-        Verb::Configure | Verb::Start | Verb::Replace => record.is_some_and(|record| record.document_hash.is_none()),
+        Verb::Configure | Verb::Start | Verb::Replace => record.is_some_and(|record| {
+            // A protected machine of an earlier run may have got data since.
+            let mut desired = prepared.desired.iter().filter(|node| node.name == action.node);
+            record.document_hash.is_none()
+                && volumes_of(record).is_empty()
+                && !desired.any(|node| is_protected(record, node))
+        }),
         Verb::Keep | Verb::Remove => false,
     }
 }

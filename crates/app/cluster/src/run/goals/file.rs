@@ -104,7 +104,7 @@ impl<'a> FileGoal<'a> {
             prepared = prepared.expiring_after(time);
         }
         let preconditions = Preconditions::of(&prepared);
-        let mut hazard = Box::pin(engine.hazard(compiled, &prepared)).await;
+        let mut hazard = Box::pin(engine.hazard(compiled, &prepared, |text| context.reporter.warning(text))).await;
         if let Some(record) = &record {
             hazard = Box::pin(fixed_networks::hazard(record, opened, context)).await.or(hazard);
         }

@@ -37,7 +37,11 @@ impl<'a> RepairGoal<'a> {
         let nodes = engine.plan_with(compiled, &self.overrides).await?;
         let services = Box::pin(ServicePlan::for_repair(opened, compiled, nodes.plan(), context)).await;
         let prepared = nodes.with_changes(services);
-        let hazard = if self.has_new_files { Box::pin(engine.hazard(compiled, &prepared)).await } else { None };
+        let hazard = if self.has_new_files {
+            Box::pin(engine.hazard(compiled, &prepared, |text| tracing::warn!("{text}"))).await
+        } else {
+            None
+        };
         Ok(RepairPlan { goal: self, prepared, hazard })
     }
 }

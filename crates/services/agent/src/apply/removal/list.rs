@@ -15,12 +15,13 @@ const FILE: &str = "removed.json";
 /// Beyond this, the oldest of the kept items are forgotten.
 const KEPT_MAX: usize = 5000;
 const NOT_PRUNED: &str = "it left a file without `edition: 2027` or `prune`";
+const MAY_DELETE_DATA: &str = "its `undo` could delete the protected data of this machine";
 const FOR_DATA: &str = "the data of its recipe may need this secret";
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(in crate::apply) struct List {
     /// Those of the current document.
-    origins: Origins,
+    pub(super) origins: Origins,
     /// In the order of their steps.
     pub(super) entries: Vec<Entry>,
 }
@@ -59,7 +60,9 @@ impl List {
 
     /// Adds what the node has done for the old document, as far as the new one lacks it.
     pub(in crate::apply) fn after(mut self, transition: &Transition<'_>) -> Self {
-        let old_origins = std::mem::replace(&mut self.origins, transition.origins.clone());
+        let origins = Origins { recorded: None, ..transition.origins.clone() };
+        let old_origins = std::mem::replace(&mut self.origins, origins);
+        let is_protected = old_origins.is_protected || self.origins.is_protected;
         let wanted = self.wanted(&transition.new.steps);
         for step in transition.old.iter().filter(|step| step.is_lasting()) {
             let file = if let StepKind::File(file) = &step.kind { Some(file) } else { None };
@@ -67,7 +70,11 @@ impl List {
             let is_secret = file.and_then(|file| file.mode).is_some_and(|mode| mode & 0o104 == 0);
             let is_needed = is_secret && recipe.is_some_and(|recipe| old_origins.with_data.contains(recipe));
             for effect in transition.effects(step).into_iter().filter(|effect| effect.item.has_left(&wanted)) {
-                let reason = (is_needed && matches!(effect.item, Item::File(_))).then(|| FOR_DATA.to_owned());
+                let reason = match effect.item {
+                    Item::File(_) if is_needed => Some(FOR_DATA.to_owned()),
+                    Item::Command(_) | Item::Reload(_) if is_protected => Some(MAY_DELETE_DATA.to_owned()),
+                    _ => None,
+                };
                 self.add(Entry { effect, recipe: recipe.cloned(), reason });
             }
         }

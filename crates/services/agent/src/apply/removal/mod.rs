@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
 
-use muster_api::{Kept, KeptAction, KeptRequest, Removal, StepOutcome};
+use muster_api::{Kept, KeptAction, KeptRequest, Origins, Removal, StepOutcome};
 use muster_cloudinit::{AccountField, Item, Step};
 
 use list::Entry;
@@ -86,16 +86,22 @@ impl List {
     }
 
     /// For a host that leaves its cluster: undoes what the ledger alone does not. Returns what remains, for people.
-    pub(super) async fn undo_for_good(mut self, undoer: &Undoer<'_>) -> Vec<String> {
+    pub(super) async fn undo_for_good(self, transition: &Transition<'_>, undoer: &Undoer<'_>) -> Vec<String> {
+        let origins = &Origins { is_protected: self.origins.is_protected, ..Origins::default() };
+        let mut list = self.after(&Transition { origins, ..*transition });
         let mut remaining = Vec::new();
-        for entry in self.left(&[]) {
+        for entry in list.left(&[]) {
             let item = &entry.effect.item;
             let is_undone = match item {
+                Item::Command(_) | Item::Reload(_) if entry.effect.value.is_some() && origins.is_protected => {
+                    remaining.push(format!("the effects of {}, whose `undo` could delete data", entry.effect.step));
+                    false
+                }
                 Item::Command(_) | Item::Reload(_) => entry.effect.value.is_some(),
                 Item::Unit(_) => entry.recipe.is_some(),
                 _ => item.gives_access(),
             };
-            if is_undone && let Err(error) = self.undo(undoer, &entry, false).await {
+            if is_undone && let Err(error) = list.undo(undoer, &entry, false).await {
                 remaining.push(format!("{item} of {}: {}", entry.effect.step, error.one_line()));
             }
         }
@@ -139,7 +145,9 @@ impl Shared {
             entry.reason.get_or_insert_with(|| "its removal has not succeeded yet".to_owned());
         }
         let (_, kept) = list.predict(&self.undoer(run.steps()));
-        self.lock().kept = kept;
+        let mut state = self.lock();
+        state.kept = kept;
+        state.is_protected = list.origins.is_protected;
     }
 }
 
@@ -192,6 +200,10 @@ impl Applier {
     /// What has left the document and is still on the node, as last examined.
     pub fn kept(&self) -> Vec<Kept> {
         self.shared.lock().kept.clone()
+    }
+
+    pub fn is_protected(&self) -> bool {
+        self.shared.lock().is_protected
     }
 
     /// Returns those of the named items that are still kept.

@@ -17,13 +17,20 @@ pub(super) async fn apply(mount: &Mount, context: &mut Context<'_>) -> Result<Ap
         return Ok(applied);
     }
 
-    if let Some(earlier) = context.memo.mount_flags.take().filter(|_| !applied.changed)
-        && flags(mount).is_some_and(|now| now != earlier)
-    {
-        run(context, "mount", &["-o", &format!("remount,{earlier}"), "--", &mount.point]).await?;
-        applied.changed = true;
+    let earlier = context.memo.mount_flags.take().filter(|_| !applied.changed);
+    if let Some((earlier, now)) = earlier.as_ref().zip(flags(mount)) {
+        // Somebody may have restricted it to rescue its data, so only they may take that back.
+        let strictest = as_flags(&format!("{earlier},{now}"));
+        if strictest != now {
+            run(context, "mount", &["-o", &format!("remount,bind,{strictest}"), "--", &mount.point]).await?;
+            applied.changed = true;
+        }
+        if strictest != *earlier {
+            let point = &mount.point;
+            applied.warnings.push(format!("{point} stays {strictest}, as it was set by hand; to undo that, run `mount -o remount,{earlier} {point}`"));
+        }
     }
-    applied.memo.mount_flags = flags(mount);
+    applied.memo.mount_flags = earlier.or_else(|| flags(mount));
     Ok(applied)
 }
 
@@ -32,9 +39,13 @@ fn flags(mount: &Mount) -> Option<String> {
     let point = escape(mount.point.trim_end_matches('/'));
     let text = fs_err::read_to_string("/proc/self/mountinfo").ok()?;
     let line = text.lines().rfind(|line| line.split(' ').nth(4) == Some(&point) && !line.contains(" - autofs "))?;
-    let options: Vec<&str> = line.split(' ').nth(5)?.split(',').collect();
+    line.split(' ').nth(5).map(as_flags)
+}
+
+/// A restriction counts if any of the options sets it.
+fn as_flags(options: &str) -> String {
     let pairs = [("ro", "rw"), ("nosuid", "suid"), ("nodev", "dev"), ("noexec", "exec")];
-    Some(pairs.map(|(set, unset)| if options.contains(&set) { set } else { unset }).join(","))
+    pairs.map(|(set, unset)| if options.split(',').any(|option| option == set) { set } else { unset }).join(",")
 }
 
 async fn ensure_mounted(mount: &Mount, context: &mut Context<'_>) -> Result<Applied, StepError> {

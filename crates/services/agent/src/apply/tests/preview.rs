@@ -3,7 +3,7 @@
 use muster_api::{Origins, Preview, PreviewRequest};
 use muster_types::Redacted;
 
-use super::{Agent, Node, last};
+use super::{Agent, Node, last, reported, request};
 use crate::apply::ApplyRefusal;
 
 impl Agent {
@@ -35,6 +35,23 @@ async fn the_former_document_works_after_one_that_failed_halfway() {
     assert_eq!(node.read("a"), "two");
     assert_eq!(last(&agent.apply(former).await), "Done 1/3");
     assert_eq!(node.read("ran"), "first\nsecond\n");
+    let again = agent.preview("runcmd: [echo first >>ran, echo second >>ran]").await.unwrap();
+    assert_eq!(again.repeated, ["runcmd[1]"]);
+}
+
+#[tokio::test]
+async fn a_command_of_a_killed_run_can_be_taken_back() {
+    let node = Node::new();
+    let agent = node.agent();
+    agent.apply("{}").await;
+    agent.apply("runcmd: ['true']").await;
+
+    let mut former = request(1, "{}");
+    former.origins.recorded = Some(former.hash.clone());
+    let events = reported(agent.applier.apply(former).await.unwrap()).await;
+
+    assert_eq!(last(&events), "Done 0/0");
+    assert_eq!(agent.applier.kept().len(), 1);
 }
 
 #[tokio::test]
@@ -72,6 +89,7 @@ async fn additions_are_recognised_by_their_text() {
     let addition = |line: &&str| format!(r#"{{path: /list, append: true, content: "{line}\n"}}"#);
     for (lines, expected) in [
         (&["a", "b"][..], "#a\na\nb\n"),
+        (&["b", "c"], "#a\nb\nc\n"),
         (&["longer", "c"], "#a\nlonger\nc\n"),
         (&["new", "longer", "c"], "#a\nlonger\nc\nnew\n"),
         (&["c"], "#a\nlonger\nc\nnew\n"),

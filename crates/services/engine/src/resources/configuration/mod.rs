@@ -29,8 +29,13 @@ impl Resource for Configuration {
 
         let comparison = Comparison::new(inputs.engine, inputs.desired_state, inputs.prepared);
         let mut grouped: BTreeMap<Removal, Vec<NodeName>> = BTreeMap::new();
+        let mut repeated = Vec::new();
         for action in actions {
-            let removals = match inputs.prepared.previews.of(&action.node) {
+            let preview = inputs.prepared.previews.of(&action.node);
+            repeated.extend(
+                preview.iter().flat_map(|preview| &preview.reply.repeated).map(|step| repetition(step, &action.node)),
+            );
+            let removals = match preview {
                 Some(preview) => preview.reply.removals.clone(),
                 None if action.follows => Vec::new(),
                 None => from_record(&comparison, action),
@@ -46,7 +51,7 @@ impl Resource for Configuration {
             ResourceChange::new(ResourceVerb::Remove, ResourceKind::Configuration, comparison.cleaned(&item), reason)
                 .with_risk(Risk { interrupts_work, opens_access, loses_data: false })
         };
-        Ok(ResourcePlan::of(grouped.into_iter().map(change).collect()))
+        Ok(ResourcePlan::of(grouped.into_iter().map(change).chain(repeated).collect()))
     }
 
     async fn plan_removal(&self, _: RemovalInputs<'_>) -> Vec<ResourceChange> {
@@ -58,6 +63,14 @@ impl Resource for Configuration {
         // A removal that fails makes its node fail, and what is kept has its own list in the status.
         Vec::new()
     }
+}
+
+/// A command that sets something up may destroy it when it runs again.
+fn repetition(step: &str, node: &NodeName) -> ResourceChange {
+    let reason = "this command has run on the machine before it left the file, and runs a second time";
+    ResourceChange::new(ResourceVerb::Update, ResourceKind::Configuration, step, reason)
+        .with_risk(Risk::LOSES_DATA)
+        .on(node)
 }
 
 /// What a node that could not be asked may remove.

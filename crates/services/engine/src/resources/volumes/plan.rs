@@ -117,7 +117,11 @@ async fn plan_one(
     let recorded = prepared.observation.records.get(&volume.node).map(volumes_of).unwrap_or_default();
     from_report(&report, volume, recorded.get(&volume.name)).unwrap_or_else(|refusal| {
         let reason = format!("this will fail: {refusal}; {}", refusal.hint);
-        vec![ResourceChange { steps: Some(Vec::new()), ..entry(ResourceVerb::Update, volume, reason) }]
+        vec![ResourceChange {
+            steps: Some(Vec::new()),
+            is_refused: true,
+            ..entry(ResourceVerb::Update, volume, reason)
+        }]
     })
 }
 

@@ -230,7 +230,10 @@ impl Ledger<'_> {
     /// The newest addition has taken the place of the one with this digest.
     pub(crate) fn replace_addition(&self, path: &Path, sha256: &str) -> Result<(), StepError> {
         let Some(mut file) = self.file(path)? else { return Ok(()) };
-        if let Some(at) = file.additions.iter().position(|old| digest(&old.content) == sha256) {
+        let text = Found::at(path)?.map(|found| found.content).unwrap_or_default();
+        // Another step may have got that text meanwhile.
+        let is_replaced = |old: &Addition| digest(&old.content) == sha256 && old.positions(&text).len() <= old.copies;
+        if let Some(at) = file.additions.iter().position(is_replaced) {
             let old = file.additions.swap_remove(at);
             if let Some(new) = file.additions.get_mut(at) {
                 new.offset = old.offset;
