@@ -78,7 +78,7 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
             printer.note(&format!("{}: {} removed, {left} is left, in {took}", outcome.cluster, outcome.removed.len()));
         }
         Removal::Removed { outcome, .. } | Removal::Incomplete(outcome) | Removal::Forgotten(outcome) => {
-            summary(&outcome, printer)?
+            summary(&outcome, printer)?;
         }
     }
     Ok(status)

@@ -86,10 +86,10 @@ async fn resource(subject: &str, context: &CommandContext) -> Result<ExitStatus,
         Explained::Node(found) if printer.is_text() => show(&found, context),
         Explained::Node(found) => printer.json(&ExplainResult::Node(found))?,
         Explained::Resources { conditions, events, .. } if printer.is_text() => {
-            show_resources(&conditions, &events, context)
+            show_resources(&conditions, &events, context);
         }
         Explained::Resources { cluster, conditions, events } => {
-            printer.json(&ExplainResult::Resources { version: VERSION, cluster, conditions, events })?
+            printer.json(&ExplainResult::Resources { version: VERSION, cluster, conditions, events })?;
         }
     }
     Ok(ExitStatus::DONE)

@@ -158,8 +158,11 @@ impl Lab {
 
     /// Reads the machines, and begins again if a file or process vanishes meanwhile.
     pub(crate) fn snapshot(&self) -> Snapshot {
-        let mut snapshot =
-            wait_for("machines that can be read", Duration::from_mins(1), || Snapshot::of(&self.machines()).ok());
+        let start = std::time::Instant::now();
+        let mut snapshot = wait_for("machines that can be read", Duration::from_mins(2), || {
+            let result = Snapshot::of(&self.machines());
+            (result.is_ok() || start.elapsed() > Duration::from_mins(1)).then(|| result.unwrap())
+        });
         if self.machines == Machines::Sandbox {
             snapshot.add_published_ports();
         }

@@ -249,6 +249,7 @@ impl Trial<'_> {
         words.extend(earlier.iter().map(|step| format!("after:{}", step.action)));
         words.extend(rest.first().map(|step| format!("during:{}", step.action)));
 
+        words.extend((self.settings.value("edition") == 0).then(|| "no-edition".to_owned()));
         words.extend(self.has_failed_run.then(|| "previous:failed".to_owned()));
         words.extend(self.planned.iter().map(|verb| format!("planned:{verb}")));
 
