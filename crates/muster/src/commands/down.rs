@@ -9,7 +9,7 @@ use muster_cluster::context::Context;
 use muster_console::context::CommandContext;
 use muster_console::output::Printer;
 use muster_console::output::outcome::summary;
-use muster_operations::down::{DownRequest, Removal, down, preview};
+use muster_operations::lifecycle::down::{DownRequest, Removal, down, preview};
 use muster_plan::Plan;
 use schemars::JsonSchema;
 use serde::Serialize;

@@ -11,7 +11,7 @@ use muster_console::output::conditions;
 use muster_console::output::events::tone;
 use muster_console::output::printer::{Tone, one_line};
 use muster_engine::Explanation;
-use muster_operations::explain::{Explained, explain};
+use muster_operations::inspect::explain::{Explained, explain};
 use muster_types::ClusterName;
 use schemars::JsonSchema;
 use serde::Serialize;

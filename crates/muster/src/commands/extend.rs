@@ -12,7 +12,7 @@ use muster_cluster::expiry::{check, text};
 use muster_console::context::CommandContext;
 use muster_console::values::parse_duration;
 use muster_engine::ExpiryChange;
-use muster_operations::extend::extend;
+use muster_operations::lifecycle::extend::extend;
 use muster_store::ClusterRecord;
 use muster_types::Timestamp;
 use schemars::JsonSchema;

@@ -12,8 +12,8 @@ use muster_console::context::CommandContext;
 use muster_console::output::Printer;
 use muster_console::output::printer::Tone;
 use muster_engine::FileChange;
-use muster_operations::plan::{self, PlanRequest, PlanResult};
-use muster_operations::up::Source;
+use muster_operations::lifecycle::plan::{self, PlanRequest, PlanResult};
+use muster_operations::lifecycle::up::Source;
 use muster_types::{NodeName, fold_names};
 
 use crate::declaration::{Declaration, Execution, Route, Run, Section};

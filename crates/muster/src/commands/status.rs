@@ -11,7 +11,7 @@ use muster_console::context::CommandContext;
 use muster_console::output::events::tone;
 use muster_console::output::table::table;
 use muster_console::output::{Printer, conditions};
-use muster_operations::status::{ClusterStatus, status};
+use muster_operations::inspect::status::{ClusterStatus, status};
 use muster_operations::upgrade;
 use muster_types::{KeptItem, Phase, ResourceKind, fold};
 

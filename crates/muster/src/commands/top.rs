@@ -16,7 +16,7 @@ use muster_console::output::events::tone;
 use muster_console::output::printer::{Tone, terminal_size};
 use muster_console::output::table::table;
 use muster_console::values::parse_duration;
-use muster_operations::usage::{LatestSamples, Usage, cpus, current, start, when_sampled};
+use muster_operations::inspect::usage::{LatestSamples, Usage, cpus, current, start, when_sampled};
 use muster_store::NodeRecord;
 use muster_types::{NodeName, Phase};
 use schemars::JsonSchema;

@@ -7,7 +7,7 @@ use muster_app::document::DocumentType;
 use muster_app::error::Failure;
 use muster_app::outcome::RunEnd;
 use muster_cluster::context::Context;
-use muster_operations::up::{Source, up};
+use muster_operations::lifecycle::up::{Source, up};
 use muster_plan::Batch;
 
 use crate::declaration::{Declaration, Execution, Route, Run, Section, reported};

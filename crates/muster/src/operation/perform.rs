@@ -7,8 +7,8 @@ use muster_app::error::Failure;
 use muster_app::outcome::{RunEnd, RunResult};
 use muster_cluster::context::Context;
 use muster_controller::operations::{Ended, Runner};
-use muster_operations::down::Removal;
 use muster_operations::exec::{self, Delivery, OutputSink};
+use muster_operations::lifecycle::down::Removal;
 
 use crate::commands::down::Performed;
 use crate::commands::exec::ExecResult;

@@ -16,7 +16,7 @@ groups:
 const PUBLISHED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/output.schema.json");
 
 /// Commands that return immediately, in an order in which all of them succeed.
-const COMMANDS: [(&str, &str); 58] = [
+const COMMANDS: [(&str, &str); 59] = [
     ("audit", "audit"),
     ("backup", "backup kept.muster-backup"),
     ("state-info", "state info"),
@@ -47,6 +47,7 @@ const COMMANDS: [(&str, &str); 58] = [
     ("keys-rotate", "keys rotate"),
     ("ls", "ls"),
     ("members", "members"),
+    ("node-kept-ls", "node kept ls web-1"),
     ("node-snapshot-ls", "node snapshot ls web-1"),
     ("nodes-expand", "nodes expand web-[1-3]"),
     ("operator-add", "operator add laptop"),

@@ -155,7 +155,7 @@ fn neither_an_undo_nor_a_lost_state_ends_the_data_of_a_removed_recipe() {
 #[test]
 fn warnings_about_the_file_are_printed_with_json_too() {
     let sandbox = sandbox_with(STORE);
-    describe(&sandbox, "vars: { password: ~ }, files: { /etc/login: '{{ vars.password }}' }");
+    describe(&sandbox, "vars: { password: ~ }, files: { /etc/login: 'password={{ vars.password }}' }");
     let plan = sandbox.muster(&["plan", "--json"]).success();
     assert!(plan.stderr.contains("None"), "{plan}");
 }

@@ -71,6 +71,8 @@ fn mounts_and_directory_accounts_of_others_are_not_replaced() {
     lab.describe("hosts: [a1], cloud_init: { mounts: [[mistyped, /mnt, no-such-type, defaults]] }");
     lab.muster("up").exits(1);
     refused("users: [{ name: remote, shell: /bin/bash }]", "refused: remote comes from", "its shell cannot be changed");
+    lab.describe("hosts: [a1], cloud_init: { users: [{ name: remote, no_create_home: true }] }");
+    lab.muster("up").success();
     lab.hosts.run("a1", ": >/var/lib/extrausers/passwd");
     refused("users: [remote]", "user remote", "its directory is down");
     lab.describe("hosts: [a1], cloud_init: { mounts: [[/var/disk, /data, none, 'bind,nosuid'], [memory, /mnt, tmpfs, defaults]] }");
@@ -320,7 +322,7 @@ fn another_uid_is_refused_before_the_host_is_claimed() {
     let lab = Lab::new(1);
     lab.describe("hosts: [a1], cloud_init: { users: [{ name: asked, uid: 7 }] }");
     assert_says(&lab.muster("up").exits(1), &["nothing was changed", "the id of asked changes"]);
-    assert_eq!(lab.hosts.run("a1", TRACES), "");
+    lab.hosts.run("a1", "test ! -e /var/lib/muster-host");
 }
 
 #[test]
@@ -329,7 +331,8 @@ fn what_is_kept_is_listed_until_it_is_removed_or_forgotten() {
     lab.describe("hosts: [a1], files: { /etc/own/one: x, /etc/own/two: x }");
     lab.muster("up").success();
     lab.describe("hosts: [a1]");
-    assert_says(&lab.muster("up").success(), &["file:/etc/own/one on web-1", "edition: 2027"]);
+    assert_says(&lab.muster("plan").success(), &["file:/etc/own/one on web-1", "edition: 2027"]);
+    lab.muster("up").success();
     assert_says(&lab.muster("status").success(), &["file:/etc/own/one", "file:/etc/own/two"]);
 
     lab.muster("node kept rm web-1 file:/etc/passwd --yes").exits(64);

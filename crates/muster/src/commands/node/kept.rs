@@ -7,7 +7,7 @@ use muster_app::exit::ExitStatus;
 use muster_console::context::CommandContext;
 use muster_console::output::table::table;
 use muster_engine::Extent;
-use muster_operations::kept::{self, KeptList};
+use muster_operations::nodes::kept::{self, KeptList};
 use muster_types::fold;
 
 use super::Chosen;

@@ -8,7 +8,7 @@ use muster_app::units::age;
 use muster_console::context::CommandContext;
 use muster_console::output::table::table;
 use muster_operations::nodes::NodeChange;
-use muster_operations::snapshots::{self, NodeSnapshots, SnapshotRequest};
+use muster_operations::nodes::snapshots::{self, NodeSnapshots, SnapshotRequest};
 use muster_provider::SnapshotAction;
 use schemars::JsonSchema;
 use serde::Serialize;

@@ -206,7 +206,7 @@ mod tests {
         for document in ["{}", "users: [ops]", "users: [{name: ops, primary_group: staff}]"] {
             let transition = Transition { applied: &applied, steps: &steps(document) };
             assert!(transition.affects_accounts());
-            assert_eq!(transition.account_calls(&account).concat().trim(), "dropped_sudo ops 1");
+            assert_eq!(transition.account_calls(&account).concat().trim(), call(["dropped_sudo", "ops", "1"]));
         }
     }
 }

@@ -5,7 +5,6 @@ mod accounts;
 mod append;
 mod blocks;
 mod context;
-mod crypt;
 mod directory;
 mod error;
 mod files;

@@ -20,7 +20,7 @@ use muster_stdx::chain;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::up::Source;
+use crate::lifecycle::up::Source;
 
 pub struct PlanRequest<'a> {
     pub source: Source<'a>,

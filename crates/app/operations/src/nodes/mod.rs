@@ -1,5 +1,8 @@
 //! Starts, stops, drains, replaces and removes nodes.
 
+pub mod kept;
+pub mod snapshots;
+
 use std::collections::BTreeSet;
 use std::path::Path;
 

@@ -1,11 +1,13 @@
 //! Sets passwords and locks in `/etc/shadow`. The file is written directly, because a tool would expose the password in its
 //! arguments, or need PAM.
 
+mod crypt;
+
 use muster_cloudinit::{Lock, Password, Secret};
 
+use super::StepError;
 use super::accounts::{Accounts, SHADOW_CHANGED, SHADOW_HASH, lock, today};
 use super::undo::Ledger;
-use super::{StepError, crypt};
 use crate::apply::steps::context::Machine;
 
 pub(super) async fn apply(machine: &Machine, password: &Password) -> Result<bool, StepError> {

@@ -1,0 +1,5 @@
+//! Observes clusters without changing them.
+
+pub mod explain;
+pub mod status;
+pub mod usage;
