@@ -91,7 +91,9 @@ pub(crate) fn run(args: &Args) -> Result<()> {
 
 /// Builds today's program as tests use it.
 pub(crate) fn program() -> Result<PathBuf> {
-    let arguments = ["build", "--workspace", "--bin", "muster", "--message-format=json-render-diagnostics"];
+    // Without a test among the targets, libraries get other features, and are all built again.
+    let arguments =
+        ["build", "--workspace", "--bin", "muster", "--test", "cluster", "--message-format=json-render-diagnostics"];
     executable(cargo(&arguments), "muster")
 }
 
