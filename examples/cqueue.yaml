@@ -5,6 +5,7 @@
 #   muster scale cqueue worker=4
 #   muster down cqueue
 cluster: cqueue
+edition: 2027
 local: { uplink: true } # for the registries of images
 groups:
   master:

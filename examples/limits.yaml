@@ -1,5 +1,6 @@
 # A store and two workers that need it: limits, files, commands and health checks.
 cluster: limits
+edition: 2027
 vars:
   workdir: /srv/work
 

@@ -7,7 +7,8 @@ use muster_app::error::Failure;
 use muster_cluster::context::Context;
 use muster_cluster::file::read::{ReadOptions, folder};
 use muster_engine::compile::Source;
-use muster_recipe::{Function, Recipe};
+use muster_recipe::Recipe;
+use muster_spec::LATEST_EDITION;
 use muster_types::ClusterName;
 
 use crate::recipe::content::value;
@@ -44,7 +45,8 @@ pub fn default_name(folder: &Path) -> Result<String, Failure> {
 fn file(name: &ClusterName, recipe: Option<&Recipe>, count: u32) -> Result<String, Failure> {
     let mut text = format!(
         "# muster plan     show what would be created\n# muster up       create it; run it again after each edit\n# muster status   show the state of all nodes\n\
-         # muster down     remove it, and check that nothing is left\ncluster: {name}\n"
+         # muster down     remove it, and check that nothing is left\ncluster: {name}\n\
+         edition: {LATEST_EDITION} # what you remove from this file is removed from the nodes\n"
     );
     let vars = recipe.map(variables).unwrap_or_default();
     if !vars.is_empty() {
@@ -88,8 +90,8 @@ fn variables(recipe: &Recipe) -> Vec<String> {
 
 /// Whether the nodes need packages, which this machine may not have.
 fn software(recipe: &Recipe, role: Option<&str>) -> Result<bool, Failure> {
-    let Function { parts, .. } = recipe.function(role).map_err(|fault| Failure::usage(fault, "correct the recipe"))?;
-    Ok(parts.iter().any(|part| part.packages.is_some() || !part.steps.is_empty()))
+    let function = recipe.function(role).map_err(|fault| Failure::usage(fault, "correct the recipe"))?;
+    Ok(function.sections().any(|part| part.packages.is_some() || !part.steps.is_empty()))
 }
 
 fn group(text: &mut String, name: &str, recipe: &str, count: u32, software: bool) {

@@ -3,7 +3,7 @@
 use muster_doc::read::{Findings, MapReader};
 
 /// The value of `edition` for new files.
-pub(crate) const LATEST: u16 = 2027;
+pub const LATEST: u16 = 2027;
 
 /// The settings whose default depends on the edition. `Default` gives those of a file without one.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
