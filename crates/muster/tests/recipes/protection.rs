@@ -118,12 +118,31 @@ fn a_recipe_returns_to_its_unique_data_but_not_to_copies_that_may_differ() {
 }
 
 #[test]
+fn a_recipe_returns_to_unprotected_data_unless_another_has_stored_data_since() {
+    let needs_name = |sandbox: &Sandbox, settings: &str| {
+        describe(sandbox, settings);
+        sandbox.muster(&["plan", "--json"]).success().json()["consent"]["allow_destroy"].to_string()
+    };
+    for (kind, settings) in [("disposable", "cloud_init: { muster: { prune: true } }"), ("unique", "keep: false")] {
+        let sandbox = cluster_with_rows(&WITH_FILE.replace("paths", &format!("kind: {kind}, paths")));
+        apply(&sandbox, settings);
+        apply(&sandbox, "count: 1");
+        assert_eq!(needs_name(&sandbox, "count: 0"), "[]", "{kind}");
+        apply(&sandbox, "recipe: store, keep: false");
+        assert!(has_rows(&sandbox), "{kind}");
+
+        sandbox.write("recipes/other/recipe.yaml", "data: { rows: { paths: /srv/rows/other } }");
+        apply(&sandbox, "recipe: other, keep: false");
+        assert_eq!(needs_name(&sandbox, "recipe: store"), r#"["db-1"]"#, "{kind}");
+    }
+}
+
+#[test]
 fn a_recipe_with_data_passes_the_scenario_remove() {
     let test = "test:
   cluster: { groups: { db: { recipe: store } } }
   write: { on: db-1, command: touch /srv/rows }
   verify: { on: db-1, command: test -e /srv/rows }
-  ignore: [/etc/store]
 ";
     sandbox_with(&format!("{WITH_FILE}{test}")).muster(&["recipe", "test", "store", "--only=remove"]).success();
 }

@@ -18,10 +18,10 @@ pub(crate) fn claims_of(record: &NodeRecord, declared: &[DeclaredData]) -> BTree
     claims
 }
 
-/// The claim that makes the data the recipe's own. Copies that were left without their recipe are recorded as unique,
-/// and replication could overwrite them.
+/// The claim that makes the data the recipe's own. Copies that were left without their recipe are recorded as unique
+/// or disposable, and replication could overwrite them.
 pub(crate) fn own_claim(claims: &BTreeMap<String, DataClaim>, data: &DeclaredData) -> Option<DataClaim> {
-    let may_differ = |claim: &DataClaim| claim.kind == DataKind::Unique && data.kind == DataKind::Replicated;
+    let may_differ = |claim: &DataClaim| claim.kind != DataKind::Replicated && data.kind == DataKind::Replicated;
     claims.get(&data.key).copied().filter(|claim| !may_differ(claim))
 }
 

@@ -24,6 +24,9 @@ const MARKERS: &str = "/var/lib/muster/data";
 /// The folder of the provider `ssh` on a host.
 const HOST_FOLDER: &str = "/var/lib/muster-host";
 
+/// The claim on data that a recipe has left on a machine, if it does not protect that machine.
+const UNPROTECTED: DataClaim = DataClaim { kind: DataKind::Disposable, stage: DataStage::Complete };
+
 fn declared_data<'a>(node: &NodeRun<'a>) -> &'a [DeclaredData] {
     node.desired.map_or(&[], |desired| &desired.recipes.data)
 }
@@ -50,14 +53,14 @@ pub(crate) async fn update_protection(node: &mut NodeRun<'_>) -> Result<(), Engi
     node.record.keep = keep;
     if is_lifted {
         for key in left_data(&node.record, desired) {
-            node.record.data.claims.remove(&key);
+            node.record.data.claims.insert(key, UNPROTECTED);
         }
     }
     // A node without a record gets one together with its first order.
     if node.record.revision == 0 { Ok(()) } else { Box::pin(node.save()).await }
 }
 
-/// The keys of the data that stays claimed although its recipe has left.
+/// The keys of the data that stays protected although its recipe has left.
 fn kept_data(node: &NodeRun<'_>) -> Vec<String> {
     node.desired.filter(|_| node.record.keep).map(|desired| left_data(&node.record, desired)).unwrap_or_default()
 }
@@ -104,9 +107,13 @@ pub(crate) async fn claim_data(node: &mut NodeRun<'_>) -> Result<(), Stop> {
         own_claim(&node.record.data.claims, data).is_some_and(|claim| claim.stage == DataStage::Complete)
     };
     let new: Vec<&DeclaredData> = declared.iter().filter(|data| !is_complete(data)).collect();
-    let kept = kept_data(node);
+    if new.iter().any(|data| data.kind != DataKind::Disposable && !node.record.data.claims.contains_key(&data.key)) {
+        // The new data may use the places of a recipe that has left, which would then return to data that is not its own.
+        let kept = kept_data(node);
+        node.record.data.claims.retain(|key, _| kept.contains(key) || declared.iter().any(|data| data.key == *key));
+    }
     let mut places = node.record.data.places.clone();
-    places.retain(|key, _| kept.contains(key));
+    places.retain(|key, _| node.record.data.claims.contains_key(key) && declared.iter().all(|data| data.key != *key));
     places.extend(data_paths(node));
     if !new.is_empty() || places != node.record.data.places {
         refuse_foreign_data(node).await?;
@@ -156,13 +163,14 @@ async fn store_searches(node: &NodeRun<'_>) -> Result<(), Stop> {
     Ok(())
 }
 
-/// After the configuration. What a recipe has left is foreign from now on, unless it is protected.
+/// After the configuration. What a recipe has left stays its own, so that it can return.
 pub(crate) async fn complete_claims(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     let complete = |data: &DeclaredData| (data.key.clone(), DataClaim { kind: data.kind, stage: DataStage::Complete });
     // Nothing replicates data without its recipe, so each copy may be the only one.
     let unique = DataClaim { kind: DataKind::Unique, stage: DataStage::Complete };
     let kept = kept_data(node).into_iter().map(|key| (key, unique));
-    let claims = declared_data(node).iter().map(complete).chain(kept).collect();
+    let mut claims: BTreeMap<_, _> = node.record.data.claims.keys().map(|key| (key.clone(), UNPROTECTED)).collect();
+    claims.extend(declared_data(node).iter().map(complete).chain(kept));
     let before = std::mem::replace(&mut node.record.data.claims, claims);
     if before == node.record.data.claims { Ok(()) } else { write_markers(node).await }
 }
