@@ -31,6 +31,7 @@ roles:
         find: |
           sed -n '\|^dir /var/lib/redis/*$|d; s/^dir /the folder of Redis, /p' /etc/redis/redis.conf 2>/dev/null || true
           redis-cli info keyspace 2>/dev/null | sed -n 's/^\(db[0-9]*\):.*/the database \1 of Redis/p; s/^NOAUTH.*/a Redis with a password/p'
+    starts: [epmd.socket, epmd, rabbitmq-server, redis-server]
     packages: [rabbitmq-server, redis-server]
     ports: ["{{ vars.port }}", 5672, 6379]
     without_login:
@@ -58,6 +59,7 @@ roles:
   worker:
     description: runs tasks, each in a separate container or directly on the node
     needs: [master]
+    starts: [containerd, docker.socket, docker]
     packages: "{{ system.docker }}"
     files:
       /etc/systemd/system/cqueue-worker.service: { template: units/worker.service.j2 }

@@ -39,6 +39,7 @@ roles:
           retries: { type: number, default: 2, min: 0, max: 100 }
           retry_codes: { type: list, items: { type: number, min: 1, max: 255 }, default: [125, 137], help: the exit codes after which a job runs again }
           network: { type: text, default: none, pattern: "[A-Za-z0-9_.-]+", help: "the network of the containers, such as `bridge`" }
+    starts: "{{ ['postgresql'] if vars.postgresql else [] }}"
     packages: &packages
       '{{ ["python-is-python3", "git", "bzip2", system.libmagic, "netbase", "openssh-server"] + (["postgresql"] if vars.postgresql else []) }}'
     pip: &pip
@@ -109,6 +110,7 @@ roles:
     optional: true
     data:
       engine: { kind: disposable, find: "[ ! -e /run/docker.pid ] || docker ps --quiet | sed 's/^/the running container /'" }
+    starts: [containerd, docker.socket, docker]
     packages: "{{ system.docker }}"
     disks: [/var/lib/docker]
     files:
@@ -132,6 +134,7 @@ roles:
       admin: *admin
       postgresql: *postgresql
       prefix: { type: text, default: /galaxy, pattern: "(/[A-Za-z0-9_-]+)*", help: the path of its route in the proxy }
+    starts: "{{ ['postgresql'] if vars.postgresql else [] }}"
     packages: *packages
     pip: *pip
     cloud_init: { packages: [sshfs] }

@@ -29,6 +29,7 @@ files:
 cloud_init:
   # Without systemd, nothing else starts the agent after a reboot.
   bootcmd: ["test ! -x /etc/gislab/bin/gislab-agent || /etc/gislab/bin/gislab-agent boot"]
+starts: [serf-agent]
 reload:
   - name: serf-agent
     files:

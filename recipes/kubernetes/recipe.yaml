@@ -47,6 +47,7 @@ files:
   /etc/systemd/system/kubelet.service.d/10-kubeadm.conf: { source: kubeadm.conf }
   /etc/kubernetes/api-proxy.cfg: { template: api-proxy.cfg.j2, when: replicated }
   /etc/systemd/system/kubernetes-api-proxy.service: { source: api-proxy.service, when: replicated }
+starts: [kubelet]
 units:
   containerd:
   kubernetes-network: { files: [/etc/kubernetes/peers, /usr/local/lib/kubernetes/network] }

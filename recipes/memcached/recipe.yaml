@@ -14,6 +14,8 @@ roles:
     description: runs memcached
     vars:
       memory_mb: { type: number, default: 64, min: 2, help: memory for the cached items }
+    let:
+      addresses: [127.0.0.1, "{{ node.address }}"]
     data:
       items: { kind: disposable, find: "! pidof -q memcached || echo a running memcached" }
     packages: [memcached]
@@ -59,5 +61,6 @@ test:
         on: app-1
         command: printf 'stats settings\r\nquit\r\n' | curl -sS -m 5 telnet://cache-1:11211 | grep 'maxbytes 67108864'
     - { name: privileged-port, vars: { port: 80 }, refused: "1024" }
+  removed: { on: cache-1, command: "! pidof memcached" }
   foreign_write: { on: cache-1, command: "printf 'set visits 0 0 1\\r\\n7\\r\\nquit\\r\\n' | curl -sS telnet://127.0.0.1:11211 | grep STORED" }
   foreign_verify: { on: cache-1, command: "printf 'get visits\\r\\nquit\\r\\n' | curl -sS telnet://127.0.0.1:11211 | grep ^7" }

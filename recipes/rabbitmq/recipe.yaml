@@ -23,6 +23,7 @@ roles:
           base=$(sed -n 's/^\(RABBITMQ_\)\?MNESIA_\(BASE\|DIR\)=//p' /etc/rabbitmq/rabbitmq-env.conf 2>/dev/null | tr -d "\"'")
           for path in /var/lib/rabbitmq/mnesia $base; do [ -z "$(ls -A "$path" 2>/dev/null)" ] || echo "the queues and accounts in $path"; done
     one_at_a_time: true
+    starts: [epmd.socket, epmd, rabbitmq-server]
     packages: [rabbitmq-server]
     ports: [4369, 5672, 15672, 25672]
     without_login: [{ port: 4369, what: the names and ports of Erlang's nodes }]

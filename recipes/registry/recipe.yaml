@@ -30,24 +30,29 @@ roles:
     files:
       /etc/docker/registry/config.yml: { template: server.yml.j2 }
       /etc/docker/registry/node.crt: { template: node.crt.j2 }
-      /etc/docker/registry/node.key: { template: node.key.j2, mode: "0640", owner: "root:docker-registry" }
-      /etc/docker/registry/password: { template: password.j2, mode: "0600" }
-      /usr/local/sbin/registry-cleanup: { source: cleanup.sh, mode: "0755", when: cleanup }
-      /etc/systemd/system/registry-cleanup.service: { source: cleanup.service, when: cleanup }
-      /etc/systemd/system/registry-cleanup.timer: { template: cleanup.timer.j2, when: cleanup }
-      /etc/systemd/system/docker-registry.service.d/cleanup.conf: { source: cleanup.conf, when: cleanup }
+      /etc/docker/registry/node.key:
+        { template: node.key.j2, mode: "0640", owner: "root:docker-registry", needed_by_data: false }
+      /etc/docker/registry/password: { template: password.j2, mode: "0600", needed_by_data: false }
     units:
       docker-registry:
         files: [/etc/docker/registry/config.yml, /etc/docker/registry/node.crt, /etc/docker/registry/password]
         before: |
           install -m 640 -g docker-registry /dev/null /etc/docker/registry/htpasswd
           htpasswd -inB {{ vars.user }} < /etc/docker/registry/password > /etc/docker/registry/htpasswd
-    reload:
-      - name: registry-cleanup
-        files: [/etc/systemd/system/registry-cleanup.timer]
-        command: >-
-          systemd-analyze calendar {{ vars.cleanup | quote }} && systemctl daemon-reload &&
-          systemctl enable --quiet registry-cleanup.timer && systemctl restart registry-cleanup.timer
+    features:
+      cleanup:
+        when: cleanup
+        files:
+          /usr/local/sbin/registry-cleanup: { source: cleanup.sh, mode: "0755" }
+          /etc/systemd/system/registry-cleanup.service: { source: cleanup.service }
+          /etc/systemd/system/registry-cleanup.timer: { template: cleanup.timer.j2 }
+          /etc/systemd/system/docker-registry.service.d/cleanup.conf: { source: cleanup.conf }
+        reload:
+          - name: registry-cleanup
+            files: [/etc/systemd/system/registry-cleanup.timer]
+            command: >-
+              systemd-analyze calendar {{ vars.cleanup | quote }} && systemctl daemon-reload &&
+              systemctl enable --quiet registry-cleanup.timer && systemctl restart registry-cleanup.timer
     health: { ports: ["{{ vars.port }}"] }
 
   mirror:
@@ -74,15 +79,19 @@ roles:
     data:
       logins: { kind: disposable, paths: /root/.docker/config.json }
     needs: [server]
+    let:
+      server: "{{ role_nodes('server')[0].name }}:{{ vars.port }}"
     files:
-      "/etc/docker/certs.d/{{ role_nodes('server')[0].name }}:{{ vars.port }}/ca.crt": { template: ca.crt.j2 }
-      /root/.docker/config.json: { template: login.json.j2, mode: "0600" }
+      "/etc/docker/certs.d/{{ let.server }}/ca.crt": { template: ca.crt.j2 }
+      /root/.docker/config.json: { template: login.json.j2, mode: "0600", needed_by_data: false }
 
   mirror-client:
     description: lets Docker pull public images through the mirror
     needs: [mirror]
+    let:
+      mirror: "{{ role_nodes('mirror')[0].name }}:{{ vars.port }}"
     files:
-      "/etc/docker/certs.d/{{ role_nodes('mirror')[0].name }}:{{ vars.port }}/ca.crt": { template: ca.crt.j2 }
+      "/etc/docker/certs.d/{{ let.mirror }}/ca.crt": { template: ca.crt.j2 }
       /etc/systemd/system/docker.service.d/registry-mirror.conf: { template: docker-mirror.conf.j2 }
 
 test:

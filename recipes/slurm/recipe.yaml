@@ -164,6 +164,7 @@ data:
 packages: "{{ system.common + (system.mpi if vars.mpi else []) + (system.modules if vars.modules else []) + (system.ldap if vars.ldap else [])
   + (system.sftp if vars.shared and (vars.shared_protocol == 'sftp' or vars.shared_protocol == 'auto' and provider in ['local', 'docker']) else [])
   + (system.nfs_client if vars.shared and provider not in ['local', 'docker'] else []) }}"
+starts: "{{ ['munge'] + (['sssd'] if vars.ldap else []) }}"
 shared_folders:
   /home: { when: shared_home }
 without_login: [{ port: 111, what: "{{ 'the list of RPC services' if vars.shared and provider not in ['local', 'docker'] }}" }]
@@ -172,7 +173,7 @@ files:
   /etc/slurm/srun_prolog: { template: scripts/srun_prolog.j2, mode: "0755", when: srun_prolog }
   /etc/slurm/srun_epilog: { template: scripts/srun_epilog.j2, mode: "0755", when: srun_epilog }
   /usr/local/sbin/slurm-check: { template: slurm-check.sh.j2, mode: "0755" }
-  /etc/slurm/settings: { template: production/settings.j2, when: production }
+  /etc/slurm/settings: { template: production/settings.j2, when: production, needed_by_data: true }
   /etc/systemd/system/slurm-upkeep.service: { source: production/upkeep.service, when: production }
   /usr/local/sbin/slurm-node: { source: production/slurm-node.sh, mode: "0755", when: production }
   /usr/local/sbin/slurm-logins: { source: access/slurm-logins.sh, mode: "0755", when: production }
@@ -183,7 +184,7 @@ files:
   /etc/slurm/keys: { template: access/keys.j2, when: shared }
   /etc/ssh/sshd_config.d/61-slurm-keys.conf: { template: access/sshd-keys.conf.j2, when: shared }
   /etc/ssh/sshd_config.d/60-slurm-ldap.conf: { source: access/sshd-ldap.conf, when: ldap }
-  /etc/sssd/sssd.conf: { template: access/sssd.conf.j2, mode: "0600", when: ldap }
+  /etc/sssd/sssd.conf: { template: access/sssd.conf.j2, mode: "0600", when: ldap, needed_by_data: false }
   /etc/slurm/ldap-ca.crt: { template: access/ldap-ca.crt.j2, when: ldap }
   /etc/systemd/system/sssd.service.d/slurm.conf: { source: access/sssd-condition.conf, when: ldap }
   /etc/systemd/system/slurm-ldap.path: { source: access/ldap.path, when: ldap }
@@ -234,6 +235,7 @@ roles:
     packages: "{{ system.head + (system.compilers if vars.mpi else [])
       + (system.nfs_server if vars.shared | rejectattr('from') | list and not role_nodes('storage')
       and (vars.shared_protocol == 'nfs' or vars.shared_protocol == 'auto' and provider not in ['local', 'docker']) else []) }}"
+    starts: [mariadb, slurmdbd, slurmctld]
     ports: [6817, 6819]
     without_login:
       - port: 2049
@@ -249,7 +251,7 @@ roles:
       /usr/local/sbin/slurm-limits: { source: production/slurm-limits.sh, mode: "0755", when: production }
       /usr/local/sbin/slurm-power: { source: production/slurm-power.sh, mode: "0755", when: production }
       /usr/local/sbin/slurm-await-nodes: { template: production/slurm-await-nodes.sh.j2, mode: "0755", when: production }
-      /usr/local/sbin/slurm-state: { source: production/slurm-state.sh, mode: "0755", when: production }
+      /usr/local/sbin/slurm-state: { source: production/slurm-state.sh, mode: "0755", when: production, needed_by_data: true }
       /etc/slurm/slurmdbd.conf: { template: slurmdbd.conf.j2, mode: "0600", owner: "{{ system.user }}:{{ system.user }}" }
       /etc/slurm/accounting.sql: { template: accounting.sql.j2, mode: "0600" }
       /etc/slurm/accounts: { template: accounts.j2 }
@@ -258,7 +260,9 @@ roles:
       /etc/slurm/epilog_slurmctld: { template: scripts/epilog_slurmctld.j2, mode: "0755", when: epilog_slurmctld }
       /etc/systemd/system/slurmdbd.service.d/muster.conf: { source: units/slurmdbd.conf }
       /etc/systemd/system/slurmctld.service.d/muster.conf: { template: units/slurmctld.conf.j2 }
-      /etc/systemd/system/slurmctld.service.d/state-folder.conf: { source: units/state-folder.conf, when: state_folder }
+      # With slurm-state and its settings, it keeps the controller from starting without the jobs.
+      /etc/systemd/system/slurmctld.service.d/state-folder.conf:
+        { source: units/state-folder.conf, when: state_folder, needed_by_data: true }
       /usr/local/sbin/slurm-quickack: { source: slurm-quickack.sh, mode: "0755" }
       /usr/local/sbin/slurm-wait: { source: slurm-wait.sh, mode: "0755" }
       /usr/local/sbin/slurm-start: { template: slurm-start.sh.j2, mode: "0755" }
@@ -301,6 +305,7 @@ roles:
     optional: true
     needs: [head]
     packages: "{{ system.backup }}"
+    starts: [slurmctld]
     ports: [6817]
     files:
       /etc/slurm/slurm.conf: { template: slurm.conf.j2 }
@@ -343,6 +348,7 @@ roles:
     description: slurmd, which gets its configuration from the head
     needs: [head]
     packages: "{{ system.compute + (system.pam if vars.restrict_logins else []) }}"
+    starts: [slurmd]
     ports: [6818]
     files:
       /etc/default/slurmd: { template: slurmd.default.j2 }

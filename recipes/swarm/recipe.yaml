@@ -18,6 +18,7 @@ data:
     kind: disposable
     paths: /etc/docker/daemon.json
     find: "[ ! -e /run/docker.pid ] || docker ps --quiet | sed 's/^/the running container /'"
+starts: [containerd, docker.socket, docker]
 packages: "{{ system.docker }}"
 ports: [7946]
 without_login: [{ port: 4789, what: "overlay networks, by VXLAN" }]

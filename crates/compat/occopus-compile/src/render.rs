@@ -149,7 +149,14 @@ fn node_config(kind: Kind<'_>, name: &NodeName, resolved: Resolved, out: &mut Ve
         _ => context.user_data(),
     };
     host_name(&mut config, name, way);
-    NodeConfig { config, checks, user_data, outside: None, warnings: Vec::new() }
+    NodeConfig {
+        config,
+        checks,
+        user_data,
+        outside: None,
+        warnings: Vec::new(),
+        origins: muster_api::Origins::default(),
+    }
 }
 
 fn run_here(command: &str, way: &Implementation) -> Diagnostic {

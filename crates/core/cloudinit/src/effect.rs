@@ -13,6 +13,10 @@ use crate::step::{Class, FileStep, Lock, Secret, Step, StepKind, User};
 
 /// A recipe starts each of its systemd units with a script of the unit's name in this folder.
 const UNIT_SCRIPTS: &str = "/etc/muster/units/";
+/// A script in this folder runs when it leaves the document.
+const REMOVAL_SCRIPTS: &str = "/etc/muster/on-remove/";
+/// The group that stores a volume has the file `NAME.exports` with this prefix, even without clients.
+const VOLUME_EXPORTS: &str = "/etc/exports.d/muster-";
 const UNIT_FILES: &str = "/etc/systemd/system/";
 /// The paths of files that restrict access begin with one of these.
 const RESTRICTIONS: [&str; 8] = [
@@ -52,10 +56,11 @@ pub enum Item {
     HostsEntry,
     /// The hash of an item of `runcmd` or `bootcmd`.
     Command(String),
-    /// The id of a reload step.
+    /// The id of a reload step, or `on_remove[NAME]` for that script of a recipe.
     Reload(String),
     /// A TCP port that answers without a login.
     Port(u16),
+    Volume(String),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -143,6 +148,7 @@ impl fmt::Display for Item {
             Self::HostsEntry => f.write_str("manage_etc_hosts"),
             Self::Command(hash) => write!(f, "command:{hash:.8}"),
             Self::Reload(id) => f.write_str(&id.replace('[', ":").replace(']', "")),
+            Self::Volume(name) => write!(f, "volume:{name}"),
             Self::Port(port) => write!(f, "port:{port}"),
         }
     }
@@ -155,6 +161,11 @@ impl FileStep {
         let name = started.or_else(|| self.path.strip_prefix(UNIT_FILES).map(str::to_owned))?;
         let runs = matches!(name.rsplit('.').next(), Some("service" | "socket" | "timer" | "path"));
         (runs && !self.append && !name.contains('/') && !name.contains("@.")).then_some(name)
+    }
+
+    /// The volume whose exports it lists.
+    pub fn volume(&self) -> Option<&str> {
+        self.path.strip_prefix(VOLUME_EXPORTS)?.strip_suffix(".exports")
     }
 
     /// Whether it is the script with which a recipe starts a unit.
@@ -214,7 +225,12 @@ fn of_file(file: &FileStep) -> Vec<(Item, Option<String>)> {
     items.extend(file.mode.map(|_| Item::Mode(path.clone())));
     items.extend(file.owner.as_ref().map(|_| Item::Owner(path.clone())));
     items.extend(file.unit().map(Item::Unit));
-    items.into_iter().map(|item| (item, None)).collect()
+    items.extend(file.volume().map(|name| Item::Volume(name.to_owned())));
+
+    let script = path.strip_prefix(REMOVAL_SCRIPTS).map(|name| {
+        (Item::Reload(format!("on_remove[{name}]")), Some(String::from_utf8_lossy(&file.content).into_owned()))
+    });
+    items.into_iter().map(|item| (item, None)).chain(script).collect()
 }
 
 fn of_user(user: &User) -> Vec<(Item, Option<String>)> {

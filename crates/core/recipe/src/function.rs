@@ -108,7 +108,9 @@ impl<'r> Function<'r> {
     pub fn steps(&self) -> Vec<&'r Step> {
         let mut steps: Vec<&Step> = Vec::new();
         for step in self.parts.iter().flat_map(|part| &part.steps) {
-            steps.retain(|known| (known.kind.key(), &known.name.value) != (step.kind.key(), &step.name.value));
+            steps.retain(|known| {
+                known.kind.key() != step.kind.key() || known.name.value != step.name.value || known.when != step.when
+            });
             steps.push(step);
         }
         // Units keep the order in which they are written.
@@ -119,17 +121,38 @@ impl<'r> Function<'r> {
         steps
     }
 
-    /// With the defaults of its variables.
-    pub fn ports(&self) -> BTreeSet<u16> {
-        let defaults = self.vars().values().next().map(|var| self.defaults(var.span));
-        self.ports_with(defaults.as_slice())
+    /// The parts and the content of all their features.
+    pub fn sections(&self) -> impl Iterator<Item = &'r Role> {
+        self.parts.iter().flat_map(|&part| part.sections()).map(|(_, section)| section)
     }
 
-    /// `vars`: the variables with their defaults, for each kind of node.
-    pub fn ports_with(&self, vars: &[Tree]) -> BTreeSet<u16> {
-        let names = self.parts.iter().flat_map(|part| &part.port_vars);
-        let variable = names.flat_map(|name| vars.iter().filter_map(|vars| vars.get(name)?.as_str()?.parse().ok()));
-        self.parts.iter().flat_map(|part| part.ports.iter().copied()).chain(variable).collect()
+    /// In the order in which they are computed. One of the role takes the place of a shared one with its name.
+    pub fn named_values(&self) -> Vec<&'r (String, Tree)> {
+        let mut values: Vec<&(String, Tree)> = Vec::new();
+        for entry in self.parts.iter().flat_map(|part| &part.named_values) {
+            match values.iter_mut().find(|(name, _)| *name == entry.0) {
+                Some(shared) => *shared = entry,
+                None => values.push(entry),
+            }
+        }
+        values
+    }
+
+    /// With the defaults of its variables, and with all features.
+    pub fn ports(&self) -> BTreeSet<u16> {
+        let defaults = self.vars().values().next().map(|var| self.defaults(var.span));
+        self.ports_with(defaults.as_ref(), |_| true)
+    }
+
+    /// `vars`: the variables of a node with their defaults. `holds` decides a condition.
+    pub fn ports_with(&self, vars: Option<&Tree>, holds: impl Fn(&str) -> bool) -> BTreeSet<u16> {
+        let mut ports = BTreeSet::new();
+        let sections = self.parts.iter().flat_map(|part| part.sections());
+        for (_, section) in sections.filter(|(when, _)| when.is_none_or(|when| holds(&when.value))) {
+            ports.extend(section.ports.iter().copied());
+            ports.extend(section.port_vars.iter().filter_map(|name| vars?.get(name)?.as_str()?.parse::<u16>().ok()));
+        }
+        ports
     }
 
     /// That of the role, or else the shared one.

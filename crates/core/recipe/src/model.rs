@@ -27,6 +27,9 @@ pub struct Recipe {
 pub struct Role {
     pub description: String,
     pub vars: BTreeMap<String, Var>,
+    /// The entries of `let`, in their order; each may be a template that uses the earlier ones.
+    pub named_values: Vec<(String, Tree)>,
+    pub features: Vec<Feature>,
     pub secrets: BTreeMap<String, SecretSpec>,
     /// Names of packages; a tree, since they may be templates.
     pub packages: Option<Tree>,
@@ -37,6 +40,8 @@ pub struct Role {
     pub without_login: Option<Tree>,
     /// The ports that it closes to other machines; a tree, since they may be templates.
     pub closes: Option<Tree>,
+    /// The units that its packages and commands start; a tree, since they may be templates.
+    pub starts: Option<Tree>,
     pub access: Option<AccessSpec>,
     pub health: Option<Tree>,
     /// Event handlers: event types with a command for each, whose values may be templates.
@@ -59,6 +64,31 @@ pub struct Role {
     pub data: BTreeMap<String, DataSpec>,
     /// Roles whose groups must be ready before a node of this one is created.
     pub needs: Vec<Spanned<String>>,
+}
+
+/// Settings that one condition switches on and off.
+#[derive(Debug, Clone)]
+pub struct Feature {
+    /// The name of a variable or of a named value.
+    pub when: Spanned<String>,
+    /// Its files and steps are not here, but among those of its role, each with this condition.
+    pub content: Role,
+}
+
+impl Role {
+    /// The role itself and the content of its features, each with its condition.
+    pub fn sections(&self) -> impl Iterator<Item = (Option<&Spanned<String>>, &Self)> {
+        let features = self.features.iter().map(|feature| (Some(&feature.when), &feature.content));
+        std::iter::once((None, self)).chain(features)
+    }
+
+    /// The conditions of its features, files and shared folders.
+    pub fn conditions(&self) -> impl Iterator<Item = &Spanned<String>> {
+        let features = self.features.iter().map(|feature| &feature.when);
+        let files = self.files.iter().filter_map(|file| file.when.as_ref());
+        let own_files = files.filter(|when| self.features.iter().all(|feature| feature.when.span != when.span));
+        features.chain(own_files).chain(self.shared_folders.iter().filter_map(|folder| folder.when.as_ref()))
+    }
 }
 
 /// Settings that can lock the owner out of a node, and that are therefore tried first.
@@ -126,7 +156,9 @@ pub struct RecipeFile {
     pub owner: Option<Tree>,
     /// Whether commands are meant to change it, so that this needs no warning.
     pub changed_by_commands: bool,
-    /// The variable that switches it on.
+    /// Whether it stays on a node on which its recipe holds data. `None`: only if it is private.
+    pub needed_by_data: Option<bool>,
+    /// The variable or named value that switches it on.
     pub when: Option<Spanned<String>>,
 }
 
@@ -150,6 +182,8 @@ pub struct Step {
     /// The files whose changes restart a unit.
     pub files: Vec<Tree>,
     pub timeout: Duration,
+    /// The condition of its feature.
+    pub when: Option<String>,
 }
 
 /// In the order in which the steps run.

@@ -207,6 +207,7 @@ impl DesiredState for TestDesiredState {
             checks: group.checks.clone(),
             outside: None,
             user_data: None,
+            origins: muster_api::Origins::default(),
             left_out,
             follows: !group.follows.is_empty(),
         })

@@ -7,11 +7,11 @@ const SETTINGS: &str = r#"{% if vars.mode == "lossy" %}{{ fail("it would lose ro
 {{ vars.mode }}
 "#;
 
-/// This recipe has only keys of earlier releases. Its command makes a removal replace the machine.
+/// This recipe has only keys of earlier releases.
 const SOUND: &str = r"
 vars: { mode: { type: text, default: safe } }
 files: { /etc/shop: { template: settings } }
-cloud_init: { runcmd: [mkdir /srv/shop] }
+cloud_init: { runcmd: [mkdir -p /srv/shop] }
 test:
   cluster: { groups: { shop: { recipe: shop, vars: { mode: plain } } } }
   write: { on: shop-1, command: touch /srv/shop/rows }
@@ -41,7 +41,7 @@ reload:
       perl -MIO::Socket::INET -e '$port = IO::Socket::INET->new(LocalPort => {{ vars.mode }}, Listen => 1);
         fork or sleep' >/dev/null 2>&1
 test:
-  cluster: { groups: { shop: { recipe: shop } } }
+  cluster: { groups: { shop: { recipe: shop, cloud_init: { muster: { prune: false } } } } }
   work_start: { on: shop-1, command: touch /run/job }
   work_verify: { on: shop-1, command: rm /run/job, timeout: 1s }
   edits:
@@ -106,7 +106,7 @@ fn each_scenario_names_what_is_wrong_on_the_nodes() {
 #[test]
 fn an_upgrade_that_costs_the_machine_and_its_data_fails() {
     let current = SOUND.replace("-e /srv/shop/rows", "-e /srv/shop/rows, timeout: 3s");
-    let sandbox = sandbox_with(&current, &SOUND.replace("mkdir", "mkdir -p"));
+    let sandbox = sandbox_with(&current, &SOUND.replace("mkdir -p", "mkdir"));
 
     let report = sandbox.muster(&["recipe", "test", "shop", "--only=upgrade", "--from=old", "--json"]).exits(1).json();
     assert_eq!(findings(&report), ["upgrade: verify_failed", "upgrade: machine_replaced"], "{report}");

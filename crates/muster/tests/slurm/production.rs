@@ -89,7 +89,8 @@ fn a_cluster_in_use_gets_the_settings_and_keeps_its_jobs_and_homes() {
     up(&sandbox, &file.replace("uid: 2001", &format!("uid: 2001, ssh_authorized_keys: ['{}']", key.trim()))).success();
     let log_in = format!("{SSH} -i /root/id student@localhost true");
     as_root(&sandbox, "head-1", &log_in).success();
-    up(&sandbox, SMALL).success();
+    // Without the edition, the folders stay until they are ended by hand.
+    up(&sandbox, &SMALL.replace("edition: 2027\n", "")).success();
     as_root(&sandbox, "head-1", &log_in).exits(255);
     sandbox.muster(&["exec", "*", "--", "slurm-shares", "end"]).success();
     up(&sandbox, SMALL).success();
@@ -110,6 +111,12 @@ fn research_jobs_outlast_the_removal_of_their_folder() {
     up(&sandbox, &with("  production: true\n")).success();
     up(&sandbox, &with("")).success();
     wait_until_printed(&sandbox, "squeue -h -o %T", "PENDING");
+
+    let without_recipe: Vec<&str> = SMALL.lines().filter(|line| !line.contains("recipe:")).collect();
+    up(&sandbox, &format!("{}\n  storage: {{ image: debian-12 }}\n", without_recipe.join("\n"))).success();
+    as_root(&sandbox, "*", "! pidof slurmctld slurmdbd slurmd munged mariadbd && ! mountpoint /srv/slurm").success();
+    up(&sandbox, &with("")).success();
+    wait_until_printed(&sandbox, "squeue -h -o %T; systemctl is-enabled slurmctld", "PENDING\nenabled");
 }
 
 #[test]

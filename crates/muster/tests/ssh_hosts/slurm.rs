@@ -55,8 +55,17 @@ fn run_jobs(machines: &Machines) {
         |script: &str, expected: &str| wait_for(script, PATIENCE, || (student(script) == expected).then_some(()));
     let key = machines.run("box-1", "md5sum /etc/munge/munge.key; stat -c '%U %a' /etc/munge/munge.key");
 
+    // The packages have enabled all daemons. The hosts run MariaDB and, apart from one of them, munge.
+    machines.run("front-1", "systemctl start mariadb; systemctl disable --now slurmctld slurmdbd");
+    machines.run("rack-1", "systemctl disable --now munge slurmd");
+    machines.run("box-1", "systemctl stop slurmd");
+    let states = |host: &str, units: &str| {
+        machines.run(host, &format!("echo $(systemctl is-active {units}) $(systemctl is-enabled {units})"))
+    };
+
     up("box-1, rack-1").wait_within(PATIENCE).success();
     assert_eq!(student("srun -N 2 hostname | sort"), "box-1\nrack-1\n");
+    assert_eq!(states("rack-1", "slurmd"), "active enabled\n");
     for node in ["compute-1", "compute-2"] {
         student(&format!("sbatch --no-requeue -J long -w {node} --wrap 'until [ -e /tmp/go ]; do sleep 0.2; done'"));
     }
@@ -75,6 +84,9 @@ fn run_jobs(machines: &Machines) {
 
     sandbox.muster(&["down", "--yes"]).success();
     assert_eq!(machines.run("box-1", "md5sum /etc/munge/munge.key; stat -c '%U %a' /etc/munge/munge.key"), key);
+    assert_eq!(states("front-1", "slurmctld slurmdbd mariadb"), "inactive inactive active disabled disabled enabled\n");
+    assert_eq!(states("rack-1", "slurmd munge"), "inactive inactive disabled disabled\n");
+    assert_eq!(states("box-1", "slurmd munge"), "inactive active enabled enabled\n");
     for host in ["front-1", "box-1", "rack-1"] {
         assert_eq!(machines.run(host, TRACES), "", "{host}");
     }

@@ -37,8 +37,12 @@ pub struct Removal {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Origins {
-    /// The recipe of each file, by its path.
+    /// The recipe of each file, by its path, and of each other item, by its name. All others are the group's own.
     pub recipes: BTreeMap<String, String>,
+    /// The units that packages and commands of recipes start, in that order.
+    pub units: Vec<String>,
+    /// Whether the data of its recipe needs a file, by its path. Of the other files, it may need the private ones.
+    pub needed_by_data: BTreeMap<String, bool>,
     /// The recipes that keep data on the node.
     pub with_data: BTreeSet<String>,
     /// What others get at each port that answers without a login.

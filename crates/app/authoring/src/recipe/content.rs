@@ -234,7 +234,7 @@ pub fn hooks<'r>(function: &Function<'r>) -> Vec<(&'static str, &'r HookSpec)> {
 
 /// As in the recipe; may be templates.
 pub fn packages(function: &Function<'_>) -> Vec<String> {
-    let trees = function.parts.iter().filter_map(|part| part.packages.as_ref());
+    let trees = function.sections().filter_map(|part| part.packages.as_ref());
     let items = trees.flat_map(|tree| tree.as_seq().map_or_else(|| vec![tree], |items| items.iter().collect()));
     items.map(|item| item.as_str().map_or_else(|| plain(item), str::to_owned)).collect()
 }
@@ -242,7 +242,7 @@ pub fn packages(function: &Function<'_>) -> Vec<String> {
 /// Name, files and command of each reload; a later one replaces an earlier one with the same name.
 pub fn reloads(function: &Function<'_>) -> Vec<(String, Vec<String>, String)> {
     let mut reloads: Vec<(String, Vec<String>, String)> = Vec::new();
-    let items = function.parts.iter().filter_map(|part| part.reload.as_ref()?.as_seq()).flatten();
+    let items = function.sections().filter_map(|part| part.reload.as_ref()?.as_seq()).flatten();
     for item in items {
         let text = |key: &str| item.get(key).map(first_line).unwrap_or_default();
         let files = item.get("files").and_then(Tree::as_seq).unwrap_or_default().iter().map(first_line).collect();

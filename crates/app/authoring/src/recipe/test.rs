@@ -241,7 +241,8 @@ fn check_request(request: &RecipeTest, plan: &TestPlan) -> Result<(), Failure> {
 fn cluster_file(name: &str, cluster: &Tree) -> String {
     let span = cluster.span;
     let own = [("cluster", Tree::text(name, span)), ("provider", Tree::text(DEFAULT_PROVIDER, span))];
-    emit(&cluster.merged(&Tree::map(own, span)))
+    let defaults = Tree::map([("edition", Tree::plain(muster_spec::LATEST_EDITION.to_string(), span))], span);
+    emit(&defaults.merged(cluster).merged(&Tree::map(own, span)))
 }
 
 impl Trial<'_> {

@@ -13,6 +13,9 @@ use muster_types::{KeptItem, NodeName, fold};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+/// The kinds of items that the removal of a whole recipe leaves out, since no node removes them.
+const NEVER_REMOVED: [&str; 4] = ["package:", "user:", "group:", "home:"];
+
 /// What nodes keep. After `rm` and `forget`, it has only those of the named items that are still kept.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct KeptList {
@@ -48,6 +51,10 @@ pub async fn change(
         return Err(Failure::usage(message, "`muster node kept ls '*'` shows the names"));
     }
     items.retain(|kept| names.iter().any(|name| is_named(kept, name)));
+    if action == KeptAction::Remove {
+        items
+            .retain(|kept| names.contains(&kept.item) || !NEVER_REMOVED.iter().any(|kind| kept.item.starts_with(kind)));
+    }
 
     let lines: Vec<String> = items.iter().map(ToString::to_string).collect();
     let question = (action == KeptAction::Remove).then(|| format!("{}\nRemove this?", lines.join("\n")));

@@ -1,6 +1,7 @@
 //! Reads `recipe.yaml` and the files next to it.
 
 mod data;
+mod features;
 mod parts;
 mod schema;
 mod steps;
@@ -49,7 +50,7 @@ fn recipe(name: &str, tree: &Tree, texts: &mut Texts<'_>, out: &mut Findings) ->
         let found = Diagnostic::error(codes::RECIPE_BAD, message, "give both the same name");
         out.push(found.at(given.span, "not the folder's name"));
     }
-    let common = role(&mut map, texts, out);
+    let common = role(name, &mut map, texts, out);
     let mut roles = BTreeMap::new();
     if let Some(tree) = map.get("roles").filter(|tree| !tree.is_null()) {
         let entries = MapReader::new(tree, "`roles`", out).map_or(&[][..], |map| map.entries());
@@ -58,7 +59,7 @@ fn recipe(name: &str, tree: &Tree, texts: &mut Texts<'_>, out: &mut Findings) ->
             let nothing = Tree { node: Node::Map(Vec::new()), span: key.span };
             let tree = if tree.is_null() { &nothing } else { tree };
             let Some(mut map) = MapReader::new(tree, &what, out) else { continue };
-            let read = role(&mut map, texts, out);
+            let read = role(&format!("{name}.{}", key.text), &mut map, texts, out);
             map.finish(out);
             roles.insert(key.text.clone(), read);
         }
@@ -96,12 +97,22 @@ fn refer(recipe: &Recipe, out: &mut Findings) {
         let shared = recipe.common.vars.keys().chain(part.vars.keys());
         let vars: BTreeSet<&str> = shared.map(String::as_str).collect();
         let vars: Vec<&str> = vars.into_iter().collect();
-        let files = part.files.iter().filter_map(|file| file.when.as_ref());
-        let folders = part.shared_folders.iter().filter_map(|folder| folder.when.as_ref());
-        let folders = folders.chain(part.secrets.values().filter_map(|secret| secret.when.as_ref()));
-        for when in files.chain(folders).filter(|when| !vars.contains(&when.value.as_str())) {
+        let mut known = vars.clone();
+        for (name, value) in recipe.common.named_values.iter().chain(&part.named_values) {
+            if vars.contains(&name.as_str()) {
+                let message = format!("`{name}` is both a variable and an entry of `let`");
+                let found = Diagnostic::error(codes::RECIPE_BAD, message, "rename the entry of `let`");
+                out.push(found.at(value.span, "this entry"));
+            }
+            known.push(name);
+        }
+        let conditions = part.conditions().map(|when| (when, &known));
+        // Secrets belong to the cluster, while named values belong to a node.
+        let of_secrets = part.secrets.values().filter_map(|secret| Some((secret.when.as_ref()?, &vars)));
+        for (when, names) in conditions.chain(of_secrets).filter(|(when, names)| !names.contains(&when.value.as_str()))
+        {
             let message = format!("`when` refers to `{}`, which is not a variable of the recipe", when.value);
-            let hint = suggest::hint(&when.value, &vars, "variable");
+            let hint = suggest::hint(&when.value, names, "variable");
             out.push(Diagnostic::error(codes::RECIPE_BAD, message, hint).at(when.span, "no such variable"));
         }
         let on = part.hooks.values().filter_map(|hook| hook.on.as_ref());
@@ -118,7 +129,8 @@ fn refer(recipe: &Recipe, out: &mut Findings) {
     }
 }
 
-fn role(map: &mut MapReader<'_>, texts: &mut Texts<'_>, out: &mut Findings) -> Role {
+/// `owner` names the role, as in `registry.server`.
+fn role(owner: &str, map: &mut MapReader<'_>, texts: &mut Texts<'_>, out: &mut Findings) -> Role {
     let cloud_init = map.field("cloud_init").filter(|field| !field.tree.is_null());
     if let Some(field) = cloud_init.filter(|field| field.tree.as_map().is_none()) {
         field.wrong("a mapping", "write cloud-config as a mapping", out);
@@ -126,31 +138,27 @@ fn role(map: &mut MapReader<'_>, texts: &mut Texts<'_>, out: &mut Findings) -> R
     let (access, find) = access(map, texts, out).unzip();
     let mut hooks = parts::hooks(map, out);
     hooks.extend(find.flatten().map(|find| (HookKind::FindAccess, find)));
-    Role {
-        description: map.optional("description", out).unwrap_or_default(),
+    let mut role = Role {
         vars: schema::vars(map, out),
+        named_values: features::named_values(map, out),
         secrets: parts::secrets(map, out),
-        packages: map.get("packages").filter(|tree| !tree.is_null()).cloned(),
-        ports: map.list("ports", true, out),
-        port_vars: port_vars(map.get("ports")),
-        without_login: map.get("without_login").filter(|tree| !tree.is_null()).cloned(),
-        closes: map.get("closes").filter(|tree| !tree.is_null()).cloned(),
         access,
         health: map.get("health").filter(|tree| !tree.is_null()).cloned(),
         on: map.get("on").filter(|tree| !tree.is_null()).cloned(),
         certificates: map.get("certificates").filter(|tree| !tree.is_null()).cloned(),
         cloud_init: cloud_init.map(|field| field.tree.clone()),
-        files: files(map, texts, out),
         shared_folders: parts::shared_folders(map, out),
-        reload: parts::reload(map, out),
-        steps: steps::read(map, texts, out),
         hooks,
         one_at_a_time: map.optional("one_at_a_time", out),
         optional: map.optional("optional", out).unwrap_or_default(),
         keep: map.optional("keep", out),
         data: data::read(map, out),
         needs: parts::needs(map, out),
-    }
+        ..features::switchable(owner, map, texts, out)
+    };
+    role.steps.extend(steps::read(map, texts, out));
+    features::add(owner, &mut role, map, texts, out);
+    role
 }
 
 /// The names in entries of the form `{{ vars.NAME }}`.
@@ -194,6 +202,7 @@ fn file(key: &Key, tree: &Tree, texts: &mut Texts<'_>, out: &mut Findings) -> Op
     let mode = map.optional::<String>("mode", out);
     let owner = map.get("owner").cloned();
     let changed_by_commands = map.optional("changed_by_commands", out).unwrap_or(false);
+    let needed_by_data = map.optional("needed_by_data", out);
     let when = map.optional("when", out);
     map.finish(out);
     let rendered = template.is_some();
@@ -204,7 +213,7 @@ fn file(key: &Key, tree: &Tree, texts: &mut Texts<'_>, out: &mut Findings) -> Op
         return None;
     };
     let content = texts.scalar(&name, out)?;
-    Some(RecipeFile { path, content, rendered, mode, owner, changed_by_commands, when })
+    Some(RecipeFile { path, content, rendered, mode, owner, changed_by_commands, needed_by_data, when })
 }
 
 /// The other files of the folder; each used one is added to the sources.

@@ -31,10 +31,14 @@ pub(super) fn secrets(map: &mut MapReader<'_>, out: &mut Findings) -> BTreeMap<S
     entries.iter().filter_map(|(key, tree)| Some((key.text.clone(), secret(key, tree, out)?))).collect()
 }
 
+/// Whether templates can write it after a dot.
+pub(super) fn is_name(text: &str) -> bool {
+    text.starts_with(|c: char| c.is_ascii_lowercase())
+        && text.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_')
+}
+
 fn secret(key: &Key, tree: &Tree, out: &mut Findings) -> Option<SecretSpec> {
-    let named = key.text.starts_with(|c: char| c.is_ascii_lowercase())
-        && key.text.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_');
-    if !named {
+    if !is_name(&key.text) {
         let message = format!("`{}` cannot be the name of a secret", key.text);
         let hint = "use lower-case letters, digits and `_`: templates refer to it as `secrets.munge_key`";
         out.push(Diagnostic::error(codes::RECIPE_BAD, message, hint).at(key.span, "not a name"));

@@ -14,20 +14,24 @@ const INSTALL_TIMEOUT: Duration = Duration::from_mins(30);
 /// Leaves room for a prefix in the name of a reload step.
 const NAME_BYTES_MAX: usize = 50;
 
+/// Reads all kinds but units, which features can have as well.
 pub(super) fn read(map: &mut MapReader<'_>, texts: &mut Texts<'_>, out: &mut Findings) -> Vec<Step> {
     let mut steps = Vec::new();
-    let unit = StepKind::Unit { reloads: false };
-    for kind in [StepKind::Repository, StepKind::Archive, StepKind::Pip, unit, StepKind::Once, StepKind::Publish] {
-        let Some(tree) = map.get(kind.key()).filter(|tree| !tree.is_null()) else { continue };
-        let what = format!("`{}`", kind.key());
-        let entries = MapReader::new(tree, &what, out).map_or(&[][..], |map| map.entries());
-        steps.extend(entries.iter().filter_map(|(key, tree)| entry(kind, key, tree, texts, out)));
+    for kind in [StepKind::Repository, StepKind::Archive, StepKind::Pip, StepKind::Once, StepKind::Publish] {
+        steps.extend(of_kind(kind, map, texts, out));
     }
     for path in map.list::<Spanned<String>>(StepKind::Disk.key(), true, out) {
         let commands = scripts::disk(&path.value);
         steps.extend(named(StepKind::Disk, path, out).map(|step| Step { commands, ..step }));
     }
     steps
+}
+
+pub(super) fn of_kind(kind: StepKind, map: &mut MapReader<'_>, texts: &mut Texts<'_>, out: &mut Findings) -> Vec<Step> {
+    let Some(tree) = map.get(kind.key()).filter(|tree| !tree.is_null()) else { return Vec::new() };
+    let what = format!("`{}`", kind.key());
+    let entries = MapReader::new(tree, &what, out).map_or(&[][..], |map| map.entries());
+    entries.iter().filter_map(|(key, tree)| entry(kind, key, tree, texts, out)).collect()
 }
 
 /// A step without commands, if its name can be used in scripts without quotes.
@@ -49,7 +53,7 @@ fn named(kind: StepKind, name: Spanned<String>, out: &mut Findings) -> Option<St
         return None;
     }
     let timeout = if kind.installs() { INSTALL_TIMEOUT } else { HOOK_TIMEOUT };
-    Some(Step { kind, name, commands: String::new(), files: Vec::new(), timeout })
+    Some(Step { kind, name, commands: String::new(), files: Vec::new(), timeout, when: None })
 }
 
 fn entry(kind: StepKind, key: &Key, tree: &Tree, texts: &mut Texts<'_>, out: &mut Findings) -> Option<Step> {

@@ -135,9 +135,11 @@ impl Worker {
         let holders = self.record_grants()?;
         let settings = self.undo_removed(Stage::Access).await;
         let removed = self.undo_removed(Stage::BeforeSteps).await;
+        self.record_declared_units();
         if self.steps().await.is_err() {
             return self.revoke_after_failure(&holders).await.and(Err(Stop));
         }
+        self.enable_declared_units().await;
         let revoked = self.revoke_grants(&[]).await;
         let attributes = self.undo_removed(Stage::AfterSteps).await;
         settings.and(removed).and(revoked).and(attributes)

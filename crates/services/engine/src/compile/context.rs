@@ -37,6 +37,17 @@ pub(super) struct Asked {
     pub(super) left_out: BTreeSet<NodeName>,
 }
 
+impl Asked {
+    /// Adds these requests to those of the rendering that runs now.
+    pub(super) fn repeat(&self) {
+        ASKED.with_borrow_mut(|asked| {
+            asked.missing.extend(self.missing.iter().cloned());
+            asked.follows |= self.follows;
+            asked.left_out.extend(self.left_out.iter().cloned());
+        });
+    }
+}
+
 thread_local! {
     /// The requests of the rendering that runs on this thread.
     static ASKED: RefCell<Asked> = RefCell::default();
@@ -44,9 +55,9 @@ thread_local! {
 
 /// Runs a rendering. Returns its result and its requests.
 pub(super) fn noting<T>(rendering: impl FnOnce() -> T) -> (T, Asked) {
-    ASKED.take();
+    let outer = ASKED.take();
     let result = rendering();
-    (result, ASKED.take())
+    (result, ASKED.replace(outer))
 }
 
 /// Records that the address or facts of a node were requested but are unknown.
@@ -443,10 +454,13 @@ impl ClusterView {
 }
 
 /// All values that one template can use.
+#[derive(Clone)]
 pub(super) struct Scope {
     pub(super) cluster: Value,
     pub(super) provider: Value,
     pub(super) vars: Value,
+    /// The entries of `let` of the recipe.
+    pub(super) named_values: Value,
     /// Secrets of the file and of the group's recipe.
     pub(super) secrets: Value,
     pub(super) has_secrets: bool,
@@ -517,6 +531,7 @@ impl Object for Scope {
                 ))
             }
             "nodes" => Some(list(&self.view.nodes)),
+            "let" => Some(self.named_values.clone()),
             "system" => self.system(),
             _ => functions::find(key, self),
         }

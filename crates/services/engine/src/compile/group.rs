@@ -14,7 +14,8 @@ use muster_spec::{CloudInit, ClusterSpec, Content, FileSpec, GroupSpec, HostSpec
 
 use super::context::{Listening, Origin};
 use super::from_recipe::list::RoleNeed;
-use super::from_recipe::{FromRecipes, OfRecipe, Piece, RecipeInputs, from_recipes};
+use super::from_recipe::named_values::Conditions;
+use super::from_recipe::{FromRecipes, OfRecipe, Piece, PieceSource, RecipeInputs, from_recipes};
 use super::functions::NAMES;
 use super::handlers::handlers;
 use super::load::{Loader, Verbatim};
@@ -41,8 +42,8 @@ pub(super) struct Group {
     pub(super) hooks: Vec<PreparedHook>,
     /// Those of its recipes and its own, each with a position in `recipes`.
     pub(super) certificates: Vec<(usize, Prepared)>,
-    /// `without_login` and `closes` of its recipes, each with a position in `recipes`.
-    pub(super) port_rules: Vec<(usize, Prepared)>,
+    /// `without_login`, `closes` and `starts` of its recipes.
+    declarations: Vec<Part>,
     /// Known after the trial rendering.
     pub(super) open_ports: BTreeSet<OpenPort>,
     pub(super) for_owner: Arc<RecipeSettings>,
@@ -67,25 +68,29 @@ pub(super) struct PreparedRecipe {
     pub(super) origin: Option<Origin>,
     /// One entry for all nodes, or one for each host.
     vars: Vec<Value>,
-    /// The same with normalised numbers, as used by conditions, and by templates before
+    /// The same with normalised numbers, as used by templates before
     /// `docs/decisions/0032-templates.md`.
     plain_vars: Vec<Value>,
     pub(super) health: Option<Prepared>,
     /// The part of `health` with database logins, whose templates may use secrets.
     pub(super) logins: Option<Prepared>,
-    /// The scripts of its systemd units.
-    pub(super) units: Vec<String>,
+    pub(super) named_values: Vec<(String, Prepared)>,
+    /// The names of the conditions that hold, with as many entries as `vars`.
+    conditions: Vec<BTreeSet<String>>,
+    /// The scripts of its systemd units, each with its condition.
+    units: Vec<(String, Option<String>)>,
 }
 
 /// A cloud-config with the variable that it depends on.
 #[derive(Debug)]
 pub(super) struct Part {
     /// A position in `Group::recipes`.
-    recipe: usize,
+    pub(super) recipe: usize,
+    pub(super) source: PieceSource,
     when: Option<String>,
     /// Path of the file that it writes, if it depends on a variable.
     path: Option<String>,
-    tree: Prepared,
+    pub(super) tree: Prepared,
 }
 
 #[derive(Debug)]
@@ -115,7 +120,7 @@ impl Group {
             host_folders: Vec::new(),
             hooks: Vec::new(),
             certificates: Vec::new(),
-            port_rules: Vec::new(),
+            declarations: Vec::new(),
             open_ports: BTreeSet::new(),
             for_owner: Arc::default(),
             keep: false,
@@ -144,15 +149,26 @@ impl Group {
         known.unwrap_or(index.saturating_sub(1) as usize)
     }
 
-    /// Whether a part that depends on a variable is used: not if the variable is false, empty or null.
+    /// Whether a node gets a part with this condition.
     fn holds(&self, recipe: usize, when: Option<&String>, index: u32) -> bool {
-        when.is_none_or(|name| self.plain_vars(recipe, index).get_attr(name).is_ok_and(|value| value.is_true()))
+        when.is_none_or(|name| {
+            let conditions = &self.recipes[recipe].conditions;
+            conditions.get(self.position(index)).or(conditions.last()).is_some_and(|holding| holding.contains(name))
+        })
     }
 
-    /// Each with the position of its recipe.
-    pub(super) fn parts(&self, index: u32) -> impl Iterator<Item = (usize, &Prepared)> {
-        let parts = self.parts.iter().filter(move |part| self.holds(part.recipe, part.when.as_ref(), index));
-        parts.map(|part| (part.recipe, &part.tree))
+    pub(super) fn parts(&self, index: u32) -> impl Iterator<Item = &Part> {
+        self.parts.iter().filter(move |part| self.holds(part.recipe, part.when.as_ref(), index))
+    }
+
+    pub(super) fn declarations(&self, index: u32) -> impl Iterator<Item = &Part> {
+        self.declarations.iter().filter(move |part| self.holds(part.recipe, part.when.as_ref(), index))
+    }
+
+    /// The scripts of the units that a recipe has on a node.
+    pub(super) fn units(&self, recipe: usize, index: u32) -> Vec<String> {
+        let units = self.recipes[recipe].units.iter().filter(|(_, when)| self.holds(recipe, when.as_ref(), index));
+        units.map(|(script, _)| script.clone()).collect()
     }
 
     /// Files that a variable has switched off.
@@ -250,16 +266,8 @@ impl GroupBuilder<'_, '_> {
         let ports = [spec.ports.clone(), given.ports].concat();
         given.for_owner.lifts_protection = spec.keep == Some(false);
         given.for_owner.ports = ports.iter().copied().collect();
-        let parts = pieces.into_iter().filter_map(|piece| {
-            let tree = if piece.is_foreign {
-                self.templates.prepare_ours(&piece.tree, &NAMES, self.sources, self.diagnostics)?
-            } else {
-                self.prepare(&piece.tree)?
-            };
-            Some(Part { recipe: piece.recipe, when: piece.when, path: piece.path, tree })
-        });
         Group {
-            parts: parts.collect(),
+            parts: self.parts(pieces),
             provider: Value::from(choice.provider.as_str()),
             ports: ports.into(),
             listening: Arc::default(),
@@ -273,7 +281,7 @@ impl GroupBuilder<'_, '_> {
                 .collect(),
             hooks: given.hooks.into_iter().filter_map(|(recipe, kind, hook)| self.hook(recipe, kind, hook)).collect(),
             certificates: self.prepare_each(given.certificates),
-            port_rules: self.prepare_each(given.port_rules),
+            declarations: self.parts(given.declarations),
             open_ports: BTreeSet::new(),
             keep: spec.keep.unwrap_or(given.keep || !given.for_owner.volumes.is_empty()),
             for_owner: Arc::new(given.for_owner),
@@ -291,6 +299,18 @@ impl GroupBuilder<'_, '_> {
         }
     }
 
+    fn parts(&mut self, pieces: Vec<Piece>) -> Vec<Part> {
+        let parts = pieces.into_iter().filter_map(|piece| {
+            let tree = if piece.is_foreign {
+                self.templates.prepare_ours(&piece.tree, &NAMES, self.sources, self.diagnostics)?
+            } else {
+                self.prepare(&piece.tree)?
+            };
+            Some(Part { recipe: piece.recipe, source: piece.source, when: piece.when, path: piece.path, tree })
+        });
+        parts.collect()
+    }
+
     fn given(&mut self, group: &GroupSpec, choice: &Placement, vars: &[Tree]) -> FromRecipes {
         for reference in &group.recipes {
             let name = Spanned { value: reference.value.name.clone(), span: reference.span };
@@ -305,6 +325,12 @@ impl GroupBuilder<'_, '_> {
         from_recipes(
             &recipes.collect::<Vec<_>>(),
             &RecipeInputs { group, vars, groups: &groups, lone },
+            &mut Conditions {
+                templates: self.templates,
+                sources: self.sources,
+                cluster: self.spec.name.value.as_str(),
+                provider: &choice.provider,
+            },
             self.diagnostics,
         )
     }
@@ -317,6 +343,8 @@ impl GroupBuilder<'_, '_> {
             plain_vars: recipe.vars.iter().map(to_plain_value).collect(),
             health: health.and_then(|tree| self.prepare(&tree)),
             logins: logins.flatten().and_then(|tree| self.prepare(&tree)),
+            named_values: recipe.named_values,
+            conditions: recipe.conditions,
             units: recipe.units,
         }
     }

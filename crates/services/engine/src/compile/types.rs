@@ -92,6 +92,7 @@ pub struct RecipeSettings {
     /// The ports on which its nodes listen.
     pub ports: BTreeSet<u16>,
     pub access: Vec<AccessSpec>,
+    /// The part of [`Rendered::origins`] that is the same for all its nodes.
     pub origins: muster_api::Origins,
     /// By the names of those of its recipes that list systems.
     pub systems: BTreeMap<String, SupportedSystems>,
@@ -182,6 +183,8 @@ pub struct Rendered {
     pub left_out: BTreeSet<NodeName>,
     /// Whether templates use `members`, so that a change of members may change the document.
     pub follows: bool,
+    /// What its recipes contribute to the document.
+    pub origins: muster_api::Origins,
 }
 
 /// Checks that the owner's machine runs against a node's first address, in sequence; all must pass in one round.

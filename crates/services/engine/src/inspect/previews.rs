@@ -56,9 +56,10 @@ impl Previews {
                 continue;
             };
             work.push(async move {
-                let document = Redacted::new(next_document(inputs, planned, node)?);
+                let rendered = inputs.desired_state.render(node, &planned.known.members).ok()?;
                 let record = inputs.reports.observation.records.get(node);
-                let origins = origins(record, inputs.desired.iter().find(|desired| desired.name == *node)?);
+                let origins = origins(record, inputs.desired.iter().find(|desired| desired.name == *node)?, &rendered);
+                let document = Redacted::new(next_document(inputs, node, rendered.document));
                 let request = PreviewRequest { document, origins };
                 let reply = tokio::time::timeout(config.limits.list, link.ask(&PREVIEW, &request)).await;
                 let reply =
@@ -141,9 +142,8 @@ impl Previews {
 }
 
 /// The document that the run would send. `None` if it needs addresses that are not known yet.
-fn next_document(inputs: &FactInputs<'_>, planned: &Planned, node: &NodeName) -> Option<String> {
-    let wanted = inputs.desired_state.render(node, &planned.known.members).ok()?.document;
+fn next_document(inputs: &FactInputs<'_>, node: &NodeName, wanted: String) -> String {
     let applied = inputs.reports.observation.records.get(node).and_then(|record| record.document.as_ref());
     let spared = applied.and_then(|applied| possible(applied.expose(), &wanted));
-    Some(spared.map_or(wanted, |(tree, _)| written(&tree).0))
+    spared.map_or(wanted, |(tree, _)| written(&tree).0)
 }

@@ -5,7 +5,7 @@ use muster_plan::{ResourceChange, ResourceVerb};
 use muster_store::NodeRecord;
 use muster_types::{DataKind, NodeName, ResourceKind};
 
-use crate::compile::DesiredNode;
+use crate::compile::{DesiredNode, Rendered};
 
 /// Whether the node's machine is replaced or removed only by name. Volumes protect it independently of this.
 ///
@@ -17,11 +17,11 @@ pub(crate) fn is_protected(record: &NodeRecord, desired: &DesiredNode) -> bool {
 }
 
 /// What an agent is told besides its document.
-pub(crate) fn origins(record: Option<&NodeRecord>, desired: &DesiredNode) -> Origins {
+pub(crate) fn origins(record: Option<&NodeRecord>, desired: &DesiredNode, rendered: &Rendered) -> Origins {
     Origins {
         is_protected: record.map_or(desired.keep, |record| is_protected(record, desired)),
         recorded: record.and_then(|record| record.document_hash.clone()),
-        ..desired.recipes.origins.clone()
+        ..rendered.origins.clone()
     }
 }
 

@@ -16,7 +16,7 @@ const FILE: &str = "removed.json";
 const KEPT_MAX: usize = 5000;
 const NOT_PRUNED: &str = "it left a file without `edition: 2027` or `prune`";
 const MAY_DELETE_DATA: &str = "its `undo` could delete the protected data of this machine";
-const FOR_DATA: &str = "the data of its recipe may need this secret";
+const FOR_DATA: &str = "the data of its recipe may need this file";
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(in crate::apply) struct List {
@@ -64,23 +64,30 @@ impl List {
         let old_origins = std::mem::replace(&mut self.origins, origins);
         let is_protected = old_origins.is_protected || self.origins.is_protected;
         let wanted = self.wanted(&transition.new.steps);
+        let recipe_of = |item: &Item| old_origins.recipes.get(&item.to_string()).cloned();
         for step in transition.old.iter().filter(|step| step.is_lasting()) {
             let file = if let StepKind::File(file) = &step.kind { Some(file) } else { None };
             let recipe = file.and_then(|file| old_origins.recipes.get(&file.path));
+            let declared = file.and_then(|file| old_origins.needed_by_data.get(&file.path)).copied();
             let is_secret = file.and_then(|file| file.mode).is_some_and(|mode| mode & 0o104 == 0);
-            let is_needed = is_secret && recipe.is_some_and(|recipe| old_origins.with_data.contains(recipe));
+            let is_needed =
+                declared.unwrap_or(is_secret) && recipe.is_some_and(|recipe| old_origins.with_data.contains(recipe));
             for effect in transition.effects(step).into_iter().filter(|effect| effect.item.has_left(&wanted)) {
                 let reason = match effect.item {
                     Item::File(_) if is_needed => Some(FOR_DATA.to_owned()),
                     Item::Command(_) | Item::Reload(_) if is_protected => Some(MAY_DELETE_DATA.to_owned()),
                     _ => None,
                 };
-                self.add(Entry { effect, recipe: recipe.cloned(), reason });
+                self.add(Entry { recipe: recipe.cloned().or_else(|| recipe_of(&effect.item)), effect, reason });
             }
+        }
+        for item in old_origins.units.into_iter().map(Item::Unit).filter(|item| item.has_left(&wanted)) {
+            let effect = Effect { item, step: "starts".to_owned(), value: None };
+            self.add(Entry { recipe: recipe_of(&effect.item), effect, reason: None });
         }
         for (port, what) in old_origins.open_ports.into_iter().filter(|(port, _)| Item::Port(*port).has_left(&wanted)) {
             let effect = Effect { item: Item::Port(port), step: String::new(), value: Some(Redacted::new(what)) };
-            self.add(Entry { effect, recipe: None, reason: None });
+            self.add(Entry { recipe: recipe_of(&effect.item), effect, reason: None });
         }
 
         if !transition.new.prunes {
@@ -110,7 +117,8 @@ impl List {
     }
 
     pub(super) fn wanted(&self, steps: &[Step]) -> BTreeSet<Item> {
-        items(steps).into_iter().chain(self.origins.open_ports.keys().copied().map(Item::Port)).collect()
+        let units = self.origins.units.iter().cloned().map(Item::Unit);
+        items(steps).into_iter().chain(units).chain(self.origins.open_ports.keys().copied().map(Item::Port)).collect()
     }
 
     /// The entries that these steps do not bring back, in the order of their removal: the reverse of their steps, except

@@ -4,6 +4,7 @@
 //! killed at any point is continued by the next one.
 
 mod list;
+mod units;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

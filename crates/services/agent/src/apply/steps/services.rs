@@ -77,16 +77,33 @@ pub(in crate::apply) fn missing(machine: &Machine, path: &Path, document: &str) 
     Ok(kept.difference(&running).cloned().collect())
 }
 
-/// Whether a unit of any kind is active or enabled.
-pub(super) fn is_in_use(machine: &Machine, unit: &str) -> io::Result<bool> {
-    let Some(program) = machine.find("systemctl").filter(|_| machine.has_systemd()) else { return Ok(false) };
+/// Whether a document has started this service on an existing host.
+pub(in crate::apply) fn was_started_by_document(path: &Path, service: &str) -> bool {
+    Kept::read(path, "").own.contains(service)
+}
+
+/// The state of a unit of any kind.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct UnitState {
+    /// It also counts as active while it starts or stops.
+    pub(super) is_active: bool,
+    pub(super) is_enabled: bool,
+}
+
+pub(super) fn unit_state(machine: &Machine, unit: &str) -> io::Result<UnitState> {
+    let Some(program) = machine.find("systemctl").filter(|_| machine.has_systemd()) else {
+        return Ok(UnitState::default());
+    };
     let output =
         subprocess::command(&program, &["show", "--property=ActiveState,UnitFileState", "--", unit]).output()?;
     if !output.status.success() {
         return Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim().to_owned()));
     }
     let has = |line: &str| String::from_utf8_lossy(&output.stdout).lines().any(|found| found == line);
-    Ok(has("UnitFileState=enabled") || !(has("ActiveState=inactive") || has("ActiveState=failed")))
+    Ok(UnitState {
+        is_active: !(has("ActiveState=inactive") || has("ActiveState=failed")),
+        is_enabled: has("UnitFileState=enabled"),
+    })
 }
 
 /// Whether systemd is still booting the node; services that are not running may start soon.

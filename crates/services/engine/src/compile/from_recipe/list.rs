@@ -78,8 +78,9 @@ pub(in crate::compile) fn conflicts(selected: &[Selected<'_>], vars: &Tree) -> V
 /// What only one recipe of a node can use, in words.
 fn claims(part: &Role) -> Vec<String> {
     let files = part.files.iter().map(|file| format!("the file `{}`", file.path.value));
-    let ports = part.ports.iter().map(|port| format!("the port {port}"));
-    let reloads = part.reload.iter().filter_map(Tree::as_seq).flatten();
+    let sections = || part.sections().map(|(_, section)| section);
+    let ports = sections().flat_map(|section| &section.ports).map(|port| format!("the port {port}"));
+    let reloads = sections().filter_map(|section| section.reload.as_ref()?.as_seq()).flatten();
     let reloads = reloads.filter_map(|reload| Some(format!("the reload `{}`", reload.get("name")?.as_str()?)));
     // The others are separate for each recipe, or do the same for both.
     let steps = part.steps.iter().filter(|step| step.kind.installs() || step.kind.key() == "units");

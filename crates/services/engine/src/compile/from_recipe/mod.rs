@@ -1,17 +1,20 @@
 //! Determines the settings that a group gets from its recipes.
 
 pub(super) mod list;
+pub(super) mod named_values;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use muster_doc::template::Prepared;
 use muster_doc::{Diagnostic, Span, Spanned, Tree, codes};
 use muster_recipe::{ClusterNames, Function, HookKind, HookSpec, Recipe, Role, RoleFault, Script, StepKind};
 use muster_spec::{GroupSpec, RecipeRef};
 
 use super::context::Origin;
 use super::from_recipe::list::{RoleNeed, Selected, conflicts, declared, undeclared, vars_of};
+use super::from_recipe::named_values::Conditions;
 use super::group::write_file;
 use super::handlers::handlers;
 use super::load::Verbatim;
@@ -29,11 +32,26 @@ pub(super) struct Piece {
     pub(super) is_foreign: bool,
     /// The position in the group's list of the recipe whose variables and secrets it uses.
     pub(super) recipe: usize,
+    pub(super) source: PieceSource,
+}
+
+/// Where a part of the cloud-config comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum PieceSource {
+    Group,
+    Recipe,
+    RecipeFile { needed_by_data: Option<bool> },
+}
+
+impl Piece {
+    fn of_recipe(tree: Tree, when: Option<String>) -> Self {
+        Self { when, source: PieceSource::Recipe, ..tree.into() }
+    }
 }
 
 impl From<Tree> for Piece {
     fn from(tree: Tree) -> Self {
-        Self { when: None, path: None, tree, is_foreign: false, recipe: 0 }
+        Self { when: None, path: None, tree, is_foreign: false, recipe: 0, source: PieceSource::Group }
     }
 }
 
@@ -46,8 +64,11 @@ pub(super) struct OfRecipe {
     /// The same, converted to the types that the recipe declares.
     pub(super) typed_vars: Vec<Tree>,
     pub(super) health: Option<Tree>,
-    /// The scripts of its systemd units.
-    pub(super) units: Vec<String>,
+    pub(super) named_values: Vec<(String, Prepared)>,
+    /// The names of the conditions that hold; one entry for each kind of node.
+    pub(super) conditions: Vec<BTreeSet<String>>,
+    /// The scripts of its systemd units, each with its condition.
+    pub(super) units: Vec<(String, Option<String>)>,
 }
 
 /// The numbers are positions in `each`.
@@ -60,8 +81,8 @@ pub(super) struct FromRecipes {
     pub(super) shared_folders: Vec<(usize, PathBuf, Option<String>)>,
     pub(super) hooks: Vec<(usize, HookKind, HookSpec)>,
     pub(super) certificates: Vec<(usize, Tree)>,
-    /// `without_login` and `closes`, each as a mapping with that key.
-    pub(super) port_rules: Vec<(usize, Tree)>,
+    /// `without_login`, `closes` and `starts`, each as a mapping with that key.
+    pub(super) declarations: Vec<Piece>,
     pub(super) for_owner: RecipeSettings,
     /// Whether its machines hold data.
     pub(super) keep: bool,
@@ -85,6 +106,7 @@ pub(super) struct RecipeInputs<'a> {
 pub(super) fn from_recipes(
     recipes: &[(&Spanned<RecipeRef>, &Recipe)],
     inputs: &RecipeInputs<'_>,
+    conditions: &mut Conditions<'_>,
     out: &mut Vec<Diagnostic>,
 ) -> FromRecipes {
     let selected = recipes.iter().filter_map(|&(reference, recipe)| {
@@ -105,12 +127,14 @@ pub(super) fn from_recipes(
     for (at, Selected { reference, function }) in selected.iter().enumerate() {
         let needs = needs(function, &reference.value);
         let mut own = OfRecipe { origin: Some(origin(function.recipe, &needs)), ..OfRecipe::default() };
+        own.named_values = conditions.prepare(function, out);
         for vars in inputs.vars {
             let merged = function.defaults(reference.span).merged(&vars_of(&function.recipe.name, vars));
             let (unknown, names) = (unknown.as_ref().filter(|_| at == 0), ClusterNames { groups: Some(inputs.groups) });
             out.extend(function.check_vars(&merged, unknown, reference.span, names));
             let completed = function.completed(&merged);
             own.typed_vars.push(function.typed(&completed));
+            own.conditions.push(conditions.holding(function, &own.named_values, &completed, out));
             own.vars.push(completed);
         }
         all.needs.extend(needs.into_iter().map(|role| RoleNeed {
@@ -133,7 +157,7 @@ impl FromRecipes {
             let (kind, timeout) = (script.step.kind, script.step.timeout);
             let key = NodeValues::key(kind, &function.recipe.name, &script.step.name.value);
             if matches!(kind, StepKind::Unit { .. }) {
-                own.units.push(script.path);
+                own.units.push((script.path, script.step.when.clone()));
             } else if script.reload().is_none() && !self.for_owner.tasks.iter().any(|task| task.key == key) {
                 self.for_owner.tasks.push(OwnerTask { key, path: script.path, once: kind == StepKind::Once, timeout });
             }
@@ -143,12 +167,13 @@ impl FromRecipes {
             let place = if at == 0 { place.to_owned() } else { format!("{place}-{}", at + 1) };
             added.extend(pieces(part));
             self.certificates.extend(part.certificates.clone().map(|tree| (at, tree)));
-            for (key, tree) in [("without_login", &part.without_login), ("closes", &part.closes)] {
-                self.port_rules.extend(tree.as_ref().map(|tree| (at, Tree::map([(key, tree.clone())], tree.span))));
-            }
-            added.extend(part.on.as_ref().and_then(|on| handlers(on, &place, out)).map(Piece::from));
+            self.declarations.extend(declarations(part).into_iter().map(|piece| Piece { recipe: at, ..piece }));
+            let handlers = part.on.as_ref().and_then(|on| handlers(on, &place, out));
+            added.extend(handlers.map(|tree| Piece::of_recipe(tree, None)));
         }
-        self.add_origin(function, &added);
+        if function.keep() {
+            self.for_owner.origins.with_data.insert(function.recipe.name.clone());
+        }
         self.pieces.extend(added.into_iter().map(|piece| Piece { recipe: at, ..piece }));
         for (kind, hook) in function.hooks() {
             if !self.hooks.iter().any(|(_, of, known)| *of == kind && known.command.span == hook.command.span) {
@@ -163,24 +188,15 @@ impl FromRecipes {
         }
         let folders = function.shared_folders().into_iter();
         self.shared_folders.extend(folders.map(|folder| (at, folder.path.clone(), when(folder.when.as_ref()))));
-        self.ports.extend(function.ports_with(&own.vars));
+        for (vars, holding) in own.vars.iter().zip(&own.conditions) {
+            self.ports.extend(function.ports_with(Some(vars), |name| holding.contains(name)));
+        }
         self.for_owner.access.extend(function.access().cloned());
         self.keep |= function.keep();
         self.for_owner.one_at_a_time |= function.one_at_a_time();
         let changed = function.parts.iter().flat_map(|part| &part.files).filter(|file| file.changed_by_commands);
         self.for_owner.changed_by_commands.extend(changed.map(|file| file.path.value.clone()));
         self.each.push(OfRecipe { health: function.health().cloned(), ..own });
-    }
-
-    fn add_origin(&mut self, function: &Function<'_>, pieces: &[Piece]) {
-        let origins = &mut self.for_owner.origins;
-        let name = &function.recipe.name;
-        let files = pieces.iter().filter_map(|piece| piece.tree.get("write_files")?.as_seq()).flatten();
-        let paths = files.filter_map(|file| file.get("path")?.as_str());
-        origins.recipes.extend(paths.map(|path| (path.to_owned(), name.clone())));
-        if function.keep() {
-            origins.with_data.insert(name.clone());
-        }
     }
 
     fn add_data(&mut self, at: usize, function: &Function<'_>) {
@@ -271,14 +287,15 @@ fn of_script(script: &Script<'_>) -> Vec<Piece> {
         ];
         configs.push(("muster", Tree::map([("reload", Tree::seq(vec![Tree::map(entries, span)], span))], span)));
     }
-    configs.into_iter().map(|entry| Tree::map([entry], span).into()).collect()
+    configs.into_iter().map(|entry| Piece::of_recipe(Tree::map([entry], span), script.step.when.clone())).collect()
 }
 
 /// Turns a part of a recipe into cloud-configs: packages, files, reloads and its own cloud-config.
 fn pieces(role: &Role) -> Vec<Piece> {
     let mut pieces: Vec<Piece> = Vec::new();
-    if let Some(packages) = &role.packages {
-        pieces.push(Tree::map([("packages", packages.clone())], packages.span).into());
+    for (condition, section) in role.sections() {
+        let packages = section.packages.as_ref().map(|list| Tree::map([("packages", list.clone())], list.span));
+        pieces.extend(packages.map(|tree| Piece::of_recipe(tree, when(condition))));
     }
     for file in &role.files {
         let content = if file.rendered {
@@ -291,12 +308,26 @@ fn pieces(role: &Role) -> Vec<Piece> {
         let span = written.span;
         let tree = Tree::map([("write_files", Tree::seq(vec![written], span))], span);
         let path = file.when.as_ref().map(|_| file.path.value.clone());
-        pieces.push(Piece { when: when(file.when.as_ref()), path, ..tree.into() });
+        let source = PieceSource::RecipeFile { needed_by_data: file.needed_by_data };
+        pieces.push(Piece { when: when(file.when.as_ref()), path, source, ..tree.into() });
     }
-    if let Some(reload) = &role.reload {
-        let span = reload.span;
-        pieces.push(Tree::map([("muster", Tree::map([("reload", reload.clone())], span))], span).into());
+    for (condition, section) in role.sections() {
+        let Some(reload) = &section.reload else { continue };
+        let tree = Tree::map([("muster", Tree::map([("reload", reload.clone())], reload.span))], reload.span);
+        pieces.push(Piece::of_recipe(tree, when(condition)));
     }
-    pieces.extend(role.cloud_init.clone().map(Piece::from));
+    pieces.extend(role.cloud_init.clone().map(|tree| Piece::of_recipe(tree, None)));
+    pieces
+}
+
+/// The keys that describe a part of a recipe, and add nothing to the cloud-config.
+fn declarations(role: &Role) -> Vec<Piece> {
+    let mut pieces = Vec::new();
+    for (condition, Role { without_login, closes, starts, .. }) in role.sections() {
+        for (key, tree) in [("without_login", without_login), ("closes", closes), ("starts", starts)] {
+            let tree = tree.as_ref().map(|tree| Tree::map([(key, tree.clone())], tree.span));
+            pieces.extend(tree.map(|tree| Piece::of_recipe(tree, when(condition))));
+        }
+    }
     pieces
 }

@@ -5,10 +5,11 @@
 use std::sync::Arc;
 
 use muster_doc::Tree;
-use muster_doc::template::{Prepared, Value};
+use muster_doc::template::Value;
 use muster_types::NodeName;
 
 use crate::compile::context::{ClusterView, Scope, noting};
+use crate::compile::group::Part;
 use crate::compile::{Compiled, Members};
 
 impl Compiled {
@@ -25,12 +26,12 @@ impl Compiled {
         }
         let group = self.groups.get(&node.group)?;
         let mut found = Vec::new();
-        let render = |recipe: usize, part: &Prepared| {
-            let vars = group.plain_vars(recipe, name.index().unwrap_or(1));
-            let scope = Value::from_object(Scope { vars, ..self.scope(Arc::clone(&node), group, recipe, view) });
-            self.templates.render_as_before(part, &scope).ok_or_else(Vec::new)
+        let render = |part: &Part| {
+            let vars = group.plain_vars(part.recipe, name.index().unwrap_or(1));
+            let scope = Value::from_object(Scope { vars, ..self.scope(Arc::clone(&node), group, part.recipe, view) });
+            self.templates.render_as_before(&part.tree, &scope).ok_or_else(Vec::new)
         };
-        let config = self.config(name, group, &render, &mut found);
+        let config = self.config(name, group, render, &mut found);
         found.is_empty().then_some(config)
     }
 }

@@ -31,7 +31,7 @@ impl Compiled {
 
                     let hooks = group.hooks.iter().map(|hook| (hook.recipe, &hook.command));
                     let certificates = group.certificates.iter().map(|(recipe, template)| (*recipe, template));
-                    let all = group.parts(index).chain(hooks).chain(certificates);
+                    let all = group.parts(index).map(|part| (part.recipe, &part.tree)).chain(hooks).chain(certificates);
                     let own = all.filter(|(recipe, _)| *recipe == position).map(|(_, template)| template);
 
                     for template in own.chain(&recipe.health).chain(&recipe.logins) {

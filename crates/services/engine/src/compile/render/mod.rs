@@ -7,13 +7,14 @@ pub(crate) mod early;
 mod empty_variables;
 pub(crate) mod hooks;
 mod open_ports;
+mod origins;
 mod reloads;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use muster_api::{Check, CheckKind, MysqlLogin};
+use muster_api::{Check, CheckKind, MysqlLogin, Origins};
 use muster_doc::read::Findings;
 use muster_doc::template::{Prepared, Value};
 use muster_doc::{Diagnostic, Key, Node, Tree, codes, emit};
@@ -24,7 +25,8 @@ use sha2::{Digest, Sha256};
 
 use super::context::{Asked, ClusterView, GroupFrame, NodeValue, Scope, noting};
 use super::desired::volumes;
-use super::group::{Group, PreparedRecipe};
+use super::from_recipe::named_values::NamedValues;
+use super::group::{Group, Part, PreparedRecipe};
 use super::ids::cluster_id;
 use super::{Compiled, ExternalChecks, Members, RenderFault, Rendered, merge};
 
@@ -40,6 +42,7 @@ pub struct NodeConfig {
     /// Checks that run on the owner's machine.
     pub outside: Option<ExternalChecks>,
     pub warnings: Vec<Diagnostic>,
+    pub origins: Origins,
 }
 
 /// The values for templates of health checks.
@@ -80,9 +83,9 @@ impl Compiled {
     }
 
     fn render_in(&self, name: &NodeName, view: &Arc<ClusterView>) -> Result<Rendered, Vec<Diagnostic>> {
-        let NodeConfig { config, checks, user_data, outside, .. } = self.node_config(name, view)?;
+        let NodeConfig { config, checks, user_data, outside, origins, .. } = self.node_config(name, view)?;
         let (document, hash) = written(&config);
-        Ok(Rendered { document, hash, checks, user_data, outside, left_out: BTreeSet::new(), follows: false })
+        Ok(Rendered { document, hash, checks, user_data, outside, left_out: BTreeSet::new(), follows: false, origins })
     }
 
     pub(super) fn node_config(&self, name: &NodeName, view: &Arc<ClusterView>) -> Result<NodeConfig, Vec<Diagnostic>> {
@@ -99,13 +102,19 @@ impl Compiled {
         let scope = |recipe| self.scope(Arc::clone(&node), group, recipe, view);
         let scopes: Vec<Value> = (0..group.recipes.len()).map(|recipe| Value::from_object(scope(recipe))).collect();
         let mut out = Vec::new();
-        let render = |recipe: usize, part: &Prepared| self.templates.render(part, &scopes[recipe], &self.sources);
-        let config = self.config(name, group, &render, &mut out);
+        let index = name.index().unwrap_or(1);
+        let mut origins = self.declared_origins(&node, group, view, &mut out);
+        let render = |part: &Part| {
+            let rendered = self.templates.render(&part.tree, &scopes[part.recipe], &self.sources);
+            rendered.inspect(|tree| origins::add_part(&mut origins, group, part, tree))
+        };
+        let config = self.config(name, group, render, &mut out);
         let (mut checks, mut outside): (Vec<Check>, Option<ExternalChecks>) = (Vec::new(), None);
         for (at, (recipe, logins)) in group.recipes.iter().zip(scopes).enumerate() {
             // No secrets, since checks are shown to users, and commands are visible in process lists.
             let plain = Value::from_object(scope(at).without_secrets());
-            let (mut own, own_outside) = self.checks(recipe, &CheckScopes { plain, logins }, &mut out);
+            let (mut own, own_outside) =
+                self.checks(recipe, &group.units(at, index), &CheckScopes { plain, logins }, &mut out);
             own.retain(|check| !checks.iter().any(|known| known.kind == check.kind));
             checks.append(&mut own);
             outside = outside.into_iter().chain(own_outside).reduce(ExternalChecks::and);
@@ -114,16 +123,17 @@ impl Compiled {
         if out.iter().any(Diagnostic::is_error) {
             return Err(out);
         }
-        Ok(NodeConfig { config, checks, user_data: None, outside, warnings: Vec::new() })
+        Ok(NodeConfig { config, checks, user_data: None, outside, warnings: Vec::new(), origins })
     }
 
     /// `recipe`: a position in the group's list of recipes.
     pub(super) fn scope(&self, node: Arc<NodeValue>, group: &Group, recipe: usize, view: &Arc<ClusterView>) -> Scope {
         let (origin, index) = (group.recipes[recipe].origin.clone(), node.name.index().unwrap_or(1));
-        Scope {
+        let scope = Scope {
             cluster: Value::from(self.spec.name.value.as_str()),
             provider: group.provider.clone(),
             vars: group.vars(recipe, index),
+            named_values: Value::UNDEFINED,
             image_system: group.choice(index).image.as_deref().and_then(System::of_image),
             secrets: self.secrets_of(origin.as_ref()),
             has_secrets: true,
@@ -131,7 +141,14 @@ impl Compiled {
             group: view.group(node.group.as_str()).cloned(),
             node: Some(node),
             view: Arc::clone(view),
-        }
+        };
+
+        // Named values get no secrets, since checks and hooks can use them.
+        let values = NamedValues::compute(&group.recipes[recipe].named_values, |template, named_values| {
+            let scope = Scope { named_values, ..scope.clone().without_secrets() };
+            self.templates.render(template, &Value::from_object(scope), &self.sources)
+        });
+        Scope { named_values: Value::from_object(values), ..scope }
     }
 
     /// Renders the group's cloud-configs for one node and merges them.
@@ -139,7 +156,7 @@ impl Compiled {
         &self,
         name: &NodeName,
         group: &Group,
-        render: &impl Fn(usize, &Prepared) -> Result<Tree, Vec<Diagnostic>>,
+        mut render: impl FnMut(&Part) -> Result<Tree, Vec<Diagnostic>>,
         out: &mut Vec<Diagnostic>,
     ) -> Tree {
         let span = self.spec.name.span;
@@ -148,8 +165,8 @@ impl Compiled {
             merged = Tree::map([("muster", Tree::map([("prune", Tree::plain("true", span))], span))], span);
         }
         let index = name.index().unwrap_or(1);
-        for (recipe, part) in group.parts(index) {
-            match render(recipe, part) {
+        for part in group.parts(index) {
+            match render(part) {
                 Ok(tree) => merged = merge::merge(merged, tree, out),
                 Err(mut found) => out.append(&mut found),
             }
@@ -173,6 +190,7 @@ impl Compiled {
     fn checks(
         &self,
         recipe: &PreparedRecipe,
+        units: &[String],
         scopes: &CheckScopes,
         out: &mut Vec<Diagnostic>,
     ) -> (Vec<Check>, Option<ExternalChecks>) {
@@ -196,7 +214,7 @@ impl Compiled {
             },
         };
         let outside = health.outside.clone().map(ExternalChecks::from);
-        (checks(health, &recipe.units), outside)
+        (checks(health, units), outside)
     }
 }
 

@@ -48,10 +48,10 @@ impl Compiled {
         let mut open = Vec::from_iter(metrics.map(|port| (Some(port), "the metrics of the agent".to_owned())));
         open.extend(self.ports_of_volumes(&node.group).into_iter().map(|(port, what)| (port, what.to_owned())));
         let mut closed: Vec<u16> = Vec::new();
-        for (recipe, rules) in &group.port_rules {
+        for part in group.declarations(node.name.index().unwrap_or(1)) {
             // No secrets, since plans are shown and saved.
-            let scope = Value::from_object(self.scope(Arc::clone(node), group, *recipe, view).without_secrets());
-            let rendered = self.templates.render(rules, &scope, &self.sources);
+            let scope = Value::from_object(self.scope(Arc::clone(node), group, part.recipe, view).without_secrets());
+            let rendered = self.templates.render(&part.tree, &scope, &self.sources);
             let Ok(tree) = rendered.map_err(|mut found| out.diagnostics.append(&mut found)) else { continue };
             let Some(mut map) = MapReader::new(&tree, "the recipe", out) else { continue };
             closed.extend(map.list::<u16>("closes", true, out));
@@ -73,7 +73,7 @@ impl Compiled {
 }
 
 /// `None` if a template has left `what` empty.
-fn entry(tree: &Tree, out: &mut Findings) -> Option<(Option<u16>, String)> {
+pub(super) fn entry(tree: &Tree, out: &mut Findings) -> Option<(Option<u16>, String)> {
     let mut map = MapReader::new(tree, "an entry of `without_login`", out)?;
     let port = map.optional("port", out);
     let what: Option<String> = map.required("what", "say what others get there, as in `what: all metrics`", out);

@@ -34,6 +34,8 @@ pub(super) enum Change {
     },
     /// The unit was started for the cluster, and did not run before.
     Unit(String),
+    /// A unit that an existing host had enabled or running before a recipe declared it.
+    UnitOfHost(String),
     Created(Account),
     /// No change: it was found in a directory, and must not be created while that is down.
     InDirectory(Account),
@@ -139,6 +141,7 @@ impl Change {
         match self {
             Self::File(file) => file.key(),
             Self::Folder(path) => format!("folder {}", path.display()),
+            Self::UnitOfHost(name) => format!("unit of host {name}"),
             Self::Unit(name) => format!("unit {name}"),
             Self::Link { path, .. } => link_key(path),
             Self::Mount(mount) => mount_key(&mount.target),

@@ -115,6 +115,15 @@ impl Ledger<'_> {
         Ok(change)
     }
 
+    /// An automount point outlasts its line in fstab. Stopping it would also detach whatever is mounted on it.
+    async fn stop_automount(&self, change: &MountChange) {
+        const STOP: &str = r#"systemctl stop -- "$(systemd-escape --path --suffix=automount "$0")""#;
+        let is_own = change.before.is_empty() && change.written.iter().any(|line| line.contains("x-systemd.automount"));
+        if is_own && !change.was_mounted && self.machine.has_systemd() && self.mounted(&change.target).is_none() {
+            run(self.machine, "sh", &["-c", STOP, &change.target]).await;
+        }
+    }
+
     /// Returns what remains, if anything.
     pub(super) async fn undo_mount(&self, change: &MountChange) -> Result<Option<&'static str>, StepError> {
         let (machine, target) = (self.machine, change.target.as_str());
@@ -138,6 +147,7 @@ impl Ledger<'_> {
         let was_displaced =
             !change.before.is_empty() && !is_same_device(&device_of(&change.before), &device_of(line.as_bytes()));
         if !is_mounted {
+            self.stop_automount(change).await;
             return Ok(
                 (!change.was_mounted && self.mounted(target).is_some()).then_some("another device is mounted there")
             );
@@ -157,6 +167,7 @@ impl Ledger<'_> {
         if !run(machine, if kind == "swap" { "swapoff" } else { "umount" }, &["--", target]).await {
             return Ok(Some("mounted until the next boot, because it is in use"));
         }
+        self.stop_automount(change).await;
         let is_done = !(change.was_mounted && was_displaced) || run(machine, "mount", &["--", target]).await;
         Ok((!is_done).then_some("its line in /etc/fstab is restored, but cannot be mounted"))
     }

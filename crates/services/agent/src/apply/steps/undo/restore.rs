@@ -6,7 +6,7 @@ use super::change::{Account, Change, FileChange};
 use super::file_systems::FileSystems;
 use super::files::{undo_folder, undo_link};
 use super::ledger::Ledger;
-use super::system::systemctl;
+use super::system::{run, systemctl};
 use crate::apply::steps::context::Machine;
 use crate::apply::steps::{StepError, accounts};
 
@@ -67,11 +67,17 @@ pub(in crate::apply) async fn restore(machine: &Machine, shared: SharedFiles) ->
     Ok(Some(restored))
 }
 
-/// Makes systemd and sshd read their settings after these files were undone.
+/// Makes systemd, sshd and the NFS server read their settings after these files were undone.
 pub(super) async fn reload_daemons(machine: &Machine, paths: &[&Path]) {
     let has_changed = |folder| paths.iter().any(|path| path.starts_with(machine.inside(folder)));
     if ["/etc/systemd", "/etc/fstab", "/lib/systemd", "/usr"].into_iter().any(has_changed) {
         systemctl(machine, &["daemon-reload"]).await;
+    }
+    if ["/etc/exports", "/etc/exports.d"].into_iter().any(has_changed)
+        && machine.is_live()
+        && systemctl(machine, &["is-active", "nfs-server"]).await
+    {
+        run(machine, "exportfs", &["-ra"]).await;
     }
     if has_changed("/etc/ssh") && !systemctl(machine, &["try-reload-or-restart", "sshd"]).await {
         systemctl(machine, &["try-reload-or-restart", "ssh"]).await;
@@ -108,6 +114,7 @@ async fn undo(ledger: &Ledger<'_>, change: &Change, sharing: Option<SharedFiles>
         // The provider lists new users, together with those of packages.
         Change::Created(Account::User(_))
         | Change::Unit(_)
+        | Change::UnitOfHost(_)
         | Change::InDirectory(_)
         | Change::Field { .. }
         | Change::Member { .. }

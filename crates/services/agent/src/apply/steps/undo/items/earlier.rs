@@ -9,7 +9,7 @@ use muster_stdx::create_private_dir;
 use crate::apply::steps::StepError;
 use crate::apply::steps::context::Machine;
 use crate::apply::steps::files::resolve;
-use crate::apply::steps::undo::change::{Account, Addition, Change, FileChange, MountChange};
+use crate::apply::steps::undo::change::{Account, Addition, Change, FileChange, MountChange, digest};
 use crate::apply::steps::undo::{Ledger, fstab};
 
 const FIRST_ORDINARY_ID: u32 = 1000;
@@ -30,6 +30,10 @@ pub(in crate::apply) fn record_earlier_steps(machine: &Machine, steps: &[Step]) 
                 let mut file = FileChange { is_origin_unknown: true, ..known };
                 if step.append {
                     file.additions.push(Addition::to(b"", &step.content));
+                } else if step.volume().is_some() {
+                    // No image has a file of this name.
+                    file.is_origin_unknown = false;
+                    file.written = Some(vec![digest(&step.content)]);
                 } else {
                     file.written = Some(Vec::new());
                 }

@@ -1,6 +1,7 @@
 //! Decides whether one item that has left the document can be undone, and undoes it.
 
 mod copies;
+mod declared_units;
 mod earlier;
 mod files;
 mod settings;
@@ -76,6 +77,9 @@ impl Undoer<'_> {
             }
             Item::Command(_) | Item::Reload(_) if effect.value.is_some() => Ok(Assessment::Undo("its `undo` runs")),
             Item::Command(_) | Item::Reload(_) => Ok(Assessment::Stays("it has no `undo`")),
+            Item::Volume(name) => {
+                stays_if(system::has_volume(machine, name)?, "it keeps its data until `muster volume rm`")
+            }
             Item::Port(port) => stays_if(system::is_listening(machine, *port)?, "it answers without a login"),
         }
     }
@@ -92,7 +96,7 @@ impl Undoer<'_> {
             Item::HostsEntry => self.undo_hosts_entry()?,
             Item::Setting { user, field } => self.undo_setting(user, *field).await?,
             Item::Command(_) | Item::Reload(_) => self.run_undo(effect).await?,
-            Item::User(_) | Item::Group(_) | Item::Home(_) | Item::Package(_) | Item::Port(_) => {
+            Item::User(_) | Item::Group(_) | Item::Home(_) | Item::Package(_) | Item::Port(_) | Item::Volume(_) => {
                 return Ok(Some("Muster cannot remove it"));
             }
         }

@@ -7,6 +7,7 @@ use tokio::time::Instant;
 
 use super::{Assessment, NO_RECORD, Undoer};
 use crate::apply::limit::COMMAND_TIMEOUT;
+use crate::apply::steps::StepError;
 use crate::apply::steps::blocks::Block;
 use crate::apply::steps::context::Machine;
 use crate::apply::steps::files::{self, Access, resolve};
@@ -14,7 +15,6 @@ use crate::apply::steps::undo::change::{Change, MountChange, link_key, mount_key
 use crate::apply::steps::undo::files::{link_value, undo_link};
 use crate::apply::steps::undo::system::systemctl;
 use crate::apply::steps::undo::{Ledger, fstab};
-use crate::apply::steps::{StepError, services};
 use crate::apply::{run_briefly, shell};
 
 /// The script of a recipe's unit leaves a file here, without which the unit does not start.
@@ -60,11 +60,17 @@ pub(super) fn is_listening(machine: &Machine, port: u16) -> Result<bool, StepErr
     Ok(sockets.lines().any(listens))
 }
 
+/// Whether the volume group is active, or is expected by `/etc/fstab` while its disks are missing.
+pub(super) fn has_volume(machine: &Machine, name: &str) -> Result<bool, StepError> {
+    let devices = format!("/dev/{name}/");
+    Ok(machine.inside(&devices).is_dir() || String::from_utf8_lossy(&fstab::read(machine)?).contains(&devices))
+}
+
 impl Undoer<'_> {
     pub(super) fn assess_unit(&self, name: &str) -> Result<Assessment, StepError> {
         let machine = self.machine;
-        let is_in_use = services::is_in_use(machine, name);
-        if !is_in_use.map_err(|source| StepError::Program { program: "systemctl".to_owned(), source })? {
+        let state = self.unit_state(name)?;
+        if !state.is_active && (!state.is_enabled || self.is_unit_of_host(name)?) {
             return Ok(Assessment::Gone);
         }
 
@@ -73,7 +79,9 @@ impl Undoer<'_> {
         let record = self.ledger().file(&unit_file("/etc"))?;
         let has_defined = !is_of_package && record.is_some_and(|file| file.original.is_none());
         let has_started = self.ledger().get(&Change::Unit(name.to_owned()).key())?.is_some();
-        Ok(if has_defined || has_started {
+        Ok(if has_started && self.is_unit_of_host(name)? {
+            Assessment::Undo("it is stopped")
+        } else if has_defined || has_started {
             Assessment::Undo("it is stopped and disabled")
         } else {
             Assessment::OnRequest("it may have run before the cluster configured it")
@@ -81,15 +89,19 @@ impl Undoer<'_> {
     }
 
     pub(super) async fn undo_unit(&self, name: &str) -> Result<(), StepError> {
-        // Without its file, a unit cannot be disabled, but can still run.
-        systemctl(self.machine, &["disable", "--", name]).await;
+        let record = self.ledger().get(&Change::Unit(name.to_owned()).key())?;
+        let was_only_started = record.is_some() && self.is_unit_of_host(name)?;
+        if !was_only_started {
+            // Without its file, a unit cannot be disabled, but can still run.
+            systemctl(self.machine, &["disable", "--", name]).await;
+        }
         if !systemctl(self.machine, &["stop", "--", name]).await {
             return Err(StepError::UnitRuns);
         }
         // Units of other origins have no such file.
         fs_err::remove_file(self.machine.inside(UNITS_DONE).join(name.trim_end_matches(".service"))).ok();
-        let record = self.ledger().get(&Change::Unit(name.to_owned()).key())?;
-        record.map_or(Ok(()), |record| self.ledger().remove(&record))
+        let of_host = self.ledger().get(&Change::UnitOfHost(name.to_owned()).key())?;
+        record.iter().chain(&of_host).try_for_each(|record| self.ledger().remove(record))
     }
 
     fn mount(&self, target: &str) -> Result<Option<MountChange>, StepError> {

@@ -1,0 +1,104 @@
+//! Reads `let` and `features` of a recipe, and the keys that a feature shares with a role.
+
+use muster_doc::read::{Findings, MapReader};
+use muster_doc::{Diagnostic, Key, Spanned, Tree, codes};
+
+use super::{Texts, files, parts, port_vars, steps};
+use crate::model::{Feature, RecipeFile, Role, Step, StepKind};
+
+/// Agents run a script in this folder when it leaves their configuration.
+const REMOVAL_SCRIPTS: &str = "/etc/muster/on-remove/";
+
+pub(super) fn named_values(map: &mut MapReader<'_>, out: &mut Findings) -> Vec<(String, Tree)> {
+    named_entries(map, "let", out).into_iter().map(|(key, tree)| (key.text, tree)).collect()
+}
+
+/// Adds the features to a role. `owner` names the role, as in `registry.server`.
+pub(super) fn add(owner: &str, role: &mut Role, map: &mut MapReader<'_>, texts: &mut Texts<'_>, out: &mut Findings) {
+    for (key, tree) in named_entries(map, "features", out) {
+        let what = format!("the feature `{}`", key.text);
+        let Some(mut map) = MapReader::new(&tree, &what, out) else { continue };
+        let when = condition(&mut map, out);
+        let mut content = switchable(&format!("{owner}+{}", key.text), &mut map, texts, out);
+        map.finish(out);
+        let Some(when) = when else { continue };
+
+        for own in content.files.iter().filter_map(|file| file.when.as_ref()) {
+            let message = format!("a file of {what} has a condition of its own");
+            let hint = "move the file to another feature, whose condition combines both under `let`";
+            out.push(Diagnostic::error(codes::RECIPE_BAD, message, hint).at(own.span, "a second condition"));
+        }
+        role.files.extend(content.files.drain(..).map(|file| RecipeFile { when: Some(when.clone()), ..file }));
+        role.steps.extend(content.steps.drain(..).map(|step| Step { when: Some(when.value.clone()), ..step }));
+        role.features.push(Feature { when, content });
+    }
+}
+
+/// Reads the keys that both roles and features have.
+pub(super) fn switchable(owner: &str, map: &mut MapReader<'_>, texts: &mut Texts<'_>, out: &mut Findings) -> Role {
+    let mut files = files(map, texts, out);
+    files.extend(removal_script(owner, map, texts, out));
+    Role {
+        description: map.optional("description", out).unwrap_or_default(),
+        packages: map.get("packages").filter(|tree| !tree.is_null()).cloned(),
+        ports: map.list("ports", true, out),
+        port_vars: port_vars(map.get("ports")),
+        without_login: map.get("without_login").filter(|tree| !tree.is_null()).cloned(),
+        closes: map.get("closes").filter(|tree| !tree.is_null()).cloned(),
+        starts: map.get("starts").filter(|tree| !tree.is_null()).cloned(),
+        files,
+        reload: parts::reload(map, out),
+        steps: steps::of_kind(StepKind::Unit { reloads: false }, map, texts, out),
+        ..Role::default()
+    }
+}
+
+/// A template is taken for a name here, so that it is reported as an unknown one.
+fn condition(map: &mut MapReader<'_>, out: &mut Findings) -> Option<Spanned<String>> {
+    let when = map.get("when").and_then(|tree| Some(Spanned { value: tree.as_str()?.to_owned(), span: tree.span }));
+    if when.is_none() {
+        map.missing("when", "name one variable or one entry of `let`, as in `when: backups`", out);
+    }
+    when
+}
+
+/// `on_remove` becomes a file, so the node still has it when the recipe has left.
+fn removal_script(
+    owner: &str,
+    map: &mut MapReader<'_>,
+    texts: &mut Texts<'_>,
+    out: &mut Findings,
+) -> Option<RecipeFile> {
+    let tree = map.get("on_remove").filter(|tree| !tree.is_null())?;
+    let is_inline = tree.as_str().is_some();
+    let content = if is_inline {
+        tree.clone()
+    } else {
+        let mut map = MapReader::new(tree, "`on_remove`", out)?;
+        let source = map.required("source", "name a shell script in the recipe's folder", out);
+        map.finish(out);
+        texts.scalar(&source?, out)?
+    };
+    Some(RecipeFile {
+        path: Spanned { value: format!("{REMOVAL_SCRIPTS}{owner}"), span: tree.span },
+        content,
+        rendered: is_inline,
+        mode: Some("0600".to_owned()),
+        owner: None,
+        changed_by_commands: false,
+        needed_by_data: Some(false),
+        when: None,
+    })
+}
+
+fn named_entries(map: &mut MapReader<'_>, key: &'static str, out: &mut Findings) -> Vec<(Key, Tree)> {
+    let Some(tree) = map.get(key).filter(|tree| !tree.is_null()) else { return Vec::new() };
+    let what = format!("`{key}`");
+    let entries = MapReader::new(tree, &what, out).map_or(&[][..], |map| map.entries());
+    for (name, _) in entries.iter().filter(|(name, _)| !parts::is_name(&name.text)) {
+        let message = format!("`{}` cannot be an entry of {what}", name.text);
+        let hint = "use lower-case letters, digits and `_`, and begin with a letter";
+        out.push(Diagnostic::error(codes::RECIPE_BAD, message, hint).at(name.span, "not a name"));
+    }
+    entries.to_vec()
+}
