@@ -99,13 +99,36 @@ pub(super) async fn verify(compiled: &mut Compiled, opened: &Opened, context: &C
     Ok(())
 }
 
-/// The entries of a plan for hosts. Fails if it removes a node whose host may still be listed.
-pub(crate) async fn changes(cluster: &ClusterFile, plan: &Plan) -> Result<Vec<ResourceChange>, Failure> {
+/// What the records and the claims of hosts say.
+#[derive(Default)]
+pub(crate) struct HostObservation {
+    recorded_places: BTreeMap<NodeName, String>,
+    listed: Vec<(ListedHost, Recognised)>,
+    /// The nodes whose addresses are from another network than that of the file.
+    moving: Vec<NodeName>,
+    /// The hosts that accept only a password, each with the key that it gets.
+    missing_keys: Vec<(String, String)>,
+}
+
+pub(crate) async fn observe(cluster: &ClusterFile, plan: &Plan) -> Result<HostObservation, Failure> {
     let ClusterFile { compiled, opened } = cluster;
-    let Some(provider) = opened.providers.existing_hosts() else { return Ok(Vec::new()) };
+    let Some(provider) = opened.providers.existing_hosts() else { return Ok(HostObservation::default()) };
+    let created = plan.actions().iter().filter(|action| matches!(action.verb, Verb::Create | Verb::Replace));
+    let created: Vec<NodeName> = created.map(|action| action.node.clone()).collect();
+    Ok(HostObservation {
+        recorded_places: recorded_places(opened).await?,
+        listed: recognise(compiled, opened, &[]).await?,
+        moving: provider.with_other_network()?,
+        missing_keys: provider.keys_to_install(&super::with_spares(compiled, &created)).await,
+    })
+}
+
+/// The entries of a plan for hosts. Fails if it removes a node whose host may still be listed.
+pub(crate) fn changes(seen: HostObservation, compiled: &Compiled, plan: &Plan) -> Result<Vec<ResourceChange>, Failure> {
+    let HostObservation { recorded_places: before, listed, mut moving, missing_keys } = seen;
     let entry = |host: &str, reason| ResourceChange::new(ResourceVerb::Update, ResourceKind::Host, host, reason);
-    let (before, mut changes) = (recorded_places(opened).await?, Vec::new());
-    for (host, found) in recognise(compiled, opened, &[]).await? {
+    let mut changes = Vec::new();
+    for (host, found) in listed {
         let mut removed =
             plan.actions().iter().filter(|action| action.verb == Verb::Remove && action.group == host.group);
         let is_new = host.node.is_some() && !before.values().any(|place| *place == host.place);
@@ -129,16 +152,13 @@ pub(crate) async fn changes(cluster: &ClusterFile, plan: &Plan) -> Result<Vec<Re
             _ => {}
         }
     }
-    let mut moving = provider.with_other_network()?;
     moving.retain(|node| plan.actions().iter().any(|action| action.node == *node && action.verb == Verb::Start));
     if !moving.is_empty() {
         let hosts = fold_names(moving.iter().filter_map(|node| compiled.reading.hosts.get(node)).map(String::as_str));
         let reason = "`network` has changed; agents and services restart with new addresses".to_owned();
         changes.push(entry(&hosts, reason).with_risk(Risk::INTERRUPTS_WORK));
     }
-    let created = plan.actions().iter().filter(|action| matches!(action.verb, Verb::Create | Verb::Replace));
-    let created: Vec<NodeName> = created.map(|action| action.node.clone()).collect();
-    for (host, key) in provider.keys_to_install(&super::with_spares(compiled, &created)).await {
+    for (host, key) in missing_keys {
         let reason = format!("it accepts only a password, and gets your key {key}");
         changes.push(entry(&host, reason).with_risk(Risk::OPENS_ACCESS).intended_if(true));
     }

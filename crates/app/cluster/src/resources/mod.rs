@@ -16,10 +16,10 @@ use muster_api::StatusDocument;
 use muster_app::error::Failure;
 use muster_engine::Kind;
 
-use resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};
+use resource::{AnyResource, HealthInputs, PlanInputs, RemovalInputs, ResourcePlan};
 
 /// `None` for a kind that the engine implements alone.
-fn implementation(kind: Kind) -> Option<&'static dyn Resource> {
+fn implementation(kind: Kind) -> Option<&'static dyn AnyResource> {
     match kind {
         Kind::Networks
         | Kind::Cloud
@@ -41,14 +41,14 @@ fn implementation(kind: Kind) -> Option<&'static dyn Resource> {
     }
 }
 
-fn all() -> Vec<&'static dyn Resource> {
+fn all() -> Vec<&'static dyn AnyResource> {
     Kind::ALL.iter().copied().filter_map(implementation).collect()
 }
 
 pub(crate) async fn plan<'a>(inputs: &PlanInputs<'a, '_>) -> Result<ResourcePlan<'a>, Failure> {
     let mut plan = ResourcePlan::default();
     for resource in all() {
-        plan.append(resource.plan(inputs).await?);
+        plan.append(resource.observe_and_plan(inputs).await?);
     }
     Ok(plan)
 }
@@ -56,14 +56,14 @@ pub(crate) async fn plan<'a>(inputs: &PlanInputs<'a, '_>) -> Result<ResourcePlan
 pub(crate) fn plan_removal<'a>(inputs: &RemovalInputs<'a, '_>) -> ResourcePlan<'a> {
     let mut plan = ResourcePlan::default();
     for resource in all() {
-        plan.append(resource.plan_removal(inputs));
+        plan.append(resource.removal(inputs));
     }
     plan
 }
 
 pub(crate) async fn add_conditions(inputs: HealthInputs<'_>, status: &mut StatusDocument) -> Result<(), Failure> {
     for resource in all() {
-        resource.conditions(inputs, status).await?;
+        resource.health(inputs, status).await?;
     }
     Ok(())
 }

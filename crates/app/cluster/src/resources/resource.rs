@@ -22,14 +22,44 @@ use crate::run::services::ServicePlan;
 /// No method changes a resource: only the `Orders` of a plan do.
 #[async_trait]
 pub(super) trait Resource: Sync {
-    /// Observes the resources, and compares them with the file.
-    async fn plan<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<ResourcePlan<'a>, Failure>;
+    /// What a plan needs to know besides the applied file and the plan for the nodes.
+    type Seen<'a>: Send;
+
+    /// Asks the store, hosts and agents.
+    async fn observe<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<Self::Seen<'a>, Failure>;
+
+    /// Compares the observation with the file, and asks no machine.
+    fn plan<'a>(&self, inputs: &PlanInputs<'a, '_>, seen: Self::Seen<'a>) -> Result<ResourcePlan<'a>, Failure>;
 
     /// Plans towards no cluster. What cannot be observed gets an entry too, and never prevents the removal.
     fn plan_removal<'a>(&self, inputs: &RemovalInputs<'a, '_>) -> ResourcePlan<'a>;
 
     /// Observes the resources, and adds their health to a status that has the nodes.
     async fn conditions(&self, inputs: HealthInputs<'_>, status: &mut StatusDocument) -> Result<(), Failure>;
+}
+
+/// A `Resource` without the type of its observation, so that all kinds fit into one list.
+#[async_trait]
+pub(super) trait AnyResource: Sync {
+    async fn observe_and_plan<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<ResourcePlan<'a>, Failure>;
+    fn removal<'a>(&self, inputs: &RemovalInputs<'a, '_>) -> ResourcePlan<'a>;
+    async fn health(&self, inputs: HealthInputs<'_>, status: &mut StatusDocument) -> Result<(), Failure>;
+}
+
+#[async_trait]
+impl<R: Resource> AnyResource for R {
+    async fn observe_and_plan<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<ResourcePlan<'a>, Failure> {
+        let seen = self.observe(inputs).await?;
+        self.plan(inputs, seen)
+    }
+
+    fn removal<'a>(&self, inputs: &RemovalInputs<'a, '_>) -> ResourcePlan<'a> {
+        self.plan_removal(inputs)
+    }
+
+    async fn health(&self, inputs: HealthInputs<'_>, status: &mut StatusDocument) -> Result<(), Failure> {
+        self.conditions(inputs, status).await
+    }
 }
 
 /// The steps that carry out the entries of one kind.

@@ -25,10 +25,10 @@ use crate::inspect::systems;
 use crate::planning::prepared::Prepared;
 use crate::{DesiredState, Engine, EngineError};
 use kind::Kind;
-use resource::{HealthInputs, PlanInputs, RemovalInputs, Resource};
+use resource::{AnyResource, HealthInputs, PlanInputs, RemovalInputs};
 
 /// `None` for a kind that the caller of the engine implements.
-fn implementation(kind: Kind) -> Option<&'static dyn Resource> {
+fn implementation(kind: Kind) -> Option<&'static dyn AnyResource> {
     match kind {
         Kind::Networks => Some(&networks::Networks),
         Kind::Cloud => Some(&cloud::Cloud),
@@ -50,7 +50,7 @@ fn implementation(kind: Kind) -> Option<&'static dyn Resource> {
     }
 }
 
-fn all() -> Vec<&'static dyn Resource> {
+fn all() -> Vec<&'static dyn AnyResource> {
     Kind::ALL.iter().copied().filter_map(implementation).collect()
 }
 
@@ -67,7 +67,8 @@ impl Engine {
         let mut changes = Vec::new();
         let mut clouds = Vec::new();
         for resource in all() {
-            let planned = resource.plan(PlanInputs { engine: self, desired_state, prepared: &prepared }).await?;
+            let planned =
+                resource.observe_and_plan(PlanInputs { engine: self, desired_state, prepared: &prepared }).await?;
             changes.extend(planned.changes);
             clouds.extend(planned.clouds);
             prepared.warnings.extend(planned.warnings);
@@ -86,9 +87,9 @@ impl Engine {
 }
 
 pub(crate) async fn plan_removal(inputs: RemovalInputs<'_>) -> Vec<ResourceChange> {
-    join_all(all().into_iter().map(|resource| resource.plan_removal(inputs))).await.concat()
+    join_all(all().into_iter().map(|resource| resource.removal(inputs))).await.concat()
 }
 
 pub(crate) async fn conditions(inputs: HealthInputs<'_>) -> Vec<Condition> {
-    join_all(all().into_iter().map(|resource| resource.conditions(inputs))).await.concat()
+    join_all(all().into_iter().map(|resource| resource.health(inputs))).await.concat()
 }

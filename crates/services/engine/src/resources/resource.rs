@@ -20,8 +20,14 @@ use crate::{DesiredState, Engine, EngineConfig, EngineError};
 /// No method changes anything: only the `Orders` of a plan do.
 #[async_trait]
 pub(super) trait Resource: Sync {
-    /// Observes the resources, and compares them with the file.
-    async fn plan(&self, inputs: PlanInputs<'_>) -> Result<ResourcePlan, EngineError>;
+    /// What a plan needs to know besides the machines, records and answers of agents in its inputs.
+    type Seen: Send;
+
+    /// Asks providers, hosts and agents.
+    async fn observe(&self, inputs: PlanInputs<'_>) -> Result<Self::Seen, EngineError>;
+
+    /// Compares the observation with the file, and asks nobody.
+    fn plan(&self, inputs: PlanInputs<'_>, seen: Self::Seen) -> Result<ResourcePlan, EngineError>;
 
     /// Lists what goes with the cluster. What cannot be observed gets an entry too, and never prevents the removal.
     /// The entries need no orders: providers remove these resources with the machines, or in `release`.
@@ -29,6 +35,30 @@ pub(super) trait Resource: Sync {
 
     /// Observes the resources within a few seconds, and judges their health.
     async fn conditions(&self, inputs: HealthInputs<'_>) -> Vec<Condition>;
+}
+
+/// A `Resource` without the type of its observation, so that all kinds fit into one list.
+#[async_trait]
+pub(super) trait AnyResource: Sync {
+    async fn observe_and_plan(&self, inputs: PlanInputs<'_>) -> Result<ResourcePlan, EngineError>;
+    async fn removal(&self, inputs: RemovalInputs<'_>) -> Vec<ResourceChange>;
+    async fn health(&self, inputs: HealthInputs<'_>) -> Vec<Condition>;
+}
+
+#[async_trait]
+impl<R: Resource> AnyResource for R {
+    async fn observe_and_plan(&self, inputs: PlanInputs<'_>) -> Result<ResourcePlan, EngineError> {
+        let seen = self.observe(inputs).await?;
+        self.plan(inputs, seen)
+    }
+
+    async fn removal(&self, inputs: RemovalInputs<'_>) -> Vec<ResourceChange> {
+        self.plan_removal(inputs).await
+    }
+
+    async fn health(&self, inputs: HealthInputs<'_>) -> Vec<Condition> {
+        self.conditions(inputs).await
+    }
 }
 
 #[derive(Clone, Copy)]

@@ -13,17 +13,22 @@ use super::resource::{Execution, HealthInputs, Orders, PlanInputs, RemovalInputs
 use crate::context::Context;
 use crate::file::ClusterFile;
 use crate::health::deadlines;
-use plan::CertificatePlan;
+use plan::{CertificateObservation, CertificatePlan};
 
 pub(super) struct Certificates;
 
 #[async_trait]
 impl Resource for Certificates {
-    async fn plan<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<ResourcePlan<'a>, Failure> {
-        let PlanInputs { cluster, context, engine, nodes, .. } = *inputs;
-        let Some(plan) = CertificatePlan::new(engine, cluster, nodes, context).await? else {
-            return Ok(ResourcePlan::default());
-        };
+    type Seen<'a> = Option<CertificateObservation>;
+
+    async fn observe<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<Self::Seen<'a>, Failure> {
+        CertificateObservation::new(inputs.engine, inputs.cluster, inputs.nodes, inputs.context).await
+    }
+
+    fn plan<'a>(&self, inputs: &PlanInputs<'a, '_>, seen: Self::Seen<'a>) -> Result<ResourcePlan<'a>, Failure> {
+        let PlanInputs { cluster, context, nodes, .. } = *inputs;
+        let Some(seen) = seen else { return Ok(ResourcePlan::default()) };
+        let plan = CertificatePlan::new(seen, nodes);
         Ok(ResourcePlan::of(plan.changes.clone()).with_orders(Installation { plan, cluster, context }))
     }
 

@@ -33,7 +33,15 @@ struct Entry {
     risk: Risk,
 }
 
-impl CertificatePlan {
+/// The certificates that the store and the nodes have.
+pub(in crate::resources) struct CertificateObservation {
+    declared: BTreeMap<NodeName, Declared>,
+    /// The definitions for each node of the run, with its record if it keeps its machine.
+    wanted: BTreeMap<NodeName, (Option<NodeRecord>, Vec<CertificateDefinition>)>,
+    observed: BTreeMap<NodeName, Vec<Observed>>,
+}
+
+impl CertificateObservation {
     /// `None` for a cluster without certificates.
     pub(super) async fn new(
         engine: &Engine,
@@ -51,14 +59,23 @@ impl CertificatePlan {
         let actions =
             plan.actions().iter().filter(|it| !it.extra && (it.verb != Verb::Keep || engine.selects(&it.node)));
         let mut wanted = BTreeMap::new();
-        for action in actions.clone().filter(|action| action.verb != Verb::Remove) {
+        for action in actions.filter(|action| action.verb != Verb::Remove) {
             let record = records.get(&action.node).filter(|_| !matches!(action.verb, Verb::Create | Verb::Replace));
-            wanted.insert(action.node.clone(), (record, definitions(compiled, &action.node, record)?));
+            wanted.insert(action.node.clone(), (record.cloned(), definitions(compiled, &action.node, record)?));
         }
         let cas: BTreeSet<&String> = wanted.values().flat_map(|(_, all)| all).map(|it| &it.ca).collect();
         cas.into_iter().try_for_each(|ca| Authorities::new(&context.documents()).open(ca).map(drop))?;
-        let mut entries: Vec<(&NodeName, Entry)> = Vec::new();
         let observed = observe(opened, wanted.values()).await?;
+        Ok(Some(Self { declared, wanted, observed }))
+    }
+}
+
+impl CertificatePlan {
+    pub(super) fn new(
+        CertificateObservation { declared, wanted, observed }: CertificateObservation,
+        plan: &Plan,
+    ) -> Self {
+        let mut entries: Vec<(&NodeName, Entry)> = Vec::new();
         for (node, (record, definitions)) in &wanted {
             let found = match record {
                 Some(record) => of_machine(
@@ -70,12 +87,12 @@ impl CertificatePlan {
             };
             entries.extend(found.into_iter().map(|entry| (node, entry)));
         }
-        for action in actions.filter(|action| action.verb == Verb::Remove) {
+        for action in plan.actions().iter().filter(|action| !action.extra && action.verb == Verb::Remove) {
             let names = declared.get(&action.node).into_iter().flat_map(|it| &it.definitions).map(|it| &it.name);
             entries.extend(names.map(|name| (&action.node, removal(name, "it is revoked with its node", Risk::NONE))));
         }
         let changes = folded(entries, &wanted.iter().map(|(node, (_, all))| (node, all)).collect::<BTreeMap<_, _>>());
-        Ok(Some(Self { changes, nodes: wanted.into_keys().collect() }))
+        Self { changes, nodes: wanted.into_keys().collect() }
     }
 
     async fn update(
@@ -135,14 +152,14 @@ fn definitions(
 /// Leaves out the nodes that do not answer.
 async fn observe<'w>(
     opened: &Opened,
-    wanted: impl Iterator<Item = &'w (Option<&'w NodeRecord>, Vec<CertificateDefinition>)>,
+    wanted: impl Iterator<Item = &'w (Option<NodeRecord>, Vec<CertificateDefinition>)>,
 ) -> Result<BTreeMap<NodeName, Vec<Observed>>, Failure> {
     if opened.authority.is_none() {
         return Ok(BTreeMap::new());
     }
     let (links, mut asking) = (opened.links()?, Vec::new());
     for (record, definitions) in wanted {
-        let Some(record) = record.filter(|record| is_settled(record.phase) && !definitions.is_empty()) else {
+        let Some(record) = record.as_ref().filter(|record| is_settled(record.phase) && !definitions.is_empty()) else {
             continue;
         };
         let Some(address) = record.addresses.first() else { continue };

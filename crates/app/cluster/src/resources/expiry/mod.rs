@@ -11,7 +11,13 @@ pub(super) struct Expiry;
 
 #[async_trait]
 impl Resource for Expiry {
-    async fn plan<'a>(&self, _: &PlanInputs<'a, '_>) -> Result<ResourcePlan<'a>, Failure> {
+    type Seen<'a> = ();
+
+    async fn observe<'a>(&self, _: &PlanInputs<'a, '_>) -> Result<Self::Seen<'a>, Failure> {
+        Ok(())
+    }
+
+    fn plan<'a>(&self, _: &PlanInputs<'a, '_>, (): Self::Seen<'a>) -> Result<ResourcePlan<'a>, Failure> {
         Ok(ResourcePlan::default())
     }
 

@@ -9,16 +9,25 @@ use muster_engine::compile::Compiled;
 use muster_types::ResourceKind;
 
 use super::resource::{Execution, HealthInputs, Orders, PlanInputs, RemovalInputs, Resource, ResourcePlan, Stage};
+use crate::hosts::recognition::HostObservation;
 use crate::hosts::{Hosts, recognition};
 
 pub(super) struct ExistingHosts;
 
 #[async_trait]
 impl Resource for ExistingHosts {
-    async fn plan<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<ResourcePlan<'a>, Failure> {
+    type Seen<'a> = HostObservation;
+
+    async fn observe<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<Self::Seen<'a>, Failure> {
+        if inputs.hosts.is_none() || !inputs.applies_edits() {
+            return Ok(HostObservation::default());
+        }
+        recognition::observe(inputs.cluster, inputs.nodes).await
+    }
+
+    fn plan<'a>(&self, inputs: &PlanInputs<'a, '_>, seen: Self::Seen<'a>) -> Result<ResourcePlan<'a>, Failure> {
         let Some(hosts) = inputs.hosts.clone() else { return Ok(ResourcePlan::default()) };
-        let changes =
-            if inputs.applies_edits() { recognition::changes(inputs.cluster, inputs.nodes).await? } else { Vec::new() };
+        let changes = recognition::changes(seen, &inputs.cluster.compiled, inputs.nodes)?;
         Ok(ResourcePlan::of(changes).with_orders(Spares { hosts, compiled: &inputs.cluster.compiled }))
     }
 

@@ -15,11 +15,17 @@ pub(super) struct Ports;
 
 #[async_trait]
 impl Resource for Ports {
-    async fn plan<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<ResourcePlan<'a>, Failure> {
+    type Seen<'a> = Vec<Publication>;
+
+    async fn observe<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<Self::Seen<'a>, Failure> {
+        // Each run opens the ports of the applied file again, which needs no entry.
+        Ok(inputs.applied.map(Compiled::publications).unwrap_or_default())
+    }
+
+    fn plan<'a>(&self, inputs: &PlanInputs<'a, '_>, old: Self::Seen<'a>) -> Result<ResourcePlan<'a>, Failure> {
         if !inputs.applies_edits() {
             return Ok(ResourcePlan::default());
         }
-        let old = inputs.applied.map(Compiled::publications).unwrap_or_default();
         Ok(ResourcePlan::of(changes(&old, &inputs.cluster.compiled.publications(), inputs.nodes)))
     }
 

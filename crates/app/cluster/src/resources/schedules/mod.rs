@@ -24,13 +24,19 @@ pub(super) struct TaskSchedules;
 
 #[async_trait]
 impl Resource for TaskSchedules {
-    async fn plan<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<ResourcePlan<'a>, Failure> {
+    type Seen<'a> = BTreeMap<String, ScheduleRequest>;
+
+    async fn observe<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<Self::Seen<'a>, Failure> {
+        if inputs.applies_edits() { applied(&inputs.cluster.opened.name, inputs.context) } else { Ok(BTreeMap::new()) }
+    }
+
+    fn plan<'a>(&self, inputs: &PlanInputs<'a, '_>, seen: Self::Seen<'a>) -> Result<ResourcePlan<'a>, Failure> {
         if !inputs.applies_edits() {
             return Ok(ResourcePlan::default());
         }
         let compiled = &inputs.cluster.compiled;
         let context = inputs.context;
-        Ok(ResourcePlan::of(changes(compiled, context)?).with_orders(Storing { compiled, context }))
+        Ok(ResourcePlan::of(changes(&seen, compiled)).with_orders(Storing { compiled, context }))
     }
 
     fn plan_removal<'a>(&self, inputs: &RemovalInputs<'a, '_>) -> ResourcePlan<'a> {
@@ -68,8 +74,8 @@ pub fn entries(cluster: &ClusterName, context: &Context) -> Result<Vec<ScheduleE
     Ok(applied(cluster, context)?.into_iter().map(entry).collect())
 }
 
-fn changes(compiled: &Compiled, context: &Context) -> Result<Vec<ResourceChange>, Failure> {
-    let (old, new) = (applied(&compiled.spec.name.value, context)?, compiled.spec.section::<Schedules>().0);
+fn changes(old: &BTreeMap<String, ScheduleRequest>, compiled: &Compiled) -> Vec<ResourceChange> {
+    let new = compiled.spec.section::<Schedules>().0;
     let changed = new.iter().filter(|(name, schedule)| old.get(*name) != Some(*schedule)).map(|(name, schedule)| {
         let verb = if old.contains_key(name) { ResourceVerb::Update } else { ResourceVerb::Add };
         // Arguments may be confidential.
@@ -80,7 +86,7 @@ fn changes(compiled: &Compiled, context: &Context) -> Result<Vec<ResourceChange>
         let reason = "it submits no further tasks; those in the queue stay";
         ResourceChange::new(ResourceVerb::Remove, ResourceKind::Schedule, name, reason).with_risk(Risk::INTERRUPTS_WORK)
     });
-    Ok(changed.chain(removed).collect())
+    changed.chain(removed).collect()
 }
 
 /// Carries out `changes`.

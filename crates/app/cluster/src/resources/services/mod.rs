@@ -12,15 +12,22 @@ use super::resource::{Execution, HealthInputs, Orders, PlanInputs, RemovalInputs
 use crate::context::Context;
 use crate::file::ClusterFile;
 use crate::open::Opened;
-use crate::run::services::{self, ServicePlan};
+use crate::run::services::{self, ServiceObservation, ServicePlan};
 
 pub(super) struct Services;
 
 #[async_trait]
 impl Resource for Services {
-    async fn plan<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<ResourcePlan<'a>, Failure> {
+    type Seen<'a> = Option<ServiceObservation<'a>>;
+
+    async fn observe<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<Self::Seen<'a>, Failure> {
+        let ClusterFile { compiled, opened } = inputs.cluster;
+        ServiceObservation::new(opened, compiled, inputs.extent, inputs.context).await
+    }
+
+    fn plan<'a>(&self, inputs: &PlanInputs<'a, '_>, seen: Self::Seen<'a>) -> Result<ResourcePlan<'a>, Failure> {
         let PlanInputs { cluster, context, extent, nodes, .. } = *inputs;
-        let services = ServicePlan::new(&cluster.opened, &cluster.compiled, nodes, extent, context).await?;
+        let services = seen.map(|seen| ServicePlan::new(seen, &cluster.compiled, nodes, extent)).transpose()?;
         let changes = services.as_ref().map(|services| services.changes.clone()).unwrap_or_default();
         let orders = Update { plan: services.clone(), nodes: nodes.clone(), cluster, context };
         Ok(ResourcePlan { services, ..ResourcePlan::of(changes) }.with_orders(orders))

@@ -19,13 +19,26 @@ pub(super) struct State;
 
 #[async_trait]
 impl Resource for State {
-    async fn plan<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<ResourcePlan<'a>, Failure> {
+    type Seen<'a> = Vec<String>;
+
+    async fn observe<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<Self::Seen<'a>, Failure> {
+        if !inputs.applies_edits() {
+            return Ok(Vec::new());
+        }
+        Ok(secrets::changed(&inputs.cluster.compiled, inputs.context)?.into_keys().collect())
+    }
+
+    fn plan<'a>(
+        &self,
+        inputs: &PlanInputs<'a, '_>,
+        changed_secrets: Self::Seen<'a>,
+    ) -> Result<ResourcePlan<'a>, Failure> {
         let PlanInputs { cluster, context, extent, nodes, applied, .. } = *inputs;
         let compiled = &cluster.compiled;
         let mut changes = Vec::new();
         if inputs.applies_edits() {
             changes = edits::changes(applied, cluster, nodes);
-            changes.extend(secrets::changed(compiled, context)?.keys().map(|name| edits::of_secret(name)));
+            changes.extend(changed_secrets.iter().map(|name| edits::of_secret(name)));
         }
         Ok(ResourcePlan::of(changes).with_orders(Saving { compiled, extent, context }))
     }

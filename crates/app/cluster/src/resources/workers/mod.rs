@@ -17,11 +17,16 @@ pub(super) struct Workers;
 
 #[async_trait]
 impl Resource for Workers {
-    async fn plan<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<ResourcePlan<'a>, Failure> {
+    type Seen<'a> = BTreeMap<String, WorkerSpec>;
+
+    async fn observe<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<Self::Seen<'a>, Failure> {
+        Ok(inputs.applied.map(by_group).unwrap_or_default())
+    }
+
+    fn plan<'a>(&self, inputs: &PlanInputs<'a, '_>, old: Self::Seen<'a>) -> Result<ResourcePlan<'a>, Failure> {
         if !inputs.applies_edits() {
             return Ok(ResourcePlan::default());
         }
-        let old = inputs.applied.map(by_group).unwrap_or_default();
         let new = by_group(&inputs.cluster.compiled);
 
         let mut changes = Vec::new();
@@ -51,8 +56,8 @@ impl Resource for Workers {
     }
 }
 
-fn by_group(file: &Compiled) -> BTreeMap<String, &WorkerSpec> {
-    file.spec.groups.iter().filter_map(|group| Some((group.name.to_string(), group.worker.as_ref()?))).collect()
+fn by_group(file: &Compiled) -> BTreeMap<String, WorkerSpec> {
+    file.spec.groups.iter().filter_map(|group| Some((group.name.to_string(), group.worker.clone()?))).collect()
 }
 
 fn describe(worker: &WorkerSpec) -> String {

@@ -37,6 +37,7 @@ pub(crate) use client::STORED;
 pub use client::ServiceClient;
 pub(crate) use client::stored;
 pub(crate) use last_round::Handover;
+pub(crate) use plan::ServiceObservation;
 pub use plan::{Preview, ServicePlan};
 pub(crate) use planned::{Absence, PlannedWork};
 pub(crate) use waiting::is_idle_copy;

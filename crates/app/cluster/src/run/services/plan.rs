@@ -38,14 +38,19 @@ pub struct Preview {
     pub failover: FailoverTime,
 }
 
-impl ServicePlan {
-    /// Also checks that the planned nodes can run the services. `None`: there are none.
+/// The catalog and the answers of the nodes.
+pub(crate) struct ServiceObservation<'a> {
+    /// `None` for a cluster that does not exist yet.
+    client: Option<ServiceClient<'a>>,
+}
+
+impl<'a> ServiceObservation<'a> {
+    /// `None` if there are no services, and the run adds none.
     pub(crate) async fn new(
-        opened: &Opened,
+        opened: &'a Opened,
         compiled: &Compiled,
-        plan: &Plan,
         extent: Extent,
-        context: &Context,
+        context: &'a Context,
     ) -> Result<Option<Self>, Failure> {
         let Definitions(wanted) = compiled.spec.section();
         if (wanted.is_empty() || extent == Extent::Nodes) && !exist(&opened.name, context) {
@@ -55,6 +60,19 @@ impl ServicePlan {
             Some(_) => Some(ServiceClient::look(opened, None, context).await?),
             None => None,
         };
+        Ok(Some(Self { client }))
+    }
+}
+
+impl ServicePlan {
+    /// Also checks that the planned nodes can run the services.
+    pub(crate) fn new(
+        ServiceObservation { client }: ServiceObservation<'_>,
+        compiled: &Compiled,
+        plan: &Plan,
+        extent: Extent,
+    ) -> Result<Self, Failure> {
+        let Definitions(wanted) = compiled.spec.section();
         let catalog = client.as_ref().and_then(|client| client.catalog.as_ref());
         let mut known = catalog.map(|catalog| catalog.services.clone()).unwrap_or_default();
         let staying = plan.actions().iter().filter(|action| action.verb != Verb::Remove);
@@ -77,7 +95,7 @@ impl ServicePlan {
                 None => Some(voters_entry(ResourceVerb::Add, &choose(Vec::new(), &nodes.voter_rule()?), &nodes)),
             });
         }
-        Ok(Some(planned))
+        Ok(planned)
     }
 
     /// The entries for a change of nodes by the controller. A problem with services does not keep nodes from being repaired.
@@ -87,8 +105,9 @@ impl ServicePlan {
         plan: &Plan,
         context: &Context,
     ) -> Vec<ResourceChange> {
-        let planning = Self::new(opened, compiled, plan, Extent::Nodes, context);
-        let planned = planning.await.map_err(|failure| super::warn(Err(failure), context));
+        let seen = ServiceObservation::new(opened, compiled, Extent::Nodes, context).await;
+        let planned = seen.and_then(|seen| seen.map(|seen| Self::new(seen, compiled, plan, Extent::Nodes)).transpose());
+        let planned = planned.map_err(|failure| super::warn(Err(failure), context));
         planned.ok().flatten().map(|planned| planned.changes).unwrap_or_default()
     }
 

@@ -154,10 +154,10 @@ fn entry(verb: ResourceVerb, reason: String) -> ResourceChange {
 }
 
 /// Changes nothing.
-pub(crate) async fn changes(
+pub(crate) fn changes(
     config: &EngineConfig,
-    desired_state: &dyn DesiredState,
     prepared: &Prepared,
+    sites: &SiteNetworks,
     warnings: &mut Vec<String>,
 ) -> Result<Vec<ResourceChange>, EngineError> {
     let VpnPlan { stored, wanted, .. } = &prepared.vpn;
@@ -176,7 +176,7 @@ pub(crate) async fn changes(
             .into_iter()
             .collect());
     };
-    check_overlaps(config, desired_state, prepared, wanted).await?;
+    check_overlaps(sites, wanted)?;
     let Settings { hub, range, port, mtu, .. } = &wanted.settings;
     let what = format!("addresses from {range}, MTU {mtu}, through the group {hub} at UDP port {port}");
     let mut changes = Vec::new();
@@ -247,14 +247,16 @@ fn check_hubs(prepared: &Prepared, wanted: &Network) -> Result<Vec<String>, Engi
     Ok(warnings)
 }
 
-/// Compares the range with what is known of the sites. Each agent checks its routes again before it creates its tunnel.
-async fn check_overlaps(
+/// The networks that each provider or node already uses.
+pub(crate) type SiteNetworks = Vec<(String, Vec<ipnet::IpNet>)>;
+
+/// Reads the networks at the sites of the nodes that have no tunnel yet.
+pub(crate) async fn site_networks(
     config: &EngineConfig,
     desired_state: &dyn DesiredState,
     prepared: &Prepared,
-    wanted: &Network,
-) -> Result<(), EngineError> {
-    let range = wanted.settings.range;
+) -> SiteNetworks {
+    let Some(wanted) = &prepared.vpn.wanted else { return Vec::new() };
     let is_new = |node: &&DesiredNode| wanted.members.get(&node.name).is_some_and(|member| member.tunnel.is_none());
     let new: Vec<&DesiredNode> = prepared.desired.iter().filter(is_new).collect();
     let of_providers: BTreeSet<&str> = new.iter().map(|node| node.provider.as_str()).collect();
@@ -278,7 +280,13 @@ async fn check_overlaps(
         (node.name.to_string(), networks)
     });
     used.extend(join_all(of_nodes).await);
-    for (user, networks) in used {
+    used
+}
+
+/// Each agent checks its routes again before it creates its tunnel.
+fn check_overlaps(sites: &SiteNetworks, wanted: &Network) -> Result<(), EngineError> {
+    let range = wanted.settings.range;
+    for (user, networks) in sites {
         if let Some(network) = networks.iter().find(|it| matches!(it, ipnet::IpNet::V4(it) if range.overlaps(*it))) {
             let message = format!("the range {range} of the VPN overlaps {network}, which {user} uses");
             return Err(refused(message, "choose a `range` under `vpn` that no site uses"));

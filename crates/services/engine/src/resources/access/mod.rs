@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use futures_util::{StreamExt as _, stream};
 use muster_api::Condition;
 use muster_plan::{Action, ResourceChange, ResourceVerb, Risk, Verb};
-use muster_types::ResourceKind;
+use muster_types::{NodeName, ResourceKind};
 
 use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};
 use crate::compile::{DesiredNode, HookKind};
@@ -16,10 +16,23 @@ use crate::{DesiredState, Engine, EngineError};
 
 pub(super) struct AccessSettings;
 
+/// A node whose settings change.
+pub(super) struct AffectedAccess {
+    node: NodeName,
+    /// The programs and accounts that would lose their access.
+    found: Vec<String>,
+}
+
 #[async_trait]
 impl Resource for AccessSettings {
-    async fn plan(&self, inputs: PlanInputs<'_>) -> Result<ResourcePlan, EngineError> {
-        Ok(ResourcePlan::of(plan(inputs.engine, inputs.desired_state, inputs.prepared).await))
+    type Seen = Vec<AffectedAccess>;
+
+    async fn observe(&self, inputs: PlanInputs<'_>) -> Result<Self::Seen, EngineError> {
+        Ok(observe(inputs.engine, inputs.desired_state, inputs.prepared).await)
+    }
+
+    fn plan(&self, _: PlanInputs<'_>, seen: Self::Seen) -> Result<ResourcePlan, EngineError> {
+        Ok(ResourcePlan::of(seen.iter().map(entry).collect()))
     }
 
     async fn plan_removal(&self, _: RemovalInputs<'_>) -> Vec<ResourceChange> {
@@ -33,7 +46,7 @@ impl Resource for AccessSettings {
     }
 }
 
-async fn plan(engine: &Engine, desired_state: &dyn DesiredState, prepared: &Prepared) -> Vec<ResourceChange> {
+async fn observe(engine: &Engine, desired_state: &dyn DesiredState, prepared: &Prepared) -> Vec<AffectedAccess> {
     let nodes = prepared.desired.iter().filter(|node| !node.recipes.access.is_empty());
     let nodes: std::collections::BTreeMap<_, _> = nodes.map(|node| (&node.name, node)).collect();
     if nodes.is_empty() {
@@ -50,8 +63,8 @@ async fn plan(engine: &Engine, desired_state: &dyn DesiredState, prepared: &Prep
             work.push(of_node(engine, desired_state, prepared, node, action.verb));
         }
     }
-    let changes: Vec<_> = stream::iter(work).buffered(engine.config.concurrency_max).collect().await;
-    changes.into_iter().flatten().collect()
+    let affected: Vec<_> = stream::iter(work).buffered(engine.config.concurrency_max).collect().await;
+    affected.into_iter().flatten().collect()
 }
 
 /// `None` for a machine that does not exist yet.
@@ -61,7 +74,7 @@ async fn of_node(
     Prepared { observation, replies, known, .. }: &Prepared,
     node: &DesiredNode,
     verb: Verb,
-) -> Option<ResourceChange> {
+) -> Option<AffectedAccess> {
     let is_new = matches!(verb, Verb::Create | Verb::Replace);
     let address = observation.machine(&node.name).and_then(|machine| machine.addresses.first());
     let address = address.filter(|_| !is_new && matches!(replies.get(&node.name), Some(Ok(_))));
@@ -83,12 +96,16 @@ async fn of_node(
         (None, _) => found.push(unknown("it does not answer")),
         (_, Err(_)) => found.push(unknown("the search needs nodes that have not joined")),
     }
+    Some(AffectedAccess { node: node.name.clone(), found })
+}
+
+fn entry(AffectedAccess { node, found }: &AffectedAccess) -> ResourceChange {
     let change = |reason: String| {
-        ResourceChange::new(ResourceVerb::Update, ResourceKind::Firewall, format!("{}/access", node.name), reason)
+        ResourceChange::new(ResourceVerb::Update, ResourceKind::Firewall, format!("{node}/access"), reason)
     };
-    Some(if found.is_empty() {
+    if found.is_empty() {
         change("its new settings are undone unless a new connection confirms them".to_owned())
     } else {
         change(format!("no access from outside the cluster for: {}", found.join(", "))).with_risk(Risk::INTERRUPTS_WORK)
-    })
+    }
 }

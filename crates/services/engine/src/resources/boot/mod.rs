@@ -18,8 +18,14 @@ pub(super) struct Boot;
 
 #[async_trait]
 impl Resource for Boot {
-    async fn plan(&self, inputs: PlanInputs<'_>) -> Result<ResourcePlan, EngineError> {
-        plan::plan(&inputs.engine.config, inputs.prepared).await
+    type Seen = Option<plan::BootObservation>;
+
+    async fn observe(&self, inputs: PlanInputs<'_>) -> Result<Self::Seen, EngineError> {
+        plan::observe(&inputs.engine.config, inputs.prepared).await
+    }
+
+    fn plan(&self, inputs: PlanInputs<'_>, seen: Self::Seen) -> Result<ResourcePlan, EngineError> {
+        Ok(seen.map(|seen| plan::plan(&inputs.engine.config, seen)).unwrap_or_default())
     }
 
     async fn plan_removal(&self, inputs: RemovalInputs<'_>) -> Vec<ResourceChange> {
@@ -28,14 +34,14 @@ impl Resource for Boot {
         let ending = |service: &BootServiceReport| {
             entry(&name(service), format!("the boot service of {} ends", fold(&service.machines)))
         };
-        match observe(inputs.config).await {
+        match services(inputs.config).await {
             Ok(services) => services.iter().map(ending).collect(),
             Err(error) => vec![entry(NAME, format!("the boot services end; they cannot be listed: {}", error.message))],
         }
     }
 
     async fn conditions(&self, inputs: HealthInputs<'_>) -> Vec<Condition> {
-        match observe(inputs.config).await {
+        match services(inputs.config).await {
             Ok(services) => services.iter().map(|service| condition(inputs, service)).collect(),
             Err(error) => vec![
                 Condition::new(ResourceKind::Network, NAME, HealthState::Unknown, error.message)
@@ -45,7 +51,7 @@ impl Resource for Boot {
     }
 }
 
-async fn observe(config: &EngineConfig) -> Result<Vec<BootServiceReport>, ProviderError> {
+async fn services(config: &EngineConfig) -> Result<Vec<BootServiceReport>, ProviderError> {
     let Some((_, boot)) = config.providers.network_boot() else { return Ok(Vec::new()) };
     boot.services(config.limits.ask).await
 }

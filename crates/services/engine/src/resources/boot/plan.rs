@@ -12,8 +12,18 @@ use crate::planning::prepared::Prepared;
 use crate::resources::resource::ResourcePlan;
 use crate::{EngineConfig, EngineError};
 
-pub(super) async fn plan(config: &EngineConfig, prepared: &Prepared) -> Result<ResourcePlan, EngineError> {
-    let Some((provider, boot)) = config.providers.network_boot() else { return Ok(ResourcePlan::default()) };
+/// How the provider's machines differ from the wanted ones.
+pub(in crate::resources) struct BootObservation {
+    wanted: Vec<WantedMachine>,
+    differences: BootPlan,
+}
+
+/// `None` if no provider boots machines from the network.
+pub(super) async fn observe(
+    config: &EngineConfig,
+    prepared: &Prepared,
+) -> Result<Option<BootObservation>, EngineError> {
+    let Some((provider, boot)) = config.providers.network_boot() else { return Ok(None) };
     let builder = config.providers.named(provider)?.capabilities().image_builder;
     let new = prepared.plan.actions().iter().filter(|action| matches!(action.verb, Verb::Create | Verb::Replace));
     let new: BTreeSet<&NodeName> = new.map(|action| &action.node).collect();
@@ -27,13 +37,18 @@ pub(super) async fn plan(config: &EngineConfig, prepared: &Prepared) -> Result<R
         settings: node.settings.clone(),
     };
     let wanted: Vec<_> = prepared.desired.iter().filter(|node| node.provider == provider).map(wanted).collect();
-    let BootPlan { mut changes, warnings } = boot.plan(&wanted).await.map_err(failed(provider))?;
+    let differences = boot.plan(&wanted).await.map_err(failed(provider))?;
+    Ok(Some(BootObservation { wanted, differences }))
+}
+
+pub(super) fn plan(config: &EngineConfig, BootObservation { wanted, differences }: BootObservation) -> ResourcePlan {
+    let BootPlan { mut changes, warnings } = differences;
     if config.policy.spare {
         // Nobody confirms a repair, so it only starts what is there.
         changes.retain(|change| change.kind == BootChangeKind::Service);
     }
     let entries = changes.iter().map(entry).collect();
-    Ok(ResourcePlan { warnings, orders: Some(Box::new(BootOrders { wanted, changes })), ..ResourcePlan::of(entries) })
+    ResourcePlan { warnings, orders: Some(Box::new(BootOrders { wanted, changes })), ..ResourcePlan::of(entries) }
 }
 
 fn entry(BootChange { kind, node, name, reason }: &BootChange) -> ResourceChange {

@@ -21,10 +21,16 @@ pub(super) struct Cloud;
 
 #[async_trait]
 impl Resource for Cloud {
-    async fn plan(&self, inputs: PlanInputs<'_>) -> Result<ResourcePlan, EngineError> {
+    type Seen = Vec<observe::CloudObservation>;
+
+    async fn observe(&self, inputs: PlanInputs<'_>) -> Result<Self::Seen, EngineError> {
         let expires = expiries(inputs.prepared).1.is_some_and(|expiry| expiry.ends_at.is_some());
+        observe::for_plan(&inputs.engine.config, inputs.prepared, expires).await
+    }
+
+    fn plan(&self, inputs: PlanInputs<'_>, seen: Self::Seen) -> Result<ResourcePlan, EngineError> {
         let CloudPlan { changes, summaries, orders, warnings } =
-            plan::plan(&inputs.engine.config, inputs.prepared, expires).await?;
+            plan::plan(&inputs.engine.config, inputs.prepared, seen)?;
         Ok(ResourcePlan { changes, warnings, clouds: summaries, orders: Some(Box::new(orders)) })
     }
 

@@ -2,20 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use muster_plan::{CloudSummary, MachineCount, ResourceChange, ResourceVerb, Risk, Verb};
+use muster_plan::{CloudSummary, MachineCount, ResourceChange, ResourceVerb, Risk};
 use muster_provider::{
-    Abandoned, AbandonedPurpose, CloudLocation, CloudResources, FirewallRule, MachineBatch, MachineChoice,
-    MachineDifference, ProviderError, SecurityGroup, Tags,
+    Abandoned, AbandonedPurpose, CloudLocation, CloudResources, FirewallRule, MachineChoice, MachineDifference,
+    ProviderError, SecurityGroup, Tags,
 };
 use muster_types::{NodeName, ResourceKind, fold_names};
 
-use super::apply::{ABANDONED_TIMEOUT, CloudCall, CloudOrder, failed, within};
-use super::routes;
-use crate::compile::DesiredNode;
+use super::apply::{CloudCall, CloudOrder, failed};
+use super::observe::{CloudObservation, NewMachines};
 use crate::inspect::made_from::is_as_wanted;
 use crate::inspect::observe::MADE_FROM_TAG;
-use crate::inspect::preflight::{add_to_batches, is_selected};
-use crate::members::vpn::plan::hub_port;
 use crate::planning::extent::Extent;
 use crate::planning::prepared::Prepared;
 use crate::{EngineConfig, EngineError};
@@ -34,24 +31,21 @@ struct Target<'a> {
     provider: &'a str,
     cloud: &'a dyn CloudResources,
     has_machines: bool,
-    expires: bool,
     extent: Extent,
 }
 
-pub(super) async fn plan(config: &EngineConfig, prepared: &Prepared, expires: bool) -> Result<CloudPlan, EngineError> {
+pub(super) fn plan(
+    config: &EngineConfig,
+    prepared: &Prepared,
+    clouds: Vec<CloudObservation>,
+) -> Result<CloudPlan, EngineError> {
     let mut plan = CloudPlan::default();
-    for selected in config.providers.each() {
-        let Some(cloud) =
-            selected.capabilities().cloud_resources.filter(|_| is_selected(config, &selected, &prepared.desired))
-        else {
-            continue;
-        };
+    for seen in clouds {
+        let selected = config.providers.named(&seen.provider)?;
+        let Some(cloud) = selected.capabilities().cloud_resources else { continue };
         let provider = selected.name();
-        cloud.set_hub_port(hub_port(prepared.vpn.wanted.as_ref(), provider, &prepared.desired));
-        let has_machines = prepared.observation.machines.keys().any(|id| config.providers.of(id).name() == provider);
-        let target = Target { provider, cloud, has_machines, expires, extent: prepared.overrides.extent };
-        let planned = within(config.limits.provider_call, Box::pin(plan.add(target, prepared))).await;
-        planned.map_err(failed(provider, "report its account and its firewall rules"))?;
+        let target = Target { provider, cloud, has_machines: seen.has_machines, extent: prepared.overrides.extent };
+        plan.add(target, seen);
         if target.extent != Extent::Nodes {
             plan.add_updates(config, target, prepared)
                 .map_err(failed(provider, "compare its machines with the file"))?;
@@ -63,26 +57,17 @@ pub(super) async fn plan(config: &EngineConfig, prepared: &Prepared, expires: bo
 }
 
 impl CloudPlan {
-    async fn add(&mut self, target: Target<'_>, prepared: &Prepared) -> Result<(), ProviderError> {
-        let (all, new) = batches(target.provider, prepared);
-        for group in target.cloud.security_groups(&all, &new).await? {
+    fn add(&mut self, target: Target<'_>, seen: CloudObservation) {
+        for group in seen.groups {
             if group.id.is_none() || !target.has_machines || target.extent != Extent::Nodes {
                 self.add_rules(target, &group);
             }
         }
-        if !new.is_empty() {
-            self.add_machines(target, &new).await?;
+        if let Some(new) = seen.new_machines {
+            self.add_machines(target, new);
         }
-        let mut warnings = target.cloud.warnings(&all, &new, target.expires).await;
-        if !target.has_machines {
-            warnings.extend(
-                routes::unreachable_first(target.provider, target.cloud, &prepared.plan, &prepared.desired).await,
-            );
-        }
-        let distinct: BTreeSet<String> = warnings.into_iter().collect();
-        self.warnings.extend(distinct.into_iter().map(|warning| format!("{}: {warning}", target.provider)));
-        self.add_abandoned(target, within(ABANDONED_TIMEOUT, target.cloud.abandoned()).await);
-        Ok(())
+        self.warnings.extend(seen.warnings.into_iter().map(|warning| format!("{}: {warning}", target.provider)));
+        self.add_abandoned(target, seen.abandoned);
     }
 
     /// For the machines that stay.
@@ -148,18 +133,12 @@ impl CloudPlan {
         self.orders.extend(added.chain(removed).map(|call| CloudOrder { provider: target.provider.to_owned(), call }));
     }
 
-    async fn add_machines(&mut self, target: Target<'_>, new: &[MachineBatch]) -> Result<(), ProviderError> {
+    fn add_machines(&mut self, target: Target<'_>, new: NewMachines) {
         let mut types: BTreeMap<String, usize> = BTreeMap::new();
         let mut networks: BTreeMap<(String, bool, Vec<String>), usize> = BTreeMap::new();
-        for batch in new {
-            let MachineChoice { machine_type, network, has_public_address, security_groups } =
-                match target.cloud.choice_for(batch).await {
-                    // The preflight check reports all wrong settings at once.
-                    Err(error) if !error.is_temporary() => continue,
-                    choice => choice?,
-                };
-            *types.entry(machine_type).or_default() += batch.count;
-            *networks.entry((network, has_public_address, security_groups)).or_default() += batch.count;
+        for (MachineChoice { machine_type, network, has_public_address, security_groups }, count) in new.choices {
+            *types.entry(machine_type).or_default() += count;
+            *networks.entry((network, has_public_address, security_groups)).or_default() += count;
         }
         for ((network, is_public, groups), count) in networks {
             let kind = if is_public { "public" } else { "private" };
@@ -170,10 +149,9 @@ impl CloudPlan {
             let change = ResourceChange::new(ResourceVerb::Update, ResourceKind::Network, network, reason);
             self.changes.push(change.with_risk(Risk::OPENS_ACCESS.only_if(is_public)).intended_if(true));
         }
-        let CloudLocation { account, region } = target.cloud.location().await?;
+        let CloudLocation { account, region } = new.location;
         let machines = types.into_iter().map(|(machine_type, count)| MachineCount { count, machine_type }).collect();
         self.summaries.push(CloudSummary { provider: target.provider.to_owned(), account, region, machines });
-        Ok(())
     }
 
     fn add_abandoned(&mut self, target: Target<'_>, mut found: Result<Vec<Abandoned>, ProviderError>) {
@@ -191,20 +169,6 @@ impl CloudPlan {
         }
         self.orders.push(CloudOrder { provider: target.provider.to_owned(), call: CloudCall::RemoveAbandoned(found) });
     }
-}
-
-/// All machines that the provider is to have, and the new ones among them.
-fn batches(provider: &str, prepared: &Prepared) -> (Vec<MachineBatch>, Vec<MachineBatch>) {
-    let made = prepared.plan.actions().iter().filter(|action| matches!(action.verb, Verb::Create | Verb::Replace));
-    let made: BTreeSet<&NodeName> = made.map(|action| &action.node).collect();
-    let of = |is_included: &dyn Fn(&DesiredNode) -> bool| {
-        let mut batches = Vec::new();
-        for node in prepared.desired.iter().filter(|node| node.provider == provider && is_included(node)) {
-            add_to_batches(&mut batches, node, 1);
-        }
-        batches
-    };
-    (of(&|_| true), of(&|node| made.contains(&node.name)))
 }
 
 /// `TCP 22, TCP 7374 from 192.0.2.0/24` for each source.

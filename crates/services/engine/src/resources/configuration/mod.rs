@@ -20,7 +20,14 @@ pub(super) struct Configuration;
 
 #[async_trait]
 impl Resource for Configuration {
-    async fn plan(&self, inputs: PlanInputs<'_>) -> Result<ResourcePlan, EngineError> {
+    type Seen = ();
+
+    async fn observe(&self, _: PlanInputs<'_>) -> Result<Self::Seen, EngineError> {
+        // The plan for the nodes has collected the previews of the agents.
+        Ok(())
+    }
+
+    fn plan(&self, inputs: PlanInputs<'_>, (): Self::Seen) -> Result<ResourcePlan, EngineError> {
         let keeps_machine = |action: &&Action| matches!(action.verb, Verb::Configure | Verb::Start) && !action.extra;
         let actions: Vec<&Action> = inputs.prepared.plan.actions().iter().filter(keeps_machine).collect();
         if actions.is_empty() {

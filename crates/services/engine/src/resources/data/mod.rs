@@ -15,8 +15,14 @@ pub(super) struct Data;
 
 #[async_trait]
 impl Resource for Data {
-    async fn plan(&self, inputs: PlanInputs<'_>) -> Result<ResourcePlan, EngineError> {
-        plan::plan(&inputs.engine.config, inputs.desired_state, inputs.prepared).await.map(ResourcePlan::of)
+    type Seen = Vec<plan::ForeignData>;
+
+    async fn observe(&self, inputs: PlanInputs<'_>) -> Result<Self::Seen, EngineError> {
+        Ok(plan::observe(&inputs.engine.config, inputs.desired_state, inputs.prepared).await)
+    }
+
+    fn plan(&self, inputs: PlanInputs<'_>, seen: Self::Seen) -> Result<ResourcePlan, EngineError> {
+        plan::plan(&inputs.engine.config, inputs.prepared, &seen).map(ResourcePlan::of)
     }
 
     async fn plan_removal(&self, inputs: RemovalInputs<'_>) -> Vec<ResourceChange> {

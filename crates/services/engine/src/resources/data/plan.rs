@@ -18,17 +18,41 @@ use crate::planning::extent::Extent;
 use crate::planning::prepared::Prepared;
 use crate::{DesiredState, EngineConfig, EngineError};
 
-pub(super) async fn plan(
+/// What a node already has in a place that a recipe declares.
+pub(in crate::resources) struct ForeignData {
+    node: NodeName,
+    key: String,
+    found: String,
+}
+
+pub(super) async fn observe(
     config: &EngineConfig,
     desired_state: &dyn DesiredState,
     prepared: &Prepared,
+) -> Vec<ForeignData> {
+    let with_data = prepared.desired.iter().filter(|node| !node.recipes.data.is_empty());
+    let with_data: BTreeMap<&NodeName, &DesiredNode> = with_data.map(|node| (&node.name, node)).collect();
+    let mut searches = Vec::new();
+    for action in prepared.plan.actions().iter().filter(|action| is_changed(action)) {
+        searches.extend(with_data.get(&action.node).map(|node| foreign(config, desired_state, prepared, action, node)));
+    }
+    join_all(searches).await.into_iter().flatten().collect()
+}
+
+fn is_changed(action: &Action) -> bool {
+    !action.extra && action.verb != Verb::Keep && !action.follows
+}
+
+pub(super) fn plan(
+    config: &EngineConfig,
+    prepared: &Prepared,
+    foreign: &[ForeignData],
 ) -> Result<Vec<ResourceChange>, EngineError> {
     let Prepared { plan, desired, observation, .. } = prepared;
     let nodes: BTreeMap<&NodeName, &DesiredNode> = desired.iter().map(|node| (&node.name, node)).collect();
     let groups: BTreeMap<_, _> = desired.iter().map(|node| (&node.group, node)).collect();
     let mut changes = lifted_protections(config, prepared);
-    let mut searches = Vec::new();
-    for action in plan.actions().iter().filter(|action| !action.extra && action.verb != Verb::Keep && !action.follows) {
+    for action in plan.actions().iter().filter(|action| is_changed(action)) {
         let Some(of_group) = groups.get(&action.group) else { continue };
         let declared = &of_group.recipes.data;
         let (node, record) = (nodes.get(&action.node), observation.records.get(&action.node));
@@ -46,10 +70,12 @@ pub(super) async fn plan(
             }
             _ => {}
         }
-        let with_data = node.filter(|_| !declared.is_empty());
-        searches.extend(with_data.map(|node| foreign(config, desired_state, prepared, action, node)));
     }
-    changes.extend(join_all(searches).await.concat());
+    for ForeignData { node, key, found } in foreign {
+        let reason = format!("the recipe may change or delete what is already there: {found}");
+        changes
+            .push(ResourceChange::new(ResourceVerb::Update, ResourceKind::Data, key, reason).destroying_data_of(node));
+    }
     Ok(changes)
 }
 
@@ -114,7 +140,7 @@ async fn foreign(
     prepared: &Prepared,
     action: &Action,
     node: &DesiredNode,
-) -> Vec<ResourceChange> {
+) -> Vec<ForeignData> {
     let Prepared { observation, replies, known, .. } = prepared;
     let is_new = matches!(action.verb, Verb::Create | Verb::Replace);
     let stays =
@@ -131,16 +157,12 @@ async fn foreign(
         (None, None) => return Vec::new(),
     };
     let hooks = desired_state.hooks(&node.name, HookKind::FindData, &known.members).unwrap_or_default();
-    let mut changes = Vec::new();
+    let mut all = Vec::new();
     for (data, hook) in node.recipes.data.iter().zip(&hooks) {
         let recorded = record.and_then(|record| record.data.places.get(&data.key));
         let Some(hook) = unclaimed(hook, own_claim(&claims, data).is_some(), recorded) else { continue };
         let Ok(found) = find(access, &hook).await else { break };
-        changes.extend(found.map(|found| {
-            let reason = format!("the recipe may change or delete what is already there: {found}");
-            ResourceChange::new(ResourceVerb::Update, ResourceKind::Data, &data.key, reason)
-                .destroying_data_of(&node.name)
-        }));
+        all.extend(found.map(|found| ForeignData { node: node.name.clone(), key: data.key.clone(), found }));
     }
-    changes
+    all
 }

@@ -19,7 +19,14 @@ pub(super) struct ClusterExpiry;
 
 #[async_trait]
 impl Resource for ClusterExpiry {
-    async fn plan(&self, inputs: PlanInputs<'_>) -> Result<ResourcePlan, EngineError> {
+    type Seen = ();
+
+    async fn observe(&self, _: PlanInputs<'_>) -> Result<Self::Seen, EngineError> {
+        // The expiry is part of the cluster's record.
+        Ok(())
+    }
+
+    fn plan(&self, inputs: PlanInputs<'_>, (): Self::Seen) -> Result<ResourcePlan, EngineError> {
         Ok(ResourcePlan::of(expiry_change(inputs.prepared).into_iter().collect()))
     }
 

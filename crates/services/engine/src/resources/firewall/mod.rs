@@ -23,8 +23,14 @@ pub(super) struct HostFirewalls;
 
 #[async_trait]
 impl Resource for HostFirewalls {
-    async fn plan(&self, inputs: PlanInputs<'_>) -> Result<ResourcePlan, EngineError> {
-        let FirewallPlan { changes, orders, warnings } = plan::plan(&inputs.engine.config, inputs.prepared).await;
+    type Seen = observe::Firewalls;
+
+    async fn observe(&self, inputs: PlanInputs<'_>) -> Result<Self::Seen, EngineError> {
+        Ok(observe::for_plan(&inputs.engine.config, inputs.prepared).await)
+    }
+
+    fn plan(&self, inputs: PlanInputs<'_>, seen: Self::Seen) -> Result<ResourcePlan, EngineError> {
+        let FirewallPlan { changes, orders, warnings } = plan::plan(&inputs.engine.config, inputs.prepared, &seen);
         Ok(ResourcePlan { warnings, orders: Some(Box::new(orders)), ..ResourcePlan::of(changes) })
     }
 

@@ -4,12 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use muster_api::{AGENT_PORT, GOSSIP_PORT};
 use muster_doc::Tree;
+use muster_plan::Verb;
 use muster_provider::{ExistingHosts, HostFirewall, HostRule};
 use muster_types::{NodeName, fold_names};
 
+use crate::EngineConfig;
 use crate::compile::DesiredNode;
+use crate::inspect::foreign_data::host_of;
 use crate::inspect::observe::Observation;
 use crate::members::vpn::Network;
 use crate::planning::prepared::Prepared;
@@ -18,11 +22,33 @@ pub(super) const LATE: &str = "no answer in time";
 
 /// Why the rules of a host are unknown.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Unread {
+pub(in crate::resources) enum Unread {
     #[error("{LATE}")]
     TimedOut,
     #[error("{0}")]
     Failed(String),
+}
+
+pub(super) type Firewalls = BTreeMap<NodeName, Result<HostFirewall, Unread>>;
+
+/// Hosts whose firewall Muster may not change are asked only before they join, and when a node leaves that earlier
+/// rules may admit, so that other plans need no log-in.
+pub(super) async fn for_plan(config: &EngineConfig, prepared: &Prepared) -> Firewalls {
+    let Some(hosts) = config.providers.existing_hosts() else { return Firewalls::new() };
+    let new = new_nodes(prepared);
+    let on_hosts = prepared.desired.iter().filter_map(|node| Some((node, host_of(node)?)));
+    let has_leaving = prepared.plan.actions().iter().any(|action| action.verb.is_destructive());
+    let asked = on_hosts.filter(|(node, host)| has_leaving || new.contains(&node.name) || hosts.opens_firewall(host));
+
+    // firewalld needs about ten calls, each of which starts Python.
+    let limit = config.limits.list * 4;
+    let answers = join_all(asked.map(async |(node, host)| (node.name.clone(), read(hosts, host, limit).await))).await;
+    answers.into_iter().collect()
+}
+
+pub(super) fn new_nodes(prepared: &Prepared) -> BTreeSet<&NodeName> {
+    let new = prepared.plan.actions().iter().filter(|action| matches!(action.verb, Verb::Create | Verb::Replace));
+    new.map(|action| &action.node).collect()
 }
 
 /// Logs in to the host.

@@ -2,14 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures_util::future::join_all;
 use muster_doc::Tree;
-use muster_plan::{ResourceChange, ResourceVerb, Risk, Verb};
+use muster_plan::{ResourceChange, ResourceVerb, Risk};
 use muster_provider::HostFirewall;
-use muster_types::{NodeName, ResourceKind, fold_names};
+use muster_types::{ResourceKind, fold_names};
 
 use super::apply::FirewallOrder;
-use super::observe::{Peers, Unread, describe, ports, read};
+use super::observe::{Firewalls, Peers, Unread, describe, new_nodes, ports};
 use crate::EngineConfig;
 use crate::compile::DesiredNode;
 use crate::inspect::foreign_data::host_of;
@@ -22,25 +21,16 @@ pub(super) struct FirewallPlan {
     pub(super) warnings: Vec<String>,
 }
 
-/// Hosts whose firewall Muster may not change are asked only before they join, and when a node leaves that earlier rules may admit,
-/// so that other plans need no log-in.
-pub(super) async fn plan(config: &EngineConfig, prepared: &Prepared) -> FirewallPlan {
+pub(super) fn plan(config: &EngineConfig, prepared: &Prepared, seen: &Firewalls) -> FirewallPlan {
     let mut plan = FirewallPlan::default();
     let Some(hosts) = config.providers.existing_hosts() else { return plan };
-    let new = prepared.plan.actions().iter().filter(|action| matches!(action.verb, Verb::Create | Verb::Replace));
-    let new: BTreeSet<&NodeName> = new.map(|action| &action.node).collect();
-    let on_hosts = prepared.desired.iter().filter_map(|node| Some((node, host_of(node)?)));
-    let has_leaving = prepared.plan.actions().iter().any(|action| action.verb.is_destructive());
-    let asked = on_hosts.filter(|(node, host)| has_leaving || new.contains(&node.name) || hosts.opens_firewall(host));
-    let answers = join_all(asked.map(async |(node, host)| {
-        // firewalld needs about ten calls, each of which starts Python.
-        (node, host, read(hosts, host, config.limits.list * 4).await)
-    }))
-    .await;
+    let new = new_nodes(prepared);
+    let answers = prepared.desired.iter().filter_map(|node| Some((node, host_of(node)?, seen.get(&node.name)?)));
+    let answers: Vec<_> = answers.collect();
     let addresses = answers.iter().filter_map(|(node, _, answer)| Some((&node.name, answer.as_ref().ok()?.address)));
     let peers = Peers::new(prepared, &new, &addresses.collect());
     let mut warned: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-    for (node, host, answer) in &answers {
+    for (node, host, answer) in answers {
         let is_new = new.contains(&node.name);
         if let Ok(firewall) = answer {
             plan.remove(node, host, firewall, &peers);

@@ -14,7 +14,14 @@ pub(super) struct Networks;
 
 #[async_trait]
 impl Resource for Networks {
-    async fn plan(&self, _: PlanInputs<'_>) -> Result<ResourcePlan, EngineError> {
+    type Seen = ();
+
+    async fn observe(&self, _: PlanInputs<'_>) -> Result<Self::Seen, EngineError> {
+        // The list of machines has their addresses.
+        Ok(())
+    }
+
+    fn plan(&self, _: PlanInputs<'_>, (): Self::Seen) -> Result<ResourcePlan, EngineError> {
         // A provider creates its network with the first machine.
         Ok(ResourcePlan::default())
     }

@@ -18,8 +18,14 @@ pub(super) struct Volumes;
 
 #[async_trait]
 impl Resource for Volumes {
-    async fn plan(&self, inputs: PlanInputs<'_>) -> Result<ResourcePlan, EngineError> {
-        plan::plan(&inputs.engine.config, inputs.prepared).await.map(ResourcePlan::of)
+    type Seen = plan::Storage;
+
+    async fn observe(&self, inputs: PlanInputs<'_>) -> Result<Self::Seen, EngineError> {
+        Ok(plan::observe(&inputs.engine.config, inputs.prepared).await)
+    }
+
+    fn plan(&self, inputs: PlanInputs<'_>, seen: Self::Seen) -> Result<ResourcePlan, EngineError> {
+        plan::plan(inputs.prepared, &seen).map(ResourcePlan::of)
     }
 
     async fn plan_removal(&self, inputs: RemovalInputs<'_>) -> Vec<ResourceChange> {

@@ -1,6 +1,6 @@
 //! Plans what happens to the volumes and disks of the nodes that a run works on.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
@@ -30,20 +30,65 @@ impl VolumeProgress for NoProgress {
     async fn detail(&self, _line: &str) {}
 }
 
-pub(super) async fn plan(config: &EngineConfig, prepared: &Prepared) -> Result<Vec<ResourceChange>, EngineError> {
-    let mut planning = Vec::new();
+/// What nodes and providers report about disks.
+pub(in crate::resources) struct Storage {
+    /// The reports of the nodes that have answered, keyed by volume.
+    reports: BTreeMap<String, Report>,
+    /// The volumes on the disks of leaving machines whose records list none.
+    unrecorded: BTreeMap<NodeName, Vec<String>>,
+}
+
+pub(super) async fn observe(config: &EngineConfig, prepared: &Prepared) -> Storage {
+    let mut listing = Vec::new();
+    for action in prepared.plan.actions().iter().filter(|action| !action.extra && loses_machine(action)) {
+        listing.push(async move { Some((action.node.clone(), unrecorded(config, prepared, action).await?)) });
+    }
+    let unrecorded = join_all(listing).await.into_iter().flatten().collect();
+
+    let mut asking = Vec::new();
+    for (action, volume) in affected(prepared) {
+        if !loses_machine(action) {
+            asking.push(async move { Some((volume.name.clone(), report(config, prepared, volume).await?)) });
+        }
+    }
+    Storage { reports: join_all(asking).await.into_iter().flatten().collect(), unrecorded }
+}
+
+pub(super) fn plan(prepared: &Prepared, seen: &Storage) -> Result<Vec<ResourceChange>, EngineError> {
+    let actions = prepared.plan.actions().iter().filter(|action| !action.extra);
+    let mut changes: Vec<_> = actions.flat_map(|action| losses(prepared, seen, action)).collect();
+    for (action, volume) in affected(prepared) {
+        require_same_node(prepared, volume)?;
+        changes.extend(plan_one(prepared, seen, action, volume));
+    }
+    Ok(changes)
+}
+
+/// The volumes of the nodes that the run works on.
+fn affected(prepared: &Prepared) -> Vec<(&Action, &Definition)> {
+    let mut volumes = Vec::new();
     for node in &prepared.desired {
         for volume in node.recipes.volumes.iter().filter(|volume| volume.node == node.name) {
             let action = prepared.plan.actions().iter().find(|action| action.node == node.name && !action.extra);
             if let Some(action) = action.filter(|action| action.verb != Verb::Keep && !action.follows) {
-                require_same_node(prepared, volume)?;
-                planning.push(plan_one(config, prepared, action, volume));
+                volumes.push((action, volume));
             }
         }
     }
-    let leaving =
-        prepared.plan.actions().iter().filter(|action| !action.extra).map(|action| losses(config, prepared, action));
-    Ok([join_all(leaving).await, join_all(planning).await].concat().concat())
+    volumes
+}
+
+fn loses_machine(action: &Action) -> bool {
+    action.verb.is_destructive() || action.verb == Verb::Create
+}
+
+async fn unrecorded(config: &EngineConfig, prepared: &Prepared, action: &Action) -> Option<Vec<String>> {
+    prepared.observation.records.get(&action.node).filter(|record| record.data.volumes.is_none())?;
+    let (disks, machine) = config.providers.disks_of(action.machine.as_ref()?)?;
+    Some(match tokio::time::timeout(config.limits.list, disks.list_disks(&machine)).await {
+        Ok(Ok(disks)) => disks.iter().filter_map(|disk| Some(disk.name.rsplit_once('.')?.0.to_owned())).collect(),
+        _ => vec!["(unknown: its disks cannot be listed)".to_owned()],
+    })
 }
 
 /// Clients would get an empty volume in place of their data.
@@ -70,52 +115,38 @@ fn require_same_node(prepared: &Prepared, volume: &Definition) -> Result<(), Eng
 }
 
 /// The volumes of a machine that is gone or will be.
-async fn losses(config: &EngineConfig, prepared: &Prepared, action: &Action) -> Vec<ResourceChange> {
+fn losses(prepared: &Prepared, seen: &Storage, action: &Action) -> Vec<ResourceChange> {
     let Prepared { observation, replies, .. } = prepared;
-    let record =
-        observation.records.get(&action.node).filter(|_| action.verb.is_destructive() || action.verb == Verb::Create);
+    let record = observation.records.get(&action.node).filter(|_| loses_machine(action));
     let Some(record) = record else { return Vec::new() };
     let mut names: BTreeSet<String> = volumes_of(record).into_keys().collect();
     if is_lost(record, observation) {
         return names.into_iter().map(|name| lost(ResourceKind::Volume, name, &record.name)).collect();
     }
     // A removal that has begun was approved.
-    let Some(machine) = action.machine.as_ref().filter(|machine| open_removal(&observation.intents, machine).is_none())
-    else {
+    if action.machine.as_ref().is_none_or(|machine| open_removal(&observation.intents, machine).is_some()) {
         return Vec::new();
-    };
+    }
     // Volumes of `muster volume create` that the record lacks.
     let reply = replies.get(&record.name).and_then(|reply| reply.as_ref().ok());
     let mounts = reply.and_then(|reply| Vec::<VolumeMount>::deserialize(reply.parts.get(MOUNTS_PART)?).ok());
     names.extend(mounts.into_iter().flatten().filter(|mount| mount.is_managed).map(|mount| mount.volume));
-    if let Some((disks, machine)) = config.providers.disks_of(machine).filter(|_| record.data.volumes.is_none()) {
-        match tokio::time::timeout(config.limits.list, disks.list_disks(&machine)).await {
-            Ok(Ok(disks)) => {
-                names.extend(disks.iter().filter_map(|disk| Some(disk.name.rsplit_once('.')?.0.to_owned())));
-            }
-            _ => drop(names.insert("(unknown: its disks cannot be listed)".to_owned())),
-        }
-    }
+    names.extend(seen.unrecorded.get(&record.name).into_iter().flatten().cloned());
     let removal =
         |name| ResourceChange::new(ResourceVerb::Remove, ResourceKind::Volume, name, "its machine leaves the cluster");
     names.into_iter().map(|name| removal(name).destroying_data_of(&record.name)).collect()
 }
 
-async fn plan_one(
-    config: &EngineConfig,
-    prepared: &Prepared,
-    action: &Action,
-    volume: &Definition,
-) -> Vec<ResourceChange> {
+fn plan_one(prepared: &Prepared, seen: &Storage, action: &Action, volume: &Definition) -> Vec<ResourceChange> {
     if matches!(action.verb, Verb::Create | Verb::Replace) {
         return on_new_machine(volume);
     }
-    let Some(report) = observe(config, prepared, volume).await else {
+    let Some(report) = seen.reports.get(&volume.name) else {
         let reason = format!("its state is not known yet; it gets what it lacks of {}", describe(volume));
         return vec![entry(ResourceVerb::Update, volume, reason)];
     };
     let recorded = prepared.observation.records.get(&volume.node).map(volumes_of).unwrap_or_default();
-    from_report(&report, volume, recorded.get(&volume.name)).unwrap_or_else(|refusal| {
+    from_report(report, volume, recorded.get(&volume.name)).unwrap_or_else(|refusal| {
         let reason = format!("this will fail: {refusal}; {}", refusal.hint);
         vec![ResourceChange {
             steps: Some(Vec::new()),
@@ -125,7 +156,7 @@ async fn plan_one(
     })
 }
 
-async fn observe(config: &EngineConfig, prepared: &Prepared, volume: &Definition) -> Option<Report> {
+async fn report(config: &EngineConfig, prepared: &Prepared, volume: &Definition) -> Option<Report> {
     prepared.replies.get(&volume.node)?.as_ref().ok().filter(|reply| reply.enrolled)?;
     let machine = prepared.observation.machine(&volume.node)?;
     let link = config.links.node(&volume.node, *machine.addresses.first()?);

@@ -16,10 +16,15 @@ pub(super) struct PrivateNetwork;
 
 #[async_trait]
 impl Resource for PrivateNetwork {
-    async fn plan(&self, inputs: PlanInputs<'_>) -> Result<ResourcePlan, EngineError> {
+    type Seen = plan::SiteNetworks;
+
+    async fn observe(&self, inputs: PlanInputs<'_>) -> Result<Self::Seen, EngineError> {
+        Ok(plan::site_networks(&inputs.engine.config, inputs.desired_state, inputs.prepared).await)
+    }
+
+    fn plan(&self, inputs: PlanInputs<'_>, seen: Self::Seen) -> Result<ResourcePlan, EngineError> {
         let mut warnings = Vec::new();
-        let changes =
-            plan::changes(&inputs.engine.config, inputs.desired_state, inputs.prepared, &mut warnings).await?;
+        let changes = plan::changes(&inputs.engine.config, inputs.prepared, &seen, &mut warnings)?;
         Ok(ResourcePlan { warnings, orders: Some(Box::new(Self)), ..ResourcePlan::of(changes) })
     }
 
