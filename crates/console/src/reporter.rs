@@ -105,6 +105,9 @@ impl Printer {
         for port in plan.open_ports() {
             self.note(&format!("without a login: {port}"));
         }
+        if let Some(kept) = muster_types::KeptItem::summary(plan.kept()) {
+            self.note(&kept);
+        }
     }
 
     fn usual_duration(&self, usually: Option<Duration>) {

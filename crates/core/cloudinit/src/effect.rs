@@ -9,7 +9,7 @@ use muster_types::Redacted;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use crate::step::{Class, FileStep, Lock, Secret, Step, StepKind, User};
+use crate::step::{FileStep, Lock, Owner, Password, Secret, Step, StepKind, User};
 
 /// A recipe starts each of its systemd units with a script of the unit's name in this folder.
 const UNIT_SCRIPTS: &str = "/etc/muster/units/";
@@ -30,7 +30,7 @@ const RESTRICTIONS: [&str; 8] = [
     "/etc/ufw/",
 ];
 
-/// A thing on a node. It stays the same item when its content or value is edited.
+/// A thing on a node. It stays the same item after an edit, unless its step cannot apply that edit completely.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Item {
@@ -40,7 +40,15 @@ pub enum Item {
         sha256: String,
     },
     Mode(String),
-    Owner(String),
+    Owner {
+        path: String,
+        user: Option<String>,
+        group: Option<String>,
+    },
+    /// The file was declared absent.
+    Absence(String),
+    /// The restrictions that somebody has added to the mount at this point.
+    MountFlags(String),
     /// The mount point, or the device of swap.
     Mount(String),
     Unit(String),
@@ -51,7 +59,23 @@ pub enum Item {
         user: String,
         field: AccountField,
     },
+    /// The settings that take effect, or full effect, only when an account is created.
+    Creation {
+        user: String,
+        uid: Option<u32>,
+        others: String,
+    },
+    /// A password that is set only if the account has none.
+    FirstPassword {
+        user: String,
+        sha256: String,
+    },
+    /// The file `authorized_keys` of this user.
+    KeysFile(String),
     Package(String),
+    Hostname {
+        has_file: bool,
+    },
     Timezone,
     HostsEntry,
     /// The hash of an item of `runcmd` or `bootcmd`.
@@ -88,7 +112,11 @@ impl Item {
     /// The file that it is, or is a part of.
     pub fn path(&self) -> Option<&str> {
         match self {
-            Self::File(path) | Self::Addition { path, .. } | Self::Mode(path) | Self::Owner(path) => Some(path),
+            Self::File(path)
+            | Self::Addition { path, .. }
+            | Self::Mode(path)
+            | Self::Owner { path, .. }
+            | Self::Absence(path) => Some(path),
             _ => None,
         }
     }
@@ -101,12 +129,15 @@ impl Item {
     pub fn removal_interrupts_work(&self) -> bool {
         matches!(self, Self::Unit(_) | Self::Mount(_) | Self::Command(_) | Self::Reload(_))
             || matches!(self, Self::Setting { field: AccountField::Homedir, .. })
+            || matches!(self, Self::File(path) | Self::Addition { path, .. }
+                if path.starts_with("/etc/sudoers") || path.contains("authorized_keys"))
     }
 
     /// Whether it may be a restriction.
     pub fn removal_opens_access(&self) -> bool {
         match self {
-            Self::Mode(_) => true,
+            // A file that returns may have been deleted because it gave access.
+            Self::Mode(_) | Self::MountFlags(_) | Self::Absence(_) => true,
             Self::Setting { field, .. } => {
                 !matches!(field, AccountField::PrimaryGroup | AccountField::Gecos | AccountField::Homedir)
             }
@@ -117,12 +148,20 @@ impl Item {
     /// Whether it has left, given the items of the next document. The settings of a file go with the file. Those of an
     /// account stay with the account: an expired one must not work again.
     pub fn has_left(&self, wanted: &BTreeSet<Self>) -> bool {
-        let stands_alone = match self {
-            Self::Mode(path) | Self::Owner(path) => wanted.iter().any(|item| item.path() == Some(path)),
+        if wanted.contains(self) {
+            return false;
+        }
+        match self {
+            Self::Mode(path) | Self::Owner { path, .. } => {
+                wanted.iter().any(|item| matches!(item, Self::Owner { path: other, .. } if other == path))
+            }
+            Self::MountFlags(point) => wanted.contains(&Self::Mount(point.clone())),
+            Self::Creation { user, .. } | Self::FirstPassword { user, .. } => {
+                wanted.contains(&Self::User(user.clone()))
+            }
             Self::Setting { user, .. } => self.gives_access() || wanted.contains(&Self::User(user.clone())),
             _ => true,
-        };
-        stands_alone && !wanted.contains(self)
+        }
     }
 }
 
@@ -133,7 +172,13 @@ impl fmt::Display for Item {
             Self::File(path) => write!(f, "file:{path}"),
             Self::Addition { path, sha256 } => write!(f, "lines:{path}:{sha256:.8}"),
             Self::Mode(path) => write!(f, "mode:{path}"),
-            Self::Owner(path) => write!(f, "owner:{path}"),
+            Self::Owner { path, .. } => write!(f, "owner:{path}"),
+            Self::Absence(path) => write!(f, "absence:{path}"),
+            Self::MountFlags(point) => write!(f, "mount_flags:{point}"),
+            Self::Creation { user, .. } => write!(f, "creation:{user}"),
+            Self::FirstPassword { user, .. } => write!(f, "password:{user}"),
+            Self::KeysFile(user) => write!(f, "keys_file:{user}"),
+            Self::Hostname { .. } => f.write_str("hostname"),
             Self::Mount(target) => write!(f, "mount:{target}"),
             Self::Unit(name) => write!(f, "unit:{name}"),
             Self::User(name) => write!(f, "user:{name}"),
@@ -181,6 +226,13 @@ impl Step {
             StepKind::File(file) => of_file(file),
             StepKind::Mount(mount) if mount.filesystem == "swap" => vec![(Item::Mount(mount.device.clone()), None)],
             StepKind::Mount(mount) => vec![(Item::Mount(format!("/{}", mount.point.trim_matches('/'))), None)],
+            StepKind::Absent(path) => vec![(Item::Absence(path.clone()), None)],
+            StepKind::AuthorizedKeys(keys) => vec![(Item::KeysFile(keys.user.clone()), None)],
+            StepKind::Hostname(host) => vec![(Item::Hostname { has_file: host.create_file }, Some(host.name.clone()))],
+            StepKind::Password(Password { user, secret: Secret::Hashed(hash), only_first: true, .. }) => {
+                let sha256 = hex::encode(Sha256::digest(hash.expose()));
+                vec![(Item::FirstPassword { user: user.clone(), sha256 }, None)]
+            }
             StepKind::EtcHosts(_) => vec![(Item::HostsEntry, None)],
             StepKind::Timezone(_) => vec![(Item::Timezone, None), (Item::File("/etc/timezone".to_owned()), None)],
             StepKind::Group(group) => vec![(Item::Group(group.name.clone()), None)],
@@ -202,11 +254,6 @@ impl Step {
         };
         items.into_iter().map(effect).collect()
     }
-
-    /// Whether its effects matter after it has left. A command that may run again only makes other settings take effect.
-    pub fn is_lasting(&self) -> bool {
-        self.undo.is_some() || self.class != Class::Once { rerun: true }
-    }
 }
 
 /// Everything that these steps want on a node.
@@ -223,7 +270,8 @@ fn of_file(file: &FileStep) -> Vec<(Item, Option<String>)> {
     };
     let mut items = vec![content];
     items.extend(file.mode.map(|_| Item::Mode(path.clone())));
-    items.extend(file.owner.as_ref().map(|_| Item::Owner(path.clone())));
+    let Owner { user, group } = file.owner.clone().unwrap_or(Owner { user: None, group: None });
+    items.push(Item::Owner { path: path.clone(), user, group });
     items.extend(file.unit().map(Item::Unit));
     items.extend(file.volume().map(|name| Item::Volume(name.to_owned())));
 
@@ -238,6 +286,11 @@ fn of_user(user: &User) -> Vec<(Item, Option<String>)> {
     let mut items = vec![(Item::User(user.name.clone()), None)];
     items.extend(user.create_home.then(|| (Item::Home(home), Some(user.name.clone()))));
     items.extend(user.groups.iter().chain(&user.primary_group).map(|group| (Item::Group(group.clone()), None)));
+    items.extend((!user.ssh_authorized_keys.is_empty()).then(|| (Item::KeysFile(user.name.clone()), None)));
+
+    let [shell, group] = [&user.default_shell, &user.primary_group].map(|value| value.as_deref().unwrap_or_default());
+    let others = format!("{} {} {shell} {group}", user.system, user.user_group);
+    items.push((Item::Creation { user: user.name.clone(), uid: user.uid, others }, None));
 
     let settings = [
         (AccountField::PrimaryGroup, user.primary_group.clone()),

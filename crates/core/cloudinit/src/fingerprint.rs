@@ -58,6 +58,7 @@ pub(crate) fn of(kind: &StepKind) -> StepHash {
     match kind {
         StepKind::Command(command) => of_command(command),
         StepKind::File(file) => of_file(file),
+        StepKind::Absent(path) => Fingerprint::new("absent").text("path", path).finish(),
         StepKind::Mount(mount) => of_mount(mount),
         StepKind::Hostname(Hostname { name, create_file }) => {
             Fingerprint::new("hostname").text("name", name).flag("create_file", *create_file).finish()

@@ -96,6 +96,15 @@ pub fn grants(steps: &[Step]) -> BTreeSet<Grant> {
     grants
 }
 
+/// The SSH keys that these steps give to a user.
+pub fn keys_of<'a>(steps: &'a [Step], name: &str) -> impl Iterator<Item = &'a String> {
+    steps.iter().flat_map(move |step| match &step.kind {
+        StepKind::User(user) if user.name == name => user.ssh_authorized_keys.as_slice(),
+        StepKind::AuthorizedKeys(keys) if keys.user == name => keys.keys.as_slice(),
+        _ => &[],
+    })
+}
+
 /// What the old steps have given and the new ones do not mention, sorted by user.
 pub fn revoked(old: &[Step], new: &[Step]) -> Vec<Grant> {
     grants(old).into_iter().filter(|grant| !grant.is_managed_by(new)).collect()

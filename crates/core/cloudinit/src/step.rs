@@ -76,6 +76,8 @@ impl Section {
 pub enum StepKind {
     Command(Command),
     File(FileStep),
+    /// No file or link may be at this absolute path.
+    Absent(String),
     Mount(Mount),
     Hostname(Hostname),
     EtcHosts(EtcHosts),
@@ -277,9 +279,9 @@ pub struct Reload {
 }
 
 impl Reload {
-    /// Whether this step of the same document writes one of the files.
+    /// Whether this step of the same document writes or deletes one of the files.
     pub fn watches(&self, kind: &StepKind) -> bool {
-        matches!(kind, StepKind::File(file) if self.files.contains(&file.path))
+        matches!(kind, StepKind::File(FileStep { path, .. }) | StepKind::Absent(path) if self.files.contains(path))
     }
 }
 

@@ -43,8 +43,18 @@ fn content(key: &Key, map: &mut MapReader<'_>, out: &mut Findings) -> Option<Con
     });
     let source = map.optional("source", out).map(Content::Source);
     let template = map.optional("template", out).map(Content::Template);
+    let absent = (map.optional("absent", out) == Some(true)).then_some(Content::Absent);
     let mut given = [inline, source, template].into_iter().flatten();
     let first = given.next();
+    if absent.is_some() {
+        if first.is_some() {
+            let message = format!("`{}` has a content, and is declared absent", key.text);
+            out.push(
+                Diagnostic::error(codes::READ_MISSING, message, "remove one of the two").at(key.span, "this file"),
+            );
+        }
+        return absent;
+    }
     if first.is_none() || given.next().is_some() {
         let message = format!("`{}` takes exactly one of `content`, `source` and `template`", key.text);
         let hint = "`content` is the text, `source` a file that is copied, `template` a file that is rendered";

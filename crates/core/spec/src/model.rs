@@ -309,6 +309,8 @@ pub enum Content {
     Source(Spanned<String>),
     /// A template next to the cluster file, which is rendered.
     Template(Spanned<String>),
+    /// The nodes must not have the file.
+    Absent,
 }
 
 #[derive(Debug, Clone, PartialEq)]

@@ -111,6 +111,11 @@ fn cloud_config() -> Entries {
     let restart = json!([{"name": "app", "files": ["/etc/app.conf"], "command": "systemctl restart app"}]);
     let muster = entries([
         (
+            "absent",
+            json!({"description": "Files and links that are deleted", "type": ["array", "string", "null"], "items": {"type": "string"}})
+                .example(json!(["/etc/nginx/sites-enabled/default"])),
+        ),
+        (
             "keep_going",
             flag("Whether to continue after a command has failed; files of Occopus do")
                 .defaults_to(false)
@@ -594,6 +599,7 @@ fn inventory() -> Entries {
 fn content() -> Entries {
     entries([
         ("content", text("The text of the file").example("Welcome\n")),
+        ("absent", flag("Whether the file is deleted, and not written").defaults_to(false).example(true)),
         ("source", text("A file next to this one, which is copied").example("app.conf")),
         ("template", text("A template next to this file, which is rendered").example("app.conf.j2")),
         (

@@ -22,6 +22,7 @@ pub(super) fn run(shared: &str) -> u8 {
             for line in restored.remaining.iter().map(|text| format!("remains {text}")).chain(shared) {
                 printer.line(&line.replace('\n', " "));
             }
+            printer.line(&format!("handover {}", restored.handover));
             0
         }
         Ok(None) => HAS_SHARED_FILES,

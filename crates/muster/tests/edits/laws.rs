@@ -74,7 +74,8 @@ pub(crate) fn unplanned(plan: &Value, changes: Vec<Difference>) -> Vec<Differenc
 /// The differences from a fresh cluster that the list `kept` of a status does not explain. If the cluster `prunes`, only
 /// what cannot be undone may be kept.
 pub(crate) fn not_kept(status: &Value, prunes: bool, differences: Vec<Difference>) -> Vec<Difference> {
-    const LASTING: [&str; 6] = ["user:", "group:", "home:", "package:", "command:", "mount:"];
+    const LASTING: &[&str] =
+        &["user:", "creation:", "group:", "home:", "package:", "command:", "reload:", "mount:", "hostname"];
     unexplained(differences, |place| {
         let own =
             items(&status["kept"]).filter(|kept| place == CLUSTER || items(&kept["nodes"]).any(|node| node == place));

@@ -29,6 +29,25 @@ fn repaired_failures_do_not_return() {
     assert_all_known(&run_all(|number| REPAIRED.get(number).copied().map(Sequence::parse)));
 }
 
+/// Sequences that edit what only a new account, file or folder would get in full, and that repair changes by hand.
+const LASTING_EFFECTS: &[&str] = &[
+    "sandbox: up robot.passwd=1 numbered.uid=1; up robot.passwd=2 robot.system=1 numbered.uid=0; up robot.passwd=0",
+    "sandbox: up bob.plain_text_passwd=1 chpasswd=1 default-keys=1; up bob.plain_text_passwd=0 chpasswd=0 default-keys=0",
+    "hosts: up bob=1 anna.shell=1 runcmd=1; up runcmd=2 bob=0 anna.shell=0",
+    "sandbox: up system.hostname=1 job.owner=2; up system.preserve_hostname=2 job.owner=1",
+    "hosts: up reload=1 runcmd.rerun=1 anna.shell=1; up reload=0 runcmd=0 anna=0; up anna=1",
+    "hosts: up anna=1 bob=1 line-a=1; hand:anna.delete; up; hand:line-a.comment; up",
+    "sandbox: up scratch=1 absent-file=1; hand:scratch.read-only; up absent-file=0",
+];
+
+#[test]
+#[ignore = "soak recipe-edits"]
+fn lasting_effects_are_undone_or_listed() {
+    let plain = LASTING_EFFECTS.iter().copied().map(Sequence::parse);
+    let sequences: Vec<Sequence> = plain.clone().chain(plain.map(generate::with_edition)).collect();
+    assert_all_known(&run_all(|number| sequences.get(number).cloned()));
+}
+
 #[test]
 #[ignore = "soak recipe-edits"]
 fn slow_known_failures_still_fail() {

@@ -21,6 +21,7 @@ mod machines;
 mod operation;
 mod recovery;
 mod refusals;
+mod removal;
 mod slurm;
 mod spares;
 mod stock_linux;

@@ -13,12 +13,27 @@ pub const KEPT_PART: &str = "kept";
 /// Answers with those of the named items that are still kept.
 pub const CHANGE_KEPT: AgentRoute<KeptRequest, Vec<Kept>> = AgentRoute::post("what it has kept", "/v1/config/kept");
 
+/// The owner calls it for one node at a time, after all nodes have their documents.
+pub const SETTLE_SHARED: AgentRoute<SharedRequest, ()> = AgentRoute::post("its shared files", "/v1/config/shared");
+
+/// What the owner has decided about files that several nodes may see.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct SharedRequest {
+    pub generation: Generation,
+    /// The items that no node wants any more.
+    pub released: BTreeSet<String>,
+    /// Keys that another node may have removed, by their users. They are written again if the node's document has them.
+    pub keys: BTreeMap<String, Vec<String>>,
+}
+
 /// What one node reports for a [`muster_types::KeptItem`].
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Kept {
     pub item: String,
     pub recipe: Option<String>,
     pub reason: String,
+    /// Its path, if it is kept only because other nodes may want it.
+    pub shared_file: Option<String>,
 }
 
 /// Something that a node would undo.
@@ -51,6 +66,8 @@ pub struct Origins {
     pub is_protected: bool,
     /// The hash of the last document that the owner has recorded for the node.
     pub recorded: Option<String>,
+    /// The items whose removal the approved plan names.
+    pub approved: BTreeSet<String>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -27,7 +27,7 @@ pub use condition::{Condition, HealthState};
 pub use controller::{COMMAND_BYTES_MAX, CONTROLLER_PORT, CommandRequest, Health, Permission, Role, SentFile};
 pub use event::{EVENT_VERSION, Event, EventBody, OrderingProcess};
 pub use frame::{FRAME_BYTES_MAX, Frame, FrameError, FrameKind, WORDS_BYTES_MAX};
-pub use kept::{CHANGE_KEPT, KEPT_PART, Kept, KeptAction, KeptRequest, Origins, Removal};
+pub use kept::{CHANGE_KEPT, KEPT_PART, Kept, KeptAction, KeptRequest, Origins, Removal, SETTLE_SHARED, SharedRequest};
 pub use load::{LOAD, LoadReply};
 pub use membership::{
     Answer, FORGET_NODES, GOSSIP_PORT, GossipConfig, HandlerReply, InfoReply, JoinRequest, KeyReply, KeysReply,

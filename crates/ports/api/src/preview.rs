@@ -32,6 +32,8 @@ pub struct Preview {
     pub removals: Vec<Removal>,
     /// Everything that would be kept afterwards.
     pub kept: Vec<Kept>,
+    /// The users whose keys would leave a home that other nodes may see.
+    pub shared_homes: Vec<String>,
     pub refusals: Vec<StepRefusal>,
     /// The text that each appending step would look for and replace, by the id of the step.
     pub additions: BTreeMap<String, EarlierAddition>,

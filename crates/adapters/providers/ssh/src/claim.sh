@@ -40,6 +40,16 @@ take() {
     mkdir -p "$data" && printf '%s\n' "$4" | cat >"$data/bootstrap.json"
 }
 
+# OUTPUT: takes over what the removal of this host's former node has printed. What that node added is still the cluster's.
+inherit() {
+    umask 077
+    [ -s "$home/inventory" ] || return 0
+    before=$(printf '%s\n' "$1" | awk 'NR == FNR { added[$0]; next } !($0 in added)' - "$home/inventory") || return 1
+    printf '%s\n' "$before" | cat >"$home/inventory" || return 1
+    records=$(printf '%s\n' "$1" | sed -n 's/^handover //p')
+    [ -z "$records" ] || printf '%s\n' "$records" | cat >"$home/handover.json"
+}
+
 # Whether a configuration has been applied. Agents before version 0.3 wrote `made` and `files`.
 has_changes() {
     [ -d "$home/changes" ] || [ -e "$home/made" ] || [ -n "$(ls -A "$home/files" 2>/dev/null)" ] ||

@@ -8,6 +8,7 @@ mod dialer;
 mod existing;
 mod factory;
 mod firewall;
+mod handover;
 mod host;
 mod listing;
 mod login_key;

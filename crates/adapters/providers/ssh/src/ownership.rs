@@ -43,6 +43,9 @@ impl SshProvider {
             let hint = "list each host only once; if it has moved to another group, run the command again";
             return Err(if is_ours { error.hint(hint) } else { error });
         }
+        Box::pin(self.handovers.deliver(&record.target, &session))
+            .await
+            .map_err(|error| error.for_provider("create"))?;
         record.address = record.address.or(Some(address));
         self.records.write(record).map_err(&on_disk)?;
         spare.map_or(Ok(()), |spare| self.records.remove(&spare.id())).map_err(&on_disk)?;
@@ -123,6 +126,7 @@ impl SshProvider {
         if let Some(message) = claim.and_then(|claim| self.other_node_at_address(&record, &claim)) {
             return keep(record, message, "list the hosts by their current addresses and run `muster up`");
         }
+        self.handovers.remember(&record.target, &output);
         self.restored_shared.lock().extend(named("restored "));
         let [packages, users, changes] = ["package ", "user ", "remains "].map(named);
         let node = record.is_machine().then(|| record.name.clone());

@@ -23,6 +23,7 @@ use tokio::task::JoinSet;
 
 use crate::addresses::Addresses;
 use crate::dialer::HostDialer;
+use crate::handover::Handovers;
 use crate::host;
 use crate::logins::Logins;
 use crate::preflight;
@@ -70,6 +71,7 @@ pub(crate) struct SshProvider {
     pub(crate) restores_shared: AtomicBool,
     /// Hosts restore shared files one at a time.
     pub(crate) shared_files: Mutex<()>,
+    pub(crate) handovers: Handovers,
     /// The shared files that one of the hosts has restored.
     pub(crate) restored_shared: parking_lot::Mutex<BTreeSet<String>>,
     /// The setting `network` of the file for each recorded host.
@@ -111,6 +113,7 @@ impl SshProvider {
             distrusts_names: AtomicBool::new(false),
             abandons: AtomicBool::new(false),
             restores_shared: AtomicBool::new(false),
+            handovers: Handovers::default(),
             shared_files: Mutex::default(),
             restored_shared: parking_lot::Mutex::default(),
             networks: parking_lot::Mutex::default(),

@@ -45,6 +45,7 @@ pub(crate) fn steps(fields: &mut Fields, tree: &Tree) -> Vec<Draft> {
     drafts.extend(system::timezone(fields, tree));
     drafts.extend(packages::read(fields, tree));
     drafts.extend(deferred);
+    drafts.extend(vendor::absent(fields, tree, &drafts));
     drafts.extend(handover::read(fields, tree));
     drafts.extend(commands::read(fields, tree, Section::Run));
     drafts.extend(accounts::ssh_reload(&drafts));

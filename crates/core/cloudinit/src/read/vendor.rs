@@ -17,7 +17,7 @@ const NAME_LENGTH_MAX: usize = 64;
 pub(crate) fn reloads(fields: &mut Fields, tree: &Tree, before: &[Draft]) -> Vec<Draft> {
     let Some(block) = present(tree, "muster") else { return Vec::new() };
     let Some(entries) = fields.mapping(block, "`muster`") else { return Vec::new() };
-    closed_keys(fields, entries, "`muster`", &["keep_going", "prune", "reload"]);
+    closed_keys(fields, entries, "`muster`", &["absent", "keep_going", "prune", "reload"]);
     let items = present(block, "reload").and_then(|tree| fields.list(tree, "`reload`")).unwrap_or_default();
     let written: BTreeSet<&str> = before.iter().filter_map(written_path).collect();
     let written: Vec<&str> = written.into_iter().collect();
@@ -37,9 +37,31 @@ pub(crate) fn reloads(fields: &mut Fields, tree: &Tree, before: &[Draft]) -> Vec
     drafts
 }
 
+/// The steps that delete files. `before` contains all steps that write files.
+pub(crate) fn absent(fields: &mut Fields, tree: &Tree, before: &[Draft]) -> Vec<Draft> {
+    let list = present(tree, "muster").and_then(|block| present(block, "absent"));
+    let items = list.and_then(|tree| fields.list(tree, "`absent`")).unwrap_or_default();
+    let mut paths = BTreeSet::new();
+    for item in items.iter().filter(|item| !item.is_null()) {
+        let Some(text) = fields.text(item, "an item of `absent`") else { continue };
+        let path = plain_path(&text);
+        if !text.starts_with('/') || text.contains(['\0', '*']) || path == "/" {
+            let hint = "write the absolute path of each file, without `*`";
+            fields.unsuitable(item, format!("`{text}` is not the path of one file"), hint);
+        } else if before.iter().filter_map(written_path).any(|written| written == path) {
+            let hint = "remove one of the two; a recipe of the group may write it";
+            fields.unsuitable(item, format!("`{path}` is both written and declared absent"), hint);
+        } else {
+            paths.insert(path);
+        }
+    }
+    paths.into_iter().map(|path| Draft::converge(format!("absent[{path}]"), StepKind::Absent(path))).collect()
+}
+
 fn written_path(draft: &Draft) -> Option<&str> {
     match &draft.kind {
         StepKind::File(file) => Some(&file.path),
+        StepKind::Absent(path) => Some(path),
         _ => None,
     }
 }

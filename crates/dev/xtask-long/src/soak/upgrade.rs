@@ -69,6 +69,9 @@ fn operate(place: &mut UpgradeSetup) -> Result<usize> {
     let restarted = upgrade(place)?;
     inspect(place)?;
     edit(place, "after the upgrade")?;
+    if restarted > 0 {
+        remove_files(place)?;
+    }
     scale(place)?;
     power(place)?;
     resize(place)?;
@@ -111,6 +114,22 @@ fn edit(place: &mut UpgradeSetup, text: &'static str) -> Result<()> {
         ensure!(found == text.repeat(2), "{node} has not applied the edit `{text}`: {found}");
     }
     place.today(&["plan", "--detailed-exitcode"]).map(drop)
+}
+
+/// With the edition, a new file leaves the nodes again. One of the released version has no record, so it is kept and listed.
+fn remove_files(place: &mut UpgradeSetup) -> Result<()> {
+    for path in ["/etc/message.new", "/etc/other"] {
+        place.write_with_edition(path);
+        place.today(&["up"])?;
+    }
+    for (node, found) in place.exec(&WEB, &["find", "/etc", "-name", "message*"])? {
+        ensure!(found == "/etc/message\n", "{node} has the wrong files: {found}");
+    }
+    let status = place.today(&["status"])?;
+    ensure!(status["kept"][0]["item"] == "file:/etc/message", "the old file is not listed: {status:#}");
+
+    place.write_file();
+    place.today(&["up"]).map(drop)
 }
 
 /// The web server behind the published port, and the task queue with its worker.

@@ -16,6 +16,8 @@ use super::{Facts, Fields, Machine, STAMP};
 
 /// The name of the file that tests put into folders with data. It is checked separately.
 pub(crate) const DATA_FILE: &str = "only-copy";
+/// The start of a line that a test has written by hand. It is not the cluster's, so it stays and is not compared.
+const FOREIGN_LINE: &str = "#by-hand";
 /// Folders that may have mounts, whose files the upper layer does not show.
 const WITH_MOUNTS: [&str; 3] = ["/srv", "/data", "/nfs"];
 
@@ -80,7 +82,11 @@ fn describe(path: &Path, names: &Names) -> io::Result<Option<Fields>> {
     if metadata.is_symlink() {
         fields.insert("content", format!("link to {}", fs_err::read_link(path)?.display()));
     } else if metadata.is_file() {
-        fields.insert("content", content(path)?);
+        let content = content(path)?;
+        if content.is_empty() && fs_err::read(path)?.starts_with(FOREIGN_LINE.as_bytes()) {
+            return Ok(None);
+        }
+        fields.insert("content", content);
     }
     Ok(Some(fields))
 }
@@ -95,7 +101,7 @@ fn content(path: &Path) -> io::Result<String> {
     if text.starts_with("-----BEGIN") {
         return Ok(text.lines().take(1).collect());
     }
-    let mut lines: Vec<&str> = text.lines().collect();
+    let mut lines: Vec<&str> = text.lines().filter(|line| !line.starts_with(FOREIGN_LINE)).collect();
     lines.sort_unstable();
     Ok(lines.join("\n"))
 }

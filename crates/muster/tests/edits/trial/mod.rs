@@ -168,7 +168,15 @@ impl Trial<'_> {
             remaining.retain(|access| Some(&*access.place) != unreachable && snapshot.has(&access.place, &access.fact));
             pause_unless(remaining.is_empty() || start.elapsed() >= limit).then_some(remaining)
         });
-        self.report_all(Law::Access, remaining);
+
+        let (mut passwords, others): (Vec<_>, Vec<_>) =
+            remaining.into_iter().partition(|access| access.fact.starts_with("password "));
+        if !passwords.is_empty() {
+            // Without the edition, a user who stays in the file keeps a password that has left it, and it is listed.
+            let status = self.lab.muster("status --json").any_json();
+            passwords = crate::laws::not_kept(&status, self.settings.value("edition") > 0, passwords);
+        }
+        self.report_all(Law::Access, passwords.into_iter().chain(others));
     }
 
     fn check_data(&mut self) {

@@ -196,6 +196,9 @@ impl Applier {
         if let Err(error) = steps::undo::import(&shared.machine, text.as_deref()) {
             tracing::error!(error = error.one_line(), "cannot convert the backups of an earlier version");
         }
+        if let Err(error) = removal::take_over(&shared.machine, &folder) {
+            tracing::error!(error = error.one_line(), "cannot read the records of this host's former node");
+        }
         let earlier = text.as_deref().and_then(|text| parse_document(text).ok()).unwrap_or_default();
         if let Err(error) = steps::undo::record_earlier_steps(&shared.machine, &earlier.steps) {
             tracing::error!(error = error.one_line(), "cannot record the changes of an earlier version");
@@ -306,12 +309,16 @@ impl Shared {
             done.is_some_and(|done| !done.memo.adjusted && !steps::holds(&self.machine, &step.kind, &done.memo))
         });
         let steps = drifted.map(|step| step.id.as_str().to_owned());
-        let mut missing = self.missing_services(run.hash());
+        steps.chain(self.drifted_services(run.hash())).take(DRIFTED_MAX).collect()
+    }
+
+    /// The services of this document that have stopped, named like steps.
+    fn drifted_services(&self, hash: &str) -> Vec<String> {
+        let mut missing = self.missing_services(hash);
         if !missing.is_empty() && steps::services::is_starting(&self.machine) {
             missing.clear();
         }
-        let services = missing.into_iter().map(|service| format!("service[{service}]"));
-        steps.chain(services).take(DRIFTED_MAX).collect()
+        missing.into_iter().map(|service| format!("service[{service}]")).collect()
     }
 
     fn missing_services(&self, hash: &str) -> Vec<String> {

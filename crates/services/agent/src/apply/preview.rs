@@ -5,10 +5,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use muster_api::{Origins, Preview, PreviewRequest, Removal, StepRefusal};
-use muster_cloudinit::{Grant, Item, Section, Step, StepKind, parse_document};
+use muster_cloudinit::{Class, Grant, Item, Section, Step, StepKind, keys_of, parse_document};
 use muster_stdx::chain;
 
 use super::journal::Done;
+use super::removal::removal;
 use super::request::blocking;
 use super::step_runner::Mode;
 use super::{Applier, ApplyRefusal, Shared, plan, steps};
@@ -57,7 +58,11 @@ impl Shared {
             {
                 preview.additions.insert(step.id.to_string(), addition);
             }
-            let runs_once = matches!(&step.kind, StepKind::Command(command) if command.section == Section::Run);
+            if let StepKind::Absent(path) = &step.kind {
+                note_deletion(&mut preview, path, steps::undo::is_present(&machine.inside(path)).unwrap_or(false));
+            }
+            let runs_once = step.class == Class::Once { rerun: false }
+                && matches!(&step.kind, StepKind::Command(command) if command.section == Section::Run);
             if runs_once && removed.has(&Item::Command(step.hash.to_string())) {
                 preview.repeated.push(step.id.to_string());
             }
@@ -65,10 +70,22 @@ impl Shared {
         }
 
         preview.steps = running.iter().map(|step| step.id.to_string()).collect();
+        preview.steps.extend(self.drifted_services(&steps::undo::digest(text.as_bytes())));
+        let holders = self.grants().holders_of_keys().map_err(std::io::Error::other).map_err(ApplyRefusal::Journal)?;
+        let without_keys = holders.into_iter().filter(|user| keys_of(&document.steps, user).next().is_none());
+        preview.shared_homes = without_keys.filter(|user| steps::has_shared_keys(&machine, user)).collect();
         let ending = self.grants().ending(&document.steps).map_err(std::io::Error::other);
         preview.revoked = ending.map_err(ApplyRefusal::Journal)?.iter().map(Grant::line).collect();
         Ok(preview)
     }
+}
+
+/// A file that is declared absent is not kept, whoever has written it.
+fn note_deletion(preview: &mut Preview, path: &str, is_present: bool) {
+    let deletion = removal(&Item::File(path.to_owned()), "it is declared absent, and the node keeps a backup");
+    preview.kept.retain(|kept| kept.item != deletion.item);
+    preview.removals.retain(|removal| removal.item != deletion.item);
+    preview.removals.extend(is_present.then_some(deletion));
 }
 
 /// Whether a removal, which comes first, may remove what is in the way of a file or mount.

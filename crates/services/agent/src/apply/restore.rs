@@ -7,7 +7,7 @@ use muster_cloudinit::{CloudConfig, StepKind, parse_document};
 use muster_types::NodeName;
 
 use super::journal::Journal;
-use super::removal::{List, Transition};
+use super::removal::{Handover, List, Transition};
 use super::steps::Machine;
 use super::steps::undo::{self, Restored, SharedFiles, Undoer};
 
@@ -25,10 +25,11 @@ pub async fn restore_host(shared: SharedFiles) -> Result<Option<Restored>, Strin
 
     let steps = text.and_then(|text| parse_document(&text).ok()).map(|document| document.steps).unwrap_or_default();
     let earlier = List::read(folder).map_err(|error| muster_stdx::chain(&error))?;
-    let nothing = CloudConfig::default();
+    let nothing = CloudConfig { prunes: true, ..CloudConfig::default() };
     let transition =
         Transition { old: &steps, facts: &facts, new: &nothing, carried: &[], origins: &Origins::default() };
     let undoer = Undoer { machine: &machine, folder, wanted: &[] };
+    let handover = Handover::of(&machine, earlier.clone(), &transition).map_err(|error| error.one_line())?;
     let failures = earlier.clone().undo_for_good(&transition, &undoer).await;
 
     let restored = undo::restore(&machine, shared).await;
@@ -36,7 +37,11 @@ pub async fn restore_host(shared: SharedFiles) -> Result<Option<Restored>, Strin
     crate::certificates::remove_all(Path::new("/var/lib/muster"), Path::new("/")).await?;
 
     restored.remaining.extend(failures);
-    let (homes, had_commands) = earlier.lasting();
+    restored.handover = serde_json::to_string(&handover).map_err(|error| error.to_string())?;
+    let (mut homes, had_commands) = earlier.lasting();
+    homes.extend(handover.homes_without_account(&machine));
+    homes.sort_unstable();
+    homes.dedup();
     restored.remaining.extend(homes.into_iter().map(|home| format!("{home}: a home that the cluster has created")));
     let mut lasting = steps.iter().filter(|step| step.undo.is_none());
     if had_commands

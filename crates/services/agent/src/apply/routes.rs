@@ -11,7 +11,7 @@ use axum::response::Response;
 use axum::{Extension, Json};
 use muster_api::{
     ApplyRequest, CHANGE_KEPT, DOCUMENT_BYTES_MAX, KEPT_PART, Kept, KeptRequest, PREVIEW, Preview, PreviewRequest,
-    StatusReply,
+    SETTLE_SHARED, SharedRequest, StatusReply,
 };
 use muster_stdx::chain;
 use serde::Deserialize;
@@ -45,6 +45,7 @@ pub(crate) fn add(parts: &mut Parts) -> Result<Applier, AgentError> {
         .post("/v1/config", configure)
         .post(PREVIEW.path, preview)
         .post(CHANGE_KEPT.path, change_kept)
+        .post(SETTLE_SHARED.path, settle_shared)
         .get("/v1/logs", logs);
     Ok(applier)
 }
@@ -95,6 +96,13 @@ async fn change_kept(
     Payload(request): Payload<KeptRequest, DOCUMENT_BYTES_MAX>,
 ) -> Result<Json<Vec<Kept>>, Refusal> {
     applier.change_kept(request).await.map(Json).map_err(|refused| Refusal::from(&refused))
+}
+
+async fn settle_shared(
+    State(applier): State<Applier>,
+    Payload(request): Payload<SharedRequest, DOCUMENT_BYTES_MAX>,
+) -> Result<Json<()>, Refusal> {
+    applier.settle_shared(request).await.map(Json).map_err(|refused| Refusal::from(&refused))
 }
 
 async fn preview(

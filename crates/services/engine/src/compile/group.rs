@@ -362,11 +362,12 @@ impl GroupBuilder<'_, '_> {
         self.templates.prepare(tree, self.sources).map_err(|mut found| self.diagnostics.append(&mut found)).ok()
     }
 
-    /// The group's files as `write_files`.
+    /// The group's files as `write_files` and `muster.absent`.
     fn files(&mut self, files: &[FileSpec]) -> Option<Tree> {
         let span = files.first()?.path.span;
         let entries = files.iter().filter_map(|file| {
             let content = match &file.content {
+                Content::Absent => return None,
                 Content::Inline(content) => Verbatim { content: content.clone(), base64: false },
                 Content::Source(path) => self.loader.verbatim(path, self.diagnostics)?,
                 Content::Template(path) => {
@@ -376,8 +377,14 @@ impl GroupBuilder<'_, '_> {
             };
             Some(write_file(&file.path, content, file.mode.as_deref(), file.owner.as_ref()))
         });
-        let entries = entries.collect();
-        Some(Tree::map([("write_files", Tree::seq(entries, span))], span))
+        let written = ("write_files", Tree::seq(entries.collect(), span));
+
+        let absent = files.iter().filter(|file| file.content == Content::Absent);
+        let absent: Vec<Tree> = absent.map(|file| Tree::text(file.path.value.as_str(), file.path.span)).collect();
+        if absent.is_empty() {
+            return Some(Tree::map([written], span));
+        }
+        Some(Tree::map([written, ("muster", Tree::map([("absent", Tree::seq(absent, span))], span))], span))
     }
 
     /// A cloud-config in a separate file, or in one text, may have been written for cloud-init. If its first line does not mark

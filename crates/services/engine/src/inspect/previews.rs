@@ -104,9 +104,7 @@ impl Previews {
         for (node, facts) in &mut planned.inputs.facts {
             let Some(preview) = self.of(node) else { continue };
             let Change::Apply { steps, reason } = &mut facts.change else { continue };
-            // Services that have stopped are drift too, but no steps of the document.
-            steps.retain(|step| step.starts_with("service["));
-            steps.splice(..0, preview.reply.steps.iter().cloned());
+            steps.clone_from(&preview.reply.steps);
             if let Some(revokes) = revocation(&preview.revoked()) {
                 *reason = revokes;
             }

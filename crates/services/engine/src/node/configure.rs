@@ -210,10 +210,13 @@ pub(crate) async fn apply(
             document: rendered.document.clone(),
             step_timeout_ms: node.desired.and_then(|desired| desired.timeout).and_then(milliseconds),
             reload: progress.reloads,
-            origins: node
-                .desired
-                .map(|desired| protection::origins(Some(&node.record), desired, rendered))
-                .unwrap_or_default(),
+            origins: muster_api::Origins {
+                approved: crate::resources::configuration::removed_items(node.run.changes),
+                ..node
+                    .desired
+                    .map(|desired| protection::origins(Some(&node.record), desired, rendered))
+                    .unwrap_or_default()
+            },
         };
         let applied = tokio::time::timeout_at(deadline, apply_once(node, link, &request, &mut progress)).await;
         let error = match applied {

@@ -136,10 +136,7 @@ impl<'a> Comparison<'a> {
         for removal in
             preview.iter().flat_map(|preview| &preview.reply.removals).filter(|removal| removal.path.is_some())
         {
-            differences.insert((
-                removal.path.clone(),
-                summary(&format!("{} has left the file: {}", removal.item, removal.effect)),
-            ));
+            differences.insert((removal.path.clone(), summary(&format!("{}: {}", removal.item, removal.effect))));
         }
         // Other users of the node can read the script, and options of mounts may contain secrets.
         let calls = steps.iter().flat_map(|step| {

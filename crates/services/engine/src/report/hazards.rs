@@ -102,7 +102,8 @@ impl Engine {
             comparison.run_in_time(node, verb, &script(&[&[functions.to_owned()], calls].concat(), true)).await
         };
         let mut hazards = Vec::new();
-        if transition.affects_accounts()
+        let removals = comparison.preview(&node.name).map_or(&[][..], |preview| &preview.reply.removals);
+        if (transition.affects_accounts() || removals.iter().any(|removal| removal.path.is_none()))
             && let Some(account) = hosts.login_account(host).await
         {
             let mut calls = transition.account_calls(&account);
@@ -113,6 +114,7 @@ impl Engine {
             }
             let output = run(lockouts::FUNCTIONS, &calls).await.unwrap_or_default();
             let (name, mut reasons): (_, Vec<&str>) = (&account.name, transition.lockouts(&account));
+            reasons.extend(lockouts::by_removals(removals, &steps, &account));
             if reasons.is_empty() {
                 reasons.extend(output.lines());
             }
@@ -164,9 +166,9 @@ impl<'a> Comparison<'a> {
 
         let applied = self.applied(&node.name, verb);
         let CloudConfig { steps, prunes, .. } = self.document(&node.name, 0).unwrap_or_default();
-        if self.prepared.previews.has_old_agent(&node.name) && (prunes || steps.iter().any(|step| step.undo.is_some()))
-        {
-            return vec![("`edition`, `prune` and `undo` need an agent of version 0.4".to_owned(), UPGRADE)];
+        let is_new_kind = |step: &Step| step.undo.is_some() || matches!(step.kind, StepKind::Absent(_));
+        if self.prepared.previews.has_old_agent(&node.name) && (prunes || steps.iter().any(is_new_kind)) {
+            return vec![("`edition`, `prune`, `absent` and `undo` need an agent of version 0.4".to_owned(), UPGRADE)];
         }
         let calls: Vec<String> = Transition { applied: &applied, steps: &steps }
             .new_steps()

@@ -1,6 +1,7 @@
 //! Finds the changes of a configuration after which the account that logs in to a host could no longer work as root. Pure.
 
-use muster_cloudinit::{GrantKind, Lock, Secret, Step, StepKind, User, revoked};
+use muster_api::Removal;
+use muster_cloudinit::{AccountField, GrantKind, Item, Lock, Secret, Step, StepKind, User, keys_of, revoked};
 use muster_provider::LoginAccount;
 use muster_types::Timestamp;
 
@@ -26,7 +27,8 @@ impl<'a> Transition<'a> {
 
     /// Whether any account could be locked out. If not, no log-in is needed to find out which one Muster uses.
     pub(super) fn affects_accounts(self) -> bool {
-        let drops_keys = |name: &str| keys(self.applied, name).any(|old| !keys(self.steps, name).any(|new| new == old));
+        let drops_keys =
+            |name: &str| keys_of(self.applied, name).any(|old| !keys_of(self.steps, name).any(|new| new == old));
         let affects = |step: &Step| match &step.kind {
             StepKind::User(User { name, shell, home, expires_day, sudo, .. }) => {
                 shell.is_some()
@@ -112,14 +114,14 @@ impl<'a> Transition<'a> {
 
     /// The calls that check whether the account keeps this key, given as a line of `authorized_keys`.
     pub(super) fn key_calls(self, name: &str, line: &str) -> Vec<String> {
-        let is_unlisted = |key: &&str| !keys(self.steps, name).any(|listed| listed.contains(key));
+        let is_unlisted = |key: &&str| !keys_of(self.steps, name).any(|listed| listed.contains(key));
         line.split_whitespace().nth(1).filter(is_unlisted).map(|key| self.checks_of_key(name, key)).unwrap_or_default()
     }
 
     fn checks_of_key(self, name: &str, key: &str) -> Vec<String> {
         let mut calls = Vec::new();
-        let is_dropped = |old: &String| old.contains(key) && !keys(self.steps, name).any(|new| new == old);
-        if keys(self.applied, name).any(is_dropped) {
+        let is_dropped = |old: &String| old.contains(key) && !keys_of(self.steps, name).any(|new| new == old);
+        if keys_of(self.applied, name).any(is_dropped) {
             calls.push(call(["dropped_key", name, key]));
         }
         let home = self.changed_user(name).and_then(|user| user.home.as_deref());
@@ -167,6 +169,24 @@ impl<'a> Transition<'a> {
     }
 }
 
+/// The reasons why undoing these items would lock the account out.
+pub(super) fn by_removals(removals: &[Removal], steps: &[Step], account: &LoginAccount) -> Vec<&'static str> {
+    let name = account.name.as_str();
+    let loses = |field| {
+        let item = Item::Setting { user: name.to_owned(), field }.to_string();
+        removals.iter().any(|removal| removal.item == item)
+    };
+    let mut reasons = Vec::new();
+    let gets_rule = rules(steps, name).iter().any(|rule| is_without_password(rule));
+    if loses(AccountField::Password) && account.sudo_needs_password && !gets_rule {
+        reasons.push("`sudo` needs the password that is removed");
+    }
+    if loses(AccountField::Homedir) && keys_of(steps, name).next().is_none() {
+        reasons.push("its former home may lack the key; add that to its `ssh_authorized_keys`");
+    }
+    reasons
+}
+
 fn base_name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
 }
@@ -186,17 +206,24 @@ fn rules<'a>(steps: &'a [Step], name: &str) -> &'a [String] {
     user(steps, name).map_or(&[], |user| user.sudo.as_slice())
 }
 
-fn keys<'a>(steps: &'a [Step], name: &str) -> impl Iterator<Item = &'a String> {
-    steps.iter().flat_map(move |step| match &step.kind {
-        StepKind::User(user) if user.name == name => user.ssh_authorized_keys.as_slice(),
-        StepKind::AuthorizedKeys(keys) if keys.user == name => keys.keys.as_slice(),
-        _ => &[],
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_password_that_sudo_needs_is_not_undone() {
+        let removals = [Removal {
+            item: "password:ops".to_owned(),
+            path: None,
+            effect: String::new(),
+            interrupts_work: false,
+            opens_access: true,
+        }];
+        for (name, sudo_needs_password, reasons) in [("ops", true, 1), ("ops", false, 0), ("anna", true, 0)] {
+            let account = LoginAccount { name: name.to_owned(), sudo_needs_password };
+            assert_eq!(by_removals(&removals, &[], &account).len(), reasons);
+        }
+    }
 
     #[test]
     fn a_primary_group_counts_as_a_right_to_use_sudo() {

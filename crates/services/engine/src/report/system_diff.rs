@@ -32,6 +32,7 @@ pub(super) fn calls(step: &Step, applied: &[Step], is_checked: bool) -> Vec<Stri
         StepKind::Password(password) if is_new(step, applied) && !password.set_later => vec![of_password(password)],
         StepKind::AuthorizedKeys(keys) => vec![call(["keys", &keys.user, &keys.keys.join("\n")])],
         StepKind::Mount(mount) => vec![of_mount(mount, applied.iter().find(|old| old.id == step.id), is_checked)],
+        StepKind::Absent(path) => vec![call(["absent", path])],
         StepKind::Timezone(zone) => vec![call(["time_zone", zone])],
         StepKind::Hostname(hostname) => vec![call(["host_name", &hostname.name])],
         StepKind::EtcHosts(hosts) => {

@@ -145,6 +145,8 @@ mount_entry() {
     fi
 }
 
+absent() { if [ -e "$1" ] || [ -L "$1" ]; then say "$1" 'is deleted'; fi; }
+
 time_zone() {
     old=$(readlink /etc/localtime)
     [ "${old##*zoneinfo/}" = "$1" ] || say /etc/localtime "the time zone changes from '${old##*zoneinfo/}' to '$1'"

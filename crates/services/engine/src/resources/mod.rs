@@ -75,7 +75,7 @@ impl Engine {
             prepared.orders.extend(planned.orders);
         }
 
-        let kept = configuration::kept_after(&self.config, &prepared);
+        let kept = configuration::kept_after(&self.config, &prepared, &changes);
         prepared.plan = prepared
             .plan
             .with_changes(changes)

@@ -105,7 +105,16 @@ impl UpgradeSetup {
     }
 
     pub(super) fn write_file(&self) {
-        let text = FILE
+        self.write(FILE);
+    }
+
+    /// Writes the file with the edition, and with this path in the place of `/etc/message`.
+    pub(super) fn write_with_edition(&self, path: &str) {
+        self.write(&format!("edition: 2027\n{}", FILE.replace("/etc/message", path)));
+    }
+
+    fn write(&self, file: &str) {
+        let text = file
             .replace("PORT", &self.port.to_string())
             .replace("MEMORY", self.memory)
             .replace("MESSAGE", self.message);

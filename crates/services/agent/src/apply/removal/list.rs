@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 
 use muster_api::{Kept, Origins};
-use muster_cloudinit::{CloudConfig, Effect, Item, Step, StepKind, items};
+use muster_cloudinit::{Class, CloudConfig, Effect, Item, Step, StepKind, items};
 use muster_types::Redacted;
 use serde::{Deserialize, Serialize};
 
@@ -32,6 +32,9 @@ pub(super) struct Entry {
     pub(super) recipe: Option<String>,
     /// Why it is kept. `None`: it is to be undone.
     pub(super) reason: Option<String>,
+    /// Whether it was to be undone, and is kept only because other nodes may want it.
+    #[serde(default)]
+    pub(super) is_shared: bool,
 }
 
 /// The change from one document to the next.
@@ -65,40 +68,48 @@ impl List {
         let is_protected = old_origins.is_protected || self.origins.is_protected;
         let wanted = self.wanted(&transition.new.steps);
         let recipe_of = |item: &Item| old_origins.recipes.get(&item.to_string()).cloned();
-        for step in transition.old.iter().filter(|step| step.is_lasting()) {
+        for step in transition.old.iter().filter(|step| transition.is_lasting(step, &old_origins)) {
             let file = if let StepKind::File(file) = &step.kind { Some(file) } else { None };
             let recipe = file.and_then(|file| old_origins.recipes.get(&file.path));
             let declared = file.and_then(|file| old_origins.needed_by_data.get(&file.path)).copied();
             let is_secret = file.and_then(|file| file.mode).is_some_and(|mode| mode & 0o104 == 0);
             let is_needed =
                 declared.unwrap_or(is_secret) && recipe.is_some_and(|recipe| old_origins.with_data.contains(recipe));
-            for effect in transition.effects(step).into_iter().filter(|effect| effect.item.has_left(&wanted)) {
+            // The settings of a file or account that is kept matter again when it returns to a document.
+            for effect in transition.effects(step).into_iter().filter(|effect| !wanted.contains(&effect.item)) {
                 let reason = match effect.item {
                     Item::File(_) if is_needed => Some(FOR_DATA.to_owned()),
                     Item::Command(_) | Item::Reload(_) if is_protected => Some(MAY_DELETE_DATA.to_owned()),
                     _ => None,
                 };
-                self.add(Entry { recipe: recipe.cloned().or_else(|| recipe_of(&effect.item)), effect, reason });
+                self.add(Entry {
+                    recipe: recipe.cloned().or_else(|| recipe_of(&effect.item)),
+                    effect,
+                    reason,
+                    is_shared: false,
+                });
             }
         }
         for item in old_origins.units.into_iter().map(Item::Unit).filter(|item| item.has_left(&wanted)) {
             let effect = Effect { item, step: "starts".to_owned(), value: None };
-            self.add(Entry { recipe: recipe_of(&effect.item), effect, reason: None });
+            self.add(Entry { recipe: recipe_of(&effect.item), effect, reason: None, is_shared: false });
         }
         for (port, what) in old_origins.open_ports.into_iter().filter(|(port, _)| Item::Port(*port).has_left(&wanted)) {
             let effect = Effect { item: Item::Port(port), step: String::new(), value: Some(Redacted::new(what)) };
-            self.add(Entry { recipe: recipe_of(&effect.item), effect, reason: None });
+            self.add(Entry { recipe: recipe_of(&effect.item), effect, reason: None, is_shared: false });
         }
 
         if !transition.new.prunes {
-            for entry in self.entries.iter_mut().filter(|entry| !entry.effect.item.gives_access()) {
+            let is_always_undone = |item: &Item| item.gives_access() || matches!(item, Item::MountFlags(_));
+            for entry in self.entries.iter_mut().filter(|entry| !is_always_undone(&entry.effect.item)) {
+                entry.is_shared = false;
                 entry.reason.get_or_insert_with(|| NOT_PRUNED.to_owned());
             }
         }
         self
     }
 
-    fn add(&mut self, entry: Entry) {
+    pub(super) fn add(&mut self, entry: Entry) {
         self.remove(&entry.effect.item);
         if self.entries.len() >= KEPT_MAX
             && let Some(oldest) = self.entries.iter().position(|known| known.reason.is_some())
@@ -131,7 +142,7 @@ impl List {
         let mut left: Vec<Entry> =
             self.entries.iter().rev().filter(|entry| entry.effect.item.has_left(&wanted)).cloned().collect();
         left.sort_by_key(|entry| match entry.effect.item {
-            Item::Reload(_) => 0,
+            Item::MountFlags(_) | Item::Reload(_) => 0,
             Item::Unit(_) => 1,
             Item::Port(_) => 3,
             _ => 2,
@@ -141,6 +152,24 @@ impl List {
 }
 
 impl Transition<'_> {
+    /// Whether the effects of an old step matter without it. Those of a command that may run again are replaced by its
+    /// next version, and the reloads that Muster and recipes add only make files take effect.
+    fn is_lasting(&self, step: &Step, origins: &Origins) -> bool {
+        const RERUN: Class = Class::Once { rerun: true };
+        match &step.kind {
+            _ if step.undo.is_some() || step.class != RERUN => true,
+            StepKind::Command(command) => {
+                let is_new = |new: &Step| self.old.iter().all(|old| old.hash != new.hash);
+                !self.new.commands(command.section).any(is_new)
+            }
+            StepKind::Reload(reload) => !reload.files.iter().any(|path| {
+                origins.recipes.contains_key(path)
+                    || ["/etc/muster/", "/etc/ssh/"].iter().any(|own| path.starts_with(own))
+            }),
+            _ => false,
+        }
+    }
+
     /// What the node has of a step of the old document.
     fn effects(&self, step: &Step) -> Vec<Effect> {
         let id = step.id.as_str();
@@ -157,6 +186,12 @@ impl Transition<'_> {
         };
 
         let mut effects = if has_effects { step.effects() } else { Vec::new() };
+        if let Some(flags) = done.and_then(|done| done.memo.mount_flags.clone())
+            && let [Effect { item: Item::Mount(point), .. }] = &effects[..]
+        {
+            let item = Item::MountFlags(point.clone());
+            effects.push(Effect { item, step: id.to_owned(), value: Some(Redacted::new(flags)) });
+        }
         if let Some(appended) = done.and_then(|done| done.memo.appended.as_ref()) {
             // The file has the text that was last applied, and an edit replaces that where it is.
             let name = id.rsplit_once(']').map_or(id, |(name, _)| name);
@@ -178,6 +213,6 @@ impl Entry {
             (Item::Command(_), _) => format!("the effects of the former {}: {reason}", self.effect.step),
             _ => reason.to_owned(),
         };
-        Kept { item: self.effect.item.to_string(), recipe: self.recipe.clone(), reason }
+        Kept { item: self.effect.item.to_string(), recipe: self.recipe.clone(), reason, shared_file: None }
     }
 }

@@ -3,16 +3,18 @@
 //! An item is put on the list before the journal forgets its step, and leaves the list after it was undone. So a run that is
 //! killed at any point is continued by the next one.
 
+mod handover;
 mod list;
+mod shared;
 mod units;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
 
 use muster_api::{Kept, KeptAction, KeptRequest, Origins, Removal, StepOutcome};
 use muster_cloudinit::{AccountField, Item, Step};
 
+pub(super) use handover::{Handover, take_over};
 use list::Entry;
 pub(super) use list::{List, Transition};
 
@@ -22,6 +24,17 @@ use super::step_runner::{Stop, Worker};
 use super::steps::StepError;
 use super::steps::undo::{Assessment, Undoer};
 use super::{Applier, ApplyRefusal, Shared};
+
+const SHARED: &str = "other nodes may use it on a shared file system";
+
+/// Why an item is to be undone.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Cause {
+    LeftDocument,
+    /// No node wants it any more.
+    LeftCluster,
+    NamedByUser,
+}
 
 /// When an item is undone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,8 +50,9 @@ pub(super) enum Stage {
 impl Stage {
     fn of(item: &Item) -> Self {
         match item {
-            Item::Setting { field: AccountField::PrimaryGroup | AccountField::Password, .. } => Self::Access,
-            Item::Mode(_) | Item::Owner(_) => Self::AfterSteps,
+            Item::Setting { field: AccountField::PrimaryGroup | AccountField::Password, .. }
+            | Item::FirstPassword { .. } => Self::Access,
+            Item::Mode(_) | Item::Owner { .. } | Item::KeysFile(_) => Self::AfterSteps,
             _ => Self::BeforeSteps,
         }
     }
@@ -59,30 +73,53 @@ impl List {
                 (Ok(Assessment::Undo(effect)), None) => removals.push(removal(&entry.effect.item, effect)),
                 (Ok(Assessment::Undo(_)), Some(reason)) => kept.push(entry.kept(reason)),
                 (Ok(Assessment::OnRequest(reason) | Assessment::Stays(reason)), _) => kept.push(entry.kept(reason)),
+                (Ok(Assessment::Shared), reason) => {
+                    let path = entry.effect.item.path().filter(|_| reason.is_none() || entry.is_shared);
+                    kept.push(Kept { shared_file: path.map(str::to_owned), ..entry.kept(SHARED) });
+                }
                 (Err(error), _) => kept.push(entry.kept(&muster_stdx::chain(&error))),
             }
         }
         kept.sort();
+        kept.dedup_by(|one, other| one.item == other.item);
         (removals, kept)
     }
 
     /// Undoes an entry if that is allowed, and stores the result. Returns whether the node has changed.
-    async fn undo(&mut self, undoer: &Undoer<'_>, entry: &Entry, is_named: bool) -> Result<bool, StepError> {
+    async fn undo(&mut self, undoer: &Undoer<'_>, entry: &Entry, cause: Cause) -> Result<bool, StepError> {
         let assessment = undoer.assess(&entry.effect);
+        let is_shared = matches!(assessment, Ok(Assessment::Shared)) && cause == Cause::LeftDocument;
         let (reason, has_changed) = match assessment {
             Ok(Assessment::Gone) => (None, false),
-            Ok(Assessment::OnRequest(reason)) if !is_named => (Some(reason), false),
+            Ok(Assessment::OnRequest(reason)) if cause != Cause::NamedByUser => (Some(reason), false),
+            Ok(Assessment::Shared) if cause == Cause::LeftDocument => (Some(SHARED), false),
             Ok(Assessment::Stays(reason)) => (Some(reason), false),
-            Ok(Assessment::Undo(_) | Assessment::OnRequest(_)) => (undoer.undo(&entry.effect).await?, true),
+            Ok(Assessment::Undo(_) | Assessment::OnRequest(_) | Assessment::Shared) => {
+                match undoer.undo(&entry.effect).await {
+                    Err(StepError::Write { source, .. })
+                        if source.kind() == std::io::ErrorKind::ReadOnlyFilesystem
+                            && entry.effect.item.path().is_some() =>
+                    {
+                        (Some("its file system is read-only"), false)
+                    }
+                    undone => (undone?, true),
+                }
+            }
             // A user may have put a link or a folder in its place.
             Err(_) if entry.effect.item.path().is_some() => (Some("it could not be read"), false),
             Err(error) => return Err(error),
         };
         match (reason, self.entries.iter_mut().find(|known| known.effect.item == entry.effect.item)) {
-            (Some(reason), Some(known)) => known.reason = Some(reason.to_owned()),
+            (Some(reason), Some(known)) => {
+                known.reason = Some(reason.to_owned());
+                known.is_shared = is_shared;
+            }
             _ => self.remove(&entry.effect.item),
         }
         self.write(undoer.folder).map_err(StepError::Journal)?;
+        if let (Item::File(path), None) = (&entry.effect.item, reason) {
+            undoer.forget_file(path)?;
+        }
         Ok(has_changed)
     }
 
@@ -102,7 +139,7 @@ impl List {
                 Item::Unit(_) => entry.recipe.is_some(),
                 _ => item.gives_access(),
             };
-            if is_undone && let Err(error) = list.undo(undoer, &entry, false).await {
+            if is_undone && let Err(error) = list.undo(undoer, &entry, Cause::LeftDocument).await {
                 remaining.push(format!("{item} of {}: {}", entry.effect.step, error.one_line()));
             }
         }
@@ -116,11 +153,14 @@ impl List {
             Item::Home(path) => Some(path.as_str()),
             _ => None,
         });
-        (homes.collect(), effects.any(|effect| matches!(effect.item, Item::Command(_)) && effect.value.is_none()))
+        (
+            homes.collect(),
+            effects.any(|effect| matches!(effect.item, Item::Command(_) | Item::Reload(_)) && effect.value.is_none()),
+        )
     }
 }
 
-fn removal(item: &Item, effect: &str) -> Removal {
+pub(super) fn removal(item: &Item, effect: &str) -> Removal {
     Removal {
         item: item.to_string(),
         path: item.path().map(str::to_owned),
@@ -166,7 +206,11 @@ impl Worker {
             }
             let begun = Instant::now();
             let item = entry.effect.item.to_string();
-            if list.undo(&undoer, entry, false).await.map_err(|error| self.fail_removal(&item, &error))? {
+            // Somebody may have restricted a mount to rescue its data.
+            if matches!(entry.effect.item, Item::MountFlags(_)) && !list.origins.approved.contains(&item) {
+                continue;
+            }
+            if list.undo(&undoer, entry, Cause::LeftDocument).await.map_err(|error| self.fail_removal(&item, &error))? {
                 self.run.ended(self.start_removal(&item), StepOutcome::Done, milliseconds(begun.elapsed()), None);
             }
         }
@@ -177,10 +221,12 @@ impl Worker {
     pub(super) fn tidy_removed(&self) -> std::io::Result<()> {
         let undoer = self.shared.undoer(&self.document.steps);
         let mut list = List::read(undoer.folder)?;
-        let left = list.left(undoer.wanted);
-        let existing = left.iter().filter(|entry| !matches!(undoer.assess(&entry.effect), Ok(Assessment::Gone)));
-        let existing: BTreeSet<&Item> = existing.map(|entry| &entry.effect.item).collect();
-        list.entries.retain(|entry| existing.contains(&entry.effect.item));
+        let wanted = list.wanted(undoer.wanted);
+        list.entries.retain(|entry| match &entry.effect.item {
+            // Each document adds it again.
+            Item::MountFlags(_) => false,
+            item => !wanted.contains(item) && !matches!(undoer.assess(&entry.effect), Ok(Assessment::Gone)),
+        });
         list.write(undoer.folder)
     }
 
@@ -224,7 +270,7 @@ impl Applier {
         {
             if request.action == KeptAction::Forget {
                 list.remove(&entry.effect.item);
-            } else if let Err(error) = list.undo(&undoer, entry, true).await {
+            } else if let Err(error) = list.undo(&undoer, entry, Cause::NamedByUser).await {
                 failure = Some(entry.kept(&error.one_line()));
                 break;
             }

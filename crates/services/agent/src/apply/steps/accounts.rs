@@ -31,7 +31,7 @@ pub(super) const SHADOW_EXPIRES: usize = 7;
 
 /// Ids for new users and groups, as in Debian's login.defs.
 const NUMBERS: std::ops::RangeInclusive<u32> = 1000..=60_000;
-const SYSTEM_NUMBERS: std::ops::RangeInclusive<u32> = 100..=999;
+pub(super) const SYSTEM_NUMBERS: std::ops::RangeInclusive<u32> = 100..=999;
 
 #[derive(Debug)]
 pub(super) struct Accounts {
@@ -114,7 +114,7 @@ impl Accounts {
         Ok(())
     }
 
-    fn add_group_with(&mut self, name: &str, number: u32) {
+    pub(super) fn add_group_with(&mut self, name: &str, number: u32) {
         self.group.add(&[name, "x", &number.to_string(), ""]);
         if self.gshadow.exists() {
             self.gshadow.add(&[name, "!", "", ""]);
@@ -200,6 +200,13 @@ impl Accounts {
             }
         }
         Ok(())
+    }
+
+    /// Without a password, a user who has to change it could not log in with a key either.
+    pub(super) fn end_forced_change(&mut self, name: &str) {
+        if self.shadow.field(name, SHADOW_CHANGED) == Some("0") {
+            self.shadow.replace(name, SHADOW_CHANGED, today().to_string().as_bytes());
+        }
     }
 
     pub(super) fn ensure_shadow(&mut self, name: &str) {

@@ -239,6 +239,21 @@ pub(super) fn write(
     Ok(true)
 }
 
+/// Copies a file atomically, with its mode, owner, time and extended attributes.
+pub(super) fn copy(from: &SafePath, to: &SafePath) -> Result<(), StepError> {
+    let Some(mut source) = from.read()? else { return Ok(()) };
+    let copied = replace(to, |mut file| {
+        let found = source.metadata()?;
+        io::copy(&mut source, &mut file)?;
+        std::os::unix::fs::fchown(file, Some(found.uid()), Some(found.gid()))?;
+        copy_extended_attributes(&source, file)?;
+        file.set_permissions(found.permissions())?;
+        file.set_modified(found.modified()?)?;
+        file.sync_all()
+    });
+    copied.map_err(StepError::write(to.path()))
+}
+
 fn copy_extended_attributes(from: &File, to: &File) -> io::Result<()> {
     let (mut names, mut value) = (vec![0u8; XATTR_BYTES_MAX], vec![0u8; XATTR_BYTES_MAX]);
     let length = match flistxattr(from, &mut names[..]) {

@@ -46,6 +46,10 @@ impl Grants<'_> {
         Ok(self.read()?.into_iter().map(|grant| grant.user).collect())
     }
 
+    pub(in crate::apply) fn holders_of_keys(&self) -> Result<Vec<String>, StepError> {
+        Ok(self.read()?.into_iter().filter(|grant| grant.kind == GrantKind::Keys).map(|grant| grant.user).collect())
+    }
+
     /// What `revoke_others` would end.
     pub(in crate::apply) fn ending(&self, steps: &[Step]) -> Result<Vec<Grant>, StepError> {
         let given = grants(steps);
@@ -135,5 +139,6 @@ async fn revoke_password(machine: &Machine, user: &str) -> Result<(), StepError>
         return ledger.undo_password(user);
     }
     accounts.shadow.replace(user, SHADOW_HASH, NO_PASSWORD);
+    accounts.end_forced_change(user);
     accounts.save()
 }

@@ -36,6 +36,7 @@ pub(super) use grants::Grants;
 pub(super) use power::PowerDue;
 pub(super) use refusals::refusal;
 pub(crate) use safe_path::{is_guarded_folder, make_folder};
+pub(super) use users::{ensure_authorized_keys, has_shared_keys};
 
 use super::journal::StepDetails;
 
@@ -72,6 +73,10 @@ async fn apply_kind(step: &Step, context: &mut Context<'_>) -> Result<Applied, S
         StepKind::Command(_) => unreachable!("commands are run by a shell"),
         StepKind::File(file) if file.append => append::apply(file, context),
         StepKind::File(file) => files::apply(machine, file).map(Applied::changed),
+        StepKind::Absent(path) => {
+            let copies = context.scratch.with_file_name(undo::COPIES);
+            undo::Ledger::on(machine).delete(&machine.inside(path), &copies).map(Applied::changed)
+        }
         StepKind::Mount(mount) => mounts::apply(mount, context).await,
         StepKind::Hostname(hostname) => names::hostname(machine, hostname).map(Applied::changed),
         StepKind::EtcHosts(hosts) => names::etc_hosts(machine, hosts).map(Applied::changed),
@@ -94,6 +99,7 @@ pub(super) fn holds(machine: &Machine, kind: &StepKind, memo: &StepDetails) -> b
     let holds = match kind {
         StepKind::File(file) if file.append => append::holds(machine, file, memo),
         StepKind::File(file) => files::holds(machine, file),
+        StepKind::Absent(path) => undo::is_present(&machine.inside(path)).map(|is_present| !is_present),
         StepKind::Mount(mount) => mounts::holds(machine, mount, memo),
         StepKind::Hostname(hostname) => names::hostname_holds(machine, hostname),
         StepKind::EtcHosts(hosts) => names::etc_hosts_hold(machine, hosts),

@@ -18,8 +18,8 @@ pub(super) async fn apply(mount: &Mount, context: &mut Context<'_>) -> Result<Ap
     }
 
     let earlier = context.memo.mount_flags.take().filter(|_| !applied.changed);
-    if let Some((earlier, now)) = earlier.as_ref().zip(flags(mount)) {
-        // Somebody may have restricted it to rescue its data, so only they may take that back.
+    if let Some((earlier, now)) = earlier.as_ref().zip(flags(&mount.point)) {
+        // Somebody may have restricted it to rescue its data, so only an approved plan takes that back.
         let strictest = as_flags(&format!("{earlier},{now}"));
         if strictest != now {
             run(context, "mount", &["-o", &format!("remount,bind,{strictest}"), "--", &mount.point]).await?;
@@ -30,16 +30,21 @@ pub(super) async fn apply(mount: &Mount, context: &mut Context<'_>) -> Result<Ap
             applied.warnings.push(format!("{point} stays {strictest}, as it was set by hand; to undo that, run `mount -o remount,{earlier} {point}`"));
         }
     }
-    applied.memo.mount_flags = earlier.or_else(|| flags(mount));
+    applied.memo.mount_flags = earlier.or_else(|| flags(&mount.point));
     Ok(applied)
 }
 
 /// The flags of the mount as options that set them. Other options differ between fstab and the kernel.
-fn flags(mount: &Mount) -> Option<String> {
-    let point = escape(mount.point.trim_end_matches('/'));
+fn flags(point: &str) -> Option<String> {
+    let point = escape(point.trim_end_matches('/'));
     let text = fs_err::read_to_string("/proc/self/mountinfo").ok()?;
     let line = text.lines().rfind(|line| line.split(' ').nth(4) == Some(&point) && !line.contains(" - autofs "))?;
     line.split(' ').nth(5).map(as_flags)
+}
+
+/// Whether the mount has a restriction that its earlier flags lack.
+pub(super) fn is_restricted(point: &str, earlier: &str) -> bool {
+    flags(point).is_some_and(|now| as_flags(&format!("{earlier},{now}")) != earlier)
 }
 
 /// A restriction counts if any of the options sets it.
@@ -150,7 +155,8 @@ pub(super) fn holds(machine: &Machine, mount: &Mount, memo: &StepDetails) -> Res
     let found = fstab::read(machine)?;
     let mount = &with_kept_options(machine, mount, &found)?;
     let there = !machine.is_live() || is_mounted(mount) || may_be_absent(mount);
-    let has_flags = memo.mount_flags.as_ref().is_none_or(|earlier| flags(mount).is_none_or(|now| now == *earlier));
+    let has_flags =
+        memo.mount_flags.as_ref().is_none_or(|earlier| flags(&mount.point).is_none_or(|now| now == *earlier));
     Ok(found == with_line(&found, mount) && there && has_flags)
 }
 

@@ -36,7 +36,7 @@ pub(super) fn hostname_holds(machine: &Machine, hostname: &Hostname) -> Result<b
     Ok(file && (!machine.is_live() || is_named(&hostname.name)))
 }
 
-fn is_named(name: &str) -> bool {
+pub(super) fn is_named(name: &str) -> bool {
     nix::unistd::gethostname().is_ok_and(|found| found.to_str() == Some(name))
 }
 

@@ -18,6 +18,7 @@ const DATABASES: [&str; 4] = ["/etc/fstab", "/etc/group", "/etc/nsswitch.conf", 
 pub(in crate::apply) fn refusal(machine: &Machine, step: &Step, before: &[&Step]) -> Option<StepError> {
     let checks = match &step.kind {
         StepKind::File(file) => vec![check_path(machine, file), Access::of(machine, file).map(drop)],
+        StepKind::Absent(path) => vec![super::undo::is_present(&machine.inside(path)).map(drop)],
         StepKind::Mount(mount) => vec![mounts::check(machine, mount)],
         StepKind::Group(group) if machine.directory().group(&group.name).ok()?.is_some() => {
             vec![users::group_holds(machine, group).map(drop)]
@@ -54,6 +55,7 @@ fn is_lasting(error: &StepError) -> bool {
 /// Whether an earlier step may remove the cause of the error.
 fn may_remove(before: &Step, step: &Step, error: &StepError) -> bool {
     match (&before.kind, error) {
+        (_, StepError::SudoRules { .. }) => false,
         (StepKind::Command(_) | StepKind::Packages(_) | StepKind::Upgrade, _) => true,
         (StepKind::File(file), StepError::Zone { zone }) => file.path.ends_with(zone),
         (StepKind::File(file), _) => DATABASES.contains(&file.path.as_str()),

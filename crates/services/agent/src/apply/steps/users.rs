@@ -115,8 +115,10 @@ pub(super) async fn user(user: &User, context: &mut Context<'_>) -> Result<bool,
     for group in user.groups.iter().chain(&user.primary_group).filter(|_| user.create_groups) {
         changed |= ensure_group(group, false, context).await?;
     }
+    let was_created = Ledger::on(machine).has_created_user(&user.name);
     if is_missing(machine, &Account::User(user.name.clone())).await? {
-        add(user, context).await?;
+        let former_uid = if was_created { reclaim_ids(machine, user).await? } else { None };
+        add(&User { uid: user.uid.or(former_uid), ..user.clone() }, context).await?;
         changed = true;
     }
     {
@@ -133,6 +135,27 @@ pub(super) async fn user(user: &User, context: &mut Context<'_>) -> Result<bool,
     changed |= sudo(user, context).await?;
     changed |= place.authorize(machine, &user.ssh_authorized_keys)?;
     Ok(changed)
+}
+
+/// For an account that somebody has deleted: returns the id of its home's owner if no other account has it, and creates the
+/// account's own group with the id that the home has.
+async fn reclaim_ids(machine: &Machine, user: &User) -> Result<Option<u32>, StepError> {
+    let mut homes = user.home.clone().into_iter().chain([format!("/home/{}", user.name)]);
+    let Some(home) = homes.find_map(|home| fs_err::symlink_metadata(machine.inside(&home)).ok()) else {
+        return Ok(None);
+    };
+    let _lock = lock(machine).await?;
+    let mut accounts = Accounts::load(machine)?;
+    if home.uid() == 0 || accounts.passwd.numbers().contains(&home.uid()) {
+        return Ok(None);
+    }
+
+    let needs_group = user.user_group && user.primary_group.is_none() && !accounts.has_group(&user.name);
+    if needs_group && home.gid() != 0 && !accounts.group.numbers().contains(&home.gid()) {
+        accounts.add_group_with(&user.name, home.gid());
+        accounts.save()?;
+    }
+    Ok(Some(home.uid()))
 }
 
 pub(super) fn user_holds(machine: &Machine, user: &User) -> Result<bool, StepError> {
@@ -265,7 +288,12 @@ fn sudo_holds(machine: &Machine, user: &User) -> Result<bool, StepError> {
     })
 }
 
-pub(super) fn ensure_authorized_keys(machine: &Machine, keys: &AuthorizedKeys) -> Result<bool, StepError> {
+/// Whether other nodes may see the file with this user's keys.
+pub(in crate::apply) fn has_shared_keys(machine: &Machine, user: &str) -> bool {
+    UserHome::of(machine, user).is_ok_and(|place| Ledger::on(machine).is_shared(&place.home.join(KEYS_FILE)))
+}
+
+pub(in crate::apply) fn ensure_authorized_keys(machine: &Machine, keys: &AuthorizedKeys) -> Result<bool, StepError> {
     UserHome::of(machine, &keys.user)?.authorize(machine, &keys.keys)
 }
 
@@ -403,7 +431,11 @@ impl UserHome {
             text = ledger.rescue_from_block(&path, text, keys)?;
         }
         files::prepare(machine, &path, Edit::Block(keys), self.access())?;
-        files::update(machine, &path, &with_block(&text, keys), self.access())
+        let has_changed = files::update(machine, &path, &with_block(&text, keys), self.access())?;
+        if keys.is_empty() {
+            Ledger::on(machine).forget_shared_block(&path)?;
+        }
+        Ok(has_changed)
     }
 }
 

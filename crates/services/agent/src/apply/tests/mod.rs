@@ -7,6 +7,7 @@ mod limits;
 mod preview;
 mod reload;
 mod removal;
+mod removal_kills;
 mod streams;
 mod tools;
 
@@ -58,16 +59,7 @@ impl Node {
     }
 
     fn agent(&self) -> Agent {
-        let supervisor = Supervisor::new();
-        let config = ApplierConfig {
-            state_dir: self.state_dir(),
-            root: self.root(),
-            node: NodeName::new("web-1").unwrap(),
-            boot_id: self.boot.clone(),
-            rebooted_from_inside: self.rebooted_from_inside,
-            memory_kills: MemoryKills::default(),
-        };
-        Agent { applier: Applier::open(config, supervisor.clone()).unwrap(), supervisor }
+        agent_in(self.folder.path(), &self.boot, self.rebooted_from_inside)
     }
 
     fn reboot(&mut self, boot: &str, from_inside: bool) {
@@ -92,6 +84,19 @@ impl Node {
         nix::unistd::mkfifo(&path, nix::sys::stat::Mode::S_IRWXU).unwrap();
         Gate(fs_err::OpenOptions::new().read(true).write(true).open(path).unwrap())
     }
+}
+
+fn agent_in(folder: &Path, boot: &str, rebooted_from_inside: bool) -> Agent {
+    let supervisor = Supervisor::new();
+    let config = ApplierConfig {
+        state_dir: folder.join("state"),
+        root: folder.join("root"),
+        node: NodeName::new("web-1").unwrap(),
+        boot_id: boot.to_owned(),
+        rebooted_from_inside,
+        memory_kills: MemoryKills::default(),
+    };
+    Agent { applier: Applier::open(config, supervisor.clone()).unwrap(), supervisor }
 }
 
 /// Opened in both directions, so that opening never blocks and a line can wait for its reader.

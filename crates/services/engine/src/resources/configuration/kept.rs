@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt as _, stream};
 use muster_api::{CHANGE_KEPT, Kept, KeptAction, KeptRequest};
+use muster_plan::ResourceChange;
 use muster_types::{ClusterName, KeptItem, NodeName};
 
 use crate::agents::link::Replies;
@@ -48,7 +49,11 @@ impl Engine {
                     None => Err("its machine does not run".to_owned()),
                 };
                 let unchanged = |reason: String| {
-                    request.items.into_iter().map(|item| Kept { item, recipe: None, reason: reason.clone() }).collect()
+                    request
+                        .items
+                        .into_iter()
+                        .map(|item| Kept { item, recipe: None, reason: reason.clone(), shared_file: None })
+                        .collect()
                 };
                 (node, reply.unwrap_or_else(unchanged))
             });
@@ -63,7 +68,18 @@ pub(crate) fn kept_now(config: &EngineConfig, replies: &Replies) -> Vec<KeptItem
 }
 
 /// What the nodes keep after the plan has run.
-pub(crate) fn kept_after(config: &EngineConfig, prepared: &Prepared) -> Vec<KeptItem> {
+pub(crate) fn kept_after(config: &EngineConfig, prepared: &Prepared, changes: &[ResourceChange]) -> Vec<KeptItem> {
+    let mut lists = kept_by_node(prepared);
+    let mut released = super::removed_items(changes);
+    released.retain(|item| lists.values().flatten().any(|kept| kept.item == *item && kept.shared_file.is_some()));
+    for list in lists.values_mut() {
+        list.retain(|kept| !released.contains(&kept.item));
+    }
+    grouped(config, lists)
+}
+
+/// What each node that stays keeps once it has its next document.
+pub(super) fn kept_by_node(prepared: &Prepared) -> BTreeMap<&NodeName, Vec<Kept>> {
     let staying = prepared.plan.actions().iter().filter(|action| !action.verb.is_destructive());
     let lists = staying.filter_map(|action| {
         let kept = match prepared.previews.of(&action.node) {
@@ -72,7 +88,7 @@ pub(crate) fn kept_after(config: &EngineConfig, prepared: &Prepared) -> Vec<Kept
         };
         Some((&action.node, kept))
     });
-    grouped(config, lists)
+    lists.collect()
 }
 
 fn grouped<'a>(config: &EngineConfig, lists: impl IntoIterator<Item = (&'a NodeName, Vec<Kept>)>) -> Vec<KeptItem> {
@@ -83,7 +99,11 @@ fn grouped<'a>(config: &EngineConfig, lists: impl IntoIterator<Item = (&'a NodeN
         }
     }
     let redactor = Redactor::new(config.redact.clone());
-    let item =
-        |(Kept { item, recipe, reason }, nodes)| KeptItem { item, nodes, recipe, reason: redactor.cleaned(&reason) };
+    let item = |(Kept { item, recipe, reason, .. }, nodes)| KeptItem {
+        item,
+        nodes,
+        recipe,
+        reason: redactor.cleaned(&reason),
+    };
     grouped.into_iter().map(item).collect()
 }

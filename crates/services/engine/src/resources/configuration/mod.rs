@@ -1,8 +1,9 @@
 //! Plans the removal of what has left the configuration of nodes. The agents carry it out with their next document.
 
 mod kept;
+mod shared;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
 use muster_api::{Condition, Removal};
@@ -30,8 +31,9 @@ impl Resource for Configuration {
     fn plan(&self, inputs: PlanInputs<'_>, (): Self::Seen) -> Result<ResourcePlan, EngineError> {
         let keeps_machine = |action: &&Action| matches!(action.verb, Verb::Configure | Verb::Start) && !action.extra;
         let actions: Vec<&Action> = inputs.prepared.plan.actions().iter().filter(keeps_machine).collect();
+        let mut plan = shared::plan(inputs);
         if actions.is_empty() {
-            return Ok(ResourcePlan::default());
+            return Ok(plan);
         }
 
         let comparison = Comparison::new(inputs.engine, inputs.desired_state, inputs.prepared);
@@ -58,7 +60,8 @@ impl Resource for Configuration {
             ResourceChange::new(ResourceVerb::Remove, ResourceKind::Configuration, comparison.cleaned(&item), reason)
                 .with_risk(Risk { interrupts_work, opens_access, loses_data: false })
         };
-        Ok(ResourcePlan::of(grouped.into_iter().map(change).chain(repeated).collect()))
+        plan.changes.extend(grouped.into_iter().map(change).chain(repeated));
+        Ok(plan)
     }
 
     async fn plan_removal(&self, _: RemovalInputs<'_>) -> Vec<ResourceChange> {
@@ -70,6 +73,13 @@ impl Resource for Configuration {
         // A removal that fails makes its node fail, and what is kept has its own list in the status.
         Vec::new()
     }
+}
+
+/// The names of the items that these entries of a plan undo.
+pub(crate) fn removed_items(changes: &[ResourceChange]) -> BTreeSet<String> {
+    let removes =
+        |change: &&ResourceChange| change.kind == ResourceKind::Configuration && change.verb == ResourceVerb::Remove;
+    changes.iter().filter(removes).map(|change| change.name.clone()).collect()
 }
 
 /// A command that sets something up may destroy it when it runs again.
@@ -87,7 +97,12 @@ fn from_record(comparison: &Comparison<'_>, action: &Action) -> Vec<Removal> {
     let applied = comparison.applied(&action.node, action.verb);
     let left = applied.iter().flat_map(Step::effects).filter(|effect| {
         let can_be_undone = match effect.item {
-            Item::User(_) | Item::Group(_) | Item::Home(_) | Item::Package(_) => false,
+            Item::User(_)
+            | Item::Group(_)
+            | Item::Home(_)
+            | Item::Package(_)
+            | Item::Creation { .. }
+            | Item::Hostname { .. } => false,
             Item::Command(_) | Item::Reload(_) => effect.value.is_some(),
             _ => true,
         };

@@ -21,6 +21,11 @@ impl Ledger<'_> {
         self.has_created(&Account::User(name.to_owned()))
     }
 
+    pub(crate) fn created_accounts(&self) -> Result<Vec<Account>, StepError> {
+        let created = |change| if let Change::Created(account) = change { Some(account) } else { None };
+        Ok(self.all()?.into_iter().filter_map(created).collect())
+    }
+
     fn has_created_both(&self, group: &str, user: &str) -> bool {
         self.has_created_user(user) && self.has_created(&Account::Group(group.to_owned()))
     }

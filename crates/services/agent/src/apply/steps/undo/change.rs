@@ -15,6 +15,8 @@ pub(super) enum Change {
     File(Box<FileChange>),
     /// It was created.
     Folder(PathBuf),
+    /// The file or link was declared absent, and has a backup.
+    Deleted(PathBuf),
     Link {
         path: PathBuf,
         value: Setting<LinkValue>,
@@ -142,6 +144,7 @@ impl Change {
             Self::File(file) => file.key(),
             Self::Folder(path) => format!("folder {}", path.display()),
             Self::UnitOfHost(name) => format!("unit of host {name}"),
+            Self::Deleted(path) => format!("deleted {}", path.display()),
             Self::Unit(name) => format!("unit {name}"),
             Self::Link { path, .. } => link_key(path),
             Self::Mount(mount) => mount_key(&mount.target),
@@ -156,7 +159,7 @@ impl Change {
     pub(super) fn path(&self) -> Option<&Path> {
         match self {
             Self::File(file) => Some(&file.path),
-            Self::Folder(path) => Some(path),
+            Self::Folder(path) | Self::Deleted(path) => Some(path),
             _ => None,
         }
     }

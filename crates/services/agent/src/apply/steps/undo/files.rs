@@ -18,7 +18,7 @@ use crate::apply::steps::files::{Access, Ids, read_at_most, resolve, write};
 use crate::apply::steps::safe_path::SafePath;
 
 /// A larger file of an existing host is not changed.
-const FILE_BYTES_MAX: u64 = 256 << 20;
+pub(super) const FILE_BYTES_MAX: u64 = 256 << 20;
 /// Removed with the agent.
 const OWN_FOLDERS: [&str; 2] = ["/var/lib/muster", "/usr/local/lib/muster"];
 const KERNEL_FOLDERS: [&str; 2] = ["/proc", "/sys"];
@@ -134,6 +134,12 @@ impl Ledger<'_> {
 
     pub(crate) fn has_block(&self, path: &Path) -> bool {
         matches!(self.file(path), Ok(Some(FileChange { block: Some(_), .. })))
+    }
+
+    /// After this node's block has left a shared file: if one returns, it is that of other nodes.
+    pub(crate) fn forget_shared_block(&self, path: &Path) -> Result<(), StepError> {
+        let Some(file) = self.file(path)?.filter(|_| self.is_shared(path)) else { return Ok(()) };
+        self.put(Change::File(Box::new(FileChange { block: None, ..file })))
     }
 
     /// Records the missing folders above a path.
@@ -269,7 +275,8 @@ impl Ledger<'_> {
             return Ok(Some("its file system is no longer mounted there"));
         }
         let (Some(spot), Some(found)) = (SafePath::find(path)?, Found::at(path)?) else {
-            return Ok((file.original.is_some() && file.written.is_some()).then_some("somebody has deleted it"));
+            let had_original = file.original.is_some() && !(is_shared && file.found_written);
+            return Ok((had_original && file.written.is_some()).then_some("somebody has deleted it"));
         };
         let (mut content, is_intact) = file.without_edits(&found.content, is_shared);
         // The file of keys may be the target of a link, with any name.
@@ -306,6 +313,9 @@ impl Ledger<'_> {
             }
             () if is_changed => Some("it was changed after the cluster wrote it"),
             () if is_shared && was_there => Some("another host may have written it"),
+            () if is_intact && file.original.is_none() && file.block.is_none() && !is_shared => {
+                Some("a file that the cluster has created, with the lines of others")
+            }
             () if is_intact || file.is_original(&content) => None,
             () => Some("somebody has changed the cluster's lines in it"),
         })

@@ -125,13 +125,17 @@ impl<'a> Ledger<'a> {
         Ok(paths)
     }
 
+    pub(super) fn backup_path(&self, key: &str) -> PathBuf {
+        self.path(key, "original")
+    }
+
     pub(super) fn put_backup(&self, key: &str, content: &[u8]) -> Result<(), StepError> {
-        write_private(&self.path(key, "original"), content)
+        write_private(&self.backup_path(key), content)
     }
 
     pub(super) fn backup(&self, key: &str) -> Result<Vec<u8>, StepError> {
         let _own = FileUser::own();
-        let path = self.path(key, "original");
+        let path = self.backup_path(key);
         fs_err::read(&path).map_err(StepError::read(&path))
     }
 

@@ -1,5 +1,6 @@
 //! Records what steps change on a node, and undoes only that: when it leaves the document, or a host its cluster.
 
+mod absent;
 mod accounts;
 mod change;
 mod file_systems;
@@ -13,7 +14,8 @@ mod mounts;
 mod restore;
 mod system;
 
-pub(super) use change::Account;
+pub(in crate::apply) use absent::is_present;
+pub(in crate::apply) use change::Account;
 pub(in crate::apply) use change::digest;
 pub(super) use file_user::FileUser;
 pub(super) use files::{Edit, has_entries};
@@ -21,6 +23,9 @@ pub(in crate::apply) use import::import;
 pub(super) use import::require_import;
 pub(super) use items::record_unit;
 pub(in crate::apply) use items::{Assessment, Undoer, record_earlier_steps};
-pub(super) use ledger::Ledger;
+pub(in crate::apply) use ledger::Ledger;
 pub use restore::{Restored, SharedFiles};
 pub(in crate::apply) use restore::{has_shared_files, restore};
+
+/// The name of the folder with copies of removed files.
+pub(super) const COPIES: &str = "removed";

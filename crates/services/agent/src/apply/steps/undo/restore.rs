@@ -26,6 +26,8 @@ pub struct Restored {
     pub remaining: Vec<String>,
     /// The shared files and folders that are as before, whatever other hosts report about them.
     pub shared: Vec<PathBuf>,
+    /// One line of JSON for the next agent, if the host joins the cluster again.
+    pub handover: String,
 }
 
 /// Whether the host has changed files that other hosts may see.
@@ -105,6 +107,7 @@ async fn undo(ledger: &Ledger<'_>, change: &Change, sharing: Option<SharedFiles>
         Change::Folder(path) => {
             Some(format!("{}: a folder that the cluster has created, and others use", path.display()))
         }
+        Change::Deleted(path) => ledger.bring_back(path)?.map(|text| format!("{}: {text}", path.display())),
         Change::Link { path, value } => undo_link(path, value).map(|()| None)?,
         Change::Mount(mount) => ledger.undo_mount(mount).await?.map(|text| format!("{}: {text}", mount.target)),
         Change::Created(account @ Account::Group(name)) => {

@@ -13,7 +13,7 @@ const BYTES_MAX: u64 = 64 << 20;
 const NAME_CHARACTERS: usize = 56;
 
 /// The new copy stays, whatever its size.
-pub(super) fn keep(folder: &Path, file: &Path, content: &[u8]) -> io::Result<()> {
+pub(in crate::apply::steps::undo) fn keep(folder: &Path, file: &Path, content: &[u8]) -> io::Result<()> {
     create_private_dir(folder)?;
     let mut older = Vec::new();
     for entry in fs_err::read_dir(folder)? {

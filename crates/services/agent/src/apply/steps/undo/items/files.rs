@@ -1,24 +1,18 @@
-//! Undoes files, appended text, modes and owners.
+//! Undoes files, appended text and deletions.
 
-use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
-
-use muster_cloudinit::{Item, StepKind};
-use nix::fcntl::OFlag;
 
 use super::{Assessment, NO_RECORD, Undoer, copies};
 use crate::apply::steps::StepError;
-use crate::apply::steps::files::{Access, Ids, resolve, write};
-use crate::apply::steps::safe_path::{Folder, SafePath, set_owner_and_mode};
+use crate::apply::steps::files::{Ids, resolve, write};
+use crate::apply::steps::undo::COPIES;
 use crate::apply::steps::undo::change::{Change, FileChange, digest, remember};
 use crate::apply::steps::undo::files::{Found, undo_folder};
 use crate::apply::steps::undo::restore::reload_daemons;
 
-const SHARED: &str = "other nodes may use it on a shared file system";
-
 impl Undoer<'_> {
     /// The file and its record, if both exist.
-    fn recorded(&self, path: &str) -> Result<Option<(Found, FileChange)>, StepError> {
+    pub(super) fn recorded(&self, path: &str) -> Result<Option<(Found, FileChange)>, StepError> {
         let path = resolve(self.machine, path)?;
         Ok(Found::at(&path)?.zip(self.ledger().file(&path)?))
     }
@@ -30,15 +24,26 @@ impl Undoer<'_> {
         let (content, _) = file.without_edits(&found.content, false);
         Ok(if file.is_origin_unknown {
             Assessment::OnRequest(NO_RECORD)
+        } else if self.is_of_other_host(&file) {
+            if file.is_written(&content) {
+                Assessment::OnRequest("another host has written it first")
+            } else {
+                Assessment::Gone
+            }
         } else if !file.is_written(&content) && !file.is_original(&content) {
             Assessment::OnRequest("it was changed after the cluster wrote it")
         } else if self.ledger().is_shared(&file.path) {
-            Assessment::OnRequest(SHARED)
+            Assessment::Shared
         } else if file.original.is_some() {
             Assessment::Undo("it gets its earlier content back")
         } else {
             Assessment::Undo("it is deleted")
         })
+    }
+
+    /// Only the host that wrote a shared file first knows what was there before.
+    fn is_of_other_host(&self, file: &FileChange) -> bool {
+        file.found_written && self.ledger().is_shared(&file.path)
     }
 
     fn assess_unrecorded(&self, path: &str) -> Result<Assessment, StepError> {
@@ -49,14 +54,26 @@ impl Undoer<'_> {
         }
         let has_record = |change: &Change| matches!(change, Change::File(file) if file.path == path);
         let is_hidden = ledger.file(&path)?.is_none() && ledger.all()?.iter().any(has_record);
-        Ok(if is_hidden { Assessment::Stays("its file system is not mounted there") } else { Assessment::Gone })
+        if is_hidden {
+            return Ok(Assessment::Stays("its file system is not mounted there"));
+        }
+
+        let innermost = self.created_folders(&path)?.into_iter().find(|folder| folder.exists());
+        let is_empty = |folder: &Path| fs_err::read_dir(folder).is_ok_and(|mut entries| entries.next().is_none());
+        let has_folder = innermost.is_some_and(is_empty) && !ledger.is_shared(&path);
+        Ok(if has_folder { Assessment::Undo("its empty folder is deleted") } else { Assessment::Gone })
     }
 
     pub(super) async fn undo_file(&self, path: &str) -> Result<Option<&'static str>, StepError> {
         let ledger = self.ledger();
-        let Some((found, mut file)) = self.recorded(path)? else { return Ok(None) };
+        let Some((found, mut file)) = self.recorded(path)? else {
+            return self.after_change(&resolve(self.machine, path)?).await.map(|()| None);
+        };
         let (content, _) = file.without_edits(&found.content, false);
-        if file.is_written(&content) || file.is_original(&content) {
+        if self.is_of_other_host(&file) {
+            ledger.save_edited(&file.path, &found.content)?;
+            file.original = None;
+        } else if file.is_written(&content) || file.is_original(&content) {
             self.keep_copy(&file.path, &found)?;
         } else {
             // What others have written is saved for good.
@@ -67,13 +84,27 @@ impl Undoer<'_> {
         if let Some(reason) = ledger.undo_file(&file, false)? {
             return Ok(Some(reason));
         }
-        reload_daemons(self.machine, &[&file.path]).await;
-        self.remove_empty_folders(&file.path)?;
-        ledger.remove(&Change::File(Box::new(file))).map(|()| None)
+        self.after_change(&file.path).await.map(|()| None)
+    }
+
+    async fn after_change(&self, path: &Path) -> Result<(), StepError> {
+        reload_daemons(self.machine, &[path]).await;
+        self.remove_empty_folders(path)
+    }
+
+    /// Drops the record of a file that has left the list, unless its backup is the only copy of the original.
+    pub(in crate::apply) fn forget_file(&self, path: &str) -> Result<(), StepError> {
+        let ledger = self.ledger();
+        let Some(file) = ledger.file(&resolve(self.machine, path)?)? else { return Ok(()) };
+        let is_restored = match Found::at(&file.path)? {
+            Some(found) => file.is_original(&found.content),
+            None => file.original.is_none(),
+        };
+        if is_restored || self.is_of_other_host(&file) { ledger.remove(&Change::File(Box::new(file))) } else { Ok(()) }
     }
 
     fn keep_copy(&self, path: &Path, found: &Found) -> Result<(), StepError> {
-        let folder = self.folder.join("removed");
+        let folder = self.folder.join(COPIES);
         copies::keep(&folder, path, &found.content).map_err(StepError::write(&folder))
     }
 
@@ -88,7 +119,7 @@ impl Undoer<'_> {
         Ok(())
     }
 
-    fn created_folders<'p>(&self, path: &'p Path) -> Result<Vec<&'p Path>, StepError> {
+    pub(super) fn created_folders<'p>(&self, path: &'p Path) -> Result<Vec<&'p Path>, StepError> {
         let mut created = Vec::new();
         for folder in path.ancestors() {
             created.extend(self.ledger().get(&Change::Folder(folder.to_owned()).key())?.map(|_| folder));
@@ -98,17 +129,22 @@ impl Undoer<'_> {
 
     pub(super) fn assess_addition(&self, path: &str, sha256: &str) -> Result<Assessment, StepError> {
         let Some((found, file)) = self.recorded(path)? else { return self.assess_unrecorded(path) };
-        Ok(if without_addition(&file, &found, sha256) == found.content {
+        // A crash may have come between the removal of the text and that of the file.
+        let is_emptied =
+            found.content.is_empty() && file.original.is_none() && file.written.is_none() && !file.is_origin_unknown;
+        Ok(if without_addition(&file, &found, sha256) == found.content && !is_emptied {
             Assessment::Gone
         } else if self.ledger().is_shared(&file.path) {
-            Assessment::OnRequest(SHARED)
+            Assessment::Shared
         } else {
             Assessment::Undo("the appended text is removed")
         })
     }
 
     pub(super) async fn undo_addition(&self, path: &str, sha256: &str) -> Result<(), StepError> {
-        let Some((found, mut file)) = self.recorded(path)? else { return Ok(()) };
+        let Some((found, mut file)) = self.recorded(path)? else {
+            return self.after_change(&resolve(self.machine, path)?).await;
+        };
         self.keep_copy(&file.path, &found)?;
         let content = without_addition(&file, &found, sha256);
         write(self.machine, &file.path, &content, (found.access()[0], Ids::UNCHANGED))?;
@@ -128,56 +164,43 @@ impl Undoer<'_> {
         self.ledger().put(Change::File(Box::new(file)))
     }
 
-    pub(super) fn assess_attribute(&self, item: &Item, path: &str) -> Result<Assessment, StepError> {
-        let Some((found, file)) = self.recorded(path)? else { return Ok(Assessment::Gone) };
-        let (mode, ids) = former_access(item, &file, &found);
-        let is_set_by_step = !self.ledger().is_existing_host && file.written.is_some();
-        let differs = !is_set_by_step && (mode != found.access()[0] || !ids.are(&found.metadata));
-        Ok(if !differs && self.folders_of_owner(item, &file)?.is_empty() {
-            Assessment::Gone
-        } else if file.is_origin_unknown {
-            Assessment::Stays(NO_RECORD)
-        } else {
-            Assessment::Undo("it returns to its earlier value, or to the default")
-        })
+    pub(super) fn assess_absence(&self, path: &str) -> Result<Assessment, StepError> {
+        let can_return = self.ledger().can_bring_back(&self.machine.inside(path))?;
+        Ok(if can_return { Assessment::Undo("the deleted file returns") } else { Assessment::Gone })
     }
 
-    pub(super) fn undo_attribute(&self, item: &Item, path: &str) -> Result<(), StepError> {
-        let Some((found, file)) = self.recorded(path)? else { return Ok(()) };
-        for (folder, mode) in self.folders_of_owner(item, &file)? {
-            folder.set_owner_and_mode(mode, Ids::own())?;
+    pub(super) async fn undo_absence(&self, path: &str) -> Result<Option<&'static str>, StepError> {
+        let path = self.machine.inside(path);
+        if self.ledger().bring_back(&path)?.is_some() {
+            return Ok(Some("its folder is gone, so the deleted file is saved in /var/backups/muster"));
         }
-        if !self.ledger().is_existing_host && file.written.is_some() {
-            return Ok(());
-        }
-        let (mode, ids) = former_access(item, &file, &found);
-        let opened = SafePath::find(&file.path)?.map(|spot| spot.change(OFlag::O_RDONLY)).transpose()?.flatten();
-        opened.map_or(Ok(()), |opened| set_owner_and_mode(&opened, &file.path, mode, ids).map(drop))
+        reload_daemons(self.machine, &[&path]).await;
+        self.ledger().remove(&Change::Deleted(path)).map(|()| None)
     }
 
-    /// The folders that got the owner of a file when they were created for it, with their modes. One that has other files
-    /// of that owner is in use.
-    fn folders_of_owner(&self, item: &Item, file: &FileChange) -> Result<Vec<(Folder, u32)>, StepError> {
-        let mut folders = Vec::new();
-        if !matches!(item, Item::Owner(_)) {
-            return Ok(folders);
+    /// The file of a user's keys, if the cluster has created it and nobody else has lines in it.
+    fn own_keys_file(&self, user: &str) -> Option<(Found, FileChange)> {
+        let home = self.machine.directory().user(user).ok()??.home;
+        let (found, file) = self.recorded(&format!("{home}/.ssh/authorized_keys")).ok()??;
+        let is_own = file.original.is_none() && file.without_edits(&found.content, false).0.is_empty();
+        (is_own && file.additions.is_empty() && file.written.is_none() && !self.ledger().is_shared(&file.path))
+            .then_some((found, file))
+    }
+
+    pub(super) fn assess_keys_file(&self, user: &str) -> Assessment {
+        let is_in_kept_home = self.wanted_user(user).is_none() && self.ledger().has_created_user(user);
+        match self.own_keys_file(user) {
+            Some(_) if !is_in_kept_home => Assessment::Undo("it is deleted after its last key"),
+            _ => Assessment::Gone,
         }
-        for path in self.created_folders(&file.path)? {
-            let found = fs_err::symlink_metadata(path).map_err(StepError::read(path))?;
-            let is_wanted = self.wanted.iter().any(|step| {
-                matches!(&step.kind, StepKind::File(other)
-                    if other.owner.is_some() && self.machine.inside(&other.path).starts_with(path))
-            });
-            let mut entries = fs_err::read_dir(path).map_err(StepError::read(path))?.flatten();
-            let is_used = entries.any(|entry| {
-                !file.path.starts_with(entry.path()) && !entry.metadata().is_ok_and(|found| Ids::own().are(&found))
-            });
-            if is_wanted || is_used || Ids::own().are(&found) {
-                break;
-            }
-            folders.extend(Folder::find(path)?.map(|folder| (folder, found.mode() & 0o7777)));
+    }
+
+    pub(super) fn undo_keys_file(&self, user: &str) -> Result<Option<&'static str>, StepError> {
+        match self.own_keys_file(user) {
+            Some((found, _)) if !found.content.is_empty() => Ok(Some("it still has keys")),
+            Some((_, file)) => self.release(FileChange { block: None, ..file }).map(|()| None),
+            None => Ok(None),
         }
-        Ok(folders)
     }
 }
 
@@ -185,15 +208,4 @@ fn without_addition(file: &FileChange, found: &Found, sha256: &str) -> Vec<u8> {
     let addition = file.additions.iter().find(|addition| digest(&addition.content) == sha256);
     let only = FileChange { additions: addition.cloned().into_iter().collect(), ..FileChange::default() };
     only.without_edits(&found.content, false).0
-}
-
-/// The mode and the owner of a file after one of them is undone.
-fn former_access(item: &Item, file: &FileChange, found: &Found) -> (u32, Ids) {
-    let current = found.access();
-    let before = |index: usize| file.access[index].as_ref().and_then(|value| value.undone(&current[index]).copied());
-    let (mode, ids) = match file.original {
-        None => Access::public().default,
-        Some(_) => (before(0).unwrap_or(current[0]), Ids { user: before(1), group: before(2) }),
-    };
-    if matches!(item, Item::Mode(_)) { (mode, Ids::UNCHANGED) } else { (current[0], ids) }
 }

@@ -1,6 +1,7 @@
 //! Decides whether one item that has left the document can be undone, and undoes it.
 
-mod copies;
+mod attributes;
+pub(super) mod copies;
 mod declared_units;
 mod earlier;
 mod files;
@@ -9,7 +10,7 @@ mod system;
 
 use std::path::Path;
 
-use muster_cloudinit::{Effect, Item, Package, Packages, Step};
+use muster_cloudinit::{AccountField, Effect, Item, Package, Packages, Step};
 
 pub(in crate::apply) use earlier::record_earlier_steps;
 pub(in crate::apply) use system::record_unit;
@@ -27,6 +28,8 @@ pub(in crate::apply) enum Assessment {
     Gone,
     /// Says what undoing it does.
     Undo(&'static str),
+    /// It is on a shared file system, and is undone when no node wants it any more.
+    Shared,
     /// It is undone only if the user names it. Has the reason.
     OnRequest(&'static str),
     /// Muster cannot undo it. Has the reason.
@@ -54,8 +57,16 @@ impl Undoer<'_> {
         match &effect.item {
             Item::File(path) => self.assess_file(path),
             Item::Addition { path, sha256 } => self.assess_addition(path, sha256),
-            Item::Mode(path) | Item::Owner(path) => self.assess_attribute(&effect.item, path),
+            Item::Mode(path) | Item::Owner { path, .. } => self.assess_attribute(&effect.item, path),
             Item::Mount(target) => self.assess_mount(target),
+            Item::Absence(path) => self.assess_absence(path),
+            Item::KeysFile(user) => Ok(self.assess_keys_file(user)),
+            Item::MountFlags(point) => Ok(system::assess_mount_flags(point, value)),
+            Item::FirstPassword { user, sha256 } => self.assess_first_password(user, sha256),
+            Item::Creation { user, uid, .. } => self.assess_creation(user, *uid),
+            Item::Hostname { .. } => {
+                stays_if(self.has_host_name(value)?, "the file says to leave the name or its file as it is")
+            }
             Item::Unit(name) => self.assess_unit(name),
             Item::Timezone => self.assess_timezone(),
             Item::HostsEntry => self.assess_hosts_entry(),
@@ -84,19 +95,30 @@ impl Undoer<'_> {
         }
     }
 
-    /// For an item that was assessed as `Undo` or `OnRequest`. Can be repeated. Returns why it stays after all, if so.
+    /// For an item that was assessed as `Undo`, `Shared` or `OnRequest`. Can be repeated. Returns why it stays after all, if so.
     pub(in crate::apply) async fn undo(&self, effect: &Effect) -> Result<Option<&'static str>, StepError> {
         match &effect.item {
             Item::File(path) => return self.undo_file(path).await,
             Item::Mount(target) => return self.undo_mount(target).await,
             Item::Addition { path, sha256 } => self.undo_addition(path, sha256).await?,
-            Item::Mode(path) | Item::Owner(path) => self.undo_attribute(&effect.item, path)?,
+            Item::Mode(path) | Item::Owner { path, .. } => self.undo_attribute(&effect.item, path)?,
+            Item::Absence(path) => return self.undo_absence(path).await,
+            Item::KeysFile(user) => return self.undo_keys_file(user),
+            Item::MountFlags(point) => return Ok(self.undo_mount_flags(point, effect).await),
+            Item::FirstPassword { user, .. } => self.undo_setting(user, AccountField::Password).await?,
             Item::Unit(name) => self.undo_unit(name).await?,
             Item::Timezone => self.undo_timezone()?,
             Item::HostsEntry => self.undo_hosts_entry()?,
             Item::Setting { user, field } => self.undo_setting(user, *field).await?,
             Item::Command(_) | Item::Reload(_) => self.run_undo(effect).await?,
-            Item::User(_) | Item::Group(_) | Item::Home(_) | Item::Package(_) | Item::Port(_) | Item::Volume(_) => {
+            Item::User(_)
+            | Item::Group(_)
+            | Item::Home(_)
+            | Item::Package(_)
+            | Item::Port(_)
+            | Item::Volume(_)
+            | Item::Creation { .. }
+            | Item::Hostname { .. } => {
                 return Ok(Some("Muster cannot remove it"));
             }
         }

@@ -1,13 +1,15 @@
 //! Undoes settings of accounts. One that the cluster has created gets the default, any other its earlier value.
 
-use muster_cloudinit::{AccountField, StepKind, User};
+use std::os::unix::fs::MetadataExt as _;
+
+use muster_cloudinit::{AccountField, Secret, StepKind, User};
 
 use super::{Assessment, Undoer};
 use crate::apply::steps::StepError;
 use crate::apply::steps::account_files::Table;
 use crate::apply::steps::accounts::{self, Accounts};
 use crate::apply::steps::undo::accounts::earlier_hash;
-use crate::apply::steps::undo::change::{Account, field_key};
+use crate::apply::steps::undo::change::{Account, digest, field_key};
 
 const PASSWD: &str = "/etc/passwd";
 const SHADOW: &str = "/etc/shadow";
@@ -47,7 +49,12 @@ impl Undoer<'_> {
         let (file, index) = place(field);
         let _lock = accounts::lock(self.machine).await?;
         if field == AccountField::Password {
-            return ledger.undo_password(user);
+            ledger.undo_password(user)?;
+            let mut accounts = Accounts::load(self.machine)?;
+            if ledger.has_created_user(user) {
+                accounts.end_forced_change(user);
+            }
+            return accounts.save();
         }
         if !ledger.has_created_user(user) {
             return ledger.undo_accounts(ledger.get(&field_key(file, user, index))?.as_slice());
@@ -70,7 +77,52 @@ impl Undoer<'_> {
         accounts.save()
     }
 
-    fn wanted_user(&self, name: &str) -> Option<&User> {
+    pub(super) fn assess_first_password(&self, user: &str, sha256: &str) -> Result<Assessment, StepError> {
+        let shadow = Table::load(self.machine, SHADOW, 0o600)?;
+        let current = shadow.field(user, accounts::SHADOW_HASH).unwrap_or_default().trim_start_matches('!');
+        let is_replaced_by_step = self.wanted.iter().any(|step| {
+            matches!(&step.kind, StepKind::Password(password)
+                if password.user == user && password.secret != Secret::Keep && !password.only_first)
+        });
+        if is_replaced_by_step || digest(current.as_bytes()) != sha256 {
+            return Ok(Assessment::Gone);
+        }
+        self.assess_setting(user, AccountField::Password, "")
+    }
+
+    /// Compares an account that the cluster has created with one that the document would create now.
+    pub(super) fn assess_creation(&self, user: &str, former_uid: Option<u32>) -> Result<Assessment, StepError> {
+        if !self.ledger().has_created_user(user) {
+            return Ok(Assessment::Gone);
+        }
+        let directory = self.machine.directory();
+        let Some(found) = directory.user(user)? else { return Ok(Assessment::Gone) };
+        // It is judged when the user returns to the document.
+        let Some(wanted) = self.wanted_user(user) else { return Ok(Assessment::Stays("the account is kept")) };
+
+        let has_other_id = wanted.uid.is_none()
+            && (former_uid == Some(found.uid) || wanted.system != accounts::SYSTEM_NUMBERS.contains(&found.uid));
+        let has_other_shell = wanted.shell.is_none() && found.shell != self.default_value(user, AccountField::Shell);
+
+        let group = wanted.primary_group.as_deref().unwrap_or(if wanted.user_group { user } else { "users" });
+        let gid = directory.group(group)?.map(|group| group.gid);
+        let home = fs_err::metadata(self.machine.inside(&found.home));
+        let has_other_group = home.is_ok_and(|home| Some(home.gid()) != gid)
+            || group != user && directory.group(user)?.is_some()
+            || group == user && gid != Some(found.gid);
+
+        Ok(if has_other_id {
+            Assessment::Stays("the account keeps the id with which it was created")
+        } else if has_other_group {
+            Assessment::Stays("the account or its home keeps the group with which it was created")
+        } else if has_other_shell {
+            Assessment::Stays("the account keeps the shell with which it was created; `shell` changes it")
+        } else {
+            Assessment::Gone
+        })
+    }
+
+    pub(super) fn wanted_user(&self, name: &str) -> Option<&User> {
         self.wanted.iter().find_map(|step| match &step.kind {
             StepKind::User(user) if user.name == name => Some(user),
             _ => None,

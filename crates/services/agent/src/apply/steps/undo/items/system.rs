@@ -7,14 +7,14 @@ use tokio::time::Instant;
 
 use super::{Assessment, NO_RECORD, Undoer};
 use crate::apply::limit::COMMAND_TIMEOUT;
-use crate::apply::steps::StepError;
 use crate::apply::steps::blocks::Block;
 use crate::apply::steps::context::Machine;
 use crate::apply::steps::files::{self, Access, resolve};
 use crate::apply::steps::undo::change::{Change, MountChange, link_key, mount_key};
 use crate::apply::steps::undo::files::{link_value, undo_link};
-use crate::apply::steps::undo::system::systemctl;
+use crate::apply::steps::undo::system::{run, systemctl};
 use crate::apply::steps::undo::{Ledger, fstab};
+use crate::apply::steps::{StepError, mounts, names};
 use crate::apply::{run_briefly, shell};
 
 /// The script of a recipe's unit leaves a file here, without which the unit does not start.
@@ -64,6 +64,14 @@ pub(super) fn is_listening(machine: &Machine, port: u16) -> Result<bool, StepErr
 pub(super) fn has_volume(machine: &Machine, name: &str) -> Result<bool, StepError> {
     let devices = format!("/dev/{name}/");
     Ok(machine.inside(&devices).is_dir() || String::from_utf8_lossy(&fstab::read(machine)?).contains(&devices))
+}
+
+pub(super) fn assess_mount_flags(point: &str, earlier: &str) -> Assessment {
+    if mounts::is_restricted(point, earlier) {
+        Assessment::Undo("somebody has restricted this mount, and it gets the options of the file back")
+    } else {
+        Assessment::Gone
+    }
 }
 
 impl Undoer<'_> {
@@ -135,6 +143,26 @@ impl Undoer<'_> {
             ledger.remove(&Change::Mount(mount))?;
         }
         Ok(remaining)
+    }
+
+    pub(super) async fn undo_mount_flags(&self, point: &str, effect: &Effect) -> Option<&'static str> {
+        let options = format!("remount,{}", effect.value.as_ref()?.expose());
+        (!run(self.machine, "mount", &["-o", &options, "--", point]).await).then_some("it cannot be mounted again")
+    }
+
+    /// Whether the node has a name or a file `/etc/hostname` from the cluster that the document would not give it.
+    pub(super) fn has_host_name(&self, name: &str) -> Result<bool, StepError> {
+        let file = self.recorded("/etc/hostname")?;
+        let wanted = self.wanted.iter().find_map(|step| match &step.kind {
+            StepKind::Hostname(hostname) => Some(hostname),
+            _ => None,
+        });
+        if let Some(wanted) = wanted {
+            return Ok(!wanted.create_file && file.is_some_and(|(_, file)| file.original.is_none()));
+        }
+        let is_renamed = name != self.machine.node().as_str() && names::is_named(name);
+        Ok(is_renamed
+            || file.is_some_and(|(found, file)| file.is_written(&found.content) && !file.is_original(&found.content)))
     }
 
     pub(super) fn assess_timezone(&self) -> Result<Assessment, StepError> {
