@@ -52,8 +52,8 @@ roles:
       /etc/galaxy/count_lines.xml: { source: count_lines.xml }
       /etc/galaxy/python/muster_runner.py: { source: runner.py }
       /etc/galaxy/python/muster_limits.py: { source: limits.py, when: containers }
-      /etc/galaxy/prepare-database: { source: database.sh, mode: "0755", when: postgresql }
-      /etc/systemd/system/galaxy.service.d/database.conf: { source: database.conf, when: postgresql }
+      /etc/galaxy/prepare-database: { source: database.sh, mode: "0755", when: postgresql, needed_by_data: true }
+      /etc/systemd/system/galaxy.service.d/database.conf: { source: database.conf, when: postgresql, needed_by_data: true }
       /etc/galaxy/create-admin: { source: create_admin.py, mode: "0755" }
       /etc/galaxy/sshd_config: { source: sshd_config }
       /etc/galaxy/host_key: { template: host_key.j2, mode: "0600" }
@@ -145,8 +145,8 @@ roles:
       /etc/galaxy/tool_conf.xml: { source: tool_conf.xml }
       /etc/galaxy/count_lines.xml: { source: count_lines.xml }
       /etc/galaxy/python/muster_editor.py: { source: editor.py }
-      /etc/galaxy/prepare-database: { source: database.sh, mode: "0755", when: postgresql }
-      /etc/systemd/system/galaxy.service.d/database.conf: { source: database.conf, when: postgresql }
+      /etc/galaxy/prepare-database: { source: database.sh, mode: "0755", when: postgresql, needed_by_data: true }
+      /etc/systemd/system/galaxy.service.d/database.conf: { source: database.conf, when: postgresql, needed_by_data: true }
       /etc/galaxy/client_key: { template: client_key.j2, mode: "0600" }
       /etc/galaxy/known_hosts: { template: known_hosts.j2 }
       /etc/systemd/system/galaxy-data.service: { template: data.service.j2 }

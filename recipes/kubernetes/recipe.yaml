@@ -47,7 +47,7 @@ files:
   /etc/systemd/system/kubelet.service.d/10-kubeadm.conf: { source: kubeadm.conf }
   /etc/kubernetes/api-proxy.cfg: { template: api-proxy.cfg.j2, when: replicated }
   /etc/systemd/system/kubernetes-api-proxy.service: { source: api-proxy.service, when: replicated }
-starts: [kubelet]
+starts: "{{ (['haproxy'] if vars.replicated else []) + ['kubelet'] }}"
 units:
   containerd:
   kubernetes-network: { files: [/etc/kubernetes/peers, /usr/local/lib/kubernetes/network] }
@@ -81,6 +81,7 @@ roles:
       objects: { kind: replicated, paths: /var/lib/etcd }
     one_at_a_time: true
     packages: [openssl]
+    starts: "{{ ['kubernetes-member'] if vars.replicated else ['kubernetes-etcd'] if vars.folder else [] }}"
     ports: [2379, 2380, 6443]
     files:
       # The pod that kubeadm defines for etcd needs one version of it. A service runs the version of the folder.
