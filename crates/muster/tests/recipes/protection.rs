@@ -127,7 +127,7 @@ fn a_recipe_returns_to_unprotected_data_unless_another_has_stored_data_since() {
         let sandbox = cluster_with_rows(&WITH_FILE.replace("paths", &format!("kind: {kind}, paths")));
         apply(&sandbox, settings);
         apply(&sandbox, "count: 1");
-        assert_eq!(needs_name(&sandbox, "count: 0"), "[]", "{kind}");
+        assert!(!status(&sandbox).contains("protected"), "{kind}");
         apply(&sandbox, "recipe: store, keep: false");
         assert!(has_rows(&sandbox), "{kind}");
 

@@ -3,6 +3,8 @@
 set -eu
 
 if [ -d /run/systemd/system ]; then
+  # A node can be ready while systemd still starts the units of its image.
+  timeout 60 systemctl is-system-running --wait >/dev/null || true
   types=service,timer,socket,path
   active=$(systemctl list-units --plain --no-legend --full --type=$types --state=active)
   enabled=$(systemctl list-unit-files --no-legend --full --type=$types --state=enabled)
