@@ -357,3 +357,62 @@ fn a_forgotten_profile_is_named_before_its_nodes_are_removed() {
     assert!(said.find(WARNING).unwrap() < said.find("web-2").unwrap(), "{said}");
     assert!(!sandbox.muster(&["plan"]).success().stderr.contains(WARNING));
 }
+
+#[test]
+fn a_renamed_group_keeps_its_machines_size_protection_and_service() {
+    require_nodes();
+    let sandbox = new_sandbox();
+    let muster = |line: &str| sandbox.muster(&line.split(' ').collect::<Vec<_>>());
+    let describe = |group: &str, keys: &str| {
+        let file = format!(
+            "cluster: renamed\nfailover: {{ voters: db-1, lease: 10s }}\n\
+             services: {{ app: {{ command: sleep 9999, nodes: '@{group}' }} }}\n\
+             groups: {{ {group}: {{ count: 1..3, files: {{ /etc/own: '{{{{ group.name }}}}' }}, {keys} }} }}\n"
+        );
+        sandbox.write("cluster.yaml", &file);
+    };
+    describe("db", "keep: true");
+    muster("up").success();
+    muster("scale db=2").success();
+    muster("exec @db -- touch /srv/rows").success();
+    let start = muster("status --json").json()["services"][0]["fence"].as_u64().unwrap();
+
+    describe("store", "");
+    assert!(muster("plan").stderr.contains("give it `node_prefix: db`"));
+
+    describe("store", "node_prefix: db");
+    let plan = muster("plan").success();
+    assert!(plan.stdout.contains("update node db-[1-2]: from group db to store"), "{plan}");
+    let mut killed = sandbox.start(&["up", "--jsonl"]);
+    killed.wait_line(muster_testkit::PATIENCE, |line| line.contains(r#""type":"phase""#));
+    killed.kill();
+    muster("up").success();
+    muster("plan --detailed-exitcode").success();
+    muster("exec @store -- grep store /etc/own /srv/rows").success();
+    assert!(muster("scale store=1 --yes").exits(64).stderr.contains("--allow-destroy"));
+    muster("scale store=3").success();
+
+    describe("db", "");
+    muster("up").success();
+    muster("exec db-[1-2] -- grep db /etc/own /srv/rows").success();
+    let status = muster("status --json").json();
+    assert_eq!(names(&status), ["db-1", "db-2", "db-3"]);
+    assert_eq!(status["nodes"][2]["group"], "db");
+    assert_eq!(status["services"][0]["fence"], start);
+    muster("down --yes").success();
+}
+
+#[test]
+fn two_nodes_cannot_get_the_same_name() {
+    let sandbox = new_sandbox();
+    for (groups, message) in [
+        ("a: {}, b: { node_prefix: A }", "would have the same names"),
+        ("a: { hosts: [{ address: x, node: b-1 }, { address: y, node: b-1 }] }", "two hosts have `node: b-1`"),
+        ("a: { hosts: [x, { address: y, node: b-1 }], spares: 1 }", "a spare cannot have `node`"),
+        ("a: { hosts: [{ address: x, node: b-01 }] }", "is not the name of a node"),
+    ] {
+        sandbox.write("cluster.yaml", &format!("cluster: names\ngroups: {{ {groups} }}\n"));
+        let output = sandbox.muster(&["validate"]).exits(65);
+        assert!(output.stderr.contains(message), "{output}");
+    }
+}

@@ -8,7 +8,7 @@ use muster_types::{ClusterName, GroupName};
 
 use crate::model::{ClusterSpec, Lifetime};
 use crate::section::KnownSection;
-use crate::{edition, group, healing, names, needs, ports_mounts, secrets, values};
+use crate::{edition, group, healing, names, needs, node_names, ports_mounts, secrets, values};
 
 /// Names from outside the file that it may refer to.
 #[derive(Debug, Clone, Copy)]
@@ -57,7 +57,9 @@ fn cluster(tree: &Tree, context: &Context<'_>, sections: &[KnownSection], out: &
     // Both were resolved and removed before. They are read here so that they are suggested for misspelt keys.
     map.get("include");
     map.get("profiles");
-    let groups = groups(&mut map, context, out);
+    let mut groups = groups(&mut map, context, out);
+    node_names::check(&groups, out);
+    node_names::reserve(&mut groups);
     let on = map.get("on").filter(|tree| !tree.is_null()).cloned();
     let lifetime =
         Lifetime { expires: values::lifetime(&mut map, "expires", out), idle: values::lifetime(&mut map, "idle", out) };

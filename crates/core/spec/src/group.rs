@@ -19,6 +19,8 @@ pub(crate) fn read(name: GroupName, span: Span, tree: &Tree, context: &Context<'
     let recipes = map.field("recipe").map(|field| values::recipes(&field, out)).unwrap_or_default();
     let scale = work::scale(&mut map, &mut population, &recipes, out);
     let group = GroupSpec {
+        node_prefix: map.field("node_prefix").and_then(|field| names::prefix(&field, out)),
+        reserved_numbers: std::collections::BTreeSet::new(),
         recipes,
         population_span: map.get("count").or_else(|| map.get("hosts")).map_or(span, |tree| tree.span),
         population,
@@ -76,6 +78,8 @@ fn empty(name: GroupName, span: Span) -> GroupSpec {
     GroupSpec {
         name,
         span,
+        node_prefix: None,
+        reserved_numbers: std::collections::BTreeSet::new(),
         recipes: Vec::new(),
         population: Population::Count(Count { min: 1, max: 1 }),
         spares: Vec::new(),

@@ -7,7 +7,7 @@ use muster_doc::{Diagnostic, Key, Node, Span, Tree, codes};
 use muster_types::{Mac, MacError, NodeSet};
 
 use crate::model::{HostSpec, Population};
-use crate::values;
+use crate::{names, values};
 
 const HINT: &str = "write an address or a host name, as in `10.0.0.7` or `cn7.example.org`";
 
@@ -104,6 +104,7 @@ fn read_host(field: &Field<'_>, out: &mut Findings) -> Option<HostSpec> {
     let is_optional = map.get("mac").is_some() && map.get("address").is_none();
     let address: Option<String> = if is_optional { None } else { map.required("address", HINT, out) };
     let host = HostSpec {
+        node: map.field("node").and_then(|field| names::node(&field, out)),
         user: map.optional("user", out),
         port: map.field("port").and_then(|field| values::port(&field, out)),
         key: map.optional("key", out),
@@ -128,6 +129,7 @@ fn without_settings(span: Span) -> HostSpec {
     HostSpec {
         span,
         address: String::new(),
+        node: None,
         user: None,
         port: None,
         key: None,

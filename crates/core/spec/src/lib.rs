@@ -10,6 +10,7 @@ mod hosts;
 mod model;
 mod names;
 mod needs;
+mod node_names;
 mod ports_mounts;
 mod schema;
 mod secrets;

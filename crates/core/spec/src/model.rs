@@ -1,12 +1,12 @@
 //! Defines the typed model of a cluster file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
 use muster_doc::{Span, Spanned, Tree};
 use muster_task::QueueName;
-use muster_types::{ByteSize, ClusterName, GroupName, Redacted};
+use muster_types::{ByteSize, ClusterName, GroupName, NodeName, Redacted};
 
 /// The provider if the file names none.
 pub const DEFAULT_PROVIDER: &str = "local";
@@ -89,6 +89,10 @@ pub struct GroupSpec {
     pub name: GroupName,
     /// Position of the name.
     pub span: Span,
+    /// Replaces the group's name in the names of its nodes.
+    pub node_prefix: Option<GroupName>,
+    /// The numbers of its names that hosts of any group have taken with `node`.
+    pub reserved_numbers: BTreeSet<u32>,
     /// In the order in which they are applied.
     pub recipes: Vec<Spanned<RecipeRef>>,
     pub population: Population,
@@ -232,6 +236,8 @@ pub struct HostSpec {
     pub span: Span,
     /// A host name or an IP address. Empty if only `mac` is given.
     pub address: String,
+    /// The name of its node, if the file gives one.
+    pub node: Option<NodeName>,
     pub user: Option<String>,
     pub port: Option<u16>,
     /// The file with the private key for the log-in.

@@ -2,7 +2,7 @@
 
 use muster_doc::read::{Field, Findings};
 use muster_doc::{Diagnostic, Key, Span, Spanned, Tree, codes};
-use muster_types::{ClusterName, GroupName, NameError};
+use muster_types::{ClusterName, GroupName, NameError, NodeName};
 
 /// Leaves room for a dash and a number up to 99999 after the group's name.
 const GROUP_BYTES_MAX: usize = 57;
@@ -24,6 +24,26 @@ pub(crate) fn group(key: &Key, out: &mut Findings) -> Option<GroupName> {
         return None;
     }
     Some(name)
+}
+
+/// Reads `node_prefix`, which has the form of a group's name.
+pub(crate) fn prefix(field: &Field<'_>, out: &mut Findings) -> Option<GroupName> {
+    let text = text(field.tree, field.name, out)?.to_owned();
+    group(&Key { text, span: field.tree.span }, out)
+}
+
+pub(crate) fn node(field: &Field<'_>, out: &mut Findings) -> Option<NodeName> {
+    let is_numbered = |name: &NodeName| {
+        name.index().is_some_and(|number| number > 0 && NodeName::of(&name.group(), number).as_ref() == Ok(name))
+    };
+    let text = text(field.tree, field.name, out)?;
+    let name = NodeName::new(text).ok().filter(is_numbered);
+    if name.is_none() {
+        let hint = "write the name that `muster status` shows, as in `web-2`";
+        let found = Diagnostic::error(codes::NAME, format!("`{text}` is not the name of a node"), hint);
+        out.push(found.at(field.tree.span, "not a name with a number"));
+    }
+    name
 }
 
 /// Reads a reference to a group.

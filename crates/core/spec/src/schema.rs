@@ -367,6 +367,11 @@ fn group(context: &SchemaContext<'_>) -> Entries {
         ("certificates", certificates()),
         ("on_failure", on_failure()),
         (
+            "node_prefix",
+            text("Replaces the group's name in the names of its nodes; with its former name here, a renamed group keeps its machines")
+                .example("front"),
+        ),
+        (
             "keep",
             flag("Whether the machines hold data, so that they are replaced or removed only with --allow-destroy=NODE; by default as in the recipe")
                 .example(true),
@@ -554,6 +559,7 @@ fn host() -> Entries {
             "disk",
             text("For the provider `metal`: the serial number or WWN of the disk for its system").example("S4EVNX0N"),
         ),
+        ("node", text("The name of its node; with it, a host moves to another group as it is").example("front-2")),
         ("loader", text("For the provider `metal`: replaces `loader` of its group").example("ipxe")),
         ("vars", reference("vars")),
         (

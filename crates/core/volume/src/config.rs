@@ -39,11 +39,12 @@ pub fn cloud_config(volume: &Definition, group: &GroupName) -> Option<Tree> {
     let list = |items: &[&str]| Tree::seq(items.iter().map(|item| text(item)).collect(), *span);
     let one = |item: Tree| Tree::seq(vec![item], *span);
     if export.contains(group) {
-        let source = format!("{{{{ groups[\"{}\"].nodes[{}].address }}}}:{mount}", node.group(), node.index()? - 1);
+        let server = format!("groups[\"{}\"].nodes | selectattr(\"name\", \"eq\", \"{node}\") | first", volume.group);
+        let source = format!("{{{{ ({server}).address }}}}:{mount}");
         let line = list(&[&source, mount, "nfs4", MOUNT_OPTIONS, "0", "0"]);
         return Some(Tree::map([("packages", list(&["nfs-common"])), ("mounts", one(line))], *span));
     }
-    if node.group() != *group {
+    if volume.group != *group {
         return None;
     }
     // Each client has its own line, since a line without clients would export the volume to everybody.

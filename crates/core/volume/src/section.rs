@@ -33,6 +33,8 @@ pub struct Definition {
     /// Paths of devices.
     pub disks: Vec<String>,
     pub node: NodeName,
+    /// The group of that node.
+    pub group: GroupName,
     pub export: Vec<GroupName>,
     /// The position of its name.
     pub span: Span,
@@ -157,7 +159,7 @@ fn conflict(volume: &Definition, other: &Definition) -> Option<String> {
     if let Some(disk) = volume.disks.iter().find(|disk| volume.node == other.node && other.disks.contains(disk)) {
         return Some(format!("{both} both use {disk}"));
     }
-    let is_seen = |one: &Definition, by: &Definition| one.export.contains(&by.node.group());
+    let is_seen = |one: &Definition, by: &Definition| one.export.contains(&by.group);
     let meet = volume.node == other.node
         || is_seen(volume, other)
         || is_seen(other, volume)
@@ -177,9 +179,14 @@ fn place_one(written: Written, groups: &[GroupSpec], out: &mut Vec<Diagnostic>) 
         groups.iter().partition(|group| export.iter().any(|name| name.value == group.name.as_str()));
     // Only these nodes exist at every size of their groups.
     let mut permanent = servers.iter().flat_map(|group| {
-        (1..=group.population.bounds().min).filter_map(|index| NodeName::of(&group.name, index).ok())
+        let mut nodes = group.first_nodes(group.population.bounds().min);
+        // A host that moves into the group does not become its first node.
+        nodes.sort_by_key(|node| (node.group() != *group.prefix(), node.index()));
+        nodes.into_iter().map(|node| (node, &group.name))
     });
-    let Some(found) = permanent.find(|found| node.as_ref().is_none_or(|node| node.value == found.as_str())) else {
+    let Some((found, group)) =
+        permanent.find(|(found, _)| node.as_ref().is_none_or(|node| node.value == found.as_str()))
+    else {
         let hint = "it must be a node that always exists, in a group that is not in `export`, as in `node: store-1`";
         out.push(match node {
             Some(node) => {
@@ -189,11 +196,20 @@ fn place_one(written: Written, groups: &[GroupSpec], out: &mut Vec<Diagnostic>) 
         });
         return None;
     };
-    if node.is_none() && permanent.any(|other| other.group() != found.group()) {
+    if node.is_none() && permanent.any(|(_, other)| other != group) {
         let message = format!("the node of the volume `{}` depends on the order of the groups", name.value);
         let hint = format!("name it with `node`; a new volume would be created on {found}");
         out.push(Diagnostic::warning(codes::VOLUME, message, hint).at(name.span, "has no `node`"));
     }
     let export = clients.iter().map(|group| group.name.clone()).collect();
-    Some(Definition { name: name.value, size, mount, disks, node: found, export, span: name.span })
+    Some(Definition {
+        name: name.value,
+        size,
+        mount,
+        disks,
+        node: found,
+        group: group.clone(),
+        export,
+        span: name.span,
+    })
 }

@@ -35,6 +35,11 @@ pub trait DesiredState: Send + Sync {
         scaled: &BTreeMap<GroupName, u32>,
     ) -> Vec<DesiredNode>;
 
+    /// The group that the file gives a node of this name, if any.
+    fn group_of(&self, _node: &NodeName) -> Option<GroupName> {
+        None
+    }
+
     /// Ports of this machine that are forwarded to nodes.
     fn publications(&self) -> Vec<Publication> {
         Vec::new()
@@ -93,12 +98,19 @@ impl DesiredState for Compiled {
         Compiled::desired(self, existing, scaled)
     }
 
+    fn group_of(&self, node: &NodeName) -> Option<GroupName> {
+        self.spec.group_of(node).map(|group| group.name.clone())
+    }
+
     fn publications(&self) -> Vec<Publication> {
         Compiled::publications(self)
     }
 
     fn vpn(&self) -> Option<vpn::Settings> {
-        self.spec.section::<VpnSection>().0.map(|(settings, _)| settings)
+        let (settings, _) = self.spec.section::<VpnSection>().0?;
+        // The network knows its hubs by their names, so it stays the same when their group is renamed.
+        let hub = self.spec.group(&settings.hub).map_or(&settings.hub, |group| group.prefix()).clone();
+        Some(vpn::Settings { hub, ..settings })
     }
 
     fn render(&self, node: &NodeName, members: &Members) -> Result<Rendered, RenderFault> {

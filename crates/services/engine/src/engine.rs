@@ -19,6 +19,7 @@ use crate::inspect::previews::Previews;
 use crate::lease::LeaseGuard;
 use crate::members::vpn::plan::VpnPlan;
 use crate::node::earlier_rules::WithExecutedCommands;
+use crate::planning::moves::Moves;
 use crate::planning::overrides::Overrides;
 use crate::planning::prepared::Prepared;
 use crate::planning::{self, PlanOptions, Planned};
@@ -182,7 +183,8 @@ impl Engine {
         let PlanOptions { policy, requested, undone, asks_health } = options;
         let generation = self.generation().await;
         let mut observation = self.observe_for(desired_state, &policy).await?;
-        let mut overrides = Overrides::of(observation.cluster.as_ref(), requested);
+        let moves = Moves::apply(desired_state, &mut observation);
+        let mut overrides = moves.overrides(&observation, requested);
         if let Some(undone) = undone {
             undone.restore_sizes(&mut overrides);
         }
@@ -232,6 +234,7 @@ impl Engine {
             vpn,
             desired,
             observation,
+            moves,
             known,
             requested: requested.clone(),
             overrides,

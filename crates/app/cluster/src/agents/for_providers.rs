@@ -46,7 +46,8 @@ impl ClusterAgents {
 impl Agents for ClusterAgents {
     async fn first_of(&self, group: &str) -> io::Result<Option<NodeName>> {
         let records = self.store()?.nodes(&self.cluster).await.map_err(io::Error::other)?;
-        let joined = records.into_iter().filter(|record| record.group.as_str() == group && record.facts.is_some());
+        let joined =
+            records.into_iter().filter(|record| record.name.group().as_str() == group && record.facts.is_some());
         Ok(joined.map(|record| record.name).min_by_key(NodeName::index))
     }
 

@@ -81,7 +81,11 @@ impl Hosts<'_> {
         let mut moved = BTreeSet::new();
         for spare in spares(compiled) {
             let is_waiting = |node: &&NodeName| !moved.contains(*node) && compiled.reading.hosts.contains_key(*node);
-            let Some(node) = nodes.iter().filter(is_waiting).find(|node| node.group() == spare.group) else { continue };
+            // The file ties a node to its host with `node`.
+            let may_move = |node: &&NodeName| {
+                compiled.spec.group(&spare.group).is_some_and(|group| group.number_of(node).is_some())
+            };
+            let Some(node) = nodes.iter().filter(is_waiting).find(may_move) else { continue };
             if self.provider.is_spare(&spare.machine).await {
                 self.reporter.detail(&format!(
                     "{node} moves from {} to the spare {}",

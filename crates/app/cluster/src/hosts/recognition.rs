@@ -52,7 +52,7 @@ pub(crate) async fn renumber(
             let stays = found.iter().any(|(other, found)| {
                 before.get(node) == Some(&other.place) && matches!(found, Recognised::Spare | Recognised::Unknown(_))
             });
-            if !stays && node.group() == host.group {
+            if !stays && compiled.spec.group_of(node).is_some_and(|group| group.name == host.group) {
                 // A node that has lost its entry keeps its number until it is removed.
                 places.values_mut().filter(|place| **place == host.place).for_each(String::clear);
                 places.insert(node.clone(), host.place.clone());

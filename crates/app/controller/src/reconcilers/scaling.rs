@@ -161,9 +161,7 @@ impl Scaling {
         let (record, context) = (&cluster.record, &cluster.clusters.context);
         let applied = cluster.open_applied().await?;
         let nodes = applied.compiled.spec.groups.iter().filter(|group| numbers.contains_key(&group.name));
-        let nodes = nodes.flat_map(|group| {
-            (1..=group.population.bounds().max).filter_map(|index| NodeName::of(&group.name, index).ok())
-        });
+        let nodes = nodes.flat_map(|group| group.first_nodes(group.population.bounds().max));
         let policy = Policy { only: Some(nodes.collect()), spare: true, ..Policy::default() };
         let orders = EngineOptions { policy, drain: Drain::Within(DRAIN), ..EngineOptions::default() };
         let ready = applied.opened.engine(COMMAND, orders)?;

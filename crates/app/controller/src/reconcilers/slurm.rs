@@ -96,7 +96,7 @@ async fn ask(
 fn decide(spec: &ClusterSpec, states: &BTreeMap<NodeName, InSlurm>, nodes: &[NodeRecord]) -> Decisions {
     let mut decisions = Decisions::default();
     for group in elastic(spec) {
-        let slurm = states.iter().filter(|(name, _)| name.group() == group.name);
+        let slurm = states.iter().filter(|(name, _)| group.number_of(name).is_some() || group.names_host_as(name));
         let slurm = slurm.map(|(name, state)| (name.clone(), *state)).collect();
         let store = nodes.iter().filter(|node| node.group == group.name);
         let store = store.map(|node| (node.name.clone(), in_store(node))).collect();
@@ -157,7 +157,7 @@ async fn carry_out(cluster: &ClusterPass<'_>, decisions: &Decisions, nodes: &[No
     let mut overrides = Overrides { leaving: remove.clone(), ..Overrides::default() };
     for group in elastic(spec).filter(|group| !has_hosts(group)) {
         let all = nodes.iter().map(|node| &node.name).chain(start);
-        let chosen = all.filter(|node| node.group() == group.name && !remove.contains(*node));
+        let chosen = all.filter(|node| group.number_of(node).is_some() && !remove.contains(*node));
         overrides.chosen.insert(group.name.clone(), chosen.cloned().collect());
     }
     let parts = [("start", start), ("remove", &remove), ("power off", &stop)].into_iter();

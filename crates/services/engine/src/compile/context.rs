@@ -277,6 +277,7 @@ impl Listening {
 #[derive(Debug)]
 pub(super) struct GroupValue {
     name: GroupName,
+    prefix: GroupName,
     pub(super) nodes: Vec<Arc<NodeValue>>,
     ports: Arc<[u16]>,
     listening: Arc<Listening>,
@@ -300,6 +301,7 @@ impl Object for GroupValue {
             "nodes" => Some(list(&self.nodes)),
             "ports" => Some(self.ports.iter().copied().map(Value::from).collect()),
             // Not among the keys, so that templates that print whole groups do not depend on them.
+            "node_prefix" => Some(Value::from(self.prefix.as_str())),
             "listening" => Some(self.listening.value()),
             "scale" => Some(self.scale.clone()),
             "volumes" => Some(self.volumes.clone()),
@@ -406,7 +408,9 @@ impl ClusterView {
         for GroupFrame { spec, ports, listening, volumes } in groups {
             let name = &spec.name;
             let mut nodes = of_group.remove(name).unwrap_or_default();
-            nodes.sort_by_cached_key(|node| node.name.index());
+            let prefix = spec.prefix().clone();
+            // A host that moves into the group does not become its first node.
+            nodes.sort_by_cached_key(|node| (node.name.group() != prefix, node.name.index()));
             for node in &nodes {
                 view.nodes_by_name.insert(node.name.to_string(), view.nodes.len());
                 view.nodes.push(Arc::clone(node));
@@ -415,7 +419,7 @@ impl ClusterView {
             let (name, ports, recipes) = (name.clone(), Arc::clone(ports), spec.recipes.clone());
             let (listening, scale) = (Arc::clone(listening), scale_value(spec));
             let volumes = volumes.iter().map(|volume| volume.mount.as_str()).collect();
-            view.groups.push(Arc::new(GroupValue { name, nodes, ports, listening, recipes, scale, volumes }));
+            view.groups.push(Arc::new(GroupValue { name, prefix, nodes, ports, listening, recipes, scale, volumes }));
         }
         view
     }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use muster_doc::{Diagnostic, Span, codes};
 use muster_spec::GroupSpec;
-use muster_types::{GroupName, NodeName};
+use muster_types::GroupName;
 
 use super::context::noting;
 use super::{Compiled, Member, Members, NodeValues};
@@ -52,21 +52,20 @@ impl Compiled {
     fn uses(&self) -> Uses {
         let mut members = Members::default();
         for spec in &self.spec.groups {
-            for index in 1..=spec.population.bounds().min.max(1) {
+            for name in spec.first_nodes(spec.population.bounds().min.max(1)) {
                 let member = Member {
                     group: spec.name.clone(),
                     addresses: Vec::new(),
                     facts: None,
                     values: NodeValues::default(),
                 };
-                members.0.extend(NodeName::of(&spec.name, index).ok().map(|name| (name, member)));
+                members.0.insert(name, member);
             }
         }
         let mut uses = Uses::new();
         for spec in &self.spec.groups {
             let of_group = uses.entry(spec.name.clone()).or_default();
-            for index in 1..=spec.population.bounds().min.clamp(1, TRIED_MAX) {
-                let Ok(name) = NodeName::of(&spec.name, index) else { continue };
+            for name in spec.first_nodes(spec.population.bounds().min.clamp(1, TRIED_MAX)) {
                 // Errors were already reported by the trial rendering; only the requested addresses matter here.
                 let (_, asked) = noting(|| self.node_config(&name, &self.view(&members)));
                 let groups = asked.missing.into_iter().filter_map(|name| members.0.get(&name));

@@ -1,6 +1,6 @@
 //! Prepares a group: its placement, and the parts of its cloud-config with parsed templates.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +11,7 @@ use muster_plan::OpenPort;
 use muster_provider::HostFolder;
 use muster_recipe::{HookKind, HookSpec};
 use muster_spec::{CloudInit, ClusterSpec, Content, FileSpec, GroupSpec, HostSpec};
+use muster_types::NodeName;
 
 use super::context::{Listening, Origin};
 use super::from_recipe::list::RoleNeed;
@@ -54,8 +55,8 @@ pub(super) struct Group {
     /// The variables that its recipes declare, if nothing else uses variables.
     pub(super) known_vars: Option<BTreeSet<String>>,
     hosts: Vec<Tree>,
-    /// The node numbers of `hosts`, in the same order; `None` for spares.
-    pub(super) numbers: Vec<Option<u32>>,
+    /// The nodes of `hosts`, in the same order; `None` for spares.
+    pub(super) names: Vec<Option<NodeName>>,
     /// For each host that boots from the network, see `ListedMachine::definition`.
     pub(super) definitions: Vec<String>,
     /// What they need from the group that serves their boot files.
@@ -127,7 +128,7 @@ impl Group {
             needs: Vec::new(),
             known_vars: None,
             hosts: Vec::new(),
-            numbers: Vec::new(),
+            names: Vec::new(),
             definitions: Vec::new(),
             server_ports: Vec::new(),
         }
@@ -143,10 +144,10 @@ impl Group {
         !self.hosts.is_empty()
     }
 
-    /// The position of a node's host in the file.
-    fn position(&self, index: u32) -> usize {
-        let known = self.numbers.iter().position(|number| *number == Some(index));
-        known.unwrap_or(index.saturating_sub(1) as usize)
+    /// The `index` that the other methods take: the position of the node's host from 1, or else the node's number.
+    pub(super) fn index_of(&self, node: &NodeName) -> u32 {
+        let listed = self.names.iter().zip(1..).find(|(name, _)| name.as_ref() == Some(node));
+        listed.map(|(_, index)| index).or_else(|| node.index()).unwrap_or(1)
     }
 
     /// Whether a node gets a part with this condition.
@@ -183,11 +184,11 @@ impl Group {
     }
 
     pub(super) fn vars(&self, recipe: usize, index: u32) -> Value {
-        of_node(&self.recipes[recipe].vars, self.position(index))
+        of_node(&self.recipes[recipe].vars, position(index))
     }
 
     pub(super) fn plain_vars(&self, recipe: usize, index: u32) -> Value {
-        of_node(&self.recipes[recipe].plain_vars, self.position(index))
+        of_node(&self.recipes[recipe].plain_vars, position(index))
     }
 
     /// How many nodes have settings of their own.
@@ -197,27 +198,26 @@ impl Group {
 
     /// The settings of the existing machine that is this node, if it is one.
     pub(super) fn host(&self, index: u32) -> Option<&Tree> {
-        self.hosts.get(self.position(index))?.get("host")
+        self.hosts.get(position(index))?.get("host")
     }
 
     /// The definition of the node's machine, if it boots from the network.
     pub(super) fn definition(&self, index: u32) -> Option<&str> {
-        self.definitions.get(self.position(index)).map(String::as_str)
+        self.definitions.get(position(index)).map(String::as_str)
     }
 
     /// The group's provider settings; for existing machines with their own settings under `host`.
     pub(super) fn settings(&self, index: u32) -> Option<Tree> {
-        self.settings_on(index, self.position(index))
-    }
-
-    /// The same, if the node were on the host at this position in the file.
-    pub(super) fn settings_on(&self, index: u32, position: usize) -> Option<Tree> {
-        let host = self.hosts.get(position);
+        let host = self.hosts.get(position(index));
         match (&self.choice(index).settings, host) {
             (Some(settings), Some(host)) => Some(settings.merged(host)),
             (settings, host) => settings.as_ref().or(host).cloned(),
         }
     }
+}
+
+fn position(index: u32) -> usize {
+    index.saturating_sub(1) as usize
 }
 
 /// One value for all nodes, or one for each.
@@ -247,8 +247,7 @@ impl GroupBuilder<'_, '_> {
         let mut pieces = given.pieces;
         let of_volumes = self.volumes.iter().filter_map(|volume| muster_volume::cloud_config(volume, &spec.name));
         pieces.extend(of_volumes.map(Piece::from));
-        given.for_owner.volumes =
-            self.volumes.iter().filter(|volume| volume.node.group() == spec.name).cloned().collect();
+        given.for_owner.volumes = self.volumes.iter().filter(|volume| volume.group == spec.name).cloned().collect();
         pieces.extend(self.files(&spec.files).map(Piece::from));
         let on = [(&self.spec.on, "cluster"), (&spec.on, "group")];
         let on = on.into_iter().filter_map(|(on, place)| handlers(on.as_ref()?, place, self.diagnostics));
@@ -287,11 +286,7 @@ impl GroupBuilder<'_, '_> {
             for_owner: Arc::new(given.for_owner),
             needs: given.needs,
             known_vars: given.known_vars,
-            numbers: (1..)
-                .map(Some)
-                .take(hosts.len() - spec.spares.len())
-                .chain(spec.spares.iter().map(|_| None))
-                .collect(),
+            names: spec.name_hosts(&BTreeMap::new()),
             hosts: hosts.into_iter().map(host_tree).collect(),
             definitions: Vec::new(),
             server_ports: Vec::new(),

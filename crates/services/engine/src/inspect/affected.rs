@@ -18,7 +18,8 @@ pub(crate) fn concerned(
     let Some(about) = about else { return BTreeSet::new() };
     let (mut with, mut without) = (members.clone(), members.clone());
     for node in about {
-        let group = without.0.remove(node).map_or_else(|| node.group(), |member| member.group);
+        let group = without.0.remove(node).map(|member| member.group).or_else(|| desired_state.group_of(node));
+        let group = group.unwrap_or_else(|| node.group());
         let addresses = vec![IpAddr::V4(Ipv4Addr::UNSPECIFIED)];
         with.0.insert(
             node.clone(),

@@ -35,7 +35,9 @@ pub(crate) fn check(
         for other in &sides[at + 1..] {
             let id = |side: &Side<'_>| side.network.as_ref().map(|network| network.id.clone());
             let is_needed = |side: &&Side<'_>| {
-                hubs.is_none_or(|hubs| desired.iter().any(|it| it.group == *hubs && it.provider == side.node.provider))
+                hubs.is_none_or(|hubs| {
+                    desired.iter().any(|it| it.name.group() == *hubs && it.provider == side.node.provider)
+                })
             };
             let network = [side, other].into_iter().filter(is_needed).find_map(|it| Some((it, it.network.as_ref()?)));
             if let Some((inside, network)) = network.filter(|_| id(side) != id(other)) {

@@ -24,7 +24,7 @@ pub fn volumes_of(record: &NodeRecord) -> BTreeMap<String, muster_types::VolumeI
     record.data.volumes.clone().or_else(configured).unwrap_or_default()
 }
 
-/// The group of a machine's node.
+/// The name of a machine's node without its number. That is its group, unless the file has renamed the group.
 pub const GROUP_TAG: &str = "muster.group";
 
 /// The hash of the machine's definition, so that a lost state can be rebuilt completely.
@@ -111,7 +111,7 @@ fn check_open(record: &ClusterRecord, providers: &Providers) -> Result<(), Engin
 fn as_recorded(record: &NodeRecord, error: &EngineError) -> Option<Machine> {
     let tags = [
         (NODE_TAG, record.name.to_string()),
-        (GROUP_TAG, record.group.to_string()),
+        (GROUP_TAG, record.name.group().to_string()),
         (MADE_FROM_TAG, record.machine_hash.clone()),
     ];
     Some(Machine {

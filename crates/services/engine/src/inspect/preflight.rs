@@ -81,7 +81,7 @@ async fn publish(config: &EngineConfig, ports: &[Publication], desired: &[Desire
     let first = config.providers.name();
     let provider_of = |port: &Publication| {
         let group = port.tags.get(GROUP_TAG).map(String::as_str);
-        let node = desired.iter().find(|node| group == Some(node.group.as_str()));
+        let node = desired.iter().find(|node| group == Some(node.name.group().as_str()));
         node.map_or(first, |node| node.provider.as_str())
     };
     let mut waiting: Vec<SelectedProvider> =

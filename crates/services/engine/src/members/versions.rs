@@ -146,8 +146,9 @@ impl RunState {
 
     /// Nodes of the same group with a lower number that are not ready yet, and have not failed.
     pub(crate) fn ahead_of(&self, node: &NodeName) -> BTreeSet<NodeName> {
-        let is_ahead =
-            |other: &&NodeName| other.index() < node.index() && self.group_of.get(*other) == self.group_of.get(node);
+        let is_ahead = |other: &&NodeName| {
+            (other.index(), *other) < (node.index(), node) && self.group_of.get(*other) == self.group_of.get(node)
+        };
         self.member_versions.borrow().moving.iter().filter(is_ahead).cloned().collect()
     }
 

@@ -163,7 +163,7 @@ fn machine_request(node: &NodeRun<'_>) -> Result<MachineRequest, Stop> {
     let mut tags = desired.tags.clone();
     tags.insert(CLUSTER_TAG.to_owned(), node.run.owner_tag.to_owned());
     tags.insert(NODE_TAG.to_owned(), node.name().to_string());
-    tags.insert(GROUP_TAG.to_owned(), desired.group.to_string());
+    tags.insert(GROUP_TAG.to_owned(), desired.name.group().to_string());
     tags.insert(MADE_FROM_TAG.to_owned(), desired.machine_hash.clone());
     tags.extend(node.run.taken_over_at.map(|generation| (GENERATION_TAG.to_owned(), generation.0.to_string())));
     Ok(MachineRequest {

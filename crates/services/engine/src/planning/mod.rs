@@ -1,6 +1,7 @@
 //! Makes a plan from what was observed. Pure.
 
 pub(crate) mod extent;
+pub(crate) mod moves;
 pub(crate) mod overrides;
 pub(crate) mod prepared;
 pub(crate) mod removal;

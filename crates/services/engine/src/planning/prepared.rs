@@ -14,6 +14,7 @@ use crate::inspect::observe::Observation;
 use crate::inspect::previews::Previews;
 use crate::members::state::InitialState;
 use crate::members::vpn::plan::VpnPlan;
+use crate::planning::moves::Moves;
 use crate::planning::overrides::Overrides;
 use crate::resources::orders::Orders;
 
@@ -25,6 +26,7 @@ pub struct Prepared {
     pub(crate) vpn: VpnPlan,
     pub(crate) desired: Vec<DesiredNode>,
     pub(crate) observation: Observation,
+    pub(crate) moves: Moves,
     pub(crate) known: InitialState,
     /// The overrides of this run, with which its later rounds are planned.
     pub(crate) requested: Overrides,

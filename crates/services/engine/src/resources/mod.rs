@@ -22,6 +22,7 @@ use muster_api::Condition;
 use muster_plan::ResourceChange;
 
 use crate::inspect::systems;
+use crate::planning::moves;
 use crate::planning::prepared::Prepared;
 use crate::{DesiredState, Engine, EngineError};
 use kind::Kind;
@@ -64,7 +65,8 @@ impl Engine {
         prepared.systems = systems::observe(&self.config, &prepared).await;
         prepared.warnings.extend(systems::check_plan(&prepared)?);
 
-        let mut changes = Vec::new();
+        prepared.warnings.extend(moves::hints(desired_state, &prepared));
+        let mut changes = prepared.moves.changes(&prepared);
         let mut clouds = Vec::new();
         for resource in all() {
             let planned =

@@ -9,7 +9,7 @@ use crate::desired_state::DesiredState;
 use crate::inspect::facts::{agents, ask_agents};
 use crate::inspect::observe::{GROUP_TAG, MADE_FROM_TAG, node_of, observe};
 use crate::inspect::ownership::newest_generation;
-use crate::run::up::{Noted, note_cluster};
+use crate::run::up::{Noted, note_cluster, record_moves};
 use crate::{Engine, EngineError, Overrides, expiry};
 
 /// The result of adopting a cluster.
@@ -91,7 +91,8 @@ impl Engine {
     /// has nothing to do for them.
     pub async fn recall(&self, desired_state: &dyn DesiredState) -> Result<(), EngineError> {
         let hold = self.hold(desired_state.cluster()).await?;
-        let prepared = self.prepare(desired_state, &Overrides::default()).await?;
+        let mut prepared = self.prepare(desired_state, &Overrides::default()).await?;
+        record_moves(&self.config, &hold, &prepared.moves, &mut prepared.observation).await?;
         let observation = &prepared.observation;
         let noted = Noted { observation, desired: &prepared.desired, overrides: prepared.overrides };
         note_cluster(&self.config, &hold, desired_state, noted).await?;

@@ -26,6 +26,7 @@ use crate::node::context::{NodePart, NodeRun};
 use crate::node::unlisted;
 use crate::node::{self, NodeResult};
 use crate::planning::PlanOptions;
+use crate::planning::moves::Moves;
 use crate::planning::overrides::Overrides;
 use crate::planning::prepared::Prepared;
 use crate::resources::expiry::term;
@@ -189,7 +190,8 @@ async fn execute(
     orders: RoundOrders<'_>,
     token: &CancellationToken,
 ) -> Result<Parts, EngineError> {
-    let Prepared { plan, desired, observation, mut known, overrides, is_partial, replies, vpn, .. } = prepared;
+    let Prepared { plan, desired, mut observation, moves, mut known, overrides, is_partial, replies, vpn, .. } =
+        prepared;
     for event in preflight::check(context.config, desired_state, &plan, &desired).await? {
         context.emitter.emit(event).await;
     }
@@ -199,6 +201,7 @@ async fn execute(
     }
     let noted = Noted { observation: &observation, desired: &desired, overrides };
     note_cluster(context.config, context.hold, desired_state, noted).await?;
+    record_moves(context.config, context.hold, &moves, &mut observation).await?;
 
     let start = Start { desired: &desired, observation: &observation, replies: &replies, known };
     let run = Run::new(context, desired_state, start, Some(&plan));
@@ -313,6 +316,20 @@ pub(crate) async fn note_cluster(
     }
     let written = config.store.put_cluster(&record, hold.check()?).await;
     written.map(drop).map_err(EngineError::store("record the cluster"))
+}
+
+/// Stores the new groups of nodes. After a crash, the next plan lists those that are left.
+pub(crate) async fn record_moves(
+    config: &EngineConfig,
+    hold: &LeaseGuard,
+    moves: &Moves,
+    observation: &mut Observation,
+) -> Result<(), EngineError> {
+    for record in observation.records.values_mut().filter(|record| moves.contains(&record.name)) {
+        let written = config.store.put_node(record, hold.check()?).await;
+        record.revision = written.map_err(EngineError::store("record the new group of a node"))?;
+    }
+    Ok(())
 }
 
 /// Records the providers of the nodes with their settings. One that is no longer in the file keeps its last settings, since it

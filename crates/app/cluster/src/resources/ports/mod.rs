@@ -46,7 +46,7 @@ fn changes(old: &[Publication], new: &[Publication], plan: &Plan) -> Vec<Resourc
         let users = if port.anyone { ", for all users of this machine" } else { "" };
         let reason = format!("forwarded to port {} of group {group}{users}", port.target);
         let has_machines =
-            plan.actions().iter().any(|action| action.group.as_str() == group && action.machine.is_some());
+            plan.actions().iter().any(|action| action.node.group().as_str() == group && action.machine.is_some());
         ResourceChange::new(verb, ResourceKind::Port, port.port.to_string(), reason).intended_if(!has_machines)
     };
     let removed = old.iter().filter(|port| !new.contains(port));

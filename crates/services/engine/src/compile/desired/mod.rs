@@ -37,24 +37,27 @@ impl Compiled {
         existing: &BTreeMap<GroupName, BTreeSet<NodeName>>,
         scaled: &BTreeMap<GroupName, u32>,
     ) -> Vec<DesiredNode> {
-        let none = BTreeSet::new();
         let mut nodes = Vec::new();
         for group in &self.spec.groups {
-            let there = existing.get(&group.name).unwrap_or(&none);
             let hosts = self.groups.get(&group.name).filter(|found| found.has_hosts());
-            let indices = match hosts {
-                Some(found) => found.numbers.iter().flatten().copied().collect(),
-                None => indices(group, there, scaled.get(&group.name).copied()),
+            let names = match hosts {
+                Some(found) => {
+                    let mut names: Vec<NodeName> = found.names.iter().flatten().cloned().collect();
+                    names.sort_by_cached_key(|name| (name.group() != *group.prefix(), name.index()));
+                    names
+                }
+                None => names(group, existing.values().flatten(), scaled.get(&group.name).copied()),
             };
-            for index in indices {
-                nodes.extend(self.node(group, index));
+            for name in names {
+                nodes.extend(self.node(group, name));
             }
         }
         nodes
     }
 
-    fn node(&self, spec: &GroupSpec, index: u32) -> Option<DesiredNode> {
+    fn node(&self, spec: &GroupSpec, name: NodeName) -> Option<DesiredNode> {
         let group = self.groups.get(&spec.name)?;
+        let index = group.index_of(&name);
         let choice = group.choice(index);
         let settings = group.settings(index);
         let shared_folders = group.shared_folders(index);
@@ -71,8 +74,7 @@ impl Compiled {
         let size = size(choice);
         let GossipSettings { port, metrics_port } = self.spec.section();
         Some(DesiredNode {
-            // Group names are short enough for the number, so this is a valid name.
-            name: NodeName::of(&spec.name, index).ok()?,
+            name,
             group: spec.name.clone(),
             needs: spec.needs.iter().map(|need| need.value.clone()).collect(),
             provider: choice.provider.clone(),
@@ -132,7 +134,7 @@ impl Compiled {
             port: publish.port,
             target: publish.target,
             anyone: publish.anyone,
-            tags: Tags::from([(GROUP_TAG.to_owned(), group.name.to_string())]),
+            tags: Tags::from([(GROUP_TAG.to_owned(), group.prefix().to_string())]),
         };
         ports.map(publication).collect()
     }
@@ -158,22 +160,21 @@ fn size(choice: &Placement) -> Size {
 
 /// Chooses the numbers of a group's nodes: existing ones are kept, and new ones get the lowest free numbers. If there are too
 /// many, the highest are removed.
-fn indices(group: &GroupSpec, existing: &BTreeSet<NodeName>, scaled: Option<u32>) -> BTreeSet<u32> {
+fn names<'a>(group: &GroupSpec, existing: impl Iterator<Item = &'a NodeName>, scaled: Option<u32>) -> Vec<NodeName> {
     let Count { min, max } = group.population.bounds();
-    let own = |name: &NodeName| {
-        let index = name.index()?;
-        (NodeName::of(&group.name, index).ok().as_ref() == Some(name) && index > 0).then_some(index)
-    };
-    let there: BTreeSet<u32> = existing.iter().filter_map(own).collect();
+    let there: BTreeSet<u32> = existing.filter_map(|name| group.number_of(name)).collect();
     let there_now = u32::try_from(there.len()).unwrap_or(u32::MAX);
     let wanted = scaled.unwrap_or(there_now).clamp(min, max) as usize;
     let mut indices: BTreeSet<u32> = there.into_iter().take(wanted).collect();
     let mut next = 1;
     while indices.len() < wanted {
-        indices.insert(next);
+        if !group.reserved_numbers.contains(&next) {
+            indices.insert(next);
+        }
         next += 1;
     }
-    indices
+    // Prefixes are short enough for any number, so these are valid names.
+    indices.into_iter().filter_map(|index| NodeName::of(group.prefix(), index).ok()).collect()
 }
 
 /// `None` if the block has only these keys.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use muster_doc::Spanned;
 use muster_failover::{Check, Definition};
 use muster_spec::{ClusterSpec, GroupSpec};
-use muster_types::{Candidate, GroupName, NodeName, NodeSet};
+use muster_types::{Candidate, GroupName, NodeSet};
 
 use crate::compile::context::Listening;
 use crate::compile::group::Group;
@@ -44,8 +44,7 @@ fn of_services(spec: &ClusterSpec) -> BTreeSet<(String, u16)> {
     let services = spec.section::<Definitions>().0;
     let numbered = |group: &GroupSpec| {
         let name = group.name.clone();
-        (1..=group.population.bounds().max)
-            .filter_map(move |index| Some((NodeName::of(&name, index).ok()?, name.clone())))
+        group.first_nodes(group.population.bounds().max).into_iter().map(move |node| (node, name.clone()))
     };
     let nodes: BTreeMap<_, _> = spec.groups.iter().filter(|_| !services.is_empty()).flat_map(numbered).collect();
     let candidates =

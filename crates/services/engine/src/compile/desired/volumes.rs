@@ -14,7 +14,7 @@ const MOUNT_TIMEOUT_MS: u64 = 60_000;
 pub(in crate::compile) fn read(spec: &mut ClusterSpec, out: &mut Vec<Diagnostic>) -> Vec<Definition> {
     let volumes = muster_volume::place(spec.section(), &spec.groups, out);
     for volume in &volumes {
-        let server = volume.node.group();
+        let server = volume.group.clone();
         for group in spec.groups.iter_mut().filter(|group| volume.export.contains(&group.name)) {
             if group.needs.iter().all(|need| need.value != server) {
                 group.needs.push(Spanned { value: server.clone(), span: volume.span });
@@ -30,7 +30,7 @@ pub(in crate::compile) fn unsupported(
     group: &GroupName,
     factory: &dyn Factory,
 ) -> Option<Diagnostic> {
-    let is_used = |volume: &&Definition| volume.node.group() == *group || volume.export.contains(group);
+    let is_used = |volume: &&Definition| volume.group == *group || volume.export.contains(group);
     let volume = volumes.iter().find(is_used).filter(|_| factory.machine_kind().shares_kernel)?;
     let message = format!(
         "the volume `{}` needs nodes with their own kernel, which `{}` does not have",

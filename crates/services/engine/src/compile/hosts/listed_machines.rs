@@ -66,11 +66,18 @@ pub(in crate::compile) fn describe(
     group.definitions = machines.into_iter().map(|machine| machine.definition).collect();
     let (server, span) = server.and_then(|tree| Some((tree.as_str()?.to_owned(), tree.span)))?;
     let others = spec.groups.iter().filter(|other| other.name != own.name);
-    let Some(found) = others.clone().find(|other| other.name.as_str() == server) else {
-        let hint = suggest::hint(&server, &others.map(|other| other.name.as_str()).collect::<Vec<_>>(), "group");
-        let message = format!("`{}` cannot boot from `{server}`: there is no other group of that name", own.name);
+    let Some(found) = others.clone().find(|other| other.prefix().as_str() == server) else {
+        let hint = suggest::hint(&server, &others.map(|other| other.prefix().as_str()).collect::<Vec<_>>(), "group");
+        let message = format!(
+            "`{}` cannot boot from `{server}`: there is no other group of that name or `node_prefix`",
+            own.name
+        );
         out.push(Diagnostic::error(codes::HOST, message, hint).at(span, "no such group"));
         return None;
     };
+    if found.has_moved_hosts() {
+        let message = format!("hosts cannot move into or out of `{}`, from which `{}` boots", found.name, own.name);
+        out.push(Diagnostic::error(codes::UNSUPPORTED, message, "remove their `node`").at(span, "this group"));
+    }
     Some(Spanned { value: found.name.clone(), span })
 }

@@ -5,7 +5,6 @@ pub(super) mod listed_machines;
 use std::collections::{BTreeMap, BTreeSet};
 
 use muster_provider::{MachineBatch, Size};
-use muster_spec::{HostSpec, number_hosts};
 use muster_types::{GroupName, NodeName};
 
 use super::Compiled;
@@ -28,10 +27,7 @@ impl Compiled {
     pub fn keep_hosts(&mut self, before: &BTreeMap<NodeName, String>) {
         for spec in &self.spec.groups {
             let Some(group) = self.groups.get_mut(&spec.name) else { continue };
-            let places: Vec<String> = spec.hosts().map(HostSpec::place).collect();
-            let own = before.iter().filter(|(name, _)| name.group() == spec.name);
-            let own = own.filter_map(|(name, place)| Some((name.index()?, place.clone()))).collect();
-            group.numbers = number_hosts(&places, spec.spares.len(), &own);
+            group.names = spec.name_hosts(before);
         }
         self.reading.hosts = self.hosts().into_iter().filter_map(|host| Some((host.node?, host.place))).collect();
     }
@@ -48,10 +44,10 @@ impl Compiled {
         let mut hosts = Vec::new();
         for spec in &self.spec.groups {
             let Some(group) = self.groups.get(&spec.name) else { continue };
-            hosts.extend(spec.hosts().zip(&group.numbers).enumerate().map(|(position, (host, number))| ListedHost {
+            hosts.extend(spec.hosts().zip(&group.names).zip(1..).map(|((host, node), index)| ListedHost {
                 group: spec.name.clone(),
                 place: host.place(),
-                node: number.and_then(|number| NodeName::of(&spec.name, number).ok()),
+                node: node.clone(),
                 holds_data: group.keep,
                 machine: MachineBatch {
                     count: 1,
@@ -59,7 +55,7 @@ impl Compiled {
                     size: Size::default(),
                     packages: group.packages.clone(),
                     shared_folders: BTreeSet::new(),
-                    settings: group.settings_on(number.unwrap_or(1), position),
+                    settings: group.settings(index),
                 },
             }));
         }

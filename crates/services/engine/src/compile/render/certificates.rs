@@ -40,8 +40,8 @@ impl Compiled {
         node: &NodeName,
         addresses: &[IpAddr],
     ) -> Result<Vec<CertificateDefinition>, Vec<Diagnostic>> {
-        let (group_name, index) = (node.group(), node.index().unwrap_or(1));
-        let Some(group) = self.groups.get(&group_name) else { return Ok(Vec::new()) };
+        let Some(group_name) = self.spec.group_of(node).map(|group| &group.name) else { return Ok(Vec::new()) };
+        let Some(group) = self.groups.get(group_name) else { return Ok(Vec::new()) };
         let addresses = if addresses.is_empty() { &[TRIAL_ADDRESS] } else { addresses };
         let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
         let (mut out, mut all) = (Findings::default(), Vec::<CertificateDefinition>::new());
@@ -49,13 +49,13 @@ impl Compiled {
             let of_node = Value::from_pairs([
                 ("name", Value::from(node.as_str())),
                 ("group", Value::from(group_name.as_str())),
-                ("index", Value::from(index)),
+                ("index", Value::from(node.index().unwrap_or(1))),
                 ("address", Value::from(addresses[0].as_str())),
                 ("addresses", addresses.iter().map(|address| Value::from(address.as_str())).collect()),
             ]);
             let context = Value::from_pairs([
                 ("cluster", Value::from(self.spec.name.value.as_str())),
-                ("vars", group.vars(*recipe, index)),
+                ("vars", group.vars(*recipe, group.index_of(node))),
                 ("group", Value::from_pairs([("name", group_name.as_str())])),
                 ("node", of_node),
             ]);

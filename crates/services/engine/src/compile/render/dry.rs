@@ -91,8 +91,7 @@ impl Compiled {
         let mut tried = Vec::new();
         for spec in &self.spec.groups {
             let count = spec.population.bounds().min.max(1);
-            for index in 1..=count {
-                let Ok(name) = NodeName::of(&spec.name, index) else { continue };
+            for (name, index) in spec.first_nodes(count).into_iter().zip(1..) {
                 if index == 1 || index == count {
                     tried.push((name.clone(), spec.name.clone()));
                 }

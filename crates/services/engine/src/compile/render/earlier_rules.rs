@@ -27,7 +27,7 @@ impl Compiled {
         let group = self.groups.get(&node.group)?;
         let mut found = Vec::new();
         let render = |part: &Part| {
-            let vars = group.plain_vars(part.recipe, name.index().unwrap_or(1));
+            let vars = group.plain_vars(part.recipe, group.index_of(name));
             let scope = Value::from_object(Scope { vars, ..self.scope(Arc::clone(&node), group, part.recipe, view) });
             self.templates.render_as_before(&part.tree, &scope).ok_or_else(Vec::new)
         };

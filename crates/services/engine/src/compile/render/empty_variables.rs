@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use muster_doc::template::{Value, ValueKind};
 use muster_doc::{Diagnostic, Node, Span, Tree, codes};
-use muster_types::NodeName;
 
 use crate::compile::Compiled;
 use crate::compile::context::{ClusterView, Scope, noting};
@@ -22,12 +21,14 @@ impl Compiled {
         for (name, group) in &self.groups {
             for (position, recipe) in group.recipes.iter().enumerate() {
                 let mut checked = BTreeSet::new();
-                for index in 1..=group.distinct() {
+                for node in view.nodes_of(name.as_str()).iter().take(group.distinct() as usize) {
+                    let index = group.index_of(&node.name);
                     let vars = group.vars(position, index);
                     let empty = EmptyVariables::of(&vars);
                     // One node stands for all hosts that lack the same values.
-                    let node = NodeName::of(name, index).ok().and_then(|name| view.node(name.as_str()));
-                    let Some(node) = node.filter(|_| checked.insert(empty.paths.clone())) else { continue };
+                    if !checked.insert(empty.paths.clone()) {
+                        continue;
+                    }
 
                     let hooks = group.hooks.iter().map(|hook| (hook.recipe, &hook.command));
                     let certificates = group.certificates.iter().map(|(recipe, template)| (*recipe, template));

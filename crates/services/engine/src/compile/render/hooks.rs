@@ -44,8 +44,7 @@ impl Compiled {
 
     /// A node that is no longer a member.
     fn gone(&self, name: &NodeName, view: &ClusterView) -> Option<Arc<NodeValue>> {
-        let index = name.index()?;
-        let group = self.spec.groups.iter().find(|group| NodeName::of(&group.name, index).as_ref() == Ok(name))?;
+        let group = self.spec.group_of(name)?;
         let member =
             Member { group: group.name.clone(), addresses: Vec::new(), facts: None, values: NodeValues::default() };
         Some(Arc::new(NodeValue::new(name.clone(), &member, view)))

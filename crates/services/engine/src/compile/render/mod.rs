@@ -102,7 +102,7 @@ impl Compiled {
         let scope = |recipe| self.scope(Arc::clone(&node), group, recipe, view);
         let scopes: Vec<Value> = (0..group.recipes.len()).map(|recipe| Value::from_object(scope(recipe))).collect();
         let mut out = Vec::new();
-        let index = name.index().unwrap_or(1);
+        let index = group.index_of(name);
         let mut origins = self.declared_origins(&node, group, view, &mut out);
         let render = |part: &Part| {
             let rendered = self.templates.render(&part.tree, &scopes[part.recipe], &self.sources);
@@ -128,7 +128,7 @@ impl Compiled {
 
     /// `recipe`: a position in the group's list of recipes.
     pub(super) fn scope(&self, node: Arc<NodeValue>, group: &Group, recipe: usize, view: &Arc<ClusterView>) -> Scope {
-        let (origin, index) = (group.recipes[recipe].origin.clone(), node.name.index().unwrap_or(1));
+        let (origin, index) = (group.recipes[recipe].origin.clone(), group.index_of(&node.name));
         let scope = Scope {
             cluster: Value::from(self.spec.name.value.as_str()),
             provider: group.provider.clone(),
@@ -164,7 +164,7 @@ impl Compiled {
         if self.spec.defaults.prune {
             merged = Tree::map([("muster", Tree::map([("prune", Tree::plain("true", span))], span))], span);
         }
-        let index = name.index().unwrap_or(1);
+        let index = group.index_of(name);
         for part in group.parts(index) {
             match render(part) {
                 Ok(tree) => merged = merge::merge(merged, tree, out),

@@ -64,7 +64,7 @@ impl Compiled {
 
     fn ports_of_volumes(&self, group: &GroupName) -> Vec<(Option<u16>, &'static str)> {
         let rpcbind = (Some(111), "the list of RPC services");
-        if self.volumes().any(|volume| volume.node.group() == *group && !volume.export.is_empty()) {
+        if self.volumes().any(|volume| volume.group == *group && !volume.export.is_empty()) {
             let files = (Some(2049), "exported volumes, for the addresses of their clients");
             return vec![files, rpcbind, (None, "the exports and locks of NFS")];
         }

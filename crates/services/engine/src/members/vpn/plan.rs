@@ -146,7 +146,7 @@ impl VpnPlan {
 /// The port of the hubs, if one of them is on this provider.
 pub(crate) fn hub_port(network: Option<&Network>, provider: &str, desired: &[DesiredNode]) -> Option<u16> {
     let Settings { hub, port, .. } = &network?.settings;
-    desired.iter().any(|node| node.group == *hub && node.provider == provider).then_some(*port)
+    desired.iter().any(|node| node.name.group() == *hub && node.provider == provider).then_some(*port)
 }
 
 fn entry(verb: ResourceVerb, reason: String) -> ResourceChange {

@@ -201,10 +201,12 @@ pub(crate) async fn prepare(node: &mut NodeRun<'_>) -> Result<bool, Stop> {
     }
     if network.hubs().count() == 0 {
         node.enter(Phase::Joining, "a hub of the VPN").await;
+        let of_hubs = run.state.group_of.iter().find(|(other, _)| network.is_hub(other));
+        let group = of_hubs.map_or(&network.settings.hub, |(_, group)| group);
         tokio::select! {
             // Both only wait. If there is no hub after all, the next step says so.
             () = vpn.hub_registered() => {}
-            _ = run.state.ready(std::slice::from_ref(&network.settings.hub)) => {}
+            _ = run.state.ready(std::slice::from_ref(group)) => {}
             () = tokio::time::sleep(run.config.limits.provider_call) => {}
         }
     }

@@ -138,6 +138,7 @@ impl VpnSection {
                 ("must have one or two nodes", "give the hubs a group of their own")
             }
             () if !group.needs.is_empty() => ("cannot have `needs`", "remove them: all other nodes wait for a hub"),
+            () if group.has_moved_hosts() => ("cannot exchange hosts with other groups", "remove their `node`"),
             () if is_invited(&group) => ("cannot be invited", "choose a group that you can reach"),
             () if !endpoints.is_empty() && endpoints.len() != count.max as usize => {
                 ("needs one `endpoint` for each node", "list them in the order of the nodes")
