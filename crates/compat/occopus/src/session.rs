@@ -106,7 +106,8 @@ impl Session {
         rollback::check(&*cluster.opened.store, &self.context).await?;
         let settlement = scaling::Settlement::new(self, &record, &ready.engine, &cluster.compiled).await?;
 
-        let goal = RepairGoal { cluster, overrides: settlement.overrides(), has_new_files: order.new.is_some() };
+        let goal =
+            RepairGoal { has_new_files: order.new.is_some(), ..RepairGoal::new(cluster, settlement.overrides()) };
         let planned = run::plan(&ready.engine, Goal::Repair(goal), &self.context).await;
         let proposal = planned.map_err(|refusal| self.explain(id, refusal, None))?;
         let approved = run::approve(proposal, &Consent::default())

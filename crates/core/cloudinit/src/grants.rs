@@ -1,9 +1,9 @@
 //! Lists the access that a document gives to users, and finds what a later document no longer gives.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use crate::step::{Lock, Secret, Step, StepKind};
+use crate::step::{Lock, Password, Secret, Step, StepKind};
 
 /// One way in which a user can log in or gain rights.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -112,6 +112,30 @@ pub fn revoked(old: &[Step], new: &[Step]) -> Vec<Grant> {
 
 /// Whether the new steps take any access away, be it only one of a user's keys or sudo rules.
 pub fn ends_access(old: &[Step], new: &[Step]) -> bool {
+    !losing_access(old, new).is_empty()
+}
+
+/// The users whose password the new steps replace or lock, or no longer set in a document that `prunes`.
+pub fn ended_passwords(old: &[Step], new: &[Step], prunes: bool) -> BTreeSet<String> {
+    fn passwords(steps: &[Step]) -> BTreeMap<&String, &Password> {
+        let all = steps.iter().filter_map(|step| match &step.kind {
+            StepKind::Password(password) => Some((&password.user, password)),
+            _ => None,
+        });
+        all.collect()
+    }
+    let ends = |old: &Password, new: &Password| {
+        let is_locked = |password: &Password| matches!(password.lock, Lock::Locked | Lock::LockedIfNew);
+        let is_replaced = old.secret != new.secret && !new.only_first && (prunes || new.secret != Secret::Keep);
+        old.secret != Secret::Keep && (is_replaced || is_locked(new) && !is_locked(old))
+    };
+    let new = passwords(new);
+    let ended = passwords(old).into_iter().filter(|(user, old)| new.get(user).is_some_and(|new| ends(old, new)));
+    ended.map(|(user, _)| user.clone()).collect()
+}
+
+/// The users from whom the new steps take a grant, a key, a sudo rule or a primary group.
+pub fn losing_access(old: &[Step], new: &[Step]) -> BTreeSet<String> {
     fn rights(steps: &[Step]) -> BTreeSet<(&String, &String)> {
         let mut rights = BTreeSet::new();
         for step in steps {
@@ -126,7 +150,9 @@ pub fn ends_access(old: &[Step], new: &[Step]) -> bool {
         }
         rights
     }
-    !revoked(old, new).is_empty() || !rights(old).is_subset(&rights(new))
+    let lost = &rights(old) - &rights(new);
+    let users = lost.into_iter().map(|(user, _)| user.clone());
+    users.chain(revoked(old, new).into_iter().map(|grant| grant.user)).collect()
 }
 
 #[cfg(test)]

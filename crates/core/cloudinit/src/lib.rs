@@ -20,7 +20,7 @@ pub use append::{find_addition, place_addition};
 pub use diff::{Change, Commands, align, diff};
 pub use document::{CloudConfig, STEPS_MAX, parse_document, read_document};
 pub use effect::{AccountField, Effect, Item, items};
-pub use grants::{Grant, GrantKind, ends_access, grants, keys_of, revoked};
+pub use grants::{Grant, GrantKind, ended_passwords, ends_access, grants, keys_of, losing_access, revoked};
 pub use keys::supported_keys;
 pub use merge_applied::with_past;
 pub use message::expand_message;

@@ -50,6 +50,19 @@ fn lasting_effects_are_undone_or_listed() {
 
 #[test]
 #[ignore = "soak recipe-edits"]
+fn repairs_of_services_certificates_and_absent_hosts_last() {
+    let sequences = [
+        "hosts+controller: up bob=1; off bob=2",
+        "hosts: up app.balancer=1 app.secrets=1; up app.balancer=0 token=2; up app=0",
+        "hosts: up edition=1 app.balancer=1; up app.balancer=2; up app=0; up app.balancer=1",
+        "hosts: up certificate=1 trusted-certificate=1; up certificate=0 trusted-certificate=0",
+        "hosts: up; backup; up second-group=1; restore; up",
+    ];
+    assert_all_known(&run_all(|number| sequences.get(number).copied().map(Sequence::parse)));
+}
+
+#[test]
+#[ignore = "soak recipe-edits"]
 fn slow_known_failures_still_fail() {
     assert_still_failing(|entry| entry.slow);
 }

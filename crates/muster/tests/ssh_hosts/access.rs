@@ -1,5 +1,7 @@
 //! The access that a cluster gives to users ends with their entry or with the cluster, and that of Muster itself never does.
 
+mod catch_up;
+
 use crate::lab::{Lab, assert_says};
 
 fn public_key(lab: &Lab) -> String {

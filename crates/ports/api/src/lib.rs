@@ -12,6 +12,7 @@ mod load;
 mod membership;
 mod mounts;
 mod preview;
+mod revocation;
 mod route;
 pub mod sentences;
 mod status;
@@ -36,5 +37,6 @@ pub use membership::{
 };
 pub use mounts::{MOUNTS_PART, MountState, VolumeMount};
 pub use preview::{EarlierAddition, PREVIEW, Preview, PreviewRequest, StepRefusal};
+pub use revocation::{OwnerLogin, REVOKE, REVOKED_PART, RevokeRequest, Revoked};
 pub use route::AgentRoute;
 pub use status::{NodeStatus, STATUS_VERSION, ServiceStatus, ServiceVoter, StatusDocument, VolumeStatus};

@@ -23,9 +23,9 @@ use crate::gossip::GossipClient;
 use crate::lease;
 use crate::open::{EngineOptions, Opened, number_as_recorded};
 use crate::run::services::STORED;
-use crate::state::lost_keys;
 use crate::state::outdated::{self, Outdated};
 use crate::state::unrecovered::Unrecovered;
+use crate::state::{backlog, lost_keys};
 use survey::Survey;
 use takeover::Takeover;
 
@@ -103,6 +103,7 @@ pub async fn with_file(compiled: &mut Compiled, new_secrets: bool, context: &Con
         keep_drained(&opened, &adopted.nodes, context).await?;
         let lost_secrets = recover(&engine, compiled, &applied, context).await?;
         engine.recall(compiled).await?;
+        backlog::mark_restored(&context.pki(&opened.name))?;
         saved_files::keep(compiled, context)?;
         let left =
             Unrecovered { is_under_way: false, secrets: if new_secrets { BTreeSet::new() } else { lost_secrets } };

@@ -1,6 +1,7 @@
 //! The state as a whole: where it is, its conversion from older formats, backups, and clusters of which only a part is known.
 
 pub mod backend;
+pub mod backlog;
 pub mod backup;
 pub mod backup_log;
 pub mod controllers;

@@ -27,7 +27,10 @@ pub(crate) enum Outdated {
 
 pub(crate) fn set(pki: &Documents, outdated: Option<Outdated>) -> Result<(), Failure> {
     match outdated {
-        Some(outdated) => pki.put_json(NAME, &outdated)?,
+        Some(outdated) => {
+            pki.put_json(NAME, &outdated)?;
+            super::backlog::mark_restored(pki)?;
+        }
         None if is_set(pki)? => pki.remove(NAME)?,
         None => {}
     }

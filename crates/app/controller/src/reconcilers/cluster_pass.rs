@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::audit;
@@ -55,25 +56,30 @@ impl ClusterPass<'_> {
 
     /// Changes the cluster with an engine that holds its lease. Returns whether everything succeeded.
     pub(super) async fn carry_out(&self, mut ready: Ready, change: Change<'_>) -> Result<bool, Failure> {
-        let context = &self.clusters.context;
-        let as_controller = Context { caller: Some(HOLDER.to_owned()), ..context.clone() };
+        let result = self.audited(change.reason, Box::pin(self.pursue(&mut ready, change.goals))).await;
+        let released = ready.engine.release().await;
+        let has_succeeded = result?;
+        released?;
+        Ok(has_succeeded)
+    }
+
+    /// Writes a change to the audit log. Returns whether everything succeeded.
+    pub(super) async fn audited(
+        &self,
+        reason: String,
+        work: BoxFuture<'_, Result<ExitStatus, Failure>>,
+    ) -> Result<bool, Failure> {
+        let as_controller = Context { caller: Some(HOLDER.to_owned()), ..self.clusters.context.clone() };
         let order = audit::AuditedCommand {
             action: self.reconciler.to_owned(),
-            arguments: change.reason,
+            arguments: reason,
             ..audit::AuditedCommand::default()
         };
-        let cluster = Some(self.record.name.clone());
-        let status = audit::record(&as_controller, cluster, order, async || {
-            let result = self.pursue(&mut ready, change.goals).await;
-            let released = ready.engine.release().await;
-            let status = result?;
-            released?;
-            Ok(status)
-        });
+        let status = audit::record(&as_controller, Some(self.record.name.clone()), order, async move || work.await);
         Ok(Box::pin(status).await? == ExitStatus::DONE)
     }
 
-    async fn pursue(&self, ready: &mut Ready, goals: Vec<Goal<'_>>) -> Result<ExitStatus, Failure> {
+    pub(super) async fn pursue(&self, ready: &mut Ready, goals: Vec<Goal<'_>>) -> Result<ExitStatus, Failure> {
         let context = &self.clusters.context;
         let mut status = ExitStatus::DONE;
         for goal in goals {

@@ -2,6 +2,7 @@
 //! error in one does not hold up the others.
 
 mod boot_service;
+mod catch_up;
 mod certificates;
 mod cluster_pass;
 mod expiry;
@@ -97,6 +98,7 @@ pub(super) fn add(
         Arc::new(certificates::Certificates),
         Arc::new(boot_service::BootService),
         Arc::new(fencing::Fencing),
+        Arc::new(catch_up::CatchUp),
         Arc::new(scaling::Scaling::new(queue.clone())),
         Arc::new(slurm::Slurm),
         Arc::new(interruptions::Interruptions),

@@ -11,7 +11,8 @@ use axum::response::Response;
 use axum::{Extension, Json};
 use muster_api::{
     ApplyRequest, CHANGE_KEPT, DOCUMENT_BYTES_MAX, KEPT_PART, Kept, KeptRequest, PREVIEW, Preview, PreviewRequest,
-    SETTLE_SHARED, SharedRequest, StatusReply,
+    SETTLE_SHARED, SharedRequest,
+    REVOKE, REVOKED_PART, RevokeRequest, Revoked, StatusReply,
 };
 use muster_stdx::chain;
 use serde::Deserialize;
@@ -46,6 +47,7 @@ pub(crate) fn add(parts: &mut Parts) -> Result<Applier, AgentError> {
         .post(PREVIEW.path, preview)
         .post(CHANGE_KEPT.path, change_kept)
         .post(SETTLE_SHARED.path, settle_shared)
+        .post(REVOKE.path, revoke)
         .get("/v1/logs", logs);
     Ok(applier)
 }
@@ -69,6 +71,7 @@ impl StatusPart for ConfigStatus {
         if self.applier.is_protected() {
             status.parts.insert(StatusReply::PROTECTED.to_owned(), true.into());
         }
+        status.parts.extend(self.applier.revoked().map(|hash| (REVOKED_PART.to_owned(), hash)));
         let kept = self.applier.kept();
         if !kept.is_empty() {
             status.parts.insert(KEPT_PART.to_owned(), serde_json::json!(kept));
@@ -103,6 +106,13 @@ async fn settle_shared(
     Payload(request): Payload<SharedRequest, DOCUMENT_BYTES_MAX>,
 ) -> Result<Json<()>, Refusal> {
     applier.settle_shared(request).await.map(Json).map_err(|refused| Refusal::from(&refused))
+}
+
+async fn revoke(
+    State(applier): State<Applier>,
+    Payload(request): Payload<RevokeRequest, CONFIG_BYTES_MAX>,
+) -> Result<Json<Revoked>, Refusal> {
+    applier.revoke(request).await.map(Json).map_err(|refused| Refusal::from(&refused))
 }
 
 async fn preview(

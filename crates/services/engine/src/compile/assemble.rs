@@ -119,6 +119,7 @@ fn assemble(source: Source, options: &Options<'_>) -> Result<Compiled, Rejected>
         secrets: Secrets::default(),
         reading,
         folders: folders.clone(),
+        earlier: BTreeMap::new(),
         renderer: None,
     };
     finish(compiled, diagnostics)

@@ -113,6 +113,7 @@ impl<'a> ClusterBuilder<'a> {
             host_lists: BTreeMap::new(),
             reading: Reading { definitions: self.definitions, ..reading(self.options) },
             folders: Folders::default(),
+            earlier: BTreeMap::new(),
             renderer: Some(renderer),
         };
         finish(compiled, self.diagnostics)

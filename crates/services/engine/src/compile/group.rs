@@ -154,7 +154,7 @@ impl Group {
     fn holds(&self, recipe: usize, when: Option<&String>, index: u32) -> bool {
         when.is_none_or(|name| {
             let conditions = &self.recipes[recipe].conditions;
-            conditions.get(self.position(index)).or(conditions.last()).is_some_and(|holding| holding.contains(name))
+            conditions.get(position(index)).or(conditions.last()).is_some_and(|holding| holding.contains(name))
         })
     }
 

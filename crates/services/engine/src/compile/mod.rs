@@ -35,7 +35,7 @@ use muster_pki::{SecretShape, Secrets};
 use muster_provider::Factory;
 use muster_spec::ClusterSpec;
 use muster_store::Reading;
-use muster_types::{ClusterName, GroupName};
+use muster_types::{ClusterName, GroupName, NodeName};
 
 use layers::Folders;
 
@@ -100,6 +100,8 @@ pub struct Compiled {
     /// The options with which it was read.
     pub reading: Reading,
     folders: Folders,
+    /// Nodes that get the configuration of an earlier file instead.
+    pub(crate) earlier: BTreeMap<NodeName, Rendered>,
     /// Renders the nodes, if the file is one of another program.
     renderer: Option<Arc<dyn NodeRenderer>>,
 }

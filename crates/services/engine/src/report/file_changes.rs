@@ -14,7 +14,7 @@ use serde::Serialize;
 
 use super::file_diff::{Difference, compare, mark_unknown, parse_files, read_script, written};
 use super::system_diff;
-use crate::compile::{DesiredNode, Members};
+use crate::compile::{DesiredNode, Members, Rendered};
 use crate::inspect::previews::NodePreview;
 use crate::planning::prepared::Prepared;
 use crate::{AgentLink, DesiredState, Engine, Redactor, RunEvent};
@@ -90,7 +90,11 @@ impl<'a> Comparison<'a> {
     }
 
     pub(crate) fn document(&self, node: &NodeName, guess: usize) -> Option<CloudConfig> {
-        parse_document(&self.desired_state.render(node, &self.guesses[guess]).ok()?.document).ok()
+        parse_document(&self.rendered(node, guess)?.document).ok()
+    }
+
+    pub(crate) fn rendered(&self, node: &NodeName, guess: usize) -> Option<Rendered> {
+        self.desired_state.render(node, &self.guesses[guess]).ok()
     }
 
     pub(super) fn preview(&self, node: &NodeName) -> Option<&'a NodePreview> {

@@ -13,6 +13,11 @@ pub(super) const FUNCTIONS: &str = include_str!("lockouts.sh");
 const ADMINISTRATORS: [&str; 3] = ["admin", "sudo", "wheel"];
 const SECONDS_PER_DAY: i64 = 86_400;
 
+/// Whether the change from one configuration to another could lock any account out.
+pub(crate) fn may_lock_out(applied: &[Step], steps: &[Step]) -> bool {
+    Transition { applied, steps }.affects_accounts()
+}
+
 /// The last configuration of a host, and its next one.
 #[derive(Clone, Copy)]
 pub(super) struct Transition<'a> {

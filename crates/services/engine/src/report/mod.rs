@@ -7,6 +7,6 @@ pub(crate) mod file_changes;
 mod file_diff;
 mod hazards;
 pub(crate) mod last_run;
-mod lockouts;
+pub(crate) mod lockouts;
 pub(crate) mod status;
 mod system_diff;

@@ -1,6 +1,6 @@
 //! Rebuilds the state of a cluster from the provider's list and from what agents report.
 
-use muster_api::{ConfigPhase, StatusReply};
+use muster_api::{ConfigPhase, REVOKED_PART, StatusReply};
 use muster_provider::{Machine, MachineState};
 use muster_store::NodeRecord;
 use muster_types::{ClusterName, GroupName, NodeName, Phase, Redacted, Timestamp};
@@ -56,6 +56,8 @@ impl Engine {
             if let Some(Ok(reply)) = reply {
                 let applied = reply.config.as_ref().map(|config| &config.hash);
                 adopted.has_changed_nodes |= known.map_or(was_known, |known| known.document_hash.as_ref() != applied);
+                // Its recorded document would give that access back.
+                adopted.has_changed_nodes |= was_known && reply.parts.contains_key(REVOKED_PART);
             } else {
                 adopted.has_unchecked_nodes |= was_known;
             }

@@ -13,7 +13,7 @@ use muster_types::ResourceKind;
 use super::resource::{Execution, HealthInputs, Orders, PlanInputs, RemovalInputs, Resource, ResourcePlan, Stage};
 use crate::context::Context;
 use crate::file::{saved_files, secrets};
-use crate::state::{backup_log, outdated};
+use crate::state::{backlog, backup_log, outdated};
 
 pub(super) struct State;
 
@@ -49,7 +49,11 @@ impl Resource for State {
     }
 
     async fn conditions(&self, inputs: HealthInputs<'_>, status: &mut StatusDocument) -> Result<(), Failure> {
-        status.conditions.extend(outdated::condition(&inputs.context.pki(&inputs.opened.name))?);
+        let pki = inputs.context.pki(&inputs.opened.name);
+        if backlog::exists(&pki)? {
+            backlog::add_conditions(&backlog::read(&pki, &inputs.opened.nodes().await?)?, status);
+        }
+        status.conditions.extend(outdated::condition(&pki)?);
         status.conditions.extend(backup_log::condition(&inputs.context.documents())?);
         Ok(())
     }

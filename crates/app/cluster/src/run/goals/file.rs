@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use muster_app::error::Failure;
 use muster_engine::compile::Compiled;
+use muster_engine::missed::Expected;
 use muster_engine::{
     Engine, EngineError, Extent, Overrides, Preconditions, Prepared, WantedExpiry, has_unknown_length,
 };
@@ -24,6 +25,7 @@ use crate::run::plan_file::Made;
 use crate::run::runner::Runner;
 use crate::run::scale::{self, RemovalOrder, Wanted};
 use crate::run::services::{self, ServicePlan};
+use crate::state::backlog;
 
 /// The goal of `up`, `scale`, `start`, `node replace` and `node rm`.
 pub struct FileGoal<'a> {
@@ -132,6 +134,11 @@ impl FilePlan<'_> {
         let Self { prepared, services, cluster, resources, .. } = self;
         let ClusterFile { compiled, opened } = cluster;
         let context = runner.context;
+        let pki = context.pki(&opened.name);
+        let earlier = backlog::read(&pki, &opened.store.nodes(&opened.name).await?)?;
+        let expected = Expected::new(runner.engine, compiled, &prepared, earlier);
+        backlog::write(&pki, &expected.during_run())?;
+
         let mut execution = Execution::new(runner.engine, runner.token.clone());
         resources.apply(Stage::BeforeNodes, &mut execution).await?;
 
@@ -141,6 +148,7 @@ impl FilePlan<'_> {
             remove_unrecorded_folder(opened, context).await;
         }
         let outcome = result?;
+        backlog::write(&pki, &expected.after_run(&outcome, &opened.store.nodes(&opened.name).await?))?;
 
         resources.apply(Stage::AfterNodes, &mut execution).await?;
         Ok(Finished { is_complete: execution.is_complete, ..Finished::of(outcome) })

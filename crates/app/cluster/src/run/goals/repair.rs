@@ -1,6 +1,7 @@
 //! Creates, starts, replaces and removes nodes without a question, and edits no other resource.
 
 use muster_app::error::Failure;
+use muster_engine::missed::Approval;
 use muster_engine::{Engine, EngineError, Overrides, Prepared};
 
 use super::Finished;
@@ -18,6 +19,8 @@ pub struct RepairGoal<'a> {
     pub overrides: Overrides,
     /// The user has just given the files to a replaced tool, which stores them. Otherwise they were applied before.
     pub has_new_files: bool,
+    /// The repair completes this run for a node that has missed it, and may risk no more.
+    pub approval: Option<&'a Approval>,
 }
 
 pub(in crate::run) struct RepairPlan<'a> {
@@ -29,7 +32,7 @@ pub(in crate::run) struct RepairPlan<'a> {
 impl<'a> RepairGoal<'a> {
     /// A repair by the file that was last applied.
     pub fn new(cluster: &'a ClusterFile, overrides: Overrides) -> Self {
-        Self { cluster, overrides, has_new_files: false }
+        Self { cluster, overrides, has_new_files: false, approval: None }
     }
 
     pub(in crate::run) async fn plan(self, engine: &Engine, context: &Context) -> Result<RepairPlan<'a>, Failure> {
@@ -37,7 +40,9 @@ impl<'a> RepairGoal<'a> {
         let nodes = engine.plan_with(compiled, &self.overrides).await?;
         let services = Box::pin(ServicePlan::for_repair(opened, compiled, nodes.plan(), context)).await;
         let prepared = nodes.with_changes(services);
-        let hazard = if self.has_new_files {
+        let hazard = if let Some(excess) = self.approval.and_then(|approval| approval.excess(&prepared)) {
+            Some(excess)
+        } else if self.has_new_files || self.approval.is_some() {
             Box::pin(engine.hazard(compiled, &prepared, |text| tracing::warn!("{text}"))).await
         } else {
             None

@@ -85,7 +85,52 @@ impl Grants<'_> {
         failure.map_or(Ok(ended), Err)
     }
 
-    fn read(&self) -> Result<BTreeSet<Grant>, StepError> {
+    /// Whether the owner of a host might log in as this user: it can become root, or is not the cluster's.
+    pub(in crate::apply) fn may_administer(&self, user: &str, steps: &[Step]) -> Result<bool, StepError> {
+        let is_privileged = |group: &str| ["admin", "sudo", "wheel"].contains(&group);
+        let has_right = self.read()?.iter().filter(|grant| grant.user == user).any(|grant| match &grant.kind {
+            GrantKind::Group(group) => is_privileged(group),
+            kind => *kind == GrantKind::Sudo,
+        });
+        let has_group = steps.iter().any(|step| {
+            matches!(&step.kind, StepKind::User(it) if it.name == user && it.primary_group.as_deref().is_some_and(is_privileged))
+        });
+        Ok(has_right || has_group || !Ledger::on(self.machine).has_created_user(user))
+    }
+
+    /// Ends the single keys of a user that these steps lack, unless they may be the `needed` one.
+    pub(in crate::apply) async fn restrict_keys(
+        &self,
+        user: &str,
+        steps: &[Step],
+        needed: Option<&str>,
+    ) -> Result<(), StepError> {
+        let lookup = StepKind::AuthorizedKeys(AuthorizedKeys { user: user.to_owned(), keys: Vec::new() });
+        look_up_accounts(self.machine, &lookup).await;
+        if self.machine.directory().user(user)?.is_none() {
+            return revoke_keys(self.machine, user).await;
+        }
+        let wanted = steps.iter().flat_map(|step| match &step.kind {
+            StepKind::User(it) if it.name == user => it.ssh_authorized_keys.clone(),
+            StepKind::AuthorizedKeys(it) if it.user == user => it.keys.clone(),
+            _ => Vec::new(),
+        });
+        users::restrict_keys(self.machine, user, &wanted.collect::<Vec<_>>(), needed)
+    }
+
+    /// Ends the single sudo rules of a user that these steps lack.
+    pub(in crate::apply) fn restrict_sudo(&self, user: &str, steps: &[Step]) -> Result<(), StepError> {
+        steps.iter().try_for_each(|step| match &step.kind {
+            StepKind::User(wanted) if wanted.name == user => users::restrict_sudo(self.machine, wanted),
+            _ => Ok(()),
+        })
+    }
+
+    pub(in crate::apply) async fn end_password(&self, user: &str) -> Result<(), StepError> {
+        revoke_password(self.machine, user).await
+    }
+
+    pub(in crate::apply) fn read(&self) -> Result<BTreeSet<Grant>, StepError> {
         match fs_err::read_to_string(self.path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(BTreeSet::new()),
             text => Ok(text.map_err(StepError::read(self.path))?.lines().filter_map(Grant::parse).collect()),

@@ -10,7 +10,7 @@ use muster_cloudinit::{AuthorizedKeys, Group, User};
 
 use super::StepError;
 use super::accounts::{Accounts, lock};
-use super::blocks::with_block;
+use super::blocks::{Block, with_block};
 use super::directory::unavailable_directory;
 use super::files::{self, Access, Ids, make_folders, read, write};
 use super::undo::{Account, Edit, FileUser, Ledger, has_entries};
@@ -314,6 +314,49 @@ pub(super) fn revoke_keys(machine: &Machine, user: &str) -> Result<(), StepError
         machine.warn(format!("{user} keeps the keys in {} that the cluster has not given", path.display()));
     }
     place.authorize(machine, &[]).map(drop)
+}
+
+/// Removes the cluster's keys that are not `wanted`, and adds none. A `needed` key stays; if the file lacks it, any key may
+/// be the needed one, and all stay.
+pub(super) fn restrict_keys(
+    machine: &Machine,
+    user: &str,
+    wanted: &[String],
+    needed: Option<&str>,
+) -> Result<(), StepError> {
+    let place = UserHome::of(machine, user)?;
+    let text = {
+        let _user = place.file_user();
+        read(&place.keys_file(machine)?)?.unwrap_or_default()
+    };
+    let given = Block::find(&text).other_than(&[]);
+    let given: Vec<String> = String::from_utf8_lossy(&given).lines().map(str::to_owned).collect();
+
+    let text = String::from_utf8_lossy(&text);
+    let is_listed = |key: &str| text.lines().any(|line| !line.trim_start().starts_with('#') && line.contains(key));
+    let mut staying = given.clone();
+    staying.retain(|line| wanted.contains(line) || needed.is_some_and(|key| line.contains(key) || !is_listed(key)));
+    if staying != given {
+        place.authorize(machine, &staying)?;
+    }
+    Ok(())
+}
+
+/// Removes the sudo rules that the step lacks, and adds none.
+pub(super) fn restrict_sudo(machine: &Machine, user: &User) -> Result<(), StepError> {
+    let path = sudo_file(machine, &user.name);
+    let text = String::from_utf8_lossy(&read(&path)?.unwrap_or_default()).into_owned();
+    let wanted = sudo_rules(user);
+    let (staying, leaving): (Vec<&str>, Vec<&str>) =
+        text.split_inclusive('\n').partition(|line| wanted.split_inclusive('\n').any(|rule| rule == *line));
+    if leaving.is_empty() {
+        return Ok(());
+    }
+    // Without a rule that forbids something, the others would allow more.
+    if staying.is_empty() || leaving.iter().any(|rule| rule.contains('!')) {
+        return remove_sudo_file(machine, &user.name);
+    }
+    files::put(machine, &path, staying.concat().as_bytes(), sudo_access()).map(drop)
 }
 
 /// The home folder and ids of a user.

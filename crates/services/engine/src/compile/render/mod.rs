@@ -56,6 +56,9 @@ struct CheckScopes {
 impl Compiled {
     /// Renders the configuration of a node. The same members give the same result, byte for byte.
     pub fn render(&self, node: &NodeName, members: &Members) -> Result<Rendered, RenderFault> {
+        if let Some(earlier) = self.earlier.get(node) {
+            return Ok(earlier.clone());
+        }
         let (result, Asked { missing, follows, left_out }) = noting(|| self.render_in(node, &self.view(members)));
         if !missing.is_empty() {
             return Err(RenderFault::Waiting(missing));

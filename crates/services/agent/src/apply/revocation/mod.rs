@@ -1,5 +1,7 @@
 //! Ends the access of users that a document no longer mentions, and reports that as a step.
 
+mod early;
+
 use std::collections::BTreeSet;
 use std::time::Instant;
 
@@ -8,7 +10,7 @@ use muster_cloudinit::{Grant, StepKind, parse_document};
 
 use super::Shared;
 use super::progress::{Failure, milliseconds};
-use super::step_runner::{Stop, Worker};
+use super::step_runner::{Mode, Stop, Worker};
 use super::steps::{Grants, StepError, look_up_accounts};
 
 /// The name of the step in progress reports; it is not part of the document.
@@ -33,6 +35,10 @@ impl Shared {
 impl Worker {
     /// Returns the users who had access before.
     pub(super) fn record_grants(&self) -> Result<BTreeSet<String>, Stop> {
+        if self.mode == Mode::Ask {
+            let ended = self.shared.end_early_revocation(&self.document.steps);
+            ended.map_err(|error| self.fail_access(0, &StepError::Journal(error)))?;
+        }
         let grants = self.shared.grants();
         let holders = grants.holders().and_then(|holders| grants.add(&self.document.steps).map(|()| holders));
         holders.map_err(|error| self.fail_access(0, &error))

@@ -1,0 +1,140 @@
+//! A controller gives a host what it has missed while it could not be reached.
+
+use muster_testkit::wait_for;
+
+use super::{public_key, use_keys_of_homes};
+use crate::lab::{Lab, PATIENCE, assert_says};
+
+const BOB: &str = "{ name: bob, ssh_authorized_keys: [ssh-rsa BOB] }";
+
+fn describe(lab: &Lab, version: u8, config: &str) {
+    let group = format!("hosts: [a1, a2], files: {{ /etc/version: v{version} }}, cloud_init: {{ {config} }}");
+    lab.describe_with("edition: 2027", "", &group);
+}
+
+/// Applies the file while the first host is off.
+fn up_without_first(lab: &Lab) {
+    lab.take_offline("a1");
+    assert_ne!(lab.muster("up --yes").code, 0);
+    lab.bring_online("a1");
+}
+
+/// Starts the agent of the first host, as a service manager would.
+fn start_agent(lab: &Lab) {
+    lab.hosts.run("a1", "setsid /usr/local/lib/muster/supervise </dev/null >/dev/null 2>&1 &");
+    wait_for("its agent", PATIENCE, || (lab.muster("exec web-1 -- true").code == 0).then_some(()));
+}
+
+fn serve_until(lab: &Lab, is_reached: impl Fn(&str) -> bool) {
+    let controller = lab.sandbox.start(&["serve", "--listen", "127.0.0.1:0"]);
+    wait_for("the status", PATIENCE, || {
+        let status = lab.muster("status --json");
+        (status.stdout.contains("web-1") && is_reached(&status.stdout)).then_some(())
+    });
+    controller.kill();
+}
+
+#[test]
+fn a_failed_run_only_takes_access_away_and_the_former_file_returns_it() {
+    let lab = Lab::new(2);
+    let first = "users: [{ name: bob, ssh_authorized_keys: [ssh-rsa OLD, ssh-rsa KEPT], primary_group: adm, groups: [users], \
+                 sudo: [ALL=/bin/ls, ALL=/bin/id], lock_passwd: false, hashed_passwd: $6$old }]";
+    let access = "echo $(cat /etc/version) $(grep -hv '^#' ~bob/.ssh/authorized_keys /etc/sudoers.d/*bob) $(id -nG bob) \
+                  $(grep -c '^bob:.6' /etc/shadow)";
+    describe(&lab, 1, first);
+    lab.muster("up").success();
+    let before = lab.hosts.run("a1", access);
+
+    let second = "runcmd: ['false'], users: [{ name: bob, ssh_authorized_keys: [ssh-rsa KEPT, ssh-rsa NEW], \
+                  sudo: [ALL=/bin/id, ALL=/bin/sh], lock_passwd: false, hashed_passwd: $6$new }]";
+    describe(&lab, 2, second);
+    up_without_first(&lab);
+    start_agent(&lab);
+    assert_says(&lab.muster("status"), &["it answers again", "access of bob has not ended there"]);
+
+    serve_until(&lab, |status| status.contains("access of bob has ended"));
+    assert_eq!(lab.hosts.run("a1", access), "v1 ssh-rsa KEPT bob ALL=/bin/id bob 0\n");
+
+    describe(&lab, 1, first);
+    lab.muster("up --yes").success();
+    assert_eq!(lab.hosts.run("a1", access), before);
+    assert!(!lab.muster("status").stdout.contains("lacks"));
+}
+
+#[test]
+#[ignore = "soak hosts"]
+fn a_host_gets_the_last_file_that_has_succeeded() {
+    let lab = Lab::new(2);
+    describe(&lab, 1, &format!("users: [{BOB}], mounts: [[none, /srv/scratch, tmpfs, defaults]]"));
+    lab.muster("up").success();
+    describe(&lab, 2, "");
+    up_without_first(&lab);
+    start_agent(&lab);
+    serve_until(&lab, |status| !status.contains("lacks"));
+    lab.muster("plan --detailed-exitcode").success();
+
+    describe(&lab, 3, "");
+    up_without_first(&lab);
+    describe(&lab, 4, "runcmd: ['false']");
+    up_without_first(&lab);
+    start_agent(&lab);
+    serve_until(&lab, |status| status.contains("it is ready") && status.contains("lacks"));
+    assert_eq!(lab.hosts.run("a1", "cat /etc/version"), "v3");
+}
+
+#[test]
+#[ignore = "soak hosts"]
+fn a_risk_that_the_plan_could_not_show_waits() {
+    let lab = Lab::new(2);
+    let command = "runcmd: [echo ran >>/srv/runs]";
+    for config in [command, ""] {
+        describe(&lab, 1, config);
+        lab.muster("up --yes").success();
+    }
+    describe(&lab, 2, command);
+    up_without_first(&lab);
+    start_agent(&lab);
+    serve_until(&lab, |status| status.contains("nobody has approved this: update configuration runcmd[0]"));
+    assert_eq!(lab.hosts.run("a1", "cat /srv/runs /etc/version"), "ran\nv1");
+}
+
+#[test]
+#[ignore = "soak hosts"]
+fn the_only_key_of_the_owner_stays() {
+    let lab = Lab::new(2);
+    use_keys_of_homes(&lab);
+    let admin = format!("{{ name: admin, ssh_authorized_keys: ['{}', ssh-rsa OTHER] }}", public_key(&lab));
+    let describe = |users: &str| lab.describe(&format!("hosts: [admin@a1, a2], cloud_init: {{ users: [{users}] }}"));
+    describe(&format!("{admin}, {BOB}"));
+    lab.muster("up").success();
+    lab.hosts.run("a1", "sed -i -n '/begin/,$p' ~admin/.ssh/authorized_keys");
+
+    describe("");
+    up_without_first(&lab);
+    start_agent(&lab);
+    serve_until(&lab, |status| status.contains("the key that it uses is removed"));
+    assert!(
+        lab.try_on("admin@a1", "! sudo grep -e OTHER -e BOB ~admin/.ssh/authorized_keys ~bob/.ssh/authorized_keys")
+    );
+}
+
+#[test]
+#[ignore = "soak hosts"]
+fn a_restored_state_only_ends_access() {
+    let lab = Lab::new(2);
+    describe(&lab, 1, &format!("users: [{BOB}]"));
+    lab.muster("up").success();
+    describe(&lab, 2, "users: [{ name: carol, ssh_authorized_keys: [ssh-rsa CAROL] }]");
+    up_without_first(&lab);
+    lab.muster("backup saved").success();
+    start_agent(&lab);
+
+    lab.sandbox.use_state_home("other");
+    lab.muster("restore saved").success();
+    serve_until(&lab, |status| status.contains("access of bob has ended") && !status.contains("by itself"));
+    assert_eq!(lab.hosts.run("a1", "! id carol && ! grep BOB ~bob/.ssh/authorized_keys && cat /etc/version"), "v1");
+
+    // The node has the recorded document, but less access than that gives.
+    lab.sandbox.use_state_home("third");
+    assert_says(&lab.muster("restore saved").success(), &["may have been changed"]);
+}

@@ -1,0 +1,152 @@
+//! Derives the backlog from a plan, and from the outcome of its run. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use muster_cloudinit::{CloudConfig, Step, ended_passwords, losing_access, parse_document};
+use muster_plan::{Action, Verb};
+use muster_store::NodeRecord;
+use muster_types::{NodeName, Phase, Redacted};
+
+use super::approval::{Approval, Configuration, risks};
+use super::{Backlog, Missed};
+use crate::compile::Compiled;
+use crate::report::file_changes::Comparison;
+use crate::report::lockouts::may_lock_out;
+use crate::{Engine, Exit, Outcome, Prepared, sources_hash};
+
+/// What each existing node would miss if a run did not reach it.
+#[derive(Default)]
+pub struct Expected {
+    /// The entries of the nodes that the run leaves out.
+    others: Backlog,
+    changed: Backlog,
+    /// They count only if the run succeeds.
+    approvals: BTreeMap<NodeName, Approval>,
+}
+
+/// What all entries of a run are made from.
+struct Inputs<'a> {
+    comparison: Comparison<'a>,
+    compiled: &'a Compiled,
+    prepared: &'a Prepared,
+    file: String,
+}
+
+impl Expected {
+    pub fn new(engine: &Engine, compiled: &Compiled, prepared: &Prepared, mut earlier: Backlog) -> Self {
+        let comparison = Comparison::new(engine, compiled, prepared);
+        let inputs = Inputs { comparison, compiled, prepared, file: sources_hash(&compiled.sources) };
+        let mut expected = Self::default();
+        for action in prepared.actions().iter().filter(|action| !action.extra) {
+            let before = earlier.remove(&action.node);
+            if !engine.selects(&action.node) || action.verb == Verb::Remove {
+                let Some(mut missed) = before else { continue };
+                missed.approval.take_if(|approval| approval.file != inputs.file);
+                expected.others.insert(action.node.clone(), missed);
+            } else if matches!(action.verb, Verb::Configure | Verb::Start | Verb::Replace) && !action.follows {
+                let Some((missed, approval)) = inputs.entry(action, before) else { continue };
+                expected.changed.insert(action.node.clone(), missed);
+                if action.verb != Verb::Replace {
+                    expected.approvals.insert(action.node.clone(), approval);
+                }
+            }
+        }
+        expected
+    }
+
+    /// The backlog while the run is in progress: what must not be lost if it is killed.
+    pub fn during_run(&self) -> Backlog {
+        let lasting = self.changed.iter().filter(|(_, missed)| missed.losing.is_some() || missed.approval.is_some());
+        lasting.chain(&self.others).map(|(node, missed)| (node.clone(), missed.clone())).collect()
+    }
+
+    /// `records`: those after the run.
+    pub fn after_run(mut self, outcome: &Outcome, records: &[NodeRecord]) -> Backlog {
+        let records: BTreeMap<&NodeName, &NodeRecord> = records.iter().map(|record| (&record.name, record)).collect();
+        self.changed.retain(|node, missed| records.get(node).is_some_and(|record| missed.is_about(record)));
+        self.others.retain(|node, missed| records.get(node).is_some_and(|record| missed.is_about(record)));
+
+        let mut has_succeeded = outcome.exit != Exit::Interrupted;
+        for result in &outcome.nodes {
+            let is_done = result.is_as_asked() && result.verb != Verb::Keep && outcome.exit != Exit::Interrupted;
+            // A node whose step has failed has its document, and has ended the access itself.
+            if is_done || result.step.is_some() && result.verb != Verb::Replace {
+                self.changed.remove(&result.name);
+            }
+            let was_silent = self.changed.get(&result.name).is_some_and(|missed| missed.was_silent);
+            has_succeeded &= result.phase != Phase::Failed || was_silent;
+        }
+
+        for (node, missed) in &mut self.changed {
+            missed.has_ended = true;
+            if has_succeeded {
+                missed.approval = self.approvals.remove(node);
+            }
+        }
+        self.others.extend(self.changed);
+        self.others
+    }
+}
+
+impl Inputs<'_> {
+    /// `None` for a node that has never joined.
+    fn entry(&self, action: &Action, before: Option<Missed>) -> Option<(Missed, Approval)> {
+        let Self { comparison, compiled, prepared, file } = self;
+        let node = prepared.desired.iter().find(|node| node.name == action.node)?;
+        let record = prepared.observation.records.get(&node.name).filter(|record| record.facts.is_some())?;
+        let exact = compiled.render(&node.name, &prepared.known.members).ok().filter(|it| it.left_out.is_empty());
+        let rendered = exact.clone().or_else(|| comparison.rendered(&node.name, 0))?;
+        let wanted = parse_document(&rendered.document).ok()?;
+        let applied = comparison.applied(&node.name, Verb::Configure);
+
+        let status = prepared.replies.get(&node.name).and_then(|reply| reply.as_ref().ok());
+        let mut possible: BTreeSet<String> = record.document_hash.iter().cloned().collect();
+        possible.extend(status.and_then(|status| Some(status.config.as_ref()?.hash.clone())));
+        possible.extend(before.iter().flat_map(|before| before.possible.clone()));
+
+        // A run that has failed on the node may have given access that its record does not show.
+        let has_failed = !matches!(record.phase, Phase::Ready | Phase::Stopped);
+        let is_uncertain = before.as_ref().map_or(has_failed, |before| before.losing.is_some() || before.attempts > 0);
+        let users = losing(&applied, &wanted);
+
+        // An earlier configuration must not give the access that this one ends.
+        let is_usable = |earlier: &Configuration| {
+            let document = parse_document(earlier.document.expose());
+            earlier.fits(node) && document.is_ok_and(|document| losing(&document.steps, &wanted).is_empty())
+        };
+        let earlier = before.and_then(|before| before.approval);
+        let earlier = earlier.filter(|approval| approval.configuration.as_ref().is_some_and(is_usable));
+
+        let missed = Missed {
+            machine: record.machine.clone()?,
+            recorded: record.document_hash.clone(),
+            losing: (!users.is_empty() || is_uncertain || possible.len() > 1 || record.document.is_none())
+                .then_some(users),
+            possible,
+            document: Redacted::new(rendered.document),
+            hash: rendered.hash,
+            is_revoked: false,
+            approval: earlier.map(|approval| Approval { is_last: false, ..approval }),
+            was_silent: status.is_none(),
+            has_ended: false,
+            is_restored: false,
+            obstacle: None,
+            attempts: 0,
+            retry_at: None,
+        };
+        let approval = Approval {
+            node: node.name.clone(),
+            file: file.clone(),
+            is_last: true,
+            needs: node.needs.clone(),
+            may_lock_out: may_lock_out(&applied, &wanted.steps),
+            risks: risks(prepared),
+            configuration: exact.map(|rendered| Configuration::new(rendered, node)),
+        };
+        Some((missed, approval))
+    }
+}
+
+fn losing(old: &[Step], new: &CloudConfig) -> BTreeSet<String> {
+    &losing_access(old, &new.steps) | &ended_passwords(old, &new.steps, new.prunes)
+}

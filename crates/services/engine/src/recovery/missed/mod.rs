@@ -1,0 +1,97 @@
+//! Describes what a node has missed of the runs that were meant for it; see `docs/decisions/0108-nodes-catch-up.md`.
+
+mod approval;
+mod expected;
+mod revocation;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use muster_api::{REVOKED_PART, StatusReply};
+use muster_store::NodeRecord;
+use muster_types::{MachineId, NodeName, Redacted, Timestamp};
+use serde::{Deserialize, Serialize};
+
+pub use approval::Approval;
+pub use expected::Expected;
+
+const PAUSE_FIRST: Duration = Duration::from_secs(15);
+/// The longest pause is about an hour.
+const DOUBLINGS_MAX: u32 = 8;
+
+pub type Backlog = BTreeMap<NodeName, Missed>;
+
+/// The stored entry of a node. Its first format is that of version 0.4.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
+pub struct Missed {
+    machine: MachineId,
+    /// The hash in the node's record at the time.
+    recorded: Option<String>,
+    /// The hashes of all documents that the node may have.
+    possible: BTreeSet<String>,
+    /// The configuration of the last run, with guesses for addresses that were unknown.
+    document: Redacted<String>,
+    hash: String,
+    /// The users who may have more access than that document gives. `None` if nobody has; empty if they are unknown.
+    pub losing: Option<BTreeSet<String>>,
+    /// The agent has confirmed that this access has ended.
+    pub is_revoked: bool,
+    /// `None`: everything but revocations waits for `up`.
+    pub approval: Option<Approval>,
+    /// The run could not reach the node.
+    pub was_silent: bool,
+    /// False while the run is in progress, and after it was killed.
+    pub has_ended: bool,
+    is_restored: bool,
+    /// Why the last attempt to catch up has failed.
+    pub obstacle: Option<String>,
+    attempts: u32,
+    retry_at: Option<Timestamp>,
+}
+
+impl Missed {
+    /// False once the node has another machine, or has completed any other configuration.
+    pub fn is_about(&self, record: &NodeRecord) -> bool {
+        record.machine.as_ref() == Some(&self.machine) && record.document_hash == self.recorded
+    }
+
+    /// Whether the last run had another configuration for the node than its record has.
+    pub fn lacks_configuration(&self) -> bool {
+        self.recorded.as_ref() != Some(&self.hash) || self.possible.len() > 1
+    }
+
+    /// A node whose document a restored state does not know may have given access since, which must stay.
+    pub fn needs_revocation(&self, status: &StatusReply) -> bool {
+        let Some(config) = &status.config else { return false };
+        self.losing.is_some()
+            && config.hash != self.hash
+            && status.parts.get(REVOKED_PART).is_none_or(|hash| *hash != *self.hash)
+            && (!self.is_restored || self.possible.contains(&config.hash))
+    }
+
+    /// Later runs, which a restored state does not know, may have taken back what was approved.
+    pub fn mark_restored(&mut self) {
+        self.is_restored = true;
+        self.approval = None;
+    }
+
+    pub fn is_due(&self, now: Timestamp) -> bool {
+        self.retry_at.is_none_or(|at| at <= now)
+    }
+
+    pub fn postpone(&mut self, obstacle: String, now: Timestamp) {
+        self.retry_at = Some(now + PAUSE_FIRST * (1 << self.attempts.min(DOUBLINGS_MAX)));
+        self.attempts += 1;
+        self.obstacle = Some(obstacle);
+    }
+
+    /// What the node still lacks after it has become ready with the approved configuration.
+    pub fn after_catching_up(self, record: &NodeRecord) -> Option<Self> {
+        let recorded = record.document_hash.clone();
+        let is_current = self.approval.as_ref()?.is_last || recorded.as_ref() == Some(&self.hash);
+        let possible = recorded.iter().cloned().collect();
+        let rest = Self { recorded, possible, losing: None, approval: None, was_silent: false, obstacle: None, ..self };
+        (!is_current).then_some(rest)
+    }
+}

@@ -1,0 +1,52 @@
+//! Asks a node that has missed a run for its state, and sends it the revocations.
+
+use muster_api::{OwnerLogin, REVOKE, RevokeRequest, StatusReply};
+use muster_store::NodeRecord;
+
+use super::Missed;
+use crate::compile::Compiled;
+use crate::{Engine, EngineError};
+
+impl Engine {
+    /// `None` if its agent does not answer. Needs no lease.
+    pub async fn agent_status(&self, record: &NodeRecord) -> Option<StatusReply> {
+        let link = self.config.links.node(&record.name, *record.addresses.first()?);
+        tokio::time::timeout(self.config.limits.ask, link.status()).await.ok()?.ok()
+    }
+
+    /// Logs in to the node's host, if it has one.
+    pub async fn owner_login(&self, record: &NodeRecord, file: Option<&Compiled>) -> OwnerLogin {
+        let provider = record.machine.as_ref().map(|machine| self.config.providers.of(machine));
+        let Some(hosts) = provider.as_ref().and_then(|provider| provider.capabilities().existing_hosts) else {
+            return OwnerLogin::None;
+        };
+        let listed = file.map(Compiled::hosts).unwrap_or_default();
+        let own = listed.into_iter().find(|host| host.node.as_ref() == Some(&record.name));
+        let Some(host) = own.and_then(|host| host.machine.settings) else { return OwnerLogin::Unknown };
+        match hosts.login_account(&host).await {
+            Some(account) => OwnerLogin::Account { name: account.name, key: hosts.login_key(&host).await },
+            None => OwnerLogin::Unknown,
+        }
+    }
+
+    /// Returns why some access has not ended.
+    pub async fn revoke(
+        &self,
+        record: &NodeRecord,
+        missed: &Missed,
+        login: OwnerLogin,
+    ) -> Result<Vec<String>, EngineError> {
+        let generation = self.hold(&record.cluster).await?.check()?;
+        let Some(address) = record.addresses.first() else { return Ok(vec!["it has no address".to_owned()]) };
+        let link = self.config.links.node(&record.name, *address);
+        let request = RevokeRequest { generation, document: missed.document.clone(), hash: missed.hash.clone(), login };
+        Ok(match tokio::time::timeout(self.config.limits.list, link.ask(&REVOKE, &request)).await {
+            Ok(Ok(revoked)) => revoked.problems,
+            Ok(Err(error)) if error.is_refused("not_found") => {
+                vec!["an agent before version 0.4 ends access only with a whole configuration".to_owned()]
+            }
+            Ok(Err(error)) => vec![error.to_string()],
+            Err(_) => vec!["no answer in time".to_owned()],
+        })
+    }
+}
