@@ -74,6 +74,8 @@ pub struct NodeStatus {
     pub incidents: BTreeMap<String, Incident>,
     /// Why the load balancer on this node does not follow a service, by its name in the file.
     pub balancer_problems: BTreeMap<String, String>,
+    /// The secrets that have changed since each running service or copy was started.
+    pub outdated_secrets: BTreeMap<String, Vec<String>>,
     /// The hardware address of the machine that has the address of `Query::probe`.
     pub address_owner: Option<String>,
 }

@@ -8,7 +8,7 @@ use regex::Regex;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::snapshot::{CLUSTER, Difference, Snapshot};
+use crate::snapshot::{CLUSTER, Difference, DifferenceKind, Snapshot};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -83,6 +83,20 @@ pub(crate) fn not_kept(status: &Value, prunes: bool, differences: Vec<Difference
         let allowed = names.filter(|name| !prunes || LASTING.iter().any(|kind| name.starts_with(kind)));
         allowed.map(|name| format!("item {name}")).collect()
     })
+}
+
+/// Whether a service differs only in the value of its secret, and the status warns of that.
+pub(crate) fn is_reported_secret(status: &Value, difference: &Difference) -> bool {
+    static VALUE: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"(MODEL_(?:TOKEN|KEY)=)\S*").unwrap());
+    let DifferenceKind::Field { name: "environment", found, expected } = &difference.kind else { return false };
+    let warns = |condition: &Value| {
+        condition["kind"] == "service"
+            && condition["state"] == "warning"
+            && condition["cause"].as_str().is_some_and(|cause| cause.ends_with("former value of the secret `token`"))
+    };
+    difference.fact.starts_with("process model-movable")
+        && VALUE.replace_all(found, "$1") == VALUE.replace_all(expected, "$1")
+        && items(&status["conditions"]).any(warns)
 }
 
 fn unexplained(changes: Vec<Difference>, entries: impl Fn(&str) -> Vec<String>) -> Vec<Difference> {

@@ -84,8 +84,13 @@ fn kills_are_reported_daemons_hand_over_and_logs_are_bounded_and_redacted() {
     lab.until("n-1", "test -e /run/written && test $(stat -c %s /var/lib/muster/services/noisy.log) -le $((8 << 20))");
     lab.sandbox.write("key", "the-second-key");
     lab.muster("up --yes").success();
+    for line in ["status", "drift"] {
+        assert_says(&lab.muster(line), "the former value of the secret `key`");
+    }
     assert_says(&lab.muster("service logs stubborn").success(), "key: <secret>");
     assert_says(&lab.muster("service stop stubborn").success(), "was killed: it did not stop within 200 ms");
+    lab.muster("service start stubborn").success();
+    assert!(!lab.muster("status --json").stdout.contains("former value"));
     lab.muster("service stop polite").success();
     assert!(lab.service("polite")["last_incident"].is_null());
     lab.shell("n-1", "test -e /run/asked && echo refused the-first-key >/run/complaint").success();

@@ -145,6 +145,9 @@ fn a_host_that_was_added_after_the_backup_is_not_left_behind() {
     lab.sandbox.use_state_home("other");
     lab.muster("restore saved").success();
     assert_says(&lab.muster("status"), &["does not know the hosts of web-2"]);
+    let refused = lab.muster("up --jsonl").exits(1);
+    assert_says(&refused, &["already web-2", "state adopt"]);
+    assert!(!refused.stdout.contains("run_started"), "{refused}");
     assert_says(&lab.muster("down --yes").exits(1), &["hosts of web-2 are not known"]);
     lab.muster("adopt -f cluster.yaml").success();
     lab.muster("down --yes").success();

@@ -44,7 +44,7 @@ fn add_parts(parts: &mut Parts, tickets: &Arc<TicketIssuer>) -> Result<(), Agent
     exec::routes::add(parts, &applier);
     membership::routes::add(parts, &applier);
     worker::add(parts, &applier);
-    services::add(parts);
+    services::add(parts, &applier);
     crate::vpn::add(parts, &applier);
     crate::boot_service::add(parts);
     Ok(())

@@ -7,11 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use muster_api::{EVENT_VERSION, Event, EventBody};
 use muster_app::error::Failure;
 use muster_app::report::{Report, Reporter};
 use muster_engine::compile::{Compiled, ListedHost};
-use muster_engine::{Engine, Overrides, Prepared};
+use muster_engine::{Engine, EngineError, Overrides, Prepared};
 use muster_plan::{Plan, Verb};
 use muster_provider::{ExistingHosts, MachineBatch, PasswordKind, ProviderError, Remains};
 use muster_types::{NodeName, RunId, Timestamp, fold_names};
@@ -74,6 +75,31 @@ impl Hosts<'_> {
     pub async fn warn_of_problems(&self, plan: &Plan, compiled: &Compiled) {
         let hosts = with_spares(compiled, &needing_login(plan));
         self.warn("cannot use", self.announced("checking the hosts", self.provider.problems(&hosts)).await);
+    }
+
+    /// Refuses a plan that adds a host which is a node of the cluster already, as one that has joined after a backup is.
+    pub(crate) async fn unrecorded_node(&self, plan: &Plan, compiled: &Compiled) -> Option<EngineError> {
+        let created = plan.actions().iter().filter(|action| action.verb == Verb::Create);
+        let new: Vec<NodeName> = created.map(|action| action.node.clone()).collect();
+        if new.is_empty() {
+            return None;
+        }
+
+        let mut checks = Vec::new();
+        for host in with_spares(compiled, &new) {
+            checks.push(async move {
+                let is_unrecorded = matches!(self.provider.node_on(&host), Ok(None))
+                    && matches!(self.provider.inspect(&host, &[]).await, Ok(Some(claim)) if claim.node.is_some());
+                // A host that has yet to be restored also has a claim, but may return.
+                if is_unrecorded { self.provider.problems(&[host]).await } else { Vec::new() }
+            });
+        }
+        let problem = join_all(checks).await.into_iter().flatten().next()?;
+        Some(EngineError::Provider {
+            provider: "ssh".to_owned(),
+            operation: "provide the machines of this plan",
+            source: Box::new(problem),
+        })
     }
 
     /// Moves nodes to the spares of their groups, as far as there are usable ones. Returns the nodes that move.

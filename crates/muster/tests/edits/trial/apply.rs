@@ -43,6 +43,9 @@ impl Trial<'_> {
         }
         if output.code != 0 && !output.stdout.contains(r#""type":"run_started""#) {
             self.check_plan(&Value::Null, changes);
+            if !is_host_off && self.adopt_if_asked(&output) {
+                return self.apply(self.settings.clone(), fault);
+            }
             self.check_refusal(&plan, &output, is_host_off);
             return self.take_back_refused_file(fault);
         }
@@ -99,6 +102,18 @@ impl Trial<'_> {
         self.lab.machine(SECOND).unwrap().set_link("up");
         let answers = || std::net::TcpStream::connect("10.91.0.12:22").is_ok();
         wait_for("the host's return", PATIENCE, || pause_unless(answers()).then_some(()));
+    }
+
+    /// Follows the advice of a command that has refused a host which joined after the restored backup.
+    pub(super) fn adopt_if_asked(&mut self, output: &Output) -> bool {
+        let is_restored = self.sequence.steps[..self.steps - 1].iter().any(|step| step.action == Action::Restore);
+        let is_asked = is_restored && output.stderr.contains("b-1") && output.stderr.contains("state adopt --file");
+        let Some(file) = self.history.iter().rfind(|file| is_asked && file.value("second-group") > 0) else {
+            return false;
+        };
+        self.lab.write_file(file, None);
+        self.lab.muster("state adopt --file cluster.yaml --yes").success();
+        true
     }
 
     fn take_back_refused_file(&mut self, fault: Option<Fault>) {
@@ -161,7 +176,10 @@ impl Trial<'_> {
             if differences.is_empty() {
                 return differences;
             }
-            laws::not_kept(&lab.muster("status --json").any_json(), prunes, differences)
+            let status = lab.muster("status --json").any_json();
+            let mut differences = laws::not_kept(&status, prunes, differences);
+            differences.retain(|difference| !laws::is_reported_secret(&status, difference));
+            differences
         });
 
         let plan = self.lab.plan("").success().any_json();

@@ -26,7 +26,10 @@ impl Trial<'_> {
     }
 
     pub(super) fn down(&mut self) -> String {
-        let output = self.lab.muster("down edit --yes --json");
+        let mut output = self.lab.muster("down edit --yes --json");
+        if self.adopt_if_asked(&output) {
+            output = self.lab.muster("down edit --yes --json");
+        }
         if output.code != 0 {
             self.report(Law::Down, "down fails", last_lines(&output));
         }

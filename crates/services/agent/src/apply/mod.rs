@@ -49,6 +49,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc;
 
 pub use error::{ApplyError, ApplyRefusal};
+pub(crate) use removal::Generated;
 pub use restore::restore_host;
 pub use steps::undo::{Restored, SharedFiles};
 pub(crate) use steps::{is_guarded_folder, make_folder};

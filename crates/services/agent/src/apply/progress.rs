@@ -113,6 +113,8 @@ pub(super) struct Run {
     hash: String,
     of_boot: bool,
     steps: Vec<Step>,
+    /// Whether its document asks for removals.
+    pub(super) prunes: bool,
     /// Cancelled if another document is to be applied.
     replaced: CancellationToken,
     state: Mutex<State>,
@@ -143,6 +145,7 @@ impl Run {
             hash,
             of_boot: false,
             steps: document.steps.clone(),
+            prunes: document.prunes,
             replaced: CancellationToken::new(),
             state: Mutex::new(State { slots: slots.collect(), warnings, finished: None }),
             version: watch::Sender::new(0),

@@ -91,18 +91,16 @@ fn write_version(folder: &Path, files: &[File]) -> io::Result<()> {
     fs_err::File::open(folder)?.sync_all()
 }
 
-/// Leaves all files of others, and the folders that contain them.
-pub(super) fn remove(folder: &Path) -> io::Result<()> {
+/// Leaves all files of others. Returns the folders that were created for it.
+pub(super) fn remove(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let own = folder.join(OWN);
     if !own.exists() || !is_guarded_folder(folder)? {
-        return Ok(());
+        return Ok(Vec::new());
     }
     let created = fs_err::read_to_string(own.join(CREATED)).ok().and_then(|count| count.parse().ok()).unwrap_or(0);
     links(folder)?.into_iter().try_for_each(fs_err::remove_file)?;
     fs_err::remove_dir_all(own)?;
-    // Fails at the first one that is not empty.
-    folder.ancestors().take(created).try_for_each(fs_err::remove_dir).ok();
-    Ok(())
+    Ok(folder.ancestors().take(created).map(Path::to_owned).collect())
 }
 
 fn links(folder: &Path) -> io::Result<Vec<PathBuf>> {

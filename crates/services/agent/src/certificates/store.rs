@@ -55,6 +55,9 @@ struct Stored {
     entries: BTreeMap<String, Entry>,
     /// The folders that may have files of ours.
     folders: BTreeSet<String>,
+    /// The folders that were created for removed certificates, and still contain others.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    created: BTreeSet<PathBuf>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -192,9 +195,9 @@ impl CertificateStore {
 
     /// Returns the reloads to run.
     pub(super) fn remove_all(&self) -> io::Result<Vec<String>> {
-        let stored = self.read()?;
+        let mut stored = self.read()?;
         let with_list = self.folders_with_list(&stored);
-        stored.folders.iter().try_for_each(|folder| self.remove_folder(folder))?;
+        self.remove_folders(&mut stored, BTreeSet::new())?;
         Ok(after_sshd(&with_list, stored.entries.into_values().filter_map(Entry::reload_at_removal).collect()))
     }
 
@@ -202,10 +205,19 @@ impl CertificateStore {
         stored.folders.iter().map(|path| self.inside(path)).filter(|folder| sshd::has_list(folder)).collect()
     }
 
-    fn remove_folder(&self, path: &str) -> io::Result<()> {
-        let folder = self.inside(path);
-        sshd::keep_list_in_use(&self.root, &folder, path)?;
-        files::remove(&folder)
+    fn remove_folders(&self, stored: &mut Stored, used: BTreeSet<String>) -> io::Result<()> {
+        for path in stored.folders.difference(&used) {
+            let folder = self.inside(path);
+            sshd::keep_list_in_use(&self.root, &folder, path)?;
+            stored.created.extend(files::remove(&folder)?);
+        }
+        for folder in stored.created.iter().rev() {
+            // A folder that is not empty stays.
+            fs_err::remove_dir(folder).ok();
+        }
+        stored.created.retain(|folder| used.iter().any(|path| self.inside(path).starts_with(folder)));
+        stored.folders = used;
+        Ok(())
     }
 
     fn write_folder(&self, definition: &CertificateDefinition, files: &[File]) -> io::Result<()> {
@@ -229,8 +241,7 @@ impl CertificateStore {
         // The old folder of an entry stays until its new one works.
         if stored.entries.values().all(|entry| entry.write_error.is_none()) {
             let used: BTreeSet<String> = stored.entries.values().map(|entry| entry.definition.path.clone()).collect();
-            stored.folders.difference(&used).try_for_each(|folder| self.remove_folder(folder))?;
-            stored.folders = used;
+            self.remove_folders(stored, used)?;
         }
         self.write(stored)
     }

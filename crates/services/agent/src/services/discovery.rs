@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,10 +16,11 @@ use serde_json::json;
 use tokio::sync::watch::error::RecvError;
 use tokio::time::timeout;
 
-use super::blocking;
 use super::commands::RUN_FOLDER;
 use super::driver::Context;
 use super::unit::keep;
+use super::{Services, blocking};
+use crate::apply::Generated;
 use crate::exec::{Account, Process, exit_code};
 use crate::node::Node;
 
@@ -33,6 +34,8 @@ const INTERVAL: Duration = Duration::from_secs(10);
 pub(super) struct Known {
     pub(super) catalog: Arc<Catalog>,
     pub(super) table: Arc<Table>,
+    /// False once the last service has left the catalog, and has stopped.
+    pub(super) is_needed: bool,
 }
 
 /// The result of writing the configurations of load balancers, by service.
@@ -46,15 +49,20 @@ struct Written {
 pub(super) async fn follow(mut context: Context) -> Result<(), RecvError> {
     let mut last = Arc::clone(&context.known.borrow().catalog);
     let mut failed = BTreeSet::new();
+    let mut unused = Vec::new();
     loop {
-        let (known, node) = (context.known.borrow_and_update().clone(), Arc::clone(&context.services.node));
+        let known = context.known.borrow_and_update().clone();
+        let services = Arc::clone(&context.services);
         // After a restart, the files stay as they are until the voters have answered.
         if known.table.version != (0, 0) || known.catalog.services.is_empty() {
             let before = std::mem::replace(&mut last, Arc::clone(&known.catalog));
             let again = std::mem::take(&mut failed);
+            unused.extend(balancers(&before, &services.node).into_values().cloned());
             let written = blocking(move || {
-                known.write_names(&node).unwrap_or_else(|error| tracing::warn!(%error, "cannot publish services"));
-                io::Result::Ok(known.write_balancers(&node, &before, &again))
+                known
+                    .write_names(&services.node)
+                    .unwrap_or_else(|error| tracing::warn!(%error, "cannot publish services"));
+                io::Result::Ok(known.write_balancers(&services, &before, &again))
             });
             let Written { reloads, mut problems } = written.await.unwrap_or_default();
             for (service, command) in reloads {
@@ -65,9 +73,40 @@ pub(super) async fn follow(mut context: Context) -> Result<(), RecvError> {
                 }
             }
             *context.services.balancer_problems.lock() = problems;
+            unused = release_files(&context.services, &last, unused).await;
         }
         timeout(INTERVAL, context.known.changed()).await.unwrap_or(Ok(()))?;
     }
+}
+
+/// Treats the files that these load balancers no longer use like files that have left the node's document. Returns those
+/// that have to be tried again.
+async fn release_files(services: &Services, catalog: &Catalog, mut unused: Vec<Balancer>) -> Vec<Balancer> {
+    let applier = &services.applier;
+    for balancer in balancers(catalog, &services.node).into_values() {
+        unused.retain(|old| old.file != balancer.file);
+        applier.set_generated(&balancer.file, Generated::Used).await;
+    }
+
+    let mut left = Vec::new();
+    for balancer in unused {
+        let path = within(&services.node, &balancer.file);
+        if !fs_err::read_to_string(&path).is_ok_and(|found| found.starts_with(HEADER)) {
+            continue;
+        }
+        if !applier.set_generated(&balancer.file, Generated::Unused).await {
+            left.push(balancer);
+        } else if let Some(command) = balancer.reload.as_ref().filter(|_| !path.exists())
+            && reload(command).await.is_err()
+        {
+            // `HAProxy` may be started with the name of the file.
+            if let Err(error) = keep_own(services, &balancer.file, HEADER).and(reload(command).await) {
+                tracing::warn!(command, %error, "cannot reload a load balancer");
+            }
+            applier.set_generated(&balancer.file, Generated::Kept("the load balancer's reload fails without it")).await;
+        }
+    }
+    left
 }
 
 impl Known {
@@ -101,16 +140,17 @@ impl Known {
     }
 
     /// `before`: the catalog of the last call. `again`: the services whose last reload has failed.
-    fn write_balancers(&self, node: &Node, before: &Catalog, again: &BTreeSet<String>) -> Written {
+    fn write_balancers(&self, services: &Services, before: &Catalog, again: &BTreeSet<String>) -> Written {
+        let node = &services.node;
         let (wanted, mut written) = (balancers(&self.catalog, node), Written::default());
         let unused =
             balancers(before, node).into_iter().filter(|(_, old)| wanted.values().all(|new| new.file != old.file));
-        // Not deleted, since `HAProxy` may be started with its name.
+        // The file may have to stay, but it must no longer forward anything.
         let emptied = unused.map(|(name, old)| (name, old, HEADER.to_owned()));
         for (name, balancer, text) in
             emptied.chain(wanted.iter().map(|(name, new)| (*name, *new, self.haproxy(name, new))))
         {
-            match keep_own(&within(node, &balancer.file), &text) {
+            match keep_own(services, &balancer.file, &text) {
                 Ok(false) if !again.contains(name) => {}
                 Ok(_) => written.reloads.extend(balancer.reload.clone().map(|command| (name.to_owned(), command))),
                 Err(error) => drop(written.problems.insert(name.to_owned(), error.to_string())),
@@ -138,7 +178,8 @@ fn within(node: &Node, path: &str) -> PathBuf {
 }
 
 /// Like `keep`, but refuses a file with somebody else's settings.
-fn keep_own(path: &Path, text: &str) -> io::Result<bool> {
+fn keep_own(services: &Services, file: &str, text: &str) -> io::Result<bool> {
+    let path = &within(&services.node, file);
     let is_setting = |line: &str| line.trim_start().starts_with(|first| first != '#');
     match fs_err::read_to_string(path) {
         Ok(found) if !found.starts_with(HEADER) && found.lines().any(is_setting) => Err(io::Error::other(format!(
@@ -146,7 +187,11 @@ fn keep_own(path: &Path, text: &str) -> io::Result<bool> {
             path.display()
         ))),
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => keep(path, text),
+        Ok(found) if found == text => Ok(false),
+        found => {
+            services.applier.record_generated(file, text, found.is_ok_and(|found| found.starts_with(HEADER)));
+            keep(path, text)
+        }
     }
 }
 

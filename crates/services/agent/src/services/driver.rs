@@ -69,7 +69,8 @@ pub(super) fn start(services: &Arc<Services>, catalog: Arc<Catalog>) -> io::Resu
     let (disk, stored) = services.store.votes()?;
     let (name, restarted_at) = (node.name.to_string(), services.restarted_at);
     let identity = Identity { name, disk, incarnation: rand::random(), restarted_at };
-    let (known, watching) = watch::channel(Known { catalog: Arc::clone(&catalog), table: Arc::default() });
+    let (known, watching) =
+        watch::channel(Known { catalog: Arc::clone(&catalog), table: Arc::default(), is_needed: true });
     let ((inputs, received), (writes, to_write)) = (mpsc::channel(INPUTS_MAX), mpsc::channel(WRITES_MAX));
     let context =
         Context { services: Arc::clone(services), tasks: Supervisor::new(), known: watching, inputs: inputs.clone() };
@@ -113,7 +114,9 @@ impl Driver {
                 answer.send(()).ok();
             }
             let catalog = self.member.catalog();
-            if !catalog.services.is_empty() || !self.member.is_idle() {
+            let is_needed = !catalog.services.is_empty() || !self.member.is_idle();
+            self.known.send_if_modified(|known| std::mem::replace(&mut known.is_needed, is_needed) != is_needed);
+            if is_needed {
                 needed_at = now();
             }
             // By then all promises have expired, so the next driver need not know them.
@@ -127,7 +130,7 @@ impl Driver {
 
     fn handle(&mut self, event: Event) {
         let actions = self.member.handle(event, now());
-        let Known { catalog, table } = self.known.borrow().clone();
+        let Known { catalog, table, .. } = self.known.borrow().clone();
         if catalog.serial != self.member.catalog().serial {
             self.known.send_modify(|known| known.catalog = Arc::clone(self.member.catalog()));
             self.catalog_changed();

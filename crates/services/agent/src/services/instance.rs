@@ -148,7 +148,13 @@ async fn stand_by(
 
 /// Returns why the service has ended.
 async fn run(context: &Context, job: Job, lease: watch::Receiver<Lease>) -> String {
-    match run_with_watchdog(context, &job, lease).await {
+    let mut used = job.secrets.clone();
+    used.retain(|name, _| job.program.secrets.values().any(|wanted| wanted == name));
+    context.services.secrets_in_use.lock().insert(job.instance.clone(), used);
+    let result = run_with_watchdog(context, &job, lease).await;
+    context.services.secrets_in_use.lock().remove(&job.instance);
+
+    match result {
         Ok((reason, true)) => reason,
         result => {
             clean(context, job).await;

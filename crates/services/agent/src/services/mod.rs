@@ -37,6 +37,7 @@ use driver::Input;
 use store::Store;
 pub use watchdog::run_watchdog;
 
+use crate::apply::Applier;
 use crate::node::Node;
 use crate::parts::{Parts, When};
 use crate::reply::{Payload, Refusal};
@@ -56,7 +57,10 @@ enum ServicesError {
 
 struct Services {
     node: Arc<Node>,
+    applier: Applier,
     store: Store,
+    /// The secrets with which each running service or copy was started.
+    secrets_in_use: Mutex<BTreeMap<String, BTreeMap<String, String>>>,
     /// When the agent started, if it had a catalog then.
     restarted_at: Option<u64>,
     /// Allows one change of the catalog at a time, including the write.
@@ -83,12 +87,14 @@ struct Current {
     driver: Option<mpsc::Sender<Input>>,
 }
 
-pub(crate) fn add(parts: &mut Parts) {
+pub(crate) fn add(parts: &mut Parts, applier: &Applier) {
     let store = Store::new(&parts.node.state_dir);
     let stored = store.catalog();
     let services = Arc::new(Services {
         node: Arc::clone(&parts.node),
+        applier: applier.clone(),
         store,
+        secrets_in_use: Mutex::default(),
         restarted_at: stored.as_ref().map(|_| now()),
         changing: Mutex::default(),
         current: Mutex::default(),
@@ -213,6 +219,8 @@ impl Services {
                 .await?;
         (status.protocol, status.problem) = (PROTOCOL, self.problems.lock().values().next().cloned());
         status.balancer_problems.clone_from(&self.balancer_problems.lock());
+        let services = Arc::clone(self);
+        status.outdated_secrets = blocking(move || io::Result::Ok(services.outdated_secrets())).await?;
         if let Some(address) = query.probe {
             // A node without ARP cannot announce the address either.
             status.address_owner = blocking(move || address::owner(address)).await.unwrap_or_default();
@@ -222,6 +230,17 @@ impl Services {
             status.catalog = query.catalog_after.filter(|known| catalog.serial > *known).map(|_| signed.to_string());
         }
         Ok(status)
+    }
+
+    fn outdated_secrets(&self) -> BTreeMap<String, Vec<String>> {
+        let current = self.store.secrets();
+        let mut outdated: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for (service, used) in self.secrets_in_use.lock().iter() {
+            for (name, _) in used.iter().filter(|(name, value)| current.get(*name).is_some_and(|now| now != *value)) {
+                outdated.entry(service.clone()).or_default().push(name.clone());
+            }
+        }
+        outdated
     }
 
     /// Lets the driver end, unless a catalog after `serial` is on its way to it.

@@ -136,11 +136,11 @@ async fn send_all(
     Ok(())
 }
 
-/// Listens on the port of the current catalog.
+/// Listens on the port of the current catalog, while there are services.
 async fn listen(mut context: Context, tls: PeerTls) -> Result<(), RecvError> {
     let (accepting, connections) = (context.clone(), Connections::default());
     loop {
-        let catalog = Arc::clone(&context.known.borrow().catalog);
+        let catalog = Arc::clone(&context.known.wait_for(|known| known.is_needed).await?.catalog);
         let is_v6 = address_of(&catalog, context.services.node.name.as_str()).is_some_and(|own| own.is_ipv6());
         let everywhere = if is_v6 { IpAddr::from(Ipv6Addr::UNSPECIFIED) } else { Ipv4Addr::UNSPECIFIED.into() };
         let listener = match TcpListener::bind((everywhere, catalog.port)).await {
@@ -157,7 +157,7 @@ async fn listen(mut context: Context, tls: PeerTls) -> Result<(), RecvError> {
         tokio::select! {
             // Accepted connections have tasks of their own.
             () = accept_all(&accepting, &listener, &tls, &connections) => {}
-            changed = context.known.wait_for(|known| known.catalog.port != catalog.port) => drop(changed?),
+            changed = context.known.wait_for(|known| known.catalog.port != catalog.port || !known.is_needed) => drop(changed?),
         }
     }
 }

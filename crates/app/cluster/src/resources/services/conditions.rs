@@ -37,10 +37,24 @@ async fn ask(status: &mut StatusDocument, opened: &Opened, context: &Context) ->
             "see `muster service explain {0} -c {1}` and `muster service logs {0} -c {1}`",
             service.name, opened.name
         );
-        duplicated(&client, &service.name).unwrap_or_else(|| of_service(&client, service).with_remedy(remedy))
+        let condition =
+            duplicated(&client, &service.name).unwrap_or_else(|| of_service(&client, service).with_remedy(remedy));
+        with_outdated_secrets(condition, &client, opened)
     });
     status.conditions.extend(conditions);
     Ok(())
+}
+
+fn with_outdated_secrets(mut condition: Condition, client: &ServiceClient<'_>, opened: &Opened) -> Condition {
+    let Some(names) = client.answers.values().find_map(|answer| answer.outdated_secrets.get(&condition.name)) else {
+        return condition;
+    };
+    condition.cause = format!("{}; it uses the former value of the secret `{}`", condition.cause, names.join("`, `"));
+    if condition.state == HealthState::Healthy {
+        condition.state = HealthState::Warning;
+        condition.remedy = format!("run `muster service restart {} -c {}`", base_name(&condition.name), opened.name);
+    }
+    condition
 }
 
 /// No node answers, which is as it should be in a stopped cluster.

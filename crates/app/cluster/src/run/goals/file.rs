@@ -109,6 +109,9 @@ impl<'a> FileGoal<'a> {
         let mut hazard = Box::pin(engine.hazard(compiled, &prepared, |text| context.reporter.warning(text))).await;
         if let Some(record) = &record {
             hazard = Box::pin(fixed_networks::hazard(record, opened, context)).await.or(hazard);
+            if let Some(hosts) = opened.hosts(context) {
+                hazard = Box::pin(hosts.unrecorded_node(prepared.plan(), compiled)).await.or(hazard);
+            }
         }
         Ok(FilePlan { prepared, services, hazard, cluster, resources, reviewable, preconditions })
     }

@@ -94,6 +94,9 @@ impl ServicePlan {
                 Some((client, catalog)) => client.plan_voters(catalog, &nodes, plan)?,
                 None => Some(voters_entry(ResourceVerb::Add, &choose(Vec::new(), &nodes.voter_rule()?), &nodes)),
             });
+        } else if !known.is_empty() {
+            let reason = "no service is left, so their port closes";
+            planned.changes.push(ResourceChange::new(ResourceVerb::Remove, ResourceKind::Voters, "", reason));
         }
         Ok(planned)
     }
@@ -219,9 +222,10 @@ impl ServiceClient<'_> {
         let staying = voters.members.iter().filter(|voter| self.stays(voter, &rule.candidates) && !is_replaced(voter));
         let staying: Vec<VoterId> = staying.take(rule.count).cloned().collect();
         let is_complete = staying.len() == rule.count && catalog.port == nodes.settings.port;
-        if !is_complete || voters.next(&staying, nodes.settings.lease_ms).is_some() {
+        if catalog.services.is_empty() || !is_complete || voters.next(&staying, nodes.settings.lease_ms).is_some() {
             let names = choose(staying.into_iter().map(|voter| voter.name).collect(), &rule);
-            return Ok(Some(voters_entry(ResourceVerb::Update, &names, nodes)));
+            let verb = if catalog.services.is_empty() { ResourceVerb::Add } else { ResourceVerb::Update };
+            return Ok(Some(voters_entry(verb, &names, nodes)));
         }
         let reason = "their list of nodes is outdated";
         let change = ResourceChange::new(ResourceVerb::Update, ResourceKind::Voters, "", reason);

@@ -4,6 +4,7 @@
 //! killed at any point is continued by the next one.
 
 mod handover;
+mod generated;
 mod list;
 mod shared;
 mod units;
@@ -15,6 +16,7 @@ use muster_api::{Kept, KeptAction, KeptRequest, Origins, Removal, StepOutcome};
 use muster_cloudinit::{AccountField, Item, Step};
 
 pub(super) use handover::{Handover, take_over};
+pub(crate) use generated::Generated;
 use list::Entry;
 pub(super) use list::{List, Transition};
 

@@ -4,10 +4,10 @@ use std::path::Path;
 
 use super::{Assessment, NO_RECORD, Undoer, copies};
 use crate::apply::steps::StepError;
-use crate::apply::steps::files::{Ids, resolve, write};
+use crate::apply::steps::files::{Access, Ids, prepare, resolve, write};
 use crate::apply::steps::undo::COPIES;
 use crate::apply::steps::undo::change::{Change, FileChange, digest, remember};
-use crate::apply::steps::undo::files::{Found, undo_folder};
+use crate::apply::steps::undo::files::{Edit, Found, undo_folder};
 use crate::apply::steps::undo::restore::reload_daemons;
 
 impl Undoer<'_> {
@@ -15,6 +15,19 @@ impl Undoer<'_> {
     pub(super) fn recorded(&self, path: &str) -> Result<Option<(Found, FileChange)>, StepError> {
         let path = resolve(self.machine, path)?;
         Ok(Found::at(&path)?.zip(self.ledger().file(&path)?))
+    }
+
+    /// Records that a file is about to get this content, and creates its folders. `is_own`: it has content of the cluster.
+    pub(in crate::apply) fn record_content(&self, path: &str, content: &[u8], is_own: bool) -> Result<(), StepError> {
+        let ledger = self.ledger();
+        let path = resolve(self.machine, path)?;
+        if is_own && ledger.file(&path)?.is_none() {
+            // An earlier version has written it, so there is no original to bring back.
+            let mut file = ledger.new_file(&path);
+            remember(file.written.get_or_insert_default(), digest(content));
+            return ledger.put(Change::File(Box::new(file)));
+        }
+        prepare(self.machine, &path, Edit::Whole(content), Access::public())
     }
 
     pub(super) fn assess_file(&self, path: &str) -> Result<Assessment, StepError> {
