@@ -310,7 +310,10 @@ pub const SOAKS: &[Soak] = &[
                becomes a node, is rebooted, and is restored. Another one runs jobs of Slurm, and is removed \
                meanwhile.",
         sources: &[PROGRAM, HOSTS, CONTROLLER, &["recipes/slurm"]],
-        work: Work::Tests(Tests::new("--workspace --test ssh_hosts", &["kills::", "spares::", "virtual_machine"])),
+        work: Work::Tests(Tests::new(
+            "--workspace --test ssh_hosts",
+            &["catch_up::", "kills::", "spares::", "virtual_machine"],
+        )),
     },
     Soak {
         name: "vpn",

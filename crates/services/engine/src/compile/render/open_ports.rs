@@ -48,7 +48,7 @@ impl Compiled {
         let mut open = Vec::from_iter(metrics.map(|port| (Some(port), "the metrics of the agent".to_owned())));
         open.extend(self.ports_of_volumes(&node.group).into_iter().map(|(port, what)| (port, what.to_owned())));
         let mut closed: Vec<u16> = Vec::new();
-        for part in group.declarations(node.name.index().unwrap_or(1)) {
+        for part in group.declarations(group.index_of(&node.name)) {
             // No secrets, since plans are shown and saved.
             let scope = Value::from_object(self.scope(Arc::clone(node), group, part.recipe, view).without_secrets());
             let rendered = self.templates.render(&part.tree, &scope, &self.sources);

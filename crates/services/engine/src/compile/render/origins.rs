@@ -25,7 +25,7 @@ impl Compiled {
     ) -> Origins {
         let mut origins = group.for_owner.origins.clone();
         let mut out = Findings::default();
-        for part in group.declarations(node.name.index().unwrap_or(1)) {
+        for part in group.declarations(group.index_of(&node.name)) {
             let Some(recipe) = recipe_of(group, part) else { continue };
             let scope = Value::from_object(self.scope(Arc::clone(node), group, part.recipe, view).without_secrets());
             let (rendered, asked) = noting(|| self.templates.render(&part.tree, &scope, &self.sources));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use muster_api::Check;
+use muster_api::{Check, Origins};
 use muster_plan::{Action, Plan, ResourceChange, Verb};
 use muster_types::{GroupName, NodeName, Redacted};
 use serde::{Deserialize, Serialize};
@@ -33,14 +33,15 @@ pub(super) struct Configuration {
     pub(super) document: Redacted<String>,
     hash: String,
     checks: Vec<Check>,
+    origins: Origins,
     /// A hash of what a run takes from the saved file instead of the document.
     settings: String,
 }
 
 impl Configuration {
     pub(super) fn new(rendered: Rendered, node: &DesiredNode) -> Self {
-        let Rendered { document, hash, checks, .. } = rendered;
-        Self { document: Redacted::new(document), hash, checks, settings: settings_hash(node) }
+        let Rendered { document, hash, checks, origins, .. } = rendered;
+        Self { document: Redacted::new(document), hash, checks, origins, settings: settings_hash(node) }
     }
 
     pub(super) fn fits(&self, node: &DesiredNode) -> bool {
@@ -56,7 +57,8 @@ fn settings_hash(node: &DesiredNode) -> String {
 impl Approval {
     /// Makes the saved file render the approved configuration for the node.
     pub fn apply_to(&self, compiled: &mut Compiled) {
-        let Some(Configuration { document, hash, checks, .. }) = self.configuration.clone().filter(|_| !self.is_last)
+        let Some(Configuration { document, hash, checks, origins, .. }) =
+            self.configuration.clone().filter(|_| !self.is_last)
         else {
             return;
         };
@@ -65,6 +67,7 @@ impl Approval {
             document,
             hash,
             checks,
+            origins,
             outside: None,
             user_data: None,
             left_out: BTreeSet::new(),
