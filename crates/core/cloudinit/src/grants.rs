@@ -126,7 +126,7 @@ pub fn ended_passwords(old: &[Step], new: &[Step], prunes: bool) -> BTreeSet<Str
     }
     let ends = |old: &Password, new: &Password| {
         let is_locked = |password: &Password| matches!(password.lock, Lock::Locked | Lock::LockedIfNew);
-        let is_replaced = old.secret != new.secret && !new.only_first && (prunes || new.secret != Secret::Keep);
+        let is_replaced = old.secret != new.secret && (prunes || !new.only_first && new.secret != Secret::Keep);
         old.secret != Secret::Keep && (is_replaced || is_locked(new) && !is_locked(old))
     };
     let new = passwords(new);

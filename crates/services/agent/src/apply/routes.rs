@@ -11,8 +11,7 @@ use axum::response::Response;
 use axum::{Extension, Json};
 use muster_api::{
     ApplyRequest, CHANGE_KEPT, DOCUMENT_BYTES_MAX, KEPT_PART, Kept, KeptRequest, PREVIEW, Preview, PreviewRequest,
-    SETTLE_SHARED, SharedRequest,
-    REVOKE, REVOKED_PART, RevokeRequest, Revoked, StatusReply,
+    REVOKE, REVOKED_PART, RevokeRequest, Revoked, SETTLE_SHARED, SharedRequest, StatusReply,
 };
 use muster_stdx::chain;
 use serde::Deserialize;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use muster_cloudinit::{Effect, Item};
 
+use super::Cause;
 use super::list::{Entry, List, NOT_PRUNED};
 use crate::apply::Applier;
 use crate::apply::request::blocking;
@@ -46,6 +47,7 @@ impl Applier {
         let entry = |reason: Option<&str>| Entry {
             effect: Effect { item: item.clone(), step: String::new(), value: None },
             recipe: None,
+            is_shared: false,
             reason: reason.map(str::to_owned),
         };
         match state {
@@ -54,7 +56,7 @@ impl Applier {
             Generated::Kept(reason) => list.add(entry(Some(reason))),
             Generated::Unused if run.prunes && item.has_left(&list.wanted(run.steps())) => {
                 list.add(entry(None));
-                list.undo(&undoer, &entry(None), false).await?;
+                list.undo(&undoer, &entry(None), Cause::LeftDocument).await?;
             }
             Generated::Unused => list.add(entry(Some(NOT_PRUNED))),
         }

@@ -3,8 +3,8 @@
 //! An item is put on the list before the journal forgets its step, and leaves the list after it was undone. So a run that is
 //! killed at any point is continued by the next one.
 
-mod handover;
 mod generated;
+mod handover;
 mod list;
 mod shared;
 mod units;
@@ -15,8 +15,8 @@ use std::time::Instant;
 use muster_api::{Kept, KeptAction, KeptRequest, Origins, Removal, StepOutcome};
 use muster_cloudinit::{AccountField, Item, Step};
 
-pub(super) use handover::{Handover, take_over};
 pub(crate) use generated::Generated;
+pub(super) use handover::{Handover, take_over};
 use list::Entry;
 pub(super) use list::{List, Transition};
 

@@ -9,8 +9,8 @@ use muster_cloudinit::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::apply::steps::StepError;
 use crate::apply::steps::undo::Assessment;
+use crate::apply::steps::{StepError, has_shared_keys};
 use crate::apply::{Applier, ApplyRefusal, Shared, plan};
 
 const FILE: &str = "revoked.json";
@@ -86,7 +86,9 @@ impl Shared {
         let earlier = self.mark().unwrap_or_default().passwords;
         self.write_mark(&Mark { hash: None, passwords: &earlier | &passwords }).map_err(StepError::Journal)?;
 
-        let known = grants.read()?;
+        let mut with_keys = grants.holders_of_keys()?;
+        // A shared home may have keys that other groups give.
+        with_keys.retain(|user| losing.contains(user) || !has_shared_keys(&self.machine, user));
         let mut spared = Vec::new();
         let mut problems = Vec::new();
         for user in &losing | &grants.holders()? {
@@ -99,7 +101,7 @@ impl Shared {
                 _ => None,
             };
             let mut results = Vec::new();
-            if known.iter().any(|grant| grant.user == user && grant.kind == GrantKind::Keys) {
+            if with_keys.contains(&user) {
                 results.push(grants.restrict_keys(&user, &new.steps, needed_key).await);
             }
             if needed_key.is_none() {

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use muster_cloudinit::{AuthorizedKeys, Grant, GrantKind, Step, StepKind, grants};
+use muster_cloudinit::{AuthorizedKeys, Grant, GrantKind, Step, StepKind, grants, keys_of};
 
 use super::account_files::is_usable;
 use super::accounts::{Accounts, NO_PASSWORD, SHADOW_HASH, lock};
@@ -110,11 +110,7 @@ impl Grants<'_> {
         if self.machine.directory().user(user)?.is_none() {
             return revoke_keys(self.machine, user).await;
         }
-        let wanted = steps.iter().flat_map(|step| match &step.kind {
-            StepKind::User(it) if it.name == user => it.ssh_authorized_keys.clone(),
-            StepKind::AuthorizedKeys(it) if it.user == user => it.keys.clone(),
-            _ => Vec::new(),
-        });
+        let wanted = keys_of(steps, user).cloned();
         users::restrict_keys(self.machine, user, &wanted.collect::<Vec<_>>(), needed)
     }
 
@@ -130,7 +126,7 @@ impl Grants<'_> {
         revoke_password(self.machine, user).await
     }
 
-    pub(in crate::apply) fn read(&self) -> Result<BTreeSet<Grant>, StepError> {
+    fn read(&self) -> Result<BTreeSet<Grant>, StepError> {
         match fs_err::read_to_string(self.path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(BTreeSet::new()),
             text => Ok(text.map_err(StepError::read(self.path))?.lines().filter_map(Grant::parse).collect()),
