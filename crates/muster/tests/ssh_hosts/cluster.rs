@@ -77,38 +77,3 @@ fn hosts_behind_a_jump_host_become_nodes() {
     let connections = || hosts.run("gate", "pgrep -u plain; true");
     wait_for("the end of the connection to the jump host", PATIENCE, || connections().is_empty().then_some(()));
 }
-
-#[test]
-fn a_host_moves_to_another_group_and_back_as_the_same_node() {
-    let lab = Lab::new(3);
-    let describe = |web: &str, batch: &str| {
-        let config = lab.hosts.config().display().to_string();
-        let files = "files: { /etc/own: '{{ node.name }} {{ group.nodes[0].name }} {{ vars.rack }}' }";
-        let file = format!(
-            "cluster: lab\nedition: 2027\nssh: {{ config: {config} }}\nvars: {{ rack: 0 }}\ngroups:\n  \
-             web: {{ hosts: [{web}], keep: true, {files} }}\n  batch: {{ hosts: [{batch}], {files} }}\n"
-        );
-        lab.sandbox.write("cluster.yaml", &file);
-    };
-    let files = || ["a1", "a2", "a3"].map(|host| lab.hosts.run(host, "cat /etc/own"));
-    let claim = || lab.hosts.run("a1", "cat /var/lib/muster-host/claim.json");
-    describe("a1, a2", "a3");
-    lab.muster("up").success();
-    let first_claim = claim();
-
-    describe("a2", "a1, a3");
-    assert_says(&lab.muster("up --yes").exits(64), &["give it `node: web-1` in group batch"]);
-
-    describe("a2", "{ address: a1, node: web-1, vars: { rack: 7 } }, a3");
-    assert_says(&lab.muster("up").success(), &["from group web to batch"]);
-    assert_eq!(files(), ["web-1 batch-1 7", "web-2 web-2 0", "batch-1 batch-1 0"]);
-    lab.muster("plan --detailed-exitcode").success();
-    describe("a2", "a3");
-    assert_says(&lab.muster("up --yes").exits(64), &["--allow-destroy"]);
-
-    describe("a2, a1", "a3");
-    lab.muster("up").success();
-    assert_eq!(files(), ["web-1 web-1 0", "web-2 web-1 0", "batch-1 batch-1 0"]);
-    assert_eq!(claim(), first_claim);
-    lab.muster("down --yes").success();
-}

@@ -15,7 +15,7 @@ use muster_server::Next;
 use muster_spec::{ClusterSpec, Count, ScaleBy, ScaleSpec};
 use muster_store::NodeRecord;
 use muster_task::{Attach, QueueName, Resources};
-use muster_types::{ClusterName, GroupName, NodeName};
+use muster_types::{ClusterName, GroupName};
 use parking_lot::Mutex;
 
 use super::ClusterReconciler;
