@@ -132,6 +132,8 @@ impl Trial<'_> {
         if has_changed && !(is_reported && drift.code == 2) {
             self.report(Law::Effect, format!("no drift after {script}"), last_lines(&drift));
         }
+        // Until the next `up`, a reboot rightly leaves a disabled unit stopped.
+        self.is_converged &= !script.ends_with(".disable");
     }
 
     fn note_skipped(&self, reason: &str) {
