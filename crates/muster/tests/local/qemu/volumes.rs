@@ -268,3 +268,25 @@ fn a_removal_changes_nothing_while_the_volume_is_in_use_and_leaves_nothing_after
     assert_eq!(setup.sh("compute-1", left), "");
     setup.muster("down --yes").success();
 }
+
+#[test]
+#[ignore = "soak volumes"]
+fn with_the_edition_a_volume_that_leaves_the_file_keeps_its_data_and_loses_its_exports() {
+    let plain = format!("edition: 2027{SITE}  compute: {{ size: 384M }}\n");
+    let with_volume = format!("{plain}volumes: {{ work: {{ mount: /work, disks: /dev/vdb, export: compute }} }}\n");
+    let setup = with_file(&with_volume);
+    setup.muster("up").success();
+    setup.sh("compute-1", "echo kept >/work/note");
+
+    setup.sandbox.write("cluster.yaml", &plain);
+    setup.muster("up --yes").success();
+    assert_eq!(setup.sh("store-1", "exportfs; cat /work/note"), "kept\n");
+    assert_eq!(setup.sh("compute-1", "grep /work /etc/fstab /proc/mounts || true"), "");
+    let status = setup.muster("status");
+    assert!(status.stdout.contains("volume:work"), "{status}");
+
+    setup.sandbox.write("cluster.yaml", &with_volume);
+    setup.muster("up --yes").success();
+    assert_eq!(setup.sh("compute-1", "cat /work/note"), "kept\n");
+    setup.muster("down --yes").success();
+}
