@@ -84,7 +84,7 @@ fn kills_are_reported_daemons_hand_over_and_logs_are_bounded_and_redacted() {
     lab.until("n-1", "test -e /run/written && test $(stat -c %s /var/lib/muster/services/noisy.log) -le $((8 << 20))");
     lab.sandbox.write("key", "the-second-key");
     lab.muster("up --yes").success();
-    for line in ["status", "drift"] {
+    for line in ["status --json", "drift --json"] {
         assert_says(&lab.muster(line), "the former value of the secret `key`");
     }
     assert_says(&lab.muster("service logs stubborn").success(), "key: <secret>");

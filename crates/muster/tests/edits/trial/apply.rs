@@ -107,7 +107,7 @@ impl Trial<'_> {
     /// Follows the advice of a command that has refused a host which joined after the restored backup.
     pub(super) fn adopt_if_asked(&mut self, output: &Output) -> bool {
         let is_restored = self.sequence.steps[..self.steps - 1].iter().any(|step| step.action == Action::Restore);
-        let is_asked = is_restored && output.stderr.contains("b-1") && output.stderr.contains("state adopt --file");
+        let is_asked = is_restored && output.stdout.contains("b-1") && output.stdout.contains("state adopt --file");
         let Some(file) = self.history.iter().rfind(|file| is_asked && file.value("second-group") > 0) else {
             return false;
         };

@@ -50,7 +50,7 @@ fn a_failed_run_only_takes_access_away_and_the_former_file_returns_it() {
     describe(&lab, 2, second);
     up_without_first(&lab);
     start_agent(&lab);
-    assert_says(&lab.muster("status"), &["it answers again", "access of bob has not ended there"]);
+    assert_says(&lab.muster("status --json"), &["it answers again", "access of bob has not ended there"]);
 
     serve_until(&lab, |status| status.contains("access of bob has ended"));
     assert_eq!(lab.hosts.run("a1", access), "v1 ssh-rsa KEPT bob ALL=/bin/id bob 0\n");
