@@ -116,6 +116,10 @@ class Cluster:
     def stop(self, *, drain_timeout: str | None = None, no_drain: bool = False) -> Run:
         return Run.of(self._run("stop", {"drain_timeout": drain_timeout, "no_drain": no_drain})["run"])
 
+    def down_plan(self, *, keep_files: bool = False) -> list[Action]:
+        """Lists what `down` would remove. Changes nothing."""
+        return Action.of_plan(self._run("down-plan", {"keep_files": keep_files})["removal"])
+
     def down(self, *, keep_files: bool = False, give_up: bool = False) -> Run:
         """Removes the cluster with all its data, without a question."""
         return Run.of(self._run("down", {"keep_files": keep_files, "give_up": give_up}, yes=True).get("run", {}))
@@ -240,9 +244,7 @@ class Plan:
         self.cluster: str = self.raw["cluster"]
         self.hash: str = self.raw["hash"]
         self.question: str | None = self.raw["consent"]["question"]
-        nodes = [Action(one["verb"], "node", one["node"], one["reason"]) for one in self.raw["actions"]]
-        others = [Action(one["verb"], one["kind"], one["name"], one["reason"]) for one in self.raw["changes"]]
-        self.actions = [action for action in nodes + others if action.verb != "keep"]
+        self.actions = Action.of_plan(self.raw)
 
     def __str__(self) -> str:
         lines = [f"{action.verb} {action.kind} {action.name}: {action.reason}" for action in self.actions]

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from muster import _signals
 from muster._connection import Connection, segment
 from muster._errors import Error, Json, Unreachable, of_operation
+from muster._results import Action
 
 WAIT_SECONDS = 20
 SURROGATE = re.compile("[\udc80-\udcff]")
@@ -29,6 +30,11 @@ class Event:
     # For `run`: the event as `--jsonl` prints it.
     run: Json | None = field(repr=False)
     raw: Json = field(repr=False, compare=False)
+
+    @property
+    def actions(self) -> list[Action]:
+        """For `plan`: what the run is going to do."""
+        return Action.of_plan(self.raw["plan"]) if "plan" in self.raw else []
 
 
 OnEvent = Callable[[Event], object]
@@ -56,6 +62,12 @@ class Operation:
     @property
     def question(self) -> str | None:
         return str(self.raw["question"]["text"]) if self.raw["question"] else None
+
+    @property
+    def question_kind(self) -> str | None:
+        """What a yes agrees to, such as `apply_plan` or `delete_volume`."""
+        kind: str | None = (self.raw["question"] or {}).get("kind")
+        return kind
 
     def events(self, timeout: float | None = None) -> Iterator[Event]:
         """Yields new events until the operation has ended or asks a question. After a TimeoutError, it continues."""

@@ -47,6 +47,12 @@ class Action:
     name: str
     reason: str
 
+    @classmethod
+    def of_plan(cls, raw: Json) -> "list[Action]":
+        nodes = [cls(one["verb"], "node", one["node"], one["reason"]) for one in raw["actions"]]
+        others = [cls(one["verb"], one["kind"], one["name"], one["reason"]) for one in raw["changes"]]
+        return [action for action in nodes + others if action.verb != "keep"]
+
 
 @dataclass(frozen=True)
 class ExecResult:

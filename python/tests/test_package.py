@@ -50,7 +50,10 @@ def controller():
 
 def test_a_temporary_cluster_is_removed_after_an_error_and_spares_the_cluster_of_its_file():
     with muster.connect() as client:
-        kept = client.up()
+        planned = []
+        kept = client.up(on_event=lambda event: planned.extend(event.actions))
+        assert (planned[0].verb, planned[0].name) == ("create", "web-1")
+        assert ("remove", "node", "web-1") in [(one.verb, one.kind, one.name) for one in kept.down_plan()]
         with pytest.raises(ZeroDivisionError), muster.temporary() as cluster:
             assert sorted(names()) == ["lab", cluster.name]
             raise ZeroDivisionError

@@ -9,6 +9,7 @@ use muster_api::Event;
 use muster_app::error::Failure;
 use muster_app::interrupt::Interrupt;
 use muster_app::paths::Paths;
+use muster_app::question::Question;
 use muster_app::report::{Report, Reporter};
 use muster_app::units::duration;
 use muster_plan::{Action, Plan};
@@ -43,10 +44,10 @@ impl Reporter for Printer {
                 self.plan(plan, has_question);
                 self.usual_duration(usually);
             }
-            Report::RunEnded { outcome, operation } => {
+            Report::RunEnded { end, operation } => {
                 let printed = match operation {
-                    Some(operation) => operation_summary(outcome, operation, self),
-                    None => summary(outcome, self),
+                    Some(operation) => operation_summary(end, operation, self),
+                    None => summary(end, self),
                 };
                 printed.unwrap_or_else(|failure| self.failure(&failure));
             }
@@ -65,8 +66,8 @@ impl Reporter for Printer {
         std::io::stdin().is_terminal()
     }
 
-    fn confirm(&self, question: &str) -> Result<bool, Failure> {
-        confirm(question)
+    fn confirm(&self, question: &Question) -> Result<bool, Failure> {
+        confirm(&question.text)
     }
 
     fn password(&self, prompt: &str) -> Result<Redacted<String>, Failure> {

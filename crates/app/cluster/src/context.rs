@@ -5,6 +5,7 @@ use std::sync::Arc;
 use muster_app::env::{CALLER, UPLOAD_ROOT};
 use muster_app::error::Failure;
 use muster_app::paths::Paths;
+use muster_app::question::Question;
 use muster_app::report::Reporter;
 use muster_engine::certificates::NodeCertificates;
 use muster_engine::compile::Reach;
@@ -76,6 +77,11 @@ impl Context {
 
     /// Returns whether the user agrees, now or in advance.
     pub fn confirm(&self, question: &str) -> Result<bool, Failure> {
+        self.ask(&Question::other(question))
+    }
+
+    /// The same for a question that can reach a client of the API.
+    pub fn ask(&self, question: &Question) -> Result<bool, Failure> {
         Ok(self.yes || self.reporter.confirm(question)?)
     }
 

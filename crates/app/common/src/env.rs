@@ -6,9 +6,11 @@ pub const CALLER: &str = "MUSTER_CALLER";
 pub const UPLOAD_ROOT: &str = "MUSTER_FROM_ELSEWHERE";
 /// Set for all commands that a controller runs, so that they do not connect to the controller again.
 pub const DIRECT: &str = "MUSTER_DIRECT";
+/// Set by a program that reads the output of a command as a stream: a failure goes to stderr as the document `error`.
+pub const ERROR_DOCUMENT: &str = "MUSTER_ERROR_DOCUMENT";
 /// Variables of the client that are passed on to a controller on another machine.
-pub const FORWARDED_VARIABLES: [&str; 6] =
-    ["TERM", "NO_COLOR", "LANG", "MUSTER_CLUSTER", "MUSTER_PROFILE", "MUSTER_LOG"];
+pub const FORWARDED_VARIABLES: [&str; 7] =
+    ["TERM", "NO_COLOR", "LANG", "MUSTER_CLUSTER", "MUSTER_PROFILE", "MUSTER_LOG", ERROR_DOCUMENT];
 /// The configuration file of ssh, instead of `~/.ssh/config`.
 pub const SSH_CONFIG: &str = "MUSTER_SSH_CONFIG";
 /// The URL of the database with the state, or `sqlite`.

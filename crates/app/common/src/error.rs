@@ -3,6 +3,8 @@
 use std::fmt;
 
 use muster_doc::{Diagnostic, SourceMap};
+use schemars::JsonSchema;
+use serde::Serialize;
 
 use crate::code::ErrorCode;
 use crate::exit::ExitStatus;
@@ -14,6 +16,19 @@ pub enum Failure {
     Error { error: anyhow::Error, hint: String, status: ExitStatus, cause: ErrorCode },
     /// A file has one or more mistakes.
     Rejected { sources: SourceMap, diagnostics: Vec<Diagnostic> },
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct ErrorReport<'a> {
+    /// The general kind of the failure, as `docs/reference/errors.md` lists them.
+    code: &'static str,
+    /// The specific reason, such as `plan_changed` or `disk_full`; the same as `code` if none is known.
+    cause: &'static str,
+    message: String,
+    /// How to fix it; may be empty.
+    hint: &'a str,
+    /// The exit code.
+    exit: u8,
 }
 
 impl Failure {
@@ -90,6 +105,20 @@ impl Failure {
             Self::Rejected { diagnostics, sources } => {
                 diagnostics.iter().map(|found| found.explained(sources)).collect::<Vec<_>>().join("; ")
             }
+        }
+    }
+
+    /// The failure as a part of a JSON document.
+    pub fn report(&self) -> ErrorReport<'_> {
+        ErrorReport {
+            code: self.code().as_str(),
+            cause: self.cause().as_str(),
+            message: match self {
+                Self::Error { error, .. } => format!("{error:#}"),
+                Self::Rejected { .. } => self.message(),
+            },
+            hint: self.hint(),
+            exit: self.status().0,
         }
     }
 

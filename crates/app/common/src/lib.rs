@@ -10,5 +10,6 @@ pub mod exit;
 pub mod interrupt;
 pub mod outcome;
 pub mod paths;
+pub mod question;
 pub mod report;
 pub mod units;

@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use crate::code::ErrorCode;
 use crate::document::{VERSION, Version, milliseconds};
-use crate::error::Failure;
+use crate::error::{ErrorReport, Failure};
 use crate::exit::ExitStatus;
 
 /// How a run has ended.
@@ -29,6 +29,9 @@ pub struct RunResult<'a> {
     run: &'a RunId,
     /// The exit code.
     exit: u8,
+    /// Why the run was no complete success; absent if it was one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<ErrorReport<'a>>,
     counts: RunCounts,
     /// The desired nodes; for `down`, the nodes that could not be removed.
     nodes: Vec<RunNode<'a>>,
@@ -99,7 +102,7 @@ impl RunEnd {
 }
 
 impl<'a> RunResult<'a> {
-    pub fn new(outcome: &'a Outcome) -> Self {
+    pub fn new(RunEnd { outcome, failure }: &'a RunEnd) -> Self {
         let counts = outcome.counts();
         let counts = RunCounts {
             created: counts.created,
@@ -118,6 +121,7 @@ impl<'a> RunResult<'a> {
             cluster: &outcome.cluster,
             run: &outcome.run,
             exit: outcome.exit.code(),
+            error: failure.as_ref().map(Failure::report),
             counts,
             nodes: outcome.nodes.iter().map(RunNode::new).collect(),
             removed: &outcome.removed,

@@ -7,14 +7,16 @@ use std::time::Duration;
 use async_trait::async_trait;
 use muster_api::Event;
 use muster_doc::{Diagnostic, SourceMap};
-use muster_engine::{NodeOperation, Outcome};
+use muster_engine::NodeOperation;
 use muster_plan::Plan;
 use muster_types::Redacted;
 use tokio::sync::mpsc;
 
 use crate::error::Failure;
 use crate::interrupt::Interrupt;
+use crate::outcome::RunEnd;
 use crate::paths::Paths;
+use crate::question::Question;
 
 /// Something that happens during an operation.
 #[derive(Debug, Clone, Copy)]
@@ -40,7 +42,7 @@ pub enum Report<'a> {
     /// The plan that is about to be confirmed or carried out, and the time that it usually takes.
     Planned { plan: &'a Plan, has_question: bool, usually: Option<Duration> },
     /// A run has ended. `operation` is `None` if it has applied a plan.
-    RunEnded { outcome: &'a Outcome, operation: Option<NodeOperation> },
+    RunEnded { end: &'a RunEnd, operation: Option<NodeOperation> },
 }
 
 impl Report<'_> {
@@ -65,7 +67,7 @@ pub trait Reporter: Debug + Send + Sync {
     fn is_interactive(&self) -> bool;
 
     /// Returns whether the user agrees. Fails if nobody can answer.
-    fn confirm(&self, question: &str) -> Result<bool, Failure>;
+    fn confirm(&self, question: &Question) -> Result<bool, Failure>;
 
     fn password(&self, prompt: &str) -> Result<Redacted<String>, Failure>;
 

@@ -1,6 +1,7 @@
 //! Protects users who expect slashes to mean what they mean to rsync.
 
 use muster_app::error::Failure;
+use muster_app::question::{Question, QuestionKind};
 use muster_storage::plan::{differs_from_rsync, is_into};
 use muster_storage::{ErrorKind, Excludes, Location, StorageError, StoragePath, name};
 
@@ -86,5 +87,6 @@ pub(crate) fn ask(copy: &Copy<'_>, target: &Location, machines: &str, name: &str
     let question = format!(
         "Remove {folder}, and all else in {target} that the source lacks? To update that folder instead, end the destination with a slash."
     );
+    let question = Question::new(QuestionKind::DeleteFiles, question).about([folder]);
     if copy.request.reporter.confirm(&question)? { Ok(()) } else { Err(Failure::declined("nothing was copied", "")) }
 }

@@ -6,6 +6,7 @@ use std::path::Path;
 use muster_api::{CONTROLLER_PORT, Health};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
+use muster_app::question::Question;
 use muster_cluster::context::Context;
 use muster_transport::ControllerClient;
 use muster_types::Redacted;
@@ -69,7 +70,7 @@ pub async fn ask_fingerprint(host: &str, port: u16, context: &Context) -> Result
             format!("compare it with the output of `muster serve` on that machine, then add `--fingerprint {found}`");
         return Err(Failure::usage("cannot ask for confirmation of the fingerprint: no terminal", hint));
     }
-    if context.reporter.confirm("Does this match the output of `muster serve` on that machine?")? {
+    if context.reporter.confirm(&Question::other("Does this match the output of `muster serve` on that machine?"))? {
         return Ok(found);
     }
     Err(Failure::declined("fingerprint not confirmed; no context was added", "ask the administrator of the controller"))

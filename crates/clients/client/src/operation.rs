@@ -51,6 +51,11 @@ pub struct Question {
     /// Starts at 1.
     pub number: u32,
     pub text: String,
+    /// What a yes agrees to, such as `apply_plan` or `delete_volume`. Null if a version before 0.4.0 asks.
+    pub kind: Option<String>,
+    /// The names of the cluster, nodes, volume or folder that it concerns.
+    #[serde(default)]
+    pub subjects: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -122,6 +127,9 @@ pub struct OperationEvent {
     /// For `run`: the event of the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<Event>,
+    /// For `plan`: its `hash`, `actions` and `changes` with their risks, as in the result of the operation `plan`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<serde_json::Map<String, serde_json::Value>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

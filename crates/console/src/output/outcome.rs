@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use muster_app::error::Failure;
-use muster_app::outcome::RunResult;
+use muster_app::outcome::{RunEnd, RunResult};
 use muster_app::units::duration;
 use muster_engine::{Exit, NodeOperation, NodeOutcome, Outcome};
 use muster_plan::Verb;
@@ -18,10 +18,11 @@ use crate::output::{Format, Printer};
 const LOG_LINES_MAX: usize = 10;
 
 /// Prints the result of every node, then errors and hints.
-pub fn summary(outcome: &Outcome, printer: &Printer) -> Result<(), Failure> {
+pub fn summary(end: &RunEnd, printer: &Printer) -> Result<(), Failure> {
+    let outcome = &end.outcome;
     match printer.format {
         Format::JsonLines => return Ok(()),
-        Format::Json => return printer.json(&RunResult::new(outcome)),
+        Format::Json => return printer.json(&RunResult::new(end)),
         Format::Text => accounts(outcome, printer),
     }
     let removed = match outcome.removed.len() {
@@ -49,10 +50,11 @@ pub fn summary(outcome: &Outcome, printer: &Printer) -> Result<(), Failure> {
 }
 
 /// The same for an operation on nodes.
-pub(crate) fn operation_summary(outcome: &Outcome, operation: NodeOperation, printer: &Printer) -> Result<(), Failure> {
+pub(crate) fn operation_summary(end: &RunEnd, operation: NodeOperation, printer: &Printer) -> Result<(), Failure> {
+    let outcome = &end.outcome;
     match printer.format {
         Format::JsonLines => return Ok(()),
-        Format::Json => return printer.json(&RunResult::new(outcome)),
+        Format::Json => return printer.json(&RunResult::new(end)),
         Format::Text => accounts(outcome, printer),
     }
     let word = match operation {

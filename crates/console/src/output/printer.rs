@@ -8,8 +8,8 @@ use std::sync::{LazyLock, OnceLock};
 
 use muster_api::WindowSize;
 use muster_app::document::{Document, VERSION, Version};
-use muster_app::env::UPLOAD_ROOT;
-use muster_app::error::Failure;
+use muster_app::env::{ERROR_DOCUMENT, UPLOAD_ROOT};
+use muster_app::error::{ErrorReport, Failure};
 use muster_app::exit::ExitStatus;
 use muster_doc::{Diagnostic, SourceMap};
 use muster_types::{Lines, OneLine, is_obeyed_by_terminals};
@@ -53,19 +53,6 @@ pub struct Printer {
 pub(crate) struct ErrorDocument<'a> {
     version: Version,
     error: ErrorReport<'a>,
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-struct ErrorReport<'a> {
-    /// The general kind of the failure, as `docs/reference/errors.md` lists them.
-    code: &'static str,
-    /// The specific reason, such as `plan_changed` or `disk_full`; the same as `code` if none is known.
-    cause: &'static str,
-    message: String,
-    /// How to fix it; may be empty.
-    hint: &'a str,
-    /// The exit code.
-    exit: u8,
 }
 
 /// The meaning of a text; the printer chooses its colour.
@@ -204,6 +191,11 @@ impl Printer {
     }
 
     pub fn failure(&self, failure: &Failure) {
+        let document = ErrorDocument { version: VERSION, error: failure.report() };
+        if std::env::var_os(ERROR_DOCUMENT).is_some() {
+            return self.drawn(&serde_json::json!(document).to_string());
+        }
+
         match failure {
             Failure::Rejected { sources, diagnostics } if self.is_text() => {
                 self.diagnostics(diagnostics, sources);
@@ -220,15 +212,8 @@ impl Printer {
                 self.hint(hint);
                 tracing::debug!(exit = status.0, "failed");
             }
-            Failure::Error { error, hint, status, .. } => {
-                let error = ErrorReport {
-                    code: failure.code().as_str(),
-                    cause: failure.cause().as_str(),
-                    message: in_one_line(error),
-                    hint,
-                    exit: status.0,
-                };
-                self.json_line(&ErrorDocument { version: VERSION, error }).ok();
+            Failure::Error { .. } => {
+                self.json_line(&document).ok();
             }
         }
     }

@@ -5,6 +5,7 @@ use muster_app::document::DocumentType;
 use muster_app::documents;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
+use muster_app::outcome::RunEnd;
 use muster_cluster::context::Context;
 use muster_console::context::CommandContext;
 use muster_console::output::Printer;
@@ -78,7 +79,7 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
             printer.note(&format!("{}: {} removed, {left} is left, in {took}", outcome.cluster, outcome.removed.len()));
         }
         Removal::Removed { outcome, .. } | Removal::Incomplete(outcome) | Removal::Forgotten(outcome) => {
-            summary(&outcome, printer)?;
+            summary(&RunEnd::new(outcome, status), printer)?;
         }
     }
     Ok(status)

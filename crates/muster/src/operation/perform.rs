@@ -53,8 +53,8 @@ pub(crate) async fn perform(command: Command, runner: &Runner, context: &Context
 }
 
 fn of_run(end: Option<RunEnd>) -> Result<Ended, Failure> {
-    let RunEnd { outcome, failure } = end.ok_or_else(declined)?;
-    Ended::new(&RunResult::new(&outcome), failure)
+    let end = end.ok_or_else(declined)?;
+    Ok(Ended::done(&RunResult::new(&end))?.with_failure(end.failure))
 }
 
 fn of_removal(performed: Performed) -> Result<Ended, Failure> {

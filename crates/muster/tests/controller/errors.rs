@@ -29,6 +29,12 @@ fn failures_with_the_same_exit_code_have_different_causes() {
     check(&["node", "replace", "db-1", "--yes"], "usage", "protected_data", 64);
     check(&["down"], "confirmation_required", "confirmation_required", 64);
     check(&["scale", "lab"], "usage", "usage", 64);
+
+    sandbox.write(
+        "cluster.yaml",
+        "cluster: lab\ngroups: { db: { keep: true }, web: { cloud_init: { runcmd: [exit 1] } } }",
+    );
+    check(&["up"], "partly_done", "nodes_failed", 3);
 }
 
 #[test]

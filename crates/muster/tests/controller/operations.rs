@@ -101,9 +101,13 @@ async fn a_remote_operator_plans_applies_changes_and_removes_a_cluster() {
     assert_eq!(client.run(&scale(2), &plain).await.unwrap_err().code(), "confirmation_required");
     for (key, yes, nodes) in [("first", false, 3), ("second", true, 2)] {
         let id = client.start(&scale(2), &with(Confirm::Ask), key).await.unwrap().id;
-        let mut kinds = Vec::new();
-        let question = client.follow(&id, 0, |event| kinds.push(event.kind)).await.unwrap().question.unwrap().number;
-        assert!(kinds.contains(&EventKind::Plan), "{kinds:?}");
+        let mut plans = Vec::new();
+        let asked = client.follow(&id, 0, |event| plans.extend(event.plan.clone())).await.unwrap().question.unwrap();
+        assert_eq!(asked.kind.as_deref(), Some("apply_plan"));
+        assert_eq!(asked.subjects, ["lab"]);
+        let removal = plans[0]["actions"].as_array().unwrap().iter().find(|action| action["verb"] == "remove");
+        assert_eq!(removal.unwrap()["node"], "web-3");
+        let question = asked.number;
         assert_eq!(client.answer(&id, Answer { question: question + 1, yes }).await.unwrap_err().code(), "not_asked");
         client.answer(&id, Answer { question, yes }).await.unwrap();
         assert_eq!(ended(&client, &id).await.error.map(|error| error.code), (!yes).then(|| "declined".to_owned()));

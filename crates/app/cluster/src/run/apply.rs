@@ -9,6 +9,7 @@ use muster_app::durations::{SHOWN_MIN, UsualDurations};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::outcome::RunEnd;
+use muster_app::question::Question;
 use muster_app::report::Report;
 use muster_engine::{Drain, Engine, Extent};
 use muster_plan::{Plan, Policy};
@@ -120,10 +121,10 @@ pub async fn apply(request: ApplyRequest, cluster: &ClusterFile, context: &Conte
     };
     let finished = run::execute(&mut ready, approved, Progress::Reported, interrupt.token.clone()).await?;
 
-    context.reporter.report(Report::RunEnded { outcome: &finished.outcome, operation: None });
     let status = finished.status();
     let status = interrupt.status().filter(|_| status != ExitStatus::DONE).unwrap_or(status);
     let mut end = RunEnd::new(finished.outcome, status);
+    context.reporter.report(Report::RunEnded { end: &end, operation: None });
     if let Err(failure) = report_expiry(opened, context).await {
         context.reporter.report(Report::Failed(&failure));
         end.failure = Some(failure);
@@ -152,7 +153,7 @@ async fn review<'a>(
         let Refusal::Unanswered(question) = refused.refusal else {
             return Err(explain(engine, &proposal, refused.refusal).await);
         };
-        if !context.confirm(question.text())? {
+        if !context.ask(&Question::new(question.kind(), question.text()).about([&proposal.opened.name]))? {
             return Ok(None);
         }
         consent.answered.push(question);
@@ -187,7 +188,7 @@ async fn report_expiry(opened: &Opened, context: &Context) -> Result<(), Failure
 
 impl ApplyOptions {
     /// Returns the nodes that `--allow-destroy` names.
-    async fn named_losses(&self, cluster: &ClusterFile) -> Result<BTreeSet<NodeName>, Failure> {
+    pub async fn named_losses(&self, cluster: &ClusterFile) -> Result<BTreeSet<NodeName>, Failure> {
         let mut named = BTreeSet::new();
         for losses in &self.allow_destroy {
             if let Losses::Nodes(expression) = losses {

@@ -47,7 +47,8 @@ pub async fn operate(request: OperationRequest, cluster: &ClusterFile, context: 
         Goal::Operate(OperationGoal { cluster, order, overrides: Overrides::default(), initiator: Initiator::User });
     let finished = run::carry_out(&mut ready, goal, &Consent::default(), interrupt.token.clone(), context).await?;
 
-    reporter.report(Report::RunEnded { outcome: &finished.outcome, operation: Some(kind) });
     let status = interrupt.status().filter(|_| finished.outcome.exit != Exit::Done).unwrap_or(finished.status());
-    Ok(RunEnd::new(finished.outcome, status))
+    let end = RunEnd::new(finished.outcome, status);
+    reporter.report(Report::RunEnded { end: &end, operation: Some(kind) });
+    Ok(end)
 }

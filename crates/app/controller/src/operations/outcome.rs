@@ -62,6 +62,10 @@ impl Ended {
         Ok(Self { document: Some(document), failure })
     }
 
+    pub fn with_failure(self, failure: Option<Failure>) -> Self {
+        Self { failure, ..self }
+    }
+
     pub fn done(result: &impl Document) -> Result<Self, Failure> {
         Self::new(result, None)
     }

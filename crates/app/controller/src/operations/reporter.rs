@@ -7,6 +7,7 @@ use muster_api::{Event, EventBody, StepOutcome};
 use muster_app::error::Failure;
 use muster_app::interrupt::Interrupt;
 use muster_app::paths::Paths;
+use muster_app::question::Question;
 use muster_app::report::{Report, Reporter};
 use muster_client::operation::{EventKind, OperationEvent};
 use muster_stdx::Supervisor;
@@ -55,7 +56,9 @@ impl Reporter for EventReporter {
             }
             Report::Planned { plan, .. } => {
                 self.runner.set_cluster(plan.cluster());
-                add(EventKind::Plan, plan.to_string().trim_end());
+                let document = self.runner.for_client(&serde_json::json!(plan).to_string());
+                let new = event(EventKind::Plan, plan.to_string().trim_end());
+                self.runner.add(OperationEvent { plan: serde_json::from_str(&document).ok(), ..new });
             }
             // The command returns the outcome as its result.
             Report::RunEnded { .. } => {}
@@ -79,7 +82,7 @@ impl Reporter for EventReporter {
         false
     }
 
-    fn confirm(&self, question: &str) -> Result<bool, Failure> {
+    fn confirm(&self, question: &Question) -> Result<bool, Failure> {
         self.runner.ask(question)
     }
 

@@ -69,7 +69,16 @@ struct Progress {
 }
 
 pub(super) fn event(kind: EventKind, text: impl Into<String>) -> OperationEvent {
-    OperationEvent { number: 0, at: Timestamp::now(), kind, text: text.into(), node: None, stream: None, run: None }
+    OperationEvent {
+        number: 0,
+        at: Timestamp::now(),
+        kind,
+        text: text.into(),
+        node: None,
+        stream: None,
+        run: None,
+        plan: None,
+    }
 }
 
 impl Runner {
@@ -145,7 +154,7 @@ impl Runner {
         Ok(())
     }
 
-    fn for_client(&self, text: &str) -> String {
+    pub(super) fn for_client(&self, text: &str) -> String {
         self.0.upload_root.as_ref().map_or_else(|| text.to_owned(), |root| text.replace(root, ""))
     }
 
@@ -194,7 +203,8 @@ impl Runner {
         self.0.cancelled.child_token()
     }
 
-    pub(super) fn ask(&self, text: &str) -> Result<bool, Failure> {
+    pub(super) fn ask(&self, question: &muster_app::question::Question) -> Result<bool, Failure> {
+        let text = &question.text;
         let Shared { store, id, confirm, progress, cancelled, .. } = &*self.0;
         let refuse = |code: ErrorCode, message: String, hint: &str| {
             progress.lock().refusal = Some(Failure::new(message, hint, ExitStatus::FAILED).because(code));
@@ -214,7 +224,12 @@ impl Runner {
             progress.questions
         };
         store.change(id, |record| {
-            record.operation.question = Some(Question { number, text: self.for_client(text) });
+            record.operation.question = Some(Question {
+                number,
+                text: self.for_client(text),
+                kind: Some(question.kind.as_str().to_owned()),
+                subjects: question.subjects.iter().map(|subject| self.for_client(subject)).collect(),
+            });
             (record.operation.state, record.questions) = (OperationState::Asking, number);
         })?;
         let mut backoff = Backoff::new(TICK, TICK).within(ANSWER_TIMEOUT);

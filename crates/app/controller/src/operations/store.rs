@@ -367,6 +367,7 @@ mod tests {
             node: None,
             stream: None,
             run: None,
+            plan: None,
         };
         let id = &ended.operation.id;
         store.create(&running, None).unwrap();

@@ -3,6 +3,7 @@
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::interrupt::Interrupt;
+use muster_app::question::{Question, QuestionKind};
 use muster_cluster::context::Context;
 use muster_cluster::expiry::remove_expired;
 use muster_cluster::open::{EngineOptions, Opened};
@@ -54,7 +55,8 @@ pub async fn down(request: DownRequest, context: &Context) -> Result<(Removal, E
     let rest = if request.give_up { ", and forget what cannot be removed" } else { "" };
     let has_metal = found.as_ref().is_ok_and(|(opened, _)| opened.providers.network_boot().is_some());
     let kept = if has_metal { " (except on the disks of bare-metal machines)" } else { "" };
-    if !context.confirm(&format!("Remove cluster {name} with its {nodes} {noun} and all their data{kept}{rest}?"))? {
+    let text = format!("Remove cluster {name} with its {nodes} {noun} and all their data{kept}{rest}?");
+    if !context.ask(&Question::new(QuestionKind::RemoveCluster, text).about([&name]))? {
         return Ok((Removal::Declined, ExitStatus::FAILED));
     }
     if let Ok((opened, listed)) = &found

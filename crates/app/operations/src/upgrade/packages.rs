@@ -8,6 +8,7 @@ use futures_util::{StreamExt as _, stream};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::outcome::RunEnd;
+use muster_app::question::{Question, QuestionKind};
 use muster_cluster::agents::Agents;
 use muster_cluster::context::Context;
 use muster_cluster::file::ClusterFile;
@@ -60,7 +61,8 @@ impl Updates {
     pub async fn install(self, drain: Drain, batch: Batch, context: &Context) -> Result<RunEnd, Failure> {
         let Self { nodes, cluster, again } = self;
         let nodes: BTreeSet<_> = nodes.into_iter().filter(PendingUpdate::has_work).map(|update| update.node).collect();
-        if !nodes.is_empty() && !context.confirm("Drain and update these nodes, and reboot those that need it?")? {
+        let text = "Drain and update these nodes, and reboot those that need it?";
+        if !nodes.is_empty() && !context.ask(&Question::new(QuestionKind::UpdateNodes, text).about(&nodes))? {
             return Err(Failure::declined("not confirmed; nothing was updated", ""));
         }
 

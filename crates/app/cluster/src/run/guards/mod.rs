@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use muster_app::code::ErrorCode;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
+use muster_app::question::QuestionKind;
 use muster_engine::{EngineError, NewerOwner};
 use muster_plan::{Action, Plan, Policy, Verb};
 use muster_types::{ClusterName, GroupName, NodeName, fold, fold_names};
@@ -153,6 +154,14 @@ impl Consent {
 }
 
 impl Question {
+    pub(crate) fn kind(&self) -> QuestionKind {
+        match self {
+            Self::SavedFile => QuestionKind::ApplySavedFile,
+            Self::Risks(_) => QuestionKind::ApplyPlan,
+            Self::Removal => QuestionKind::RemoveCluster,
+        }
+    }
+
     pub fn text(&self) -> &str {
         match self {
             Self::SavedFile => "The nodes may have got a newer file than the saved one. Apply the saved one?",
