@@ -339,6 +339,13 @@ pub struct EngineOptions {
     pub drain: Drain,
 }
 
+impl EngineOptions {
+    /// The options of a command whose `--allow-destroy` names these nodes.
+    pub fn allowing_destroy(nodes: impl IntoIterator<Item = muster_types::NodeName>) -> Self {
+        Self { policy: Policy { allow_destroy: nodes.into_iter().collect(), ..Policy::default() }, ..Self::default() }
+    }
+}
+
 impl Default for EngineOptions {
     fn default() -> Self {
         Self { parallel: 32, policy: Policy::default(), drain: Drain::default() }

@@ -99,6 +99,9 @@ enum ChangeArgs {
     Rm {
         #[command(flatten)]
         target: Target,
+        /// Delete it although this node holds protected data
+        #[arg(long, value_name = "NODE")]
+        allow_destroy: Option<String>,
     },
 }
 
@@ -131,7 +134,7 @@ impl ChangeArgs {
             Self::Shrink { target, size, remove_disk, no_snapshot } => {
                 (target, Change::Shrink { size, remove_disk, no_snapshot })
             }
-            Self::Rm { target } => (target, Change::Rm),
+            Self::Rm { target, allow_destroy } => (target, Change::Rm { allow_destroy }),
         };
         ChangeRequest { name, node, dry_run, change }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
 use std::os::unix::net::UnixStream;
 
-use muster_client::operation::{Answer, EventKind, Operation, OperationState};
+use muster_client::operation::{Answer, Operation, OperationState};
 use muster_client::request::{
     Apply, ChangeNodes, Confirm, CopyFiles, Down, Exec, File, NodeAction, Options, Plan, PlanDown, Scale, Source, Up,
 };

@@ -63,12 +63,16 @@ fn no_command_deletes_the_data_of_a_removed_recipe_unless_its_node_is_named() {
     sandbox.muster(&["node", "replace", "db-1", "--yes"]).success();
 }
 
-fn lose_state_and_adopt(sandbox: &Sandbox) {
+fn lose_state(sandbox: &Sandbox) {
     for entry in fs_err::read_dir(sandbox.state()).unwrap().map(Result::unwrap) {
         if entry.file_name().to_string_lossy().starts_with("muster.db") {
             fs_err::remove_file(entry.path()).unwrap();
         }
     }
+}
+
+fn lose_state_and_adopt(sandbox: &Sandbox) {
+    lose_state(sandbox);
     sandbox.muster(&["state", "adopt", "--file", "cluster.yaml", "--yes"]).success();
 }
 
@@ -77,6 +81,44 @@ fn an_adopted_machine_is_protected_before_its_first_up() {
     let sandbox = cluster_with_rows(STORE);
     lose_state_and_adopt(&sandbox);
     apply(&sandbox, "count: 1");
+    assert!(has_rows(&sandbox));
+}
+
+#[test]
+fn an_adopted_machine_is_protected_unless_its_agent_denies_it() {
+    let sandbox = cluster_with_rows("keep: false\n");
+    let replace = || sandbox.muster(&["node", "replace", "db-1", "--yes", "--no-drain"]);
+    lose_state_and_adopt(&sandbox);
+    replace().success();
+
+    sandbox.muster(&["stop"]).success();
+    lose_state_and_adopt(&sandbox);
+    assert!(replace().exits(64).stderr.contains("--allow-destroy=db-1"));
+}
+
+#[test]
+fn the_undo_of_a_kept_command_needs_the_name_of_a_protected_node() {
+    let sandbox =
+        cluster_with_rows(&STORE.replace("mkdir /srv/rows", "{ command: mkdir /srv/rows, undo: rm -r /srv/rows }"));
+    apply(&sandbox, "cloud_init: { muster: { prune: true } }");
+    let list = sandbox.muster(&["node", "kept", "ls", "db-1", "--json"]).success().json();
+    let item = list["kept"][0]["item"].as_str().unwrap();
+
+    sandbox.muster(&["node", "kept", "rm", "db-1", item, "--yes"]).exits(64);
+    assert!(has_rows(&sandbox));
+    sandbox.muster(&["node", "kept", "rm", "db-1", item, "--yes", "--allow-destroy=db-1"]).success();
+    assert!(!has_rows(&sandbox));
+}
+
+#[test]
+fn up_after_a_lost_state_takes_the_protection_from_the_agent() {
+    let sandbox = cluster_with_rows(STORE);
+    lose_state(&sandbox);
+    sandbox.write("cluster.yaml", "cluster: kept\ngroups: { web: }\n");
+    assert!(sandbox.muster(&["up", "--yes"]).exits(64).stderr.contains("--allow-destroy=db-1"));
+
+    apply(&sandbox, "count: 1");
+    sandbox.muster(&["node", "replace", "db-1", "--yes"]).exits(64);
     assert!(has_rows(&sandbox));
 }
 

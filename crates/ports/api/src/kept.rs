@@ -86,8 +86,13 @@ pub enum KeptAction {
 }
 
 impl StatusReply {
-    /// The entry of `parts` that exists if the machine was protected when it got its last document.
+    /// The entry of `parts` that says whether the machine was protected when it got its last document.
     pub const PROTECTED: &str = "protected";
+
+    /// `None` if an agent before 0.4.0 has got that document.
+    pub fn is_protected(&self) -> Option<bool> {
+        self.parts.get(Self::PROTECTED)?.as_bool()
+    }
 
     pub fn kept(&self) -> Vec<Kept> {
         self.parts.get(KEPT_PART).and_then(|list| Vec::deserialize(list).ok()).unwrap_or_default()

@@ -34,6 +34,7 @@ pub use expiry::{ExpiryChange, ExpiryReason};
 pub use inspect::health::{ClusterHealth, HealthDecision};
 pub use inspect::observe::{CLUSTER_TAG, GROUP_TAG, NODE_TAG, owner_tag, volumes_of};
 pub use inspect::preconditions::{Preconditions, sources_hash};
+pub use inspect::protection::holds_data;
 pub use lease::{Clock, SystemClock};
 pub use limits::Limits;
 pub use members::{services, vpn};

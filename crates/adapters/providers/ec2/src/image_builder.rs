@@ -93,6 +93,7 @@ async fn existing(provider: &Ec2Provider, request: &ImageRequest) -> Result<Opti
 }
 
 /// Removes the instance of a build, and what was created for it.
+#[expect(clippy::disallowed_methods, reason = "the provider removes its own scope")]
 async fn clean_up(provider: &Ec2Provider) -> Result<()> {
     provider.firewall.prepare_removal().await?;
     provider.region.purge(provider.region.scope.id()).await?;

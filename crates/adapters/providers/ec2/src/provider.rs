@@ -161,6 +161,7 @@ impl Provider for Ec2Provider {
         Ok(all.split_off(all.len().saturating_sub(lines)))
     }
 
+    #[expect(clippy::disallowed_methods, reason = "the provider removes its own scope")]
     async fn release(&self) -> Result<()> {
         if self.listing.fresh().await?.iter().any(|found| found.machine.state != MachineState::Removing) {
             return Ok(());

@@ -310,6 +310,7 @@ impl Provider for PluginProvider {
         Ok(all.split_off(all.len().saturating_sub(lines)))
     }
 
+    #[expect(clippy::disallowed_methods, reason = "the provider removes its own scope")]
     async fn release(&self) -> Result<()> {
         self.settle(self.machines.requests.open()?).await?;
         if self.listing.fresh().await?.iter().any(|found| found.machine.state != MachineState::Removing) {

@@ -23,6 +23,7 @@ use crate::gossip::GossipClient;
 use crate::lease;
 use crate::open::{EngineOptions, Opened, number_as_recorded};
 use crate::run::services::STORED;
+use crate::run::{DirectGoal, Permit};
 use crate::state::outdated::{self, Outdated};
 use crate::state::unrecovered::Unrecovered;
 use crate::state::{backlog, lost_keys};
@@ -42,14 +43,15 @@ pub async fn without_file(opened: &Opened, command: &str, context: &Context) -> 
     let Some(tag) = own_tag(opened).await? else { return Err(lost_keys::lost(opened).await?) };
     let engine = opened.engine(command, EngineOptions::default())?.engine;
     lease::take(&engine, &opened.name, context).await?;
+    let permit = DirectGoal::Adopt.permit(&engine, opened, context).await?;
     if let Some(hosts) = opened.providers.existing_hosts()
         && let Some(record) = opened.store.cluster(&opened.name).await?
         && !unrecorded_hosts(opened).await?.is_empty()
     {
         let survey = survey(opened, &saved_files::compile(&record, context)?, context).await?;
-        reconnect(&survey, &tag, hosts, context).await?;
+        reconnect(&permit, &survey, &tag, hosts, context).await?;
     }
-    let adopted = engine.adopt(&opened.name).await;
+    let adopted = permit.adopt(&engine, &opened.name).await;
     engine.release().await?;
     let adopted = adopted?;
     let pki = context.pki(&opened.name);
@@ -92,17 +94,18 @@ pub async fn with_file(compiled: &mut Compiled, new_secrets: bool, context: &Con
     };
     let engine = opened.engine("adopt", EngineOptions::default())?.engine;
     lease::take(&engine, &opened.name, context).await?;
+    let permit = DirectGoal::Adopt.permit(&engine, &opened, context).await?;
     let work = async {
         if let Some(hosts) = providers.existing_hosts() {
-            reconnect(&survey, &tag, hosts, context).await?;
+            reconnect(&permit, &survey, &tag, hosts, context).await?;
         }
-        let adopted = with_unrecorded(engine.adopt(&opened.name).await?, &opened).await?;
+        let adopted = with_unrecorded(permit.adopt(&engine, &opened.name).await?, &opened).await?;
         if unrecorded_hosts(&opened).await?.is_empty() {
             number_as_recorded(compiled, &providers)?;
         }
         keep_drained(&opened, &adopted.nodes, context).await?;
         let lost_secrets = recover(&engine, compiled, &applied, context).await?;
-        engine.recall(compiled).await?;
+        permit.recall(&engine, compiled).await?;
         backlog::mark_restored(&context.pki(&opened.name))?;
         saved_files::keep(compiled, context)?;
         let left =
@@ -176,7 +179,13 @@ async fn survey(opened: &Opened, compiled: &Compiled, context: &Context) -> Resu
 }
 
 /// Records the hosts that have this tag, and their spares.
-async fn reconnect(survey: &Survey, tag: &str, hosts: &dyn ExistingHosts, context: &Context) -> Result<(), Failure> {
+async fn reconnect(
+    permit: &Permit,
+    survey: &Survey,
+    tag: &str,
+    hosts: &dyn ExistingHosts,
+    context: &Context,
+) -> Result<(), Failure> {
     for error in &survey.unreachable {
         context.reporter.warning(&format!("cannot examine {}", error.message));
     }
@@ -185,7 +194,7 @@ async fn reconnect(survey: &Survey, tag: &str, hosts: &dyn ExistingHosts, contex
     }
     let own: Vec<_> = survey.claimed.iter().filter(|host| host.owner_tag().is_none_or(|found| found == tag)).collect();
     if own.iter().any(|host| host.claim.node.is_some()) {
-        try_join_all(own.iter().map(|host| hosts.reconnect(&host.listed.machine))).await?;
+        try_join_all(own.iter().map(|host| permit.reconnect(hosts, &host.listed.machine))).await?;
     }
     Ok(())
 }

@@ -20,6 +20,7 @@ use crate::context::Context;
 use crate::file::secrets;
 use crate::lease;
 use crate::open::{EngineOptions, Opened};
+use crate::run::DirectGoal;
 use crate::run::services::STORED;
 use crate::state::unrecovered::{Unrecovered, generated};
 
@@ -42,6 +43,7 @@ impl Takeover<'_> {
         self.ask(catalog.as_ref())?;
         let engine = opened.engine("adopt", EngineOptions::default())?.engine;
         lease::take(&engine, &opened.name, context).await?;
+        let permit = DirectGoal::Adopt.permit(&engine, opened, context).await?;
         muster_stdx::create_private_dir(&opened.folder)?;
         let pki = context.pki(&opened.name);
         let mut unrecovered = Unrecovered { is_under_way: true, ..Unrecovered::read(&pki)? };
@@ -55,7 +57,7 @@ impl Takeover<'_> {
         let authority = Authority::open_or_create(&pki, &opened.name)?;
         self.forget_old_owner(&authority).await?;
         let take = async |host: &&Host| -> Result<(), Failure> {
-            Ok(hosts.take_over(&host.listed.machine, &handover(host, &authority, catalog.as_ref())?).await?)
+            Ok(permit.take_over(hosts, &host.listed.machine, &handover(host, &authority, catalog.as_ref())?).await?)
         };
         let results = join_all(self.foreign.iter().map(take)).await;
         engine.release().await?;

@@ -191,6 +191,7 @@ impl Provider for Invited {
     }
 
     /// A machine that does not answer is given up, since its way back ends with its key or with the hubs.
+    #[expect(clippy::disallowed_methods, reason = "a step of an approved run")]
     async fn destroy(&self, id: &MachineId) -> Result<(), ProviderError> {
         let stored: Option<Machine> = self.machines.json(id.as_str()).map_err(in_store("destroy"))?;
         let Some(Machine { name, .. }) = stored else { return Ok(()) };

@@ -5,7 +5,7 @@ use muster_cluster::context::Context;
 use muster_cluster::expiry::{process, remove_expired};
 use muster_cluster::lease;
 use muster_cluster::open::EngineOptions;
-use muster_cluster::run::{Consent, DirectGoal};
+use muster_cluster::run::DirectGoal;
 use muster_engine::ExpiryChange;
 use muster_store::ClusterRecord;
 
@@ -13,9 +13,9 @@ pub async fn extend(cluster: Option<&str>, how: ExpiryChange, context: &Context)
     let opened = context.open(cluster).await?;
     let engine = opened.engine("extend", EngineOptions::default())?.engine;
     lease::take(&engine, &opened.name, context).await?;
-    DirectGoal::Adjust.plan(&engine, &opened, context).await?.approve(&Consent::default())?;
+    let permit = DirectGoal::Adjust.permit(&engine, &opened, context).await?;
 
-    let record = engine.prolong(&opened.name, how).await?;
+    let record = permit.prolong(&engine, &opened.name, how).await?;
     engine.release().await?;
     let Some(record) = record else {
         return Err(context.unknown_cluster(opened.store.as_ref(), &opened.name).await?);

@@ -5,10 +5,13 @@ use std::collections::BTreeSet;
 use muster_api::KeptAction;
 use muster_app::document::{VERSION, Version};
 use muster_app::error::Failure;
+use muster_app::question::Question;
 use muster_cluster::context::Context;
 use muster_cluster::lease;
 use muster_cluster::open::{EngineOptions, Opened};
 use muster_cluster::run::DirectGoal;
+use muster_cluster::select::choose;
+use muster_engine::holds_data;
 use muster_types::{KeptItem, NodeName, fold};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -33,15 +36,25 @@ pub async fn list(opened: &Opened, nodes: &BTreeSet<NodeName>) -> Result<KeptLis
     Ok(KeptList { version: VERSION, kept, unknown })
 }
 
-/// `names` are items, or `recipe:NAME` for all items of a recipe. Returns `None` if the user declines.
-pub async fn change(
-    opened: &Opened,
-    nodes: &BTreeSet<NodeName>,
-    action: KeptAction,
-    names: &[String],
-    context: &Context,
-) -> Result<Option<KeptList>, Failure> {
-    let engine = opened.engine("node kept", EngineOptions::default())?.engine;
+#[derive(Clone, Copy)]
+pub struct KeptChange<'a> {
+    pub nodes: &'a BTreeSet<NodeName>,
+    pub action: KeptAction,
+    /// Items, or `recipe:NAME` for all items of a recipe.
+    pub names: &'a [String],
+    /// The protected nodes on which the `undo` of a command may run, as a node set.
+    pub allow_destroy: Option<&'a str>,
+}
+
+/// Returns `None` if the user declines.
+pub async fn change(request: KeptChange<'_>, opened: &Opened, context: &Context) -> Result<Option<KeptList>, Failure> {
+    let KeptChange { nodes, action, names, allow_destroy } = request;
+    let allowed = match allow_destroy {
+        Some(expression) => choose(expression, opened).await?,
+        None => Vec::new(),
+    };
+    let options = EngineOptions::allowing_destroy(allowed.into_iter().map(|record| record.name));
+    let engine = opened.engine("node kept", options)?.engine;
     lease::take(&engine, &opened.name, context).await?;
     let proposal = DirectGoal::Adjust.plan(&engine, opened, context).await?;
 
@@ -56,16 +69,24 @@ pub async fn change(
             .retain(|kept| names.contains(&kept.item) || !NEVER_REMOVED.iter().any(|kind| kept.item.starts_with(kind)));
     }
 
+    let undone: Vec<_> = items.iter().filter(|kept| action == KeptAction::Remove && is_command(kept)).collect();
+    let protected = opened.nodes().await?.into_iter().filter(holds_data).map(|record| record.name);
+    let proposal =
+        proposal.destroying(protected.filter(|node| undone.iter().any(|kept| kept.nodes.contains(node))).collect());
+
     let lines: Vec<String> = items.iter().map(ToString::to_string).collect();
     let question = (action == KeptAction::Remove).then(|| format!("{}\nRemove this?", lines.join("\n")));
-    if proposal.review(question, context).await?.is_none() {
-        return Ok(None);
-    }
-    let kept = Box::pin(engine.change_kept(&opened.name, action, &items)).await?;
+    let Some(permit) = proposal.review(question.map(Question::other), context).await? else { return Ok(None) };
+    let kept = permit.change_kept(&engine, &opened.name, action, &items).await?;
     engine.release().await?;
     Ok(Some(KeptList { version: VERSION, kept, unknown }))
 }
 
 fn is_named(kept: &KeptItem, name: &str) -> bool {
     name.strip_prefix("recipe:").map_or(kept.item == name, |recipe| kept.recipe.as_deref() == Some(recipe))
+}
+
+/// Items are named `KIND:NAME`. Files are copied before they are removed, but an `undo` can delete anything.
+fn is_command(kept: &KeptItem) -> bool {
+    matches!(kept.item.split_once(':'), Some(("command" | "reload", _)))
 }

@@ -1,18 +1,26 @@
 //! Takes, lists, restores and removes named snapshots of the disks of nodes.
 
+use std::collections::BTreeSet;
+
 use futures_util::future::join_all;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
+use muster_app::outcome::RunEnd;
+use muster_app::question::Question;
 use muster_cluster::context::Context;
 use muster_cluster::lease;
 use muster_cluster::open::{EngineOptions, Opened};
+use muster_cluster::run::apply::ApplyOptions;
 use muster_cluster::run::{DirectGoal, Permit};
+use muster_engine::{Extent, holds_data};
 use muster_provider::{Snapshot, SnapshotAction, Snapshots};
 use muster_stdx::chain;
 use muster_store::NodeRecord;
 use muster_types::{MachineId, NodeName};
 use schemars::JsonSchema;
 use serde::Serialize;
+
+use super::{NodeChange, Selection};
 
 #[derive(Clone, Copy)]
 pub struct SnapshotRequest<'a> {
@@ -21,6 +29,8 @@ pub struct SnapshotRequest<'a> {
     pub nodes: &'a [NodeRecord],
     /// The nodes as the user has named them, for questions.
     pub expression: &'a str,
+    /// The protected nodes whose data a restore may replace.
+    pub allow_destroy: &'a BTreeSet<NodeName>,
 }
 
 #[derive(Debug, Clone, Serialize, JsonSchema)]
@@ -43,18 +53,48 @@ pub async fn list(opened: &Opened, nodes: &[NodeRecord]) -> Result<Vec<NodeSnaps
     Ok(targets(opened, nodes).await?.into_iter().map(|target| target.state).collect())
 }
 
+/// Resets the disks of nodes to a snapshot, and starts them. `None` if the user has declined.
+pub async fn restore(
+    selection: Selection<'_>,
+    name: &str,
+    options: ApplyOptions,
+    context: &Context,
+) -> Result<Option<RunEnd>, Failure> {
+    let (cluster, nodes) = selection.open(Extent::Nodes, context).await?;
+    let allow_destroy = &options.named_losses(&cluster).await?;
+    let request = SnapshotRequest {
+        action: SnapshotAction::Restore,
+        name,
+        nodes: &nodes,
+        expression: selection.nodes,
+        allow_destroy,
+    };
+    if change(request, &cluster.opened, context).await?.is_none() {
+        context.reporter.notice("Nothing was changed.");
+        return Ok(None);
+    }
+    drop(cluster);
+
+    // The consent was for the data since the snapshot, not for the restored data.
+    let options = ApplyOptions { allow_destroy: Vec::new(), ..options };
+    Box::pin(selection.change(NodeChange::Start, options, context)).await
+}
+
 /// Restored nodes are left powered off. `None` if the user has declined.
 pub async fn change(
     request: SnapshotRequest<'_>,
     opened: &Opened,
     context: &Context,
 ) -> Result<Option<(Vec<NodeSnapshots>, ExitStatus)>, Failure> {
-    let SnapshotRequest { action, name, nodes, expression } = request;
-    let engine = opened.engine("node snapshot", EngineOptions::default())?.engine;
+    let SnapshotRequest { action, name, nodes, expression, allow_destroy } = request;
+    let engine = opened.engine("node snapshot", EngineOptions::allowing_destroy(allow_destroy.clone()))?.engine;
     lease::take(&engine, &opened.name, context).await?;
 
     let goal = if action == SnapshotAction::Restore { DirectGoal::Revert } else { DirectGoal::Adjust };
-    let proposal = goal.plan(&engine, opened, context).await?;
+    // The records are read again, since a run may have protected a node before the lease was taken.
+    let protected = opened.nodes().await?.into_iter().filter(holds_data).map(|record| record.name);
+    let is_reset = |name: &NodeName| goal == DirectGoal::Revert && nodes.iter().any(|node| node.name == *name);
+    let proposal = goal.plan(&engine, opened, context).await?.destroying(protected.filter(is_reset).collect());
     let mut targets = targets(opened, nodes).await?;
     check(action, name, nodes, &targets)?;
     let (doing, question) = match action {
@@ -62,7 +102,7 @@ pub async fn change(
         SnapshotAction::Restore => ("Restoring", Some(format!("Discard all changes since `{name}` on {expression}?"))),
         SnapshotAction::Remove => ("Removing", Some(format!("Remove the snapshot `{name}` of {expression}?"))),
     };
-    let Some(permit) = proposal.review(question, context).await? else { return Ok(None) };
+    let Some(permit) = proposal.review(question.map(Question::other), context).await? else { return Ok(None) };
 
     context.reporter.detail(&format!("{doing} the snapshot `{name}`: waiting for the disks"));
     join_all(targets.iter_mut().map(|target| target.change(&permit, action, name, context))).await;
@@ -121,9 +161,9 @@ impl Target<'_> {
         self.state.snapshots.iter().any(|snapshot| snapshot.name == name)
     }
 
-    async fn change(&mut self, _: &Permit, action: SnapshotAction, name: &str, context: &Context) {
+    async fn change(&mut self, permit: &Permit, action: SnapshotAction, name: &str, context: &Context) {
         let is_kept = action == SnapshotAction::Create && self.has(name);
-        let done = self.provider.snapshot(&self.machine, action, name).await;
+        let done = permit.snapshot(self.provider, &self.machine, action, name).await;
         let result = match done.and(self.provider.list_snapshots(&self.machine).await) {
             Ok(snapshots) => {
                 self.state.snapshots = snapshots;

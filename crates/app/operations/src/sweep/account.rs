@@ -6,6 +6,7 @@ use std::sync::Arc;
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
 use muster_cluster::file::provider_settings;
+use muster_cluster::run::Permit;
 use muster_pki::Secrets;
 use muster_provider::{Account, CloudLocation, Provider};
 use muster_store::Store;
@@ -68,12 +69,18 @@ impl AccountSearch {
     }
 
     /// The caller holds the cluster's lease.
-    pub(super) async fn remove(&self, context: &Context, cluster: &ClusterName, scope: &str) -> Result<(), Failure> {
+    pub(super) async fn remove(
+        &self,
+        permit: &Permit,
+        context: &Context,
+        cluster: &ClusterName,
+        scope: &str,
+    ) -> Result<(), Failure> {
         let is_from_here = account(&*self.open(context, cluster.as_str()).await?)?.scope() == scope;
         if is_from_here && context.store()?.cluster(cluster).await?.is_some() {
             return Err(Failure::usage("the cluster was created again meanwhile", "`muster ls` lists it"));
         }
-        Ok(account(&*self.open(context, NO_CLUSTER).await?)?.purge(scope).await?)
+        Ok(permit.purge(account(&*self.open(context, NO_CLUSTER).await?)?, scope).await?)
     }
 
     async fn open(&self, context: &Context, cluster: &str) -> Result<Arc<dyn Provider>, Failure> {

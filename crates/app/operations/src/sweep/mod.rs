@@ -9,7 +9,9 @@ use std::time::{Duration, SystemTime};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
-use muster_cluster::open::holder;
+use muster_cluster::lease;
+use muster_cluster::open::{EngineOptions, holder};
+use muster_cluster::run::{Consent, DirectGoal, DirectProposal, Permit};
 use muster_cluster::state::home;
 use muster_engine::CLUSTER_TAG;
 use muster_pki::Secrets;
@@ -154,7 +156,12 @@ pub async fn forget_host(host: &str, context: &Context) -> Result<(), Failure> {
         let providers = context.providers_of(&record).await?;
         let Some(hosts) = providers.existing_hosts() else { continue };
         if hosts.recorded()?.contains(&(host.to_owned(), None)) {
-            hosts.give_up(host)?;
+            let opened = context.open(Some(record.name.as_str())).await?;
+            let engine = opened.engine("state sweep", EngineOptions::default())?.engine;
+            lease::take(&engine, &opened.name, context).await?;
+            DirectGoal::Sweep.permit(&engine, &opened, context).await?.give_up(hosts, host)?;
+            engine.release().await?;
+
             context.reporter.notice(&format!("{}: {host} is forgotten", record.name));
             context.reporter.hint("if it returns, run `sudo sh /var/lib/muster-host/remove` on it");
             return Ok(());
@@ -274,15 +281,19 @@ async fn remove_one(
     store: &dyn Store,
 ) -> Result<(), Failure> {
     let lease = store.acquire(&stray.cluster, &holder("muster state sweep")?, LEASE_MS).await?;
-    let removed = match account.zip(stray.scope.as_ref()) {
-        Some((account, scope)) => account.remove(context, &stray.cluster, scope).await,
-        None => remove_held(stray, context, store).await,
+    let removing = async {
+        let permit = DirectProposal::sweep(&lease, context).await?.approve(&Consent::default())?;
+        match account.zip(stray.scope.as_ref()) {
+            Some((account, scope)) => account.remove(&permit, context, &stray.cluster, scope).await,
+            None => remove_held(&permit, stray, context, store).await,
+        }
     };
+    let removed = Box::pin(removing).await;
     store.release(&lease).await?;
     removed
 }
 
-async fn remove_held(stray: &Stray, context: &Context, store: &dyn Store) -> Result<(), Failure> {
+async fn remove_held(permit: &Permit, stray: &Stray, context: &Context, store: &dyn Store) -> Result<(), Failure> {
     let record = store.cluster(&stray.cluster).await?;
     if stray.folder.is_some() && record.is_some() {
         return Err(Failure::new(
@@ -299,7 +310,7 @@ async fn remove_held(stray: &Stray, context: &Context, store: &dyn Store) -> Res
         (None, None) => only(context.provider(&stray.cluster, stray.provider, None, &Secrets::default()).await?),
     };
     for (machine, _) in &stray.machines {
-        providers.of(machine).destroy(machine).await?;
+        permit.destroy_stray(&providers, machine).await?;
     }
     if stray.folder.is_some() || stray.orphaned.is_some() {
         providers.release().await?;

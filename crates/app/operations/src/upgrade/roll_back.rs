@@ -4,7 +4,7 @@ use muster_app::error::Failure;
 use muster_cluster::context::Context;
 use muster_cluster::lease;
 use muster_cluster::open::{EngineOptions, Opened};
-use muster_cluster::run::{Consent, DirectGoal, Permit};
+use muster_cluster::run::{DirectGoal, Permit};
 use muster_cluster::select::select;
 use muster_store::NodeRecord;
 use muster_types::NodeName;
@@ -14,7 +14,7 @@ pub async fn roll_back(nodes: &str, context: &Context) -> Result<Vec<(NodeName, 
     let (opened, records) = select(nodes, context).await?;
     let engine = opened.engine("metal rollback", EngineOptions::default())?.engine;
     lease::take(&engine, &opened.name, context).await?;
-    let permit = DirectGoal::Revert.plan(&engine, &opened, context).await?.approve(&Consent::default())?;
+    let permit = DirectGoal::Revert.permit(&engine, &opened, context).await?;
 
     let mut results = Vec::new();
     for record in records {
@@ -25,9 +25,11 @@ pub async fn roll_back(nodes: &str, context: &Context) -> Result<Vec<(NodeName, 
     Ok(results)
 }
 
-async fn roll_back_node(_: &Permit, opened: &Opened, record: &NodeRecord) -> Result<String, String> {
+async fn roll_back_node(permit: &Permit, opened: &Opened, record: &NodeRecord) -> Result<String, String> {
     match record.machine.as_ref().and_then(|machine| opened.providers.diskless(machine)) {
-        Some((boot, id)) => boot.roll_back(&id).await.map_err(|error| format!("{}; {}", error.message, error.hint)),
+        Some((boot, id)) => {
+            permit.roll_back(boot, &id).await.map_err(|error| format!("{}; {}", error.message, error.hint))
+        }
         None => Err("it is not diskless".to_owned()),
     }
 }

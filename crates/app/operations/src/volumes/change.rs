@@ -3,6 +3,7 @@
 use futures_util::{StreamExt as _, stream};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
+use muster_app::question::{Question, QuestionKind};
 use muster_cluster::context::Context;
 use muster_cluster::open::EngineOptions;
 use muster_cluster::run::{Consent, DirectGoal, Permit};
@@ -28,14 +29,15 @@ pub struct ChangeRequest {
     pub change: Change,
 }
 
-/// Without a size, a volume fills its disks. `allow_destroy` names the node, if its disks need not be blank.
+/// Without a size, a volume fills its disks. `allow_destroy` names the node, if its disks need not be blank, or if
+/// it is protected and loses the volume.
 pub enum Change {
     Create { size: Option<ByteSize>, disk: Vec<String>, mount: Option<String>, allow_destroy: Option<String> },
     Attach { disk: NewDisk, allow_destroy: Option<String> },
     Mount { path: String },
     Grow { size: Option<ByteSize> },
     Shrink { size: Option<ByteSize>, remove_disk: Option<String>, no_snapshot: bool },
-    Rm,
+    Rm { allow_destroy: Option<String> },
 }
 
 #[derive(Debug, Clone)]
@@ -58,16 +60,15 @@ struct Clients<'a> {
 pub async fn change(request: &ChangeRequest, context: &Context) -> Result<Option<VolumeList>, Failure> {
     let (change, name, verb) = (&request.change, request.name.as_str(), request.change.verb());
     let file::ClusterFile { compiled, mut opened } = file::open(context, None, None).await?;
-    let engine = opened.engine(&format!("volume {verb}"), EngineOptions::default())?.engine;
+    let options = EngineOptions::allowing_destroy(change.allow_destroy());
+    let engine = opened.engine(&format!("volume {verb}"), options)?.engine;
     if !request.dry_run {
         lease::take(&engine, &opened.name, context).await?;
         opened.generation = opened.store.generation(&opened.name).await?;
     }
     let proposal = if request.dry_run { None } else { Some(DirectGoal::Adjust.plan(&engine, &opened, context).await?) };
     // The guards run before the steps are known too, since `create` first prepares the node.
-    if let Some(proposal) = &proposal {
-        proposal.approve(&Consent::default())?;
-    }
+    let early_permit = proposal.as_ref().map(|proposal| proposal.approve(&Consent::default())).transpose()?;
 
     let progress = StepReporter { context, lease: Some((&engine, &opened.name)) };
     let nodes = super::nodes(&opened, &progress).await?;
@@ -76,14 +77,13 @@ pub async fn change(request: &ChangeRequest, context: &Context) -> Result<Option
     let (record, node) = find(&nodes, request, defined).await?;
     let failure = |error: VolumeError| failure(name, &record.name, &error);
     let paths = [change.devices(), defined.map(|volume| volume.disks.clone()).unwrap_or_default()].concat();
-    let report = if matches!(change, Change::Create { .. }) && !request.dry_run {
-        node.prepare(name, &paths).await
-    } else {
-        node.observe(&paths).await
+    let report = match (change, &early_permit) {
+        (Change::Create { .. }, Some(permit)) => permit.prepare_volume(node, name, &paths).await,
+        _ => node.observe(&paths).await,
     };
     let mut report = report.map_err(failure)?;
     let steps = plan(request, node, &report, defined, volumes_of(record).get(name)).await.map_err(failure)?;
-    if !change.allows_destroying(&record.name) {
+    if change.allow_destroy().as_ref() != Some(&record.name) {
         check_blank(&report, name, &steps, &record.name).map_err(|refusal| failure(refusal.into()))?;
     }
     let shown: Vec<String> = steps.iter().map(Step::to_string).collect();
@@ -96,7 +96,11 @@ pub async fn change(request: &ChangeRequest, context: &Context) -> Result<Option
         }
     }
     if let Some(proposal) = proposal.filter(|_| !steps.is_empty()) {
-        let Some(permit) = proposal.review(question(name, &steps), context).await? else { return Ok(None) };
+        let question = question(name, &steps);
+        let deletes_data = question.as_ref().is_some_and(|question| question.kind == QuestionKind::DeleteVolume);
+        let protected = (deletes_data && record.keep).then(|| record.name.clone());
+        let proposal = proposal.destroying(Vec::from_iter(protected));
+        let Some(permit) = proposal.review(question, context).await? else { return Ok(None) };
         let clients = Clients { nodes: &nodes, server: record, volume: name, context };
         Box::pin(carry_out(&permit, node, &report, &steps, &clients)).await.map_err(failure)?;
         report = node.observe(&[]).await.map_err(failure)?;
@@ -115,7 +119,7 @@ fn updated(record: &NodeRecord, request: &ChangeRequest, report: &Report, define
     let ChangeRequest { name, change, .. } = request;
     let mut volumes = volumes_of(record);
     let before = volumes.remove(name);
-    if !matches!(change, Change::Rm) {
+    if !matches!(change, Change::Rm { .. }) {
         let mut paths = defined.map(|volume| volume.disks.clone()).unwrap_or_default();
         paths.retain(|path| {
             change.devices().contains(path) || before.as_ref().is_some_and(|before| before.used_paths.contains(path))
@@ -129,7 +133,7 @@ fn updated(record: &NodeRecord, request: &ChangeRequest, report: &Report, define
 
 /// Clients lose their mounts only after the volume is gone.
 async fn carry_out(
-    _: &Permit,
+    permit: &Permit,
     node: &VolumeNode<'_>,
     report: &Report,
     steps: &[Step],
@@ -139,7 +143,7 @@ async fn carry_out(
     let rest = match steps {
         [Step::Destroy(mounts), rest @ ..] => {
             clients.run(ClientStep::Suspend, mounts).await;
-            if let Err(error) = node.carry_out(report, name, &steps[..1]).await {
+            if let Err(error) = permit.change_volume(node, report, name, &steps[..1]).await {
                 clients.run(ClientStep::Resume, mounts).await;
                 return Err(error);
             }
@@ -150,7 +154,7 @@ async fn carry_out(
     if let Some(Step::Unexport(mounts)) = rest.last() {
         clients.run(ClientStep::Remove, mounts).await;
     }
-    node.carry_out(report, name, rest).await
+    permit.change_volume(node, report, name, rest).await
 }
 
 /// A recorded volume that its node lacks may be given up while it is in the file, so that `up` creates a new one. Its export, its
@@ -174,12 +178,15 @@ fn failure(volume: &str, node: &NodeName, error: &VolumeError) -> Failure {
     Failure::new(format!("volume {volume} on {node}: {}", chain(error)), error.hint(), status)
 }
 
-fn question(name: &str, steps: &[Step]) -> Option<String> {
+fn question(name: &str, steps: &[Step]) -> Option<Question> {
+    let ask = |kind, text: String| Some(Question::new(kind, text).about([name]));
     match steps.first()? {
-        Step::BeginShrink(_) => Some(format!("Shrink the volume {name}?")),
+        Step::BeginShrink(_) => ask(QuestionKind::ShrinkVolume, format!("Shrink the volume {name}?")),
         _ if steps.contains(&Step::EndShrink) => None,
-        Step::Destroy(_) | Step::DeleteDisk(_) => Some(format!("Delete the volume {name} with all its data?")),
-        Step::Forget => Some(format!("Give up the volume {name}?")),
+        Step::Destroy(_) | Step::DeleteDisk(_) => {
+            ask(QuestionKind::DeleteVolume, format!("Delete the volume {name} with all its data?"))
+        }
+        Step::Forget => ask(QuestionKind::ForgetVolume, format!("Give up the volume {name}?")),
         _ => None,
     }
 }
@@ -192,12 +199,17 @@ impl Change {
             Self::Mount { .. } => "mount",
             Self::Grow { .. } => "grow",
             Self::Shrink { .. } => "shrink",
-            Self::Rm => "rm",
+            Self::Rm { .. } => "rm",
         }
     }
 
-    fn allows_destroying(&self, node: &NodeName) -> bool {
-        matches!(self, Self::Create { allow_destroy, .. } | Self::Attach { allow_destroy, .. } if allow_destroy.as_deref() == Some(node.as_str()))
+    fn allow_destroy(&self) -> Option<NodeName> {
+        match self {
+            Self::Create { allow_destroy, .. } | Self::Attach { allow_destroy, .. } | Self::Rm { allow_destroy } => {
+                allow_destroy.as_ref()?.parse().ok()
+            }
+            Self::Mount { .. } | Self::Grow { .. } | Self::Shrink { .. } => None,
+        }
     }
 
     /// The paths of devices among the arguments.
@@ -260,7 +272,7 @@ async fn plan(
     let volume = report.volume(name);
     let identity = check_identity(report, name, recorded);
     let wanted = match change {
-        Change::Rm => return removal(report, name, defined.is_some(), identity.is_err()),
+        Change::Rm { .. } => return removal(report, name, defined.is_some(), identity.is_err()),
         _ if let Err(refusal) = identity.clone() => return Err(refusal.into()),
         Change::Create { size, disk, mount, .. } => Wanted {
             size: *size,

@@ -48,11 +48,12 @@ documents! {
 
 /// Replaces an earlier invitation for the node.
 pub async fn invite(node: &NodeName, valid_for: Duration, context: &Context) -> Result<Invited, Failure> {
-    let open = OpenVpn::for_admission(context).await?;
+    let open = OpenVpn::open(context).await?;
+    let permit = open.admission(context).await?;
     check(&open, node, valid_for).await?;
     let (key, enrol_token, expires_at) =
         (PrivateKey::generate(), muster_pki::new_token()?, Timestamp::now() + valid_for);
-    let (address, config) = open.update(|network| {
+    let (address, config) = open.update(&permit, |network| {
         let mut free = network.free_addresses();
         let node_address = network.members.get(node).map(|member| member.address).or_else(|| free.next_back());
         let (node_address, address) = node_address.zip(free.next_back()).ok_or_else(no_address)?;
@@ -62,11 +63,11 @@ pub async fn invite(node: &NodeName, valid_for: Duration, context: &Context) -> 
         network.members.entry(node.clone()).or_insert(new).invitation = Some(invitation);
         Ok((address, with_hubs_only(network, node)))
     })?;
-    let failures = open.send_to_hubs().await;
+    let failures = open.send_to_hubs(&permit).await;
     let mut ready = open.network.hubs().filter(|(hub, _)| failures.iter().all(|(failed, _)| failed != hub));
     let hub = ready.find_map(|(name, hub)| Some((name, hub.address, hub.tunnel.as_ref()?.endpoints.first()?)));
     let (Some((hub, hub_address, endpoint)), Some(config)) = (hub, config) else {
-        open.update(|network| Ok(withdraw(network, node)))?;
+        open.update(&permit, |network| Ok(withdraw(network, node)))?;
         return Err(Failure::new("no hub answers", "`muster vpn status` shows why", ExitStatus::UNREACHABLE));
     };
     let hash = open.links.node(hub, hub_address.into()).ask(&PROGRAM_HASH, &()).await;
@@ -127,6 +128,7 @@ fn withdraw(network: &mut Network, node: &NodeName) -> bool {
 /// A machine that has joined with the invitation loses its tunnel, unless `up` has made it a node.
 pub async fn cancel(node: &NodeName, context: &Context) -> Result<Cancelled, Failure> {
     let open = OpenVpn::open(context).await?;
+    let permit = open.revocation()?;
     if !open.network.members.get(node).is_some_and(|member| member.is_invited) {
         return Err(Failure::new(
             format!("{node} was not invited"),
@@ -134,8 +136,8 @@ pub async fn cancel(node: &NodeName, context: &Context) -> Result<Cancelled, Fai
             ExitStatus::FAILED,
         ));
     }
-    open.update(|network| Ok(withdraw(network, node)))?;
-    if let Some((hub, error)) = open.send_to_hubs().await.first() {
+    open.update(&permit, |network| Ok(withdraw(network, node)))?;
+    if let Some((hub, error)) = open.send_to_hubs(&permit).await.first() {
         return Err(silent_hub(hub, error, "it still accepts the invitation; run this command again when it answers"));
     }
     Ok(Cancelled { version: VERSION, node: node.clone() })

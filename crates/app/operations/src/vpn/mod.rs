@@ -11,7 +11,7 @@ use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
 use muster_cluster::open::{EngineOptions, Opened};
-use muster_cluster::run::{Consent, DirectGoal};
+use muster_cluster::run::{Consent, DirectGoal, DirectProposal, Permit};
 use muster_engine::vpn::{Network, Vpn};
 use muster_engine::{LinkError, TransportLinks};
 use muster_types::NodeName;
@@ -38,17 +38,27 @@ impl OpenVpn {
         Self::find(context).await?.ok_or_else(no_vpn)
     }
 
-    /// Opens the VPN to let somebody in, if the guards admit that.
-    async fn for_admission(context: &Context) -> Result<Self, Failure> {
-        let open = Self::open(context).await?;
-        let engine = open.opened.engine("vpn", EngineOptions::default())?.engine;
-        DirectGoal::Admit.plan(&engine, &open.opened, context).await?.approve(&Consent::default())?;
-        Ok(open)
+    /// Asks the guards whether somebody may be let in.
+    async fn admission(&self, context: &Context) -> Result<Permit, Failure> {
+        let engine = self.opened.engine("vpn", EngineOptions::default())?.engine;
+        DirectGoal::Admit.permit(&engine, &self.opened, context).await
+    }
+
+    fn revocation(&self) -> Result<Permit, Failure> {
+        Ok(DirectProposal::revocation(&self.opened.name).approve(&Consent::default())?)
+    }
+
+    async fn send(&self, permit: &Permit, hub: &NodeName) -> Result<(), LinkError> {
+        permit.send_vpn(&self.vpn, &self.links, hub).await
     }
 
     /// Changes the record, unless `change` fails.
-    fn update<R>(&self, mut change: impl FnMut(&mut Network) -> Result<R, Failure>) -> Result<R, Failure> {
-        let updated = self.vpn.update(|network| {
+    fn update<R>(
+        &self,
+        permit: &Permit,
+        mut change: impl FnMut(&mut Network) -> Result<R, Failure>,
+    ) -> Result<R, Failure> {
+        let updated = permit.update_vpn(&self.vpn, |network| {
             let mut changed = network.clone();
             change(&mut changed).inspect(|_| *network = changed)
         });
@@ -56,8 +66,8 @@ impl OpenVpn {
     }
 
     /// Sends all hubs their settings, and returns those that have not confirmed them.
-    async fn send_to_hubs(&self) -> Vec<(&NodeName, LinkError)> {
-        let sent = self.network.hubs().map(async |(hub, _)| Some((hub, self.vpn.send(&self.links, hub).await.err()?)));
+    async fn send_to_hubs(&self, permit: &Permit) -> Vec<(&NodeName, LinkError)> {
+        let sent = self.network.hubs().map(async |(hub, _)| Some((hub, self.send(permit, hub).await.err()?)));
         join_all(sent).await.into_iter().flatten().collect()
     }
 }

@@ -71,7 +71,8 @@ pub fn check_name(text: &str) -> Result<String, String> {
 
 pub async fn add(request: AddRequest, context: &Context) -> Result<NewProfile, Failure> {
     let AddRequest { name, hub, key } = request;
-    let open = OpenVpn::for_admission(context).await?;
+    let open = OpenVpn::open(context).await?;
+    let permit = open.admission(context).await?;
     let mut hubs = open.network.hubs().filter(|(name, _)| hub.as_ref().is_none_or(|hub| hub == *name));
     let found = hubs.find_map(|(name, member)| Some((name, member.tunnel.as_ref()?)));
     let Some((hub, tunnel, endpoint)) = found.and_then(|(hub, tunnel)| Some((hub, tunnel, tunnel.endpoints.first()?)))
@@ -82,7 +83,7 @@ pub async fn add(request: AddRequest, context: &Context) -> Result<NewProfile, F
     };
     let private = PrivateKey::generate();
     let (private, key) = key.map_or_else(|| (Some(private.clone()), private.public()), |key| (None, key));
-    let address = open.update(|network| {
+    let address = open.update(&permit, |network| {
         check_new(network, &name, key)?;
         let (address, added_at) = (network.free_addresses().next_back().ok_or_else(no_address)?, Timestamp::now());
         let person = Person {
@@ -97,11 +98,11 @@ pub async fn add(request: AddRequest, context: &Context) -> Result<NewProfile, F
         network.people.insert(name.clone(), person);
         Ok(address)
     })?;
-    if let Err(error) = open.vpn.send(&open.links, hub).await {
-        open.update(|network| Ok(network.people.remove(&name)))?;
+    if let Err(error) = open.send(&permit, hub).await {
+        open.update(&permit, |network| Ok(network.people.remove(&name)))?;
         return Err(silent_hub(hub, &error, "run the command again when it is back, or choose another with `--hub`"));
     }
-    open.update(|network| {
+    open.update(&permit, |network| {
         if let Some(person) = network.people.get_mut(&name).filter(|person| person.key == key) {
             person.is_admitted = true;
         }
@@ -161,7 +162,8 @@ pub(super) fn listed(network: &Network, reports: &Reports<'_>) -> Vec<ListedPers
 /// Succeeds when the hub has dropped the key, and with it all connections. Returns those who remain.
 pub async fn remove(name: &str, context: &Context) -> Result<People, Failure> {
     let open = OpenVpn::open(context).await?;
-    let hub = open.update(|network| {
+    let permit = open.revocation()?;
+    let hub = open.update(&permit, |network| {
         let hint = "`muster vpn peer ls` lists the profiles";
         let unknown = || Failure::new(format!("{name} has no profile"), hint, ExitStatus::FAILED);
         let person = network.people.get_mut(name).ok_or_else(unknown)?;
@@ -172,9 +174,9 @@ pub async fn remove(name: &str, context: &Context) -> Result<People, Failure> {
     if open.network.members.get(&hub).is_some_and(|member| member.tunnel.is_some()) {
         let hint =
             format!("{name} keeps access while that hub runs; when it answers, run this command again or `muster up`");
-        open.vpn.send(&open.links, &hub).await.map_err(|error| silent_hub(&hub, &error, hint))?;
+        open.send(&permit, &hub).await.map_err(|error| silent_hub(&hub, &error, hint))?;
     }
-    let people = open.update(|network| {
+    let people = open.update(&permit, |network| {
         network.people.retain(|other, person| other != name || !person.is_removed);
         Ok(listed(network, &Reports::new()))
     })?;

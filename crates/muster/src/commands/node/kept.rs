@@ -7,7 +7,7 @@ use muster_app::exit::ExitStatus;
 use muster_console::context::CommandContext;
 use muster_console::output::table::table;
 use muster_engine::Extent;
-use muster_operations::nodes::kept::{self, KeptList};
+use muster_operations::nodes::kept::{self, KeptChange, KeptList};
 use muster_types::fold;
 
 use super::Chosen;
@@ -28,7 +28,13 @@ enum Verb {
     /// List what nodes keep, and why
     Ls(Chosen),
     /// Undo kept items, with a copy of each file; accounts, homes and packages stay
-    Rm(Named),
+    Rm {
+        #[command(flatten)]
+        named: Named,
+        /// Run the `undo` of commands on these nodes, although they hold protected data
+        #[arg(long, value_name = "NODES")]
+        allow_destroy: Option<String>,
+    },
     /// Leave items on the nodes, and stop listing them
     Forget(Named),
 }
@@ -56,15 +62,21 @@ pub(super) async fn run(args: Args, context: &CommandContext) -> Result<ExitStat
             show(&list, "Nothing is kept.", context)?;
             Ok(if list.unknown.is_empty() { ExitStatus::DONE } else { ExitStatus::PARTLY })
         }
-        Verb::Rm(named) => change(named, KeptAction::Remove, context).await,
-        Verb::Forget(named) => change(named, KeptAction::Forget, context).await,
+        Verb::Rm { named, allow_destroy } => change(named, KeptAction::Remove, allow_destroy.as_deref(), context).await,
+        Verb::Forget(named) => change(named, KeptAction::Forget, None, context).await,
     }
 }
 
-async fn change(named: Named, action: KeptAction, context: &CommandContext) -> Result<ExitStatus, Failure> {
+async fn change(
+    named: Named,
+    action: KeptAction,
+    allow_destroy: Option<&str>,
+    context: &CommandContext,
+) -> Result<ExitStatus, Failure> {
     let (cluster, nodes) = named.chosen.selection().open(Extent::Nodes, context).await?;
     let nodes = nodes.into_iter().map(|record| record.name).collect();
-    let Some(list) = kept::change(&cluster.opened, &nodes, action, &named.items, context).await? else {
+    let request = KeptChange { nodes: &nodes, action, names: &named.items, allow_destroy };
+    let Some(list) = kept::change(request, &cluster.opened, context).await? else {
         context.printer.note("Nothing was changed.");
         return Ok(ExitStatus::FAILED);
     };

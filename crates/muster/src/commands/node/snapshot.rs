@@ -1,5 +1,7 @@
 //! `muster node snapshot`: takes, lists, restores and removes named snapshots of the disks of nodes.
 
+use std::collections::BTreeSet;
+
 use muster_app::document::{VERSION, Version};
 use muster_app::documents;
 use muster_app::error::Failure;
@@ -7,7 +9,6 @@ use muster_app::exit::ExitStatus;
 use muster_app::units::age;
 use muster_console::context::CommandContext;
 use muster_console::output::table::table;
-use muster_operations::nodes::NodeChange;
 use muster_operations::nodes::snapshots::{self, NodeSnapshots, SnapshotRequest};
 use muster_provider::SnapshotAction;
 use schemars::JsonSchema;
@@ -36,6 +37,8 @@ enum Verb {
     /// List the snapshots of nodes
     Ls(Chosen),
     /// Power nodes off, reset their disks to a snapshot, and start them
+    ///
+    /// Nodes with protected data or volumes must be named by `--allow-destroy`.
     Restore(Named<Worked>),
     /// Remove a snapshot; the nodes keep their current data
     Rm(Named<Chosen>),
@@ -75,8 +78,7 @@ pub(super) async fn run(args: Args, context: &CommandContext) -> Result<ExitStat
         Verb::Create(Named { on, name }) => change(SnapshotAction::Create, &on, &name, context).await,
         Verb::Rm(Named { on, name }) => change(SnapshotAction::Remove, &on, &name, context).await,
         Verb::Restore(Named { on, name }) => {
-            let status = change(SnapshotAction::Restore, &on.chosen, &name, context).await?;
-            if status == ExitStatus::DONE { reported(on.change(NodeChange::Start, context)).await } else { Ok(status) }
+            reported(snapshots::restore(on.chosen.selection(), &name, on.apply.options(), context)).await
         }
     }
 }
@@ -108,12 +110,13 @@ async fn change(
     context: &CommandContext,
 ) -> Result<ExitStatus, Failure> {
     let (cluster, nodes) = chosen.selection().open(muster_engine::Extent::Nodes, context).await?;
-    let request = SnapshotRequest { action, name, nodes: &nodes, expression: &chosen.nodes };
+    let request =
+        SnapshotRequest { action, name, nodes: &nodes, expression: &chosen.nodes, allow_destroy: &BTreeSet::new() };
     let Some((nodes, status)) = snapshots::change(request, &cluster.opened, context).await? else {
         context.printer.note("Nothing was changed.");
         return Ok(ExitStatus::FAILED);
     };
-    if action != SnapshotAction::Restore && !context.printer.is_text() {
+    if !context.printer.is_text() {
         context.printer.json(&SnapshotList { version: VERSION, nodes })?;
     }
     Ok(status)

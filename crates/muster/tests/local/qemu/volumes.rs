@@ -102,7 +102,8 @@ fn commands_create_mount_shrink_and_remove_a_volume_and_snapshots_include_its_di
     setup.sh("store-1", "echo old >/srv/first/note");
     setup.muster("node snapshot create store-1 early").success();
     setup.sh("store-1", "echo new >/srv/first/note");
-    setup.muster("node snapshot restore store-1 early --yes").success();
+    setup.refuses("node snapshot restore store-1 early --yes", "--allow-destroy=store-1");
+    setup.muster("node snapshot restore store-1 early --yes --allow-destroy=store-1").success();
     assert_eq!(setup.sh("store-1", "cat /srv/first/note; umount /srv/first; sed -i /first/d /etc/fstab"), "old\n");
 
     setup.muster("volume mount logs /srv/second").success();
@@ -224,7 +225,7 @@ fn a_volume_takes_only_blank_disks_and_neither_moves_nor_is_created_again() {
     setup.sandbox.write("cluster.yaml", &file);
     setup.sh("store-1", "touch /scans/a; umount /scans; vgchange -an scans; dd if=/dev/zero of=/dev/vdb bs=1M count=380 oflag=direct; ! touch /scans/b");
     setup.refuses("up --yes", "it is not created again");
-    setup.muster("volume rm scans --yes").success();
+    setup.muster("volume rm scans --yes --allow-destroy=store-1").success();
     setup.sh("store-1", "test $(grep -c /scans /etc/fstab) = 0; ! touch /scans/b");
     setup.muster("up").success();
     assert_eq!(setup.sh("store-1", "ls /scans"), "lost+found\n");
@@ -247,21 +248,21 @@ fn a_removal_changes_nothing_while_the_volume_is_in_use_and_leaves_nothing_after
             node,
             "systemd-run --unit user --service-type exec --property StandardOutput=append:/work/log sleep inf",
         );
-        setup.refuses("volume rm work --yes", "/work is in use");
+        setup.refuses("volume rm work --yes --allow-destroy=store-1", "/work is in use");
         setup.sh("store-1", "mountpoint /work; grep /work /etc/fstab; exportfs | grep /work");
         assert_eq!(setup.sh("compute-1", "grep -c :/work /etc/fstab; cat /work/note"), "1\nkept\n");
         setup.sh(node, "systemctl stop user");
     }
-    setup.muster("volume rm work --yes").success();
+    setup.muster("volume rm work --yes --allow-destroy=store-1").success();
 
     setup.sh("store-1", "exportfs -f; umount /lost; vgchange -an lost; wipefs --all /dev/vdc");
-    setup.muster("volume rm lost --yes").success();
+    setup.muster("volume rm lost --yes --allow-destroy=store-1").success();
 
     // Without `nofail`, a line that is left stops the next boot.
     let by_hand = "vgcreate hand /dev/vdd; lvcreate -n own -l 100%FREE hand; mkfs.ext4 -q /dev/hand/own
         echo \"UUID=$(blkid -s UUID -o value /dev/hand/own) /hand ext4 defaults 0 2\" >>/etc/fstab";
     setup.sh("store-1", by_hand);
-    setup.muster("volume rm hand --yes").success();
+    setup.muster("volume rm hand --yes --allow-destroy=store-1").success();
 
     let left = "grep -E '/(work|lost|hand) ' /etc/fstab /proc/mounts || true";
     assert_eq!(setup.sh("store-1", &format!("{left}; vgs; ls /etc/exports.d; exportfs; touch /work/a /lost/a")), "");

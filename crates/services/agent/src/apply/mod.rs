@@ -122,7 +122,7 @@ struct State {
     run: Option<Arc<Run>>,
     busy: bool,
     kept: Vec<Kept>,
-    is_protected: bool,
+    is_protected: Option<bool>,
 }
 
 impl Shared {
@@ -192,7 +192,7 @@ impl Applier {
             memory_kills: config.memory_kills,
             supervisor,
             orders: tokio::sync::Mutex::new(()),
-            state: Mutex::new(State { journal, run: None, busy: false, kept: Vec::new(), is_protected: false }),
+            state: Mutex::new(State { journal, run: None, busy: false, kept: Vec::new(), is_protected: None }),
         });
         if let Err(error) = steps::undo::import(&shared.machine, text.as_deref()) {
             tracing::error!(error = error.one_line(), "cannot convert the backups of an earlier version");

@@ -124,7 +124,7 @@ impl Shared {
         let compared = self.compare(&document, &request.origins);
         let (carried, removed) = compared.map_err(|refusal| self.refuse(request.generation, refusal))?;
         let folder = self.folder.clone();
-        blocking(move || removed.write(&folder)).await?.map_err(ApplyRefusal::Journal)?;
+        blocking(move || removed.write_for_document(&folder)).await?.map_err(ApplyRefusal::Journal)?;
         if facts.hash != request.hash {
             warnings.extend(plan::left_over(&facts, &slots, &document));
             let opening = Opening {

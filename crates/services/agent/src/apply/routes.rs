@@ -67,8 +67,8 @@ impl StatusPart for ConfigStatus {
         }
         status.generation = self.applier.generation();
         status.config = self.applier.state();
-        if self.applier.is_protected() {
-            status.parts.insert(StatusReply::PROTECTED.to_owned(), true.into());
+        if let Some(is_protected) = self.applier.is_protected() {
+            status.parts.insert(StatusReply::PROTECTED.to_owned(), is_protected.into());
         }
         status.parts.extend(self.applier.revoked().map(|hash| (REVOKED_PART.to_owned(), hash)));
         let kept = self.applier.kept();

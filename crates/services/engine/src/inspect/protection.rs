@@ -1,11 +1,16 @@
 //! Decides which machines are protected; see `docs/decisions/0103-protection-belongs-to-data.md`. Pure.
 
-use muster_api::Origins;
+use std::collections::BTreeSet;
+
+use muster_api::{Origins, StatusReply};
 use muster_plan::{ResourceChange, ResourceVerb};
+use muster_provider::MachineState;
 use muster_store::NodeRecord;
 use muster_types::{DataKind, NodeName, ResourceKind};
 
 use crate::compile::{DesiredNode, Rendered};
+use crate::agents::link::{LinkError, Replies};
+use crate::inspect::observe::{Observation, volumes_of};
 
 /// Whether the node's machine is replaced or removed only by name. Volumes protect it independently of this.
 ///
@@ -14,6 +19,29 @@ pub(crate) fn is_protected(record: &NodeRecord, desired: &DesiredNode) -> bool {
     // Version 0.3 cleared `keep` when a recipe left, but kept its claims until a configuration had succeeded.
     let has_left_data = !desired.recipes.lifts_protection && !left_data(record, desired).is_empty();
     record.keep || desired.keep || has_left_data
+}
+
+/// Whether the machine has protected data or volumes.
+pub fn holds_data(record: &NodeRecord) -> bool {
+    record.keep || !volumes_of(record).is_empty()
+}
+
+/// Whether a machine without a record counts as protected. It does unless its agent knows that it is not.
+pub(crate) fn may_be_protected(reply: Option<&StatusReply>) -> bool {
+    reply.is_none_or(|reply| reply.config.is_some() && reply.is_protected() != Some(false))
+}
+
+/// The protected nodes among those that `up` finds without a record. If the state knows the cluster, a silent one is
+/// the remainder of an interrupted run.
+pub(crate) fn protected_without_record(observation: &Observation, replies: &Replies) -> BTreeSet<NodeName> {
+    let is_new = |node| observation.machine(node).is_some_and(|machine| machine.state == MachineState::Creating);
+    let unrecorded = observation.assignment.machines.keys().filter(|node| !observation.records.contains_key(*node));
+    let protected = unrecorded.filter(|node| match replies.get(*node) {
+        Some(Ok(reply)) => may_be_protected(Some(reply)),
+        Some(Err(LinkError::NotEnrolled)) => false,
+        Some(Err(_)) | None => observation.cluster.is_none() && !is_new(*node),
+    });
+    protected.cloned().collect()
 }
 
 /// What an agent is told besides its document.

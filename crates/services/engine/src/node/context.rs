@@ -328,7 +328,7 @@ fn blank(run: &Run<'_>, action: &Action, machine: Option<&Machine>) -> NodeRecor
         drained: None,
         is_drain_complete: false,
         failed_in_update: None,
-        keep: false,
+        keep: run.protected_without_record.contains(&action.node),
         data: muster_types::NodeData::default(),
         values: std::collections::BTreeMap::new(),
     }

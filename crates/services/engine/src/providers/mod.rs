@@ -176,6 +176,11 @@ impl Providers {
         self.select(self.locate(machine).index)
     }
 
+    /// Removes a machine that belongs to no node, outside a run.
+    pub async fn destroy_stray(&self, machine: &MachineId) -> Result<(), muster_provider::ProviderError> {
+        self.of(machine).destroy(machine).await
+    }
+
     /// The snapshots of the provider that has this machine, and its own id of the machine.
     pub fn snapshots_of(&self, machine: &MachineId) -> Option<(&dyn Snapshots, MachineId)> {
         let at = self.locate(machine);

@@ -97,7 +97,7 @@ impl SelectedProvider {
         }
     }
 
-    pub async fn destroy(&self, id: &MachineId) -> Answer<()> {
+    pub(crate) async fn destroy(&self, id: &MachineId) -> Answer<()> {
         self.logged("destroy", Some(id), self.provider().destroy(&self.own_id(id))).await
     }
 

@@ -9,6 +9,7 @@ use crate::desired_state::DesiredState;
 use crate::inspect::facts::{agents, ask_agents};
 use crate::inspect::observe::{GROUP_TAG, MADE_FROM_TAG, node_of, observe};
 use crate::inspect::ownership::newest_generation;
+use crate::inspect::protection::may_be_protected;
 use crate::run::up::{Noted, note_cluster, record_moves};
 use crate::{Engine, EngineError, Overrides, expiry};
 
@@ -155,7 +156,7 @@ fn recorded(cluster: &ClusterName, machine: &Machine, reply: Option<&StatusReply
         drained: None,
         is_drain_complete: false,
         failed_in_update: None,
-        keep: reply.is_some_and(|reply| reply.parts.contains_key(StatusReply::PROTECTED)),
+        keep: may_be_protected(reply),
         data: muster_types::NodeData::default(),
         values: std::collections::BTreeMap::new(),
     }

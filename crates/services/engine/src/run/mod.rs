@@ -37,6 +37,7 @@ use crate::desired_state::DesiredState;
 use crate::events::Emitter;
 use crate::inspect::observe::Observation;
 use crate::inspect::ownership::tagged_generation;
+use crate::inspect::protection::protected_without_record;
 use crate::lease::LeaseGuard;
 use crate::members::seeds::SeedNodes;
 use crate::members::state::{InitialState, RunState};
@@ -74,6 +75,7 @@ pub(crate) struct Run<'a> {
     pub(crate) desired_state: &'a dyn DesiredState,
     /// What the plan allows besides its actions on nodes.
     pub(crate) changes: &'a [ResourceChange],
+    pub(crate) protected_without_record: std::collections::BTreeSet<muster_types::NodeName>,
     pub(crate) state: RunState,
     pub(crate) seeds: SeedNodes,
     pub(crate) image_builds: ImageBuilds,
@@ -109,6 +111,7 @@ impl<'a> Run<'a> {
             taken_over_at: tagged_generation(observation.machines.values()),
             desired_state,
             changes: plan.map(Plan::changes).unwrap_or_default(),
+            protected_without_record: protected_without_record(observation, replies),
             state: RunState::new(desired, known, plan.map(moving).unwrap_or_default()),
             seeds: SeedNodes::of(replies, observation),
             image_builds: ImageBuilds::new(config, desired_state),

@@ -80,6 +80,8 @@ pub(crate) struct Findings<'a> {
     pub(crate) unknown_hosts: &'a [NodeName],
     /// The question that follows from the steps of a direct change.
     pub(crate) question: Option<&'a str>,
+    /// The protected nodes whose data a direct change may destroy.
+    pub(crate) protected: &'a [NodeName],
     pub(crate) loses_majority: bool,
     pub(crate) has_expired: bool,
     /// The database may have lost an extension of the expiry.
@@ -181,8 +183,10 @@ pub(crate) fn current_state(facts: &Facts<'_>, _: &Consent) -> Result<(), Refusa
     let is_refused = match facts.purpose {
         Purpose::Edit | Purpose::Repair | Purpose::AutomaticOperate => true,
         // The nodes of a stopped cluster cannot be asked until they are started. The same holds for nodes that
-        // need their previous image or an invitation.
-        Purpose::Start | Purpose::Direct(DirectGoal::Revert | DirectGoal::Admit) => outdated == Outdated::Certainly,
+        // need their previous image or an invitation. A sweep could take newer machines for strays.
+        Purpose::Start | Purpose::Direct(DirectGoal::Revert | DirectGoal::Admit | DirectGoal::Sweep) => {
+            outdated == Outdated::Certainly
+        }
         Purpose::Rebuild => facts.policy.spare && facts.findings.plan.is_some_and(Plan::is_destructive),
         Purpose::Up
         | Purpose::UpSaved
@@ -191,7 +195,7 @@ pub(crate) fn current_state(facts: &Facts<'_>, _: &Consent) -> Result<(), Refusa
         | Purpose::AutomaticFence
         | Purpose::Down
         | Purpose::Expire
-        | Purpose::Direct(DirectGoal::Adjust | DirectGoal::Service) => false,
+        | Purpose::Direct(DirectGoal::Adjust | DirectGoal::Service | DirectGoal::Revoke | DirectGoal::Adopt) => false,
     };
     if is_refused { Err(Refusal::OutdatedState) } else { Ok(()) }
 }
@@ -219,11 +223,20 @@ fn reviewed_hash(facts: &Facts<'_>, consent: &Consent) -> Result<(), Refusal> {
 
 /// Protected data is deleted only if `--allow-destroy` names its node, or together with the whole cluster.
 fn protected_data(facts: &Facts<'_>, consent: &Consent) -> Result<(), Refusal> {
-    let Some(plan) = facts.findings.plan else { return Ok(()) };
     if matches!(facts.purpose, Purpose::Down | Purpose::Expire) {
         return Ok(());
     }
 
+    let unnamed = facts.findings.protected.iter().filter(|node| !facts.policy.allow_destroy.contains(node));
+    let unnamed = fold_names(unnamed.map(NodeName::as_str));
+    if !unnamed.is_empty() {
+        return Err(Refusal::ProtectedData(EngineError::DataAtRisk {
+            message: format!("protected data on {unnamed} could be lost, so nothing was changed"),
+            hint: format!("if you have a backup or do not need it, add `--allow-destroy={unnamed}`"),
+        }));
+    }
+
+    let Some(plan) = facts.findings.plan else { return Ok(()) };
     let mut nodes = BTreeSet::from_iter(plan.consent(&facts.policy.allow_destroy).allow_destroy);
     if facts.purpose.is_reviewed() {
         // The user has asked for a new machine, which the plan withholds.
@@ -255,6 +268,9 @@ fn safe_steps(facts: &Facts<'_>, _: &Consent) -> Result<(), Refusal> {
 }
 
 fn ownership(facts: &Facts<'_>, _: &Consent) -> Result<(), Refusal> {
+    if matches!(facts.purpose, Purpose::Direct(goal) if !goal.needs_ownership()) {
+        return Ok(());
+    }
     facts.findings.newer_owner.map_or(Ok(()), |owner| Err(Refusal::NewerOwner(owner.error(facts.cluster))))
 }
 
@@ -293,7 +309,8 @@ fn confirmation(facts: &Facts<'_>, consent: &Consent) -> Result<(), Refusal> {
 
 /// Without the lease, the cluster may have changed since the facts were collected.
 fn lease(facts: &Facts<'_>, _: &Consent) -> Result<(), Refusal> {
-    let needs_lease = !matches!(facts.purpose, Purpose::Direct(DirectGoal::Service | DirectGoal::Admit));
+    let needs_lease =
+        !matches!(facts.purpose, Purpose::Direct(DirectGoal::Service | DirectGoal::Admit | DirectGoal::Revoke));
     if facts.has_lease || !needs_lease { Ok(()) } else { Err(Refusal::NoLease) }
 }
 

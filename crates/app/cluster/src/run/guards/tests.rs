@@ -10,7 +10,7 @@ use super::*;
 use crate::file::read::ReadOptions;
 
 /// The columns of the table.
-const PURPOSES: [Purpose; 16] = [
+const PURPOSES: [Purpose; 19] = [
     Purpose::Up,
     Purpose::UpSaved,
     Purpose::Edit,
@@ -27,47 +27,57 @@ const PURPOSES: [Purpose; 16] = [
     Purpose::Direct(DirectGoal::Revert),
     Purpose::Direct(DirectGoal::Service),
     Purpose::Direct(DirectGoal::Admit),
+    Purpose::Direct(DirectGoal::Revoke),
+    Purpose::Direct(DirectGoal::Adopt),
+    Purpose::Direct(DirectGoal::Sweep),
 ];
 
 /// A situation, with `x` for each goal that is refused in it, and the beginning of that refusal's `Debug` form.
+/// A goal with `?` gets as far as its question.
 struct Row(&'static str, &'static str, fn(&mut Case) -> &mut Case);
 
 #[rustfmt::skip]
 const TABLE: &[Row] = &[
     // Up, UpSaved, Edit, Start | Rebuild, Repair | Operate by user, controller | Fence by the same | Down, Expire
-    // | Adjust, Revert, Service, Admit
-    Row(".... .. .. .. .. ....", "", |case| case),
-    Row("..x. .x .x .. .. ....", "OutdatedState", |case| case.outdated(Outdated::Possibly)),
-    Row("..xx .x .x .. .. .x.x", "OutdatedState", |case| case.outdated(Outdated::Certainly)),
-    Row("..x. .x .x .. .. ....", "OutdatedState", |case| case.outdated(Outdated::Possibly).removing(1)),
-    Row("..x. xx .x .. .. ....", "OutdatedState", |case| case.outdated(Outdated::Possibly).removing(1).sparing()),
-    Row(".... .. .. .. .x ....", "NotExpired", |case| case.with(|it| it.findings.has_expired = false)),
-    Row(".... .. .. .. .x ....", "UnconfirmedExpiry", |case| case.with(|it| it.findings.is_expiry_unconfirmed = true)),
-    Row("xxxx xx xx xx xx xxxx", "ChangedSinceSaved", |case| case.saved().removing(1)),
-    Row(".... .. .. .. .. ....", "", |case| case.removing(1).saved()),
-    Row("xxxx xx xx xx xx xxxx", "ChangedSinceReview", |case| case.reviewed().removing(1)),
-    Row(".... .. .. .. .. ....", "", |case| case.removing(1).reviewed()),
-    Row("xxxx xx xx xx .. xxxx", "ProtectedData", |case| case.removing(1).protected()),
-    Row("xxxx xx xx xx .. xxxx", "ProtectedData", |case| case.removing(1).protected().allowing_losses(9).saved()),
-    Row("xxxx xx xx xx .. xxxx", "ProtectedData", |case| case.removing(1).protected().allowing_destroy(2)),
-    Row(".... .. .. .. .. ....", "", |case| case.removing(1).protected().allowing_destroy(1)),
-    Row("xxxx .. .. .. .. ....", "ManyLosses", |case| case.removing(3)),
-    Row("xxxx .. .. .. .. ....", "ManyLosses", |case| case.removing(3).allowing_losses(2)),
-    Row(".... .. .. .. .. ....", "", |case| case.removing(3).allowing_losses(3)),
-    Row(".... .. .. .. .. ....", "", |case| case.removing(3).with(|it| it.consent.scaled_groups = [group()].into())),
-    Row(".... .. .. .. .. ....", "", |case| case.removing(2).with(|it| it.consent.removed_nodes = [node(1)].into())),
-    Row("xxxx xx xx xx xx xxxx", "Hazard", |case| case.with(|it| it.hazard = Some(lockout()))),
-    Row("xxxx xx xx xx xx xxxx", "NewerOwner", |case| case.taken_over()),
-    Row("xxxx xx xx xx xx xxxx", "NewerOwner", |case| case.taken_over().removing(1).without_yes()),
-    Row(".... .. .. .. xx ....", "UnknownHosts", |case| case.with(|it| it.unknown_hosts = vec![node(1)])),
-    Row(".... .. .. x. .. ....", "NoMajority", |case| case.with(|it| it.findings.loses_majority = true)),
-    Row(".... .. .. .. x. ....", "Unanswered", |case| case.without_yes()),
-    Row("xxxx .. .. .. x. ....", "Unanswered", |case| case.removing(1).without_yes()),
-    Row(".... .. .. .. x. ....", "Unanswered", |case| case.removing(1).saved().without_yes()),
-    Row("xxxx xx xx xx xx xxxx", "Unanswered", |case| case.asking().without_yes()),
-    Row("xxxx xx xx xx xx xxxx", "NewerOwner", |case| case.asking().without_yes().taken_over()),
-    Row(".... .. .. .. .. ....", "", |case| case.asking()),
-    Row("xxxx xx xx xx xx xx..", "NoLease", |case| case.with(|it| it.lacks_lease = true)),
+    // | Adjust, Revert, Service, Admit | Revoke, Adopt, Sweep
+    Row(".... .. .. .. .. .... ...", "", |case| case),
+    Row("..x. .x .x .. .. .... ...", "OutdatedState", |case| case.outdated(Outdated::Possibly)),
+    Row("..xx .x .x .. .. .x.x ..x", "OutdatedState", |case| case.outdated(Outdated::Certainly)),
+    Row("..x. .x .x .. .. .... ...", "OutdatedState", |case| case.outdated(Outdated::Possibly).removing(1)),
+    Row("..x. xx .x .. .. .... ...", "OutdatedState", |case| case.outdated(Outdated::Possibly).removing(1).sparing()),
+    Row(".... .. .. .. .x .... ...", "NotExpired", |case| case.with(|it| it.findings.has_expired = false)),
+    Row(".... .. .. .. .x .... ...", "UnconfirmedExpiry",
+        |case| case.with(|it| it.findings.is_expiry_unconfirmed = true)),
+    Row("xxxx xx xx xx xx xxxx xxx", "ChangedSinceSaved", |case| case.saved().removing(1)),
+    Row(".... .. .. .. .. .... ...", "", |case| case.removing(1).saved()),
+    Row("xxxx xx xx xx xx xxxx xxx", "ChangedSinceReview", |case| case.reviewed().removing(1)),
+    Row(".... .. .. .. .. .... ...", "", |case| case.removing(1).reviewed()),
+    Row("xxxx xx xx xx .. xxxx xxx", "ProtectedData", |case| case.removing(1).protected()),
+    Row("xxxx xx xx xx .. xxxx xxx", "ProtectedData", |case| case.removing(1).protected().allowing_losses(9).saved()),
+    Row("xxxx xx xx xx .. xxxx xxx", "ProtectedData", |case| case.removing(1).protected().allowing_destroy(2)),
+    Row(".... .. .. .. .. .... ...", "", |case| case.removing(1).protected().allowing_destroy(1)),
+    Row("xxxx xx xx xx .. xxxx xxx", "ProtectedData", |case| case.overwriting(1)),
+    Row("xxxx xx xx xx .. xxxx xxx", "ProtectedData", |case| case.overwriting(1).allowing_destroy(2)),
+    Row(".... .. .. .. .. .... ...", "", |case| case.overwriting(1).allowing_destroy(1)),
+    Row("xxxx .. .. .. .. .... ...", "ManyLosses", |case| case.removing(3)),
+    Row("xxxx .. .. .. .. .... ...", "ManyLosses", |case| case.removing(3).allowing_losses(2)),
+    Row(".... .. .. .. .. .... ...", "", |case| case.removing(3).allowing_losses(3)),
+    Row(".... .. .. .. .. .... ...", "",
+        |case| case.removing(3).with(|it| it.consent.scaled_groups = [group()].into())),
+    Row(".... .. .. .. .. .... ...", "",
+        |case| case.removing(2).with(|it| it.consent.removed_nodes = [node(1)].into())),
+    Row("xxxx xx xx xx xx xxxx xxx", "Hazard", |case| case.with(|it| it.hazard = Some(lockout()))),
+    Row("xxxx xx xx xx xx xxxx ...", "NewerOwner", |case| case.taken_over()),
+    Row("xxxx xx xx xx xx xxxx ...", "NewerOwner", |case| case.taken_over().removing(1).without_yes()),
+    Row(".... .. .. .. xx .... ...", "UnknownHosts", |case| case.with(|it| it.unknown_hosts = vec![node(1)])),
+    Row(".... .. .. x. .. .... ...", "NoMajority", |case| case.with(|it| it.findings.loses_majority = true)),
+    Row(".... .. .. .. x. .... ...", "Unanswered", |case| case.without_yes()),
+    Row("xxxx .. .. .. x. .... ...", "Unanswered", |case| case.removing(1).without_yes()),
+    Row(".... .. .. .. x. .... ...", "Unanswered", |case| case.removing(1).saved().without_yes()),
+    Row("xxxx xx xx xx xx xxxx xxx", "Unanswered", |case| case.asking().without_yes()),
+    Row("xxxx xx xx xx xx xxxx ???", "NewerOwner", |case| case.asking().without_yes().taken_over()),
+    Row(".... .. .. .. .. .... ...", "", |case| case.asking()),
+    Row("xxxx xx xx xx xx xx.. .xx", "NoLease", |case| case.with(|it| it.lacks_lease = true)),
 ];
 
 #[derive(Default)]
@@ -79,6 +89,7 @@ struct Case {
     lacks_lease: bool,
     hazard: Option<EngineError>,
     unknown_hosts: Vec<NodeName>,
+    overwritten: Vec<NodeName>,
     findings: Findings<'static>,
     reality: Preconditions,
     sources: SourceMap,
@@ -110,6 +121,10 @@ impl Case {
 
     fn protected(&mut self) -> &mut Self {
         self.with(|case| case.actions[0].protected = true)
+    }
+
+    fn overwriting(&mut self, index: u32) -> &mut Self {
+        self.with(|case| case.overwritten = vec![node(index)])
     }
 
     fn sparing(&mut self) -> &mut Self {
@@ -157,6 +172,7 @@ impl Case {
             reviewable: Some(Made { plan, reality: &self.reality, sources: &self.sources }),
             hazard: self.hazard.as_ref(),
             unknown_hosts: &self.unknown_hosts,
+            protected: &self.overwritten,
             ..self.findings
         };
         let facts = Facts {
@@ -194,7 +210,11 @@ fn every_guard_refuses_exactly_the_goals_of_the_table() {
 
         for (purpose, mark) in PURPOSES.into_iter().zip(marks.chars()) {
             let found = format!("{:?}", case.run(check, purpose));
-            let expected = if mark == 'x' { format!("Err({expected}") } else { "Ok".to_owned() };
+            let expected = match mark {
+                'x' => format!("Err({expected}"),
+                '?' => "Err(Unanswered".to_owned(),
+                _ => "Ok".to_owned(),
+            };
             assert!(found.starts_with(&expected), "row {number}, {purpose:?}: {found}");
             tested.extend(GUARDS.iter().position(|guard| case.run(*guard, purpose).is_err()));
         }

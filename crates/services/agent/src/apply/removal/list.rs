@@ -54,8 +54,21 @@ impl List {
         }
     }
 
+    /// Agents before 0.4.0 wrote no list.
+    pub(super) fn exists(folder: &Path) -> bool {
+        folder.join(FILE).exists()
+    }
+
     pub(in crate::apply) fn write(&self, folder: &Path) -> io::Result<()> {
         if Self::read(folder)? == *self {
+            return Ok(());
+        }
+        self.write_for_document(folder)
+    }
+
+    /// Also creates an empty list, which records that the machine is not protected.
+    pub(in crate::apply) fn write_for_document(&self, folder: &Path) -> io::Result<()> {
+        if Self::exists(folder) && Self::read(folder)? == *self {
             return Ok(());
         }
         muster_stdx::write_atomic(&folder.join(FILE), &serde_json::to_vec(self)?, 0o600)

@@ -190,7 +190,7 @@ impl Shared {
         let (_, kept) = list.predict(&self.undoer(run.steps()));
         let mut state = self.lock();
         state.kept = kept;
-        state.is_protected = list.origins.is_protected;
+        state.is_protected = List::exists(&self.folder).then_some(list.origins.is_protected);
     }
 }
 
@@ -251,7 +251,7 @@ impl Applier {
         self.shared.lock().kept.clone()
     }
 
-    pub fn is_protected(&self) -> bool {
+    pub fn is_protected(&self) -> Option<bool> {
         self.shared.lock().is_protected
     }
 

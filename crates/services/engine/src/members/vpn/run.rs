@@ -1,4 +1,5 @@
 //! Carries out the plan of a VPN: before the nodes of a run, for each of them, and after them.
+#![expect(clippy::disallowed_methods, reason = "these are steps of an approved run")]
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

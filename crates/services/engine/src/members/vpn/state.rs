@@ -106,6 +106,7 @@ impl Vpn {
     }
 
     /// Sends a node its current settings. Returns when its tunnel has them.
+    #[expect(clippy::disallowed_methods, reason = "it records what a node has answered")]
     pub async fn send(&self, links: &dyn AgentLinks, node: &NodeName) -> Result<Status, LinkError> {
         self.forget_dropped_people(links, node).await?;
         let mut is_ahead = false;
@@ -126,6 +127,7 @@ impl Vpn {
     }
 
     /// Otherwise a restored state would admit those again who were removed after its backup.
+    #[expect(clippy::disallowed_methods, reason = "it records what a node has answered")]
     async fn forget_dropped_people(&self, links: &dyn AgentLinks, hub: &NodeName) -> Result<(), LinkError> {
         // Read first: the report must be younger than each confirmation.
         let Some(known) = self.read().map_err(|error| unusable(error.to_string()))? else { return Ok(()) };

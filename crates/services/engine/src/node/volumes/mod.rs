@@ -1,4 +1,5 @@
 //! Creates, grows and mounts the volumes of a node before it is configured, so that its recipes can use them.
+#![expect(clippy::disallowed_methods, reason = "these are steps of an approved run")]
 
 pub(crate) mod driver;
 

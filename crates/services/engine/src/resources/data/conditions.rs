@@ -22,8 +22,8 @@ pub(super) fn of_kept_data(file: &Compiled, observation: &Observation) -> Vec<Co
         }
 
         let left = left_data(record, of_group);
-        let data = if left.is_empty() { "data".to_owned() } else { left.join(", ") };
-        let cause = format!("its machine stays protected: it holds {data}, which the file no longer declares");
+        let data = if left.is_empty() { "may hold data".to_owned() } else { format!("holds {}", left.join(", ")) };
+        let cause = format!("its machine stays protected: it {data}, which the file no longer declares");
         let remedy = format!(
             "give group {} `keep: true`, or `keep: false` if the data may be lost, and run `muster up`",
             record.group

@@ -12,7 +12,7 @@ use crate::compile::{DeclaredData, DesiredNode, HookKind};
 use crate::inspect::foreign_data::{Access, find, host_of, unclaimed};
 use crate::inspect::held_data::{claims_of, is_lost, only_copies, own_claim, replicas};
 use crate::inspect::observe::Observation;
-use crate::inspect::protection::{is_protected, left_data, lifting};
+use crate::inspect::protection::{is_protected, left_data, lifting, protected_without_record};
 use crate::members::vpn::INVITED;
 use crate::planning::extent::Extent;
 use crate::planning::prepared::Prepared;
@@ -52,6 +52,7 @@ pub(super) fn plan(
     let nodes: BTreeMap<&NodeName, &DesiredNode> = desired.iter().map(|node| (&node.name, node)).collect();
     let groups: BTreeMap<_, _> = desired.iter().map(|node| (&node.group, node)).collect();
     let mut changes = lifted_protections(config, prepared);
+    changes.extend(unrecorded_losses(prepared));
     for action in plan.actions().iter().filter(|action| is_changed(action)) {
         let Some(of_group) = groups.get(&action.group) else { continue };
         let declared = &of_group.recipes.data;
@@ -77,6 +78,17 @@ pub(super) fn plan(
             .push(ResourceChange::new(ResourceVerb::Update, ResourceKind::Data, key, reason).destroying_data_of(node));
     }
     Ok(changes)
+}
+
+/// The planner reads protection from records, which a lost state lacks.
+fn unrecorded_losses(prepared: &Prepared) -> Vec<ResourceChange> {
+    let protected = protected_without_record(&prepared.observation, &prepared.replies);
+    let leaving = prepared.plan.actions().iter().filter(|action| action.verb.is_destructive() && !action.extra);
+    let entry = |action: &Action| {
+        let reason = "the state has no record of its machine, which may hold protected data";
+        ResourceChange::new(ResourceVerb::Remove, ResourceKind::Data, "*", reason).destroying_data_of(&action.node)
+    };
+    leaving.filter(|action| protected.contains(&action.node)).map(entry).collect()
 }
 
 /// Only `up` lifts a protection: repairs are not reviewed, and `scale` is asked for something else.

@@ -272,7 +272,7 @@ impl AgentLink for Link {
             used_at: Some(machine.created_at),
             health: memory.health,
             remark: None,
-            parts: BTreeMap::new(),
+            parts: [(StatusReply::PROTECTED.to_owned(), false.into())].into(),
         })
     }
 
