@@ -1,4 +1,4 @@
-// Finds a failed service and a volume that is not mounted, looks at transfers, and revokes a certificate.
+// Finds kept items, drift, a failed service and an unmounted volume, looks at transfers, and revokes a certificate.
 
 import assert from "node:assert/strict";
 import { go, inspect, muster, openPage, press, root, see, serve, startServer, test, visit, write } from "./support.js";
@@ -12,11 +12,22 @@ services:
 const FSTAB = "/dev/scans/data /srv/scans auto defaults,nofail,x-systemd.device-timeout=10min 0 2";
 
 await test(async (browser) => {
+  write("cluster.yaml", FILE.replace("tags:", "files: { /etc/notice: text }, tags:"));
+  await muster("up");
   write("cluster.yaml", FILE);
   await muster("up");
   await serve();
   const page = await openPage(browser, (await startServer(["open", "--no-browser"])).url);
   await see(page, "all ready");
+
+  const card = (name) => page.locator("section", { has: page.getByRole("heading", { name, exact: true }) });
+  await go(page, "clusters/office/health");
+  await see(card("Kept, although no longer in the file").getByRole("row", { name: "file:/etc/notice" }), "app-[1-3]");
+  write("cluster.yaml", `${FILE}  chat: { command: sleep 9999 }\n`);
+  await visit(page, "Plan and drift");
+  await see(card("Drift").getByRole("row", { name: "chat" }), "in the file");
+  write("cluster.yaml", FILE);
+  await go(page, "");
 
   await muster("exec", "*", "--", "sh", "-c", "touch /tmp/broken; kill $(cat /tmp/wiki.pid) || true");
   await muster("exec", "app-1", "--", "sh", "-c", `echo ${FSTAB} >>/etc/fstab`);

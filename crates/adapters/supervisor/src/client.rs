@@ -418,15 +418,18 @@ impl Changes for Client {
 
 #[async_trait]
 impl PortForwarding for Client {
+    async fn published(&self) -> Result<Vec<u16>, ProviderError> {
+        Ok(match self.ask(&Request::Published).await.map_err(io_error("list the published ports", "no answer"))? {
+            Some(Reply::Ports(ports)) => ports,
+            _ => Vec::new(),
+        })
+    }
+
     async fn publish(&self, wanted: &[Publication]) -> Result<(), ProviderError> {
         if self.uplink {
             uplink::renew(&self.layout).map_err(io_error("keep outbound network access", "cannot restore it"))?;
         }
-        let open = match self.ask(&Request::Published).await.map_err(io_error("publish ports", "no answer"))? {
-            Some(Reply::Ports(ports)) => ports,
-            None if wanted.is_empty() => return Ok(()),
-            _ => Vec::new(),
-        };
+        let open = self.published().await?;
         if wanted.is_empty() && open.is_empty() {
             return Ok(());
         }

@@ -25,6 +25,8 @@ fn nodes_of_a_group_that_works_run_tasks_and_end_them_before_they_leave() {
     sandbox.muster(&["plan", "crew.yaml", "--detailed-exitcode"]).success();
     let where_it_ran = sandbox.muster(&["task", "submit", "--wait", "--", "hostname"]).success();
     assert_eq!(where_it_ran.stdout, "hand-1\n", "{where_it_ran}");
+    let health = || sandbox.muster(&["explain", "worker/hand", "--json"]).json()["conditions"][0]["state"].clone();
+    assert_eq!(health(), "healthy");
     // The socket on the node only gives access to tasks for workers.
     let ask = "curl -sS --unix-socket /run/muster/worker.sock http://muster/api/v1/tasks";
     let refused = sandbox.muster(&["exec", "hand-1", "--", "sh", "-c", ask]).success();
@@ -53,6 +55,7 @@ fn nodes_of_a_group_that_works_run_tasks_and_end_them_before_they_leave() {
         });
     };
     sandbox.muster(&["node", "drain", "hand-1"]).success();
+    assert_eq!(health(), "inactive");
     sandbox.muster(&["task", "submit", "--label", "node=hand-1", "--", "hostname"]).success();
     explains("hand-1, which could take it, was drained or stopped");
     sandbox.muster(&["node", "resume", "hand-1"]).success();

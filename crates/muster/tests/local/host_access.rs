@@ -47,6 +47,10 @@ fn ports_lead_to_the_nodes_of_a_group_in_turn_and_close_with_it() {
     for name in ["web-1", "web-2"] {
         wait_for("both nodes", PATIENCE, || (get(port) == name).then_some(()));
     }
+    let health = |port: u16| {
+        sandbox.muster(&["explain", &format!("port/{port}"), "--json"]).json()["conditions"][0]["state"].clone()
+    };
+    assert_eq!(health(port), "healthy");
     // Only the owner can use the port, unless the file says otherwise.
     if nix::unistd::geteuid().is_root() {
         assert_eq!(get_as_nobody(port), "");
@@ -73,6 +77,7 @@ fn ports_lead_to_the_nodes_of_a_group_in_turn_and_close_with_it() {
     assert!(refused.stderr.contains(&format!("port {other} of this machine")), "{refused}");
     assert!(refused.stderr.contains("hint:"), "{refused}");
     assert!(!get(port).is_empty());
+    assert_eq!(health(other), "warning");
     drop(taken);
     sandbox.muster(&["up"]).success();
     assert_eq!((get(port), get(other).is_empty()), (String::new(), false));

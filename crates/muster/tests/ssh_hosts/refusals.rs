@@ -79,3 +79,31 @@ fn recipes_follow_the_system_of_a_host() {
     assert_says(&lab.muster("plan --diff").success(), &expected);
     assert_eq!(lab.hosts.run("a1", TRACES), "");
 }
+
+#[test]
+fn a_volume_that_its_node_refuses_stops_up_and_is_named_by_plan_and_drift() {
+    let lab = Lab::on(SshHosts::new(1, 0));
+    lab.describe("hosts: [a1]");
+    lab.muster("up").success();
+
+    // The host seems to have LVM, and no disks.
+    lab.hosts.run("a1", "mkdir -p /run/systemd/system");
+    for name in ["modprobe", "lvm", "udevadm"] {
+        lab.replace_program("a1", name, "true");
+    }
+    lab.replace_program("a1", "systemd-detect-virt", "false");
+    let empty = r#"[ "$1" = --noheadings ] || echo '{"report":[{"pv":[],"lv":[]}],"blockdevices":[]}'"#;
+    for name in ["pvs", "lvs", "lsblk"] {
+        lab.replace_program("a1", name, empty);
+    }
+
+    let volumes = "volumes: { scans: { node: web-1, mount: /scans, disks: /dev/missing } }";
+    lab.describe_with(volumes, "", "hosts: [a1], files: { /etc/edited: text }");
+    for command in ["plan --json", "drift --json"] {
+        let document = lab.muster(command).success().json();
+        let refusal = document["refusal"].as_str().unwrap_or_default();
+        assert!(refusal.contains("volume scans") && refusal.contains("/dev/missing"), "{document}");
+    }
+    assert_says(&lab.muster("up --yes").exits(1), &["nothing was changed", "/dev/missing"]);
+    lab.hosts.run("a1", "test ! -e /etc/edited && rmdir /run/systemd/system");
+}

@@ -39,4 +39,4 @@ pub use mounts::{MOUNTS_PART, MountState, VolumeMount};
 pub use preview::{EarlierAddition, PREVIEW, Preview, PreviewRequest, StepRefusal};
 pub use revocation::{OwnerLogin, REVOKE, REVOKED_PART, RevokeRequest, Revoked};
 pub use route::AgentRoute;
-pub use status::{NodeStatus, STATUS_VERSION, ServiceStatus, ServiceVoter, StatusDocument, VolumeStatus};
+pub use status::{NodeStatus, STATUS_VERSION, ServiceStatus, ServiceVoter, StatusDocument, VolumeStatus, WorkerState};

@@ -69,6 +69,28 @@ pub struct NodeStatus {
     /// In the phase `draining`: its work has moved away completely.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub drained: bool,
+    /// Absent if its agent did not respond, or is older than 0.4.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub worker: Option<WorkerState>,
+}
+
+/// The state of the process that runs queued tasks on a node. It is `off` until a controller asks for it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[schemars(rename = "NodeWorkerState")]
+pub enum WorkerState {
+    Off,
+    Running,
+    Failed,
+}
+
+impl WorkerState {
+    /// Its key in `StatusReply::parts`.
+    pub const PART: &str = "worker";
+
+    pub fn of(reply: &crate::StatusReply) -> Option<Self> {
+        Self::deserialize(reply.parts.get(Self::PART)?).ok()
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]

@@ -114,6 +114,9 @@ pub trait PortForwarding: Send + Sync {
     /// changes. Forwarding may end with the last running machine, so it must be requested again after starting machines. Called in
     /// each run, so outbound access is restored here, too.
     async fn publish(&self, ports: &[Publication]) -> Result<(), ProviderError>;
+
+    /// The ports of this host that are forwarded now. Changes nothing.
+    async fn published(&self) -> Result<Vec<u16>, ProviderError>;
 }
 
 /// Fault injection, for tests of clusters.

@@ -10,12 +10,13 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use hyper_util::rt::TokioIo;
-use muster_api::{NO_QUEUE, NodeFacts};
+use muster_api::{NO_QUEUE, NodeFacts, StatusReply, WorkerState};
 use muster_stdx::{OnError, chain};
 use muster_sys::session::{Session, SessionError};
 use muster_types::GroupName;
@@ -28,7 +29,7 @@ use tokio::time::timeout;
 use crate::apply::Applier;
 use crate::exec::{Account, Process, exit_code};
 use crate::node::Node;
-use crate::parts::{Parts, When};
+use crate::parts::{Parts, StatusPart, When};
 use crate::reply::Refusal;
 use crate::routes::request::{generation, switched, upgrade};
 
@@ -71,7 +72,7 @@ struct Worker {
     folder: PathBuf,
     listener: OnceCell<UnixListener>,
     wanted: watch::Sender<Option<Wanted>>,
-    is_running: Mutex<bool>,
+    state: Mutex<WorkerState>,
 }
 
 pub(crate) fn add(parts: &mut Parts, applier: &Applier) {
@@ -81,8 +82,9 @@ pub(crate) fn add(parts: &mut Parts, applier: &Applier) {
         folder: parts.node.root.join(FOLDER),
         listener: OnceCell::new(),
         wanted: watch::Sender::new(None),
-        is_running: Mutex::new(false),
+        state: Mutex::new(WorkerState::Off),
     });
+    parts.status(Arc::clone(&worker));
     parts.routes(When::Enrolled, worker).post("/v1/worker", connect);
 }
 
@@ -115,12 +117,19 @@ async fn connect(
     Ok(switched(PROTOCOL))
 }
 
+#[async_trait]
+impl StatusPart for Arc<Worker> {
+    async fn fill(&self, status: &mut StatusReply, _: bool) {
+        status.parts.insert(WorkerState::PART.to_owned(), serde_json::json!(*self.state.lock()));
+    }
+}
+
 impl Worker {
     /// Makes sure that the worker runs, and waits for a connection from it. `None`: it does not need one now.
     async fn connection(self: &Arc<Self>, wanted: Wanted) -> Result<Option<UnixStream>, WorkerError> {
         let is_off = self.folder.join(OFF).exists();
         // A draining worker still has to report the results of its tasks.
-        if is_off && !*self.is_running.lock() {
+        if is_off && *self.state.lock() != WorkerState::Running {
             return Err(WorkerError::Drained);
         }
         let listener = self.listener.get_or_try_init(async || self.listen()).await?;
@@ -146,14 +155,17 @@ impl Worker {
     }
 
     fn start(self: &Arc<Self>, wanted: Wanted) -> Result<(), WorkerError> {
-        let mut is_running = self.is_running.lock();
-        if *is_running {
+        let mut state = self.state.lock();
+        if *state == WorkerState::Running {
             return Ok(());
         }
+
+        // This state remains if the process cannot be started.
+        *state = WorkerState::Failed;
         let facts = self.node.facts.current();
         let process = Process::start(Session::default(), self.command(&wanted, &facts)).map_err(WorkerError::Start)?;
         fs_err::write(self.folder.join(PID), process.id().to_string())?;
-        *is_running = true;
+        *state = WorkerState::Running;
         let worker = Arc::clone(self);
         self.node.supervisor.spawn(
             "task worker",
@@ -195,8 +207,9 @@ impl Worker {
             }
         };
         remove(&self.folder.join(PID))?;
-        *self.is_running.lock() = false;
-        match exit_code(end?) {
+        let code = end.map(exit_code);
+        *self.state.lock() = if is_ending || matches!(code, Ok(0)) { WorkerState::Off } else { WorkerState::Failed };
+        match code? {
             0 => tracing::info!("the task worker has ended"),
             code => tracing::warn!(code, "the task worker has failed; it is restarted at the next request"),
         }

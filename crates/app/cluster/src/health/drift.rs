@@ -18,6 +18,7 @@ pub async fn drift(cluster: &ClusterFile, context: &Context) -> Result<DriftRepo
     let mut report = match Box::pin(FileGoal::whole(cluster).plan(&engine, &context.quiet())).await {
         Ok(plan) => {
             let mut report = engine.drift_of(&plan.prepared);
+            report.refusal = plan.hazard.as_ref().map(|error| muster_stdx::chain(error));
             report.conditions.extend(plan.hazard.map(|error| {
                 let cause = format!("`up` will be refused: {error}");
                 Condition::new(ResourceKind::File, "plan", HealthState::Warning, cause).with_remedy(error.hint())

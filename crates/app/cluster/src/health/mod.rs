@@ -83,7 +83,7 @@ async fn ask(
     if !probes.firewalls || file.is_none() {
         status.conditions.extend(known.iter().filter(|known| known.kind == ResourceKind::Firewall).cloned());
     }
-    resources::add_conditions(HealthInputs { opened, cluster, context }, &mut status).await?;
+    resources::add_conditions(HealthInputs { opened, cluster, applied: file.as_ref(), context }, &mut status).await?;
 
     let redactor = opened.redactor();
     for condition in &mut status.conditions {

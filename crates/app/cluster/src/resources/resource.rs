@@ -102,6 +102,8 @@ pub(crate) struct RemovalInputs<'a, 'p> {
 pub(crate) struct HealthInputs<'a> {
     pub(crate) opened: &'a Opened,
     pub(crate) cluster: &'a ClusterRecord,
+    /// The file of the last `up`, if it can be read.
+    pub(crate) applied: Option<&'a Compiled>,
     pub(crate) context: &'a Context,
 }
 

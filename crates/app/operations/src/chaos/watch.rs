@@ -123,6 +123,7 @@ mod tests {
             health: None,
             peers: None,
             drained: false,
+            worker: None,
         };
         StatusDocument {
             version: 1,

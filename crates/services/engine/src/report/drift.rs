@@ -69,6 +69,9 @@ pub struct DriftReport {
     pub conditions: Vec<Condition>,
     /// What `muster up` would change besides nodes: the `changes` of its plan.
     pub changes: Vec<ResourceChange>,
+    /// Why `muster up` would refuse that plan.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub refusal: Option<String>,
 }
 
 impl DriftReport {
@@ -123,6 +126,7 @@ impl Engine {
             findings,
             conditions: Vec::new(),
             changes: changes.cloned().collect(),
+            refusal: None,
         }
     }
 }

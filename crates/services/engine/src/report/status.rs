@@ -251,6 +251,7 @@ fn recorded(observation: &Observation, record: &NodeRecord, replies: &Replies) -
         health: reply.and_then(|reply| reply.health.clone()),
         peers: None,
         drained: view.phase == Phase::Draining && record.drained == Some(Drained::Asked) && record.is_drain_complete,
+        worker: reply.and_then(muster_api::WorkerState::of),
     }
 }
 
@@ -356,6 +357,7 @@ fn planned(name: &NodeName, reported: &LastRun) -> NodeStatus {
         health: None,
         peers: None,
         drained: false,
+        worker: None,
     }
 }
 
@@ -374,5 +376,6 @@ fn unrecorded(machine: &Machine) -> NodeStatus {
         health: None,
         peers: None,
         drained: false,
+        worker: None,
     }
 }

@@ -1,4 +1,6 @@
-//! Plans the ports of this machine that are forwarded to nodes. The engine passes them to the provider.
+//! Plans and observes the ports of this machine that are forwarded to nodes. The engine passes them to the provider.
+
+mod conditions;
 
 use async_trait::async_trait;
 use muster_api::StatusDocument;
@@ -34,8 +36,12 @@ impl Resource for Ports {
         ResourcePlan::removing(ResourceKind::Port, Ok(ports.collect()), "it is no longer forwarded")
     }
 
-    async fn conditions(&self, _: HealthInputs<'_>, _: &mut StatusDocument) -> Result<(), Failure> {
-        // Providers do not report the state of forwarded ports.
+    async fn conditions(&self, inputs: HealthInputs<'_>, status: &mut StatusDocument) -> Result<(), Failure> {
+        let wanted = inputs.applied.map(Compiled::publications).unwrap_or_default();
+        if !wanted.is_empty() {
+            let open = conditions::open_ports(&inputs.opened.providers).await;
+            status.conditions.extend(wanted.iter().map(|port| conditions::of_port(port, &open, &status.nodes)));
+        }
         Ok(())
     }
 }

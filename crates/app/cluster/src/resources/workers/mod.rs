@@ -1,15 +1,15 @@
-//! Plans the workers of groups. They need no orders: the controller runs those of the saved file.
+//! Plans and observes the workers of groups. They need no orders: the controller runs those of the saved file.
 
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
-use muster_api::StatusDocument;
+use muster_api::{Condition, HealthState, NodeStatus, StatusDocument, WorkerState};
 use muster_app::error::Failure;
 use muster_engine::compile::Compiled;
 use muster_plan::{ResourceChange, ResourceVerb};
 use muster_spec::WorkerSpec;
 use muster_task::QueueName;
-use muster_types::ResourceKind;
+use muster_types::{Phase, ResourceKind, fold_names};
 
 use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};
 
@@ -50,9 +50,35 @@ impl Resource for Workers {
         ResourcePlan::removing(ResourceKind::Worker, Ok(groups), "the tasks that run on this group are interrupted")
     }
 
-    async fn conditions(&self, _: HealthInputs<'_>, _: &mut StatusDocument) -> Result<(), Failure> {
-        // Only the controller's queue knows which workers are connected.
+    async fn conditions(&self, inputs: HealthInputs<'_>, status: &mut StatusDocument) -> Result<(), Failure> {
+        let groups = inputs.applied.map(by_group).unwrap_or_default();
+        status.conditions.extend(groups.keys().map(|group| condition(group, &status.nodes)));
         Ok(())
+    }
+}
+
+/// Nodes that are not ready take no tasks, and have conditions of their own.
+fn condition(group: &str, nodes: &[NodeStatus]) -> Condition {
+    let new = |state, cause: &str| Condition::new(ResourceKind::Worker, group, state, cause);
+    let nodes_with = |state: Option<WorkerState>| {
+        let ready = nodes.iter().filter(|node| node.group.as_str() == group && node.phase == Phase::Ready);
+        let found = ready.filter(|node| node.agent.is_some() && node.worker == state);
+        Some(fold_names(found.map(|node| node.name.as_str()))).filter(|names| !names.is_empty())
+    };
+
+    if let Some(nodes) = nodes_with(Some(WorkerState::Failed)) {
+        new(HealthState::Warning, &format!("the worker has failed on {nodes}"))
+            .with_remedy("`muster serve` starts it again; the log of the node's agent has the cause")
+    } else if let Some(nodes) = nodes_with(None) {
+        new(HealthState::Warning, &format!("the agents of {nodes} are too old to report their workers"))
+            .with_remedy("run `muster upgrade`")
+    } else if let Some(nodes) = nodes_with(Some(WorkerState::Off)) {
+        new(HealthState::Inactive, &format!("no controller has asked {nodes} to take tasks"))
+            .with_remedy("start `muster serve`")
+    } else if let Some(nodes) = nodes_with(Some(WorkerState::Running)) {
+        new(HealthState::Healthy, &format!("it runs on {nodes}"))
+    } else {
+        new(HealthState::Inactive, "no node of the group is ready")
     }
 }
 
