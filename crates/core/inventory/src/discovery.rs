@@ -1,5 +1,7 @@
 //! Finds the files of an inventory: a file or a folder, and `group_vars` and `host_vars` next to it.
 
+use std::collections::BTreeSet;
+
 use crate::model::{Inventory, VAULT, Variables};
 use crate::{InventoryError, Skipped, ini, sirikata, structured};
 
@@ -15,6 +17,7 @@ pub trait Files {
 /// Suffixes of files that Ansible ignores in folders.
 const LEFT_OUT: [&str; 12] =
     [".pyc", ".pyo", ".swp", ".bak", "~", ".rpm", ".md", ".txt", ".rst", ".orig", ".cfg", ".retry"];
+const OF_GIT: [&str; 4] = [".git", ".gitattributes", ".gitignore", ".gitkeep"];
 const OF_GROUPS: &str = "group_vars";
 const OF_HOSTS: &str = "host_vars";
 const DEPTH_MAX: usize = 8;
@@ -41,7 +44,22 @@ pub fn read(path: &str, files: &dyn Files) -> Result<Inventory, InventoryError> 
             variables(&format!("{folder}/{OF_HOSTS}"), &inventory.hosts[host].name, files, &mut inventory.skipped)?;
         inventory.hosts[host].filed = filed;
     }
+
+    let groups = inventory.groups.iter().map(|group| group.name.as_str()).collect();
+    report_endings(&format!("{folder}/{OF_GROUPS}"), &groups, files, &mut inventory.skipped);
+    let hosts = inventory.hosts.iter().map(|host| host.name.as_str()).collect();
+    report_endings(&format!("{folder}/{OF_HOSTS}"), &hosts, files, &mut inventory.skipped);
     Ok(inventory)
+}
+
+/// Reports files such as `web.ini`. Those of other groups and hosts may belong to another inventory in the same folder.
+fn report_endings(folder: &str, owners: &BTreeSet<&str>, files: &dyn Files, skipped: &mut Vec<Skipped>) {
+    for name in BTreeSet::from_iter(files.list(folder).unwrap_or_default()) {
+        let Some((owner, ending)) = name.rsplit_once('.') else { continue };
+        if owners.contains(owner) && !owners.contains(name.as_str()) && !["yml", "yaml", "json"].contains(&ending) {
+            skipped.push(left_out(&format!("{folder}/{name}"), "its name is not that of a YAML or JSON file"));
+        }
+    }
 }
 
 /// Reads the output of `ansible-inventory --list`.
@@ -54,20 +72,32 @@ pub fn read_listing(path: &str, listing: &str) -> Result<Inventory, InventoryErr
     Ok(inventory)
 }
 
-fn sorted(folder: &str, files: &dyn Files) -> Vec<String> {
+/// The names in a folder, without the hidden ones, which are reported.
+fn sorted(folder: &str, files: &dyn Files, skipped: &mut Vec<Skipped>) -> Vec<String> {
     let mut names = files.list(folder).unwrap_or_default();
-    names.retain(|name| !name.starts_with('.'));
     names.sort();
+    let hidden = names.extract_if(.., |name| name.starts_with('.')).filter(|name| !OF_GIT.contains(&name.as_str()));
+    skipped.extend(hidden.map(|name| left_out(&format!("{folder}/{name}"), "its name starts with a dot")));
     names
 }
 
+fn left_out(path: &str, reason: &str) -> Skipped {
+    let path = path.trim_start_matches("./");
+    Skipped::warning(path, path, format!("it is not read, since {reason}"), "rename or move it if it is needed")
+}
+
 fn read_folder(folder: &str, files: &dyn Files, inventory: &mut Inventory, depth: usize) -> Result<(), InventoryError> {
-    for name in sorted(folder, files) {
+    for name in sorted(folder, files, &mut inventory.skipped) {
         let path = format!("{folder}/{name}");
-        let is_left_out =
-            LEFT_OUT.iter().any(|end| name.ends_with(end)) || [OF_GROUPS, OF_HOSTS].contains(&name.as_str());
+        if let Some(end) = LEFT_OUT.iter().find(|end| name.ends_with(**end)) {
+            inventory.skipped.push(left_out(&path, &format!("its name ends with `{end}`")));
+            continue;
+        }
+
+        let has_variables = [OF_GROUPS, OF_HOSTS].contains(&name.as_str());
         match files.list(&path) {
-            _ if is_left_out => {}
+            _ if has_variables && depth == DEPTH_MAX => {}
+            _ if has_variables => inventory.skipped.push(left_out(&path, "it is not at the top of the inventory")),
             _ if depth == 0 => inventory.skipped.push(too_deep(&path)),
             _ if name.rsplit_once('.').is_some_and(|(_, ending)| ending == "toml") => {
                 let message = "inventories in TOML are not read".to_owned();
@@ -165,7 +195,7 @@ fn of_folder(
     skipped: &mut Vec<Skipped>,
 ) -> Result<Variables, InventoryError> {
     let mut found = Variables::new();
-    for name in sorted(folder, files) {
+    for name in sorted(folder, files, skipped) {
         let path = format!("{folder}/{name}");
         let fits = name.rsplit_once('.').is_none_or(|(_, ending)| ["yml", "yaml", "json"].contains(&ending));
         if files.list(&path).is_some() {
@@ -174,10 +204,9 @@ fn of_folder(
             } else {
                 skipped.push(too_deep(&path));
             }
-        } else if fits
-            && !name.ends_with('~')
-            && let Some(text) = text(&path, files)?
-        {
+        } else if !fits || name.ends_with('~') {
+            skipped.push(left_out(&path, "its name is not that of a YAML or JSON file"));
+        } else if let Some(text) = text(&path, files)? {
             found.extend(of_file(&path, &text, skipped)?);
         }
     }

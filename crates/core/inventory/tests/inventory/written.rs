@@ -105,3 +105,19 @@ fn every_entry_is_used_or_reported() {
         assert!(found.len() == 1 && found[0].name == name && found[0].is_error == is_error, "{text}: {found:?}");
     }
 }
+
+#[test]
+fn files_that_are_not_read_are_reported() {
+    let folder = tempfile::tempdir().unwrap();
+    let unread = [".old", "gpu.txt", "rack/host_vars", "group_vars/all/port.cfg", "host_vars/n1.ini"];
+    for name in unread.into_iter().chain(["hosts", ".gitignore", "host_vars/other.yml"]) {
+        let path = folder.path().join("site").join(name);
+        fs_err::create_dir_all(path.parent().unwrap()).unwrap();
+        fs_err::write(path, "n1\n").unwrap();
+    }
+
+    let skipped = muster_inventory::read("site", &crate::Disk(folder.path())).unwrap().skipped;
+    assert!(skipped.iter().all(|entry| !entry.is_error));
+    let names: Vec<_> = skipped.into_iter().map(|entry| entry.name).collect();
+    assert_eq!(names, unread.map(|name| format!("site/{name}")));
+}
