@@ -4,13 +4,9 @@ use std::io::{BufRead as _, IsTerminal as _, Write as _};
 
 use nix::sys::termios::{LocalFlags, SetArg, Termios, tcgetattr, tcsetattr};
 
+use muster_api::sentences::Prompt;
 use muster_app::code::ErrorCode;
 use muster_app::error::Failure;
-
-/// The end of a prompt that waits for an answer.
-pub const PROMPT_END: &str = " [y/N] ";
-/// The same for an answer that must not be shown.
-pub const HIDDEN_PROMPT_END: &str = " (input is hidden): ";
 
 /// Returns true if the user agrees. Without a terminal, fails with exit code 64.
 pub(crate) fn confirm(question: &str) -> Result<bool, Failure> {
@@ -22,7 +18,7 @@ pub(crate) fn confirm(question: &str) -> Result<bool, Failure> {
         .because(ErrorCode::ConfirmationRequired));
     }
     let mut stderr = std::io::stderr().lock();
-    write!(stderr, "{question}{PROMPT_END}")?;
+    write!(stderr, "{question}{}", Prompt::YesOrNo.mark())?;
     stderr.flush()?;
     let mut answer = String::new();
     std::io::stdin().lock().read_line(&mut answer)?;

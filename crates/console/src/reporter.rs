@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use muster_api::Event;
+use muster_api::sentences::Prompt;
 use muster_app::error::Failure;
 use muster_app::interrupt::Interrupt;
 use muster_app::paths::Paths;
@@ -16,7 +17,7 @@ use muster_plan::{Action, Plan};
 use muster_types::Redacted;
 use tokio::sync::mpsc;
 
-use crate::confirm::{HIDDEN_PROMPT_END, ask_unseen, confirm};
+use crate::confirm::{ask_unseen, confirm};
 use crate::interrupt;
 use crate::output::outcome::{operation_summary, summary};
 use crate::output::printer::Tone;
@@ -72,7 +73,7 @@ impl Reporter for Printer {
 
     fn password(&self, prompt: &str) -> Result<Redacted<String>, Failure> {
         let mut line = String::new();
-        ask_unseen(&format!("{prompt}{HIDDEN_PROMPT_END}"), &mut line)?;
+        ask_unseen(&format!("{prompt}{}", Prompt::Hidden.mark()), &mut line)?;
         Ok(Redacted::new(line.trim_end_matches(['\r', '\n']).to_owned()))
     }
 

@@ -43,6 +43,7 @@ export class Command {
     const request: Api["CommandRequest"] = {
       words,
       folder: "/",
+      env: bytes ? { MUSTER_ERROR_DOCUMENT: "1" } : {},
       window: terminal ?? { columns: 100, rows: 40 },
       pipes: [!!bytes, !terminal, !terminal],
     };
@@ -119,7 +120,7 @@ export const printed = async <Name extends keyof Printed>(
 ): Promise<Printed[Name]> => JSON.parse(await output({ ...line, words: ["--json", ...line.words] }, signal));
 
 /** The error in the output of `--json`. */
-function reported(stdout: string): Problem | undefined {
+export function reported(stdout: string): Problem | undefined {
   try {
     const { error }: Printed["error"] = JSON.parse(stdout);
     return new Problem(error.message, error.hint);

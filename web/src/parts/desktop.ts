@@ -2,7 +2,7 @@
 
 import RFB from "@novnc/novnc";
 import { Problem } from "../api/client";
-import { Command } from "../api/command";
+import { Command, reported } from "../api/command";
 
 /** Resolves when the node has ended the connection. The picture stays until `signal` is aborted. */
 export async function attach(parent: HTMLElement, words: string[], signal: AbortSignal): Promise<number> {
@@ -33,7 +33,7 @@ export async function attach(parent: HTMLElement, words: string[], signal: Abort
     command.close();
   });
   const code = await command.exit;
-  const [message, hint] = messages.replace(/^error: /, "").split(/\s*hint: /);
-  if (code !== 0) throw new Problem(message.trim() || `the connection ended with exit code ${code}`, hint?.trim());
-  return code;
+  if (code === 0) return code;
+  const failure = messages.split("\n").map(reported).find(Boolean);
+  throw failure ?? new Problem(messages.trim() || `the connection ended with exit code ${code}`);
 }

@@ -142,7 +142,7 @@ function Explanation({ cluster, node }: Props) {
   return (
     <Card title={tone === "good" ? "Diagnosis" : "Cause and remedy"} words={words} tone={tone}>
       <Loaded live={live} waiting="Asking the provider, the node and its peers">
-        {({ cause, remedy, waiting_for, evidence }) => (
+        {({ cause, remedy, waiting_for, observations }) => (
           <Facts
             facts={{
               [tone === "good" ? "Finding" : "Likely cause"]: (
@@ -163,9 +163,9 @@ function Explanation({ cluster, node }: Props) {
               ),
               Evidence: (
                 <ul class="quiet">
-                  {evidence.map((line) => (
+                  {observations.map(({ at, text }) => (
                     <li>
-                      <Evidence line={line} />
+                      {at && <Time at={at} />} {text}
                     </li>
                   ))}
                 </ul>
@@ -175,19 +175,6 @@ function Explanation({ cluster, node }: Props) {
         )}
       </Loaded>
     </Card>
-  );
-}
-
-/** `muster explain` writes its own times in UTC, at the start of a line or after the result of a health check. */
-function Evidence({ line }: { line: string }) {
-  const [, before, at, after] = line.match(/^(?:([a-z ]+ )at )?(\d{4}-\d\d-\d\d [\d:]{8})(.*)/s) ?? [];
-  return at ? (
-    <>
-      <Time at={`${at.replace(" ", "T")}Z`} /> {before?.trim()}
-      {after}
-    </>
-  ) : (
-    <>{line}</>
   );
 }
 

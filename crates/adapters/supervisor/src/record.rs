@@ -100,6 +100,7 @@ impl Record {
             addresses: vec![self.address.into()],
             created_at: self.created_at,
             detail,
+            diagnosis: None,
             size: Some(self.size.clone()),
         }
     }

@@ -7,11 +7,12 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use muster_api::sentences;
 use muster_app::error::Failure;
 use muster_app::exit::{ExitStatus, HasStatus};
 use muster_engine::Redactor;
 use muster_pki::Secrets;
-use muster_server::OrderLog;
+use muster_server::{OrderLog, Ordered};
 use muster_store::{Documents, Durability, StoreError, Write};
 use muster_types::{ClusterName, NodeName, NodeSet, Timestamp, split_cluster};
 use regex::Regex;
@@ -42,6 +43,9 @@ pub struct Action {
     pub cluster: Option<ClusterName>,
     /// `exec web-1: uptime`.
     order: String,
+    /// The order without its arguments: `exec web-1`.
+    #[serde(default)]
+    title: String,
     /// The target nodes, as given: `web-[1-3]`, `@web`. `None`: no particular nodes, or too many to log.
     #[serde(default)]
     nodes: Option<String>,
@@ -60,9 +64,7 @@ impl Action {
 
     /// Removes the command line, which may contain secrets: `exec web-1`.
     pub fn hide_arguments(&mut self) {
-        if let Some((action, _)) = self.order.split_once(": ") {
-            self.order.truncate(action.len());
-        }
+        self.order.clone_from(&self.title);
     }
 
     /// `laptop: exec web-1: uptime`.
@@ -126,14 +128,19 @@ struct OpenAction {
 /// Logs orders to the task queue. Each is complete when it is logged.
 pub fn task_log(context: &Context) -> OrderLog {
     let log = context.documents().at(TASKS);
-    OrderLog::new(move |by, order| {
+    OrderLog::new(move |by, Ordered { action, arguments }| {
         let (id, at) = new_id();
-        let order = shortened(masked(order));
-        let action = Action { id, at, by: by.to_owned(), cluster: None, order, nodes: None, exit: Some(0) };
+        let title = shortened(masked(action));
+        let order = with_arguments(&title, &masked(arguments));
+        let action = Action { id, at, by: by.to_owned(), cluster: None, order, title, nodes: None, exit: Some(0) };
         if let Err(error) = add(&log, &action, ENTRIES_KEPT) {
             tracing::warn!(error = muster_stdx::chain(&error), "the audit log could not be written");
         }
     })
+}
+
+fn with_arguments(action: &str, arguments: &str) -> String {
+    if arguments.is_empty() { action.to_owned() } else { shortened(format!("{action}: {arguments}")) }
 }
 
 fn new_id() -> (String, Timestamp) {
@@ -155,10 +162,11 @@ impl OpenAction {
         let secrets = secrets.iter().flat_map(|secrets| secrets.values().cloned()).collect();
         let AuditedCommand { nodes, action, arguments } = order;
         let arguments = masked(&Redactor::new(secrets).cleaned(&arguments));
-        let order = shortened(if arguments.is_empty() { action } else { format!("{action}: {arguments}") });
+        let title = shortened(action);
+        let order = with_arguments(&title, &arguments);
         let nodes = nodes.filter(|nodes| nodes.len() <= CHARS_MAX);
         let (id, at) = new_id();
-        let action = Action { id, at, by: by(context), cluster, order, nodes, exit: None };
+        let action = Action { id, at, by: by(context), cluster, order, title, nodes, exit: None };
         let log = context.documents().at(ORDERS);
         add(&log, &action, ENTRIES_KEPT)?;
         Ok(Self { action, log })
@@ -186,6 +194,9 @@ pub fn all(context: &Context, tasks: bool) -> Result<Vec<Action>, Failure> {
     }
     let with_exit = |action: Action| Action { exit: exits.get(&action.id).copied().or(action.exit), ..action };
     let mut actions: Vec<Action> = begun.into_values().map(with_exit).collect();
+    for action in actions.iter_mut().filter(|action| action.title.is_empty()) {
+        sentences::audited_action(&action.order).clone_into(&mut action.title);
+    }
     actions.sort_by_key(|action| action.at);
     Ok(actions)
 }
@@ -254,6 +265,7 @@ mod tests {
             by: String::new(),
             cluster: "demo".parse().ok(),
             order: String::new(),
+            title: String::new(),
             nodes: Some(nodes.to_owned()),
             exit: None,
         };

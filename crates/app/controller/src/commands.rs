@@ -20,7 +20,7 @@ use muster_agent::exec::{Pipes, run_known};
 use muster_api::{COMMAND_BYTES_MAX, CommandRequest, ExecExit, ExecRequest, Frame, FrameKind, Permission, Role};
 use muster_app::env::CALLER;
 use muster_app::env::UPLOAD_ROOT;
-use muster_app::env::{DIRECT, FORWARDED_VARIABLES};
+use muster_app::env::{DIRECT, ERROR_DOCUMENT, FORWARDED_VARIABLES};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
@@ -240,11 +240,11 @@ pub(crate) fn environment(
         env.insert(CALLER.to_owned(), caller.name.clone());
         env.insert(ROLE.to_owned(), caller.role.to_string());
         env.insert(UPLOAD_ROOT.to_owned(), root.to_string_lossy().into_owned());
-    } else if env.is_empty() {
+    } else if env.keys().all(|name| name == ERROR_DOCUMENT) {
         // Browsers have no environment, but secrets and providers may need one.
         let ours =
             std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-        env = ours.filter(|(name, _)| !FORWARDED_VARIABLES.contains(&name.as_str())).collect();
+        env.extend(ours.filter(|(name, _)| !FORWARDED_VARIABLES.contains(&name.as_str())));
     }
     for name in OURS {
         env.remove(name);

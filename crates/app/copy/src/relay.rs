@@ -8,9 +8,12 @@ use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
+use muster_api::sentences;
+use muster_app::env::ERROR_DOCUMENT;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_distribution::{Link, LinkEvent, read_frame, write_frame};
+use muster_storage::NodeReader;
 use serde::Deserialize;
 
 /// Kinds of frames from the relay. The first one has the names and addresses of the nodes in JSON.
@@ -48,7 +51,7 @@ struct ErrorReport {
 impl Program {
     fn command(&self, words: &[&str]) -> Command {
         let mut command = Command::new(&self.path);
-        command.args(&self.options).args(words).stdin(Stdio::null());
+        command.args(&self.options).args(words).env(ERROR_DOCUMENT, "1").stdin(Stdio::null());
         command
     }
 
@@ -57,14 +60,10 @@ impl Program {
         self.command(&["copy-relay", nodes, path])
     }
 
-    /// Connects this process with the file server of a node.
-    pub(crate) fn reader(&self, node: &str, path: &str) -> tokio::process::Command {
-        self.command(&["copy-relay", "--send", node, path]).into()
-    }
-
     /// The names in a node set.
     pub(crate) async fn nodes(&self, set: &str) -> Result<Vec<String>, Failure> {
-        let output = tokio::process::Command::from(self.command(&["--json", "nodes", "expand", set])).output().await?;
+        let mut command = tokio::process::Command::from(self.command(&["--json", "nodes", "expand", set]));
+        let output = command.env_remove(ERROR_DOCUMENT).output().await?;
         match serde_json::from_slice(&output.stdout) {
             Ok(Expansion::Nodes { nodes }) => Ok(nodes),
             Ok(Expansion::Error { error }) => Err(Failure::new(error.message, error.hint, ExitStatus(error.exit))),
@@ -73,8 +72,27 @@ impl Program {
     }
 }
 
-fn reason(messages: &str) -> String {
-    messages.lines().find_map(|line| line.strip_prefix("error: ")).unwrap_or("cannot reach the nodes").to_owned()
+impl NodeReader for Program {
+    fn file_server(&self, node: &str, path: &str) -> tokio::process::Command {
+        self.command(&["copy-relay", "--send", node, path]).into()
+    }
+
+    fn failure(&self, stderr: &str) -> Option<String> {
+        reported_failure(stderr)
+    }
+}
+
+/// The message of the failure that a relay has reported on stderr.
+fn reported_failure(stderr: &str) -> Option<String> {
+    let reported = stderr.lines().find_map(|line| match serde_json::from_str(line) {
+        Ok(Expansion::Error { error }) => Some(error.message),
+        _ => None,
+    });
+    reported.or_else(|| sentences::printed_error(stderr).map(str::to_owned))
+}
+
+fn reason(stderr: &str) -> String {
+    reported_failure(stderr).unwrap_or_else(|| "cannot reach the nodes".to_owned())
 }
 
 pub(crate) struct Relay {

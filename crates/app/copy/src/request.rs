@@ -59,10 +59,7 @@ pub fn failure(error: StorageError) -> Failure {
 impl<'a> Copy<'a> {
     pub(crate) fn new(request: &'a Request) -> Self {
         let program = request.program.clone();
-        let connector = Connector {
-            nodes: Some(Arc::new(move |node, path| program.reader(node, path))),
-            ..request.transfers.connector()
-        };
+        let connector = Connector { nodes: Some(Arc::new(program)), ..request.transfers.connector() };
         Self { request, connector, progress: Progress::default() }
     }
 

@@ -153,6 +153,7 @@ mod tests {
             bytes: 3 << 20,
             built_at: Timestamp::now(),
             used_by: Vec::new(),
+            base_of: Vec::new(),
         }
     }
 

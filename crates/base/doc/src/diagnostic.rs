@@ -28,6 +28,15 @@ pub struct Diagnostic {
     /// Other relevant places, such as the first of two equal keys or the steps of a cycle.
     pub related: Vec<(Span, String)>,
     pub hint: String,
+    pub situation: Option<Situation>,
+}
+
+/// A case within a code, for which the reader of another format has its own hint.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Situation {
+    PythonTag,
+    QuotedNumber,
+    UnsetVariable,
 }
 
 impl Diagnostic {
@@ -40,6 +49,7 @@ impl Diagnostic {
             label: String::new(),
             related: Vec::new(),
             hint: hint.into(),
+            situation: None,
         }
     }
 

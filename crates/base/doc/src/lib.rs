@@ -17,7 +17,7 @@ pub mod template;
 mod tree;
 mod yaml;
 
-pub use diagnostic::{Diagnostic, Severity};
+pub use diagnostic::{Diagnostic, Severity, Situation};
 pub use emit::emit;
 pub use offsets::OffsetMap;
 pub use report::{DiagnosticDocument, documents, report};

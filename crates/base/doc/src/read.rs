@@ -217,7 +217,8 @@ pub fn int(field: &Field<'_>, min: i128, max: i128, out: &mut Findings) -> Optio
 fn not_a_number(field: &Field<'_>, scalar: &Scalar, expected: &str, out: &mut Findings) {
     let hint = if scalar.is_plain() { format!("write {expected}") } else { "remove the quotes".to_owned() };
     let message = format!("`{}` must be {expected}, but it is the string `{}`", field.name, shortened(&scalar.text));
-    out.push(Diagnostic::error(codes::READ_NUMBER, message, hint).at(field.tree.span, format!("not {expected}")));
+    let found = Diagnostic::error(codes::READ_NUMBER, message, hint).at(field.tree.span, format!("not {expected}"));
+    out.push(Diagnostic { situation: (!scalar.is_plain()).then_some(crate::Situation::QuotedNumber), ..found });
 }
 
 /// Reads a mapping key by key; `finish` reports the keys that were never read.

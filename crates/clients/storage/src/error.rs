@@ -34,11 +34,13 @@ pub struct StorageError {
     pub hint: String,
     /// Whether the server has answered that it is overloaded, so that its address is right.
     pub(crate) is_busy: bool,
+    /// Where `message` continues after the name that `about` has added.
+    pub(crate) reason_start: usize,
 }
 
 impl StorageError {
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
-        Self { kind, message: message.into(), hint: String::new(), is_busy: false }
+        Self { kind, message: message.into(), hint: String::new(), is_busy: false, reason_start: 0 }
     }
 
     pub fn hint(self, hint: impl Into<String>) -> Self {
@@ -52,7 +54,13 @@ impl StorageError {
 
     /// Names the file that it concerns.
     pub(crate) fn about(self, name: &str) -> Self {
-        Self { message: format!("{name}: {}", self.message), ..self }
+        let prefix = format!("{name}: ");
+        Self { reason_start: prefix.len() + self.reason_start, message: prefix + &self.message, ..self }
+    }
+
+    /// The message without the name of its file.
+    pub(crate) fn reason(&self) -> &str {
+        self.message.get(self.reason_start..).unwrap_or(&self.message)
     }
 
     pub(crate) fn not_found() -> Self {

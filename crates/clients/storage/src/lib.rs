@@ -34,7 +34,7 @@ pub use excludes::Excludes;
 pub use listing::{Entries, Listing};
 pub use location::{Location, is_url};
 pub use pace::Pace;
-pub use place::{Connector, Keystone, NodeCommand, Sessions, StoragePath};
+pub use place::{Connector, Keystone, NodeReader, Sessions, StoragePath};
 pub use progress::{Counts, Progress};
 pub use shared::SharedDownloads;
 pub use survey::{Scope, Survey};

@@ -34,8 +34,14 @@ const STREAM_PART_BYTES: u64 = 4 << 20;
 /// Logs in to `OpenStack`, with the name of a cloud or the default one.
 pub type Keystone = fn(&Access, Option<String>) -> BoxFuture<'static, Result<SwiftSession>>;
 
-/// Gives the command that speaks SFTP with a node, from the node's name and the path that is read.
-pub type NodeCommand = Arc<dyn Fn(&str, &str) -> tokio::process::Command + Send + Sync>;
+/// Reaches the files of nodes.
+pub trait NodeReader: Send + Sync {
+    /// The command that speaks SFTP for a path on a node.
+    fn file_server(&self, node: &str, path: &str) -> tokio::process::Command;
+
+    /// The failure that this command has reported.
+    fn failure(&self, stderr: &str) -> Option<String>;
+}
 
 /// The SFTP servers that have open places, which share one log-in.
 #[derive(Clone, Default)]
@@ -53,7 +59,7 @@ pub struct Connector {
     pub expects_servers: bool,
     pub token: CancellationToken,
     pub progress: Arc<Progress>,
-    pub nodes: Option<NodeCommand>,
+    pub nodes: Option<Arc<dyn NodeReader>>,
     pub sessions: Sessions,
     /// In KiB, for all copies with this connector and its clones.
     pub buffers: Arc<Semaphore>,

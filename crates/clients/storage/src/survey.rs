@@ -97,7 +97,7 @@ impl StoragePath {
             let sink = |child| survey.lock().add(self, scope, &entry.name, child);
             match place.retry(|| place.system.list(place.path(), self.is_flat(), &sink)).await {
                 Err(error) if !error.ends_copy() && !entry.name.is_empty() => {
-                    Entry::unreadable(&entry.name, error.message.trim_start_matches(&format!("{}: ", place.location)))
+                    Entry::unreadable(&entry.name, error.reason())
                 }
                 result => return result,
             }
@@ -108,7 +108,7 @@ impl StoragePath {
                 }
                 Err(error) if error.ends_copy() => return Err(error),
                 Err(error) if error.kind == ErrorKind::Denied => {
-                    let reason = error.message.trim_start_matches(&format!("{}: ", place.location));
+                    let reason = error.reason();
                     let problem = format!("what this link leads to cannot be read: {reason}");
                     Entry { link: entry.link.or(Some(String::new())), ..Entry::unreadable(entry.name, problem) }
                 }

@@ -117,7 +117,7 @@ async fn accept(service: &Service, submission: Submission) -> Response {
     match service.queue.submit(task).await {
         Ok(id) => {
             service.counts.accepted.fetch_add(1, Ordering::Relaxed);
-            let order = Ordered(format!("task submit, as {id}: {words}"));
+            let order = Ordered { action: format!("task submit, as {id}"), arguments: words };
             (Extension(order), Json(json!({ "id": id }))).into_response()
         }
         Err(QueueError::Refused(error)) => mistake(&*error),
@@ -189,7 +189,7 @@ async fn output(State(service): State<Service>, Path(id): Path<String>) -> Respo
 async fn purge(State(service): State<Service>, Path(id): Path<String>) -> Response {
     match service.queue.forget(&id).await {
         Ok(()) => {
-            let order = Ordered(format!("task forget {id}"));
+            let order = Ordered::new(format!("task forget {id}"));
             (Extension(order), Json(json!({ "status": "Task purged" }))).into_response()
         }
         Err(error) => failed(&error, "status"),

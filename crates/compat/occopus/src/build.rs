@@ -108,7 +108,9 @@ pub(crate) fn unfinished(outcome: &Outcome, again: &str, voice: &OccopusLog) {
             voice.note(&format!("    {line}"));
         }
         // `muster up` would create a separate cluster from the same file.
-        voice.printer().hint(&node.hint.replace("muster up", again));
+        let hint =
+            node.hint.replace("`muster up`", &format!("`{again}`")).replace("`muster up ", &format!("`{again} "));
+        voice.printer().hint(&hint);
     }
     for leftover in &outcome.leftovers {
         voice.error(&format!("Not removed: {leftover}"));

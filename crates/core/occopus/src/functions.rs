@@ -5,7 +5,7 @@ use std::iter::Peekable;
 use std::sync::Arc;
 
 use muster_doc::suggest;
-use muster_doc::template::{Kwargs, Rest, TemplateError, TemplateErrorKind, Value, ValueKind};
+use muster_doc::template::{Kwargs, Rest, TemplateError, Value, ValueKind, error_with_hint};
 use parking_lot::Mutex;
 
 use crate::lookup::{Instance, Instances, Lookup, Missing, PLACEHOLDER};
@@ -47,18 +47,21 @@ impl FunctionData {
             let all = nodes.flat_map(|node| self.lookup.instances(&node.name.value));
             let others: Instances<'_> = Box::new(all.filter(|instance| instance.node_id != self.node_id));
             return some(others, || {
-                "a function needs the name of a node, and there is no other node; put quotes around the name".to_owned()
+                let message = "a function needs the name of a node, and there is no other node";
+                error_with_hint(message, "put quotes around the name")
             });
         }
         let Some(text) = name.as_str() else {
-            return Err(error("this function takes the name of a node; put quotes around it"));
+            return Err(error_with_hint("this function takes the name of a node", "put quotes around it"));
         };
         if self.infrastructure.node(text).is_none() {
             let names: Vec<&str> = self.infrastructure.nodes.iter().map(|node| node.name.value.as_str()).collect();
             let hint = suggest::hint(text, &names, "node");
-            return Err(error(&format!("there is no node `{text}`; {hint}")));
+            return Err(error_with_hint(format!("there is no node `{text}`"), hint));
         }
-        some(self.lookup.instances(text), || format!("the node `{text}` has no instance; add one, or use another node"))
+        some(self.lookup.instances(text), || {
+            error_with_hint(format!("the node `{text}` has no instance"), "add one, or use another node")
+        })
     }
 
     fn first(&self, name: &Value) -> Result<Instance, TemplateError> {
@@ -101,7 +104,10 @@ impl FunctionData {
     fn command(&self, command: &str) -> Result<String, TemplateError> {
         self.commands.lock().insert(command.to_owned());
         self.lookup.command(command).map_err(|reason| {
-            error(&format!("`cmd` cannot run `{command}`: {reason}; write its output into a variable instead"))
+            error_with_hint(
+                format!("`cmd` cannot run `{command}`: {reason}"),
+                "write its output into a variable instead",
+            )
         })
     }
 
@@ -131,7 +137,10 @@ impl FunctionData {
                 let id = id.filter(|id| !id.is_undefined()).or_else(|| named.peek::<Value>("node_id").ok());
                 let found = id.as_ref().and_then(Value::as_str).and_then(|id| self.lookup.instance(id));
                 let Some(instance) = found else {
-                    return Err(error(&format!("`{key}` needs an instance; pass the result of `find_node_id`")));
+                    return Err(error_with_hint(
+                        format!("`{key}` needs an instance"),
+                        "pass the result of `find_node_id`",
+                    ));
                 };
                 Ok(match key {
                     "node.resource.address" if instance.addresses.len() > 1 => {
@@ -142,15 +151,18 @@ impl FunctionData {
                     _ => Value::from(instance.state.as_str()),
                 })
             }
-            _ => Err(error(&format!("`ibget` does not know `{key}`; {}", suggest::hint(key, &KEYS, "key")))),
+            _ => Err(error_with_hint(format!("`ibget` does not know `{key}`"), suggest::hint(key, &KEYS, "key"))),
         }
     }
 }
 
 /// The instances, or an error if there are none.
-fn some(instances: Instances<'_>, reason: impl FnOnce() -> String) -> Result<Peekable<Instances<'_>>, TemplateError> {
+fn some(
+    instances: Instances<'_>,
+    error: impl FnOnce() -> TemplateError,
+) -> Result<Peekable<Instances<'_>>, TemplateError> {
     let mut instances = instances.peekable();
-    if instances.peek().is_none() { Err(error(&reason())) } else { Ok(instances) }
+    if instances.peek().is_none() { Err(error()) } else { Ok(instances) }
 }
 
 /// The functions that a resolver provides.
@@ -209,7 +221,7 @@ fn cut(of: &Value, start: &Value, end: &Value) -> Result<Value, TemplateError> {
         Ok(value) if value < 0 => Ok((length + value).max(0)),
         Ok(value) => Ok(value.min(length)),
         Err(_) if value.is_none() => Ok(default),
-        Err(_) => Err(error("`cut` takes a text and two whole numbers; write cut(text, 0, 4)")),
+        Err(_) => Err(error_with_hint("`cut` takes a text and two whole numbers", "write cut(text, 0, 4)")),
     };
     let place = |at: i64| usize::try_from(at).unwrap_or_default();
     if of.kind() == ValueKind::Seq {
@@ -219,14 +231,9 @@ fn cut(of: &Value, start: &Value, end: &Value) -> Result<Value, TemplateError> {
         return Ok(items.into_iter().skip(place(start)).take(place(end - start)).collect());
     }
     let Some(text) = of.as_str() else {
-        return Err(error("`cut` takes a text and two whole numbers; write cut(text, 0, 4)"));
+        return Err(error_with_hint("`cut` takes a text and two whole numbers", "write cut(text, 0, 4)"));
     };
     let length = i64::try_from(text.chars().count()).unwrap_or(i64::MAX);
     let (start, end) = (bound(start, 0, length)?, bound(end, length, length)?);
     Ok(Value::from(text.chars().skip(place(start)).take(place(end - start)).collect::<String>()))
-}
-
-/// An error message; the hint follows a semicolon.
-fn error(message: &str) -> TemplateError {
-    TemplateError::new(TemplateErrorKind::InvalidOperation, message.to_owned())
 }

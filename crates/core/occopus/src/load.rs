@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 
 use muster_doc::read::{Findings, MapReader};
 use muster_doc::{
-    Diagnostic, Node, Scalar, SourceId, SourceMap, Span, Style, Tagged, Tree, codes, decode, emit, parse_tagged,
+    Diagnostic, Node, Scalar, Situation, SourceId, SourceMap, Span, Style, Tagged, Tree, codes, decode, emit,
+    parse_tagged,
 };
 
 use crate::scalar::normalise;
@@ -157,7 +158,7 @@ impl Import<'_, '_> {
 /// Replaces the general hint about tags, which refers to cluster files.
 fn tag_hint(found: &mut Diagnostic) {
     if found.code == codes::YAML_TAG {
-        found.hint = if found.message.contains("python") {
+        found.hint = if found.situation == Some(Situation::PythonTag) {
             "remove the tag: files are never executed".to_owned()
         } else {
             format!("remove the tag; only `{YAML_IMPORT}` and `{TEXT_IMPORT}` are supported")
@@ -167,9 +168,9 @@ fn tag_hint(found: &mut Diagnostic) {
 
 /// Corrects hints to remove quotes for texts without quotes, because both are the same type here.
 pub(crate) fn plain_hints(found: &mut [Diagnostic], sources: &SourceMap) {
-    for found in found.iter_mut().filter(|found| found.code == codes::READ_NUMBER) {
+    for found in found.iter_mut().filter(|found| found.situation == Some(Situation::QuotedNumber)) {
         let written = found.span.and_then(|span| sources.get(span.source)?.get(span.start..));
-        if found.hint == "remove the quotes" && !written.is_some_and(|text| text.starts_with(['"', '\''])) {
+        if !written.is_some_and(|text| text.starts_with(['"', '\''])) {
             "write a number".clone_into(&mut found.hint);
         }
     }

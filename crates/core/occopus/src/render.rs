@@ -6,7 +6,7 @@
 
 use muster_doc::template::jinja::{Jinja, explain, file_text};
 use muster_doc::template::{TemplateError, TemplateErrorKind, Value, is_template};
-use muster_doc::{Diagnostic, Key, Node, Scalar, SourceMap, Style, Tree, codes};
+use muster_doc::{Diagnostic, Key, Node, Scalar, Situation, SourceMap, Style, Tree, codes};
 
 use crate::dump::{self, Quotes};
 use crate::functions::FUNCTIONS;
@@ -250,7 +250,7 @@ impl<'a> Renderer<'a> {
             let known: Vec<&str> = known.copied().collect();
             found.hint = format!("functions here are {}; filters are those of Jinja2", known.join(", "));
         }
-        if found.hint.contains("`vars:`") {
+        if found.situation == Some(Situation::UnsetVariable) {
             "set it under `variables:`, or append `| default(\"…\")`".clone_into(&mut found.hint);
         }
     }

@@ -19,7 +19,13 @@ pub(super) fn run(shared: &str) -> u8 {
     match runtime.map_err(|error| error.to_string()).and_then(|runtime| runtime.block_on(restore_host(shared))) {
         Ok(Some(restored)) => {
             let shared = restored.shared.iter().map(|path| format!("restored {}", path.display()));
-            for line in restored.remaining.iter().map(|text| format!("remains {text}")).chain(shared) {
+            let remaining = restored.remaining.into_iter().flat_map(|remaining| {
+                [
+                    format!("path {}", remaining.path.unwrap_or_default().display()),
+                    format!("remains {}", remaining.text),
+                ]
+            });
+            for line in remaining.chain(shared) {
                 printer.line(&line.replace('\n', " "));
             }
             printer.line(&format!("handover {}", restored.handover));

@@ -2,10 +2,11 @@
 
 use std::io::IsTerminal as _;
 
+use muster_api::sentences::{Prompt, unknown_command_line};
 use muster_api::{ExecExit, Frame, FrameKind};
 use muster_app::error::Failure;
 use muster_app::exit::{CODE_BROKEN_PIPE, ExitStatus};
-use muster_console::confirm::{HIDDEN_PROMPT_END, NoEcho, PROMPT_END};
+use muster_console::confirm::NoEcho;
 use muster_console::output::Format;
 use muster_console::output::printer::{Printer, window};
 use muster_sys::terminal::RawTerminal;
@@ -46,10 +47,9 @@ pub(super) async fn follow(
     };
     drop(raw);
     let exit = exit?;
-    if let Some(error) = exit.error {
+    if let Some(error) = &exit.error {
         let status = ExitStatus(u8::try_from(exit.code).unwrap_or(1));
-        // Only the controller's parser begins like that, and this program has accepted the same arguments.
-        return Err(match error.strip_prefix("error: ").and_then(|error| error.lines().next()) {
+        return Err(match unknown_command_line(&exit) {
             Some(reason) => Failure::usage(
                 format!(
                     "the controller has another version of Muster, which does not know this command line: {reason}"
@@ -72,7 +72,8 @@ async fn show(
     let mut no_echo = None;
     while let Some(frame) = receiver.recv().await.map_err(|error| unreachable(error, process))? {
         drop(no_echo.take());
-        if frame.payload.ends_with(HIDDEN_PROMPT_END.as_bytes()) {
+        let prompt = Prompt::of(&frame);
+        if prompt == Some(Prompt::Hidden) {
             no_echo = NoEcho::enter().ok();
         }
         match frame.kind {
@@ -84,7 +85,7 @@ async fn show(
         if ends_with_reader && !printer.is_read() {
             return Ok(ExecExit { code: CODE_BROKEN_PIPE, error: None, stdin_bytes: None });
         }
-        if no_echo.is_some() || frame.payload.ends_with(PROMPT_END.as_bytes()) {
+        if no_echo.is_some() || prompt == Some(Prompt::YesOrNo) {
             asked.notify_one();
         }
     }

@@ -1,6 +1,6 @@
 //! The codes of failures on the command line, and the facts that earlier versions gave only as sentences.
 
-use muster_api::{Condition, EventBody, OrderingProcess, sentences};
+use muster_api::{Condition, EventBody, Frame, FrameKind, OrderingProcess, sentences};
 use muster_app::code::ErrorCode;
 use muster_app::error::Failure;
 use muster_client::operation::OperationError;
@@ -84,4 +84,24 @@ fn stored_conditions_and_warnings_of_earlier_versions_are_understood() {
     let warning = "write_files[/etc/a]: a command has changed the result of this step; the change is kept";
     assert_eq!(sentences::file_changed_by_command(warning), Some("/etc/a"));
     assert_eq!(sentences::file_changed_by_command(&sentences::changed_by_command("users[ada]")), None);
+}
+
+#[test]
+fn the_formats_of_released_controllers_and_hosts_are_understood() {
+    let prompt = |text: &'static str| sentences::Prompt::of(&Frame::new(FrameKind::Stderr, text));
+    assert_eq!(prompt("Remove it? [y/N] "), Some(sentences::Prompt::YesOrNo));
+    assert_eq!(prompt("Password (input is hidden): "), Some(sentences::Prompt::Hidden));
+    assert_eq!(prompt("Remove it? [y/N] y"), None);
+    assert_eq!(sentences::printed_error("warning: late\nerror: no such node\n"), Some("no such node"));
+    assert_eq!(sentences::audited_action("exec web-1: echo a: b"), "exec web-1");
+    assert_eq!(sentences::remaining_path("/home/a: other nodes may use it"), Some("/home/a"));
+}
+
+#[test]
+fn a_relay_reports_its_failure_as_a_document_outside_its_stream() {
+    let sandbox = new_sandbox();
+    let mut command = sandbox.command(&["copy-relay", "nowhere:web-1", "/"]);
+    let output = command.env(muster_app::env::ERROR_DOCUMENT, "1").output().unwrap();
+    assert_eq!(output.stdout, b"");
+    assert_eq!(serde_json::from_slice::<Value>(&output.stderr).unwrap()["error"]["code"], "no_cluster");
 }

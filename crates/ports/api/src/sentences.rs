@@ -1,9 +1,9 @@
-//! Reads the facts that released agents and stored events give only as a sentence. These words are a format: they stay
-//! as they are when messages are reworded.
+//! Reads the facts that released programs and stored events give only as a sentence. These words are a format: they
+//! stay as they are when messages are reworded.
 
 use std::fmt::Display;
 
-use crate::{Condition, ExecExit, OrderingProcess};
+use crate::{Condition, ExecExit, Frame, OrderingProcess};
 
 const CHANGED_BY_COMMAND: &str = ": a command has changed ";
 
@@ -35,4 +35,45 @@ pub(crate) fn ordering_process(by: &str) -> Option<OrderingProcess> {
     let (pid, rest) = by.strip_prefix("process ")?.split_once(' ')?;
     let (_, command) = rest.strip_suffix(')')?.split_once('(')?;
     Some(OrderingProcess { pid: pid.parse().ok()?, command: command.to_owned() })
+}
+
+/// Reads the action of an entry of the audit log that a version before 0.4.0 has stored.
+pub fn audited_action(order: &str) -> &str {
+    order.split_once(": ").map_or(order, |(action, _)| action)
+}
+
+/// Reads the path of what remains on a host that a version before 0.4.0 has restored.
+pub fn remaining_path(text: &str) -> Option<&str> {
+    Some(text.split_once(": ")?.0)
+}
+
+/// Reads the failure of a command that a controller before 0.4.0 has run.
+pub fn printed_error(stderr: &str) -> Option<&str> {
+    stderr.lines().find_map(|line| line.strip_prefix("error: "))
+}
+
+/// Returns why a controller of another version could not parse a command line, in the words of its clap.
+pub fn unknown_command_line(exit: &ExecExit) -> Option<&str> {
+    exit.error.as_ref()?.strip_prefix("error: ")?.lines().next()
+}
+
+/// The input that a command waits for. Released clients refuse new kinds of frames, so a mark in the output tells them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Prompt {
+    YesOrNo,
+    Hidden,
+}
+
+impl Prompt {
+    /// What follows the question, whatever its words are.
+    pub fn mark(self) -> &'static str {
+        match self {
+            Self::YesOrNo => " [y/N] ",
+            Self::Hidden => " (input is hidden): ",
+        }
+    }
+
+    pub fn of(frame: &Frame) -> Option<Self> {
+        [Self::YesOrNo, Self::Hidden].into_iter().find(|prompt| frame.payload.ends_with(prompt.mark().as_bytes()))
+    }
 }

@@ -129,6 +129,9 @@ pub struct BuiltImage {
     pub built_at: Timestamp,
     /// Machines and images that need it, for display; it can only be removed if there are none.
     pub used_by: Vec<String>,
+    /// The images that are based on it. `used_by` begins with one entry for each.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub base_of: Vec<ImageId>,
 }
 
 #[async_trait]

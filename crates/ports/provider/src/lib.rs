@@ -54,8 +54,8 @@ pub use program::{PROGRAM_HINT, program_for, require_static};
 pub use settings::{Setting, SettingKeys, SettingKind};
 pub use snapshots::{Snapshot, SnapshotAction, Snapshots};
 pub use types::{
-    HostFolder, Machine, MachineBatch, MachineKind, MachineRequest, MachineState, PUBLIC_ADDRESS_TAG, PrivateNetwork,
-    Properties, Publication, REMEDY, Repair, Size, Tags,
+    Diagnosis, HostFolder, Machine, MachineBatch, MachineKind, MachineRequest, MachineState, PUBLIC_ADDRESS_TAG,
+    PrivateNetwork, Properties, Publication, Repair, Size, Tags,
 };
 
 use std::collections::BTreeMap;

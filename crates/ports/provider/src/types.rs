@@ -17,9 +17,6 @@ pub type Tags = BTreeMap<String, String>;
 /// Added by `Provider::list`, for display. It is not among the addresses, because it may change with each start.
 pub const PUBLIC_ADDRESS_TAG: &str = "muster.public-address";
 
-/// In `Machine::detail`, stands between a cause and its remedy, if the provider knows both.
-pub const REMEDY: &str = ". Remedy: ";
-
 /// The size of a machine. `name` is an instance type of the provider, such as `m5.large`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Size {
@@ -108,9 +105,18 @@ pub struct Machine {
     pub created_at: Timestamp,
     /// The reason for its state, if the provider knows it. For a running machine: a problem that it has nevertheless.
     pub detail: Option<String>,
+    /// The parts of `detail`, if the provider knows a remedy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub diagnosis: Option<Box<Diagnosis>>,
     /// Its resources, if [`Resize`](crate::Resize) can change them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub size: Option<Size>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Diagnosis {
+    pub cause: String,
+    pub remedy: String,
 }
 
 /// A network whose machines can reach only each other.

@@ -12,16 +12,26 @@ use crate::listen::Origin;
 
 /// Describes a request that was carried out. Routes add it to their response, as an `Extension`.
 #[derive(Debug, Clone)]
-pub struct Ordered(pub String);
+pub struct Ordered {
+    pub action: String,
+    /// They may contain secrets, so readers of the log do not see them.
+    pub arguments: String,
+}
 
-/// The audit log: records the caller and the order. Parts that may contain secrets come after the first `: `.
+impl Ordered {
+    pub fn new(action: String) -> Self {
+        Self { action, arguments: String::new() }
+    }
+}
+
+/// The audit log: records the caller and the order.
 #[derive(Clone)]
 pub struct OrderLog(Arc<Write>);
 
-type Write = dyn Fn(&str, &str) + Send + Sync;
+type Write = dyn Fn(&str, &Ordered) + Send + Sync;
 
 impl OrderLog {
-    pub fn new(write: impl Fn(&str, &str) + Send + Sync + 'static) -> Self {
+    pub fn new(write: impl Fn(&str, &Ordered) + Send + Sync + 'static) -> Self {
         Self(Arc::new(write))
     }
 }
@@ -41,7 +51,7 @@ pub async fn log(State(log): State<OrderLog>, request: Request, next: Next) -> R
         _ => "a client".to_owned(),
     });
     let response = next.run(request).await;
-    if let Some(Ordered(order)) = response.extensions().get().cloned() {
+    if let Some(order) = response.extensions().get::<Ordered>().cloned() {
         // Disks may be slow. The client gets the response whether or not the entry could be written.
         tokio::task::spawn_blocking(move || (log.0)(&by, &order)).await.ok();
     }

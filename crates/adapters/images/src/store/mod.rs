@@ -341,7 +341,8 @@ impl Store {
     /// Includes what uses the layer: machines, and the layers of `all` that are on top of it.
     pub(crate) fn describe(&self, record: &LayerRecord, all: &[LayerRecord]) -> Result<BuiltImage, StoreError> {
         let above = all.iter().filter(|other| other.base.as_ref() == Some(&record.id));
-        let mut used_by: Vec<String> = above.map(|other| format!("image {}", other.id)).collect();
+        let base_of: Vec<_> = above.map(|other| other.id.clone()).collect();
+        let mut used_by: Vec<String> = base_of.iter().map(|id| format!("image {id}")).collect();
         used_by.extend(self.machines_of(&record.id)?.into_iter().map(|machine| machine.shown));
         Ok(BuiltImage {
             id: record.id.clone(),
@@ -350,6 +351,7 @@ impl Store {
             bytes: record.bytes,
             built_at: record.built_at,
             used_by,
+            base_of,
         })
     }
 }

@@ -29,6 +29,15 @@ pub(crate) const PING: &str = "ping";
 pub(crate) const CONNECTED: u8 = b'+';
 /// Starts the line on stderr with the number of bytes that have followed it.
 pub(crate) const LENGTH: &str = "length ";
+/// Both report a failure on stderr as one of these marks, followed by its message.
+pub(crate) const FAILURES: [(&str, io::ErrorKind); 5] = [
+    ("error=refused ", io::ErrorKind::ConnectionRefused),
+    ("error=unreachable ", io::ErrorKind::HostUnreachable),
+    ("error=unreachable ", io::ErrorKind::NetworkUnreachable),
+    ("error=timeout ", io::ErrorKind::TimedOut),
+    (OTHER_FAILURE, io::ErrorKind::Other),
+];
+const OTHER_FAILURE: &str = "error=other ";
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
 const PING_LIMIT: Duration = Duration::from_secs(5);
 /// How long to wait for more data after one side has closed the connection.
@@ -78,8 +87,12 @@ pub fn run(words: &[String], mut agent: impl FnMut(AgentStart) -> i32) -> io::Re
             let Start { command, environment, .. } = read()?;
             command.exec(&environment, words).map(|never| match never {})
         }
-        [DIAL, address] => dial(address.parse().map_err(io::Error::other)?).map(|()| 0),
-        [PING, address] => answer(address.parse().map_err(io::Error::other)?).map(|()| 0),
+        [DIAL, address] => {
+            dial(address.parse().map_err(io::Error::other)?).map_or_else(|error| report(&error), |()| Ok(0))
+        }
+        [PING, address] => {
+            answer(address.parse().map_err(io::Error::other)?).map_or_else(|error| report(&error), |()| Ok(0))
+        }
         _ => Err(io::Error::other("this command only works in containers that muster has created")),
     }
 }
@@ -171,6 +184,12 @@ fn become_systemd() -> io::Result<Infallible> {
     AgentUnit::in_container(&command, CONTAINER).write(Path::new(UNITS))?;
     let systemd = SYSTEMD.iter().find(|path| Path::new(path).is_file()).ok_or(io::ErrorKind::NotFound)?;
     Err(muster_stdx::systemd(Path::new(systemd), CONTAINER).exec())
+}
+
+/// Returns the exit code.
+fn report(error: &io::Error) -> io::Result<i32> {
+    let mark = FAILURES.iter().find(|(_, kind)| *kind == error.kind()).map_or(OTHER_FAILURE, |(mark, _)| mark);
+    pass(io::stderr(), format!("{mark}{error}\n").as_bytes()).map(|()| 1)
 }
 
 fn answer(address: IpAddr) -> io::Result<()> {

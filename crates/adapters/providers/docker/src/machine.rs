@@ -92,6 +92,7 @@ impl Listed {
             addresses: self.address().map(Into::into).into_iter().collect(),
             created_at: Timestamp::from_second(self.created).unwrap_or_default(),
             detail,
+            diagnosis: None,
             size: None,
         })
     }

@@ -9,7 +9,7 @@ use muster_containers::Frames;
 use muster_task::Stream;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-use crate::inside::{CONNECTED, LENGTH};
+use crate::inside::{CONNECTED, FAILURES, LENGTH};
 
 const BUFFER_BYTES: usize = 32 * 1024;
 
@@ -93,6 +93,13 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Relay<T> {
 
 /// Turns the message of the program in the container into the error that a direct connection would return.
 fn refusal(complaint: &str) -> io::Error {
+    let marked =
+        FAILURES.iter().find_map(|(mark, kind)| Some(io::Error::new(*kind, complaint.strip_prefix(mark)?.trim())));
+    marked.unwrap_or_else(|| unmarked_refusal(complaint))
+}
+
+/// The same for the words of the container engine, or of a program before 0.4.0.
+fn unmarked_refusal(complaint: &str) -> io::Error {
     let said = complaint.trim().trim_start_matches("agent: ");
     let kinds = [
         ("refused", io::ErrorKind::ConnectionRefused),
@@ -110,6 +117,12 @@ mod tests {
 
     fn frame(stream: u8, data: &str) -> Vec<u8> {
         [&[stream, 0, 0, 0, 0, 0, 0, u8::try_from(data.len()).unwrap()], data.as_bytes()].concat()
+    }
+
+    #[test]
+    fn the_mark_decides_the_kind_of_a_failure() {
+        assert_eq!(refusal("error=timeout refused to answer\n").kind(), io::ErrorKind::TimedOut);
+        assert_eq!(refusal("agent: Connection refused\n").kind(), io::ErrorKind::ConnectionRefused);
     }
 
     #[tokio::test]

@@ -208,6 +208,7 @@ fn described(image: &Xml) -> Option<BuiltImage> {
         bytes: sizes_gib.sum::<u64>() << 30,
         built_at: image.text("creationDate").parse().unwrap_or(Timestamp::UNIX_EPOCH),
         used_by: Vec::new(),
+        base_of: Vec::new(),
     })
 }
 

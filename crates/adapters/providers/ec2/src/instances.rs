@@ -94,6 +94,7 @@ pub(crate) fn machine(instance: &Xml, tags: Tags) -> Option<CloudMachine> {
         addresses: instance.text("privateIpAddress").parse().into_iter().collect(),
         created_at: instance.text("launchTime").parse().unwrap_or(Timestamp::UNIX_EPOCH),
         detail: detail.map(str::to_owned),
+        diagnosis: None,
         size: None,
         tags,
     };

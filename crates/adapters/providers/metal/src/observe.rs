@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use muster_bmc::Power;
 use muster_netboot::{BootStatus, Explanation, MachineStatus, Stage};
-use muster_provider::{Machine, MachineState, REMEDY};
+use muster_provider::{Diagnosis, Machine, MachineState};
 use muster_types::SignedDuration;
 
 use crate::boot::link::Server;
@@ -40,26 +40,25 @@ pub(crate) async fn observe(metal: &Metal, record: &Record) -> Machine {
     };
     let own = own_status(&status, record);
     let (stage, is_twice) = own.map_or((None, false), |own| (own.stage, own.second_boot_id.is_some()));
-    let detail = describe(&services::explanation(metal, &status, record));
+    let explanation = services::explanation(metal, &status, record);
     let is_late = !is_up && record.attempt.age() > metal.boot_timeout(record.mode);
     let is_interrupted =
         stage == Some(Stage::SentToDisk) && own.is_some_and(|own| own.is_committed && !own.is_installed);
     let is_installed = record.mode != Mode::Diskless && own.is_some_and(|own| own.is_installed);
     match stage {
-        _ if is_installed => record.machine(state, Some(detail)),
+        _ if is_installed => explained(record, state, &explanation),
         Some(Stage::WaitingForOrder) if is_up => {
-            let detail =
-                format!("it has booted without its identity, and waits to be enrolled again{REMEDY}run `muster up`");
-            record.machine(MachineState::Failed, Some(detail))
+            let cause = "it has booted without its identity, and waits to be enrolled again";
+            explained(record, MachineState::Failed, &with_remedy(cause.to_owned(), "run `muster up`"))
         }
         Some(Stage::WaitingForOrder) if !is_twice => {
-            record.machine(state, Some(disk_problem(record).unwrap_or(detail)))
+            explained(record, state, &disk_problem(record).unwrap_or(explanation))
         }
         Some(Stage::Running) if is_up => record.machine(state, None),
         _ if stage == Some(Stage::Failed) || is_twice || is_late || is_interrupted => {
-            record.machine(MachineState::Failed, Some(detail))
+            explained(record, MachineState::Failed, &explanation)
         }
-        _ => record.machine(state, Some(detail)),
+        _ => explained(record, state, &explanation),
     }
 }
 
@@ -87,12 +86,16 @@ pub(crate) async fn last_seen(metal: &Metal, record: &Record) -> Option<MachineS
 }
 
 /// Why a machine that waits in the first stage has no order.
-fn disk_problem(record: &Record) -> Option<String> {
+fn disk_problem(record: &Record) -> Option<Explanation> {
     let hardware = record.hardware.as_ref().filter(|_| record.mode == Mode::Disk && record.attempt.order.is_none())?;
     match hardware.choose(record.boot.disk.as_deref()) {
         Ok(disk) if disk.content.is_empty() => None,
-        Ok(disk) => Some(format!("it waits for an order; its disk is not blank: {disk}{REMEDY}see `muster plan`")),
-        Err(problem) => Some(format!("it waits for an order; {problem}{REMEDY}set `disk`, and run `muster up`")),
+        Ok(disk) => {
+            Some(with_remedy(format!("it waits for an order; its disk is not blank: {disk}"), "see `muster plan`"))
+        }
+        Err(problem) => {
+            Some(with_remedy(format!("it waits for an order; {problem}"), "set `disk`, and run `muster up`"))
+        }
     }
 }
 
@@ -137,11 +140,23 @@ pub(crate) fn own_status<'a>(status: &'a BootStatus, record: &Record) -> Option<
     status.machines.get(&record.mac).filter(|own| own.order == record.attempt.id)
 }
 
-pub(crate) fn describe(Explanation { stage, cause, remedy }: &Explanation) -> String {
-    match (stage, remedy) {
-        (_, None) => cause.clone(),
-        (None, Some(remedy)) => format!("{cause}{REMEDY}{remedy}"),
-        (Some(stage), Some(remedy)) => format!("last stage: {stage}; {cause}{REMEDY}{remedy}"),
+fn with_remedy(cause: String, remedy: &str) -> Explanation {
+    Explanation { stage: None, cause, remedy: Some(remedy.to_owned()) }
+}
+
+fn explained(record: &Record, state: MachineState, explanation: &Explanation) -> Machine {
+    Machine { diagnosis: diagnosis(explanation).map(Box::new), ..record.machine(state, Some(describe(explanation))) }
+}
+
+fn diagnosis(Explanation { stage, cause, remedy }: &Explanation) -> Option<Diagnosis> {
+    let cause = stage.as_ref().map_or_else(|| cause.clone(), |stage| format!("last stage: {stage}; {cause}"));
+    Some(Diagnosis { cause, remedy: remedy.clone()? })
+}
+
+pub(crate) fn describe(explanation: &Explanation) -> String {
+    match diagnosis(explanation) {
+        Some(Diagnosis { cause, remedy }) => format!("{cause}. Remedy: {remedy}"),
+        None => explanation.cause.clone(),
     }
 }
 

@@ -133,6 +133,7 @@ impl Record {
             addresses: vec![self.address.into()],
             created_at: self.created_at,
             detail,
+            diagnosis: None,
             size: None,
         }
     }

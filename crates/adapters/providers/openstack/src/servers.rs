@@ -105,6 +105,7 @@ impl Server {
             addresses: self.get(ADDRESS_KEY).and_then(|address| address.parse().ok()).into_iter().collect(),
             created_at: timestamp(&self.created).unwrap_or_default(),
             detail: (!matches!(self.status.as_str(), "ACTIVE" | "SHUTOFF")).then(|| self.describe()),
+            diagnosis: None,
             size: None,
         };
         Some(CloudMachine {

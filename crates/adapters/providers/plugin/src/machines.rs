@@ -107,6 +107,7 @@ impl Machines {
             addresses: address.into_iter().collect(),
             created_at: entry.tags.get(CREATED_TAG).and_then(|time| time.parse().ok()).unwrap_or(Timestamp::UNIX_EPOCH),
             detail: entry.detail.clone(),
+            diagnosis: None,
             size: None,
         };
         Ok(Some(CloudMachine { machine, public: entry.public_address, brings_agent: false, is_stopping: false }))

@@ -145,6 +145,7 @@ impl PluginProvider {
             addresses: Vec::new(),
             created_at,
             detail: None,
+            diagnosis: None,
             size: None,
         };
         self.listing.created(CloudMachine {

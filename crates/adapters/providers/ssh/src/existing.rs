@@ -254,8 +254,9 @@ impl ExistingHosts for SshProvider {
 
     fn take_remains(&self) -> Vec<Remains> {
         let (mut remains, restored) = (std::mem::take(&mut *self.remains.lock()), self.restored_shared.lock());
+        let paths = self.remaining_paths.lock();
         for host in &mut remains {
-            host.changes.retain(|text| !restored.iter().any(|path| text.starts_with(&format!("{path}: "))));
+            host.changes.retain(|text| paths.get(text).is_none_or(|path| !restored.contains(path)));
         }
         remains
     }

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
+use muster_api::sentences;
 use muster_provider::{ProviderError, Remains};
 use muster_ssh::{Problem, Session, SshError};
 
@@ -128,6 +129,7 @@ impl SshProvider {
         }
         self.handovers.remember(&record.target, &output);
         self.restored_shared.lock().extend(named("restored "));
+        self.remaining_paths.lock().extend(remaining_paths(&output));
         let [packages, users, changes] = ["package ", "user ", "remains "].map(named);
         let node = record.is_machine().then(|| record.name.clone());
         self.remains.lock().push(Remains { host: record.target.host.clone(), node, packages, users, changes });
@@ -176,4 +178,13 @@ impl SshProvider {
             previous: Vec::new(),
         }
     }
+}
+
+/// Pairs each line `remains TEXT` with the line `path PATH` before it.
+fn remaining_paths(output: &str) -> impl Iterator<Item = (String, String)> {
+    output.lines().zip(std::iter::once("").chain(output.lines())).filter_map(|(line, previous)| {
+        let text = line.strip_prefix("remains ")?;
+        let path = previous.strip_prefix("path ").or_else(|| sentences::remaining_path(text))?;
+        Some((text.to_owned(), path.to_owned()))
+    })
 }

@@ -57,6 +57,8 @@ pub(crate) struct SshProvider {
     /// One order at a time for each host.
     busy: parking_lot::Mutex<HashMap<MachineId, Arc<Mutex<()>>>>,
     pub(crate) remains: parking_lot::Mutex<Vec<Remains>>,
+    /// The paths that the changes in `remains` concern, keyed by their descriptions.
+    pub(crate) remaining_paths: parking_lot::Mutex<std::collections::BTreeMap<String, String>>,
     /// Whether removed hosts keep the files that the cluster has written, whatever the settings say.
     pub(crate) keeps_files: AtomicBool,
     /// Set by `ExistingHosts::check_logins`.
@@ -108,6 +110,7 @@ impl SshProvider {
             dialer,
             busy: parking_lot::Mutex::default(),
             remains: parking_lot::Mutex::default(),
+            remaining_paths: parking_lot::Mutex::default(),
             checks_logins: AtomicBool::new(false),
             allows_equal_addresses: AtomicBool::new(false),
             distrusts_names: AtomicBool::new(false),

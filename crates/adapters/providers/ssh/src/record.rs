@@ -102,6 +102,7 @@ impl Record {
             addresses: self.address.into_iter().collect(),
             created_at: self.created_at,
             detail,
+            diagnosis: None,
             size: None,
         }
     }

@@ -179,6 +179,7 @@ impl Provider for Invited {
             addresses: Vec::new(),
             created_at: Timestamp::now(),
             detail: None,
+            diagnosis: None,
             size: None,
         };
         let content = serde_json::json!(machine).to_string();

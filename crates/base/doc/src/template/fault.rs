@@ -6,7 +6,7 @@ use minijinja::value::{Value, ValueKind};
 use minijinja::{Error, ErrorKind};
 
 use super::tags::Source;
-use crate::{Diagnostic, OffsetMap, SourceMap, Span, Tree, codes, suggest};
+use crate::{Diagnostic, OffsetMap, Situation, SourceMap, Span, Tree, codes, suggest};
 
 /// The position of a template in its file, and the rewritten form that the engine read.
 #[derive(Debug, Clone, Copy)]
@@ -38,6 +38,19 @@ impl TemplateOrigin<'_> {
 #[error("{0}")]
 struct Refused(String);
 
+#[derive(Debug, thiserror::Error)]
+#[error("{message}; {hint}")]
+struct Hinted {
+    message: String,
+    hint: String,
+}
+
+/// The error of a function or filter that knows how to correct its call.
+pub fn error_with_hint(message: impl Into<String>, hint: impl Into<String>) -> Error {
+    let hinted = Hinted { message: message.into(), hint: hint.into() };
+    Error::new(ErrorKind::InvalidOperation, hinted.to_string()).with_source(hinted)
+}
+
 /// `fail("message; hint")`: reports the template's own message at the place of the call.
 pub(super) fn refuse(message: String) -> Result<Value, Error> {
     Err(Error::new(ErrorKind::InvalidOperation, "the template has called `fail`").with_source(Refused(message)))
@@ -51,29 +64,38 @@ pub(super) fn diagnostic(
 ) -> Diagnostic {
     let range = at.range(error);
     let (span, label) = place(range.clone(), at.leaf, sources);
-    if let Some(Refused(text)) = refused(error) {
+    if let Some(Refused(text)) = cause(error) {
         let (message, hint) = text.split_once("; ").unwrap_or((text, "change the values that the template uses"));
         return Diagnostic::error(codes::TEMPLATE_REFUSED, message, hint).at(span, label);
     }
-    let (code, message, hint) = words(error, context);
-    let dashed =
-        range.filter(|_| code == codes::TEMPLATE_UNDEFINED).and_then(|range| dashed(at.text(), range, context?));
-    Diagnostic::error(code, message, dashed.unwrap_or(hint)).at(span, label)
+    if let Some(Hinted { message, hint }) = cause(error) {
+        return Diagnostic::error(codes::TEMPLATE_FAILED, message, hint).at(span, label);
+    }
+
+    let detail = innermost(error);
+    let Some(path) = undefined(&detail) else {
+        let (code, message, hint) = words(error, &detail);
+        return Diagnostic::error(code, message, hint).at(span, label);
+    };
+    let hint = range.and_then(|range| dashed(at.text(), range, context?)).or_else(|| hint_for(path, context));
+    let situation = hint.is_none().then_some(Situation::UnsetVariable);
+    let hint = hint.as_deref().unwrap_or("define it under `vars:`, or append `| default(\"…\")`");
+    let found = Diagnostic::error(codes::TEMPLATE_UNDEFINED, format!("`{path}` is not defined"), hint);
+    Diagnostic { situation, ..found.at(span, label) }
 }
 
-fn refused(error: &Error) -> Option<&Refused> {
+fn cause<T: std::error::Error + 'static>(error: &Error) -> Option<&T> {
     let mut source = std::error::Error::source(error);
     while let Some(inner) = source {
-        if let Some(refused) = inner.downcast_ref() {
-            return Some(refused);
+        if let Some(found) = inner.downcast_ref() {
+            return Some(found);
         }
         source = inner.source();
     }
     None
 }
 
-fn words(error: &Error, context: Option<&Value>) -> (&'static str, String, String) {
-    let detail = innermost(error);
+fn words(error: &Error, detail: &str) -> (&'static str, String, String) {
     match error.kind() {
         ErrorKind::SyntaxError | ErrorKind::BadEscape => (
             codes::TEMPLATE_SYNTAX,
@@ -101,26 +123,16 @@ fn words(error: &Error, context: Option<&Value>) -> (&'static str, String, Strin
             "the output of the template is larger than 8 MiB".to_owned(),
             "make its loops shorter".to_owned(),
         ),
-        kind => match undefined(detail.as_str()) {
-            Some(path) => (codes::TEMPLATE_UNDEFINED, format!("`{path}` is not defined"), hint_for(path, context)),
-            None if kind == ErrorKind::MissingArgument || kind == ErrorKind::TooManyArguments => (
-                codes::TEMPLATE_FAILED,
-                format!("a function got the wrong number of arguments: {detail}"),
-                "check the arguments of the function".to_owned(),
-            ),
-            // The messages of functions end with a hint.
-            None => match detail.split_once("; ") {
-                Some((detail, hint)) if error.kind() == ErrorKind::InvalidOperation => {
-                    (codes::TEMPLATE_FAILED, detail.to_owned(), hint.to_owned())
-                }
-                _ => (
-                    codes::TEMPLATE_FAILED,
-                    format!("the template cannot be rendered: {detail}"),
-                    "check the values that the expression uses; handle missing ones with `default` or `if`"
-                        .to_owned(),
-                ),
-            },
-        },
+        ErrorKind::MissingArgument | ErrorKind::TooManyArguments => (
+            codes::TEMPLATE_FAILED,
+            format!("a function got the wrong number of arguments: {detail}"),
+            "check the arguments of the function".to_owned(),
+        ),
+        _ => (
+            codes::TEMPLATE_FAILED,
+            format!("the template cannot be rendered: {detail}"),
+            "check the values that the expression uses; handle missing ones with `default` or `if`".to_owned(),
+        ),
     }
 }
 
@@ -142,17 +154,17 @@ fn undefined(detail: &str) -> Option<&str> {
 }
 
 /// Follows the path as far as it exists and suggests what is available there.
-fn hint_for(path: &str, context: Option<&Value>) -> String {
-    const SETS: &str = "define it under `vars:`, or append `| default(\"…\")`";
+/// `None` if the variable only has to be set.
+fn hint_for(path: &str, context: Option<&Value>) -> Option<String> {
     if matches!(path.split('.').next(), Some("v1" | "ds")) {
-        return "cloud-init's variables are not available here; `node.name` is the host name, `node.address` the address"
-            .to_owned();
+        let hint = "cloud-init's variables are not available here; `node.name` is the host name, `node.address` the \
+                    address";
+        return Some(hint.to_owned());
     }
     if path.contains('[') {
-        return "the list or mapping has no such element; use `length` to get the size of a list".to_owned();
+        return Some("the list or mapping has no such element; use `length` to get the size of a list".to_owned());
     }
-    let Some(context) = context else { return SETS.to_owned() };
-    let mut value = context.clone();
+    let mut value = context?.clone();
     let mut known = String::new();
     for step in path.split('.') {
         match value.get_attr(step) {
@@ -165,16 +177,16 @@ fn hint_for(path: &str, context: Option<&Value>) -> String {
                 let names: Vec<&str> = names.iter().map(String::as_str).collect();
                 let prefix = if known.is_empty() { String::new() } else { format!("{known}.") };
                 return match suggest::closest(step, names.iter().copied()) {
-                    Some(close) => format!("did you mean `{prefix}{close}`?"),
-                    None if known.starts_with("vars") => SETS.to_owned(),
-                    None if known == "secrets" => "recipes declare their secrets under `secrets:`".to_owned(),
-                    None if names.is_empty() => SETS.to_owned(),
-                    None => format!("known here: {}", names.join(", ")),
+                    Some(close) => Some(format!("did you mean `{prefix}{close}`?")),
+                    None if known.starts_with("vars") => None,
+                    None if known == "secrets" => Some("recipes declare their secrets under `secrets:`".to_owned()),
+                    None if names.is_empty() => None,
+                    None => Some(format!("known here: {}", names.join(", "))),
                 };
             }
         }
     }
-    SETS.to_owned()
+    None
 }
 
 /// Explains names with dashes: in a template, `-` subtracts. The failing part is the beginning or the end of such a name.

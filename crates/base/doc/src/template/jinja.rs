@@ -10,6 +10,7 @@ use minijinja::syntax::SyntaxConfig;
 use minijinja::value::{Object, ObjectRepr, Value, ValueKind};
 use minijinja::{AutoEscape, Environment, Error, ErrorKind, UndefinedBehavior};
 
+use super::fault::error_with_hint;
 use super::fault::{self, TemplateOrigin};
 use super::value::number;
 use super::{Bounded, FUEL, layout};
@@ -270,8 +271,8 @@ fn length(value: &Value) -> Result<usize, Error> {
     if value.is_undefined() {
         return Ok(0);
     }
-    let message = format!("a value of type {} has no length; use a string, a list or a mapping", value.kind());
-    Err(Error::new(ErrorKind::InvalidOperation, message))
+    let message = format!("a value of type {} has no length", value.kind());
+    Err(error_with_hint(message, "use a string, a list or a mapping"))
 }
 
 fn join(value: &Value, glue: Option<String>) -> Result<String, Error> {
@@ -326,8 +327,8 @@ fn write_json(out: &mut String, value: &Value, depth: usize) -> Result<(), Error
             out.push('}');
         }
         kind => {
-            let message = format!("a value of type {kind} cannot be written as JSON; use a part of it");
-            return Err(Error::new(ErrorKind::InvalidOperation, message));
+            let message = format!("a value of type {kind} cannot be written as JSON");
+            return Err(error_with_hint(message, "use a part of it"));
         }
     }
     Ok(())

@@ -23,6 +23,7 @@ use minijinja::syntax::SyntaxConfig;
 use minijinja::{AutoEscape, escape_formatter};
 
 pub use code::{code, first_word, is_name, raw_end, tokens};
+pub use fault::error_with_hint;
 pub use foreign::Names;
 pub use minijinja::value::{Enumerator, Kwargs, Object, ObjectRepr, Rest, Value, ValueKind};
 pub use minijinja::{
@@ -204,7 +205,9 @@ impl Templates {
     fn is_ours(&self, tree: &Tree, text: &str, names: &Names, out: &mut Vec<Diagnostic>) -> bool {
         const HINT: &str = "begin the file with the line `## template: jinja`, as for cloud-init, to render all templates in it \
                             here; else enclose the text in `{% raw %}` and `{% endraw %}`";
-        let (message, label) = match names.owner(text, &self.environment) {
+        let owner = names.owner(text, &self.environment);
+        let is_rendered = matches!(owner, Owner::Unclear(_));
+        let (message, label) = match owner {
             Owner::Ours => return true,
             Owner::Theirs => return false,
             Owner::Unclear(name) => (format!("`{name}` is treated as a Muster template and rendered"), "rendered"),
@@ -214,7 +217,7 @@ impl Templates {
             ),
         };
         out.push(Diagnostic::warning(codes::TEMPLATE_OWNER, message, HINT).at(tree.span, label));
-        label == "rendered"
+        is_rendered
     }
 
     /// Renders a tree that this `Templates` has prepared. Reports every scalar that fails.

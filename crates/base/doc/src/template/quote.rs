@@ -6,8 +6,9 @@ use std::borrow::Cow;
 use std::fmt::Write as _;
 
 use minijinja::value::{Kwargs, Value};
-use minijinja::{Environment, Error, ErrorKind};
+use minijinja::{Environment, Error};
 
+use super::fault::error_with_hint;
 use super::jinja::json_text;
 
 /// Characters without a special meaning in any of these formats.
@@ -26,10 +27,6 @@ pub(super) fn add(environment: &mut Environment<'static>) {
         Ok(systemd(&text, command))
     });
     environment.add_filter("redis_quote", |text: Cow<'_, str>| redis(&text));
-}
-
-fn error(message: &str) -> Error {
-    Error::new(ErrorKind::InvalidOperation, message.to_owned())
 }
 
 fn is_plain(text: &str, signs: &str) -> bool {
@@ -65,14 +62,14 @@ fn sql(text: &str, dialect: Option<&str>) -> Result<String, Error> {
         Some("mysql" | "mariadb") => text.replace('\\', "\\\\").replace('\0', "\\0"),
         Some("postgresql" | "sqlite" | "standard") => text.to_owned(),
         Some(_) => {
-            return Err(error(
-                "`sql_quote` does not support this database; use \"mysql\", \"postgresql\" or \"sqlite\"",
+            return Err(error_with_hint(
+                "`sql_quote` does not support this database",
+                "use \"mysql\", \"postgresql\" or \"sqlite\"",
             ));
         }
         None if text.contains('\\') => {
-            let message =
-                "databases differ in how they read a backslash; name the database, as in `sql_quote(\"mysql\")`";
-            return Err(error(message));
+            let hint = "name the database, as in `sql_quote(\"mysql\")`";
+            return Err(error_with_hint("databases differ in how they read a backslash", hint));
         }
         None => text.to_owned(),
     };
@@ -95,7 +92,7 @@ fn double(text: &str, escaped: &str) -> String {
 /// The value of a key in an ini file, as `MySQL`, `MariaDB` and Git read it.
 fn ini(text: &str) -> Result<String, Error> {
     if text.contains(['\n', '\r']) {
-        return Err(error("a value of an ini file cannot contain a line break; write it on one line"));
+        return Err(error_with_hint("a value of an ini file cannot contain a line break", "write it on one line"));
     }
     Ok(if is_plain(text, PLAIN) { text.to_owned() } else { double(text, "\"\\") })
 }

@@ -270,7 +270,8 @@ impl<'t> Composer<'t> {
         }
         let hint = "remove the tag; files are included with `source:`, or as `cloud_init: path/to/file.yaml`";
         let found = Diagnostic::error(codes::YAML_TAG, format!("unknown tag `{}`", tag.original()), hint);
-        self.note(found.at(span, "this value has the tag"));
+        let situation = name.contains("python").then_some(crate::Situation::PythonTag);
+        self.note(Diagnostic { situation, ..found.at(span, "this value has the tag") });
         None
     }
 

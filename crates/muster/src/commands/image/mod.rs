@@ -155,15 +155,13 @@ async fn list(provider: &OnProvider, context: &CommandContext) -> Result<ExitSta
 }
 
 /// Lists machines by name, and the number of images based on it.
-fn users(used_by: &[String]) -> String {
-    let (images, machines): (Vec<&str>, Vec<&str>) =
-        used_by.iter().map(String::as_str).partition(|user| user.starts_with("image "));
-    let images = match images[..] {
+fn users(BuiltImage { used_by, base_of, .. }: &BuiltImage) -> String {
+    let images = match base_of.as_slice() {
         [] => None,
-        [image] => Some(image.to_owned()),
-        _ => Some(format!("{} images", images.len())),
+        [id] => Some(format!("image {id}")),
+        several => Some(format!("{} images", several.len())),
     };
-    let users: Vec<String> = images.into_iter().chain(machines.into_iter().map(str::to_owned)).collect();
+    let users: Vec<String> = images.into_iter().chain(used_by.iter().skip(base_of.len()).cloned()).collect();
     if users.is_empty() { "-".to_owned() } else { users.join(", ") }
 }
 
@@ -171,14 +169,7 @@ fn shown(printer: &Printer, images: &[BuiltImage]) -> String {
     let rows = images.iter().map(|image| {
         let packages: Vec<&str> = image.packages.iter().map(String::as_str).collect();
         let packages = if packages.is_empty() { "(base)".to_owned() } else { packages.join(" ") };
-        vec![
-            image.id.to_string(),
-            image.image.clone(),
-            packages,
-            bytes(image.bytes),
-            age(image.built_at),
-            users(&image.used_by),
-        ]
+        vec![image.id.to_string(), image.image.clone(), packages, bytes(image.bytes), age(image.built_at), users(image)]
     });
     table(printer, &["ID", "IMAGE", "PACKAGES", "SIZE", "AGE", "USED BY"], rows)
 }

@@ -63,6 +63,7 @@ impl Guest {
             addresses: vec![IpAddr::V4(address)],
             created_at: Timestamp::now(),
             detail: None,
+            diagnosis: None,
             size: None,
         };
         Self {

@@ -82,6 +82,7 @@ fn built((image, content): &Pair) -> BuiltImage {
         bytes: 0,
         built_at: Timestamp::UNIX_EPOCH,
         used_by: Vec::new(),
+        base_of: Vec::new(),
     }
 }
 

@@ -36,18 +36,18 @@ pub async fn restore_host(shared: SharedFiles) -> Result<Option<Restored>, Strin
     let Some(mut restored) = restored.map_err(|error| error.one_line())? else { return Ok(None) };
     crate::certificates::remove_all(Path::new("/var/lib/muster"), Path::new("/")).await?;
 
-    restored.remaining.extend(failures);
+    restored.note(failures);
     restored.handover = serde_json::to_string(&handover).map_err(|error| error.to_string())?;
     let (mut homes, had_commands) = earlier.lasting();
     homes.extend(handover.homes_without_account(&machine));
     homes.sort_unstable();
     homes.dedup();
-    restored.remaining.extend(homes.into_iter().map(|home| format!("{home}: a home that the cluster has created")));
+    restored.note(homes.into_iter().map(|home| format!("{home}: a home that the cluster has created")));
     let mut lasting = steps.iter().filter(|step| step.undo.is_none());
     if had_commands
         || lasting.any(|step| matches!(step.kind, StepKind::Command(_) | StepKind::Reload(_) | StepKind::Upgrade))
     {
-        restored.remaining.push("whatever the commands of the configuration have changed".to_owned());
+        restored.note(["whatever the commands of the configuration have changed".to_owned()]);
     }
     Ok(Some(restored))
 }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use muster_api::{AGENT_PORT, NodeFacts};
 use muster_doc::Spanned;
-use muster_doc::template::{Enumerator, Object, TemplateError, TemplateErrorKind, Value, to_value};
+use muster_doc::template::{Enumerator, Object, Value, error_with_hint, to_value};
 use muster_recipe::{System, Systems};
 use muster_spec::{GroupSpec, RecipeRef, ScaleBy};
 use muster_types::{GroupName, InterfaceAddress, NetworkSelector, NodeName};
@@ -191,9 +191,13 @@ impl Object for NetworksValue {
             }
             None => {
                 let miss = NetworkSelector::describe_miss(selectors, interfaces);
-                let upgrade = if interfaces.is_empty() { "; its agent may need `muster upgrade`" } else { "" };
-                let message = format!("{} is not in the network `{name}`: {miss}{upgrade}", node.name);
-                return Some(Value::from(TemplateError::new(TemplateErrorKind::InvalidOperation, message)));
+                let hint = if interfaces.is_empty() {
+                    "its agent may need `muster upgrade`"
+                } else {
+                    "check `networks`, and the addresses of the node"
+                };
+                let message = format!("{} is not in the network `{name}`: {miss}", node.name);
+                return Some(Value::from(error_with_hint(message, hint)));
             }
         };
         let subnet = found.subnet();

@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 
 use muster_doc::suggest;
-use muster_doc::template::{TemplateError, Value};
+use muster_doc::template::{TemplateError, Value, error_with_hint};
 use muster_recipe::StepKind;
 use muster_types::Redacted;
 
 use super::RecipeSettings;
 use super::context::{Scope, note_missing};
-use super::functions::error;
 
 /// What the owner has recorded about the machine of a node. A new machine starts without any.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -58,25 +57,29 @@ impl NodeValues {
 pub(super) fn published(scope: &Scope, role: &str, name: &str) -> Result<Value, TemplateError> {
     if !scope.has_secrets {
         let hint = "write it into a file, and let the command read that";
-        return Err(error(format!("checks and hooks cannot use published values, since commands are visible; {hint}")));
+        return Err(error_with_hint("checks and hooks cannot use published values, since commands are visible", hint));
     }
     let Some((origin, names)) = scope.origin.as_ref().and_then(|origin| Some((origin, origin.readable.get(role)?)))
     else {
-        return Err(error(format!("only a role that needs `{role}` can use its values; add `needs: [{role}]`")));
+        return Err(error_with_hint(
+            format!("only a role that needs `{role}` can use its values"),
+            format!("add `needs: [{role}]`"),
+        ));
     };
     if !names.iter().any(|known| known == name) {
         let hint = suggest::hint(name, &names.iter().map(String::as_str).collect::<Vec<_>>(), "value");
-        return Err(error(format!("the role `{role}` does not publish `{name}`; {hint}")));
+        return Err(error_with_hint(format!("the role `{role}` does not publish `{name}`"), hint));
     }
     let groups = scope.view.of_role(&origin.recipe, role);
     let Some(node) = groups.iter().find_map(|group| group.nodes.first()) else {
-        return Err(error(format!("no node has the role `{role}`, which publishes `{name}`; give its group a node")));
+        return Err(error_with_hint(
+            format!("no node has the role `{role}`, which publishes `{name}`"),
+            "give its group a node",
+        ));
     };
     if scope.node.as_ref().is_some_and(|reader| reader.group == node.group) {
-        return Err(error(format!(
-            "`{}` cannot use its own value `{name}`; put the roles into two groups",
-            node.group
-        )));
+        let message = format!("`{}` cannot use its own value `{name}`", node.group);
+        return Err(error_with_hint(message, "put the roles into two groups"));
     }
     let value = node.values.get(&NodeValues::key(StepKind::Publish, &origin.recipe, name));
     if value.is_none() {

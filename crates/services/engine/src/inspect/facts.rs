@@ -21,8 +21,8 @@ use crate::inspect::observe::Observation;
 use crate::members::rings::{separated, views};
 use crate::members::seeds::is_missing;
 use crate::members::state::InitialState;
-use crate::node::config_diff::{CHANGED, between};
-use crate::node::earlier_rules::{Rendering, with_reason};
+use crate::node::config_diff::between;
+use crate::node::earlier_rules::{Rendering, cause_of_difference};
 
 /// What provider, store and agents report.
 #[derive(Clone, Copy)]
@@ -188,14 +188,12 @@ pub(crate) fn facts(
                 known.followers.insert(node.name.clone(), rendered.left_out);
                 change
             }
-            Ok(rendered) => comparison.now(&rendered),
+            Ok(rendered) => comparison.now(&rendered, &known.members),
             Err(RenderFault::Waiting(waits_for)) => Change::Unknown { waits_for },
             Err(RenderFault::Bad(diagnostics)) => {
                 return Err(EngineError::Render { node: node.name.clone(), diagnostics });
             }
         };
-        let rendering = Rendering { desired_state, node: &node.name, members: &known.members };
-        let change = with_reason(change, rendering, record);
         let change = with_place(with_drift(change, status), status, &node.place, separated.contains(&node.name));
         let change = with_values(change, known.members.0.get(&node.name), node);
         let change = with_volumes(change, record, node);
@@ -224,8 +222,9 @@ struct Comparison<'a> {
 }
 
 impl Comparison<'_> {
-    fn now(&self, rendered: &Rendered) -> Change {
-        change(rendered, self.record, self.status)
+    fn now(&self, rendered: &Rendered, members: &Members) -> Change {
+        let rendering = Rendering { desired_state: self.desired_state, node: self.node, members };
+        change(rendered, self.record, self.status, || cause_of_difference(rendering, self.record))
     }
 
     /// What changes for a node whose configuration lists others: now, or after those were added or removed.
@@ -239,12 +238,12 @@ impl Comparison<'_> {
             };
             nodes.insert(name.clone(), fate);
         }
-        let mut now = self.now(rendered);
+        let mut now = self.now(rendered, &known.members);
         let all = with(&known.members, &known.leaving);
         let render = |members: &Members| self.desired_state.render(self.node, members).ok();
         if let Some(before) = render(&all).filter(|before| before.hash != rendered.hash && now != Change::None) {
             // Its configuration still contains the nodes that will be removed.
-            now = self.now(&before);
+            now = self.now(&before, &known.members);
             for name in known.leaving.keys() {
                 let mut without = all.clone();
                 without.0.remove(name);
@@ -265,14 +264,19 @@ fn with(members: &Members, leaving: &BTreeMap<NodeName, Member>) -> Members {
 }
 
 /// Compares the configuration that the node should have with that of its agent and with the record.
-fn change(rendered: &Rendered, record: Option<&NodeRecord>, status: Option<&StatusReply>) -> Change {
+fn change(
+    rendered: &Rendered,
+    record: Option<&NodeRecord>,
+    status: Option<&StatusReply>,
+    cause: impl Fn() -> &'static str,
+) -> Change {
     let recorded = record.and_then(|record| {
         record.document_hash.as_deref().zip(record.document.as_ref().map(|text| text.expose().as_str()))
     });
     let Some(status) = status else {
         return match recorded {
             Some((hash, _)) if hash == rendered.hash => Change::None,
-            Some((_, document)) => between(document, &rendered.document),
+            Some((_, document)) => between(document, &rendered.document, cause()),
             None => apply("no configuration is recorded for it"),
         };
     };
@@ -288,8 +292,8 @@ fn change(rendered: &Rendered, record: Option<&NodeRecord>, status: Option<&Stat
         (true, ConfigPhase::Applying) => apply("its configuration is being applied"),
         (false, _) => match recorded {
             Some((hash, _)) if hash == rendered.hash => apply("an earlier run has left another configuration on it"),
-            Some((_, document)) => between(document, &rendered.document),
-            None => apply(CHANGED),
+            Some((_, document)) => between(document, &rendered.document, cause()),
+            None => apply(cause()),
         },
     }
 }

@@ -123,6 +123,7 @@ fn as_recorded(record: &NodeRecord, error: &EngineError) -> Option<Machine> {
         addresses: record.addresses.clone(),
         created_at: record.since,
         detail: Some(chain(error)),
+        diagnosis: None,
         size: None,
     })
 }

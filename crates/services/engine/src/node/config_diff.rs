@@ -9,17 +9,18 @@ use muster_plan::Change;
 /// The usual reason for configuring a node again.
 pub(crate) const CHANGED: &str = "its configuration changed";
 
-/// Compares the document that was applied with the one that is wanted.
-pub(crate) fn between(applied_text: &str, wanted_text: &str) -> Change {
+/// Compares the document that was applied with the one that is wanted. `cause` is the reason unless the
+/// comparison finds a more specific one.
+pub(crate) fn between(applied_text: &str, wanted_text: &str, cause: &str) -> Change {
     let (Ok(applied), Ok(wanted)) = (parse_document(applied_text), parse_document(wanted_text)) else {
         // The agent will report the error.
-        return Change::Apply { steps: Vec::new(), reason: CHANGED.to_owned() };
+        return Change::Apply { steps: Vec::new(), reason: cause.to_owned() };
     };
     let revocation = revocation(&revoked(&applied.steps, &wanted.steps));
     match diff(&applied, &wanted) {
         Difference::None => {
             let reason = if applied.prunes || wanted.prunes {
-                CHANGED
+                cause
             } else if applied.steps.iter().any(|step| wanted.step(step.id.as_str()).is_none()) {
                 "steps were removed from its configuration; their results are kept"
             } else {
@@ -28,7 +29,7 @@ pub(crate) fn between(applied_text: &str, wanted_text: &str) -> Change {
             Change::Apply { steps: Vec::new(), reason: revocation.unwrap_or_else(|| reason.to_owned()) }
         }
         Difference::Converge(steps) => {
-            Change::Apply { steps: message(&steps), reason: revocation.unwrap_or_else(|| CHANGED.to_owned()) }
+            Change::Apply { steps: message(&steps), reason: revocation.unwrap_or_else(|| cause.to_owned()) }
         }
         Difference::Replace { steps, reason } => {
             let possible = possible(applied_text, wanted_text).and_then(|(tree, _)| read_document(&tree).ok());

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use muster_doc::{Key, Node, Scalar, SourceMap, Tree, parse};
-use muster_plan::Change;
 use muster_provider::Publication;
 use muster_store::{NodeRecord, Reading};
 use muster_types::{ClusterName, GroupName, NodeName};
@@ -174,18 +173,13 @@ fn child<'t>(tree: &'t mut Tree, key: &str) -> Option<&'t mut Tree> {
     entries.iter_mut().find(|(known, _)| known.text == key).map(|(_, value)| value)
 }
 
-/// Changes the reason if a node is configured again although its file has not changed.
-pub(crate) fn with_reason(change: Change, rendering: Rendering<'_>, record: Option<&NodeRecord>) -> Change {
-    let is_unchanged = || {
-        let before = rendering.as_before().map(|config| written(&config).1);
-        before.is_some() && before == record.and_then(|record| record.document_hash.clone())
-    };
-    match change {
-        Change::Apply { steps, reason } if reason == CHANGED && is_unchanged() => {
-            let reason = "the template rules have changed since it was configured".to_owned();
-            Change::Apply { steps, reason }
-        }
-        change => change,
+/// Why the document of a node differs from its recorded one, which it may although its file has not changed.
+pub(crate) fn cause_of_difference(rendering: Rendering<'_>, record: Option<&NodeRecord>) -> &'static str {
+    let before = rendering.as_before().map(|config| written(&config).1);
+    if before.is_some() && before == record.and_then(|record| record.document_hash.clone()) {
+        "the template rules have changed since it was configured"
+    } else {
+        CHANGED
     }
 }
 

@@ -91,6 +91,7 @@ mod tests {
             addresses: Vec::new(),
             created_at: Timestamp::now(),
             detail: None,
+            diagnosis: None,
             size: Some(there.size.clone()),
         };
         let recorded_hash = recorded.machine_hash.as_str();

@@ -37,10 +37,33 @@ pub struct Explanation {
     pub waiting_for: String,
     /// Observations, newest last.
     pub evidence: Vec<String>,
+    /// The same, with their times apart from the text.
+    pub observations: Vec<Evidence>,
     /// The likely cause.
     pub cause: String,
     /// What to do about it.
     pub remedy: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize)]
+#[schemars(rename = "NodeEvidence")]
+pub struct Evidence {
+    /// Null for what was observed just now.
+    pub at: Option<Timestamp>,
+    pub text: String,
+    /// The text with the time.
+    #[serde(skip)]
+    line: String,
+}
+
+impl Evidence {
+    fn current(text: String) -> Self {
+        Self { at: None, line: text.clone(), text }
+    }
+
+    fn logged(at: Timestamp, text: String) -> Self {
+        Self { at: Some(at), line: format!("{} {text}", at.strftime("%Y-%m-%d %H:%M:%S")), text }
+    }
 }
 
 impl Engine {
@@ -62,33 +85,35 @@ impl Engine {
         let replies = query_agents(&self.config, &agents(&self.config, &observation)).await;
         let reply = replies.get(node);
         let peers = peer_reports(&replies, std::iter::once(node)).remove(node).unwrap_or_default();
-        let mut evidence = vec![match machine {
+        let mut evidence = vec![Evidence::current(match machine {
             Some(machine) => {
                 let detail = machine.detail.as_ref().map(|detail| format!(": {detail}")).unwrap_or_default();
                 let state = format!("{:?}", machine.state).to_lowercase();
                 format!("the provider lists machine {} as {state}{detail}", machine.id)
             }
             None => "the provider lists no machine for it".to_owned(),
-        }];
-        evidence.extend(reply.map(summary));
+        })];
+        evidence.extend(reply.map(summary).map(Evidence::current));
         evidence.extend(seen.health.iter().map(checked));
-        evidence.extend(peers.words());
-        evidence.extend(peers.reasons.iter().cloned());
+        evidence.extend(peers.words().map(Evidence::current));
+        evidence.extend(peers.reasons.iter().cloned().map(Evidence::current));
         let silent = machine.is_some() && !matches!(reply, Some(Ok(_)));
         if let Some(machine) = machine.filter(|_| silent) {
             let console =
                 self.config.providers.of(&machine.id).console(&machine.id, CONSOLE_LINES).await.unwrap_or_default();
-            evidence.extend(console.into_iter().map(|line| format!("console: {line}")));
+            evidence.extend(console.into_iter().map(|line| Evidence::current(format!("console: {line}"))));
         }
         let events = self.config.store.events(cluster, EVENTS_SEARCHED).await;
         let events = events.map_err(EngineError::store("read the event log"))?;
         // Events of an earlier cluster with the same name are skipped.
         let begun = observation.cluster.as_ref().map(|record| record.created_at);
         let ours = events.iter().filter(|event| begun.is_none_or(|begun| event.at >= begun));
-        let reported: Vec<String> = ours.filter_map(|event| Some(line(event.at, &words(&event.body, node)?))).collect();
+        let reported: Vec<_> =
+            ours.filter_map(|event| Some(Evidence::logged(event.at, words(&event.body, node)?))).collect();
         evidence.extend(reported.into_iter().rev().take(EVENTS_SHOWN_MAX).rev());
         let redactor = Redactor::new(self.config.redact.clone());
-        for text in &mut evidence {
+        for Evidence { text, line, .. } in &mut evidence {
+            redactor.clean(line);
             redactor.clean(text);
         }
         let (cause, remedy) = diagnose(seen, Reports { observation: &observation, replies: &replies });
@@ -100,7 +125,8 @@ impl Engine {
             drained: seen.drained,
             since: seen.since,
             waiting_for: seen.waiting_for.clone(),
-            evidence,
+            evidence: evidence.iter().map(|found| found.line.clone()).collect(),
+            observations: evidence,
             cause,
             remedy,
         }))
@@ -117,10 +143,6 @@ pub(super) fn diagnose(node: &NodeStatus, Reports { observation, replies }: Repo
     of_peers.unwrap_or_else(|| {
         likely_cause_and_remedy(&target, &Known { phase: node.phase, reason: &node.reason, record, machine, reply })
     })
-}
-
-fn line(at: Timestamp, words: &str) -> String {
-    format!("{} {words}", at.strftime("%Y-%m-%d %H:%M:%S"))
 }
 
 /// Describes an event if it is relevant to the node's problems.
@@ -158,12 +180,13 @@ fn summary(reply: &Result<StatusReply, LinkError>) -> String {
     format!("its agent answers: {done} of {all} steps are done{}", at.unwrap_or_default())
 }
 
-fn checked(health: &HealthReport) -> String {
+fn checked(health: &HealthReport) -> Evidence {
     let at = health.at.strftime("%Y-%m-%d %H:%M:%S");
-    match health.failing.as_slice() {
-        [] => format!("its health checks passed at {at}"),
-        failing => format!("a health check failed at {at}: {}", failing.join("; ")),
-    }
+    let (result, checks) = match health.failing.as_slice() {
+        [] => ("its health checks passed", String::new()),
+        failing => ("a health check failed", format!(": {}", failing.join("; "))),
+    };
+    Evidence { at: Some(health.at), text: format!("{result}{checks}"), line: format!("{result} at {at}{checks}") }
 }
 
 /// The likely cause and remedy if the peers see the node differently than this machine does.
@@ -232,10 +255,8 @@ fn likely_cause_and_remedy(node: &str, known: &Known<'_>) -> (String, String) {
             None => (because("no machine was created for it yet"), "fix the problem, then run `muster up`".to_owned()),
         };
     };
-    if let Some((cause, remedy)) =
-        machine.detail.as_deref().and_then(|detail| detail.split_once(muster_provider::REMEDY))
-    {
-        return found(cause, remedy.to_owned());
+    if let Some(diagnosis) = &machine.diagnosis {
+        return found(&diagnosis.cause, diagnosis.remedy.clone());
     }
     match machine.state {
         MachineState::Running => {}

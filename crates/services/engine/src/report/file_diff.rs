@@ -105,22 +105,21 @@ pub(super) fn mark_unknown(one: &[u8], other: &[u8]) -> Vec<u8> {
 
 /// `None` if nothing changes.
 pub(super) fn compare(old: Option<&File>, new: &File, redactor: &Redactor) -> Option<Difference> {
+    let is_too_large = old.is_some_and(|old| old.content.len() > BYTES_MAX);
+    let changed = if is_too_large { "too large to compare" } else { "changed" };
     let summary = match old {
         None => format!("new, mode {:04o}", new.mode),
         Some(old) if old == new => return None,
-        Some(old) if old.mode == new.mode => "changed".to_owned(),
-        Some(old) => format!("changed, mode {:04o} to {:04o}", old.mode, new.mode),
+        Some(old) if old.mode == new.mode => changed.to_owned(),
+        Some(old) => format!("{changed}, mode {:04o} to {:04o}", old.mode, new.mode),
     };
     let owner = |File { owner: [(user, _), (group, _)], .. }: &File| format!("{user}:{group}");
     let summary = match old.filter(|old| old.owner != new.owner) {
         Some(old) => format!("{summary}, owner {} to {}", owner(old), owner(new)),
         None => summary,
     };
-    if old.is_some_and(|old| old.content.len() > BYTES_MAX) {
-        return Some(Difference {
-            summary: summary.replacen("changed", "too large to compare", 1),
-            diff: String::new(),
-        });
+    if is_too_large {
+        return Some(Difference { summary, diff: String::new() });
     }
     let texts = text(new, redactor).and_then(|new| Ok((old.map_or(Ok(""), |old| text(old, redactor))?, new)));
     Some(match texts {

@@ -31,7 +31,10 @@ pub(super) async fn put(
     Path(name): Path<String>,
     Json(request): Json<ScheduleRequest>,
 ) -> Result<impl IntoResponse, Problem> {
-    let order = Ordered(format!("task schedule add {name}: {} {}", request.cron, request.task.words()));
+    let order = Ordered {
+        action: format!("task schedule add {name}"),
+        arguments: format!("{} {}", request.cron, request.task.words()),
+    };
     let entry = ScheduleEntry::new(name, request);
     Ok((Extension(order), Json(view(queue.put_schedule(entry).await?))))
 }
@@ -41,7 +44,7 @@ pub(super) async fn remove(
     State(queue): State<TaskQueue>,
     Path(name): Path<String>,
 ) -> Result<impl IntoResponse, Problem> {
-    let order = Ordered(format!("task schedule rm {name}"));
+    let order = Ordered::new(format!("task schedule rm {name}"));
     let removed = queue.remove_schedule(name.clone()).await?;
     removed.map(|entry| (Extension(order), Json(view(entry)))).ok_or_else(|| {
         let message = format!("there is no schedule {name}");

@@ -44,7 +44,7 @@ pub(super) async fn submit(
     });
     let (batch, words) = read.await.map_err(|error| Problem::internal(&error))??;
     let ids = queue.submit(batch).await?;
-    let order = Ordered(format!("task submit, as {ids}: {words}"));
+    let order = Ordered { action: format!("task submit, as {ids}"), arguments: words };
     Ok((StatusCode::CREATED, Extension(order), Json(Tasks { ids })))
 }
 
@@ -94,5 +94,5 @@ pub(super) async fn forget(
 }
 
 fn done(verb: &str, ids: TaskSet) -> impl IntoResponse + use<> {
-    (Extension(Ordered(format!("task {verb} {ids}"))), Json(Tasks { ids }))
+    (Extension(Ordered::new(format!("task {verb} {ids}"))), Json(Tasks { ids }))
 }

@@ -1,7 +1,11 @@
 //! The scenarios for recipes that declare data.
 
+use std::process::Stdio;
+
+use muster_app::code::ErrorCode;
 use muster_doc::{Node, Tree, emit};
 use muster_engine::compile::DesiredNode;
+use serde_json::Value;
 
 use super::{Step, Trial};
 
@@ -19,10 +23,13 @@ impl Trial<'_> {
             };
             let before = token().await?;
             // It is refused for replicated data, and the new node may not become ready without the others.
-            let outcome = self.muster(&replace).await;
+            let error = self.error_of(&replace).await?;
             let is_replaced = token().await? != before;
-            if !is_replaced && !outcome.as_ref().is_err_and(|text| text.contains("`muster start` first")) {
-                return outcome.and(Err(format!("{name} has kept its machine")));
+            if !is_replaced && error["cause"] != ErrorCode::ProtectedData.as_str() {
+                return Err(format!(
+                    "{name} has kept its machine: {}",
+                    error["message"].as_str().unwrap_or("no error")
+                ));
             }
             self.muster(&["up", &self.file]).await?;
             if !is_replaced {
@@ -83,6 +90,15 @@ impl Trial<'_> {
             Some((node.group.as_str(), Tree { node: Node::Map(entries), span }.merged(&installed)))
         });
         emit(&Tree::map([("cluster", Tree::text(&self.cluster, span)), ("groups", Tree::map(groups, span))], span))
+    }
+
+    /// The field `error` that a command prints with `--json`; null if it has succeeded.
+    async fn error_of(&self, args: &[&str]) -> Result<Value, String> {
+        self.context.reporter.notice(&format!("{}: muster {}", self.cluster, args.join(" ")));
+        let mut command = self.command(args);
+        let output = async { self.spawn(command.arg("--json").stderr(Stdio::null()))?.wait_with_output().await };
+        let output = output.await.map_err(|error| format!("cannot run {}: {error}", self.program.display()))?;
+        Ok(serde_json::from_slice::<Value>(&output.stdout).unwrap_or_default()["error"].clone())
     }
 
     /// The command must fail with this text in its output.

@@ -12,9 +12,10 @@ use tokio::sync::Mutex;
 
 use super::connection::{Connection, Peer};
 use super::packet::{self as p, Packet};
+use super::shell::MISSING_TOOL;
 use crate::location::Route;
 use crate::name::{self, within};
-use crate::{Access, Connector, ErrorKind, NodeCommand, Result, StorageError};
+use crate::{Access, Connector, ErrorKind, NodeReader, Result, StorageError};
 
 /// If this variable is set, `ssh` has started the program to get a password, and it must print the value.
 pub const PASSWORD_VARIABLE: &str = muster_ssh::install::PASSWORD_VARIABLE;
@@ -38,7 +39,7 @@ pub(super) struct Login {
     access: Access,
     folder: PathBuf,
     /// With the path that was named.
-    node: Option<(NodeCommand, String)>,
+    node: Option<(Arc<dyn NodeReader>, String)>,
     connection: Mutex<Option<Arc<Connection>>>,
     shell: Mutex<Shell>,
     /// The folders that were searched for hard links, and what was found.
@@ -105,13 +106,17 @@ impl Login {
             return Ok(connection);
         }
         let connection = match &self.node {
-            Some((command, path)) => {
-                Connection::open(command(&self.target.host, path), Peer::Server).await?.map_err(|messages| {
-                    // A node that has answered before may come back.
-                    let kind = if current.is_some() { ErrorKind::Temporary } else { ErrorKind::Failed };
-                    let reason = messages.lines().find_map(|line| line.strip_prefix("error: "));
-                    StorageError::new(kind, reason.unwrap_or("the connection was lost"))
-                })?
+            Some((reader, path)) => {
+                Connection::open(reader.file_server(&self.target.host, path), Peer::Server).await?.map_err(
+                    |messages| {
+                        // A node that has answered before may come back.
+                        let kind = if current.is_some() { ErrorKind::Temporary } else { ErrorKind::Failed };
+                        StorageError::new(
+                            kind,
+                            reader.failure(&messages).as_deref().unwrap_or("the connection was lost"),
+                        )
+                    },
+                )?
             }
             None => Box::pin(self.log_in()).await?,
         };
@@ -127,11 +132,12 @@ impl Login {
             opened = self.open_shell().await?;
         }
         opened.map_err(|messages| {
+            if let Some(tool) = messages.lines().find_map(|line| line.strip_prefix(MISSING_TOOL)) {
+                let message = format!("it has no SFTP server, and the program `{tool}` is missing");
+                return StorageError::new(ErrorKind::Failed, message).hint("install one of them there");
+            }
             let error = SshError::of_login(&self.target, &messages);
             let (kind, hint) = match (error.problem, error.problem.hint().replace("HOST", &error.host)) {
-                _ if error.detail.contains("no SFTP server") => {
-                    return StorageError::new(ErrorKind::Failed, error.detail).hint("install one of them there");
-                }
                 (Problem::Denied | Problem::TooManyKeys, hint) => (ErrorKind::Denied, hint),
                 (Problem::Busy, _) if self.route == Route::Host => {
                     return StorageError::new(ErrorKind::Temporary, error.to_string()).busy();

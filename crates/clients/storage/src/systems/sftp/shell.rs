@@ -14,10 +14,13 @@ use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncReadExt as _};
 use super::packet::{self as p, Fields, Packet, malformed};
 use crate::{Entry, Result, name};
 
+/// Starts the line on stderr by which `START` names a program that the host lacks.
+pub(super) const MISSING_TOOL: &str = "muster-missing-tool=";
+
 /// Checks the tools, defines functions, and prints the first packet of a server.
 pub(super) const START: &str = r#"export LC_ALL=C
 for tool in base64 dd find stat; do
-  command -v $tool >/dev/null || { echo "it has no SFTP server, and the program \`$tool\` is missing" >&2; exit 1; }
+  command -v $tool >/dev/null || { echo "muster-missing-tool=$tool" >&2; exit 1; }
 done
 has_acl() { case $(ls -dn "$1") in ??????????+*) ;; *) false ;; esac; }
 are_alike() { if has_acl "$1"; then has_acl "$2"; else ! has_acl "$2"; fi; }

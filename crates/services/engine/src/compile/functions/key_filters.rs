@@ -1,6 +1,6 @@
 //! Template filters for secrets that are keys: `derived_ssh_key`, `ssh_public_key`, `ca_certificate`, `certificate` and `private_key`.
 
-use muster_doc::template::{Environment, TemplateError, TemplateErrorKind};
+use muster_doc::template::{Environment, TemplateError, TemplateErrorKind, error_with_hint};
 use muster_pki::{PkiError, RecipeAuthority};
 
 fn error(message: String) -> TemplateError {
@@ -43,5 +43,5 @@ fn derive(
     }
     let authority = RecipeAuthority::parse(secret);
     let authority = authority.ok_or_else(|| error(format!("a {what} is made from a secret with `as: ca`")))?;
-    make(&authority).map_err(|failed| error(format!("{failed}; use host names and addresses in ASCII")))
+    make(&authority).map_err(|failed| error_with_hint(failed.to_string(), "use host names and addresses in ASCII"))
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use muster_doc::suggest;
-use muster_doc::template::{Environment, Names, Rest, TemplateError, TemplateErrorKind, Value};
+use muster_doc::template::{Environment, Names, Rest, TemplateError, Value, error_with_hint};
 use sha2::{Digest as _, Sha256, Sha512};
 
 use super::context::{ClusterView, GroupValue, NodeValue, Origin, Scope, joined, list};
@@ -51,7 +51,7 @@ fn hash(text: &str, kind: Option<&str>) -> Result<String, TemplateError> {
     match kind.unwrap_or("sha256") {
         "sha256" => Ok(hex::encode(Sha256::digest(text))),
         "sha512" => Ok(hex::encode(Sha512::digest(text))),
-        other => Err(error(format!("`hash` does not know `{other}`; write \"sha256\" or \"sha512\""))),
+        other => Err(error_with_hint(format!("`hash` does not know `{other}`"), "write \"sha256\" or \"sha512\"")),
     }
 }
 
@@ -109,11 +109,11 @@ fn group(view: &ClusterView, of: &Value) -> Result<Arc<GroupValue>, TemplateErro
         return Ok(group);
     }
     let Some(name) = of.as_str() else {
-        return Err(error("this function takes a group; put quotes around its name".to_owned()));
+        return Err(error_with_hint("this function takes a group", "put quotes around its name"));
     };
     view.group(name).cloned().ok_or_else(|| {
         let hint = suggest::hint(name, &view.group_names(), "group");
-        error(format!("there is no group `{name}`; {hint}"))
+        error_with_hint(format!("there is no group `{name}`"), hint)
     })
 }
 
@@ -121,18 +121,21 @@ fn group(view: &ClusterView, of: &Value) -> Result<Arc<GroupValue>, TemplateErro
 fn of_role(view: &ClusterView, origin: Option<&Origin>, role: &str) -> Result<Vec<Arc<GroupValue>>, TemplateError> {
     let Some(Origin { recipe, roles, .. }) = origin else {
         let hint = "name a group with `members` or `groups`";
-        return Err(error(format!("the group has no recipe, so there is no role `{role}`; {hint}")));
+        return Err(error_with_hint(format!("the group has no recipe, so there is no role `{role}`"), hint));
     };
     if roles.iter().any(|known| known == role) {
         return Ok(view.of_role(recipe, role));
     }
     let roles: Vec<&str> = roles.iter().map(String::as_str).collect();
     let hint = suggest::hint(role, &roles, "role");
-    Err(error(format!("the recipe `{recipe}` has no role `{role}`; {hint}")))
+    Err(error_with_hint(format!("the recipe `{recipe}` has no role `{role}`"), hint))
 }
 
 fn first(view: &ClusterView, of: &Value) -> Result<Arc<NodeValue>, TemplateError> {
-    nodes(view, of)?.into_iter().next().ok_or_else(|| error(format!("`{of}` has no node; name a group that has one")))
+    nodes(view, of)?
+        .into_iter()
+        .next()
+        .ok_or_else(|| error_with_hint(format!("`{of}` has no node"), "name a group that has one"))
 }
 
 /// The nodes for a name, a group value or a node value.
@@ -144,7 +147,7 @@ fn nodes(view: &ClusterView, of: &Value) -> Result<Vec<Arc<NodeValue>>, Template
         return Ok(group.nodes.clone());
     }
     let Some(name) = of.as_str() else {
-        return Err(error("this function takes a group or a node; put quotes around a name".to_owned()));
+        return Err(error_with_hint("this function takes a group or a node", "put quotes around a name"));
     };
     if let Some(group) = view.group(name) {
         return Ok(group.nodes.clone());
@@ -153,9 +156,5 @@ fn nodes(view: &ClusterView, of: &Value) -> Result<Vec<Arc<NodeValue>>, Template
         return Ok(vec![Arc::clone(node)]);
     }
     let hint = suggest::hint(name, &view.names(), "group or node");
-    Err(error(format!("there is no group or node `{name}`; {hint}")))
-}
-
-pub(super) fn error(message: String) -> TemplateError {
-    TemplateError::new(TemplateErrorKind::InvalidOperation, message)
+    Err(error_with_hint(format!("there is no group or node `{name}`"), hint))
 }

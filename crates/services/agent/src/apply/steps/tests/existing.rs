@@ -23,7 +23,8 @@ impl Node {
     async fn leave(&self, shared: SharedFiles) -> String {
         let restored = undo::restore(&self.machine, shared).await.unwrap().unwrap();
         fs_err::remove_dir_all(self.path("var/lib/muster-host/changes")).ok();
-        restored.remaining.join("\n").replace(self.machine.root().to_str().unwrap(), "")
+        let texts: Vec<_> = restored.remaining.into_iter().map(|remaining| remaining.text).collect();
+        texts.join("\n").replace(self.machine.root().to_str().unwrap(), "")
     }
 
     fn edit(&self, path: &str, old: &str, new: &str) {

@@ -22,12 +22,20 @@ pub enum SharedFiles {
 
 #[derive(Debug, Default)]
 pub struct Restored {
-    /// For people. What is about a file starts with its path and a colon.
-    pub remaining: Vec<String>,
+    pub remaining: Vec<Remaining>,
     /// The shared files and folders that are as before, whatever other hosts report about them.
     pub shared: Vec<PathBuf>,
     /// One line of JSON for the next agent, if the host joins the cluster again.
     pub handover: String,
+}
+
+/// A change that was not undone.
+#[derive(Debug)]
+pub struct Remaining {
+    /// The file, folder or mount point that it concerns.
+    pub path: Option<PathBuf>,
+    /// The whole description, for people.
+    pub text: String,
 }
 
 /// Whether the host has changed files that other hosts may see.
@@ -45,7 +53,7 @@ pub(in crate::apply) async fn restore(machine: &Machine, shared: SharedFiles) ->
     if shared == SharedFiles::Undecided && has_shared_files(machine)? {
         return Ok(None);
     }
-    restored.remaining = stop_units(machine, &changes).await;
+    restored.note(stop_units(machine, &changes).await);
     for change in &changes {
         let sharing = is_shared(change).then_some(shared);
         match undo(&ledger, change, sharing).await? {
@@ -63,7 +71,7 @@ pub(in crate::apply) async fn restore(machine: &Machine, shared: SharedFiles) ->
         let _lock = accounts::lock(machine).await?;
         ledger.undo_accounts(&changes)?;
     }
-    restored.remaining.extend(ledger.remaining_passwords(&changes)?);
+    restored.note(ledger.remaining_passwords(&changes)?);
     let paths: Vec<&Path> = changes.iter().filter_map(Change::path).collect();
     reload_daemons(machine, &paths).await;
     Ok(Some(restored))
@@ -87,14 +95,22 @@ pub(super) async fn reload_daemons(machine: &Machine, paths: &[&Path]) {
 }
 
 impl Restored {
+    /// Lists what concerns no recorded path.
+    pub(in crate::apply) fn note(&mut self, texts: impl IntoIterator<Item = String>) {
+        self.remaining.extend(texts.into_iter().map(|text| Remaining { path: None, text }));
+    }
+
     /// Leaves out folders whose content is listed.
     fn add(&mut self, change: &Change, text: String) {
         let is_listed = |folder: &Path| {
-            let starts = ['/', ':'].map(|next| format!("{}{next}", folder.display()));
-            self.remaining.iter().any(|text| starts.iter().any(|start| text.starts_with(start)))
+            self.remaining.iter().filter_map(|known| known.path.as_ref()).any(|path| path.starts_with(folder))
         };
         if !matches!(change, Change::Folder(folder) if is_listed(folder)) {
-            self.remaining.push(text);
+            let path = match change {
+                Change::Mount(mount) => Some(PathBuf::from(&mount.target)),
+                _ => change.path().map(Path::to_owned),
+            };
+            self.remaining.push(Remaining { path, text });
         }
     }
 }
