@@ -1,4 +1,4 @@
-//! Finds the builders of images, the images that a request means, and builds them.
+//! Finds the builders of images, the images that a request means, and builds and removes them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -8,6 +8,7 @@ use futures_util::future::join_all;
 use muster_app::code::ErrorCode;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
+use muster_app::units::bytes;
 use muster_cluster::context::Context;
 use muster_cluster::file::read::ReadOptions;
 use muster_doc::{SourceMap, Tree};
@@ -100,6 +101,34 @@ pub async fn build_all(wanted: &[Wanted], on_progress: &(dyn Fn(&str, &BuildProg
     join_all(all).await
 }
 
+/// Removes nothing unless each of `ids` means exactly one image.
+pub async fn remove(ids: &[String], provider: &str, context: &Context) -> Result<Vec<ImageId>, Failure> {
+    permitted(provider, context)?;
+    let image_builder = image_builder(provider, context)?;
+    let images = image_builder.list().await?;
+    let wanted = ids.iter().map(|id| find(&images, id)).collect::<Result<Vec<ImageId>, Failure>>()?;
+    for id in &wanted {
+        image_builder.remove(id).await?;
+        context.reporter.detail(&format!("{id} removed"));
+    }
+    Ok(wanted)
+}
+
+/// Removes the unused images. Returns `None` if the user declines.
+pub async fn prune(provider: &str, context: &Context) -> Result<Option<Vec<BuiltImage>>, Failure> {
+    permitted(provider, context)?;
+    let image_builder = image_builder(provider, context)?;
+    if !context.yes {
+        for image in image_builder.unused().await? {
+            context.reporter.notice(&format!("unused: {} ({}, {})", image.id, image.image, bytes(image.bytes)));
+        }
+    }
+    if !context.confirm("Remove all unused images?")? {
+        return Ok(None);
+    }
+    Ok(Some(image_builder.prune().await?))
+}
+
 pub fn title(image: &str, names: &[String]) -> String {
     if names.is_empty() { image.to_owned() } else { format!("{image} with {}", names.join(", ")) }
 }
@@ -125,7 +154,7 @@ pub fn permitted(provider: &str, context: &Context) -> Result<(), Failure> {
 }
 
 /// Finds an image by the beginning of its id, or by its name if no packages are added.
-pub fn find(images: &[BuiltImage], start: &str) -> Result<ImageId, Failure> {
+fn find(images: &[BuiltImage], start: &str) -> Result<ImageId, Failure> {
     let is_meant =
         |image: &&BuiltImage| image.id.0.starts_with(start) || image.image == start && image.packages.is_empty();
     let found: Vec<&BuiltImage> = images.iter().filter(is_meant).collect();

@@ -16,6 +16,7 @@ pub mod logs;
 pub mod nodes;
 pub mod services;
 pub mod sweep;
+pub mod this_machine;
 pub mod upgrade;
 pub mod volumes;
 pub mod vpn;

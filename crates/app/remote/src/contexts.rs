@@ -83,6 +83,20 @@ impl Contexts {
         Ok(muster_stdx::write_atomic(&self.path, &text, 0o600)?)
     }
 
+    /// Makes a context the current one, and saves the list.
+    pub fn select(&mut self, name: &str) -> Result<(), Failure> {
+        self.choose(Some(name))?;
+        self.current = (name != LOCAL).then(|| name.to_owned());
+        self.write()
+    }
+
+    /// Forgets a context, and saves the list.
+    pub fn remove(&mut self, name: &str) -> Result<(), Failure> {
+        self.known.remove(name).ok_or_else(|| self.unknown(name))?;
+        self.current.take_if(|current| current == name);
+        self.write()
+    }
+
     /// Returns the named context, else the current one. `None`: this machine.
     pub fn choose(&self, named: Option<&str>) -> Result<Option<&RemoteAccess>, Failure> {
         match named.or(self.current.as_deref()) {

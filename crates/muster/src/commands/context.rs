@@ -124,18 +124,12 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
             ));
         }
         Command::Use { name } => {
-            contexts.choose(Some(&name))?;
-            contexts.current = Some(name.clone()).filter(|name| name != LOCAL);
-            contexts.write()?;
+            contexts.select(&name)?;
             let place = if name == LOCAL { "run on this machine" } else { "go to this controller" };
             printer.note(&format!("{name}: commands now {place}"));
         }
         Command::Rm { name } => {
-            if contexts.known.remove(&name).is_none() {
-                return Err(contexts.unknown(&name));
-            }
-            contexts.current = contexts.current.filter(|current| *current != name);
-            contexts.write()?;
+            contexts.remove(&name)?;
             printer.note(&format!(
                 "{name} removed from the list; to revoke its access, run `muster operator rm` on its machine"
             ));

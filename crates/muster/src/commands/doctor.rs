@@ -6,11 +6,10 @@ use muster_app::document::{VERSION, Version};
 use muster_app::documents;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_cluster::state::backend;
 use muster_console::context::CommandContext;
 use muster_console::output::printer::Tone;
+use muster_operations::this_machine::doctor::{Examination, ExaminedProvider, examine};
 use muster_provider::{Finding, Verdict};
-use muster_stdx::chain;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -34,14 +33,6 @@ pub(crate) struct DoctorResult {
     providers: Vec<ExaminedProvider>,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
-struct ExaminedProvider {
-    provider: &'static str,
-    /// The worst verdict of its findings.
-    verdict: Verdict,
-    findings: Vec<Finding>,
-}
-
 documents! {
     const DOCUMENTS:
     "doctor" => DoctorResult,
@@ -55,29 +46,19 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 };
 
 fn run(_: &Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    let mut providers = Vec::new();
-    let mut machine = machine()?;
-    machine.extend(database(context));
-    let mut worst = machine.iter().map(|finding| finding.verdict).max().unwrap_or(Verdict::Good);
+    let Examination { mut machine, providers, worst } = examine(context)?;
     if context.printer.is_text() {
         context.printer.line("this machine");
         for finding in &machine {
             show(finding, context);
         }
-    }
-    for factory in context.factories()? {
-        let findings = factory.diagnose(&context.paths.state, &context.paths.images())?;
-        let verdict = findings.iter().map(|finding| finding.verdict).max().unwrap_or(Verdict::Good);
-        worst = worst.max(verdict);
-        if context.printer.is_text() {
-            context.printer.line(&format!("provider {}: {}", factory.name(), conclusion(verdict)));
-            for finding in &findings {
+        for ExaminedProvider { provider, verdict, findings } in &providers {
+            context.printer.line(&format!("provider {provider}: {}", conclusion(*verdict)));
+            for finding in findings {
                 show(finding, context);
             }
         }
-        providers.push(ExaminedProvider { provider: factory.name(), verdict, findings });
-    }
-    if !context.printer.is_text() {
+    } else {
         // Programs that read this document expect these two topics in `machine`, after the clock.
         let installed = ["docker", "qemu"].into_iter().filter_map(|topic| {
             let first = providers.iter().find(|examined| examined.provider == topic)?.findings.first()?;
@@ -87,43 +68,6 @@ fn run(_: &Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
         context.printer.json(&DoctorResult { version: VERSION, machine, providers })?;
     }
     Ok(if worst == Verdict::Bad { ExitStatus::FAILED } else { ExitStatus::DONE })
-}
-
-/// Checks that do not depend on the provider.
-fn machine() -> Result<Vec<Finding>, Failure> {
-    let clock = if muster_sys::clock::is_synchronised()? {
-        Finding::good("clock", "synchronised")
-    } else {
-        let costs = "certificates may appear not yet valid, and log times of machines may differ";
-        Finding::gap("clock", "not synchronised", costs)
-            .remedy(muster_sys::for_apt_or_dnf("sudo apt-get install systemd-timesyncd", "sudo dnf install chrony"))
-    };
-    let ssh = if in_path("ssh") {
-        Finding::good("ssh", "`ssh` found")
-    } else {
-        let costs = "nodes can be reached only with `muster shell` and `muster exec`";
-        Finding::gap("ssh", "not installed", costs).remedy(muster_sys::for_apt_or_dnf(
-            "sudo apt-get install openssh-client",
-            "sudo dnf install openssh-clients",
-        ))
-    };
-    Ok(vec![clock, ssh])
-}
-
-/// `None` if the state is in files.
-fn database(context: &CommandContext) -> Option<Finding> {
-    match backend::examine(&context.paths) {
-        Ok(found) => found.map(|found| Finding::good("database", found)),
-        Err(error) => {
-            let finding = Finding::bad("database", chain(&error), "commands that need the state fail");
-            Some(finding.remedy(error.hint().unwrap_or("try the same URL with `psql`")))
-        }
-    }
-}
-
-fn in_path(program: &str) -> bool {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&path).any(|folder| folder.join(program).is_file())
 }
 
 fn conclusion(verdict: Verdict) -> &'static str {

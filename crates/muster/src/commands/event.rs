@@ -8,9 +8,10 @@ use muster_app::documents;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::audit::AuditedCommand;
-use muster_cluster::gossip::{GossipClient, Targets, What, payload};
+use muster_cluster::gossip::{GossipClient, What, payload};
 use muster_console::context::CommandContext;
 use muster_console::values::parse_duration;
+use muster_operations::gossip::events;
 use muster_types::fold_names;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -77,16 +78,8 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let payload = payload(args.payload.as_deref())?;
     let peers = GossipClient::open(args.entry.via.as_ref(), context).await?;
-    let targets = Targets::choose(&args.nodes, &peers.members().await?)?;
     let what = What { kind: "event", name: args.name.clone(), payload, lasts: args.expires };
-    let request = peers.sign(what, &targets).await?;
-    // If several agents forward the event, nodes accept it once.
-    peers
-        .ask(|agent| {
-            let request = request.clone();
-            async move { agent.event(&request).await }
-        })
-        .await?;
+    let targets = events::send(&peers, what, &args.nodes).await?;
     if context.printer.is_text() {
         let (count, nodes) = (targets.nodes.len(), fold_names(targets.nodes.iter().map(String::as_str)));
         context.printer.note(&format!("`{}` sent to {count} nodes: {nodes}", args.name));

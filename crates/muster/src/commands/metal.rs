@@ -1,7 +1,8 @@
 //! `muster metal`: finds physical machines, and returns diskless ones to their previous image.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use async_trait::async_trait;
 use muster_api::Permission;
 use muster_app::document::{VERSION, Version};
 use muster_app::documents;
@@ -11,6 +12,7 @@ use muster_app::units::bytes;
 use muster_console::context::CommandContext;
 use muster_console::output::printer::one_line;
 use muster_console::values::parse_duration;
+use muster_operations::this_machine::discovery::{self, DiscoverRequest, Listener};
 use muster_operations::upgrade::roll_back::roll_back;
 use muster_provider_metal::{Discovered, Discovery, DiscoveryRequest, Hardware};
 use muster_types::{NodeName, fold_names};
@@ -118,34 +120,27 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
 }
 
 async fn discover(args: Discover, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    let (printer, interface) = (&context.printer, &args.interface);
-    let question = format!("Boot every machine that asks on {interface}, also those of others, and then turn it off?");
-    if args.hardware && !context.confirm(&question)? {
+    let printer = &context.printer;
+    let start = async || {
+        let program = std::env::current_exe()?;
+        let progress = Progress::new(printer);
+        let hardware = args.hardware.then(|| (program.as_path(), context.paths.images(), args.arguments.clone()));
+        let request = DiscoveryRequest { interface: args.interface.clone(), hardware, proxy: args.proxy };
+        let started = Box::pin(Discovery::start(request, &|now| progress.show("debian-12", &now))).await;
+        progress.finish();
+        Ok(MetalListener(started?))
+    };
+    let request = DiscoverRequest {
+        interface: &args.interface,
+        reads_hardware: args.hardware,
+        count: args.count,
+        timeout: args.timeout,
+    };
+    let Some((machines, status)) = discovery::discover(request, start, context).await? else {
         printer.note("Nothing was changed.");
         return Ok(ExitStatus::FAILED);
-    }
-    let (program, progress) = (std::env::current_exe()?, Progress::new(printer));
-    let hardware = args.hardware.then(|| (program.as_path(), context.paths.images(), args.arguments.clone()));
-    let request = DiscoveryRequest { interface: interface.clone(), hardware, proxy: args.proxy };
-    let started = Discovery::start(request, &|now| progress.show("debian-12", &now)).await;
-    progress.finish();
-    let mut discovery = started?;
-    let interrupt = context.reporter.interrupt("Ending the discovery.".to_owned())?;
-    printer
-        .note(&format!("Waiting for machines on {interface}. Turn them on in the order that you want; Ctrl-C ends."));
-    let (begun, mut machines) = (Instant::now(), Vec::<Discovered>::new());
-    let is_known = |machine: &&Discovered| !args.hardware || machine.hardware.is_some();
-    let is_complete =
-        |machines: &[Discovered]| args.count.map(|count| machines.iter().filter(is_known).count() >= count);
-    while let Some(left) = args.timeout.checked_sub(begun.elapsed()).filter(|_| is_complete(&machines) != Some(true)) {
-        let Some(now) = interrupt.token.run_until_cancelled(discovery.next(left)).await else { break };
-        for (number, machine) in (1..).zip(&now).filter(|(_, machine)| !machines.contains(machine)) {
-            let stage = if machine.hardware.is_some() { Some("hardware read") } else { machine.stage.as_deref() };
-            printer.note(&format!("{number:>3}  {}  {}", machine.mac, stage.unwrap_or("asks to boot")));
-        }
-        machines = now;
-    }
-    discovery.stop().await;
+    };
+
     if !printer.is_text() {
         printer.json(&DiscoveredMachines { version: VERSION, machines: &machines })?;
     } else if !machines.is_empty() {
@@ -155,7 +150,31 @@ async fn discover(args: Discover, context: &CommandContext) -> Result<ExitStatus
     if machines.is_empty() {
         printer.hint("no machine has asked to boot: check the cable, the VLAN, and that the firmware boots from this card by PXE");
     }
-    Ok(if machines.is_empty() || is_complete(&machines) == Some(false) { ExitStatus::PARTLY } else { ExitStatus::DONE })
+    Ok(status)
+}
+
+struct MetalListener(Discovery);
+
+#[async_trait(?Send)]
+impl Listener for MetalListener {
+    type Machine = Discovered;
+
+    async fn next(&mut self, limit: Duration) -> Vec<Discovered> {
+        self.0.next(limit).await
+    }
+
+    async fn stop(self) {
+        self.0.stop().await;
+    }
+
+    fn has_hardware(machine: &Discovered) -> bool {
+        machine.hardware.is_some()
+    }
+
+    fn progress(machine: &Discovered) -> String {
+        let stage = if machine.hardware.is_some() { Some("hardware read") } else { machine.stage.as_deref() };
+        format!("{}  {}", machine.mac, stage.unwrap_or("asks to boot"))
+    }
 }
 
 /// The lines for a cluster file. The choice of a disk is left to the user.

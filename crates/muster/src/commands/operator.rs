@@ -8,10 +8,10 @@ use muster_app::exit::ExitStatus;
 use muster_app::units::age;
 use muster_cluster::audit;
 use muster_cluster::controller_dir::ControllerDir;
+use muster_cluster::controller_dir::operators::{Credentials, failed, invite};
 use muster_cluster::health::deadlines;
 use muster_console::context::CommandContext;
 use muster_console::output::table::table;
-use muster_server::OperatorError;
 use muster_types::Timestamp;
 use nix::sys::stat::{Mode, SFlag, fchmod, fstat};
 use schemars::JsonSchema;
@@ -170,16 +170,8 @@ fn carry_out(command: Command, context: &CommandContext) -> Result<ExitStatus, F
 fn add(name: &str, role: Role, certificate: bool, context: &CommandContext) -> Result<(), Failure> {
     let printer = &context.printer;
     let place = ControllerDir::of(&context.paths);
-    let authority = place.authority()?;
-    let shown = if certificate {
-        let identity = authority.invite(name)?;
-        let shown = muster_transport::fingerprint_of_pem(&identity.certificate_pem).map_err(anyhow::Error::from)?;
-        place.operators().add_certified(name, role, shown).map_err(failed)?;
-        format!("{}{}", identity.certificate_pem, identity.key_pem.expose())
-    } else {
-        place.operators().add(name, role).map_err(failed)?.expose().clone()
-    };
-    let fingerprint = muster_transport::fingerprint(authority.ca_der());
+    let Credentials { key, fingerprint } = invite(&place, name, role, certificate)?;
+    let shown = key.expose().clone();
     if !printer.is_text() {
         close_output()?;
         let key = if certificate { InvitationKey::Certificate(shown) } else { InvitationKey::Token(shown) };
@@ -222,18 +214,4 @@ fn close_output() -> Result<(), Failure> {
         fchmod(&stdout, Mode::S_IRUSR | Mode::S_IWUSR).map_err(std::io::Error::from)?;
     }
     Ok(())
-}
-
-fn failed(error: OperatorError) -> Failure {
-    let hint = match &error {
-        OperatorError::Known(name) => format!("remove the existing operator first: `muster operator rm {name}`"),
-        OperatorError::Unknown(_) => "`muster operator ls` lists the operators".to_owned(),
-        OperatorError::Damaged => "use the version that wrote it, or restore the state from a backup".to_owned(),
-        _ => String::new(),
-    };
-    let status = match &error {
-        OperatorError::Known(_) | OperatorError::Unknown(_) | OperatorError::Name(_) => ExitStatus::USAGE,
-        _ => ExitStatus::FAILED,
-    };
-    Failure::of(error, hint, status)
 }

@@ -8,10 +8,10 @@ use muster_app::documents;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::audit::AuditedCommand;
-use muster_cluster::gossip::{GossipClient, Targets};
 use muster_console::context::CommandContext;
 use muster_console::output::table::table;
-use muster_types::{NodeName, quoted};
+use muster_operations::gossip::tags;
+use muster_types::quoted;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -70,19 +70,8 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 };
 
 async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    let peers = GossipClient::open(None, context).await?;
-    let members = peers.members().await?;
-    let chosen = Targets::choose(&args.nodes, &members)?.nodes;
     let request = TagsRequest { set: args.set.into_iter().collect(), delete: args.delete };
-    let mut rows = Vec::new();
-    for member in members.members.into_iter().filter(|member| chosen.contains(&member.name)) {
-        let mut tags = member.tags;
-        if !request.set.is_empty() || !request.delete.is_empty() {
-            let node = NodeName::new(member.name.as_str()).map_err(anyhow::Error::from)?;
-            tags = peers.ask_one(&node, async |agent| agent.tags(&request).await).await?;
-        }
-        rows.push((member.name, tags));
-    }
+    let rows = tags::change(&args.nodes, &request, context).await?;
     if !context.printer.is_text() {
         context.printer.json(&TagList { version: VERSION, tags: rows.into_iter().collect() })?;
         return Ok(ExitStatus::DONE);

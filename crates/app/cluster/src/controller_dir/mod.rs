@@ -1,6 +1,7 @@
 //! Paths and locks of the controller's own folder and socket.
 
 mod address;
+pub mod operators;
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,6 @@
 //! Operations on the gossip of a cluster.
 
+pub mod events;
 pub mod keys;
 pub mod queries;
+pub mod tags;

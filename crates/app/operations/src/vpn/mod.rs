@@ -1,6 +1,7 @@
 //! Shows the VPN of a cluster, and lets people and machines into it.
 
 pub mod invitations;
+pub mod join;
 pub mod people;
 pub mod status;
 

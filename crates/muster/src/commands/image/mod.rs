@@ -13,7 +13,7 @@ use muster_app::units::{age, bytes};
 use muster_console::context::CommandContext;
 use muster_console::output::Printer;
 use muster_console::output::table::table;
-use muster_operations::images::{find, image_builder, permitted};
+use muster_operations::images::{self, image_builder};
 use muster_provider::{BuiltImage, ImageId};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -175,16 +175,7 @@ fn shown(printer: &Printer, images: &[BuiltImage]) -> String {
 }
 
 async fn remove(ids: &[String], provider: &OnProvider, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    permitted(&provider.provider, context)?;
-    let image_builder = image_builder(&provider.provider, context)?;
-    let images = image_builder.list().await?;
-    let wanted = ids.iter().map(|id| find(&images, id)).collect::<Result<Vec<ImageId>, Failure>>()?;
-    for id in &wanted {
-        image_builder.remove(id).await?;
-        if context.printer.is_text() {
-            context.printer.note(&format!("{id} removed"));
-        }
-    }
+    let wanted = images::remove(ids, &provider.provider, context).await?;
     if !context.printer.is_text() {
         context.printer.json(&RemovedImages { version: VERSION, removed: &wanted })?;
     }
@@ -192,18 +183,10 @@ async fn remove(ids: &[String], provider: &OnProvider, context: &CommandContext)
 }
 
 async fn prune(provider: &OnProvider, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    permitted(&provider.provider, context)?;
-    let image_builder = image_builder(&provider.provider, context)?;
-    if !context.yes {
-        for image in image_builder.unused().await? {
-            context.printer.note(&format!("unused: {} ({}, {})", image.id, image.image, bytes(image.bytes)));
-        }
-    }
-    if !context.confirm("Remove all unused images?")? {
+    let Some(removed) = images::prune(&provider.provider, context).await? else {
         context.printer.note("Nothing was changed.");
         return Ok(ExitStatus::FAILED);
-    }
-    let removed = image_builder.prune().await?;
+    };
     if context.printer.is_text() {
         let noun = if removed.len() == 1 { "image" } else { "images" };
         let freed = bytes(removed.iter().map(|image| image.bytes).sum());

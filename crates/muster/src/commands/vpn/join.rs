@@ -3,15 +3,15 @@
 use std::io::{self, IsTerminal as _};
 use std::path::Path;
 
-use muster_api::{BOOTSTRAP_FILE, Bootstrap};
+use muster_api::Bootstrap;
 use muster_app::document::{VERSION, Version};
 use muster_app::documents;
 use muster_app::error::Failure;
-use muster_app::exit::ExitStatus;
 use muster_console::output::Printer;
+use muster_operations::vpn::join::{AgentHost, join};
+use muster_provider::ProviderError;
 use muster_provider_ssh::ThisHost;
 use muster_types::{ClusterName, NodeName};
-use muster_wireguard::{Folder, Token, TunnelError};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -33,22 +33,8 @@ documents! {
 }
 
 pub(super) async fn run(printer: &Printer) -> Result<(), Failure> {
-    let token = Token::decode(&read_token(printer)?).map_err(failure)?;
-    if !nix::unistd::geteuid().is_root() {
-        return Err(Failure::new("only root can join a cluster", "run it with `sudo`", ExitStatus::NO_PERMISSION));
-    }
-    let (host, Bootstrap { cluster, node, .. }) = (ThisHost::for_node(&token.bootstrap)?, token.bootstrap.clone());
-    let folder = Folder::of_agent(Path::new(BOOTSTRAP_FILE).parent().unwrap_or(Path::new("/")));
-    printer.note(&format!("Connecting to the hubs of {cluster}."));
-    // It would start the tunnel again.
-    host.stop_agent()?;
-    if let Err(error) = token.redeem(&folder).await {
-        host.start_agent()?;
-        // Only if it is empty.
-        folder.path().parent().map(fs_err::remove_dir);
-        return Err(failure(error));
-    }
-    host.install(&std::env::current_exe()?)?;
+    let token = join::<Host>(&read_token(printer)?, printer).await?;
+    let Bootstrap { cluster, node, .. } = token.bootstrap.clone();
     let address = token.config.interface.address.to_string();
     if !printer.is_text() {
         return printer.json(&Joined { version: VERSION, cluster, node, address });
@@ -68,13 +54,22 @@ fn read_token(printer: &Printer) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-fn failure(error: TunnelError) -> Failure {
-    let hint = match error {
-        TunnelError::Token => "pass the word that starts with `muster1.` on standard input",
-        TunnelError::Expired => "check the clock, or get a new one with `muster vpn invite`",
-        TunnelError::NotAccepted { .. } => "check the firewalls, or get a new one with `muster vpn invite`",
-        TunnelError::Overlap { .. } => "the cluster needs another `range` under `vpn`",
-        _ => "remove the cause, and run the command again",
-    };
-    Failure::of(error, hint, ExitStatus::FAILED)
+struct Host(ThisHost);
+
+impl AgentHost for Host {
+    fn for_node(bootstrap: &Bootstrap) -> Result<Self, ProviderError> {
+        ThisHost::for_node(bootstrap).map(Self)
+    }
+
+    fn stop_agent(&self) -> Result<(), ProviderError> {
+        self.0.stop_agent()
+    }
+
+    fn start_agent(&self) -> Result<(), ProviderError> {
+        self.0.start_agent()
+    }
+
+    fn install(&self, program: &Path) -> Result<(), ProviderError> {
+        self.0.install(program)
+    }
 }

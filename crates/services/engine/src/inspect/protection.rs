@@ -8,8 +8,8 @@ use muster_provider::MachineState;
 use muster_store::NodeRecord;
 use muster_types::{DataKind, NodeName, ResourceKind};
 
-use crate::compile::{DesiredNode, Rendered};
 use crate::agents::link::{LinkError, Replies};
+use crate::compile::{DesiredNode, Rendered};
 use crate::inspect::observe::{Observation, volumes_of};
 
 /// Whether the node's machine is replaced or removed only by name. Volumes protect it independently of this.

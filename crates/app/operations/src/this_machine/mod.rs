@@ -1,0 +1,6 @@
+//! Operations that concern this machine, its network and its plug-ins, and need no cluster.
+
+pub mod discovery;
+pub mod doctor;
+pub mod links;
+pub mod plugin_test;
