@@ -12,7 +12,7 @@ use muster_app::error::Failure;
 use muster_app::exit::{ExitStatus, HasStatus};
 use muster_engine::Redactor;
 use muster_pki::Secrets;
-use muster_server::{OrderLog, Ordered};
+use muster_server::request_audit::{OrderLog, Ordered};
 use muster_store::{Documents, Durability, StoreError, Write};
 use muster_types::{ClusterName, NodeName, NodeSet, Timestamp, split_cluster};
 use regex::Regex;

@@ -121,7 +121,7 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
 
 async fn discover(args: Discover, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let printer = &context.printer;
-    let start = async || {
+    let start = async || -> Result<_, Failure> {
         let program = std::env::current_exe()?;
         let progress = Progress::new(printer);
         let hardware = args.hardware.then(|| (program.as_path(), context.paths.images(), args.arguments.clone()));

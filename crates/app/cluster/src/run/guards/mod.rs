@@ -227,7 +227,7 @@ fn protected_data(facts: &Facts<'_>, consent: &Consent) -> Result<(), Refusal> {
         return Ok(());
     }
 
-    let unnamed = facts.findings.protected.iter().filter(|node| !facts.policy.allow_destroy.contains(node));
+    let unnamed = facts.findings.protected.iter().filter(|node| !facts.policy.allow_destroy.contains(*node));
     let unnamed = fold_names(unnamed.map(NodeName::as_str));
     if !unnamed.is_empty() {
         return Err(Refusal::ProtectedData(EngineError::DataAtRisk {

@@ -25,7 +25,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::agents::Agents;
 use crate::context::Context;
 use crate::open::{EngineOptions, Opened};
-use crate::run::{Consent, DirectGoal};
+use crate::run::DirectGoal;
 
 const CATALOG: AgentRoute<Publication, NodeStatus> = AgentRoute::post("the catalog of services", CATALOG_PATH);
 const STATUS: AgentRoute<Query, NodeStatus> = AgentRoute::post("the services", STATUS_PATH);
@@ -111,7 +111,7 @@ impl<'a> ServiceClient<'a> {
     /// The same for a command outside a run, if the guards admit it.
     pub async fn for_command(opened: &'a Opened, context: &'a Context) -> Result<Self, Failure> {
         let engine = opened.engine("service", EngineOptions::default())?.engine;
-        DirectGoal::Service.plan(&engine, opened, context).await?.approve(&Consent::default())?;
+        DirectGoal::Service.permit(&engine, opened, context).await?;
         Self::change(opened, context).await
     }
 

@@ -3,12 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use muster_doc::template::{Enumerator, Object, Prepared, Templates, Value, to_plain_value, to_value};
+use muster_doc::template::{Enumerator, Object, Prepared, Templates, Value, error_with_hint, to_plain_value, to_value};
 use muster_doc::{Diagnostic, SourceMap, Tree, codes};
 use muster_recipe::Function;
 
 use crate::compile::context::{Asked, noting};
-use crate::compile::functions::error;
 
 /// `let` in templates. Only a template that uses a value waits for the nodes that it mentions, or fails with it.
 #[derive(Debug, Clone, Default)]
@@ -49,7 +48,10 @@ impl Object for NamedValues {
         computed.asked.repeat();
         Some(match &computed.result {
             Ok(tree) => to_value(tree),
-            Err(found) => Value::from(error(format!("`let.{key}` cannot be computed: {}", reason(found)))),
+            Err(found) => {
+                let hint = found.first().map_or("correct its template", |first| &first.hint);
+                Value::from(error_with_hint(format!("`let.{key}` cannot be computed: {}", reason(found)), hint))
+            }
         })
     }
 
