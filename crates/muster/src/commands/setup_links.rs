@@ -55,7 +55,6 @@ fn known(text: &str) -> Result<&'static Name, String> {
     })
 }
 
-/// A link to create or keep.
 documents! {
     const DOCUMENTS:
     "setup-links" => LinkList<'_>,
