@@ -25,7 +25,7 @@ pub enum DirectGoal {
     Service,
     /// Lets a person or machine into the VPN. It takes no lease, since `up` may be waiting for that machine.
     Admit,
-    /// Ends the access of a person or an invitation to the VPN, which must never wait.
+    /// Ends access to the VPN, or on a node that has missed a run. No guard makes it wait.
     Revoke,
     /// Rebuilds the state from the machines. It is the remedy for another owner and for an outdated state.
     Adopt,

@@ -9,7 +9,7 @@ use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::file::saved_files;
 use muster_cluster::open::{EngineOptions, Opened};
-use muster_cluster::run::{Goal, RepairGoal};
+use muster_cluster::run::{Consent, DirectProposal, Goal, RepairGoal};
 use muster_cluster::state::{backlog, rollback};
 use muster_engine::missed::Backlog;
 use muster_engine::{Engine, EngineError, Overrides};
@@ -137,9 +137,10 @@ impl Pass<'_> {
         let file = saved_files::compile(&self.cluster.record, &self.cluster.clusters.context).ok();
         let login = engine.owner_login(record, file.as_ref()).await;
 
+        let permit = DirectProposal::revocation(&self.opened.name).approve(&Consent::default())?;
         let mut missed = self.backlog[&record.name].clone();
         let work = async {
-            let problems = engine.revoke(record, &missed, login).await?;
+            let problems = permit.revoke(engine, record, &missed, login).await?;
             if problems.is_empty() {
                 return Ok(ExitStatus::DONE);
             }

@@ -1,7 +1,8 @@
 //! Makes the direct changes that the guards have admitted. A lint keeps commands from making them in another way.
 
-use muster_api::KeptAction;
+use muster_api::{KeptAction, OwnerLogin};
 use muster_engine::compile::Compiled;
+use muster_engine::missed::Missed;
 use muster_engine::vpn::{Network, Vpn};
 use muster_engine::{
     Adopted, AgentLinks, Engine, EngineError, ExpiryChange, LinkError, Providers, VolumeError, VolumeNode,
@@ -9,7 +10,7 @@ use muster_engine::{
 use muster_provider::{
     Account, ExistingHosts, Handover, MachineBatch, NetworkBoot, ProviderError, SnapshotAction, Snapshots,
 };
-use muster_store::{ClusterRecord, StoreError};
+use muster_store::{ClusterRecord, NodeRecord, StoreError};
 use muster_types::{ClusterName, KeptItem, MachineId, NodeName};
 use muster_volume::{Report, Step};
 
@@ -84,6 +85,17 @@ impl Permit {
     pub async fn send_vpn(&self, vpn: &Vpn, links: &dyn AgentLinks, hub: &NodeName) -> Result<(), LinkError> {
         self.require(&[Admit, Revoke]);
         vpn.send(links, hub).await.map(drop)
+    }
+
+    pub async fn revoke(
+        &self,
+        engine: &Engine,
+        record: &NodeRecord,
+        missed: &Missed,
+        login: OwnerLogin,
+    ) -> Result<Vec<String>, EngineError> {
+        self.require(&[Revoke]);
+        engine.revoke(record, missed, login).await
     }
 
     pub async fn adopt(&self, engine: &Engine, cluster: &ClusterName) -> Result<Adopted, EngineError> {
