@@ -108,6 +108,12 @@ pub struct Effect {
     pub value: Option<Redacted<String>>,
 }
 
+impl Effect {
+    pub fn has_undo(&self) -> bool {
+        self.item.is_command() && self.value.is_some()
+    }
+}
+
 impl Item {
     /// The file that it is, or is a part of.
     pub fn path(&self) -> Option<&str> {
@@ -126,11 +132,22 @@ impl Item {
         matches!(self, Self::Setting { field: AccountField::PrimaryGroup, .. })
     }
 
+    /// Whether undoing it runs a script.
+    pub fn is_command(&self) -> bool {
+        matches!(self, Self::Command(_) | Self::Reload(_))
+    }
+
     pub fn removal_interrupts_work(&self) -> bool {
-        matches!(self, Self::Unit(_) | Self::Mount(_) | Self::Command(_) | Self::Reload(_))
+        matches!(self, Self::Unit(_) | Self::Mount(_))
+            || self.is_command()
             || matches!(self, Self::Setting { field: AccountField::Homedir, .. })
-            || matches!(self, Self::File(path) | Self::Addition { path, .. }
-                if path.starts_with("/etc/sudoers") || path.contains("authorized_keys"))
+            || self.is_list_of_rights()
+    }
+
+    /// Whether it is, or is a part of, a file of sudo rules, SSH keys or NFS exports.
+    pub fn is_list_of_rights(&self) -> bool {
+        matches!(self, Self::File(path) | Self::Addition { path, .. }
+            if path.starts_with("/etc/sudoers") || path.starts_with("/etc/exports") || path.contains("authorized_keys"))
     }
 
     /// Whether it may be a restriction.

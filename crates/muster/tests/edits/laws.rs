@@ -150,7 +150,9 @@ pub(crate) fn unlisted(report: &str, first: &Snapshot, last: &Snapshot) -> Vec<D
         let parts: Vec<&str> = difference.fact.split(' ').collect();
         let is_created = |fact: String| !first.has(&difference.place, &fact);
         match parts[..] {
-            ["file" | "folder", path] if path.starts_with("/srv/made-by") => words.contains("commands"),
+            ["file" | "folder", path] if path.starts_with("/srv/made-by") || path.starts_with("/srv/undone") => {
+                words.contains("commands")
+            }
             ["file" | "folder", path] => {
                 let created_users =
                     words.iter().map(|word| format!("user {word}")).filter(|user| is_created(user.clone()));

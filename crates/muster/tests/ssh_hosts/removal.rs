@@ -125,3 +125,51 @@ fn a_replaced_host_still_knows_the_accounts_that_the_cluster_has_created() {
     assert_says(&lab.muster("status").success(), &["user:bob", "home:/home/bob"]);
     assert_says(&lab.muster("down --yes").success(), &["users bob"]);
 }
+
+#[test]
+fn no_command_or_deletion_reaches_protected_data_unless_its_node_is_named() {
+    let lab = Lab::new(1);
+    let describe = |keys: &str| lab.describe_with(EDITION, "", &format!("hosts: [a1], {keys}"));
+    let command = "cloud_init: { runcmd: [{ command: 'echo empty >/srv/db', undo: rm /srv/db }] }";
+    describe(command);
+    lab.muster("up").success();
+    assert_says(&lab.muster("down --dry-run").success(), &["the `undo` of runcmd[0] runs"]);
+    lab.hosts.run("a1", "echo rows >/srv/db");
+    describe(&format!("keep: true, {command}"));
+    assert_says(&lab.muster("plan").success(), &["has become protected"]);
+    lab.muster("up").success();
+
+    let refused = |keys: &str| {
+        describe(keys);
+        assert_says(&lab.muster("up --yes").exits(64), &["--allow-destroy"]);
+    };
+    refused(&command.replace("empty", "other"));
+    refused("files: { /srv/db: { absent: true } }");
+    let recipe = "{ name: store, data: { rows: { paths: /srv/rows } },
+        cloud_init: { write_files: [{ path: /etc/key, content: secret, permissions: '0600' }] } }";
+    lab.sandbox.write("recipes/store/recipe.yaml", recipe);
+    describe("recipe: store");
+    lab.muster("up --yes").success();
+    refused(command);
+
+    assert_says(&lab.muster("down --yes").success(), &["/var/backups/muster/etc/key"]);
+    assert_eq!(lab.hosts.run("a1", "cat /srv/db /var/backups/muster/etc/key/*"), "rows\nsecret");
+}
+
+#[test]
+fn a_shared_file_gets_its_original_back_only_when_all_groups_agree() {
+    const ABSENT: &str = "/nfs/gone: { absent: true }";
+    let lab = Lab::new(2);
+    let up = |web: &str, db: &str| {
+        lab.describe_with(EDITION, "", &format!("hosts: [a1], {web} }}, db: {{ hosts: [a2], {db}"));
+        lab.muster("up --yes").success();
+        lab.hosts.run("a1", "cd /nfs; cat conf gone kept || true")
+    };
+    lab.hosts.run("a1", "printf original >/nfs/conf; printf -- -gone >/nfs/gone");
+    up("", &format!("files: {{ /nfs/conf: first, {ABSENT} }}"));
+    assert_eq!(up(&format!("files: {{ /nfs/conf: second, {ABSENT} }}"), ""), "second");
+
+    let kept = "files: { /nfs/kept: -kept }";
+    assert_eq!(up(kept, kept), "original-gone-kept");
+    assert_eq!(up("", "cloud_init: { muster: { prune: false } }"), "original-gone-kept");
+}

@@ -68,6 +68,8 @@ pub struct Origins {
     pub recorded: Option<String>,
     /// The items whose removal the approved plan names.
     pub approved: BTreeSet<String>,
+    /// The items that left a document without `prune` which the node has missed.
+    pub left_earlier: BTreeSet<String>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

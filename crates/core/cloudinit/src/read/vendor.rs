@@ -12,6 +12,9 @@ use crate::step::{Reload, StepKind};
 
 /// Longest name of a reload step.
 const NAME_LENGTH_MAX: usize = 64;
+/// The paths of the agent's own files begin with one of these.
+const OWN_FILES: [&str; 4] =
+    ["/etc/systemd/system/muster-agent", "/run/muster/", "/usr/local/lib/muster/", "/var/lib/muster"];
 
 /// The reload steps. `before` contains the steps that precede them.
 pub(crate) fn reloads(fields: &mut Fields, tree: &Tree, before: &[Draft]) -> Vec<Draft> {
@@ -48,6 +51,12 @@ pub(crate) fn absent(fields: &mut Fields, tree: &Tree, before: &[Draft]) -> Vec<
         if !text.starts_with('/') || text.contains(['\0', '*']) || path == "/" {
             let hint = "write the absolute path of each file, without `*`";
             fields.unsuitable(item, format!("`{text}` is not the path of one file"), hint);
+        } else if OWN_FILES.iter().any(|own| path.starts_with(own)) {
+            fields.unsuitable(
+                item,
+                format!("`{path}` belongs to Muster"),
+                "remove this entry; the agent needs its files",
+            );
         } else if before.iter().filter_map(written_path).any(|written| written == path) {
             let hint = "remove one of the two; a recipe of the group may write it";
             fields.unsuitable(item, format!("`{path}` is both written and declared absent"), hint);

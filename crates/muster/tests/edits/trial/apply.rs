@@ -141,7 +141,8 @@ impl Trial<'_> {
     /// A host that is off is a reason too, unless the file ends access.
     fn check_refusal(&mut self, plan: &Value, output: &Output, is_host_off: bool) {
         let destroys = |action: &Value| action["verb"] == "replace" || action["verb"] == "remove";
-        let protects = items(&plan["actions"]).any(|action| action["protected"] == true && destroys(action));
+        let protects = items(&plan["actions"]).any(|action| action["protected"] == true && destroys(action))
+            || items(&plan["changes"]).any(|change| change["protected"] == true && change["kind"] == "configuration");
         let cannot_change = self.settings.0.iter().any(|(setting, value)| {
             let option = setting.rsplit('.').next().unwrap();
             let was_edited = self.history.iter().any(|file| file.value(setting) != *value);

@@ -30,7 +30,7 @@ pub async fn restore_host(shared: SharedFiles) -> Result<Option<Restored>, Strin
         Transition { old: &steps, facts: &facts, new: &nothing, carried: &[], origins: &Origins::default() };
     let undoer = Undoer { machine: &machine, folder, wanted: &[] };
     let handover = Handover::of(&machine, earlier.clone(), &transition).map_err(|error| error.one_line())?;
-    let failures = earlier.clone().undo_for_good(&transition, &undoer).await;
+    let failures = earlier.clone().undo_for_good(&transition, &undoer).await.map_err(|error| error.one_line())?;
 
     let restored = undo::restore(&machine, shared).await;
     let Some(mut restored) = restored.map_err(|error| error.one_line())? else { return Ok(None) };

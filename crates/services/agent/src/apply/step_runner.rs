@@ -130,13 +130,13 @@ impl Worker {
         }
     }
 
-    /// A removal that fails does not keep the steps from running, and nothing keeps access from ending.
+    /// A removal that fails keeps the steps from running only if an `undo` is left, and nothing keeps access from ending.
     async fn converge(&mut self) -> Result<(), Stop> {
         let holders = self.record_grants()?;
         let settings = self.undo_removed(Stage::Access).await;
         let removed = self.undo_removed(Stage::BeforeSteps).await;
         self.record_declared_units();
-        if self.steps().await.is_err() {
+        if removed.is_err() && self.has_due_undo() || self.steps().await.is_err() {
             return self.revoke_after_failure(&holders).await.and(Err(Stop));
         }
         self.enable_declared_units().await;

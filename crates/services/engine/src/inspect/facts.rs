@@ -196,7 +196,7 @@ pub(crate) fn facts(
         };
         let change = with_place(with_drift(change, status), status, &node.place, separated.contains(&node.name));
         let change = with_values(change, known.members.0.get(&node.name), node);
-        let change = with_volumes(change, record, node);
+        let change = with_protection(with_volumes(change, record, node), record, status, node);
         let change = match (reasons.get(&node.name), change) {
             (Some(reason), Change::None | Change::Later { .. }) => apply(reason),
             (_, change) => change,
@@ -295,6 +295,24 @@ fn change(
             Some((_, document)) => between(document, &rendered.document, cause()),
             None => apply(cause()),
         },
+    }
+}
+
+/// An agent learns with a document that its machine is protected, and must then run no `undo`.
+fn with_protection(
+    change: Change,
+    record: Option<&NodeRecord>,
+    status: Option<&StatusReply>,
+    node: &DesiredNode,
+) -> Change {
+    let must_learn = status.and_then(StatusReply::is_protected) == Some(false)
+        && record.is_some_and(|record| {
+            super::protection::is_protected(record, node)
+                && !crate::resources::configuration::undone_commands(record).is_empty()
+        });
+    match change {
+        Change::None | Change::Later { .. } if must_learn => apply("its machine has become protected"),
+        change => change,
     }
 }
 

@@ -16,12 +16,15 @@ const FILE: &str = "removed.json";
 const KEPT_MAX: usize = 5000;
 pub(super) const NOT_PRUNED: &str = "it left a file without `edition: 2027` or `prune`";
 const MAY_DELETE_DATA: &str = "its `undo` could delete the protected data of this machine";
-const FOR_DATA: &str = "the data of its recipe may need this file";
+const FOR_DATA: &str = "the data on this machine may need it";
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(in crate::apply) struct List {
     /// Those of the current document.
     pub(super) origins: Origins,
+    /// The current document came without them, to an agent before 0.4.
+    #[serde(default)]
+    lacks_origins: bool,
     /// In the order of their steps.
     pub(super) entries: Vec<Entry>,
 }
@@ -35,6 +38,9 @@ pub(super) struct Entry {
     /// Whether it was to be undone, and is kept only because other nodes may want it.
     #[serde(default)]
     pub(super) is_shared: bool,
+    /// Whether data on the machine may need it.
+    #[serde(default)]
+    pub(super) is_for_data: bool,
 }
 
 /// The change from one document to the next.
@@ -49,7 +55,9 @@ pub(in crate::apply) struct Transition<'a> {
 impl List {
     pub(in crate::apply) fn read(folder: &Path) -> io::Result<Self> {
         match fs_err::read(folder.join(FILE)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                Ok(Self { lacks_origins: true, ..Self::default() })
+            }
             text => Ok(serde_json::from_slice(&text?)?),
         }
     }
@@ -79,6 +87,7 @@ impl List {
         let origins = Origins { recorded: None, ..transition.origins.clone() };
         let old_origins = std::mem::replace(&mut self.origins, origins);
         let is_protected = old_origins.is_protected || self.origins.is_protected;
+        let lacked_origins = std::mem::take(&mut self.lacks_origins);
         let wanted = self.wanted(&transition.new.steps);
         let recipe_of = |item: &Item| old_origins.recipes.get(&item.to_string()).cloned();
         for step in transition.old.iter().filter(|step| transition.is_lasting(step, &old_origins)) {
@@ -86,35 +95,52 @@ impl List {
             let recipe = file.and_then(|file| old_origins.recipes.get(&file.path));
             let declared = file.and_then(|file| old_origins.needed_by_data.get(&file.path)).copied();
             let is_secret = file.and_then(|file| file.mode).is_some_and(|mode| mode & 0o104 == 0);
-            let is_needed =
-                declared.unwrap_or(is_secret) && recipe.is_some_and(|recipe| old_origins.with_data.contains(recipe));
+            let has_data =
+                recipe.map_or(lacked_origins && is_protected, |recipe| old_origins.with_data.contains(recipe));
             // The settings of a file or account that is kept matter again when it returns to a document.
             for effect in transition.effects(step).into_iter().filter(|effect| !wanted.contains(&effect.item)) {
-                let reason = match effect.item {
-                    Item::File(_) if is_needed => Some(FOR_DATA.to_owned()),
-                    Item::Command(_) | Item::Reload(_) if is_protected => Some(MAY_DELETE_DATA.to_owned()),
-                    _ => None,
+                let is_for_data = match effect.item {
+                    Item::File(_) => has_data && declared.unwrap_or(is_secret) && !effect.item.is_list_of_rights(),
+                    Item::Mount(_) => is_protected && may_hold_data(step),
+                    _ => false,
                 };
                 self.add(Entry {
                     recipe: recipe.cloned().or_else(|| recipe_of(&effect.item)),
                     effect,
-                    reason,
+                    reason: is_for_data.then(|| FOR_DATA.to_owned()),
                     is_shared: false,
+                    is_for_data,
                 });
             }
         }
         for item in old_origins.units.into_iter().map(Item::Unit).filter(|item| item.has_left(&wanted)) {
             let effect = Effect { item, step: "starts".to_owned(), value: None };
-            self.add(Entry { recipe: recipe_of(&effect.item), effect, reason: None, is_shared: false });
+            self.add(Entry {
+                recipe: recipe_of(&effect.item),
+                effect,
+                reason: None,
+                is_shared: false,
+                is_for_data: false,
+            });
         }
         for (port, what) in old_origins.open_ports.into_iter().filter(|(port, _)| Item::Port(*port).has_left(&wanted)) {
             let effect = Effect { item: Item::Port(port), step: String::new(), value: Some(Redacted::new(what)) };
-            self.add(Entry { recipe: recipe_of(&effect.item), effect, reason: None, is_shared: false });
+            self.add(Entry {
+                recipe: recipe_of(&effect.item),
+                effect,
+                reason: None,
+                is_shared: false,
+                is_for_data: false,
+            });
         }
 
-        if !transition.new.prunes {
-            let is_always_undone = |item: &Item| item.gives_access() || matches!(item, Item::MountFlags(_));
-            for entry in self.entries.iter_mut().filter(|entry| !is_always_undone(&entry.effect.item)) {
+        for entry in &mut self.entries {
+            let item = &entry.effect.item;
+            if is_protected && item.is_command() {
+                entry.reason = Some(MAY_DELETE_DATA.to_owned());
+            }
+            let is_pruned = transition.new.prunes && !self.origins.left_earlier.contains(&item.to_string());
+            if !is_pruned && !item.gives_access() && !matches!(item, Item::MountFlags(_)) {
                 entry.is_shared = false;
                 entry.reason.get_or_insert_with(|| NOT_PRUNED.to_owned());
             }
@@ -162,6 +188,13 @@ impl List {
         });
         left
     }
+}
+
+/// Without such a mount, a service would start with an empty folder. The clients of a volume mount it on demand.
+fn may_hold_data(step: &Step) -> bool {
+    matches!(&step.kind, StepKind::Mount(mount)
+        if !matches!(mount.filesystem.as_str(), "swap" | "tmpfs" | "ramfs")
+            && !(mount.filesystem.starts_with("nfs") && mount.options.contains("x-systemd.automount")))
 }
 
 impl Transition<'_> {

@@ -55,6 +55,7 @@ impl Stage {
             Item::Setting { field: AccountField::PrimaryGroup | AccountField::Password, .. }
             | Item::FirstPassword { .. } => Self::Access,
             Item::Mode(_) | Item::Owner { .. } | Item::KeysFile(_) => Self::AfterSteps,
+            _ if item.is_list_of_rights() => Self::Access,
             _ => Self::BeforeSteps,
         }
     }
@@ -72,6 +73,12 @@ impl List {
             match (undoer.assess(&entry.effect), &entry.reason) {
                 (Ok(Assessment::Gone), _) => {}
                 _ if may_close => {}
+                (Ok(Assessment::Undo(_)), None) if entry.effect.has_undo() => {
+                    removals.push(removal(
+                        &entry.effect.item,
+                        &format!("the `undo` of the former {} runs", entry.effect.step),
+                    ));
+                }
                 (Ok(Assessment::Undo(effect)), None) => removals.push(removal(&entry.effect.item, effect)),
                 (Ok(Assessment::Undo(_)), Some(reason)) => kept.push(entry.kept(reason)),
                 (Ok(Assessment::OnRequest(reason) | Assessment::Stays(reason)), _) => kept.push(entry.kept(reason)),
@@ -90,7 +97,11 @@ impl List {
     /// Undoes an entry if that is allowed, and stores the result. Returns whether the node has changed.
     async fn undo(&mut self, undoer: &Undoer<'_>, entry: &Entry, cause: Cause) -> Result<bool, StepError> {
         let assessment = undoer.assess(&entry.effect);
-        let is_shared = matches!(assessment, Ok(Assessment::Shared)) && cause == Cause::LeftDocument;
+        // It may look edited until a host that has written it later has undone its version.
+        let is_shared = cause != Cause::NamedByUser && undoer.is_shared(&entry.effect.item);
+        if cause == Cause::NamedByUser && entry.is_for_data {
+            undoer.save_for_good(&entry.effect.item)?;
+        }
         let (reason, has_changed) = match assessment {
             Ok(Assessment::Gone) => (None, false),
             Ok(Assessment::OnRequest(reason)) if cause != Cause::NamedByUser => (Some(reason), false),
@@ -126,18 +137,27 @@ impl List {
     }
 
     /// For a host that leaves its cluster: undoes what the ledger alone does not. Returns what remains, for people.
-    pub(super) async fn undo_for_good(self, transition: &Transition<'_>, undoer: &Undoer<'_>) -> Vec<String> {
+    pub(super) async fn undo_for_good(
+        self,
+        transition: &Transition<'_>,
+        undoer: &Undoer<'_>,
+    ) -> Result<Vec<String>, StepError> {
         let origins = &Origins { is_protected: self.origins.is_protected, ..Origins::default() };
         let mut list = self.after(&Transition { origins, ..*transition });
         let mut remaining = Vec::new();
         for entry in list.left(&[]) {
             let item = &entry.effect.item;
+            if entry.is_for_data
+                && let Some(saved) = undoer.save_for_good(item)?
+            {
+                remaining.push(format!("{}: a copy of a file that the data on this host may need", saved.display()));
+            }
             let is_undone = match item {
                 Item::Command(_) | Item::Reload(_) if entry.effect.value.is_some() && origins.is_protected => {
                     remaining.push(format!("the effects of {}, whose `undo` could delete data", entry.effect.step));
                     false
                 }
-                Item::Command(_) | Item::Reload(_) => entry.effect.value.is_some(),
+                Item::Command(_) | Item::Reload(_) => entry.effect.has_undo() && entry.reason.is_none(),
                 Item::Unit(_) => entry.recipe.is_some(),
                 _ => item.gives_access(),
             };
@@ -145,7 +165,7 @@ impl List {
                 remaining.push(format!("{item} of {}: {}", entry.effect.step, error.one_line()));
             }
         }
-        remaining
+        Ok(remaining)
     }
 
     /// The homes that are kept, and whether the effects of commands are.
@@ -155,10 +175,7 @@ impl List {
             Item::Home(path) => Some(path.as_str()),
             _ => None,
         });
-        (
-            homes.collect(),
-            effects.any(|effect| matches!(effect.item, Item::Command(_) | Item::Reload(_)) && effect.value.is_none()),
-        )
+        (homes.collect(), effects.any(|effect| effect.item.is_command()))
     }
 }
 
@@ -196,12 +213,13 @@ impl Shared {
 
 impl Worker {
     /// Each item that is undone is reported as a step. The first failure ends the stage, since a command or unit that is
-    /// still there may need the files which would follow.
+    /// still there may need the files which would follow. Only access ends regardless.
     pub(super) async fn undo_removed(&self, stage: Stage) -> Result<(), Stop> {
         let undoer = self.shared.undoer(&self.document.steps);
         let mut list =
             List::read(undoer.folder).map_err(|error| self.fail_removal("list", &StepError::Journal(error)))?;
         let is_due = |entry: &&Entry| entry.reason.is_none() && Stage::of(&entry.effect.item) == stage;
+        let mut result = Ok(());
         for entry in list.left(undoer.wanted).iter().filter(is_due) {
             if self.run.replaced().is_cancelled() {
                 return Err(Stop);
@@ -212,11 +230,22 @@ impl Worker {
             if matches!(entry.effect.item, Item::MountFlags(_)) && !list.origins.approved.contains(&item) {
                 continue;
             }
-            if list.undo(&undoer, entry, Cause::LeftDocument).await.map_err(|error| self.fail_removal(&item, &error))? {
-                self.run.ended(self.start_removal(&item), StepOutcome::Done, milliseconds(begun.elapsed()), None);
+            match list.undo(&undoer, entry, Cause::LeftDocument).await {
+                Ok(true) => {
+                    self.run.ended(self.start_removal(&item), StepOutcome::Done, milliseconds(begun.elapsed()), None)
+                }
+                Ok(false) => {}
+                Err(error) if stage == Stage::Access => result = Err(self.fail_removal(&item, &error)),
+                Err(error) => return Err(self.fail_removal(&item, &error)),
             }
         }
-        Ok(())
+        result
+    }
+
+    /// Whether an `undo` has still to run. It would then take back the work of a new command.
+    pub(super) fn has_due_undo(&self) -> bool {
+        let Ok(list) = List::read(&self.shared.folder) else { return true };
+        list.left(&self.document.steps).iter().any(|entry| entry.reason.is_none() && entry.effect.has_undo())
     }
 
     /// After a complete run, drops the entries that the document has brought back, and those that no longer exist.

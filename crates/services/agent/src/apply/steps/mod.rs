@@ -44,6 +44,9 @@ use super::journal::StepDetails;
 pub(super) async fn apply(step: &Step, context: &mut Context<'_>) -> Result<Applied, StepError> {
     undo::require_import(context.machine)?;
     undo::record_unit(context.machine, &step.kind).await?;
+    if let StepKind::File(file) = &step.kind {
+        undo::Ledger::on(context.machine).record_target(context.machine.inside(&file.path))?;
+    }
     let new_paths = labels::new_paths(&step.kind, context);
     let applied = apply_kind(step, context).await;
     // Also after a failure, since the next attempt finds what this one has created.

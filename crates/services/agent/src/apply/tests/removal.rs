@@ -26,6 +26,12 @@ impl Agent {
         assert_eq!(self.applier.kept(), preview.kept);
     }
 
+    async fn apply_protected(&self, document: &str) {
+        let mut order = request(1, document);
+        order.origins.is_protected = true;
+        reported(self.applier.apply(order).await.unwrap()).await;
+    }
+
     fn kept(&self) -> Vec<String> {
         self.applier.kept().into_iter().map(|kept| kept.item).collect()
     }
@@ -218,4 +224,64 @@ async fn access_ends_although_an_earlier_step_fails() {
     assert!(last(&events).starts_with("Failed") && events.contains(&"access done".to_owned()), "{events:?}");
     let rules = ["anna", "bob", "new"].map(|name| node.read(&format!("etc/sudoers.d/90-muster-{name}")));
     assert_eq!(rules, ["anna ALL=/a\n", "", ""]);
+}
+
+#[tokio::test]
+async fn a_failed_undo_holds_back_new_commands_but_not_the_end_of_access() {
+    let node = Node::new();
+    let agent = node.agent();
+    agent.prune(&(files(&["/etc/sudoers.d/guest"]) + "runcmd: [{command: touch old, undo: rm ready && rm old}]")).await;
+    let edited = format!("{PRUNE}runcmd: [{{command: touch new, undo: rm new}}]");
+
+    assert!(last(&agent.apply(&edited).await).starts_with("Failed"));
+    assert!(!exists(&node.root().join("new")) && !exists(&node.root().join("etc/sudoers.d/guest")));
+
+    node.write("ready", "");
+    agent.apply_protected(&edited).await;
+    assert!(exists(&node.root().join("old")));
+}
+
+#[tokio::test]
+async fn a_protected_machine_keeps_its_mounts_and_the_secrets_of_unknown_recipes() {
+    let node = Node::new();
+    let agent = node.agent();
+    agent.apply("write_files: [{path: /key, permissions: '0600'}, {path: /conf}]\nmounts: [[/dev/sdx, /rows]]").await;
+    fs_err::remove_file(node.state_dir().join("apply/removed.json")).unwrap();
+
+    agent.apply_protected(PRUNE).await;
+
+    assert_eq!(agent.kept(), ["file:/key", "mount:/rows"]);
+    agent.change_kept(KeptAction::Remove, "file:/key").await;
+    assert!(exists(&node.root().join("var/backups/muster/key")));
+}
+
+#[tokio::test]
+async fn a_removal_follows_no_new_link_and_restores_no_old_keys() {
+    let node = Node::new();
+    node.write("authorized_keys", "revoked");
+    let agent = node.agent();
+    agent.prune(&files(&["/old", "/new", "/authorized_keys"])).await;
+    fs_err::remove_file(node.root().join("old")).unwrap();
+    fs_err::os::unix::fs::symlink("new", node.root().join("old")).unwrap();
+
+    agent.prune(&files(&["/new"])).await;
+
+    assert_eq!(agent.kept(), ["file:/authorized_keys", "file:/old"]);
+    assert_eq!(node.read("authorized_keys"), "ours");
+}
+
+#[tokio::test]
+async fn a_deleted_file_that_cannot_return_is_saved_and_does_not_return_later() {
+    const ABSENT: &str = "muster: {absent: [/db]}";
+    let node = Node::new();
+    node.write("db", "first");
+    let agent = node.agent();
+    agent.apply(ABSENT).await;
+    node.write("db", "second");
+    agent.prune("").await;
+    assert!(exists(&node.root().join("var/backups/muster/db")));
+
+    agent.apply(ABSENT).await;
+    agent.prune("").await;
+    assert_eq!(node.read("db"), "second");
 }

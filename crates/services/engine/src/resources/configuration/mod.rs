@@ -1,5 +1,6 @@
 //! Plans the removal of what has left the configuration of nodes. The agents carry it out with their next document.
 
+mod dangers;
 mod kept;
 mod shared;
 
@@ -11,6 +12,7 @@ use muster_cloudinit::{Item, Step, items};
 use muster_plan::{Action, ResourceChange, ResourceVerb, Risk, Verb};
 use muster_types::{NodeName, ResourceKind, fold};
 
+pub(crate) use dangers::undone_commands;
 pub(crate) use kept::{kept_after, kept_now};
 
 use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};
@@ -32,18 +34,17 @@ impl Resource for Configuration {
         let keeps_machine = |action: &&Action| matches!(action.verb, Verb::Configure | Verb::Start) && !action.extra;
         let actions: Vec<&Action> = inputs.prepared.plan.actions().iter().filter(keeps_machine).collect();
         let mut plan = shared::plan(inputs);
+        let prepared = inputs.prepared;
+        plan.changes.extend(dangers::of_leaving(&inputs.engine.config, &prepared.observation, prepared.plan.actions()));
         if actions.is_empty() {
             return Ok(plan);
         }
 
         let comparison = Comparison::new(inputs.engine, inputs.desired_state, inputs.prepared);
         let mut grouped: BTreeMap<Removal, Vec<NodeName>> = BTreeMap::new();
-        let mut repeated = Vec::new();
         for action in actions {
             let preview = inputs.prepared.previews.of(&action.node);
-            repeated.extend(
-                preview.iter().flat_map(|preview| &preview.reply.repeated).map(|step| repetition(step, &action.node)),
-            );
+            plan.changes.extend(dangers::of_edit(&comparison, inputs.prepared, action));
             let removals = match preview {
                 Some(preview) => preview.reply.removals.clone(),
                 None if action.follows => Vec::new(),
@@ -60,13 +61,12 @@ impl Resource for Configuration {
             ResourceChange::new(ResourceVerb::Remove, ResourceKind::Configuration, comparison.cleaned(&item), reason)
                 .with_risk(Risk { interrupts_work, opens_access, loses_data: false })
         };
-        plan.changes.extend(grouped.into_iter().map(change).chain(repeated));
+        plan.changes.extend(grouped.into_iter().map(change));
         Ok(plan)
     }
 
-    async fn plan_removal(&self, _: RemovalInputs<'_>) -> Vec<ResourceChange> {
-        // The entries of the machines and hosts cover it.
-        Vec::new()
+    async fn plan_removal(&self, inputs: RemovalInputs<'_>) -> Vec<ResourceChange> {
+        dangers::of_leaving(inputs.config, inputs.observation, inputs.plan.actions())
     }
 
     async fn conditions(&self, _: HealthInputs<'_>) -> Vec<Condition> {
@@ -80,14 +80,6 @@ pub(crate) fn removed_items(changes: &[ResourceChange]) -> BTreeSet<String> {
     let removes =
         |change: &&ResourceChange| change.kind == ResourceKind::Configuration && change.verb == ResourceVerb::Remove;
     changes.iter().filter(removes).map(|change| change.name.clone()).collect()
-}
-
-/// A command that sets something up may destroy it when it runs again.
-fn repetition(step: &str, node: &NodeName) -> ResourceChange {
-    let reason = "this command has run on the machine before it left the file, and runs a second time";
-    ResourceChange::new(ResourceVerb::Update, ResourceKind::Configuration, step, reason)
-        .with_risk(Risk::LOSES_DATA)
-        .on(node)
 }
 
 /// What a node that could not be asked may remove.

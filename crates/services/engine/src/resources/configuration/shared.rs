@@ -8,7 +8,7 @@ use std::path::Path;
 
 use async_trait::async_trait;
 use muster_api::{SETTLE_SHARED, SharedRequest};
-use muster_cloudinit::{Item, Step, StepKind, keys_of};
+use muster_cloudinit::{FileStep, Item, Step, StepKind, keys_of};
 use muster_plan::{ResourceChange, ResourceVerb, Risk, Verb};
 use muster_types::{NodeName, ResourceKind, fold};
 
@@ -50,10 +50,13 @@ pub(super) fn plan(inputs: PlanInputs<'_>) -> ResourcePlan {
     for (item, path) in files {
         let holders = kept.iter().filter(|(_, list)| list.iter().any(|kept| kept.item == *item));
         let holders: Vec<NodeName> = holders.map(|(node, _)| (*node).clone()).collect();
+        let prunes = |node| comparison.document(node, 0).is_some_and(|document| document.prunes);
         let mut documents = next.iter().chain(&last);
-        if documents.any(|(node, steps)| {
-            steps.as_ref().is_none_or(|steps| !holders.contains(node) && may_want(steps, item, path))
-        }) {
+        if !holders.iter().all(prunes)
+            || documents.any(|(node, steps)| {
+                steps.as_ref().is_none_or(|steps| !holders.contains(node) && may_want(steps, item, path))
+            })
+        {
             continue;
         }
         let reason =
@@ -93,7 +96,9 @@ fn may_want(steps: &[Step], item: &str, path: &str) -> bool {
             step.effects().iter().any(|effect| effect.item.to_string() == item)
                 || Item::File(path.to_owned()).to_string() == item
         }
-        StepKind::File(file) => Path::new(&file.path).file_name() == Path::new(path).file_name(),
+        StepKind::File(FileStep { path: other, .. }) | StepKind::Absent(other) => {
+            Path::new(other).file_name() == Path::new(path).file_name()
+        }
         _ => false,
     })
 }

@@ -92,7 +92,12 @@ impl Ledger<'_> {
         {
             return copy(&backup, &spot).map(|()| None);
         }
+        self.save_deleted(path)
+    }
 
+    /// Saves the backup for good unless the file has that content, and says where.
+    pub(super) fn save_deleted(&self, path: &Path) -> Result<Option<String>, StepError> {
+        let backup = self.backup_of_deleted(path);
         let deleted = content(&backup)?;
         if !is_present(&backup)? || content(path).is_ok_and(|current| current == deleted) {
             return Ok(None);

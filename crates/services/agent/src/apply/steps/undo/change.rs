@@ -17,6 +17,11 @@ pub(super) enum Change {
     Folder(PathBuf),
     /// The file or link was declared absent, and has a backup.
     Deleted(PathBuf),
+    /// No change: when the path was written, links led to this file.
+    Target {
+        path: PathBuf,
+        target: PathBuf,
+    },
     Link {
         path: PathBuf,
         value: Setting<LinkValue>,
@@ -145,6 +150,7 @@ impl Change {
             Self::Folder(path) => format!("folder {}", path.display()),
             Self::UnitOfHost(name) => format!("unit of host {name}"),
             Self::Deleted(path) => format!("deleted {}", path.display()),
+            Self::Target { path, .. } => target_key(path),
             Self::Unit(name) => format!("unit {name}"),
             Self::Link { path, .. } => link_key(path),
             Self::Mount(mount) => mount_key(&mount.target),
@@ -194,4 +200,8 @@ pub(super) fn member_key(file: &str, group: &str, user: &str) -> String {
 
 pub(super) fn field_key(file: &str, name: &str, index: usize) -> String {
     format!("field {file} {name} {index}")
+}
+
+pub(super) fn target_key(path: &Path) -> String {
+    format!("target {}", path.display())
 }

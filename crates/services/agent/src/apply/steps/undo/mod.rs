@@ -13,6 +13,7 @@ mod ledger;
 mod mounts;
 mod restore;
 mod system;
+mod targets;
 
 pub(in crate::apply) use absent::is_present;
 pub(in crate::apply) use change::Account;

@@ -123,6 +123,9 @@ async fn undo(ledger: &Ledger<'_>, change: &Change, sharing: Option<SharedFiles>
         Change::Folder(path) => {
             Some(format!("{}: a folder that the cluster has created, and others use", path.display()))
         }
+        Change::Deleted(path) if sharing == Some(SharedFiles::Keep) => {
+            ledger.save_deleted(path)?.map(|text| format!("{}: {text}", path.display()))
+        }
         Change::Deleted(path) => ledger.bring_back(path)?.map(|text| format!("{}: {text}", path.display())),
         Change::Link { path, value } => undo_link(path, value).map(|()| None)?,
         Change::Mount(mount) => ledger.undo_mount(mount).await?.map(|text| format!("{}: {text}", mount.target)),
@@ -133,6 +136,7 @@ async fn undo(ledger: &Ledger<'_>, change: &Change, sharing: Option<SharedFiles>
         // The provider lists new users, together with those of packages.
         Change::Created(Account::User(_))
         | Change::Unit(_)
+        | Change::Target { .. }
         | Change::UnitOfHost(_)
         | Change::InDirectory(_)
         | Change::Field { .. }

@@ -1,6 +1,8 @@
 //! Undoes files, appended text and deletions.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+use muster_cloudinit::Item;
 
 use super::{Assessment, NO_RECORD, Undoer, copies};
 use crate::apply::steps::StepError;
@@ -30,6 +32,17 @@ impl Undoer<'_> {
         prepare(self.machine, &path, Edit::Whole(content), Access::public())
     }
 
+    pub(in crate::apply) fn is_shared(&self, item: &Item) -> bool {
+        item.path().is_some_and(|path| self.ledger().is_shared(&self.machine.inside(path)))
+    }
+
+    /// Copies a file to a folder that outlasts the cluster, and returns the path of the copy.
+    pub(in crate::apply) fn save_for_good(&self, item: &Item) -> Result<Option<PathBuf>, StepError> {
+        // What cannot be read is not removed either.
+        let Some(Ok(Some((found, file)))) = item.path().map(|path| self.recorded(path)) else { return Ok(None) };
+        self.ledger().save(&file.path, &found.content).map(Some)
+    }
+
     pub(super) fn assess_file(&self, path: &str) -> Result<Assessment, StepError> {
         let Some((found, file)) = self.recorded(path)?.filter(|(_, file)| file.written.is_some()) else {
             return self.assess_unrecorded(path);
@@ -45,6 +58,8 @@ impl Undoer<'_> {
             }
         } else if !file.is_written(&content) && !file.is_original(&content) {
             Assessment::OnRequest("it was changed after the cluster wrote it")
+        } else if file.original.is_some() && path.contains("authorized_keys") && !file.is_original(&content) {
+            Assessment::OnRequest("its keys still work, because its earlier content may have keys that were revoked")
         } else if self.ledger().is_shared(&file.path) {
             Assessment::Shared
         } else if file.original.is_some() {
@@ -178,14 +193,25 @@ impl Undoer<'_> {
     }
 
     pub(super) fn assess_absence(&self, path: &str) -> Result<Assessment, StepError> {
-        let can_return = self.ledger().can_bring_back(&self.machine.inside(path))?;
-        Ok(if can_return { Assessment::Undo("the deleted file returns") } else { Assessment::Gone })
+        let ledger = self.ledger();
+        let path = self.machine.inside(path);
+        Ok(if ledger.get(&Change::Deleted(path.clone()).key())?.is_none() {
+            Assessment::Gone
+        } else if ledger.is_shared(&path) {
+            Assessment::Shared
+        } else if ledger.can_bring_back(&path)? {
+            Assessment::Undo("the deleted file returns")
+        } else {
+            Assessment::Undo("another file is there now, so the deleted one is saved in /var/backups/muster")
+        })
     }
 
     pub(super) async fn undo_absence(&self, path: &str) -> Result<Option<&'static str>, StepError> {
         let path = self.machine.inside(path);
-        if self.ledger().bring_back(&path)?.is_some() {
-            return Ok(Some("its folder is gone, so the deleted file is saved in /var/backups/muster"));
+        if let Some(saved) = self.ledger().bring_back(&path)? {
+            let text = format!("{}: {saved}", path.display());
+            self.machine.warn(text.clone());
+            self.ledger().record_remaining(text)?;
         }
         reload_daemons(self.machine, &[&path]).await;
         self.ledger().remove(&Change::Deleted(path)).map(|()| None)

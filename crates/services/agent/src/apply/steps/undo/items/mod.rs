@@ -55,6 +55,9 @@ impl Undoer<'_> {
         let value = effect.value.as_ref().map_or("", |value| value.expose());
         let stays_if = |exists: bool, reason| Ok(if exists { Assessment::Stays(reason) } else { Assessment::Gone });
         match &effect.item {
+            Item::File(path) | Item::Addition { path, .. } if self.ledger().is_redirected(&machine.inside(path))? => {
+                Ok(Assessment::Stays("a link now leads from this path to another file"))
+            }
             Item::File(path) => self.assess_file(path),
             Item::Addition { path, sha256 } => self.assess_addition(path, sha256),
             Item::Mode(path) | Item::Owner { path, .. } => self.assess_attribute(&effect.item, path),
