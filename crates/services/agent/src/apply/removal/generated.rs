@@ -48,6 +48,7 @@ impl Applier {
             effect: Effect { item: item.clone(), step: String::new(), value: None },
             recipe: None,
             is_shared: false,
+            is_for_data: false,
             reason: reason.map(str::to_owned),
         };
         match state {
