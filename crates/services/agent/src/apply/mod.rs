@@ -206,6 +206,7 @@ impl Applier {
         }
         if let Some(text) = text {
             shared.import_grants(&text);
+            shared.reserve_space();
             shared.continue_from_journal(&text);
             let examining = Arc::clone(&shared);
             shared.supervisor.spawn("kept items", OnError::Log, request::blocking(move || examining.refresh_kept()));
@@ -305,9 +306,11 @@ impl Shared {
         };
         self.machine.directory().forget_failures();
         self.refresh_kept();
+        let ended = self.ended_password_steps(run.steps());
         let drifted = run.steps().iter().filter(|step| {
             let done = facts.done(step.id.as_str(), step.hash.as_str());
-            done.is_some_and(|done| !done.memo.adjusted && !steps::holds(&self.machine, &step.kind, &done.memo))
+            ended.contains(&step.id.as_str())
+                || done.is_some_and(|done| !done.memo.adjusted && !steps::holds(&self.machine, &step.kind, &done.memo))
         });
         let steps = drifted.map(|step| step.id.as_str().to_owned());
         steps.chain(self.drifted_services(run.hash())).take(DRIFTED_MAX).collect()

@@ -9,6 +9,7 @@ use muster_cloudinit::{
 };
 use serde::{Deserialize, Serialize};
 
+use super::reserve;
 use crate::apply::steps::undo::Assessment;
 use crate::apply::steps::{StepError, has_shared_keys};
 use crate::apply::{Applier, ApplyRefusal, Shared, plan};
@@ -34,7 +35,11 @@ impl Applier {
     pub(in crate::apply) async fn revoke(&self, request: RevokeRequest) -> Result<Revoked, ApplyRefusal> {
         let shared = &self.shared;
         let _turn = shared.orders.lock().await;
-        self.check_generation(request.generation)?;
+        let _space = reserve::release(&shared.folder);
+        match self.check_generation(request.generation) {
+            Err(ApplyRefusal::Journal(error)) => tracing::warn!(%error, "cannot record the owner's generation"),
+            result => result?,
+        }
         if self.is_busy() {
             return Err(ApplyRefusal::Busy { step: "a step".to_owned() });
         }
@@ -59,13 +64,20 @@ impl Applier {
 impl Shared {
     /// Lets a document decide about access again. Other steps notice what is missing, but passwords are set only once.
     pub(super) fn end_early_revocation(&self, steps: &[Step]) -> io::Result<()> {
-        let Some(mark) = self.mark() else { return Ok(()) };
-        for step in steps {
-            if matches!(&step.kind, StepKind::Password(password) if mark.passwords.contains(&password.user)) {
-                self.journal(|journal| journal.due(step.id.as_str()))?;
-            }
+        if self.mark().is_none() {
+            return Ok(());
+        }
+        for id in self.ended_password_steps(steps) {
+            self.journal(|journal| journal.due(id))?;
         }
         fs_err::remove_file(self.folder.join(FILE))
+    }
+
+    /// The ids of the steps whose passwords have ended since the last document.
+    pub(in crate::apply) fn ended_password_steps<'a>(&self, steps: &'a [Step]) -> Vec<&'a str> {
+        let users = self.mark().unwrap_or_default().passwords;
+        let has_ended = |step: &&Step| matches!(&step.kind, StepKind::Password(it) if users.contains(&it.user));
+        steps.iter().filter(has_ended).map(|step| step.id.as_str()).collect()
     }
 
     /// Returns why some access stays.
@@ -84,7 +96,8 @@ impl Shared {
         losing.extend(ending.into_iter().map(|grant| grant.user));
 
         let earlier = self.mark().unwrap_or_default().passwords;
-        self.write_mark(&Mark { hash: None, passwords: &earlier | &passwords }).map_err(StepError::Journal)?;
+        // Access ends even if that cannot be recorded.
+        let marked = self.write_mark(&Mark { hash: None, passwords: &earlier | &passwords });
 
         let mut with_keys = grants.holders_of_keys()?;
         // A shared home may have keys that other groups give.
@@ -121,6 +134,7 @@ impl Shared {
             problems.extend(errors.map(|error| format!("{user}: {}", error.one_line())));
         }
         grants.revoke_others(&new.steps, &spared).await?;
+        marked.map_err(StepError::Journal)?;
         Ok(problems)
     }
 

@@ -1,6 +1,7 @@
 //! Ends the access of users that a document no longer mentions, and reports that as a step.
 
 mod early;
+mod reserve;
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -19,6 +20,13 @@ const STEP: &str = "access";
 impl Shared {
     pub(super) fn grants(&self) -> Grants<'_> {
         Grants { machine: &self.machine, path: &self.grants }
+    }
+
+    /// Only a node that has given access needs the space to end it.
+    pub(super) fn reserve_space(&self) {
+        if self.grants().holders().is_ok_and(|holders| !holders.is_empty()) {
+            reserve::fill(&self.folder);
+        }
     }
 
     /// Earlier versions kept no list, so it is taken from their last document.
@@ -40,13 +48,20 @@ impl Worker {
             ended.map_err(|error| self.fail_access(0, &StepError::Journal(error)))?;
         }
         let grants = self.shared.grants();
-        let holders = grants.holders().and_then(|holders| grants.add(&self.document.steps).map(|()| holders));
+        let record = || grants.holders().and_then(|holders| grants.add(&self.document.steps).map(|()| holders));
+        let holders = record().or_else(|_| {
+            let _space = reserve::release(&self.shared.folder);
+            record()
+        });
+        self.shared.reserve_space();
         holders.map_err(|error| self.fail_access(0, &error))
     }
 
     /// Runs last, so that an account which takes the place of a removed one works by then.
     pub(super) async fn revoke_grants(&self, spared: &[String]) -> Result<(), Stop> {
         let begun = Instant::now();
+        let ends_access = self.shared.grants().ending(&self.document.steps).is_ok_and(|ending| !ending.is_empty());
+        let _space = ends_access.then(|| reserve::release(&self.shared.folder));
         let result = self.shared.grants().revoke_others(&self.document.steps, spared).await;
         let duration_ms = milliseconds(begun.elapsed());
         for warning in self.shared.machine.take_warnings() {
@@ -66,6 +81,9 @@ impl Worker {
         if self.run.replaced().is_cancelled() {
             return Ok(());
         }
+        let folder = self.shared.folder.clone();
+        let _space = reserve::release(&folder);
+
         // The step that has failed may have been meant to replace an account's only way in.
         let mut spared = Vec::new();
         for (index, slot) in self.run.slots().into_iter().enumerate().take(self.document.steps.len()) {
