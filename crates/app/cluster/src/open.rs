@@ -31,7 +31,7 @@ use crate::file::secrets;
 use crate::hosts::invited;
 pub use crate::state::holder::holder;
 use crate::state::unrecovered::Unrecovered;
-use crate::state::{home, lost_keys, orphans, removed};
+use crate::state::{backlog, home, lost_keys, orphans, removed};
 
 /// Capacity of the event channel; a slow terminal slows down the run, but loses no events.
 const EVENTS_MAX: usize = 1024;
@@ -124,6 +124,10 @@ impl Context {
         let values = known.values().cloned().collect();
         compiled.give_secrets(known);
         self.set_commands(compiled, None)?;
+        if backlog::exists(&pki)? {
+            let entries = backlog::read(&pki, &store.nodes(&name).await?)?;
+            compiled.left_earlier = entries.into_iter().map(|(node, missed)| (node, missed.left_earlier)).collect();
+        }
         let generation = store.generation(&name).await?;
         let opened = Opened {
             certificates: self.certificates(&name),

@@ -100,6 +100,28 @@ fn changes_that_take_the_key_or_sudo_from_the_login_account_are_refused() {
 }
 
 #[test]
+fn files_that_the_login_account_needs_are_not_removed() {
+    let lab = Lab::new(1);
+    use_keys_of_homes(&lab);
+    let up = |files: &str| {
+        lab.describe_with("edition: 2027", "", &format!("hosts: [admin@a1], files: {{ {files} }}"));
+        lab.muster("up --yes")
+    };
+    let needed = ["/home/admin/.ssh/authorized_keys", "/etc/sudoers", "/etc/ssh/host_key", "/etc/ssh/sshd_config"];
+    let absent = needed.map(|path| format!("{path}: {{ absent: true }}")).join(", ");
+    let reasons = ["is removed from /home/admin", "sudo needs", "needs the host key", "needs /etc/ssh/sshd_config"];
+    assert_says(&up(&absent).exits(64), &reasons);
+
+    let rule = r#"{ content: "admin ALL=(ALL) NOPASSWD: ALL\n", mode: '0440' }"#;
+    up(&format!("/etc/sudoers.d/first: {rule}")).success();
+    lab.hosts.run("a1", "echo @includedir /etc/sudoers.d >/etc/sudoers");
+    assert_says(&up("").exits(64), &["its right to use sudo is removed", "prune: false"]);
+
+    up(&format!("/etc/sudoers.d/second: {rule}, /root/.ssh/authorized_keys: {{ absent: true }}")).success();
+    assert!(lab.try_on("admin@a1", "sudo -n test ! -e /etc/sudoers.d/first"));
+}
+
+#[test]
 fn links_to_files_of_keys_are_followed_only_to_what_the_user_owns() {
     let lab = Lab::new(1);
     let on_host = |script: &str| lab.hosts.run("a1", script);

@@ -1,4 +1,4 @@
-//! A controller gives a host what it has missed while it could not be reached.
+//! A host gets what it has missed of a run, from a controller or from `up`.
 
 use muster_testkit::wait_for;
 
@@ -32,6 +32,39 @@ fn serve_until(lab: &Lab, is_reached: impl Fn(&str) -> bool) {
         (status.stdout.contains("web-1") && is_reached(&status.stdout)).then_some(())
     });
     controller.kill();
+}
+
+#[test]
+fn a_skipped_host_ends_access_at_once_and_keeps_what_left_before_the_edition() {
+    let lab = Lab::new(2);
+    let up = |top: &str, first: &str, second: &str| {
+        let config = lab.hosts.config().display().to_string();
+        let groups = format!("a: {{ hosts: [a1], {first} }}, b: {{ hosts: [a2], needs: [a], {second} }}");
+        let file = format!("cluster: lab\n{top}\nssh: {{ config: {config} }}\ngroups: {{ {groups} }}\n");
+        lab.sandbox.write("cluster.yaml", &file);
+        lab.muster("up --yes")
+    };
+    up("", "", &format!("files: {{ /etc/early: x, /etc/late: x }}, cloud_init: {{ users: [{BOB}] }}")).success();
+
+    let failed = up("", "cloud_init: { runcmd: ['false'] }", "files: { /etc/late: x }").exits(1);
+    assert_says(&failed, &["access of bob has ended"]);
+    lab.hosts.run("a2", "! grep BOB ~bob/.ssh/authorized_keys");
+
+    assert_says(&up("edition: 2027", "", "").success(), &["file:/etc/early on b-1"]);
+    lab.hosts.run("a2", "test -e /etc/early && test ! -e /etc/late");
+}
+
+#[test]
+fn access_ends_although_the_disk_of_the_agent_is_full() {
+    let lab = Lab::new(1);
+    lab.hosts.run("a1", "mkdir -p /var/lib/muster && mount -t tmpfs -o size=4m,mode=700 small /var/lib/muster");
+    lab.describe(&format!("hosts: [a1], cloud_init: {{ users: [{BOB}] }}"));
+    lab.muster("up").success();
+
+    lab.hosts.run("a1", "! cat /dev/zero >/var/lib/muster/fill");
+    lab.describe("hosts: [a1]");
+    assert_says(&lab.muster("up --yes").exits(1), &["No space left", "access of bob has ended"]);
+    lab.hosts.run("a1", "! grep BOB ~bob/.ssh/authorized_keys && rm /var/lib/muster/fill");
 }
 
 #[test]

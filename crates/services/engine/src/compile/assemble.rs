@@ -120,6 +120,7 @@ fn assemble(source: Source, options: &Options<'_>) -> Result<Compiled, Rejected>
         reading,
         folders: folders.clone(),
         earlier: BTreeMap::new(),
+        left_earlier: BTreeMap::new(),
         renderer: None,
     };
     finish(compiled, diagnostics)

@@ -114,6 +114,7 @@ impl<'a> ClusterBuilder<'a> {
             reading: Reading { definitions: self.definitions, ..reading(self.options) },
             folders: Folders::default(),
             earlier: BTreeMap::new(),
+            left_earlier: BTreeMap::new(),
             renderer: Some(renderer),
         };
         finish(compiled, self.diagnostics)

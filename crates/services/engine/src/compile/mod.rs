@@ -102,6 +102,8 @@ pub struct Compiled {
     folders: Folders,
     /// Nodes that get the configuration of an earlier file instead.
     pub(crate) earlier: BTreeMap<NodeName, Rendered>,
+    /// The items that have left in runs without `prune`, by the nodes that have missed those runs.
+    pub left_earlier: BTreeMap<NodeName, BTreeSet<String>>,
     /// Renders the nodes, if the file is one of another program.
     renderer: Option<Arc<dyn NodeRenderer>>,
 }

@@ -10,12 +10,15 @@ use muster_types::{NodeName, fold_names};
 
 use super::file_changes::{CALLS_PER_COMMAND, Comparison};
 use super::lockouts::{self, Transition};
+use super::login_files::{self, LoginFiles};
 use super::system_diff::{self, call, script};
 use crate::compile::DesiredNode;
 use crate::{DesiredState, Engine, EngineError, Prepared};
 
 const UPGRADE: &str = "run `muster upgrade` first";
 const KEEP_ACCESS: &str = "change that in the file, or log in with another account (`user` in `ssh`)";
+const KEEP_FILES: &str = "first give the account its `ssh_authorized_keys` and `sudo` in `users`; or leave the file on the \
+                          host: drop its entry in a run with `cloud_init: { muster: { prune: false } }`";
 const MATCH_ACCOUNT: &str = "remove that setting from the file, or change the account first";
 const FREE_MOUNT_POINT: &str = "use another mount point, or unmount it and remove its line from /etc/fstab";
 
@@ -92,7 +95,8 @@ impl Engine {
     ) -> Option<Vec<(String, &'static str)>> {
         let provider = self.config.providers.named(&node.provider).ok()?;
         let (hosts, host) = (provider.capabilities().existing_hosts?, node.settings.as_ref()?);
-        let (steps, applied) = (comparison.render(&node.name, 0)?, comparison.applied(&node.name, verb));
+        let CloudConfig { steps, prunes, .. } = comparison.document(&node.name, 0)?;
+        let applied = comparison.applied(&node.name, verb);
         let transition = Transition { applied: &applied, steps: &steps };
         // If a script cannot be run, the node fails later with the reason.
         let run = async |functions: &str, calls: &[String]| {
@@ -102,7 +106,8 @@ impl Engine {
             comparison.run_in_time(node, verb, &script(&[&[functions.to_owned()], calls].concat(), true)).await
         };
         let mut hazards = Vec::new();
-        let removals = comparison.preview(&node.name).map_or(&[][..], |preview| &preview.reply.removals);
+        let previewed = comparison.preview(&node.name).map(|preview| preview.reply.removals.as_slice());
+        let removals = previewed.unwrap_or_default();
         if (transition.affects_accounts() || removals.iter().any(|removal| removal.path.is_none()))
             && let Some(account) = hosts.login_account(host).await
         {
@@ -120,6 +125,18 @@ impl Engine {
             }
             hazards.extend(reasons.iter().map(|text| (format!("Muster logs in as {name}, and {text}"), KEEP_ACCESS)));
         }
+
+        let files = LoginFiles::new(transition, prunes, previewed);
+        if !files.is_empty()
+            && let Some(account) = hosts.login_account(host).await
+        {
+            let key = hosts.login_key(host).await;
+            let calls = files.calls(&account, key.as_deref());
+            let output = run(login_files::FUNCTIONS, &calls).await.unwrap_or_default();
+            let name = &account.name;
+            hazards.extend(output.lines().map(|text| (format!("Muster logs in as {name}, and {text}"), KEEP_FILES)));
+        }
+
         if has_old_agent {
             let calls: Vec<String> = transition.new_steps().filter_map(old_agent_call).collect();
             let output = run("", &calls).await.unwrap_or_else(|reason| format!("cannot be checked: {reason}"));

@@ -1,10 +1,13 @@
 //! Finds the changes of a configuration after which the account that logs in to a host could no longer work as root. Pure.
 
 use muster_api::Removal;
-use muster_cloudinit::{AccountField, GrantKind, Item, Lock, Secret, Step, StepKind, User, keys_of, revoked};
+use muster_cloudinit::{
+    AccountField, CloudConfig, GrantKind, Item, Lock, Secret, Step, StepKind, User, keys_of, revoked,
+};
 use muster_provider::LoginAccount;
 use muster_types::Timestamp;
 
+use super::login_files::LoginFiles;
 use super::system_diff::{call, is_new};
 
 /// The functions for the calls of this module.
@@ -14,8 +17,9 @@ const ADMINISTRATORS: [&str; 3] = ["admin", "sudo", "wheel"];
 const SECONDS_PER_DAY: i64 = 86_400;
 
 /// Whether the change from one configuration to another could lock any account out.
-pub(crate) fn may_lock_out(applied: &[Step], steps: &[Step]) -> bool {
-    Transition { applied, steps }.affects_accounts()
+pub(crate) fn may_lock_out(applied: &[Step], next: &CloudConfig) -> bool {
+    let transition = Transition { applied, steps: &next.steps };
+    transition.affects_accounts() || !LoginFiles::new(transition, next.prunes, None).is_empty()
 }
 
 /// The last configuration of a host, and its next one.
@@ -207,13 +211,25 @@ fn user<'a>(steps: &'a [Step], name: &str) -> Option<&'a User> {
     })
 }
 
-fn rules<'a>(steps: &'a [Step], name: &str) -> &'a [String] {
+pub(super) fn rules<'a>(steps: &'a [Step], name: &str) -> &'a [String] {
     user(steps, name).map_or(&[], |user| user.sudo.as_slice())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn files_of_sshd_and_sudo_may_lock_out_when_they_are_removed() {
+        let document = |text: &str| muster_cloudinit::parse_document(text).unwrap();
+        for (path, is_needed) in [("/etc/sudoers.d/ops", true), ("/root/.ssh/authorized_keys", true), ("/etc/x", false)]
+        {
+            let applied = document(&format!("write_files: [{{path: {path}}}]")).steps;
+            assert!(!may_lock_out(&applied, &document("{}")));
+            assert_eq!(may_lock_out(&applied, &document("muster: {prune: true}")), is_needed);
+            assert_eq!(may_lock_out(&[], &document(&format!("muster: {{absent: [{path}]}}"))), is_needed);
+        }
+    }
 
     #[test]
     fn a_password_that_sudo_needs_is_not_undone() {

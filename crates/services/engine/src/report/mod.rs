@@ -8,5 +8,6 @@ mod file_diff;
 mod hazards;
 pub(crate) mod last_run;
 pub(crate) mod lockouts;
+mod login_files;
 pub(crate) mod status;
 mod system_diff;

@@ -66,7 +66,7 @@ pub(super) fn of_revoked(Grant { user, kind }: &Grant) -> String {
     }
 }
 
-fn sudo_file(user: &str) -> String {
+pub(super) fn sudo_file(user: &str) -> String {
     format!("/etc/sudoers.d/90-muster-{}", user.replace('.', "_2e"))
 }
 

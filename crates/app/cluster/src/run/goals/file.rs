@@ -12,7 +12,7 @@ use muster_engine::{
 use muster_plan::Plan;
 use muster_store::ClusterRecord;
 
-use super::Finished;
+use super::{Finished, skipped};
 use crate::context::Context;
 use crate::file::{ClusterFile, saved_files};
 use crate::hosts;
@@ -47,6 +47,8 @@ pub struct FilePlan<'a> {
     /// Why the plan is not safe for the nodes.
     pub hazard: Option<EngineError>,
     cluster: &'a ClusterFile,
+    /// The file of the last run.
+    applied: Option<Box<Compiled>>,
     resources: ResourcePlan<'a>,
     /// `muster plan` has no `--expires`, so a reviewed plan is compared with this one, which lacks it too.
     reviewable: Plan,
@@ -113,7 +115,8 @@ impl<'a> FileGoal<'a> {
                 hazard = Box::pin(hosts.unrecorded_node(prepared.plan(), compiled)).await.or(hazard);
             }
         }
-        Ok(FilePlan { prepared, services, hazard, cluster, resources, reviewable, preconditions })
+        let applied = applied.map(Box::new);
+        Ok(FilePlan { prepared, services, hazard, cluster, applied, resources, reviewable, preconditions })
     }
 }
 
@@ -134,12 +137,12 @@ impl FilePlan<'_> {
     }
 
     pub(in crate::run) async fn execute(self, runner: &mut Runner<'_>) -> Result<Finished, Failure> {
-        let Self { prepared, services, cluster, resources, .. } = self;
+        let Self { prepared, services, cluster, applied, resources, .. } = self;
         let ClusterFile { compiled, opened } = cluster;
         let context = runner.context;
         let pki = context.pki(&opened.name);
         let earlier = backlog::read(&pki, &opened.store.nodes(&opened.name).await?)?;
-        let expected = Expected::new(runner.engine, compiled, &prepared, earlier);
+        let expected = Expected::new(runner.engine, compiled, applied.as_deref(), &prepared, earlier);
         backlog::write(&pki, &expected.during_run())?;
 
         let mut execution = Execution::new(runner.engine, runner.token.clone());
@@ -151,7 +154,11 @@ impl FilePlan<'_> {
             remove_unrecorded_folder(opened, context).await;
         }
         let outcome = result?;
-        backlog::write(&pki, &expected.after_run(&outcome, &opened.store.nodes(&opened.name).await?))?;
+        let records = opened.store.nodes(&opened.name).await?;
+        let missed = expected.after_run(&outcome, &records);
+        backlog::write(&pki, &missed)?;
+        let revoking = Box::pin(skipped::revoke(runner.engine, cluster, &records, missed, context));
+        runner.token.run_until_cancelled(revoking).await.transpose()?;
 
         resources.apply(Stage::AfterNodes, &mut execution).await?;
         Ok(Finished { is_complete: execution.is_complete, ..Finished::of(outcome) })

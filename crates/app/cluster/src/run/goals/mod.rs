@@ -5,6 +5,7 @@ pub(super) mod file;
 pub(super) mod operation;
 pub(super) mod removal;
 pub(super) mod repair;
+mod skipped;
 
 use muster_app::exit::ExitStatus;
 use muster_engine::{Exit, Outcome};

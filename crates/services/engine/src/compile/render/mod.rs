@@ -86,7 +86,8 @@ impl Compiled {
     }
 
     fn render_in(&self, name: &NodeName, view: &Arc<ClusterView>) -> Result<Rendered, Vec<Diagnostic>> {
-        let NodeConfig { config, checks, user_data, outside, origins, .. } = self.node_config(name, view)?;
+        let NodeConfig { config, checks, user_data, outside, mut origins, .. } = self.node_config(name, view)?;
+        origins.left_earlier = self.left_earlier.get(name).cloned().unwrap_or_default();
         let (document, hash) = written(&config);
         Ok(Rendered { document, hash, checks, user_data, outside, left_out: BTreeSet::new(), follows: false, origins })
     }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use muster_cloudinit::{CloudConfig, Step, ended_passwords, losing_access, parse_document};
+use muster_cloudinit::{CloudConfig, Item, Step, ended_passwords, items, losing_access, parse_document};
 use muster_plan::{Action, Verb};
 use muster_store::NodeRecord;
 use muster_types::{NodeName, Phase, Redacted};
@@ -27,15 +27,25 @@ pub struct Expected {
 /// What all entries of a run are made from.
 struct Inputs<'a> {
     comparison: Comparison<'a>,
+    /// The same for the file of the last run.
+    last: Option<Comparison<'a>>,
     compiled: &'a Compiled,
     prepared: &'a Prepared,
     file: String,
 }
 
 impl Expected {
-    pub fn new(engine: &Engine, compiled: &Compiled, prepared: &Prepared, mut earlier: Backlog) -> Self {
+    /// `last`: the file of the last run.
+    pub fn new(
+        engine: &Engine,
+        compiled: &Compiled,
+        last: Option<&Compiled>,
+        prepared: &Prepared,
+        mut earlier: Backlog,
+    ) -> Self {
         let comparison = Comparison::new(engine, compiled, prepared);
-        let inputs = Inputs { comparison, compiled, prepared, file: sources_hash(&compiled.sources) };
+        let last = last.map(|last| Comparison::new(engine, last, prepared));
+        let inputs = Inputs { comparison, last, compiled, prepared, file: sources_hash(&compiled.sources) };
         let mut expected = Self::default();
         for action in prepared.actions().iter().filter(|action| !action.extra) {
             let before = earlier.remove(&action.node);
@@ -56,7 +66,9 @@ impl Expected {
 
     /// The backlog while the run is in progress: what must not be lost if it is killed.
     pub fn during_run(&self) -> Backlog {
-        let lasting = self.changed.iter().filter(|(_, missed)| missed.losing.is_some() || missed.approval.is_some());
+        let lasting = self.changed.iter().filter(|(_, missed)| {
+            missed.losing.is_some() || missed.approval.is_some() || !missed.left_earlier.is_empty()
+        });
         lasting.chain(&self.others).map(|(node, missed)| (node.clone(), missed.clone())).collect()
     }
 
@@ -91,7 +103,7 @@ impl Expected {
 impl Inputs<'_> {
     /// `None` for a node that has never joined.
     fn entry(&self, action: &Action, before: Option<Missed>) -> Option<(Missed, Approval)> {
-        let Self { comparison, compiled, prepared, file } = self;
+        let Self { comparison, compiled, prepared, file, .. } = self;
         let node = prepared.desired.iter().find(|node| node.name == action.node)?;
         let record = prepared.observation.records.get(&node.name).filter(|record| record.facts.is_some())?;
         let exact = compiled.render(&node.name, &prepared.known.members).ok().filter(|it| it.left_out.is_empty());
@@ -109,6 +121,13 @@ impl Inputs<'_> {
         let is_uncertain = before.as_ref().map_or(has_failed, |before| before.losing.is_some() || before.attempts > 0);
         let users = losing(&applied, &wanted);
 
+        let mut left_earlier = before.as_ref().map(|before| before.left_earlier.clone()).unwrap_or_default();
+        if !wanted.prunes {
+            left_earlier.extend(item_names(&applied, &[]));
+            left_earlier.extend(self.last_items(&node.name).unwrap_or_default());
+        }
+        let left_earlier = &left_earlier - &item_names(&wanted.steps, &rendered.origins.units);
+
         // An earlier configuration must not give the access that this one ends.
         let is_usable = |earlier: &Configuration| {
             let document = parse_document(earlier.document.expose());
@@ -125,6 +144,7 @@ impl Inputs<'_> {
             possible,
             document: Redacted::new(rendered.document),
             hash: rendered.hash,
+            left_earlier,
             is_revoked: false,
             approval: earlier.map(|approval| Approval { is_last: false, ..approval }),
             was_silent: status.is_none(),
@@ -139,12 +159,24 @@ impl Inputs<'_> {
             file: file.clone(),
             is_last: true,
             needs: node.needs.clone(),
-            may_lock_out: may_lock_out(&applied, &wanted.steps),
+            may_lock_out: may_lock_out(&applied, &wanted),
             risks: risks(prepared),
             configuration: exact.map(|rendered| Configuration::new(rendered, node)),
         };
         Some((missed, approval))
     }
+
+    /// A node's record has neither the units of recipes nor a document that has failed.
+    fn last_items(&self, node: &NodeName) -> Option<BTreeSet<String>> {
+        let rendered = self.last.as_ref()?.rendered(node, 0)?;
+        Some(item_names(&parse_document(&rendered.document).ok()?.steps, &rendered.origins.units))
+    }
+}
+
+/// Leaves out what gives access, since that is never kept.
+fn item_names(steps: &[Step], units: &[String]) -> BTreeSet<String> {
+    let all = items(steps).into_iter().chain(units.iter().cloned().map(Item::Unit));
+    all.filter(|item| !item.gives_access()).map(|item| item.to_string()).collect()
 }
 
 fn losing(old: &[Step], new: &CloudConfig) -> BTreeSet<String> {

@@ -35,6 +35,9 @@ pub struct Missed {
     hash: String,
     /// The users who may have more access than that document gives. `None` if nobody has; empty if they are unknown.
     pub losing: Option<BTreeSet<String>>,
+    /// The items that have left in runs without `prune`. The node keeps them, like those that took part.
+    #[serde(default)]
+    pub left_earlier: BTreeSet<String>,
     /// The agent has confirmed that this access has ended.
     pub is_revoked: bool,
     /// `None`: everything but revocations waits for `up`.
@@ -66,8 +69,13 @@ impl Missed {
         let Some(config) = &status.config else { return false };
         self.losing.is_some()
             && config.hash != self.hash
-            && status.parts.get(REVOKED_PART).is_none_or(|hash| *hash != *self.hash)
+            && !self.is_confirmed_by(status)
             && (!self.is_restored || self.possible.contains(&config.hash))
+    }
+
+    /// Whether the agent reports that it has carried out these revocations.
+    pub fn is_confirmed_by(&self, status: &StatusReply) -> bool {
+        status.parts.get(REVOKED_PART).is_some_and(|hash| *hash == *self.hash)
     }
 
     /// Later runs, which a restored state does not know, may have taken back what was approved.

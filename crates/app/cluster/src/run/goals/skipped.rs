@@ -1,0 +1,71 @@
+//! Ends the removed access on the nodes that answer, but that a run has not given their configuration.
+
+use futures_util::{StreamExt as _, stream};
+use muster_app::error::Failure;
+use muster_engine::Engine;
+use muster_engine::missed::{Backlog, Missed};
+use muster_store::NodeRecord;
+
+use crate::context::Context;
+use crate::file::ClusterFile;
+use crate::run::{Consent, DirectProposal};
+use crate::state::backlog;
+
+const PARALLEL: usize = 32;
+
+/// Stores the results in the backlog. The caller holds the lease.
+pub(super) async fn revoke(
+    engine: &Engine,
+    cluster: &ClusterFile,
+    records: &[NodeRecord],
+    mut entries: Backlog,
+    context: &Context,
+) -> Result<(), Failure> {
+    let mut work = Vec::new();
+    for (node, missed) in &mut entries {
+        if missed.losing.is_some()
+            && engine.selects(node)
+            && let Some(record) = records.iter().find(|record| record.name == *node)
+        {
+            work.push(Box::pin(revoke_on(engine, cluster, record, missed, context)));
+        }
+    }
+    if work.is_empty() {
+        return Ok(());
+    }
+
+    let results: Vec<_> = stream::iter(work).buffer_unordered(PARALLEL).collect().await;
+    results.into_iter().collect::<Result<(), Failure>>()?;
+    backlog::write(&context.pki(&cluster.opened.name), &entries)
+}
+
+async fn revoke_on(
+    engine: &Engine,
+    cluster: &ClusterFile,
+    record: &NodeRecord,
+    missed: &mut Missed,
+    context: &Context,
+) -> Result<(), Failure> {
+    let Some(status) = engine.agent_status(record).await else { return Ok(()) };
+    if !missed.needs_revocation(&status) {
+        missed.is_revoked = missed.is_confirmed_by(&status);
+        return Ok(());
+    }
+
+    let login = engine.owner_login(record, Some(&cluster.compiled)).await;
+    let permit = DirectProposal::revocation(&cluster.opened.name).approve(&Consent::default())?;
+    let problems = permit.revoke(engine, record, missed, login).await?.join("; ");
+    missed.is_revoked = problems.is_empty();
+
+    let node = &record.name;
+    let users = Vec::from_iter(missed.losing.iter().flatten().map(String::as_str)).join(", ");
+    if !missed.is_revoked {
+        context.reporter.warning(&format!("{node}: removed access may not have ended: {problems}"));
+        missed.obstacle = Some(problems);
+    } else if !users.is_empty() {
+        context
+            .reporter
+            .notice(&format!("{node} lacks its configuration, but the removed access of {users} has ended"));
+    }
+    Ok(())
+}
