@@ -112,7 +112,7 @@ fn the_undo_of_a_kept_command_needs_the_name_of_a_protected_node() {
 
 #[test]
 fn up_after_a_lost_state_takes_the_protection_from_the_agent() {
-    let sandbox = cluster_with_rows(STORE);
+    let sandbox = cluster_with_rows(WITH_FILE);
     lose_state(&sandbox);
     sandbox.write("cluster.yaml", "cluster: kept\ngroups: { web: }\n");
     assert!(sandbox.muster(&["up", "--yes"]).exits(64).stderr.contains("--allow-destroy=db-1"));
