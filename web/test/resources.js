@@ -22,7 +22,7 @@ await test(async (browser) => {
 
   const card = (name) => page.locator("section", { has: page.getByRole("heading", { name, exact: true }) });
   await go(page, "clusters/office/health");
-  await see(card("Kept, although no longer in the file").getByRole("row", { name: "file:/etc/notice" }), "app-[1-3]");
+  await see(card("Kept, although no longer in the file").getByRole("row", { name: "file:/etc/notice" }), "app-3");
   write("cluster.yaml", `${FILE}  chat: { command: sleep 9999 }\n`);
   await visit(page, "Plan and drift");
   await see(card("Drift").getByRole("row", { name: "chat" }), "in the file");
