@@ -95,7 +95,7 @@ struct PluginSuite(ContractRun);
 #[async_trait(?Send)]
 impl Suite for PluginSuite {
     fn program(&self) -> &Path {
-        &self.0.factory.plugin.path
+        self.0.factory.plugin.path
     }
 
     fn opening(&self) -> &OpenContext {

@@ -51,7 +51,7 @@ fn condition(node: &NodeName, missed: &Missed) -> Option<Condition> {
         causes.push("it lacks the configuration of the last file".to_owned());
     }
     if let Some(users) = missed.losing.as_ref().filter(|users| !users.is_empty()) {
-        let users = Vec::from_iter(users.iter().map(String::as_str)).join(", ");
+        let users = users.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
         let state = if missed.is_revoked { "has ended" } else { "has not ended there" };
         causes.push(format!("the removed access of {users} {state}"));
     }

@@ -58,7 +58,7 @@ async fn revoke_on(
     missed.is_revoked = problems.is_empty();
 
     let node = &record.name;
-    let users = Vec::from_iter(missed.losing.iter().flatten().map(String::as_str)).join(", ");
+    let users = missed.losing.iter().flatten().map(String::as_str).collect::<Vec<_>>().join(", ");
     if !missed.is_revoked {
         context.reporter.warning(&format!("{node}: removed access may not have ended: {problems}"));
         missed.obstacle = Some(problems);

@@ -192,9 +192,9 @@ impl List {
 
 /// Without such a mount, a service would start with an empty folder. The clients of a volume mount it on demand.
 fn may_hold_data(step: &Step) -> bool {
-    matches!(&step.kind, StepKind::Mount(mount)
-        if !matches!(mount.filesystem.as_str(), "swap" | "tmpfs" | "ramfs")
-            && !(mount.filesystem.starts_with("nfs") && mount.options.contains("x-systemd.automount")))
+    let StepKind::Mount(mount) = &step.kind else { return false };
+    let is_of_client = mount.filesystem.starts_with("nfs") && mount.options.contains("x-systemd.automount");
+    !is_of_client && !matches!(mount.filesystem.as_str(), "swap" | "tmpfs" | "ramfs")
 }
 
 impl Transition<'_> {

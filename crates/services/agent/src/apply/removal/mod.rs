@@ -232,7 +232,7 @@ impl Worker {
             }
             match list.undo(&undoer, entry, Cause::LeftDocument).await {
                 Ok(true) => {
-                    self.run.ended(self.start_removal(&item), StepOutcome::Done, milliseconds(begun.elapsed()), None)
+                    self.run.ended(self.start_removal(&item), StepOutcome::Done, milliseconds(begun.elapsed()), None);
                 }
                 Ok(false) => {}
                 Err(error) if stage == Stage::Access => result = Err(self.fail_removal(&item, &error)),

@@ -43,10 +43,10 @@ pub(super) fn of_edit(comparison: &Comparison<'_>, prepared: &Prepared, action: 
         };
         match &step.kind {
             StepKind::Command(_) if has_held_undo && step.class == ONCE => {
-                changes.push(change(step.id.as_str(), ON_TOP))
+                changes.push(change(step.id.as_str(), ON_TOP));
             }
             StepKind::Absent(path) if !path.starts_with("/etc/") && is_there(path) => {
-                changes.push(change(step.id.as_str(), DELETED))
+                changes.push(change(step.id.as_str(), DELETED));
             }
             _ => {}
         }
