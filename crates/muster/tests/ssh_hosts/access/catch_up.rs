@@ -65,6 +65,9 @@ fn access_ends_although_the_disk_of_the_agent_is_full() {
     lab.describe("hosts: [a1]");
     assert_says(&lab.muster("up --yes").exits(1), &["No space left", "access of bob has ended"]);
     lab.hosts.run("a1", "! grep BOB ~bob/.ssh/authorized_keys && rm /var/lib/muster/fill");
+
+    // `down` cannot remove a mount point.
+    lab.hosts.run("a1", "cd /var/lib && cp -a muster copy && umount -l muster && rmdir muster && mv copy muster");
 }
 
 #[test]
