@@ -143,9 +143,11 @@ impl Trial<'_> {
         let destroys = |action: &Value| action["verb"] == "replace" || action["verb"] == "remove";
         let protects = items(&plan["actions"]).any(|action| action["protected"] == true && destroys(action))
             || items(&plan["changes"]).any(|change| change["protected"] == true && change["kind"] == "configuration");
-        let cannot_change = self.settings.0.iter().any(|(setting, value)| {
+        let cannot_change = self.history.iter().flat_map(|file| file.0.keys()).any(|setting| {
             let option = setting.rsplit('.').next().unwrap();
-            let was_edited = self.history.iter().any(|file| file.value(setting) != *value);
+            let value = self.settings.value(setting);
+            let was_edited = self.former.value(setting) != value
+                || value > 0 && self.history.iter().any(|file| file.value(setting) != value);
             was_edited && model::part_of(setting).may_refuse.iter().any(|it| it == option)
         });
         let can_wait = is_host_off && self.access_beyond_file().is_subset(&self.ended_access);

@@ -30,7 +30,7 @@ pub(super) const SHADOW_INACTIVE: usize = 6;
 pub(super) const SHADOW_EXPIRES: usize = 7;
 
 /// Ids for new users and groups, as in Debian's login.defs.
-const NUMBERS: std::ops::RangeInclusive<u32> = 1000..=60_000;
+pub(super) const NUMBERS: std::ops::RangeInclusive<u32> = 1000..=60_000;
 pub(super) const SYSTEM_NUMBERS: std::ops::RangeInclusive<u32> = 100..=999;
 
 #[derive(Debug)]

@@ -13,7 +13,7 @@ use super::accounts::{Accounts, lock};
 use super::blocks::{Block, with_block};
 use super::directory::unavailable_directory;
 use super::files::{self, Access, Ids, make_folders, read, write};
-use super::undo::{Account, Edit, FileUser, Ledger, has_entries};
+use super::undo::{Account, Edit, FileUser, Ledger, has_entries, reclaim_ids};
 use crate::apply::steps::context::{Applied, Context, Machine};
 use crate::apply::steps::safe_path::{Folder, SafePath, set_owner_and_mode};
 use crate::apply::subprocess;
@@ -81,6 +81,8 @@ async fn ensure_group(name: &str, system: bool, context: &mut Context<'_>) -> Re
         let mut command = account_tool(machine, &program);
         if system {
             command.arg("--system");
+        } else if let Some(gid) = Ledger::on(machine).id_above_deleted()? {
+            command.arg("--gid").arg(gid.to_string());
         }
         command.arg("--").arg(name);
         succeed(context, command).await?;
@@ -118,7 +120,9 @@ pub(super) async fn user(user: &User, context: &mut Context<'_>) -> Result<bool,
     let was_created = Ledger::on(machine).has_created_user(&user.name);
     if is_missing(machine, &Account::User(user.name.clone())).await? {
         let former_uid = if was_created { reclaim_ids(machine, user).await? } else { None };
-        add(&User { uid: user.uid.or(former_uid), ..user.clone() }, context).await?;
+        let free_uid = Ledger::on(machine).id_above_deleted()?.filter(|_| !user.system);
+        add(&User { uid: user.uid.or(former_uid).or(free_uid), ..user.clone() }, context).await?;
+        Ledger::on(machine).record_ids(&user.name)?;
         changed = true;
     }
     {
@@ -135,27 +139,6 @@ pub(super) async fn user(user: &User, context: &mut Context<'_>) -> Result<bool,
     changed |= sudo(user, context).await?;
     changed |= place.authorize(machine, &user.ssh_authorized_keys)?;
     Ok(changed)
-}
-
-/// For an account that somebody has deleted: returns the id of its home's owner if no other account has it, and creates the
-/// account's own group with the id that the home has.
-async fn reclaim_ids(machine: &Machine, user: &User) -> Result<Option<u32>, StepError> {
-    let mut homes = user.home.clone().into_iter().chain([format!("/home/{}", user.name)]);
-    let Some(home) = homes.find_map(|home| fs_err::symlink_metadata(machine.inside(&home)).ok()) else {
-        return Ok(None);
-    };
-    let _lock = lock(machine).await?;
-    let mut accounts = Accounts::load(machine)?;
-    if home.uid() == 0 || accounts.passwd.numbers().contains(&home.uid()) {
-        return Ok(None);
-    }
-
-    let needs_group = user.user_group && user.primary_group.is_none() && !accounts.has_group(&user.name);
-    if needs_group && home.gid() != 0 && !accounts.group.numbers().contains(&home.gid()) {
-        accounts.add_group_with(&user.name, home.gid());
-        accounts.save()?;
-    }
-    Ok(Some(home.uid()))
 }
 
 pub(super) fn user_holds(machine: &Machine, user: &User) -> Result<bool, StepError> {

@@ -44,6 +44,8 @@ pub(super) enum Change {
     /// A unit that an existing host had enabled or running before a recipe declared it.
     UnitOfHost(String),
     Created(Account),
+    /// No change: the user id and group id of the created user with the highest id.
+    HighestIds([u32; 2]),
     /// No change: it was found in a directory, and must not be created while that is down.
     InDirectory(Account),
     /// What cannot be undone, as text for people.
@@ -151,6 +153,7 @@ impl Change {
             Self::UnitOfHost(name) => format!("unit of host {name}"),
             Self::Deleted(path) => format!("deleted {}", path.display()),
             Self::Target { path, .. } => target_key(path),
+            Self::HighestIds(_) => "highest ids".to_owned(),
             Self::Unit(name) => format!("unit {name}"),
             Self::Link { path, .. } => link_key(path),
             Self::Mount(mount) => mount_key(&mount.target),

@@ -135,6 +135,7 @@ async fn undo(ledger: &Ledger<'_>, change: &Change, sharing: Option<SharedFiles>
         Change::Remaining(text) => Some(text.clone()),
         // The provider lists new users, together with those of packages.
         Change::Created(Account::User(_))
+        | Change::HighestIds(_)
         | Change::Unit(_)
         | Change::Target { .. }
         | Change::UnitOfHost(_)
