@@ -239,3 +239,20 @@ fn another_machine_of_a_shared_state_manages_hosts_unless_one_has_a_local_addres
     lab.muster("state sweep --yes").success();
     assert!(!folder.exists());
 }
+
+#[test]
+fn a_host_that_was_replaced_after_the_backup_still_belongs_to_the_cluster() {
+    let lab = Lab::new(1);
+    lab.describe("hosts: [a1], cloud_init: { runcmd: [echo first >>/srv/ran] }");
+    lab.muster("up").success();
+    lab.muster("state backup saved").success();
+    lab.describe("hosts: [a1], cloud_init: { runcmd: [echo second >>/srv/ran] }");
+    lab.muster("up --yes --allow-destroy=web-1").success();
+
+    lab.sandbox.use_state_home("other");
+    lab.muster("state restore saved").success();
+    lab.muster("up --yes").success();
+    lab.muster("plan --detailed-exitcode").success();
+    lab.muster("down --yes").success();
+    assert_eq!(lab.hosts.run("a1", &format!("cat /srv/ran; {TRACES}")), "first\nsecond\n");
+}

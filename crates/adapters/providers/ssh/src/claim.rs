@@ -4,6 +4,8 @@ use muster_provider::Tags;
 use muster_types::{ClientToken, MachineId, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use crate::record::Record;
+
 /// Shell functions for scripts that use claims.
 pub(crate) const FUNCTIONS: &str = concat!(include_str!("claim.sh"), include_str!("firewall.sh"));
 
@@ -25,6 +27,19 @@ pub(crate) struct Claim {
 }
 
 impl Claim {
+    /// Whether it is the claim of this record, or the one that replaced it after a restored state was copied. The tags
+    /// tell clusters of the same name apart.
+    pub(crate) fn is_of(&self, record: &Record) -> bool {
+        let is_successor = record.is_machine()
+            && record.address.is_some()
+            && self.node == record.name
+            && !self.tags.is_empty()
+            && self.tags == record.tags
+            && self.since > record.created_at
+            && !self.previous.contains(&record.token);
+        self.token == record.token || is_successor
+    }
+
     /// The message for another cluster that wants the host.
     pub(crate) fn conflict(&self) -> String {
         format!("already {} of cluster {}, owned by {}, since {}", self.node, self.cluster, self.owner, self.since)

@@ -80,7 +80,12 @@ const CHANGE: &str = "change the firewall";
 async fn edit(session: &Session, record: &Record, call: &str, rules: &BTreeSet<HostRule>) -> Result<(), ProviderError> {
     let lines: Vec<String> =
         rules.iter().map(|rule| format!("{} {} {}", rule.from, rule.protocol, rule.port)).collect();
-    let token = quote(&json!(record.token).to_string());
+    if lines.is_empty() {
+        return Ok(());
+    }
+    let found = crate::host::look(session).await.map_err(|refusal| refusal.for_provider(CHANGE, &record.target))?;
+    let Some(claim) = found.claim.filter(|claim| claim.is_of(record)) else { return Ok(()) };
+    let token = quote(&json!(claim.token).to_string());
     for lines in lines.chunks(RULES_MAX) {
         let (install, lines) = (install::FUNCTIONS, quote(&lines.join("\n")));
         let script = format!("{install}{FUNCTIONS}lock_host\nis_claimed_by {token} || exit 0\n{call} {lines}");

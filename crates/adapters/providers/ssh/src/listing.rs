@@ -73,7 +73,7 @@ impl SshProvider {
         if let Some(detail) = claim.as_ref().and_then(|claim| self.other_node_at_address(record, claim)) {
             return Ok(Some(stopped(detail)));
         }
-        if claim.as_ref().is_none_or(|claim| claim.token != record.token) {
+        if claim.as_ref().is_none_or(|claim| !claim.is_of(record)) {
             if let Some(detail) = self.unrelated_host(&session, record).await? {
                 return Ok(Some(stopped(detail)));
             }

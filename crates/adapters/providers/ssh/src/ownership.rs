@@ -12,6 +12,11 @@ use crate::host::{self, HAS_SHARED_FILES, NEEDS_PROGRAM, Refusal, Undo};
 use crate::provider::{LISTEN_TIMEOUT, SshProvider, on_disk};
 use crate::record::{Record, Role};
 
+/// The claim for which the removal script has left a host alone.
+fn other_claim(output: &str) -> Option<Claim> {
+    output.lines().find_map(|line| serde_json::from_str(line.strip_prefix("claim ")?).ok())
+}
+
 impl SshProvider {
     /// Claims a host, and stores its record.
     pub(crate) async fn acquire(&self, record: &mut Record, user_data: &str) -> Result<(), ProviderError> {
@@ -76,6 +81,17 @@ impl SshProvider {
         output.text()
     }
 
+    /// Like `run_removal`, but also removes a successor of the node that a restored state does not know.
+    async fn remove_node(&self, session: &Session, record: &Record) -> Result<String, SshError> {
+        let output = self.run_removal(session, record).await?;
+        let is_unknown =
+            |claim: &Claim| self.records.all().is_ok_and(|all| all.iter().all(|other| other.token != claim.token));
+        match other_claim(&output).filter(|claim| claim.is_of(record) && is_unknown(claim)) {
+            Some(claim) => self.run_removal(session, &Record { token: claim.token, ..record.clone() }).await,
+            None => Ok(output),
+        }
+    }
+
     /// Restores a host, and removes its record.
     pub(crate) async fn give_back(&self, mut record: Record) -> Result<(), ProviderError> {
         let (id, on_disk) = (record.id(), on_disk("destroy"));
@@ -119,12 +135,11 @@ impl SshProvider {
             record.role = Role::Leaving;
             self.records.write(&record).map_err(&on_disk)?;
         }
-        let output = self.run_removal(&session, &record).await.map_err(failed)?;
+        let output = Box::pin(self.remove_node(&session, &record)).await.map_err(failed)?;
         let named = |kind| -> Vec<String> {
             output.lines().filter_map(|line| line.strip_prefix(kind)).map(str::to_owned).collect()
         };
-        let claim = named("claim ").first().and_then(|text| serde_json::from_str(text).ok());
-        if let Some(message) = claim.and_then(|claim| self.other_node_at_address(&record, &claim)) {
+        if let Some(message) = other_claim(&output).and_then(|claim| self.other_node_at_address(&record, &claim)) {
             return keep(record, message, "list the hosts by their current addresses and run `muster up`");
         }
         self.handovers.remember(&record.target, &output);

@@ -95,7 +95,7 @@ impl SshProvider {
         match found.claim {
             None if found.is_installed => return Err(Refusal::OtherAgent),
             // The claim may be that of a spare, or from a removal by this cluster that is not finished.
-            Some(claim) if !ours.iter().any(|record| record.token == claim.token) => {
+            Some(claim) if !ours.iter().any(|record| claim.is_of(record)) => {
                 return Err(Refusal::Taken(Box::new(claim)));
             }
             Some(_) => return Ok(address),

@@ -88,15 +88,18 @@ pub(crate) fn on_disk(operation: &'static str) -> impl Fn(io::Error) -> Provider
     move |source| ProviderError::permanent(operation, "cannot access the cluster's list of hosts").source(source)
 }
 
-/// Fails if the host was released or taken over.
-async fn require_claim(operation: &'static str, session: &Session, record: &Record) -> Result<(), ProviderError> {
+/// Returns the token of the host's claim. Fails if the host was released or taken over.
+async fn require_claim(
+    operation: &'static str,
+    session: &Session,
+    record: &Record,
+) -> Result<ClientToken, ProviderError> {
     let found = host::look(session).await.map_err(|refusal| refusal.for_provider(operation, &record.target))?;
-    if found.claim.is_none_or(|claim| claim.token != record.token) {
+    found.claim.filter(|claim| claim.is_of(record)).map(|claim| claim.token).ok_or_else(|| {
         let message = format!("{} no longer belongs to this cluster as {}", record.target, record.name);
         let hint = "if the node's host has another address now, list that; then run `muster up` again";
-        return Err(ProviderError::permanent(operation, message).hint(hint));
-    }
-    Ok(())
+        ProviderError::permanent(operation, message).hint(hint)
+    })
 }
 
 impl SshProvider {
@@ -187,14 +190,14 @@ impl SshProvider {
                 format!("correct the name; if the host was exchanged, run `muster node replace {}`", record.name);
             return Err(ProviderError::permanent("install", message).hint(hint));
         }
-        require_claim("install", &session, &record).await?;
+        let token = require_claim("install", &session, &record).await?;
         let address = Addresses::read(&session).await.and_then(|found| self.address_for(&record, &found));
         let address = address.map_err(|refusal| refusal.for_provider("install", &record.target))?;
         if record.route.is_some() {
             // The next step may stop the agent, which must not wait for a transfer.
             self.owner.programs.deliver(&session).await.map_err(failed)?;
         }
-        host::assign_address(&session, &record, address).await.map_err(failed)?;
+        host::assign_address(&session, &Record { token, ..record.clone() }, address).await.map_err(failed)?;
         install::install(&session, &self.owner.programs, None).await.map_err(failed)?;
         self.dialer.forget(&record);
         (record.address, record.login_address) = (Some(address), session.address());

@@ -13,7 +13,7 @@ use crate::compile::written;
 use crate::config::EngineConfig;
 use crate::inspect::facts::FactInputs;
 use crate::inspect::protection::origins;
-use crate::node::config_diff::{possible, revocation};
+use crate::node::config_diff::{has_document, possible, revocation};
 use crate::planning::Planned;
 
 /// The answers of the nodes whose configuration a plan changes.
@@ -141,6 +141,9 @@ impl Previews {
 
 /// The document that the run would send. `None` if it needs addresses that are not known yet.
 fn next_document(inputs: &FactInputs<'_>, node: &NodeName, wanted: String) -> String {
+    if has_document(inputs.reports.replies, node, &wanted) {
+        return wanted;
+    }
     let applied = inputs.reports.observation.records.get(node).and_then(|record| record.document.as_ref());
     let spared = applied.and_then(|applied| possible(applied.expose(), &wanted));
     spared.map_or(wanted, |(tree, _)| written(&tree).0)

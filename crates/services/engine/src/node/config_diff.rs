@@ -5,6 +5,16 @@ use muster_cloudinit::{
 };
 use muster_doc::{SourceMap, Tree, parse};
 use muster_plan::Change;
+use muster_types::NodeName;
+use sha2::{Digest as _, Sha256};
+
+use crate::agents::link::Replies;
+
+/// Whether the node has this document already. Its record may be older, after a killed run or a restore.
+pub(crate) fn has_document(replies: &Replies, node: &NodeName, document: &str) -> bool {
+    let config = replies.get(node).and_then(|reply| reply.as_ref().ok()?.config.as_ref());
+    config.is_some_and(|config| config.hash == hex::encode(Sha256::digest(document)))
+}
 
 /// The usual reason for configuring a node again.
 pub(crate) const CHANGED: &str = "its configuration changed";

@@ -19,7 +19,7 @@ use crate::inspect::foreign_data::host_of;
 use crate::inspect::{protection, systems};
 use crate::members::state::Blocked;
 use crate::members::versions::Version;
-use crate::node::config_diff::possible;
+use crate::node::config_diff::{has_document, possible};
 use crate::node::context::NodeRun;
 use crate::node::earlier_rules::{Rendering, as_run};
 use crate::node::name_list::some;
@@ -167,6 +167,9 @@ pub(crate) async fn render(node: &mut NodeRun<'_>) -> Result<(Version, Rendered)
 /// reported, and the next plan shows it again.
 fn without_changed_commands(node: &mut NodeRun<'_>, rendered: Rendered) -> Rendered {
     node.outdated.clear();
+    if has_document(node.run.replies, node.name(), &rendered.document) {
+        return rendered;
+    }
     let applied = node.record.document.as_ref().map(Redacted::expose);
     match applied.and_then(|applied| possible(applied, &rendered.document)) {
         None => rendered,

@@ -76,6 +76,8 @@ pub(crate) struct Run<'a> {
     /// What the plan allows besides its actions on nodes.
     pub(crate) changes: &'a [ResourceChange],
     pub(crate) protected_without_record: std::collections::BTreeSet<muster_types::NodeName>,
+    /// What the agents answered before the run.
+    pub(crate) replies: &'a Replies,
     pub(crate) state: RunState,
     pub(crate) seeds: SeedNodes,
     pub(crate) image_builds: ImageBuilds,
@@ -111,6 +113,7 @@ impl<'a> Run<'a> {
             taken_over_at: tagged_generation(observation.machines.values()),
             desired_state,
             changes: plan.map(Plan::changes).unwrap_or_default(),
+            replies,
             protected_without_record: protected_without_record(observation, replies),
             state: RunState::new(desired, known, plan.map(moving).unwrap_or_default()),
             seeds: SeedNodes::of(replies, observation),
