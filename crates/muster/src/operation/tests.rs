@@ -74,7 +74,7 @@ fn examples() -> Vec<(&'static str, Value)> {
         volume("mount", json!({ "mount": "/srv" })),
         volume("grow", json!({ "size": "2G" })),
         volume("shrink", json!({ "size": "1G", "disks": ["/dev/vdb"], "no_snapshot": true })),
-        volume("rm", json!({})),
+        volume("rm", json!({ "allow_destroy": "web-1" })),
         ("vpn-peer-rm", json!({ "name": "ada" })),
         ("ca-revoke", json!({ "ca": "staff", "certificates": ["ada"], "reason": "unspecified" })),
         ("transfer-cancel", json!({ "ids": ["3f2a"] })),

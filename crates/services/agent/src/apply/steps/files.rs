@@ -276,7 +276,7 @@ fn copy_extended_attributes(from: &File, to: &File) -> io::Result<()> {
 }
 
 fn replace(spot: &SafePath, fill: impl FnOnce(&File) -> io::Result<()>) -> io::Result<()> {
-    remove_temporary_files(spot);
+    remove_temporary_files(spot, SCRAP_AGE_MIN);
     let temporary = OsString::from(format!("{}{:016x}", temporary_prefix(&spot.name), RandomState::new().hash_one(0)));
     let result = fill(&spot.folder.create(&temporary)?).and_then(|()| spot.folder.rename(&temporary, &spot.name));
     if result.is_err() {
@@ -293,13 +293,13 @@ fn temporary_prefix(name: &OsStr) -> String {
 }
 
 /// Removes temporary files that a crash has left behind.
-fn remove_temporary_files(spot: &SafePath) {
+pub(super) fn remove_temporary_files(spot: &SafePath, age_min: Duration) {
     let prefix = temporary_prefix(&spot.name);
     let Ok(entries) = fs_err::read_dir(spot.folder.inside(OsStr::new(""))) else { return };
     for entry in entries.take(SCRAP_ENTRIES_MAX).flatten() {
         let name = entry.file_name();
         let is_in_use = |found: Metadata| {
-            found.is_file() && found.modified().is_ok_and(|time| time.elapsed().unwrap_or_default() < SCRAP_AGE_MIN)
+            found.is_file() && found.modified().is_ok_and(|time| time.elapsed().unwrap_or_default() < age_min)
         };
         if name.as_encoded_bytes().starts_with(prefix.as_bytes())
             && !entry.metadata().is_ok_and(is_in_use)

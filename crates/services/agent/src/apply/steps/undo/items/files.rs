@@ -1,6 +1,7 @@
 //! Undoes files, appended text and deletions.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use muster_cloudinit::Item;
 
@@ -109,6 +110,7 @@ impl Undoer<'_> {
             remember(file.written.get_or_insert_default(), digest(&content));
         }
 
+        self.remove_temporary_files(&file.path);
         if let Some(reason) = ledger.undo_file(&file, false)? {
             return Ok(Some(reason));
         }
@@ -129,6 +131,15 @@ impl Undoer<'_> {
             None => file.original.is_none(),
         };
         if is_restored || self.is_of_other_host(&file) { ledger.remove(&Change::File(Box::new(file))) } else { Ok(()) }
+    }
+
+    /// No later write would remove those of a killed run. In a shared folder, they may be another node's.
+    fn remove_temporary_files(&self, path: &Path) {
+        if !self.ledger().is_shared(path)
+            && let Ok(Some(spot)) = SafePath::find(path)
+        {
+            remove_temporary_files(&spot, Duration::ZERO);
+        }
     }
 
     fn keep_copy(&self, path: &Path, found: &Found) -> Result<(), StepError> {
@@ -174,6 +185,7 @@ impl Undoer<'_> {
             return self.after_change(&resolve(self.machine, path)?).await;
         };
         self.keep_copy(&file.path, &found)?;
+        self.remove_temporary_files(&file.path);
         let content = without_addition(&file, &found, sha256);
         write(self.machine, &file.path, &content, (found.access()[0], Ids::UNCHANGED))?;
         reload_daemons(self.machine, &[&file.path]).await;
@@ -208,6 +220,7 @@ impl Undoer<'_> {
 
     pub(super) async fn undo_absence(&self, path: &str) -> Result<Option<&'static str>, StepError> {
         let path = self.machine.inside(path);
+        self.remove_temporary_files(&path);
         if let Some(saved) = self.ledger().bring_back(&path)? {
             let text = format!("{}: {saved}", path.display());
             self.machine.warn(text.clone());
