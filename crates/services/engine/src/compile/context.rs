@@ -18,7 +18,7 @@ use muster_spec::{GroupSpec, RecipeRef, ScaleBy};
 use muster_types::{GroupName, InterfaceAddress, NetworkSelector, NodeName};
 use parking_lot::Mutex;
 
-use super::from_recipe::list::label;
+use super::from_recipe::label::label;
 use super::ids::node_id;
 use super::{Member, Members, NodeValues, functions};
 use crate::members::networks::Networks;

@@ -307,8 +307,7 @@ fn with_protection(
 ) -> Change {
     let must_learn = status.and_then(StatusReply::is_protected) == Some(false)
         && record.is_some_and(|record| {
-            super::protection::is_protected(record, node)
-                && !crate::resources::configuration::undone_commands(record).is_empty()
+            super::protection::is_protected(record, node) && !super::protection::undone_commands(record).is_empty()
         });
     match change {
         Change::None | Change::Later { .. } if must_learn => apply("its machine has become protected"),

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use muster_api::{Origins, StatusReply};
+use muster_cloudinit::{Effect, Step, parse_document};
 use muster_plan::{ResourceChange, ResourceVerb};
 use muster_provider::MachineState;
 use muster_store::NodeRecord;
@@ -19,6 +20,12 @@ pub(crate) fn is_protected(record: &NodeRecord, desired: &DesiredNode) -> bool {
     // Version 0.3 cleared `keep` when a recipe left, but kept its claims until a configuration had succeeded.
     let has_left_data = !desired.recipes.lifts_protection && !left_data(record, desired).is_empty();
     record.keep || desired.keep || has_left_data
+}
+
+/// The commands of a node's last document that have an `undo`.
+pub(crate) fn undone_commands(record: &NodeRecord) -> Vec<Effect> {
+    let document = record.document.as_ref().and_then(|text| parse_document(text.expose()).ok()).unwrap_or_default();
+    document.steps.iter().flat_map(Step::effects).filter(Effect::has_undo).collect()
 }
 
 /// Whether the machine has protected data or volumes.

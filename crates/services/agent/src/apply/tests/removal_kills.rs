@@ -21,10 +21,16 @@ const ORIGINALS: [&str; 4] = ["leaves", "returns", "used/list", "used/replaced"]
 
 #[tokio::test]
 async fn a_removal_continues_after_a_kill_at_any_change() {
-    if let Some(folder) = std::env::var_os(VARIABLE) {
-        super::agent_in(Path::new(&folder), "boot-1", false).apply(AFTER).await;
-        return;
+    match std::env::var_os(VARIABLE) {
+        Some(folder) => {
+            let events = super::agent_in(Path::new(&folder), "boot-1", false).apply(AFTER).await;
+            assert!(last(&events).starts_with("Done"), "{events:?}");
+        }
+        None => kill_at_each_change().await,
     }
+}
+
+async fn kill_at_each_change() {
     if Command::new("strace").arg("-V").output().is_err() {
         muster_testkit::skipped("strace is not installed; `cargo xtask setup` installs it");
     }

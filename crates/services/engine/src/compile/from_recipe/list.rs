@@ -7,17 +7,13 @@ use muster_recipe::{Function, Role};
 use muster_spec::{ClusterSpec, GroupSpec, RecipeRef};
 use muster_types::GroupName;
 
+use super::label::label;
 use crate::compile::group::Group;
 
 /// A recipe of a group, with its role.
 pub(in crate::compile) struct Selected<'a> {
     pub(in crate::compile) reference: &'a Spanned<RecipeRef>,
     pub(in crate::compile) function: Function<'a>,
-}
-
-/// As the file writes it: `slurm/head`.
-pub(in crate::compile) fn label(Spanned { value: RecipeRef { name, role }, .. }: &Spanned<RecipeRef>) -> String {
-    role.as_ref().map_or_else(|| name.clone(), |role| format!("{name}/{role}"))
 }
 
 /// The variables of one recipe: `registry/port` is its `port`, and overrides a `port` for all recipes.

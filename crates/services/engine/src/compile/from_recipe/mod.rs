@@ -1,5 +1,6 @@
 //! Determines the settings that a group gets from its recipes.
 
+pub(super) mod label;
 pub(super) mod list;
 pub(super) mod named_values;
 

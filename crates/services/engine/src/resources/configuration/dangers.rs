@@ -1,13 +1,12 @@
 //! Names the commands and deletions of a plan that can destroy data.
 
-use muster_cloudinit::{Class, Effect, Step, StepKind, parse_document};
+use muster_cloudinit::{Class, Step, StepKind};
 use muster_plan::{Action, ResourceChange, ResourceVerb, Risk};
-use muster_store::NodeRecord;
 use muster_types::ResourceKind;
 
 use crate::EngineConfig;
 use crate::inspect::observe::Observation;
-use crate::inspect::protection::{holds_data, is_protected};
+use crate::inspect::protection::{holds_data, is_protected, undone_commands};
 use crate::planning::prepared::Prepared;
 use crate::report::file_changes::Comparison;
 
@@ -73,10 +72,4 @@ pub(super) fn of_leaving(config: &EngineConfig, observation: &Observation, actio
         }
     }
     changes
-}
-
-/// The commands of a node's last document that have an `undo`.
-pub(crate) fn undone_commands(record: &NodeRecord) -> Vec<Effect> {
-    let document = record.document.as_ref().and_then(|text| parse_document(text.expose()).ok()).unwrap_or_default();
-    document.steps.iter().flat_map(Step::effects).filter(Effect::has_undo).collect()
 }

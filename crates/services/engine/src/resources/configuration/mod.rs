@@ -12,7 +12,6 @@ use muster_cloudinit::{Item, Step, items};
 use muster_plan::{Action, ResourceChange, ResourceVerb, Risk, Verb};
 use muster_types::{NodeName, ResourceKind, fold};
 
-pub(crate) use dangers::undone_commands;
 pub(crate) use kept::{kept_after, kept_now};
 
 use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};

@@ -7,7 +7,8 @@ use muster_cloudinit::Item;
 
 use super::{Assessment, NO_RECORD, Undoer, copies};
 use crate::apply::steps::StepError;
-use crate::apply::steps::files::{Access, Ids, prepare, resolve, write};
+use crate::apply::steps::files::{Access, Ids, prepare, remove_temporary_files, resolve, write};
+use crate::apply::steps::safe_path::SafePath;
 use crate::apply::steps::undo::COPIES;
 use crate::apply::steps::undo::change::{Change, FileChange, digest, remember};
 use crate::apply::steps::undo::files::{Edit, Found, undo_folder};
