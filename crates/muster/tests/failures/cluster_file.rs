@@ -25,8 +25,8 @@ macro_rules! services {
 }
 
 /// Keys that exclude a required key.
-const INSTEAD_OF: [(&str, &str); 4] =
-    [("source", "content"), ("template", "content"), ("unit", "command"), ("ocf", "command")];
+const INSTEAD_OF: [(&str, &str); 5] =
+    [("absent", "content"), ("source", "content"), ("template", "content"), ("unit", "command"), ("ocf", "command")];
 
 /// Those in groups are entries of a group.
 const PLACES: [KeyContext; 30] = [
