@@ -50,13 +50,20 @@ impl SshProvider {
             let Some((at, target)) = own else { continue };
             let settings = hosts[at].settings.as_ref();
             let (listed, has_moved) = (settings.and_then(listed_as), !record.is_at(target));
-            if has_moved {
+            // A port may move between the host's entry and the settings of all hosts.
+            let may_have_new_entry = has_moved || target.port.is_some() && record.listed_as != listed;
+            if may_have_new_entry {
+                let target = if has_moved { target } else { &record.target };
                 self.records.relocate(&record.token, target.clone(), listed);
+            }
+            if has_moved {
                 self.dialer.forget(record);
             }
             self.networks.lock().insert(record.token.clone(), self.network(settings));
             found[at] = match record.role {
-                Role::Node if has_moved || record.listed_as.is_some() => Recognised::Renamed(record.name.clone()),
+                Role::Node if may_have_new_entry || record.listed_as.is_some() => {
+                    Recognised::Renamed(record.name.clone())
+                }
                 Role::Node => Recognised::Node(record.name.clone()),
                 _ => Recognised::Spare,
             };
