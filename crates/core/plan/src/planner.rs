@@ -237,6 +237,9 @@ impl<'a> Known<'a> {
                     Some(reason) if decision.verb == Verb::Keep || decision.follows => {
                         Decision::new(Verb::Configure, reason.clone())
                     }
+                    Some(reason) if decision.verb == Verb::Configure => {
+                        Decision { reason: format!("{}; {reason}", decision.reason), ..decision }
+                    }
                     _ => decision,
                 }
             }

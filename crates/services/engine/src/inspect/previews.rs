@@ -103,6 +103,9 @@ impl Previews {
         }
         for (node, facts) in &mut planned.inputs.facts {
             let Some(preview) = self.of(node) else { continue };
+            if let Change::Replace { rest, .. } = &mut facts.change {
+                rest.clone_from(&preview.reply.steps);
+            }
             let Change::Apply { steps, reason } = &mut facts.change else { continue };
             steps.clone_from(&preview.reply.steps);
             if let Some(revokes) = revocation(&preview.revoked()) {
