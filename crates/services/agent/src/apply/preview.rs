@@ -71,6 +71,12 @@ impl Shared {
 
         preview.steps = running.iter().map(|step| step.id.to_string()).collect();
         preview.steps.extend(self.drifted_services(&steps::undo::digest(text.as_bytes())));
+        for unit in steps::services::disabled(&machine, &document.steps).map_err(ApplyRefusal::Journal)? {
+            let step = format!("service[{unit}]");
+            if !preview.steps.contains(&step) {
+                preview.steps.push(step);
+            }
+        }
         let holders = self.grants().holders_of_keys().map_err(std::io::Error::other).map_err(ApplyRefusal::Journal)?;
         let without_keys = holders.into_iter().filter(|user| keys_of(&document.steps, user).next().is_none());
         preview.shared_homes = without_keys.filter(|user| steps::has_shared_keys(&machine, user)).collect();

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use muster_api::{Kept, KeptAction, KeptRequest, Origins, Removal, StepOutcome};
-use muster_cloudinit::{AccountField, Item, Step};
+use muster_cloudinit::{AccountField, Effect, Item, Step};
 
 pub(crate) use generated::Generated;
 pub(super) use handover::{Handover, take_over};
@@ -128,6 +128,12 @@ impl List {
                 known.is_shared = is_shared;
             }
             _ => self.remove(&entry.effect.item),
+        }
+        if let Item::Setting { user, field: AccountField::PrimaryGroup } = &entry.effect.item {
+            // The account may have got a group of its own, which stays if the setting returns.
+            let item = Item::Creation { user: user.clone(), uid: None, others: String::new() };
+            let effect = Effect { item, step: entry.effect.step.clone(), value: None };
+            self.add(Entry { effect, reason: Some("files may belong to its group".to_owned()), ..entry.clone() });
         }
         self.write(undoer.folder).map_err(StepError::Journal)?;
         if let (Item::File(path), None) = (&entry.effect.item, reason) {

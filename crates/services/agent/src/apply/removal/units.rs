@@ -22,7 +22,11 @@ impl Worker {
             return;
         }
         let undoer = self.shared.undoer(&self.document.steps);
-        for unit in self.declared_units() {
+        let disabled = services::disabled(&self.shared.machine, &self.document.steps).unwrap_or_else(|error| {
+            self.run.warn(format!("cannot check whether the units of recipes are enabled: {error}"));
+            Vec::new()
+        });
+        for unit in self.declared_units().into_iter().chain(disabled) {
             if let Err(error) = undoer.enable_declared_unit(&unit).await {
                 self.run.warn(format!("{unit} may not start at the next boot: {}", error.one_line()));
             }

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
+use muster_cloudinit::{Step, StepKind};
 use serde::{Deserialize, Serialize};
 
 use crate::apply::steps::context::Machine;
@@ -77,6 +78,22 @@ pub(in crate::apply) fn missing(machine: &Machine, path: &Path, document: &str) 
     Ok(kept.difference(&running).cloned().collect())
 }
 
+/// The units of recipes in these steps that run, but that somebody has disabled. Their scripts leave a running unit alone.
+pub(in crate::apply) fn disabled(machine: &Machine, steps: &[Step]) -> io::Result<Vec<String>> {
+    let started = steps.iter().filter_map(|step| match &step.kind {
+        StepKind::File(file) if file.starts_unit() => file.unit(),
+        _ => None,
+    });
+    let started: Vec<String> = started.collect();
+    if started.is_empty() {
+        return Ok(Vec::new());
+    }
+
+    let names: Vec<&str> = started.iter().map(String::as_str).collect();
+    let units = show(machine, &names)?.unwrap_or_default();
+    Ok(units.into_iter().filter(|unit| unit.runs && unit.is_disabled).map(|unit| unit.name).collect())
+}
+
 /// Whether a document has started this service on an existing host.
 pub(in crate::apply) fn was_started_by_document(path: &Path, service: &str) -> bool {
     Kept::read(path, "").own.contains(service)
@@ -131,6 +148,8 @@ struct Unit {
     name: String,
     runs: bool,
     is_enabled: bool,
+    /// A static or generated unit is neither.
+    is_disabled: bool,
 }
 
 /// `None` if there is no systemd.
@@ -151,7 +170,10 @@ fn units(text: &str) -> Vec<Unit> {
             match key {
                 "Id" => value.clone_into(&mut unit.name),
                 "SubState" => unit.runs = value == "running",
-                "UnitFileState" => unit.is_enabled = value == "enabled",
+                "UnitFileState" => {
+                    unit.is_enabled = value == "enabled";
+                    unit.is_disabled = value == "disabled";
+                }
                 _ => {}
             }
         }
@@ -168,7 +190,7 @@ mod tests {
     fn what_systemd_shows_is_read() {
         let text =
             "Id=ssh.service\nSubState=running\nUnitFileState=enabled\n\nId=x.service\nSubState=dead\nUnitFileState=\n";
-        let unit = |name: &str, is| Unit { name: name.to_owned(), runs: is, is_enabled: is };
+        let unit = |name: &str, is| Unit { name: name.to_owned(), runs: is, is_enabled: is, is_disabled: false };
         assert_eq!(units(text), [unit("ssh.service", true), unit("x.service", false)]);
         assert_eq!(units(""), []);
     }
