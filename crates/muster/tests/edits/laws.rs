@@ -125,6 +125,7 @@ pub(crate) fn entries_for(plan: &Value, place: &str) -> Vec<String> {
         // The third test host counts as `b-1`, also while it is a spare of the first group.
         if action["node"] == place || (plan["provider"] == "ssh" && action["node"] == "a-3" && place == "b-1") {
             entries.push(format!("node {}", text(&action["verb"])));
+            entries.extend(text(&action["reason"]).contains("its size changes").then(|| "node resize".to_owned()));
             entries.extend(items(&action["steps"]).map(|step| format!("step {}", text(step))));
         } else {
             entries.push(format!("other node {}", text(&action["verb"])));
@@ -153,6 +154,8 @@ pub(crate) fn unlisted(report: &str, first: &Snapshot, last: &Snapshot) -> Vec<D
             ["file" | "folder", path] if path.starts_with("/srv/made-by") || path.starts_with("/srv/undone") => {
                 words.contains("commands")
             }
+            // A command makes this folder. Data in it must be named.
+            ["folder", "/srv/rows"] if words.contains("commands") => true,
             ["file" | "folder", path] => {
                 let created_users =
                     words.iter().map(|word| format!("user {word}")).filter(|user| is_created(user.clone()));

@@ -39,6 +39,11 @@ const LASTING_EFFECTS: &[&str] = &[
     "sandbox: up anna=1; hand:anna.delete; up team=3 robot=1",
     "hosts: up anna=1 bob=1 line-a=1; hand:anna.delete; up; hand:line-a.comment; up",
     "sandbox: up scratch=1 absent-file=1; hand:scratch.read-only; up absent-file=0",
+    "sandbox: up anna.primary_group=1; up anna=0; back",
+    "sandbox: up machine.size=1; up machine=0 line-b=1",
+    "systemd: up daemon=1; hand:daemon.disable; up job=1",
+    "hosts: up bob=1 runcmd=2 store=1; hand:bob.delete; up runcmd=1 job=1",
+    "hosts: up listed-hosts=3 ssh=2 ssh.port=1; up listed-hosts=1; back",
 ];
 
 #[test]

@@ -37,9 +37,14 @@ impl Trial<'_> {
         }
 
         let mut changes = after.changes_since(&before);
-        if fault == Some(Fault::Off) {
-            // The services of that node move without a plan.
-            changes.retain(|change| change.place != SECOND && !may_lag(change));
+        match self.sequence.steps[self.steps - 1].action {
+            // The services of that node move without a plan, and snapshots know its address only while it runs.
+            Action::Up(Some(Fault::Off)) => changes.retain(|change| {
+                change.place != SECOND && !may_lag(change) && !change.fact.starts_with(&format!("name {SECOND}"))
+            }),
+            // The agents are still writing. The next comparison with a fresh cluster finds such a file if it stays.
+            Action::Up(Some(Fault::Kill(_))) => changes.retain(|change| !change.fact.contains(".muster-new-")),
+            _ => {}
         }
         if output.code != 0 && !output.stdout.contains(r#""type":"run_started""#) {
             self.check_plan(&Value::Null, changes);
