@@ -104,7 +104,10 @@ impl Previews {
         for (node, facts) in &mut planned.inputs.facts {
             let Some(preview) = self.of(node) else { continue };
             if let Change::Replace { rest, .. } = &mut facts.change {
-                rest.clone_from(&preview.reply.steps);
+                // It also stands for revocations and removals, which are not among the node's steps.
+                let repairs: Vec<String> =
+                    preview.reply.steps.iter().filter(|step| !rest.contains(step)).cloned().collect();
+                rest.extend(repairs);
             }
             let Change::Apply { steps, reason } = &mut facts.change else { continue };
             steps.clone_from(&preview.reply.steps);
