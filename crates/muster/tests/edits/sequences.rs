@@ -45,7 +45,7 @@ const LASTING_EFFECTS: &[&str] = &[
     "hosts: up bob=1 runcmd=2 store=1; hand:bob.delete; up runcmd=1 job=1",
     "hosts: up listed-hosts=3 ssh=2 ssh.port=1; up listed-hosts=1; back",
     "hosts: up anna.primary_group=1 runcmd=1 store=1; up runcmd=2 anna=0",
-    "sandbox: up pinned=1 machine.local=1; off machine.local=0",
+    "sandbox: up follower=2 machine.local=1; off machine.local=0",
 ];
 
 #[test]

@@ -48,6 +48,8 @@ impl ServiceClient<'_> {
                 continue;
             }
             let own = actions().find(|action| action.verb == Verb::Replace && action.node.as_str() == assignment.node);
+            // The table may still name a node that has just failed, and the handover would wait for it.
+            let own = own.filter(|_| self.answers.contains_key(&assignment.node));
             let shared = last.nodes.iter().find(|node| may_run(&catalog, service, node));
             let Some(kept) = shared.or(own.map(|action| &action.node)).cloned() else { continue };
             let changed = actions().filter(|action| !matches!(action.verb, Verb::Keep | Verb::Remove));
