@@ -74,6 +74,8 @@ pub(crate) struct Execution {
     pub(crate) reading: ReadOptions,
     /// Whether it configures nodes: a remote controller then gets the secrets of the files, too.
     pub(crate) needs_secrets: bool,
+    /// Where it saves a plan, which a remote controller sends back.
+    pub(crate) saved_plan: Option<std::path::PathBuf>,
     pub(crate) input: Input,
     /// Whether it only prints, and so stops when its output is closed.
     pub(crate) ends_with_reader: bool,
@@ -88,6 +90,7 @@ impl Execution {
             route,
             reading: ReadOptions::default(),
             needs_secrets: false,
+            saved_plan: None,
             input: Input::Answers,
             ends_with_reader: false,
             log: Log::Nothing,

@@ -18,6 +18,7 @@ use std::process::ExitCode;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
+use muster_cluster::state::lock_wait::LockWait;
 use muster_console::context::CommandContext;
 use muster_console::output::{Format, Printer};
 use muster_console::startup::{Log, start_log, with_runtime};
@@ -72,9 +73,11 @@ fn run(global: &cli::Global, command: commands::Command) -> ExitStatus {
     let execution = command.execution();
     start_log(if global.verbose { Log::Everything } else { execution.log });
     muster_controller::commands::disable_terminal_processing();
+    // Processes that keep running, such as the controller, have their own rules for leases.
+    let lock_timeout = global.lock_timeout.filter(|_| execution.route.permission().is_some());
     let work = async |context: &CommandContext| {
         let context = &CommandContext {
-            app: Context { yes: global.yes, ..context.app.clone() },
+            app: Context { yes: global.yes, lock_wait: lock_timeout.map(LockWait::new), ..context.app.clone() },
             is_direct: global.direct,
             controller: global.context.clone(),
             printer: printer.clone(),
@@ -84,7 +87,7 @@ fn run(global: &cli::Global, command: commands::Command) -> ExitStatus {
         {
             return Ok(status);
         }
-        Box::pin(audit::recorded(execution.order, context, async || command.run(context).await)).await
+        Box::pin(audit::recorded(execution.order, context, async || run_when_unlocked(command, context).await)).await
     };
     let result = with_runtime(REGISTRY, printer.clone(), global.cluster.clone(), work);
     let result = result.and_then(|status| printer.loss().map_or(Ok(status), Err));
@@ -92,4 +95,16 @@ fn run(global: &cli::Global, command: commands::Command) -> ExitStatus {
         printer.failure(&failure);
         failure.status()
     })
+}
+
+/// Starts the command anew after each wait for the lock of its cluster.
+async fn run_when_unlocked(mut command: commands::Command, context: &CommandContext) -> Result<ExitStatus, Failure> {
+    loop {
+        let result = command.run(context).await;
+        if !context.lock_wait.as_deref().is_some_and(LockWait::take_restart) {
+            return result;
+        }
+        let Ok(Command::Listed(again)) = cli::parse(std::env::args_os()).map(|cli| cli.command) else { return result };
+        command = again;
+    }
 }

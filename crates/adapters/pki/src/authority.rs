@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use aws_lc_rs::hmac;
 use jiff::{SignedDuration, Timestamp};
 use muster_store::{Documents, Write};
 use muster_types::{ClusterName, NodeName, Redacted};
@@ -36,6 +37,7 @@ pub struct Authority {
     ca_der: CertificateDer<'static>,
     not_after: Timestamp,
     issuer: Issuer,
+    digest_key: hmac::Key,
 }
 
 /// A certificate and its key, PEM.
@@ -110,8 +112,22 @@ impl Authority {
         if not_after <= Timestamp::now() {
             return Err(PkiError::CaExpired { path });
         }
+        let digest_key = hmac::Key::new(hmac::HMAC_SHA256, pair.serialized_der());
         let issuer = Issuer::new(&parsed, pair);
-        Ok(Self { documents: documents.clone(), cluster: cluster.clone(), ca_pem, ca_der, not_after, issuer })
+        Ok(Self {
+            documents: documents.clone(),
+            cluster: cluster.clone(),
+            ca_pem,
+            ca_der,
+            not_after,
+            issuer,
+            digest_key,
+        })
+    }
+
+    /// A digest in hex against which only the cluster's owner can test a guess of the content.
+    pub fn private_digest(&self, content: &[u8]) -> String {
+        hex::encode(hmac::sign(&self.digest_key, content))
     }
 
     /// The certificate that nodes trust, PEM: it is part of the bootstrap document.

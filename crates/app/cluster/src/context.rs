@@ -16,6 +16,7 @@ use muster_store_sql::SqlStore;
 use muster_types::{ClusterName, Timestamp};
 
 use crate::registry::Registry;
+use crate::state::lock_wait::LockWait;
 use crate::state::{backend, migration};
 
 #[derive(Clone)]
@@ -27,6 +28,8 @@ pub struct Context {
     pub cluster: Option<String>,
     /// `--yes`: do not ask for confirmation.
     pub yes: bool,
+    /// `--lock-timeout`.
+    pub lock_wait: Option<Arc<LockWait>>,
     /// Whether templates may run commands on this machine when something is created.
     pub local_commands: LocalCommands,
     /// The files on this machine that a cluster file may refer to; `None`: everything readable.
@@ -62,7 +65,18 @@ impl Context {
         let (local_commands, reach, caller) = (LocalCommands::from_environment(), reach(), std::env::var(CALLER).ok());
         let paths = Paths::from_environment()?;
         let documents = migration::documents(&paths);
-        Ok(Self { registry, reporter, paths, cluster, yes: false, local_commands, reach, caller, documents })
+        Ok(Self {
+            registry,
+            reporter,
+            paths,
+            cluster,
+            yes: false,
+            lock_wait: None,
+            local_commands,
+            reach,
+            caller,
+            documents,
+        })
     }
 
     /// A context that runs nothing for a file and reads no secret again: the values of the last `up` apply.

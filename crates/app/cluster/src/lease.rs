@@ -1,5 +1,6 @@
 //! Takes a cluster's lease for commands of users. The controller yields to them.
 
+use muster_app::code::ErrorCode;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_engine::{Engine, EngineError};
@@ -13,7 +14,14 @@ use crate::state::rollback;
 
 /// Takes the lease and holds it until the engine is dropped.
 pub async fn take(engine: &Engine, cluster: &ClusterName, context: &Context) -> Result<(), Failure> {
-    acquire(engine, cluster, context).await?;
+    match (acquire(engine, cluster, context).await, &context.lock_wait) {
+        (Err(locked), Some(wait)) if locked.cause() == ErrorCode::Locked => {
+            return Err(Box::pin(wait.wait(locked, engine, cluster, &*context.reporter)).await?);
+        }
+        (Ok(()), Some(wait)) => wait.finish()?,
+        (result, _) => result?,
+    }
+
     // From now on, a database that goes back in time also loses the lease.
     if context.shared()?.is_some() {
         rollback::check(&*context.store()?, context).await?;

@@ -11,13 +11,15 @@ use muster_app::paths::{self, plain};
 use muster_cluster::context::Context;
 use muster_cluster::file::read::ReadOptions;
 use muster_cluster::file::secrets;
+use muster_cluster::run::plan_file::PlanFile;
 use muster_engine::compile::files_of;
 
 /// Larger files are not uploaded.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
-/// Collects all files that the arguments name, and the files that those refer to if they are cluster files. Ignores
-/// mistakes in them, which the command reports. For commands that configure nodes, also reads the secrets of the files.
+/// Collects all files that the arguments name, and the files that those refer to if they are cluster files or
+/// saved plans. Ignores mistakes in them, which the command reports. For commands that configure nodes, also reads the
+/// secrets of the files.
 pub fn collect(
     args: &[String],
     reading: &ReadOptions,
@@ -26,13 +28,22 @@ pub fn collect(
 ) -> Result<Vec<SentFile>, Failure> {
     let args = args.iter().take_while(|word| *word != "--");
     let named = args.map(|word| Path::new(word.split_once('=').map_or(word.as_str(), |(_, value)| value)));
-    let named = named.filter(|path| path.is_file()).chain(paths::default_file());
     let mut files: BTreeSet<PathBuf> = BTreeSet::new();
+    let mut to_read = Vec::new();
+    // A named file comes last, so that its secrets count if the default file describes the same cluster.
+    for path in paths::default_file().into_iter().chain(named.filter(|path| path.is_file())) {
+        files.insert(path.to_owned());
+        to_read.push(match PlanFile::read(path, context) {
+            Ok(Some(plan)) => (plan.file().to_owned(), plan.reading()),
+            _ => (path.to_owned(), reading.clone()),
+        });
+    }
+
     let mut found = BTreeMap::new();
     let mut sent = Vec::new();
-    for path in named {
+    for (path, reading) in to_read {
         let quiet = context.quiet();
-        let (compiled, read) = files_of(|| quiet.compile(Some(path), reading));
+        let (compiled, read) = files_of(|| quiet.compile(Some(&path), &reading));
         files.extend(read);
         for (file, hosts) in compiled.iter().flat_map(|compiled| &compiled.host_lists) {
             sent.push(SentFile { path: plain(&std::path::absolute(file)?), content: BASE64_STANDARD.encode(hosts) });
@@ -41,7 +52,7 @@ pub fn collect(
             let of_file = secrets::read_all(&compiled);
             found.extend((!of_file.is_empty()).then(|| (compiled.spec.name.value.clone(), of_file)));
         }
-        files.insert(path.to_owned());
+        files.insert(path);
     }
     for path in files {
         if fs_err::metadata(&path)?.len() > FILE_BYTES_MAX {

@@ -144,8 +144,14 @@ pub struct Plan {
     cluster: ClusterName,
     /// The provider of the nodes; several are separated by commas.
     provider: String,
-    /// SHA-256 of the plan's content, in lower-case hex.
+    /// Covers the entries, the content that nodes get, and `from_version`: 64 lower-case hex digits.
     hash: String,
+    /// The latest version of the cluster's configuration when the plan was made.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    from_version: Option<u64>,
+    /// The digest of the content that nodes get.
+    #[serde(skip)]
+    content: Option<String>,
     summary: Summary,
     /// Descriptions of missing images, which are built before the machines that need them.
     images: Vec<String>,
@@ -182,6 +188,8 @@ impl Plan {
             cluster,
             provider,
             hash: String::new(),
+            from_version: None,
+            content: None,
             summary,
             images,
             actions,
@@ -204,6 +212,15 @@ impl Plan {
         self.changes.extend(changes);
         self.changes.sort_by_key(|change| (change.kind, change.verb != ResourceVerb::Remove));
         self.hashed()
+    }
+
+    /// The plan with a hash that also covers this content, and the version from which it starts.
+    pub fn bound_to(self, content: String, from_version: Option<u64>) -> Self {
+        Self { from_version, content: Some(content), ..self }.hashed()
+    }
+
+    pub fn base_version(&self) -> Option<u64> {
+        self.from_version
     }
 
     /// Names the hosts of the nodes that get a machine.
@@ -249,7 +266,7 @@ impl Plan {
         &self.provider
     }
 
-    /// SHA-256 of the plan's content, in lower-case hex.
+    /// What an approval names.
     pub fn hash(&self) -> &str {
         &self.hash
     }
@@ -315,9 +332,16 @@ impl Plan {
         self.actions.iter().filter(|action| action.verb.is_destructive())
     }
 
+    fn hashed(self) -> Self {
+        let entries = self.hash_of_entries();
+        let Some(content) = &self.content else { return Self { hash: entries, ..self } };
+        let bound = format!("{entries} {content} {}", self.from_version.unwrap_or(0));
+        Self { hash: hex::encode(Sha256::digest(bound)), ..self }
+    }
+
     /// A plan that changes only nodes has the hash that it had in version 0.2, so that saved plans stay valid. The risk of an
     /// action follows from its verb, and its host from the file.
-    fn hashed(self) -> Self {
+    pub fn hash_of_entries(&self) -> String {
         const SERIALISABLE: &str = "names, strings and lists of them always serialise to JSON";
         let actions: Vec<Action> =
             self.actions.iter().map(|action| Action { risk: Risk::NONE, host: None, ..action.clone() }).collect();
@@ -326,6 +350,6 @@ impl Plan {
         if !self.changes.is_empty() || !self.clouds.is_empty() {
             content.extend(serde_json::to_vec(&(&self.changes, &self.clouds)).expect(SERIALISABLE));
         }
-        Self { hash: hex::encode(Sha256::digest(content)), ..self }
+        hex::encode(Sha256::digest(content))
     }
 }

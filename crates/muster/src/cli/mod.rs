@@ -12,6 +12,8 @@ use std::ffi::OsString;
 
 use clap::builder::BoolishValueParser;
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use muster_app::env::LOCK_TIMEOUT;
+use muster_console::values::parse_duration;
 
 use crate::commands;
 
@@ -85,6 +87,9 @@ pub(crate) struct Global {
     /// Answer yes to all confirmation prompts
     #[arg(short, long, global = true)]
     pub(crate) yes: bool,
+    /// Wait up to this long if another command is changing the cluster: 30s, 10m
+    #[arg(long, global = true, env = LOCK_TIMEOUT, hide_env = true, value_name = "TIME", value_parser = parse_duration)]
+    pub(crate) lock_timeout: Option<std::time::Duration>,
     /// Run the command in this process, even if a controller manages the clusters
     #[arg(long, global = true, env = "MUSTER_DIRECT", hide_env = true, value_parser = BoolishValueParser::new())]
     pub(crate) direct: bool,

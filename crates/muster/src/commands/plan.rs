@@ -1,6 +1,6 @@
 //! `muster plan`: shows what `up` would do, and why.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use muster_api::Permission;
 use muster_app::error::Failure;
@@ -8,6 +8,7 @@ use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
 use muster_cluster::expiry::text;
 use muster_cluster::run::apply::usual_duration;
+use muster_cluster::run::plan_file::PlanFile;
 use muster_console::context::CommandContext;
 use muster_console::output::Printer;
 use muster_console::output::printer::Tone;
@@ -18,6 +19,7 @@ use muster_types::{NodeName, fold_names};
 
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
 use crate::options::{FileOption, ReadingArgs};
+use crate::remote::saved_plan;
 
 /// Show what `up` would do, and why; changes nothing
 #[derive(Debug, clap::Args)]
@@ -52,12 +54,22 @@ pub(crate) struct Args {
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
     section: Some(Section::Build(2)),
     documents: &[plan::DOCUMENTS],
-    execution: |args| Execution { reading: args.reading.options(), ..Execution::new(Route::Look(Permission::Operate)) },
+    execution: |args| Execution {
+        reading: args.reading.options(),
+        saved_plan: args.output.clone(),
+        ..Execution::new(Route::Look(Permission::Operate))
+    },
     run: Run::Command(|args, context| Box::pin(run(args, context))),
 };
 
 async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    let result = Box::pin(plan::plan(request(&args), |result| show(result, context), context)).await?;
+    let deliver = |result: &PlanResult| {
+        if let Some((saved, path)) = result.saved.as_ref().zip(args.output.as_ref()) {
+            save(saved, path, context)?;
+        }
+        show(result, context)
+    };
+    let result = Box::pin(plan::plan(request(&args), deliver, context)).await?;
     Ok(if args.detailed_exitcode && !result.plan.is_empty() { ExitStatus::PENDING } else { ExitStatus::DONE })
 }
 
@@ -73,6 +85,18 @@ fn request(args: &Args) -> PlanRequest<'_> {
         replace: args.replace.as_deref(),
     };
     PlanRequest { source, diff: args.diff, output: args.output.as_deref() }
+}
+
+fn save(plan: &PlanFile, path: &Path, context: &CommandContext) -> Result<(), Failure> {
+    let mut shown = path.to_owned();
+    if let Some(reach) = &context.reach {
+        saved_plan::send(plan, &context.printer)?;
+        shown = path.strip_prefix(&reach.root).map_or(shown, |uploaded| Path::new("/").join(uploaded));
+    } else {
+        plan.write(path)?;
+    }
+    context.reporter.notice(&format!("Apply it with: muster up {}", shown.display()));
+    Ok(())
 }
 
 fn show(result: &PlanResult, context: &CommandContext) -> Result<(), Failure> {

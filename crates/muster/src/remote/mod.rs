@@ -2,6 +2,7 @@
 
 pub(crate) mod queue_backend;
 mod routing;
+pub(crate) mod saved_plan;
 mod session;
 
 use std::collections::BTreeMap;
@@ -9,7 +10,7 @@ use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 
 use muster_api::{CommandRequest, WindowSize};
-use muster_app::env::FORWARDED_VARIABLES;
+use muster_app::env::{FORWARDED_VARIABLES, RECEIVES_PLAN};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::paths::Paths;
@@ -89,7 +90,8 @@ pub(crate) async fn run(
         Failure::usage(message, "run the command without the controller: `muster --direct …`")
     })?;
     let words = with_separate_files(words);
-    let pipes = session::pipes();
+    // A terminal would mix messages into the output.
+    let pipes = if execution.saved_plan.is_some() { [true; 3] } else { session::pipes() };
     let (columns, rows) = terminal_size();
     let window = WindowSize {
         columns: u16::try_from(columns).unwrap_or(u16::MAX),
@@ -105,6 +107,7 @@ pub(crate) async fn run(
         env: std::env::vars_os()
             .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
             .filter(|(name, _)| process.is_some() || FORWARDED_VARIABLES.contains(&name.as_str()))
+            .chain(execution.saved_plan.as_ref().map(|_| (RECEIVES_PLAN.to_owned(), "1".to_owned())))
             .collect::<BTreeMap<_, _>>(),
         folder: std::env::current_dir().unwrap_or_else(|_| PathBuf::from("/")),
         window: pipes.contains(&false).then_some(window),

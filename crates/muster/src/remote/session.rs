@@ -16,6 +16,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::Notify;
 
 use crate::declaration::{Execution, Input};
+use crate::remote::saved_plan::PlanReceiver;
 use crate::remote::unreachable;
 
 const INPUT_BYTES: usize = 32 << 10;
@@ -41,7 +42,7 @@ pub(super) async fn follow(
     let raw = if execution.input == Input::Keys && !pipes()[0] { Some(RawTerminal::enter()?) } else { None };
     let exit = tokio::select! {
         // Ends when the command ends.
-        exit = show(&mut receiver, &asked, process, execution.ends_with_reader) => exit,
+        exit = show(&mut receiver, &asked, process, execution) => exit,
         // Never returns; unsent data is dropped.
         never = pass_on(sender, signals, &asked) => match never {},
     };
@@ -66,10 +67,11 @@ async fn show(
     receiver: &mut ExecReceiver,
     asked: &Notify,
     process: Option<i32>,
-    ends_with_reader: bool,
+    execution: &Execution,
 ) -> Result<ExecExit, Failure> {
     let printer = Printer::new(Format::Text);
     let mut no_echo = None;
+    let mut plan = PlanReceiver::new(execution.saved_plan.as_deref());
     while let Some(frame) = receiver.recv().await.map_err(|error| unreachable(error, process))? {
         drop(no_echo.take());
         let prompt = Prompt::of(&frame);
@@ -77,12 +79,12 @@ async fn show(
             no_echo = NoEcho::enter().ok();
         }
         match frame.kind {
-            FrameKind::Stdout => printer.raw(&frame.payload),
+            FrameKind::Stdout => printer.raw(plan.filter(&frame.payload)?),
             FrameKind::Stderr => printer.raw_error(&frame.payload),
             FrameKind::Exit => return Ok(serde_json::from_slice(&frame.payload).map_err(anyhow::Error::from)?),
             _ => {}
         }
-        if ends_with_reader && !printer.is_read() {
+        if execution.ends_with_reader && !printer.is_read() {
             return Ok(ExecExit { code: CODE_BROKEN_PIPE, error: None, stdin_bytes: None });
         }
         if no_echo.is_some() || prompt == Some(Prompt::YesOrNo) {

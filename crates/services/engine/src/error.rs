@@ -109,7 +109,7 @@ impl EngineError {
             Self::Provider { source, .. } if !source.hint.is_empty() => source.hint.clone(),
             Self::Provider { provider, .. } => format!("check that provider {provider} can be reached from this machine"),
             Self::Locked { lease } => {
-                format!("wait until it finishes, or stop process {} on {}", lease.holder.pid, lease.holder.host)
+                format!("wait until it finishes, as `--lock-timeout 10m` does, or stop process {} on {}", lease.holder.pid, lease.holder.host)
             }
             Self::LeaseLost { .. } => {
                 "another process took over, or this one was suspended for too long; check `muster status`, then run the command again"

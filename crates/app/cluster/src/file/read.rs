@@ -1,7 +1,7 @@
 //! Reads and checks cluster files.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
@@ -160,9 +160,19 @@ pub fn folder(path: &Path) -> PathBuf {
     parent.unwrap_or(Path::new(".")).to_owned()
 }
 
+/// A command that has waited for the lock reads its file a second time.
+fn standard_input() -> std::io::Result<Option<Vec<u8>>> {
+    static TEXT: OnceLock<Option<Vec<u8>>> = OnceLock::new();
+    if let Some(text) = TEXT.get() {
+        return Ok(text.clone());
+    }
+    let text = muster_stdx::read_at_most(std::io::stdin(), FILE_BYTES_MAX)?;
+    Ok(TEXT.get_or_init(|| text).clone())
+}
+
 fn read(path: &Path, reach: Option<&Reach>) -> Result<Vec<u8>, Failure> {
     let text = if path.as_os_str() == "-" {
-        muster_stdx::read_at_most(std::io::stdin(), FILE_BYTES_MAX)?
+        standard_input()?
     } else {
         let wrong = |error: std::io::Error| {
             let named = "give a cluster file, such as examples/quickstart.yaml";

@@ -4,6 +4,7 @@
 
 pub mod apply;
 mod approval;
+mod content;
 mod direct;
 mod execution;
 mod fixed_networks;

@@ -8,6 +8,7 @@ pub mod controllers;
 mod files;
 pub(crate) mod holder;
 pub mod home;
+pub mod lock_wait;
 pub mod lost_keys;
 pub mod migration;
 pub mod orphans;

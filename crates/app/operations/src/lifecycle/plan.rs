@@ -6,10 +6,11 @@ use std::path::Path;
 use muster_app::documents;
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
+use muster_cluster::file::read::ReadOptions;
 use muster_cluster::file::{self, ClusterFile};
 use muster_cluster::hosts;
 use muster_cluster::open::EngineOptions;
-use muster_cluster::run::plan_file::{self, PlanFile};
+use muster_cluster::run::plan_file::{self, Place, PlanFile};
 use muster_cluster::run::services::{Preview, ServicePlan};
 use muster_cluster::run::{FileGoal, FilePlan};
 use muster_engine::FileChange;
@@ -26,7 +27,7 @@ pub struct PlanRequest<'a> {
     pub source: Source<'a>,
     /// Also compare the files with those that the nodes have.
     pub diff: bool,
-    /// Where to save the plan.
+    /// Where the caller will save the plan.
     pub output: Option<&'a Path>,
 }
 
@@ -47,6 +48,9 @@ pub struct PlanResult {
     pub services: Option<Preview>,
     #[serde(skip)]
     pub lifetime: Lifetime,
+    /// Only with `output`.
+    #[serde(skip)]
+    pub saved: Option<PlanFile>,
 }
 
 documents! {
@@ -61,11 +65,7 @@ pub async fn plan(
     context: &Context,
 ) -> Result<PlanResult, Failure> {
     let PlanRequest { source, diff, output } = request;
-    if output.is_some() && context.reach.is_some() {
-        let message = "a plan must be saved on the machine that holds the cluster's state, which is another one";
-        let hint = "run `muster plan -o` on the controller's machine, or print the plan with `--json`";
-        return Err(Failure::usage(message, hint));
-    }
+    output.map(plan_file::check_name).transpose()?;
 
     let context = &if source.is_saved { context.with_saved_secrets() } else { context.clone() };
     let mut compiled = if source.is_saved {
@@ -84,19 +84,28 @@ pub async fn plan(
     let planned = Box::pin(FileGoal::whole(&cluster).plan(&engine, context)).await?;
     let FilePlan { prepared, services, hazard, .. } = &planned;
     let plan = prepared.plan();
-    let result = PlanResult {
+    let mut result = PlanResult {
         plan: plan.clone(),
         consent: plan.consent(&BTreeSet::new()),
         refusal: hazard.as_ref().map(|error| chain(error)),
         files: if diff { Some(engine.file_changes(compiled, prepared).await) } else { None },
         services: services.as_ref().map(ServicePlan::preview),
         lifetime: prepared.lifetime(),
+        saved: None,
     };
 
     if let Some(path) = output {
-        check_output(path, compiled)?;
-        PlanFile::new(Path::new(&compiled.path), &source.reading, replace, &planned.made())?.write(path)?;
-        context.reporter.notice(&format!("Apply it with: muster up {}", path.display()));
+        require_file(compiled)?;
+        let place =
+            Place::new(Path::new(&compiled.path), path, source.reading.nodes.as_deref(), context.reach.as_ref())?;
+        // Without options, the file of an existing cluster may have been read with the recorded ones.
+        let reading = ReadOptions {
+            profiles: compiled.reading.profiles.clone(),
+            image: compiled.reading.image.clone(),
+            name: compiled.reading.name.clone(),
+            ..source.reading
+        };
+        result.saved = Some(PlanFile::new(place, &reading, replace, &planned.made())?);
     }
     show(&result)?;
 
@@ -108,9 +117,7 @@ pub async fn plan(
     Ok(result)
 }
 
-/// Whether the plan can be saved to this file, and applied later.
-fn check_output(path: &Path, compiled: &Compiled) -> Result<(), Failure> {
-    plan_file::check_name(path)?;
+fn require_file(compiled: &Compiled) -> Result<(), Failure> {
     if compiled.path == "-" {
         let hint = "save the cluster file to disk first: it is read again when the plan is applied";
         return Err(Failure::usage("a plan for standard input cannot be saved", hint));

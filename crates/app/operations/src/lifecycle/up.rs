@@ -34,7 +34,7 @@ pub async fn up(
 ) -> Result<Option<RunEnd>, Failure> {
     let saved_plan = source.saved_plan(context)?;
     let mut compiled = match &saved_plan {
-        Some(plan) => file::compile(context, Some(&plan.file), &plan.reading()).await?,
+        Some(plan) => file::compile(context, Some(plan.file()), &plan.reading()).await?,
         None if source.is_saved => file::compile_saved(context).await?,
         None => file::compile(context, source.file, &source.reading).await?,
     };
@@ -75,7 +75,11 @@ impl Source<'_> {
     /// Reads the file if it is a saved plan.
     fn saved_plan(&self, context: &Context) -> Result<Option<PlanFile>, Failure> {
         let Some(file) = self.file else { return Ok(None) };
-        let plan = PlanFile::read(file, context.reach.as_ref())?;
+        let plan = PlanFile::read(file, context)?;
+        if plan.as_ref().is_some_and(|plan| !plan.covers_content()) {
+            let message = "this plan is from an earlier release, and does not cover copied files and inventories";
+            context.reporter.problem(message, "save it again to have them checked: `muster plan -o FILE.plan`");
+        }
         if plan.is_some() && (self.reading.is_given() || self.replace.is_some()) {
             let message = "`--provider`, `--node-definitions`, `--image`, `--name`, `--profile` and `--replace` \
                            cannot be combined with a saved plan";

@@ -111,6 +111,7 @@ fn assemble(source: Source, options: &Options<'_>) -> Result<Compiled, Rejected>
         warnings: Vec::new(),
         path: source.path,
         files: BTreeSet::new(),
+        content_hash: loader.content_hash(&tree),
         host_lists: inventories.lists,
         templates,
         groups,

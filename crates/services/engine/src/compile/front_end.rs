@@ -19,6 +19,7 @@ use super::assemble::{finish, known, reading, rejected, unknown_image, wanted, w
 use super::context::{ClusterView, LastView, NodeValue, note_missing};
 use super::group::Group;
 use super::layers::{Folders, unknown_profile};
+use super::load::sources_hash;
 use super::placement::{Placement, of_variant};
 use super::render::NodeConfig;
 use super::{Compiled, Options, Rejected, RenderFault, functions};
@@ -101,6 +102,7 @@ impl<'a> ClusterBuilder<'a> {
     pub fn finish(self, spec: ClusterSpec, renderer: Arc<dyn NodeRenderer>) -> Result<Compiled, Rejected> {
         let compiled = Compiled {
             spec,
+            content_hash: sources_hash(&self.sources),
             sources: self.sources,
             warnings: Vec::new(),
             path: self.path,

@@ -46,7 +46,7 @@ pub use desired::machine_hash::MachineParts;
 pub use front_end::{ClusterBuilder, NodeRenderer, NodeRequest};
 pub use hosts::ListedHost;
 pub use ids::{cluster_id, node_id};
-pub use load::{Reach, files_of, local_commands, read_bounded, within};
+pub use load::{Reach, files_of, local_commands, read_bounded, sources_hash, within};
 pub use merge::merge as merge_cloud_configs;
 pub use muster_recipe::HookKind;
 pub use render::NodeConfig;
@@ -91,6 +91,8 @@ pub struct Compiled {
     pub files: BTreeSet<PathBuf>,
     /// The hosts of its inventories, as files that go with copies of `files`.
     pub host_lists: BTreeMap<PathBuf, String>,
+    /// SHA-256 of its settings, hosts, recipes and files, as they were read. It does not depend on their folder.
+    pub content_hash: String,
     templates: Templates,
     groups: BTreeMap<GroupName, group::Group>,
     last_view: context::LastView,

@@ -79,15 +79,6 @@ impl Preconditions {
     }
 }
 
-/// SHA-256 of the texts in their order, lower-case hex. File names are not included, since a file may have several paths.
-pub fn sources_hash(sources: &muster_doc::SourceMap) -> String {
-    let mut hash = Sha256::new();
-    for (_, text) in sources.iter() {
-        hash.update(format!("{}:{text}\n", text.len()));
-    }
-    hex::encode(hash.finalize())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -59,6 +59,11 @@ impl Prepared {
         Self { plan: self.plan.with_changes(changes), ..self }
     }
 
+    /// See `Plan::bound_to`.
+    pub fn bound_to(self, content: String, from_version: Option<u64>) -> Self {
+        Self { plan: self.plan.bound_to(content, from_version), ..self }
+    }
+
     /// Names the ports that answer without a login.
     pub fn with_open_ports(self, ports: Vec<OpenPort>) -> Self {
         Self { plan: self.plan.with_open_ports(ports), ..self }

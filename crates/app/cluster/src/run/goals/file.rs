@@ -19,6 +19,7 @@ use crate::hosts;
 use crate::remove::remove_unrecorded_folder;
 use crate::resources;
 use crate::resources::resource::{Execution, PlanInputs, ResourcePlan, Stage};
+use crate::run::content::Content;
 use crate::run::fixed_networks;
 use crate::run::guards::Findings;
 use crate::run::plan_file::Made;
@@ -53,6 +54,7 @@ pub struct FilePlan<'a> {
     /// `muster plan` has no `--expires`, so a reviewed plan is compared with this one, which lacks it too.
     reviewable: Plan,
     preconditions: Preconditions,
+    content: Content,
 }
 
 impl<'a> FileGoal<'a> {
@@ -103,6 +105,8 @@ impl<'a> FileGoal<'a> {
         }
         prepared = prepared.with_changes(resources.changes.clone());
 
+        let content = Content::of(cluster, context).await?;
+        prepared = prepared.bound_to(content.joined(), None);
         let reviewable = prepared.plan().clone();
         if let Some(time) = expires {
             prepared = prepared.expiring_after(time);
@@ -116,14 +120,19 @@ impl<'a> FileGoal<'a> {
             }
         }
         let applied = applied.map(Box::new);
-        Ok(FilePlan { prepared, services, hazard, cluster, applied, resources, reviewable, preconditions })
+        Ok(FilePlan { prepared, services, hazard, cluster, applied, resources, reviewable, preconditions, content })
     }
 }
 
 impl FilePlan<'_> {
     /// What a saved plan records, and is compared with.
     pub fn made(&self) -> Made<'_> {
-        Made { plan: &self.reviewable, reality: &self.preconditions, sources: &self.cluster.compiled.sources }
+        Made {
+            plan: &self.reviewable,
+            reality: &self.preconditions,
+            sources: &self.cluster.compiled.sources,
+            content: &self.content,
+        }
     }
 
     pub(in crate::run) fn findings(&self) -> Findings<'_> {

@@ -327,7 +327,7 @@ impl From<Refusal> for Failure {
             Refusal::NotExpired => failed("the cluster has not expired", "`muster down` removes it now"),
             Refusal::ChangedSinceReview => failed(
                 "the plan has changed since it was reviewed, so nothing was done",
-                "review the new plan: `muster plan`",
+                "its hash also covers files, new values of secrets and the latest version; review it again: `muster plan --diff`",
             )
             .because(ErrorCode::PlanChanged),
             Refusal::ManyLosses(nodes) => {

@@ -93,6 +93,7 @@ struct Case {
     findings: Findings<'static>,
     reality: Preconditions,
     sources: SourceMap,
+    content: crate::run::content::Content,
 }
 
 impl Case {
@@ -156,8 +157,10 @@ impl Case {
     }
 
     fn saved(&mut self) -> &mut Self {
-        let made = Made { plan: &self.plan(), reality: &self.reality, sources: &self.sources };
-        let saved = PlanFile::new(Path::new("cluster.yaml"), &ReadOptions::default(), BTreeSet::new(), &made).unwrap();
+        let made = Made { plan: &self.plan(), reality: &self.reality, sources: &self.sources, content: &self.content };
+        let place =
+            crate::run::plan_file::Place::new(Path::new("cluster.yaml"), Path::new("a.plan"), None, None).unwrap();
+        let saved = PlanFile::new(place, &ReadOptions::default(), BTreeSet::new(), &made).unwrap();
         self.with(|case| case.consent.saved_plan = Some(saved))
     }
 
@@ -169,7 +172,7 @@ impl Case {
         let plan = &self.plan();
         let findings = Findings {
             plan: Some(plan),
-            reviewable: Some(Made { plan, reality: &self.reality, sources: &self.sources }),
+            reviewable: Some(Made { plan, reality: &self.reality, sources: &self.sources, content: &self.content }),
             hazard: self.hazard.as_ref(),
             unknown_hosts: &self.unknown_hosts,
             protected: &self.overwritten,

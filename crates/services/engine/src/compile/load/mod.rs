@@ -18,6 +18,7 @@ use muster_provider::HostFolder;
 use muster_recipe::Recipe;
 use muster_spec::MountSpec;
 use rust_embed::RustEmbed;
+use sha2::{Digest as _, Sha256};
 
 use super::layers::Folders;
 pub(super) use inventory::with_inventories;
@@ -40,11 +41,24 @@ struct BuiltIn;
 pub(super) struct Loader<'a> {
     folders: &'a Folders,
     recipes: BTreeMap<String, Option<Recipe>>,
+    /// Of all recipes and files, in the order in which they were loaded.
+    hash: RefCell<Sha256>,
 }
 
 impl<'a> Loader<'a> {
     pub(super) fn new(folders: &'a Folders) -> Self {
-        Self { folders, recipes: BTreeMap::new() }
+        Self { folders, recipes: BTreeMap::new(), hash: RefCell::default() }
+    }
+
+    /// The hash of everything that was loaded, and of the tree that refers to it.
+    pub(super) fn content_hash(&self, tree: &Tree) -> String {
+        hex::encode(self.hash.borrow().clone().chain_update(muster_doc::emit(tree)).finalize())
+    }
+
+    fn add_to_hash(&self, name: &str, content: &[u8]) {
+        let mut hash = self.hash.borrow_mut();
+        hash.update(Sha256::digest(name));
+        hash.update(Sha256::digest(content));
     }
 
     /// Loads a recipe by name; a folder next to the cluster file takes precedence over a built-in recipe. Each recipe is read
@@ -83,6 +97,9 @@ impl<'a> Loader<'a> {
                 return None;
             }
         };
+        for (path, text) in &files {
+            self.add_to_hash(&format!("{}/{path}", name.value), text.as_bytes());
+        }
         let (recipe, mut diagnostics) = Recipe::read(&name.value, &shown, &files, sources);
         for diagnostic in &mut diagnostics {
             if diagnostic.span.is_none() {
@@ -98,7 +115,10 @@ impl<'a> Loader<'a> {
     fn bytes(&self, path: &Spanned<String>, out: &mut Vec<Diagnostic>) -> Option<Vec<u8>> {
         let full: PathBuf = self.folders.of(path.span).join(&path.value);
         let reason = match read_bounded(&full) {
-            Ok(Some(bytes)) => return Some(bytes),
+            Ok(Some(bytes)) => {
+                self.add_to_hash(&path.value, &bytes);
+                return Some(bytes);
+            }
             Ok(None) => {
                 let message = format!("`{}` is larger than {} MiB", path.value, FILE_BYTES_MAX >> 20);
                 let hint = "let the node download large files itself, for example in `runcmd`";
@@ -183,6 +203,15 @@ impl<'a> Loader<'a> {
         out.append(&mut diagnostics);
         tree
     }
+}
+
+/// SHA-256 of the texts in their order, lower-case hex. File names are not included, since a file may have several paths.
+pub fn sources_hash(sources: &SourceMap) -> String {
+    let mut hash = Sha256::new();
+    for (_, text) in sources.iter() {
+        hash.update(format!("{}:{text}\n", text.len()));
+    }
+    hex::encode(hash.finalize())
 }
 
 /// A hint for a file that becomes valid YAML only after its template lines are rendered.

@@ -1,5 +1,7 @@
 //! Saves plans to files with `plan -o`, and checks in `up FILE.plan` that nothing has changed since.
 
+mod place;
+
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -8,19 +10,23 @@ use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_doc::SourceMap;
 use muster_engine::Preconditions;
-use muster_engine::compile::Reach;
 use muster_plan::Plan;
 use muster_store::ProviderChoice;
 use muster_types::{ClusterName, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::file::read::ReadOptions;
+pub use place::Place;
 
-const VERSION: u32 = 1;
+use crate::context::Context;
+use crate::file::read::ReadOptions;
+use crate::run::content::Content;
+
+/// Releases up to 0.3 wrote format 1, which has `sources` instead of `content`.
+const VERSION: u32 = 2;
 /// File extension of saved plans.
 const ENDING: &str = "plan";
 /// Maximum size of a plan file.
-const BYTES_MAX: u64 = 64 << 20;
+pub const BYTES_MAX: u64 = 64 << 20;
 /// Maximum number of differences to print.
 const ACTIONS_SHOWN_MAX: usize = 10;
 
@@ -33,10 +39,9 @@ pub struct PlanFile {
     provider: String,
     #[serde(default)]
     provider_choice: ProviderChoice,
-    /// The absolute path of the cluster file.
-    pub file: PathBuf,
-    /// The values of `--node-definitions`, `--image` and `--name`.
-    nodes: Option<PathBuf>,
+    #[serde(flatten)]
+    place: Place,
+    /// The values of `--image`, `--profile` and `--name`.
     image: Option<String>,
     #[serde(default)]
     profiles: Vec<String>,
@@ -44,8 +49,11 @@ pub struct PlanFile {
     name: Option<ClusterName>,
     /// Nodes whose replacement was requested.
     pub replace: BTreeSet<NodeName>,
-    /// SHA-256 of the cluster file and all files that it refers to.
-    sources: String,
+    /// SHA-256 of the cluster file and the texts that were parsed with it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    sources: Option<String>,
+    #[serde(default)]
+    content: Option<Content>,
     /// SHA-256 of `reality`.
     reality_hash: String,
     reality: Preconditions,
@@ -60,6 +68,7 @@ pub struct Made<'a> {
     pub plan: &'a Plan,
     pub reality: &'a Preconditions,
     pub sources: &'a SourceMap,
+    pub content: &'a Content,
 }
 
 /// Checks the extension, by which `up` recognises a plan.
@@ -73,7 +82,7 @@ pub fn check_name(path: &Path) -> Result<(), Failure> {
 
 impl PlanFile {
     pub fn new(
-        file: &Path,
+        place: Place,
         reading: &ReadOptions,
         replace: BTreeSet<NodeName>,
         made: &Made<'_>,
@@ -84,13 +93,13 @@ impl PlanFile {
             cluster: made.plan.cluster().clone(),
             provider: made.plan.provider().to_owned(),
             provider_choice: reading.provider.clone().map_or(ProviderChoice::File, ProviderChoice::Given),
-            file: std::path::absolute(file)?,
-            nodes: reading.nodes.as_deref().map(std::path::absolute).transpose()?,
+            place,
             image: reading.image.clone(),
             profiles: reading.profiles.clone(),
             name: reading.name.clone(),
             replace,
-            sources: muster_engine::sources_hash(made.sources),
+            sources: None,
+            content: Some(made.content.clone()),
             reality_hash: made.reality.hash(),
             reality: made.reality.clone(),
             hash: made.plan.hash().to_owned(),
@@ -98,10 +107,15 @@ impl PlanFile {
         })
     }
 
+    /// The cluster file.
+    pub fn file(&self) -> &Path {
+        &self.place.file
+    }
+
     /// The options for reading the cluster file.
     pub fn reading(&self) -> ReadOptions {
         let provider = self.provider_choice.overriding(&self.provider);
-        let (nodes, image) = (self.nodes.clone(), self.image.clone());
+        let (nodes, image) = (self.place.nodes.clone(), self.image.clone());
         let (name, profiles) = (self.name.clone(), self.profiles.clone());
         ReadOptions { provider, nodes, profiles, image, name, ..ReadOptions::default() }
     }
@@ -112,48 +126,104 @@ impl PlanFile {
         Ok(())
     }
 
-    /// Returns `None` if the file is not a plan. With `reach`, the file must lie within it.
-    pub fn read(path: &Path, reach: Option<&Reach>) -> Result<Option<Self>, Failure> {
+    /// Returns `None` if the file is not a plan. Fails if its cluster file cannot be found.
+    pub fn read(path: &Path, context: &Context) -> Result<Option<Self>, Failure> {
         if path.extension().is_none_or(|ending| ending != ENDING) {
             return Ok(None);
         }
         let bad = |message: String| {
             Failure::new(message, "create it again: `muster plan -o FILE.plan`", ExitStatus::BAD_FILE)
         };
-        let place = reach.map_or_else(|| Ok(path.to_owned()), |reach| reach.leads(path));
-        let file = place.and_then(fs_err::File::open).map_err(|error| bad(error.to_string()))?;
+        let place = context.reach.as_ref().map_or_else(|| Ok(path.to_owned()), |reach| reach.leads(path));
+        let file = place.and_then(fs_err::File::open).map_err(|error| match error.kind() {
+            std::io::ErrorKind::NotFound => bad(format!("there is no file {}", path.display())),
+            _ => bad(error.to_string()),
+        })?;
         let text = muster_stdx::read_at_most(file, BYTES_MAX)?;
         let text = text.ok_or_else(|| bad(format!("{} is too large for a plan", path.display())))?;
         let version = serde_json::from_slice::<serde_json::Value>(&text)
             .ok()
             .and_then(|document| document.get("muster_plan").and_then(serde_json::Value::as_u64));
         match version {
-            Some(version) if version == u64::from(VERSION) => {}
+            Some(version) if (1..=u64::from(VERSION)).contains(&version) => {}
             Some(version) => {
                 let known = format!(
-                    "{} has format version {version}, but this program supports only {VERSION}",
+                    "{} has format version {version}, but this program supports only 1 to {VERSION}",
                     path.display()
                 );
                 return Err(bad(known));
             }
             None => return Err(bad(format!("{} was not written by `muster plan -o`", path.display()))),
         }
-        let plan: Self =
+        let mut plan: Self =
             serde_json::from_slice(&text).map_err(|error| bad(format!("cannot parse {}: {error}", path.display())))?;
-        if plan.reality.hash() != plan.reality_hash {
+        if plan.reality.hash() != plan.reality_hash || plan.content.is_some() != (plan.muster_plan > 1) {
             return Err(bad(format!("{} was changed after it was written", path.display())));
         }
+        plan.find_file(path, context)?;
         Ok(Some(plan))
+    }
+
+    fn find_file(&mut self, plan: &Path, context: &Context) -> Result<(), Failure> {
+        let candidates = self.place.candidates(plan);
+        let describes = |file: &&PathBuf| {
+            context.quiet().described(Some(file)).is_ok_and(|name| name == self.cluster || self.name.is_some())
+        };
+        // The compiler explains what is wrong with a file at the original place.
+        let original = candidates.last().filter(|file| context.reach.is_none() && file.exists());
+        let Some(file) = candidates.iter().find(describes).or(original) else {
+            let places: Vec<String> = candidates.iter().map(|file| file.display().to_string()).collect();
+            let message =
+                format!("the plan needs the file of cluster {}, which is not at {}", self.cluster, places.join(" or "));
+            return Err(Failure::usage(message, "apply it in a checkout of the commit from which it was made"));
+        };
+
+        let file = context.reach.as_ref().map_or_else(|| Ok(file.clone()), |reach| reach.leads(file))?;
+        self.place.move_to(file);
+        Ok(())
+    }
+
+    /// Plans of format 1 do not cover copied files, inventories and secrets.
+    pub fn covers_content(&self) -> bool {
+        self.content.is_some()
+    }
+
+    /// Lists the differences in what nodes would get, and in the version from which the plan starts.
+    fn other_content(&self, now: &Made<'_>) -> Vec<String> {
+        let edited = || format!("{} or a file that it refers to was edited", self.file().display());
+        let Some(saved) = &self.content else {
+            return (self.sources != Some(muster_engine::sources_hash(now.sources))).then(edited).into_iter().collect();
+        };
+
+        let mut differences = Vec::new();
+        let base = self.plan["from_version"].as_u64();
+        match (base, now.plan.base_version()) {
+            // The digests of a new cluster have no key, so they cannot be compared with later ones.
+            (None, Some(_)) => return vec!["the cluster has been created since".to_owned()],
+            (Some(_), None) => return vec!["the cluster has been removed since, or is in another state".to_owned()],
+            (Some(base), Some(latest)) if base != latest => {
+                differences
+                    .push(format!("it starts from version {base}, but the latest is {latest}; see `muster history`"));
+            }
+            _ => {}
+        }
+        if saved.program != now.content.program {
+            differences.push(format!("it was made by Muster {}, and this is {}", saved.program, now.content.program));
+        } else if saved.files != now.content.files {
+            differences.push(edited());
+        }
+        if saved.secrets != now.content.secrets {
+            differences.push("a secret has another value".to_owned());
+        }
+        differences
     }
 
     /// Fails if anything that the plan is based on has changed.
     pub fn check(&self, now: &Made<'_>) -> Result<(), Failure> {
-        let mut moved = Vec::new();
-        if muster_engine::sources_hash(now.sources) != self.sources {
-            moved.push(format!("{} or a file that it refers to was edited", self.file.display()));
-        }
+        let mut moved = self.other_content(now);
         moved.extend(self.reality.moved(now.reality));
-        if now.plan.hash() != self.hash && moved.is_empty() {
+        let hash = if self.covers_content() { now.plan.hash().to_owned() } else { now.plan.hash_of_entries() };
+        if hash != self.hash && moved.is_empty() {
             moved = self.other_actions(now.plan);
         }
         if moved.is_empty() {
