@@ -42,6 +42,7 @@ const LASTING_EFFECTS: &[&str] = &[
     "sandbox: up anna.primary_group=1; up anna=0; back",
     "sandbox: up machine.size=1; up machine=0 line-b=1",
     "systemd: up daemon=1; hand:daemon.disable; up job=1",
+    "systemd: up daemon=1 job=1; hand:daemon.disable; up job=0",
     "hosts: up bob=1 runcmd=2 store=1; hand:bob.delete; up runcmd=1 job=1",
     "hosts: up listed-hosts=3 ssh=2 ssh.port=1; up listed-hosts=1; back",
     "hosts: up anna.primary_group=1 runcmd=1 store=1; up runcmd=2 anna=0",

@@ -18,15 +18,13 @@ impl Worker {
 
     /// Runs after the steps. A package enables its units only when it is installed, and not when its recipe returns.
     pub(in crate::apply) async fn enable_declared_units(&self) {
-        if self.run.changed() == 0 {
-            return;
-        }
+        let declared = if self.run.changed() == 0 { Vec::new() } else { self.declared_units() };
         let undoer = self.shared.undoer(&self.document.steps);
         let disabled = services::disabled(&self.shared.machine, &self.document.steps).unwrap_or_else(|error| {
             self.run.warn(format!("cannot check whether the units of recipes are enabled: {error}"));
             Vec::new()
         });
-        for unit in self.declared_units().into_iter().chain(disabled) {
+        for unit in declared.into_iter().chain(disabled) {
             if let Err(error) = undoer.enable_declared_unit(&unit).await {
                 self.run.warn(format!("{unit} may not start at the next boot: {}", error.one_line()));
             }
