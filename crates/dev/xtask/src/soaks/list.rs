@@ -184,9 +184,10 @@ pub const SOAKS: &[Soak] = &[
     },
     Soak {
         name: "vms",
-        what: "Runs virtual machines of QEMU. With a small guest: the provider contract, and kills of `up`, the \
-               supervisor and QEMU at each step of a creation. With Debian: the commands of the guide (LVM, kernel \
-               NFS, snapshots), jobs of the Slurm example, and an imported image with cloud-init and UEFI.",
+        what: "Runs virtual machines of QEMU. With a small guest: the provider contract, snapshots, backups, and \
+               kills of `up`, the supervisor and QEMU at each step of a creation. With Debian: the commands of the \
+               guide (LVM, kernel NFS, snapshots), jobs of the Slurm example, and an imported image with cloud-init \
+               and UEFI.",
         sources: &[PROGRAM, VMS, &["crates/muster/tests/local", "recipes/slurm", "docs/guides/qemu.md"]],
         work: Work::Tests(
             Tests::new("--workspace --test local", &["qemu::", "--skip", "volumes::", "--skip", "::research_"])

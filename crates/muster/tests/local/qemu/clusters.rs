@@ -39,6 +39,7 @@ fn a_plain_user_s_virtual_machine_shares_the_network_with_sandbox_nodes() {
 }
 
 #[test]
+#[ignore = "soak vms"]
 fn a_snapshot_restores_all_disks_and_a_new_size_keeps_them() {
     let setup = Setup::new(Sandbox::new(PROGRAM));
     let file = |size: &str, text: &str| {
@@ -72,6 +73,7 @@ fn a_snapshot_restores_all_disks_and_a_new_size_keeps_them() {
 }
 
 #[test]
+#[ignore = "soak vms"]
 fn after_a_kill_at_any_step_up_goes_on_and_down_leaves_nothing() {
     let setup = Setup::new(Sandbox::new(PROGRAM));
     setup.groups(ONE);
@@ -116,6 +118,7 @@ fn sweep_ends_virtual_machines_whose_state_was_deleted() {
 }
 
 #[test]
+#[ignore = "soak vms"]
 fn a_backup_is_restored_under_another_path() {
     let setup = Setup::new(Sandbox::new(PROGRAM));
     setup.groups(ONE);
