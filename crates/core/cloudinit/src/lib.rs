@@ -15,6 +15,7 @@ mod message;
 mod read;
 mod step;
 mod userdata;
+mod withheld;
 
 pub use append::{find_addition, place_addition};
 pub use diff::{Change, Commands, align, diff};
@@ -29,3 +30,4 @@ pub use step::{
     Packages, Password, PowerMode, PowerState, Reload, Secret, Section, Step, StepHash, StepId, StepKind, User,
 };
 pub use userdata::{Part, PartKind, PartsError, user_data_parts};
+pub use withheld::Withheld;

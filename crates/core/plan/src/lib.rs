@@ -10,6 +10,7 @@ mod plan;
 mod planner;
 mod resource;
 mod risk;
+mod rollout;
 mod text;
 
 pub use batch::Batch;
@@ -23,3 +24,4 @@ pub use plan::{Action, PLAN_VERSION, Plan, Summary, Verb};
 pub use planner::plan;
 pub use resource::{CloudSummary, MachineCount, OpenPort, ResourceChange, ResourceVerb};
 pub use risk::{Consent, Risk};
+pub use rollout::GroupRollout;

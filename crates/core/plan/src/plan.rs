@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 
-use crate::{CloudSummary, OpenPort, ResourceChange, ResourceVerb, Risk};
+use crate::{CloudSummary, GroupRollout, OpenPort, ResourceChange, ResourceVerb, Risk};
 
 /// Version of the JSON form.
 pub const PLAN_VERSION: u32 = 1;
@@ -161,6 +161,9 @@ pub struct Plan {
     changes: Vec<ResourceChange>,
     /// The clouds in which machines are created.
     clouds: Vec<CloudSummary>,
+    /// The groups whose nodes get an edit in batches.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    rollouts: Vec<GroupRollout>,
     /// The ports that answer other machines without a login after the run, whether it changes them or not.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     open_ports: Vec<OpenPort>,
@@ -195,6 +198,7 @@ impl Plan {
             actions,
             changes: Vec::new(),
             clouds: Vec::new(),
+            rollouts: Vec::new(),
             open_ports: Vec::new(),
             kept: Vec::new(),
         };
@@ -248,6 +252,15 @@ impl Plan {
     /// They do not change, and are not part of the hash.
     pub fn with_kept(self, kept: Vec<KeptItem>) -> Self {
         Self { kept, ..self }
+    }
+
+    /// They only order the actions, and are not part of the hash.
+    pub fn with_rollouts(self, rollouts: Vec<GroupRollout>) -> Self {
+        Self { rollouts, ..self }
+    }
+
+    pub fn rollouts(&self) -> &[GroupRollout] {
+        &self.rollouts
     }
 
     pub fn kept(&self) -> &[KeptItem] {

@@ -67,7 +67,7 @@ impl Plan {
             };
             write!(f, "\n  {mark}   {change}")?;
         }
-        Ok(())
+        self.rollouts().iter().try_for_each(|rollout| write!(f, "\n  *   {rollout}"))
     }
 }
 

@@ -10,12 +10,14 @@ pub const LATEST: u16 = 2027;
 pub struct Defaults {
     /// `muster.prune` of cloud-config.
     pub prune: bool,
+    /// `rollout` of each group.
+    pub rollout: bool,
 }
 
 pub(crate) fn read(map: &mut MapReader<'_>, out: &mut Findings) -> Defaults {
     let Some(field) = map.field("edition") else { return Defaults::default() };
     if field.tree.as_str().and_then(|text| text.trim().parse().ok()) == Some(LATEST) {
-        return Defaults { prune: true };
+        return Defaults { prune: true, rollout: true };
     }
     let hint = format!("write `edition: {LATEST}`; a later edition needs a newer version of Muster");
     field.wrong("a known edition", &hint, out);

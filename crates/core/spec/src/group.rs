@@ -6,7 +6,7 @@ use muster_types::GroupName;
 
 use crate::cluster::Context;
 use crate::model::{CloudInit, Count, GroupSpec, OnFailure, Population, SizeSpec, WorkerSpec};
-use crate::{files, health, hosts, names, ports_mounts, values, variant, work};
+use crate::{files, health, hosts, names, ports_mounts, rollout, values, variant, work};
 
 pub(crate) fn read(name: GroupName, span: Span, tree: &Tree, context: &Context<'_>, out: &mut Findings) -> GroupSpec {
     // Everything has a default, so `web:` alone is a group of one node.
@@ -45,6 +45,7 @@ pub(crate) fn read(name: GroupName, span: Span, tree: &Tree, context: &Context<'
         publish: ports_mounts::publish(&mut map, out),
         mounts: ports_mounts::mounts(&mut map, out),
         on_failure: values::on_failure(&mut map, out),
+        rollout: rollout::read(&mut map, out),
         keep: map.optional("keep", out),
         timeout: values::timeout(&mut map, out),
         blocks: values::blocks(&mut map, context),
@@ -102,6 +103,7 @@ fn empty(name: GroupName, span: Span) -> GroupSpec {
         publish: Vec::new(),
         mounts: Vec::new(),
         on_failure: Spanned { value: OnFailure::default(), span },
+        rollout: None,
         keep: None,
         timeout: None,
         blocks: std::collections::BTreeMap::new(),

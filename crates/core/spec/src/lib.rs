@@ -12,6 +12,7 @@ mod names;
 mod needs;
 mod node_names;
 mod ports_mounts;
+mod rollout;
 mod schema;
 mod secrets;
 mod section;
@@ -29,6 +30,7 @@ pub use model::{
     Population, PublishSpec, RecipeRef, ScaleBy, ScaleSpec, SecretSource, SecretSpec, SizeSpec, Variant, WorkerSpec,
 };
 pub use needs::{check_needs, find_cycles};
+pub use rollout::RolloutSpec;
 pub use schema::{SchemaContext, port_schema, provider_definition, schema};
 pub use section::{KnownSection, Section, add_sections};
 pub use values::is_memory;

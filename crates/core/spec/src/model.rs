@@ -130,6 +130,8 @@ pub struct GroupSpec {
     /// Folders of the owner's machine that are mounted on the nodes.
     pub mounts: Vec<MountSpec>,
     pub on_failure: Spanned<OnFailure>,
+    /// `None`: as the edition says.
+    pub rollout: Option<crate::RolloutSpec>,
     /// Whether its machines hold data, so that they are deleted only if the node is named. `None`: as in the recipe.
     pub keep: Option<bool>,
     /// How long the configuration of a node may take. `None`: until it hangs, and [`DEFAULT_TIMEOUT`] at most.

@@ -244,6 +244,23 @@ fn secret() -> Value {
     ]})
 }
 
+fn rollout() -> Value {
+    let settings = entries([
+        ("batch_max", number("How many nodes change at once at most; by default half of the group", 1).example(2)),
+        (
+            "confirm_within",
+            time("How long a changed node waits for a new connection before it reverts")
+                .defaults_to("1m")
+                .example("5m"),
+        ),
+    ]);
+    json!({
+        "description": "Whether an edit goes to one node first, and is taken back if it fails; on with the edition",
+        "anyOf": [{"type": "boolean"}, object("", settings)],
+    })
+    .example(true)
+}
+
 fn healing() -> Value {
     let rules = entries([
         (
@@ -284,7 +301,7 @@ fn file(context: &SchemaContext<'_>) -> Entries {
         ),
         ("vars", reference("vars")),
         ("edition", json!({
-            "description": "Selects newer defaults: nodes undo what leaves the file",
+            "description": "Selects newer defaults: edits are rolled out, and nodes undo what leaves the file",
             "enum": [crate::edition::LATEST, crate::edition::LATEST.to_string(), null],
         }).example(crate::edition::LATEST)),
         ("expires", text("Remove the cluster this long after the last `muster up`").example("8h")),
@@ -366,6 +383,7 @@ fn group(context: &SchemaContext<'_>) -> Entries {
         ("mounts", mounts()),
         ("certificates", certificates()),
         ("on_failure", on_failure()),
+        ("rollout", rollout()),
         (
             "node_prefix",
             text("Replaces the group's name in the names of its nodes; with its former name here, a renamed group keeps its machines")

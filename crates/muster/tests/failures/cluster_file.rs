@@ -29,7 +29,7 @@ const INSTEAD_OF: [(&str, &str); 5] =
     [("absent", "content"), ("source", "content"), ("template", "content"), ("unit", "command"), ("ocf", "command")];
 
 /// Those in groups are entries of a group.
-const PLACES: [KeyContext; 30] = [
+const PLACES: [KeyContext; 31] = [
     place("Top level", "@", &["cluster: demo", "groups: { web: {} }"]),
     place("`healing`", "cluster: demo\ngroups: { web: {} }\nhealing: { @ }", &[]),
     place("`secrets.*`", "cluster: demo\ngroups: { web: {} }\nsecrets: { token: { @ } }", &[]),
@@ -56,6 +56,7 @@ const PLACES: [KeyContext; 30] = [
     ),
     place("`groups.*`", "@", &[]),
     place("`groups.*.size`", "size: { @ }", &[]),
+    place("`groups.*.rollout`", "rollout: { @ }", &[]),
     place("`groups.*.cloud_init`", "cloud_init: { @ }", &[]),
     place("`groups.*.cloud_init.runcmd[]`", "cloud_init: { runcmd: [{ @ }] }", &["command: make"]),
     place("`groups.*.cloud_init.muster`", "cloud_init: { muster: { @ } }", &[]),

@@ -87,8 +87,10 @@ impl Site {
         wait_for("the log-in", Duration::from_mins(2).saturating_sub(begun.elapsed()), || {
             self.can_log_in("n-1").then_some(())
         });
-        assert!(begun.elapsed() > Duration::from_secs(20), "it was no lockout");
+        // A running `up` asks for the revert as soon as it has failed to log in.
+        assert!(!is_killed || begun.elapsed() > Duration::from_secs(20), "it was no lockout");
         figure("undone_s", begun.elapsed().as_secs());
+        wait_for("the former files", PATIENCE, || (self.machines.run("n-1", STATE) == before[0]).then_some(()));
         assert_eq!(self.machines.run("n-2", STATE), before[1]);
         self.describe("");
         self.muster("up --yes").success();

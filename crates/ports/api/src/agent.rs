@@ -202,6 +202,12 @@ pub struct ApplyRequest {
     /// Agents before version 0.4 ignore it.
     #[serde(default)]
     pub origins: crate::Origins,
+    /// The document is refused unless the node has an open trial.
+    #[serde(default)]
+    pub is_on_trial: bool,
+    /// The access that revocations and reverted documents have ended stays ended, even if this document gives it.
+    #[serde(default)]
+    pub withholds_access: bool,
 }
 
 /// Largest document that an agent accepts.

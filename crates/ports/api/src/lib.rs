@@ -16,6 +16,7 @@ mod revocation;
 mod route;
 pub mod sentences;
 mod status;
+mod trial;
 
 pub use agent::{
     ApiError, ApplyEvent, ApplyRequest, Check, CheckEvent, CheckKind, CheckState, ConfigPhase, ConfigState,
@@ -40,3 +41,4 @@ pub use preview::{EarlierAddition, PREVIEW, Preview, PreviewRequest, StepRefusal
 pub use revocation::{OwnerLogin, REVOKE, REVOKED_PART, RevokeRequest, Revoked};
 pub use route::AgentRoute;
 pub use status::{NodeStatus, STATUS_VERSION, ServiceStatus, ServiceVoter, StatusDocument, VolumeStatus, WorkerState};
+pub use trial::{TRIAL, TrialOrder, TrialRequest, TrialStage, TrialTerms};

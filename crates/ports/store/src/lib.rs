@@ -9,8 +9,8 @@ mod types;
 
 pub use documents::{CLUSTERS, DocumentStore, Documents, Durability, StoredDocument, Write};
 pub use types::{
-    ClusterRecord, Drained, Expiry, Intent, IntentAction, IntentId, Lease, LeaseHolder, NodeRecord, ProviderChoice,
-    ProviderRecord, Reading, Revision, StoreError,
+    ClusterRecord, Drained, Expiry, FormerRecord, Intent, IntentAction, IntentId, Lease, LeaseHolder, NodeRecord,
+    ProviderChoice, ProviderRecord, Reading, Revision, StoreError, TrialRecord,
 };
 
 use async_trait::async_trait;

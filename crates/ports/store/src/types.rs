@@ -196,6 +196,26 @@ pub struct NodeRecord {
     pub values: BTreeMap<String, Redacted<String>>,
     #[serde(default, skip_serializing_if = "NodeData::is_empty")]
     pub data: NodeData,
+    /// Set from its first change in a rollout until that rollout has succeeded, or the node is restored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trial: Option<Box<TrialRecord>>,
+}
+
+/// A node's part in a rollout that has not ended.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct TrialRecord {
+    /// The node worked before the edit, and has not been ready since. The rest of its group waits for it.
+    pub is_pending: bool,
+    /// `None` if its machine was replaced.
+    pub former: Option<FormerRecord>,
+}
+
+/// The fields of a node's record before a rollout.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct FormerRecord {
+    pub document: Option<Redacted<String>>,
+    pub document_hash: Option<String>,
+    pub data: NodeData,
 }
 
 /// Why a node accepts no new work.

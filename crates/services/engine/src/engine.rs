@@ -231,6 +231,7 @@ impl Engine {
             previews,
             plan,
             orders: Vec::new(),
+            rollout: Box::default(),
             vpn,
             desired,
             observation,

@@ -31,6 +31,8 @@ pub enum ApplyRefusal {
     Replace { steps: Vec<String>, reason: String },
     #[error("the document is not a valid cloud-config: {}", findings.join("; "))]
     Invalid { findings: Vec<String> },
+    #[error("the node has ended the trial of this configuration, since no new connection reached it in time")]
+    TrialOver,
     #[error("the node cannot store the new configuration")]
     Journal(#[source] io::Error),
 }
@@ -44,6 +46,7 @@ impl ApplyRefusal {
             Self::Busy { .. } => "busy",
             Self::Replace { .. } => "replace_needed",
             Self::Invalid { .. } => "invalid_document",
+            Self::TrialOver => "trial_over",
             Self::Journal(_) => "journal",
         }
     }
@@ -57,6 +60,7 @@ impl ApplyRefusal {
             }
             Self::Replace { .. } => "mark the commands `rerun: true` if they may run again, or replace the node",
             Self::Invalid { .. } => "check the cluster file with `muster validate`",
+            Self::TrialOver => "correct what cuts the node off, or raise `confirm_within` of the group's `rollout`",
             Self::Journal(_) => "check whether the node's disk is full",
         }
     }
@@ -66,7 +70,7 @@ impl ApplyRefusal {
     pub fn status(&self) -> u16 {
         match self {
             Self::Busy { .. } => 503,
-            Self::Stale { .. } | Self::Replace { .. } => 409,
+            Self::Stale { .. } | Self::Replace { .. } | Self::TrialOver => 409,
             Self::HashMismatch | Self::Invalid { .. } => 400,
             Self::Journal(_) => 500,
         }

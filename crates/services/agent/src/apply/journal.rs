@@ -281,6 +281,13 @@ impl Journal {
         &self.facts
     }
 
+    /// Reads the text of the current document.
+    pub(super) fn document(&self) -> io::Result<String> {
+        let mut document = None;
+        replay(fs_err::File::open(&self.path)?, &mut Facts::default(), &mut document)?;
+        Ok(document.unwrap_or_default())
+    }
+
     /// Switches to another document. A newer generation may have arrived while its journal was being written.
     pub(super) fn begin(&mut self, opened: Opened) -> io::Result<()> {
         let Opened { path, length, facts } = opened;
@@ -345,11 +352,9 @@ impl Journal {
     /// Rewrites the file with the current state only. Otherwise the journal of a document that is checked and repaired for
     /// years would keep growing.
     fn compact(&mut self) -> io::Result<()> {
-        let mut document = None;
-        replay(fs_err::File::open(&self.path)?, &mut Facts::default(), &mut document)?;
+        let document = self.document()?;
         let Facts { generation, hash, step_timeout, done, notes, .. } = self.facts.clone();
         let (carried, notes) = (done.into_values().collect(), notes.into_values().collect());
-        let document = document.unwrap_or_default();
         let opening = Opening { generation, hash, document, step_timeout, carried, notes };
         self.begin(opening.write(self.beside("new"))?)
     }

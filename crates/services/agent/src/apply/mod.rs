@@ -32,6 +32,7 @@ mod step_runner;
 mod steps;
 mod subprocess;
 mod terminate;
+mod trial;
 
 #[cfg(test)]
 mod tests;
@@ -63,6 +64,7 @@ use progress::{EVENTS_MAX, Failure, Run, Slot};
 use removal::{List, Transition};
 use step_runner::{Mode, Worker};
 use steps::{Machine, PowerDue};
+use trial::stored::TrialStore;
 
 use crate::resources::memory_kills::MemoryKills;
 
@@ -112,6 +114,7 @@ struct Shared {
     supervisor: Supervisor,
     /// Held while a new document is being accepted, so that this happens one at a time.
     orders: tokio::sync::Mutex<()>,
+    trial: TrialStore,
     state: Mutex<State>,
 }
 
@@ -123,6 +126,8 @@ struct State {
     busy: bool,
     kept: Vec<Kept>,
     is_protected: Option<bool>,
+    /// The steps of the document that give less access than it says.
+    restricted: Vec<String>,
 }
 
 impl Shared {
@@ -148,10 +153,19 @@ impl Shared {
     }
 
     /// The steps of the new document that are done, and the list of removed items with those that it lacks.
-    fn compare(&self, new: &CloudConfig, origins: &Origins) -> Result<(Vec<Done>, List), ApplyRefusal> {
+    /// `done_before`: its steps, if the node returns to it.
+    fn compare(
+        &self,
+        new: &CloudConfig,
+        origins: &Origins,
+        done_before: Option<&[Done]>,
+    ) -> Result<(Vec<Done>, List), ApplyRefusal> {
         let (facts, slots) = self.progress(origins);
         let list = List::read(&self.folder).map_err(ApplyRefusal::Journal)?;
-        let carried = plan::carry(&facts, &slots, new, &list)?;
+        let carried = match done_before {
+            Some(done) => plan::carry_back(&facts, done, new, &list)?,
+            None => plan::carry(&facts, &slots, new, &list)?,
+        };
         let run = self.lock().run.clone();
         let old = run.as_ref().map(|run| run.steps()).unwrap_or_default();
         let list = list.after(&Transition { old, facts: &facts, new, carried: &carried, origins });
@@ -192,7 +206,15 @@ impl Applier {
             memory_kills: config.memory_kills,
             supervisor,
             orders: tokio::sync::Mutex::new(()),
-            state: Mutex::new(State { journal, run: None, busy: false, kept: Vec::new(), is_protected: None }),
+            trial: TrialStore::open(&folder),
+            state: Mutex::new(State {
+                journal,
+                run: None,
+                busy: false,
+                kept: Vec::new(),
+                is_protected: None,
+                restricted: Vec::new(),
+            }),
         });
         if let Err(error) = steps::undo::import(&shared.machine, text.as_deref()) {
             tracing::error!(error = error.one_line(), "cannot convert the backups of an earlier version");
@@ -218,6 +240,7 @@ impl Applier {
                 Ok::<(), Infallible>(())
             });
         }
+        shared.supervisor.spawn("trial", OnError::Log, Arc::clone(&shared).watch_trial());
         Ok(Self { shared })
     }
 
@@ -312,8 +335,10 @@ impl Shared {
             ended.contains(&step.id.as_str())
                 || done.is_some_and(|done| !done.memo.adjusted && !steps::holds(&self.machine, &step.kind, &done.memo))
         });
-        let steps = drifted.map(|step| step.id.as_str().to_owned());
-        steps.chain(self.drifted_services(run.hash())).take(DRIFTED_MAX).collect()
+        let restricted = self.lock().restricted.clone();
+        let mut steps: Vec<String> = drifted.map(|step| step.id.to_string()).collect();
+        steps.retain(|id| !restricted.contains(id));
+        steps.into_iter().chain(restricted).chain(self.drifted_services(run.hash())).take(DRIFTED_MAX).collect()
     }
 
     /// The services of this document that have stopped, named like steps.
@@ -352,7 +377,7 @@ impl Shared {
     /// Continues with the document in the journal where an earlier process of the agent stopped.
     fn continue_from_journal(self: &Arc<Self>, text: &str) {
         let mut state = self.lock();
-        let document = match parse_document(text) {
+        let mut document = match parse_document(text) {
             Ok(document) => document,
             Err(findings) => {
                 // Another version of the agent accepted it. It stays in effect until the next document arrives.
@@ -360,6 +385,10 @@ impl Shared {
                 return;
             }
         };
+        match self.withheld() {
+            Ok(withheld) => state.restricted = withheld.restrict(&mut document),
+            Err(error) => tracing::error!(%error, "cannot read which access has ended"),
+        }
         let facts = state.journal.facts().clone();
         let warnings = plan::messages(text, &document.warnings);
         let run = Run::new(facts.hash.clone(), &document, warnings, facts.step_timeout);

@@ -1,6 +1,6 @@
 //! Compares a new document with the steps that are already done on this node.
 
-use muster_cloudinit::{CloudConfig, Commands, FileStep, Item, Section, Step, StepKind, align};
+use muster_cloudinit::{Class, CloudConfig, Commands, FileStep, Item, Section, Step, StepKind, align};
 use muster_doc::{Diagnostic, SourceMap};
 
 use super::ApplyRefusal;
@@ -45,6 +45,31 @@ pub(super) fn carry(facts: &Facts, old: &[Slot], new: &CloudConfig, removed: &Li
     let steps = misfits.iter().map(|misfit| misfit.id.as_str().to_owned()).collect();
     let reasons: Vec<String> = misfits.into_iter().map(|misfit| misfit.reason).collect();
     Err(ApplyRefusal::Replace { steps, reason: reasons.join("; ") })
+}
+
+/// The same for a document that the node has completed before, with the steps that were `done` then. A command that
+/// runs once is repeated only if its `undo` has run since.
+pub(super) fn carry_back(
+    facts: &Facts,
+    done: &[Done],
+    former: &CloudConfig,
+    removed: &List,
+) -> Result<Vec<Done>, ApplyRefusal> {
+    let mut carried = carry(facts, &[], former, removed)?;
+    for step in &former.steps {
+        let has_lasted = match step.kind {
+            StepKind::Command(_) if step.undo.is_some() => removed.has(&Item::Command(step.hash.to_string())),
+            StepKind::Command(_) => step.class == Class::Once { rerun: false },
+            StepKind::PowerState(_) | StepKind::Upgrade | StepKind::UpdateIndex => true,
+            _ => continue,
+        };
+        let mut known = facts.done.values().chain(done.iter().filter(|_| has_lasted));
+        if let Some(found) = known.find(|done| done.hash == step.hash.as_str()) {
+            carried.retain(|other| other.id != step.id.as_str());
+            carried.push(Done { id: step.id.to_string(), carried: true, ..found.clone() });
+        }
+    }
+    Ok(carried)
 }
 
 fn addition(step: &Step) -> Option<&FileStep> {

@@ -26,7 +26,7 @@ impl Shared {
         let document = parse_document(text)
             .map_err(|findings| ApplyRefusal::Invalid { findings: plan::messages(text, &findings) })?;
         let (facts, slots) = self.progress(origins);
-        let (carried, removed) = self.compare(&document, origins)?;
+        let (carried, removed) = self.compare(&document, origins, None)?;
         let carried: BTreeMap<&str, &Done> = carried.iter().map(|done| (done.id.as_str(), done)).collect();
         let machine = self.machine.without_cache();
 

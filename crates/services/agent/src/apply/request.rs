@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::follow::follow;
-use super::journal::{Opened, Opening};
+use super::journal::{Done, Opened, Opening};
 use super::limit::format_duration;
 use super::progress::Run;
 use super::{Applier, ApplyRefusal, Shared, plan};
@@ -27,6 +27,8 @@ struct ParsedRequest {
     request: ApplyRequest,
     document: CloudConfig,
     warnings: Vec<String>,
+    /// The steps that were done, if the node returns to this document.
+    done_before: Option<Vec<Done>>,
 }
 
 impl ParsedRequest {
@@ -39,7 +41,7 @@ impl ParsedRequest {
         match parse_document(&request.document) {
             Ok(document) => {
                 let warnings = plan::messages(&request.document, &document.warnings);
-                Ok(Self { request, document, warnings })
+                Ok(Self { request, document, warnings, done_before: None })
             }
             Err(findings) => Err(ApplyRefusal::Invalid { findings: plan::messages(&request.document, &findings) }),
         }
@@ -60,6 +62,8 @@ impl Applier {
         let shared = &self.shared;
         let _turn = shared.orders.lock().await;
         self.check(request.generation)?;
+        shared.check_trial(&request)?;
+        let is_on_trial = request.is_on_trial;
         let generation = request.generation;
         let mut order = match blocking(move || ParsedRequest::read(request)).await? {
             Ok(order) => order,
@@ -70,19 +74,36 @@ impl Applier {
         let joins = |run: &Arc<Run>| run.hash() == order.request.hash && !run.replaced().is_cancelled();
         if let Some(run) = shared.current().filter(joins) {
             shared.journal(|journal| journal.raise(generation)).map_err(ApplyRefusal::Journal)?;
+            shared.note_document(is_on_trial);
             return Ok(follow(&run, &shared.logs, &shared.supervisor));
         }
         if let Some(ended) = shared.stop_other_document(&order).await? {
             order.warnings.insert(0, ended);
         }
         let run = shared.begin(order).await?;
+        shared.note_document(is_on_trial);
         Ok(follow(&run, &shared.logs, &shared.supervisor))
     }
 }
 
 impl Shared {
+    /// Starts a document that the node has completed before, and undoes what has been added since. The caller holds the
+    /// lock for orders.
+    pub(super) async fn return_to(
+        self: &Arc<Self>,
+        mut request: ApplyRequest,
+        done: Vec<Done>,
+    ) -> Result<Arc<Run>, ApplyRefusal> {
+        request.origins.is_protected |= self.lock().is_protected == Some(true);
+        let mut order = blocking(move || ParsedRequest::read(request)).await??;
+        order.document.prunes = true;
+        order.done_before = Some(done);
+        self.stop_other_document(&order).await?;
+        self.begin(order).await
+    }
+
     /// The run in progress.
-    fn current(&self) -> Option<Arc<Run>> {
+    pub(super) fn current(&self) -> Option<Arc<Run>> {
         let state = self.lock();
         state.run.clone().filter(|_| state.busy)
     }
@@ -99,7 +120,7 @@ impl Shared {
             return Ok(None);
         }
         // A document that this node would reject must not stop anything.
-        let carried = self.compare(&order.document, &order.request.origins);
+        let carried = self.compare(&order.document, &order.request.origins, order.done_before.as_deref());
         carried.map_err(|refusal| self.refuse(order.request.generation, refusal))?;
         let running = run.running();
         run.replace();
@@ -119,9 +140,13 @@ impl Shared {
     async fn begin(self: &Arc<Self>, order: ParsedRequest) -> Result<Arc<Run>, ApplyRefusal> {
         let (facts, slots) = self.progress(&order.request.origins);
         let step_timeout = order.step_timeout();
-        let ParsedRequest { request, document, mut warnings } = order;
+        let ParsedRequest { request, mut document, mut warnings, done_before } = order;
+        let mut restricted = Vec::new();
+        if request.withholds_access {
+            restricted = self.withheld().map_err(ApplyRefusal::Journal)?.restrict(&mut document);
+        }
         let mut opened = None;
-        let compared = self.compare(&document, &request.origins);
+        let compared = self.compare(&document, &request.origins, done_before.as_deref());
         let (carried, removed) = compared.map_err(|refusal| self.refuse(request.generation, refusal))?;
         let folder = self.folder.clone();
         blocking(move || removed.write_for_document(&folder)).await?.map_err(ApplyRefusal::Journal)?;
@@ -143,10 +168,14 @@ impl Shared {
         let mut state = self.lock();
         // A newer owner may have sent a request in the meantime.
         let newest = state.journal.facts().generation;
-        if request.generation < newest {
+        if request.generation < newest && done_before.is_none() {
             return Err(ApplyRefusal::Stale { offered: request.generation, newest });
         }
         switch_journal(&mut state, opened, request.generation).map_err(ApplyRefusal::Journal)?;
+        if restricted.is_empty() {
+            self.end_withholding().map_err(ApplyRefusal::Journal)?;
+        }
+        state.restricted = restricted;
         if reload {
             // Recorded in the journal first, so that these steps run even after a crash.
             for step in document.steps.iter().filter(|step| matches!(step.kind, StepKind::Reload(_))) {

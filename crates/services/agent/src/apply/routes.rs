@@ -11,7 +11,8 @@ use axum::response::Response;
 use axum::{Extension, Json};
 use muster_api::{
     ApplyRequest, CHANGE_KEPT, DOCUMENT_BYTES_MAX, KEPT_PART, Kept, KeptRequest, PREVIEW, Preview, PreviewRequest,
-    REVOKE, REVOKED_PART, RevokeRequest, Revoked, SETTLE_SHARED, SharedRequest, StatusReply,
+    REVOKE, REVOKED_PART, RevokeRequest, Revoked, SETTLE_SHARED, SharedRequest, StatusReply, TRIAL, TrialRequest,
+    TrialStage,
 };
 use muster_stdx::chain;
 use serde::Deserialize;
@@ -47,6 +48,7 @@ pub(crate) fn add(parts: &mut Parts) -> Result<Applier, AgentError> {
         .post(CHANGE_KEPT.path, change_kept)
         .post(SETTLE_SHARED.path, settle_shared)
         .post(REVOKE.path, revoke)
+        .post(TRIAL.path, order_trial)
         .get("/v1/logs", logs);
     Ok(applier)
 }
@@ -112,6 +114,13 @@ async fn revoke(
     Payload(request): Payload<RevokeRequest, CONFIG_BYTES_MAX>,
 ) -> Result<Json<Revoked>, Refusal> {
     applier.revoke(request).await.map(Json).map_err(|refused| Refusal::from(&refused))
+}
+
+async fn order_trial(
+    State(applier): State<Applier>,
+    Payload(request): Payload<TrialRequest, CONFIG_BYTES_MAX>,
+) -> Result<Json<TrialStage>, Refusal> {
+    applier.order_trial(request).await.map(Json).map_err(|refused| Refusal::from(&refused))
 }
 
 async fn preview(

@@ -27,6 +27,8 @@ use crate::AgentLimits;
 fn order(document: impl Into<String>) -> ApplyRequest {
     let document = document.into();
     ApplyRequest {
+        is_on_trial: false,
+        withholds_access: false,
         generation: Generation(1),
         hash: token_hash(&document),
         document,

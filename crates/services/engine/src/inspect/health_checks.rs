@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, stream};
 use muster_api::{Check, CheckEvent, CheckKind, CheckState, ConfigPhase, StatusReply};
 use muster_provider::Machine;
+use muster_store::NodeRecord;
 use muster_types::{MachineId, NodeName, Phase, SignedDuration, Timestamp};
 use tokio::time::{Instant, timeout_at};
 
@@ -92,6 +93,32 @@ pub(crate) async fn diagnose(
     let mut found: Failing = stream::iter(asked).buffer_unordered(queries_max).collect().await;
     found.retain(|_, failing| !failing.is_empty());
     found
+}
+
+/// Gives these checks of a node the longest of their timeouts to pass. Returns the failing ones.
+pub(crate) async fn wait_for_checks(
+    config: &EngineConfig,
+    record: &NodeRecord,
+    checks: &[Check],
+    outside: Option<&ExternalChecks>,
+) -> Vec<String> {
+    let (Some(machine), Some(&address)) = (record.machine.clone(), record.addresses.first()) else {
+        return vec!["it has no address".to_owned()];
+    };
+    let timeouts = checks.iter().map(|check| Duration::from_millis(check.timeout_ms));
+    let longest = timeouts.chain(outside.map(|outside| outside.timeout)).max().unwrap_or_default();
+    let patience = CheckTimeouts { fails_for: longest, answer_longest: longest.max(FOR_DECISIONS.answer_longest) };
+
+    let agent = config.links.node(&record.name, address);
+    let subject = Subject {
+        node: record.name.clone(),
+        agent,
+        machine,
+        address,
+        checks: checks.to_vec(),
+        outside: outside.cloned(),
+    };
+    subject.failing(config, patience).await
 }
 
 /// Whether the health checks of a node should pass; not while it is being set up or drained.

@@ -24,6 +24,7 @@ use crate::node::context::NodeRun;
 use crate::node::earlier_rules::{Rendering, as_run};
 use crate::node::name_list::some;
 use crate::node::{checks, packages, turns};
+use crate::rollout::node::begin_trial;
 use crate::run::fault::{Fault, LOG_LINES_MAX, Stop};
 use crate::run::retry::Tries;
 use crate::run::stragglers::Straggler;
@@ -139,7 +140,8 @@ pub(crate) async fn render(node: &mut NodeRun<'_>) -> Result<(Version, Rendered)
         };
         let mut rendered = node.run.state.with_members(render);
         // Peers that wait for their turn to be replaced still have their addresses; a second pass corrects them.
-        let takes_turns = node.run.turns.applies_to(&node.action.group);
+        let group = &node.action.group;
+        let takes_turns = node.run.turns.applies_to(group) || node.run.batches.replacing.contains(group);
         if rendered.as_ref().map_or(takes_turns, |rendered| rendered.follows) {
             rendered = node.run.state.with_leaving(render).unwrap_or(rendered);
         }
@@ -188,6 +190,7 @@ pub(crate) async fn apply(
     rendered: &Rendered,
     reloads: Reloads,
 ) -> Result<(), Stop> {
+    let is_on_trial = Box::pin(begin_trial(node)).await?;
     let reload = reloads == Reloads::Always;
     let limit = node.desired.and_then(|desired| desired.timeout);
     let limit = limit.unwrap_or_else(|| DEFAULT_TIMEOUT.saturating_add(command_timeouts(&rendered.document)));
@@ -206,21 +209,7 @@ pub(crate) async fn apply(
     let mut reported = String::new();
     let mut brought = false;
     loop {
-        let generation = node.run.hold.check()?;
-        let request = ApplyRequest {
-            generation,
-            hash: rendered.hash.clone(),
-            document: rendered.document.clone(),
-            step_timeout_ms: node.desired.and_then(|desired| desired.timeout).and_then(milliseconds),
-            reload: progress.reloads,
-            origins: muster_api::Origins {
-                approved: crate::resources::configuration::removed_items(node.run.changes),
-                ..node
-                    .desired
-                    .map(|desired| protection::origins(Some(&node.record), desired, rendered))
-                    .unwrap_or_default()
-            },
-        };
+        let request = ApplyRequest { reload: progress.reloads, is_on_trial, ..request(node, rendered)? };
         let applied = tokio::time::timeout_at(deadline, apply_once(node, link, &request, &mut progress)).await;
         let error = match applied {
             Ok(Ok(())) => match progress.failed.take() {
@@ -254,6 +243,23 @@ pub(crate) async fn apply(
         }
         node.wait_for_agent(pause).await?;
     }
+}
+
+fn request(node: &NodeRun<'_>, rendered: &Rendered) -> Result<ApplyRequest, Stop> {
+    let origins = node.desired.map(|desired| protection::origins(Some(&node.record), desired, rendered));
+    Ok(ApplyRequest {
+        generation: node.run.hold.check()?,
+        hash: rendered.hash.clone(),
+        document: rendered.document.clone(),
+        step_timeout_ms: node.desired.and_then(|desired| desired.timeout).and_then(milliseconds),
+        reload: false,
+        origins: muster_api::Origins {
+            approved: crate::resources::configuration::removed_items(node.run.changes),
+            ..origins.unwrap_or_default()
+        },
+        is_on_trial: false,
+        withholds_access: !node.run.rollout.restores_access,
+    })
 }
 
 /// Applies the document over one connection. `Ok` when it is finished, successfully or not.

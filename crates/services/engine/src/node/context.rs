@@ -16,7 +16,6 @@ use crate::compile::DesiredNode;
 use crate::inspect::observe::volumes_of;
 use crate::inspect::protection;
 use crate::run::Run;
-use crate::run::access::AccessTurn;
 use crate::run::fault::{Fault, Stop};
 use crate::run::outcome::NodeOutcome;
 use crate::run::retry::Tries;
@@ -82,7 +81,6 @@ pub(crate) struct NodeRun<'a> {
     pub(crate) is_starting: bool,
     /// Remaining attempts by the failure policy of its group.
     pub(crate) tries: Tries,
-    pub(crate) access_turn: AccessTurn<'a>,
     pub(crate) extras: Vec<&'a Action>,
     pub(crate) leftovers: Vec<String>,
 }
@@ -116,7 +114,6 @@ impl<'a> NodeRun<'a> {
             outdated: String::new(),
             is_starting: false,
             tries,
-            access_turn: None,
             leftovers: Vec::new(),
         }
     }
@@ -179,6 +176,9 @@ impl<'a> NodeRun<'a> {
 
     pub(crate) async fn mark_ready(&mut self) -> Result<(), EngineError> {
         self.record.enrol_token = None;
+        if let Some(trial) = &mut self.record.trial {
+            trial.is_pending = false;
+        }
         let outdated = std::mem::take(&mut self.outdated);
         self.write_end(Phase::Ready, &outdated).await?;
         self.run.emitter.phase(self.name(), Phase::Ready, "", &outdated).await;
@@ -195,6 +195,9 @@ impl<'a> NodeRun<'a> {
         let reason = format!("not changed: the same change has failed on {failed}");
         self.run.emitter.phase(self.name(), before, "", &reason).await;
         self.run.state.end(self.name(), Ok(()));
+        // No other node may wait for its new address, or for its new list of peers.
+        self.run.state.drop_member(self.name());
+        self.run.state.stop_following(self.name(), &reason);
         let cluster = self.run.desired_state.cluster();
         let hint = format!(
             "repair {failed} (see `muster explain {failed} -c {cluster}`); the next `muster up` continues from here"
@@ -328,6 +331,7 @@ fn blank(run: &Run<'_>, action: &Action, machine: Option<&Machine>) -> NodeRecor
         drained: None,
         is_drain_complete: false,
         failed_in_update: None,
+        trial: None,
         keep: run.protected_without_record.contains(&action.node),
         data: muster_types::NodeData::default(),
         values: std::collections::BTreeMap::new(),

@@ -61,8 +61,7 @@ async fn begin_create(node: &mut NodeRun<'_>, provider: &SelectedProvider) -> Re
         node.record.group.clone_from(&desired.group);
     }
     node.record.machine = None;
-    node.record.document = None;
-    node.record.document_hash = None;
+    forget_configuration(node);
     node.record.facts = None;
     node.record.values.clear();
     node.record.since = Timestamp::now();
@@ -116,8 +115,7 @@ pub(crate) fn reset_record(node: &mut NodeRun<'_>) {
     node.record.machine = None;
     node.record.addresses = Vec::new();
     node.record.enrol_token = None;
-    node.record.document = None;
-    node.record.document_hash = None;
+    forget_configuration(node);
     node.record.facts = None;
     node.record.values.clear();
     node.creation.has_token = true;
@@ -227,6 +225,14 @@ pub(crate) async fn use_existing(node: &mut NodeRun<'_>) -> Result<(), Stop> {
         booted
     };
     record_running(node, machine).await
+}
+
+fn forget_configuration(node: &mut NodeRun<'_>) {
+    node.record.document = None;
+    node.record.document_hash = None;
+    if let Some(trial) = &mut node.record.trial {
+        trial.former = None;
+    }
 }
 
 fn machine_id(node: &NodeRun<'_>) -> Result<MachineId, Stop> {

@@ -31,6 +31,7 @@ use muster_types::{NodeName, Phase, Timestamp};
 use crate::EngineError;
 use crate::node::context::NodeRun;
 use crate::node::drain::Reason;
+use crate::rollout::node as rollout;
 use crate::run::access;
 use crate::run::fault::{Fault, Stop};
 use crate::run::outcome::NodeOutcome;
@@ -64,8 +65,16 @@ pub(crate) async fn run(node: &mut NodeRun<'_>) -> Result<NodeResult, EngineErro
         Verb::Keep => Some(follow_members(node).await?),
         Verb::Configure if node.action.follows => Some(follow_members(node).await?),
         Verb::Remove => remove_or_fail(node).await?,
-        Verb::Create | Verb::Start | Verb::Configure | Verb::Replace => Some(become_ready(node).await?),
+        Verb::Create | Verb::Start | Verb::Configure | Verb::Replace => {
+            let extending = Box::pin(rollout::extend_trial(node.run, node.name()));
+            tokio::select! {
+                outcome = become_ready(node) => Some(outcome?),
+                // It never ends, and holds no state.
+                never = extending => match never {},
+            }
+        }
     };
+    node.run.batches.end(node.name());
     node.run.state.settle(node.name());
     // A node that never had a machine does not count as removed.
     let gone = (outcome.is_none() && has_machine).then(|| node.name().clone());
@@ -119,6 +128,7 @@ async fn remove_or_fail(node: &mut NodeRun<'_>) -> Result<Option<NodeOutcome>, E
 
 async fn become_ready(node: &mut NodeRun<'_>) -> Result<NodeOutcome, EngineError> {
     let before = node.record.phase;
+    Box::pin(rollout::end_access(node)).await;
     // All images are built at the start of the run. If one cannot be, the attempt below reports it at once.
     let is_new = matches!(node.action.verb, Verb::Create | Verb::Replace);
     let needs =
@@ -131,17 +141,16 @@ async fn become_ready(node: &mut NodeRun<'_>) -> Result<NodeOutcome, EngineError
     if let Err(blocked) = node.run.state.ready(needs).await {
         return stay_planned(node, blocked.reason).await;
     }
+    Box::pin(rollout::wait_for_batch(node)).await;
     let turn = match node.run.rolling.turn(node.action).await {
         Ok(turn) => turn,
         Err(failed) => return Ok(node.stay_unchanged(before, &failed).await),
     };
     let group_turn = turns::change_turn(node, before).await;
     if let Some(failed) = node.run.turns.failed(&node.action.group).filter(|_| group_turn.is_some()) {
-        // If it was to be replaced, no other node may wait for its new address.
-        node.run.state.drop_member(node.name());
         return Ok(node.stay_unchanged(before, &failed).await);
     }
-    if let Err(failed) = Box::pin(access::wait_for_turn(node, before)).await {
+    if let Err(failed) = rollout::enter(node) {
         return Ok(node.stay_unchanged(before, &failed).await);
     }
     let mut verb = node.action.verb;
@@ -152,15 +161,16 @@ async fn become_ready(node: &mut NodeRun<'_>) -> Result<NodeOutcome, EngineError
         };
         let Some(next) = try_again(node, &fault).await else {
             node.run.rolling.fail(node.action);
-            access::give_up_turn(node);
             if group_turn.is_some() {
                 node.run.turns.fail(&node.action.group, node.name());
             }
+            Box::pin(rollout::fail(node, &fault)).await;
             return fail(node, fault).await;
         };
         verb = next;
     }
     node.mark_ready().await?;
+    rollout::pass(node);
     drop((turn, group_turn));
     follow_members(node).await
 }
@@ -209,6 +219,7 @@ pub(crate) async fn attempt(node: &mut NodeRun<'_>, verb: Verb) -> Result<(), St
     configure::configure(node).await?;
     Box::pin(data::complete_claims(node)).await?;
     Box::pin(access::bring_into_force(node)).await?;
+    Box::pin(rollout::confirm(node)).await?;
     Box::pin(owner_tasks::run_owner_tasks(node)).await?;
     drain::resume(node).await
 }

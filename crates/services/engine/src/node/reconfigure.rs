@@ -22,7 +22,9 @@ pub(crate) async fn apply_updates(node: &mut NodeRun<'_>) -> Result<(), Stop> {
         let rendered;
         (seen, rendered) = configure::render(node).await?;
         let left_out = rendered.left_out.clone();
-        if node.record.document_hash.as_ref() != Some(&rendered.hash) {
+        // The document would bring an edit to a node whose batch has not come.
+        let is_held = node.run.rollout.due(node.name()).is_some();
+        if node.record.document_hash.as_ref() != Some(&rendered.hash) && !is_held {
             let (turns, group) = (&node.run.turns, &node.action.group);
             let _turn = turns.configuration(group).await;
             if let Some(failed) = turns.failed(group) {

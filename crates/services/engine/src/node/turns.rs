@@ -22,7 +22,7 @@ pub(crate) async fn change_turn<'a>(node: &NodeRun<'a>, before: Phase) -> GroupT
 
 /// New nodes are configured in the order of their numbers, so that the first one can found the cluster.
 pub(crate) async fn wait_for_lower_numbers(node: &mut NodeRun<'_>) {
-    let is_new = node.record.document.is_none() && node.action.verb != Verb::Replace;
+    let is_new = node.record.document.is_none() && node.action.verb != Verb::Replace && node.record.trial.is_none();
     if !is_new || !node.run.turns.is_one_at_a_time(&node.action.group) {
         return;
     }

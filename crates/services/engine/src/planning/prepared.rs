@@ -17,12 +17,14 @@ use crate::members::vpn::plan::VpnPlan;
 use crate::planning::moves::Moves;
 use crate::planning::overrides::Overrides;
 use crate::resources::orders::Orders;
+use crate::rollout::state::Rollout;
 
 /// A plan with the orders for its entries. `Engine::up` consumes it.
 pub struct Prepared {
     pub(crate) plan: Plan,
     /// The calls for its entries besides the nodes.
     pub(crate) orders: Vec<Box<dyn Orders>>,
+    pub(crate) rollout: Box<Rollout>,
     pub(crate) vpn: VpnPlan,
     pub(crate) desired: Vec<DesiredNode>,
     pub(crate) observation: Observation,

@@ -77,7 +77,12 @@ impl Execution<'_> {
             Round::Last(_) => closes_access,
             Round::FollowUp => false,
         };
-        let its_stage = if closes_access && self.plan.is_destructive() { Stage::End } else { Stage::Begin };
-        is_its_round && stage == its_stage
+
+        // Nodes also need the old rules while they wait for their batch, and after a revert.
+        let rollout = self.context.rollout;
+        if closes_access && (self.plan.is_destructive() || !rollout.groups.is_empty()) {
+            return is_its_round && stage == Stage::End && rollout.failed().is_none();
+        }
+        is_its_round && stage == Stage::Begin
     }
 }

@@ -22,6 +22,7 @@ use crate::members::vpn::INVITED;
 use crate::node::context::{new_token, word};
 use crate::node::removal::{open_removal, still_listed};
 use crate::providers::SelectedProvider;
+use crate::rollout::state::Rollout;
 use crate::run::fault::{Fault, Stop};
 use crate::run::machines::concurrency;
 use crate::run::machines::list_machines;
@@ -43,7 +44,7 @@ impl Engine {
         let emitter = self.emitter(cluster);
         emitter.emit(EventBody::RunStarted { cluster: cluster.clone(), command: "down".to_owned() }).await;
         emitter.ordered(&self.config, "").await;
-        let context = RunContext { config: &self.config, hold: &hold, emitter: &emitter };
+        let context = RunContext { config: &self.config, hold: &hold, emitter: &emitter, rollout: &Rollout::default() };
         let result = remove(context, plan, &token).await;
         let result = result.map(|parts| parts.into_outcome(cluster, &emitter, begun));
         emit_end(&emitter, result.as_ref(), begun).await;
@@ -83,7 +84,7 @@ async fn remove(
     plan: PreparedRemoval,
     token: &CancellationToken,
 ) -> Result<Parts, EngineError> {
-    let RunContext { config, hold, emitter } = context;
+    let RunContext { config, hold, emitter, .. } = context;
     let cluster = hold.cluster();
     let is_current = plan.generation == Some(hold.generation());
     let observation = if is_current { plan.observation } else { observe(config, cluster).await? };

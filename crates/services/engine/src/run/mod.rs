@@ -41,6 +41,8 @@ use crate::inspect::protection::protected_without_record;
 use crate::lease::LeaseGuard;
 use crate::members::seeds::SeedNodes;
 use crate::members::state::{InitialState, RunState};
+use crate::rollout::batches::Batches;
+use crate::rollout::state::Rollout;
 use crate::run::access::AccessTrials;
 use crate::run::fault::{Fault, Stop};
 use crate::run::group_turns::GroupTurns;
@@ -55,6 +57,7 @@ pub(crate) struct RunContext<'a> {
     pub(crate) config: &'a EngineConfig,
     pub(crate) hold: &'a LeaseGuard,
     pub(crate) emitter: &'a Emitter,
+    pub(crate) rollout: &'a Rollout,
 }
 
 /// The cluster at the start of a run.
@@ -85,6 +88,8 @@ pub(crate) struct Run<'a> {
     pub(crate) machine_slots: MachineSlots,
     /// Limits concurrent work on agents.
     pub(crate) agent_slots: Semaphore,
+    pub(crate) rollout: &'a Rollout,
+    pub(crate) batches: Batches,
     pub(crate) rolling: Rolling,
     pub(crate) turns: GroupTurns,
     pub(crate) access: AccessTrials,
@@ -102,7 +107,7 @@ impl<'a> Run<'a> {
         start: Start<'a>,
         plan: Option<&'a Plan>,
     ) -> Self {
-        let RunContext { config, hold, emitter } = context;
+        let RunContext { config, hold, emitter, rollout } = context;
         let Start { desired, observation, replies, known } = start;
         emitter.redactor.learn(&known.members);
         Self {
@@ -120,6 +125,8 @@ impl<'a> Run<'a> {
             image_builds: ImageBuilds::new(config, desired_state),
             machine_slots: MachineSlots::new(config),
             agent_slots: Semaphore::new(config.limits.agents_max),
+            rollout,
+            batches: plan.map(|plan| Batches::new(rollout, plan)).unwrap_or_default(),
             rolling: Rolling::new(&config.policy, desired.len()),
             turns: GroupTurns::new(desired, &config.policy),
             access: AccessTrials::default(),

@@ -21,6 +21,7 @@ use crate::node::context::{NodePart, NodeRun};
 use crate::node::drain::Reason;
 use crate::node::{checks, configure, drain, join, machine};
 use crate::planning::prepared::Prepared;
+use crate::rollout::state::Rollout;
 use crate::run::fault::{Fault, Stop};
 use crate::run::outcome::{NodeOutcome, Outcome, exit_as};
 use crate::run::results::{Parts, emit_end};
@@ -171,7 +172,7 @@ impl Engine {
         let command = format!("{} of {} nodes", order.operation.as_str(), order.nodes.len());
         emitter.emit(EventBody::RunStarted { cluster: cluster.clone(), command }).await;
         emitter.ordered(&self.config, "").await;
-        let context = RunContext { config: &self.config, hold: &hold, emitter: &emitter };
+        let context = RunContext { config: &self.config, hold: &hold, emitter: &emitter, rollout: &Rollout::default() };
         let known = std::mem::take(&mut prepared.known);
         let Prepared { desired, observation, replies, .. } = &prepared;
         let start = Start { desired, observation, replies, known };

@@ -1,5 +1,6 @@
 //! Defines the result of a run, with a result for each node.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -77,8 +78,23 @@ pub struct Outcome {
     pub leftovers: Vec<String>,
     /// Problems that did not stop the run but need attention.
     pub warnings: Vec<String>,
+    /// `None` unless a rollout has stopped at a failure.
+    pub rollout: Option<StoppedRollout>,
     pub exit: Exit,
     pub took: Duration,
+}
+
+/// Where the nodes are after an edit has failed in a rollout.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StoppedRollout {
+    /// The first node on which the edit has failed. It is also in one of the other fields.
+    pub failed: NodeName,
+    /// The nodes that have their former configuration again, and pass its checks.
+    pub restored: Vec<NodeName>,
+    /// The other changed nodes, each with the reason.
+    pub not_restored: BTreeMap<NodeName, String>,
+    /// The nodes that the edit has not reached.
+    pub unchanged: Vec<NodeName>,
 }
 
 /// Numbers of nodes that succeeded, by action, and that failed; the rest was not started.

@@ -78,6 +78,7 @@ impl Parts {
             untouched: 0,
             leftovers: self.leftovers,
             warnings: emitter.warnings(),
+            rollout: None,
             exit,
             took: begun.elapsed(),
         }

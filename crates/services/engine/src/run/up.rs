@@ -31,6 +31,7 @@ use crate::planning::overrides::Overrides;
 use crate::planning::prepared::Prepared;
 use crate::resources::expiry::term;
 use crate::resources::orders::{Execution, Round, RoundOrders, Stage};
+use crate::rollout::finish::finish;
 use crate::run::outcome::{NodeOutcome, Outcome};
 use crate::run::results::{Parts, emit_end};
 use crate::run::rollback::Added;
@@ -69,7 +70,7 @@ impl Engine {
     async fn run_plan(
         &self,
         desired_state: &dyn DesiredState,
-        plan: Prepared,
+        mut plan: Prepared,
         last: Option<(&[NodeName], &dyn Rounds)>,
         token: CancellationToken,
     ) -> Result<Outcome, EngineError> {
@@ -77,6 +78,7 @@ impl Engine {
         let cluster = desired_state.cluster();
         let hold = self.hold(cluster).await?;
         let emitter = self.emitter(cluster);
+        let rollout = std::mem::take(&mut plan.rollout);
         let mut prepared = Box::pin(self.prepared_for(desired_state, plan, hold.generation())).await?;
         let protected = prepared.plan.consent(&self.config.policy.allow_destroy).allow_destroy;
         if !protected.is_empty() {
@@ -87,7 +89,7 @@ impl Engine {
         emitter.ordered(&self.config, prepared.plan.hash()).await;
         emitter.emit(planned(&prepared.plan)).await;
         emitter.decided(&prepared.plan).await;
-        let context = RunContext { config: &self.config, hold: &hold, emitter: &emitter };
+        let context = RunContext { config: &self.config, hold: &hold, emitter: &emitter, rollout: &rollout };
         let requested = prepared.requested.clone();
         let has_cluster_health = prepared.desired.iter().any(|node| node.recipes.has_cluster_health);
         let mut result = match last {
@@ -107,7 +109,16 @@ impl Engine {
                 None => parts.interrupted = true,
             }
         }
-        let mut result = result.map(|parts| parts.into_outcome(cluster, &emitter, begun));
+        let mut stopped = None;
+        if let Some(parts) = result.as_mut().ok().filter(|parts| !parts.interrupted) {
+            match token.run_until_cancelled(Box::pin(finish(context, &mut parts.nodes))).await {
+                Some(Ok(found)) => stopped = found,
+                Some(Err(error)) => result = Err(error),
+                None => parts.interrupted = true,
+            }
+        }
+        let mut result =
+            result.map(|parts| Outcome { rollout: stopped, ..parts.into_outcome(cluster, &emitter, begun) });
         if let Ok(outcome) = &mut result {
             // Nodes that were neither selected nor changed are not reported.
             let all = outcome.nodes.len();
@@ -236,11 +247,14 @@ async fn execute(
     })
     .await?;
     if !result.interrupted {
-        execution.apply(Stage::AfterNodes).await?;
+        // The former configuration needs the tunnels and shared files that the edit removes.
+        if run.rollout.failed().is_none() {
+            execution.apply(Stage::AfterNodes).await?;
+        }
         execution.apply(Stage::End).await?;
     }
     result.removed.sort_by(|a, b| (a.index(), a).cmp(&(b.index(), b)));
-    result.has_moved = run.state.has_moved();
+    result.has_moved = run.state.has_moved() || !run.batches.replacing.is_empty();
     result.nodes = in_order(&run, &plan, outcomes, result.interrupted);
     Ok(result)
 }

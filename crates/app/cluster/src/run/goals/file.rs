@@ -7,7 +7,7 @@ use muster_app::error::Failure;
 use muster_engine::compile::Compiled;
 use muster_engine::missed::Expected;
 use muster_engine::{
-    Engine, EngineError, Extent, Overrides, Preconditions, Prepared, WantedExpiry, has_unknown_length,
+    Engine, EngineError, Extent, Overrides, Preconditions, Prepared, RolloutFiles, WantedExpiry, has_unknown_length,
 };
 use muster_plan::Plan;
 use muster_store::ClusterRecord;
@@ -70,11 +70,24 @@ impl<'a> FileGoal<'a> {
         }
     }
 
+    async fn plan_rollouts(
+        &self,
+        engine: &Engine,
+        record: &ClusterRecord,
+        prepared: Prepared,
+        context: &Context,
+    ) -> Prepared {
+        let new = &self.cluster.compiled;
+        let former = if prepared.may_roll_out(new) { saved_files::look(record, context).await } else { None };
+        let restores_access = self.extent == Extent::Everything && !self.is_saved_file;
+        engine.plan_rollouts(RolloutFiles { new, former: former.as_ref(), restores_access }, prepared).await
+    }
+
     /// Changes no machine. Commands that only show a plan call this directly.
     pub async fn plan(self, engine: &Engine, context: &'a Context) -> Result<FilePlan<'a>, Failure> {
         let Self { cluster, extent, expires, .. } = self;
         let ClusterFile { compiled, opened } = cluster;
-        let sizes = scale::overrides(engine, compiled, &self.scale, self.victims).await?;
+        let sizes = scale::overrides(engine, compiled, &self.scale, self.victims.clone()).await?;
         let hosts = opened.hosts(context).map(Arc::new);
         if engine.generation().await.is_some() {
             hosts.iter().try_for_each(|hosts| hosts.begin(compiled))?;
@@ -92,6 +105,9 @@ impl<'a> FileGoal<'a> {
         }
 
         let mut prepared = Box::pin(hosts::plan(engine, compiled, &overrides, hosts.as_deref())).await?;
+        if let Some(record) = &record {
+            prepared = Box::pin(self.plan_rollouts(engine, record, prepared, context)).await;
+        }
         for warning in prepared.warnings() {
             context.reporter.warning(warning);
         }

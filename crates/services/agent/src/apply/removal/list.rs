@@ -148,6 +148,13 @@ impl List {
         self
     }
 
+    /// The origins with which the current document is applied again after another one. What is kept now stays kept.
+    pub(in crate::apply) fn origins_for_return(self) -> Origins {
+        let kept = self.entries.iter().filter(|entry| entry.reason.is_some());
+        let left_earlier = kept.map(|entry| entry.effect.item.to_string()).collect();
+        Origins { left_earlier, approved: BTreeSet::new(), ..self.origins }
+    }
+
     pub(super) fn add(&mut self, entry: Entry) {
         self.remove(&entry.effect.item);
         if self.entries.len() >= KEPT_MAX

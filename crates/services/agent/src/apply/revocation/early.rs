@@ -5,7 +5,8 @@ use std::io;
 
 use muster_api::{OwnerLogin, RevokeRequest, Revoked};
 use muster_cloudinit::{
-    AccountField, CloudConfig, GrantKind, Item, Step, StepKind, ended_passwords, losing_access, parse_document,
+    AccountField, CloudConfig, GrantKind, Item, Step, StepKind, Withheld, ended_passwords, losing_access,
+    parse_document,
 };
 use serde::{Deserialize, Serialize};
 
@@ -99,6 +100,8 @@ impl Shared {
         // Access ends even if that cannot be recorded.
         let marked = self.write_mark(&Mark { hash: None, passwords: &earlier | &passwords });
 
+        let withheld = self.withhold(Withheld::between(old, &new.steps, new.prunes), old, login);
+
         let mut with_keys = grants.holders_of_keys()?;
         // A shared home may have keys that other groups give.
         with_keys.retain(|user| losing.contains(user) || !has_shared_keys(&self.machine, user));
@@ -134,7 +137,7 @@ impl Shared {
             problems.extend(errors.map(|error| format!("{user}: {}", error.one_line())));
         }
         grants.revoke_others(&new.steps, &spared).await?;
-        marked.map_err(StepError::Journal)?;
+        marked.and(withheld).map_err(StepError::Journal)?;
         Ok(problems)
     }
 

@@ -111,6 +111,8 @@ impl Gate {
 
 fn request(generation: u64, document: &str) -> ApplyRequest {
     ApplyRequest {
+        is_on_trial: false,
+        withholds_access: false,
         reload: false,
         origins: muster_api::Origins::default(),
         generation: Generation(generation),

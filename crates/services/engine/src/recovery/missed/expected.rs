@@ -78,7 +78,15 @@ impl Expected {
         self.changed.retain(|node, missed| records.get(node).is_some_and(|record| missed.is_about(record)));
         self.others.retain(|node, missed| records.get(node).is_some_and(|record| missed.is_about(record)));
 
-        let mut has_succeeded = outcome.exit != Exit::Interrupted;
+        if let Some(rollout) = &outcome.rollout {
+            // An edit that was taken back is not missed, but the access that it ends is.
+            self.changed.retain(|node, missed| {
+                let is_behind = missed.losing.is_some() || missed.approval.is_some() || !missed.left_earlier.is_empty();
+                is_behind && !rollout.restored.contains(node)
+            });
+        }
+
+        let mut has_succeeded = outcome.exit != Exit::Interrupted && outcome.rollout.is_none();
         for result in &outcome.nodes {
             let is_done = result.is_as_asked() && result.verb != Verb::Keep && outcome.exit != Exit::Interrupted;
             // A node whose step has failed has its document, and has ended the access itself.

@@ -2,7 +2,7 @@
 
 mod approval;
 mod expected;
-mod revocation;
+pub(crate) mod revocation;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

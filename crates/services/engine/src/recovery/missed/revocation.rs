@@ -1,11 +1,12 @@
 //! Asks a node that has missed a run for its state, and sends it the revocations.
 
 use muster_api::{OwnerLogin, REVOKE, RevokeRequest, StatusReply};
+use muster_doc::Tree;
 use muster_store::NodeRecord;
 
 use super::Missed;
 use crate::compile::Compiled;
-use crate::{Engine, EngineError};
+use crate::{Engine, EngineConfig, EngineError};
 
 impl Engine {
     /// `None` if its agent does not answer. Needs no lease.
@@ -16,17 +17,9 @@ impl Engine {
 
     /// Logs in to the node's host, if it has one.
     pub async fn owner_login(&self, record: &NodeRecord, file: Option<&Compiled>) -> OwnerLogin {
-        let provider = record.machine.as_ref().map(|machine| self.config.providers.of(machine));
-        let Some(hosts) = provider.as_ref().and_then(|provider| provider.capabilities().existing_hosts) else {
-            return OwnerLogin::None;
-        };
         let listed = file.map(Compiled::hosts).unwrap_or_default();
         let own = listed.into_iter().find(|host| host.node.as_ref() == Some(&record.name));
-        let Some(host) = own.and_then(|host| host.machine.settings) else { return OwnerLogin::Unknown };
-        match hosts.login_account(&host).await {
-            Some(account) => OwnerLogin::Account { name: account.name, key: hosts.login_key(&host).await },
-            None => OwnerLogin::Unknown,
-        }
+        login_to(&self.config, record, own.and_then(|host| host.machine.settings).as_ref()).await
     }
 
     /// Returns why some access has not ended.
@@ -37,16 +30,34 @@ impl Engine {
         login: OwnerLogin,
     ) -> Result<Vec<String>, EngineError> {
         let generation = self.hold(&record.cluster).await?.check()?;
-        let Some(address) = record.addresses.first() else { return Ok(vec!["it has no address".to_owned()]) };
-        let link = self.config.links.node(&record.name, *address);
         let request = RevokeRequest { generation, document: missed.document.clone(), hash: missed.hash.clone(), login };
-        Ok(match tokio::time::timeout(self.config.limits.list, link.ask(&REVOKE, &request)).await {
-            Ok(Ok(revoked)) => revoked.problems,
-            Ok(Err(error)) if error.is_refused("not_found") => {
-                vec!["an agent before version 0.4 ends access only with a whole configuration".to_owned()]
-            }
-            Ok(Err(error)) => vec![error.to_string()],
-            Err(_) => vec!["no answer in time".to_owned()],
-        })
+        Ok(send(&self.config, record, &request).await)
+    }
+}
+
+/// `host`: the node's entry in the file, if it is an existing host.
+pub(crate) async fn login_to(config: &EngineConfig, record: &NodeRecord, host: Option<&Tree>) -> OwnerLogin {
+    let provider = record.machine.as_ref().map(|machine| config.providers.of(machine));
+    let Some(hosts) = provider.as_ref().and_then(|provider| provider.capabilities().existing_hosts) else {
+        return OwnerLogin::None;
+    };
+    let Some(host) = host else { return OwnerLogin::Unknown };
+    match hosts.login_account(host).await {
+        Some(account) => OwnerLogin::Account { name: account.name, key: hosts.login_key(host).await },
+        None => OwnerLogin::Unknown,
+    }
+}
+
+/// Returns why some access has not ended.
+pub(crate) async fn send(config: &EngineConfig, record: &NodeRecord, request: &RevokeRequest) -> Vec<String> {
+    let Some(address) = record.addresses.first() else { return vec!["it has no address".to_owned()] };
+    let link = config.links.node(&record.name, *address);
+    match tokio::time::timeout(config.limits.list, link.ask(&REVOKE, request)).await {
+        Ok(Ok(revoked)) => revoked.problems,
+        Ok(Err(error)) if error.is_refused("not_found") => {
+            vec!["an agent before version 0.4 ends access only with a whole configuration".to_owned()]
+        }
+        Ok(Err(error)) => vec![error.to_string()],
+        Err(_) => vec!["no answer in time".to_owned()],
     }
 }

@@ -1,0 +1,152 @@
+//! Keeps a configuration on trial: the node returns to its former one unless the owner confirms it in time.
+//!
+//! The stage changes only under the lock for orders, so a confirmation and the end of the time cannot both take effect.
+
+mod revert;
+pub(super) mod stored;
+mod withheld;
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use muster_api::{ApplyRequest, ConfigPhase, TrialOrder, TrialRequest, TrialStage, TrialTerms};
+
+use super::removal::List;
+use super::request::blocking;
+use super::{Applier, ApplyRefusal, Shared};
+use stored::{Configuration, Trial};
+
+/// How long an answer waits for the end of a revert.
+const ANSWER_WAIT: Duration = Duration::from_secs(3);
+
+impl Applier {
+    pub(super) async fn order_trial(&self, request: TrialRequest) -> Result<TrialStage, ApplyRefusal> {
+        let shared = &self.shared;
+        let trial = &shared.trial;
+        let turn = shared.orders.lock().await;
+        self.check(request.generation)?;
+
+        match (request.order, trial.stage()) {
+            (_, TrialStage::Reverting) => {}
+            (TrialOrder::Begin(terms), _) => {
+                let shared = Arc::clone(shared);
+                blocking(move || shared.begin_trial(*terms)).await?.map_err(ApplyRefusal::Journal)?;
+            }
+            (TrialOrder::Extend, _) => trial.extend(),
+            (TrialOrder::Confirm, TrialStage::Open) => {
+                trial.enter(TrialStage::Confirmed).map_err(ApplyRefusal::Journal)?;
+            }
+            (TrialOrder::Revert, TrialStage::Open | TrialStage::Confirmed) => trial.enter_anyway(TrialStage::Reverting),
+            (TrialOrder::Close, stage) if stage != TrialStage::Open => trial.close().map_err(ApplyRefusal::Journal)?,
+            (TrialOrder::Restrict, _) => shared.apply_restricted(ANSWER_WAIT).await?,
+            (TrialOrder::Confirm | TrialOrder::Revert | TrialOrder::Close, _) => {}
+        }
+        drop(turn);
+
+        let mut stage = trial.stage.subscribe();
+        drop(tokio::time::timeout(ANSWER_WAIT, stage.wait_for(|stage| *stage != TrialStage::Reverting)).await);
+        Ok(trial.stage())
+    }
+}
+
+impl Shared {
+    /// Reverts when the time is over, or on request. Runs as long as the agent.
+    pub(super) async fn watch_trial(self: Arc<Self>) -> Result<(), tokio::sync::watch::error::RecvError> {
+        let mut changes = self.trial.stage.subscribe();
+        loop {
+            let stage = changes.borrow_and_update().clone();
+            match stage {
+                TrialStage::Open => tokio::select! {
+                    // The next pass reads the stage again.
+                    changed = changes.changed() => changed?,
+                    // Losing this wait lets the time begin anew.
+                    () = self.time_for_confirmation() => {
+                        let _turn = self.orders.lock().await;
+                        if !changes.has_changed()? && self.current().is_none() {
+                            tracing::warn!("nobody has confirmed the configuration; returning to the former one");
+                            self.trial.enter_anyway(TrialStage::Reverting);
+                        }
+                    }
+                },
+                TrialStage::Reverting => {
+                    let stage = Box::pin(self.revert()).await;
+                    tracing::info!(?stage, "the revert has ended");
+                    let _turn = self.orders.lock().await;
+                    self.trial.enter_anyway(stage);
+                }
+                _ => changes.changed().await?,
+            }
+        }
+    }
+
+    /// The time counts from the end of the steps, since a command that is stopped halfway could damage data.
+    async fn time_for_confirmation(&self) {
+        // The revert reports a trial that cannot be read.
+        let limit_ms = self.trial.read().ok().flatten().map_or(0, |trial| trial.terms.confirm_within_ms);
+        if let Some(run) = self.current() {
+            run.finished().await;
+        }
+        tokio::time::sleep(Duration::from_millis(limit_ms)).await;
+    }
+
+    /// An owner that reconnects after a revert must not apply the same document again.
+    pub(super) fn check_trial(&self, request: &ApplyRequest) -> Result<(), ApplyRefusal> {
+        match self.trial.stage() {
+            TrialStage::Open => Ok(()),
+            _ if request.is_on_trial => Err(ApplyRefusal::TrialOver),
+            TrialStage::Reverting => Err(ApplyRefusal::Busy { step: "a step".to_owned() }),
+            _ => Ok(()),
+        }
+    }
+
+    /// Notes that a document has begun. Nobody is going to confirm one that is not on trial.
+    pub(super) fn note_document(&self, is_on_trial: bool) {
+        match self.trial.stage() {
+            TrialStage::Open if is_on_trial => self.trial.extend(),
+            TrialStage::Absent | TrialStage::Confirmed => {}
+            _ => self.trial.enter_anyway(TrialStage::Confirmed),
+        }
+    }
+
+    fn begin_trial(&self, mut terms: TrialTerms) -> io::Result<()> {
+        let stage = self.trial.stage();
+        let current = self.complete_configuration()?;
+        let earlier = self.trial.read()?.filter(|earlier| {
+            let has_returned = current.as_ref().is_some_and(|it| it.request.hash == earlier.former.request.hash);
+            !has_returned && (terms.continues || stage == TrialStage::Open)
+        });
+
+        let former = match (earlier, current) {
+            (Some(earlier), _) => {
+                // A revert now takes back both edits.
+                terms.obstacle = terms.obstacle.or(earlier.terms.obstacle);
+                terms.checks.retain(|check| !earlier.terms.checks.contains(check));
+                terms.checks.extend(earlier.terms.checks);
+                earlier.former
+            }
+            (None, Some(current)) => current,
+            (None, None) => return self.trial.close(),
+        };
+        self.trial.begin(&Trial { terms, former })
+    }
+
+    /// The current configuration, unless it has failed or is unfinished.
+    fn complete_configuration(&self) -> io::Result<Option<Configuration>> {
+        let facts = self.facts(Clone::clone);
+        if !matches!(facts.finished, Some((ConfigPhase::Done, _))) {
+            return Ok(None);
+        }
+        let request = ApplyRequest {
+            generation: facts.generation,
+            hash: facts.hash,
+            document: self.journal(|journal| journal.document())?,
+            step_timeout_ms: facts.step_timeout.and_then(|limit| limit.as_millis().try_into().ok()),
+            reload: false,
+            origins: List::read(&self.folder)?.origins_for_return(),
+            is_on_trial: false,
+            withholds_access: true,
+        };
+        Ok(Some(Configuration { request, done: facts.done.into_values().collect() }))
+    }
+}

@@ -1,0 +1,118 @@
+//! Returns the node to the configuration that it had before a trial.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use muster_api::{ConfigPhase, StepOutcome, TrialStage};
+use muster_cloudinit::{CloudConfig, Step, items, parse_document};
+use muster_stdx::chain;
+use muster_types::shell::quote;
+use tokio::time::Instant;
+
+use super::stored::{Trial, remove};
+use crate::apply::progress::Run;
+use crate::apply::subprocess::run_briefly;
+use crate::apply::{ApplyRefusal, Shared};
+
+const SCRIPT_LIMIT: Duration = Duration::from_mins(10);
+
+impl Shared {
+    /// Can be repeated after a crash. Returns the stage in which the trial ends.
+    pub(super) async fn revert(self: &Arc<Self>) -> TrialStage {
+        let trial = match self.trial.read() {
+            Ok(Some(trial)) => trial,
+            Ok(None) => return TrialStage::Absent,
+            Err(error) => return TrialStage::Refused(format!("cannot read its former configuration: {error}")),
+        };
+        let Ok(former) = parse_document(&trial.former.request.document) else {
+            return TrialStage::Refused("this agent cannot parse the former configuration".to_owned());
+        };
+
+        let tried = self.lock().run.clone().filter(|run| run.hash() != trial.former.request.hash);
+        if let Some(tried) = tried
+            && let Err(reason) = self.prepare_revert(&trial, &former, &tried).await
+        {
+            return TrialStage::Refused(reason);
+        }
+
+        // The firewall returns even if another step has failed.
+        let applied = self.apply_former(&trial).await;
+        let opened = restore_access(&trial.terms.access_programs).await;
+        applied.and(opened).map_or_else(TrialStage::Failed, |()| TrialStage::Reverted)
+    }
+
+    /// The error says why the node must stay as it is.
+    async fn prepare_revert(&self, trial: &Trial, former: &CloudConfig, tried: &Run) -> Result<(), String> {
+        if let Some(obstacle) = &trial.terms.obstacle {
+            return Err(obstacle.clone());
+        }
+        if let Some(step) = self.undo_of_protected_data(former, tried) {
+            return Err(format!("the `undo` of {} could delete the protected data of this machine", step.id));
+        }
+        for check in &trial.terms.checks {
+            self.run_check(check.expose()).await.map_err(|cause| format!("the check of a recipe {cause}"))?;
+        }
+
+        let ended = muster_cloudinit::Withheld::between(&former.steps, tried.steps(), tried.prunes);
+        self.withhold(ended, &former.steps, &trial.terms.login)
+            .map_err(|error| format!("cannot record the access that has ended: {error}"))
+    }
+
+    fn undo_of_protected_data<'a>(&self, former: &CloudConfig, tried: &'a Run) -> Option<&'a Step> {
+        if self.lock().is_protected != Some(true) {
+            return None;
+        }
+        let wanted = items(&former.steps);
+        tried.steps().iter().find(|step| {
+            step.undo.is_some()
+                && step.effects().iter().any(|effect| !wanted.contains(&effect.item))
+                && self.facts(|facts| facts.done(step.id.as_str(), step.hash.as_str()).is_some())
+        })
+    }
+
+    /// The script has secrets, so it must not be an argument.
+    async fn run_check(&self, script: &str) -> Result<(), String> {
+        let path = self.scratch.join("revert-check");
+        muster_stdx::write_atomic(&path, script.as_bytes(), 0o600)
+            .map_err(|error| format!("could not be run: {error}"))?;
+        let result = run_briefly(&format!(". {}", quote(&path.to_string_lossy())), Instant::now() + SCRIPT_LIMIT).await;
+        if let Err(error) = remove(&path) {
+            tracing::warn!(%error, "cannot remove the script of a check");
+        }
+        result
+    }
+
+    async fn apply_former(self: &Arc<Self>, trial: &Trial) -> Result<(), String> {
+        let former = &trial.former;
+        if let Some(resumed) = self.current().filter(|run| run.hash() == former.request.hash) {
+            resumed.finished().await;
+        }
+        let run = loop {
+            let turn = self.orders.lock().await;
+            let begun = self.return_to(former.request.clone(), former.done.clone()).await;
+            drop(turn);
+            match begun {
+                // An installation of packages is not interrupted, and has its own time limit.
+                Err(ApplyRefusal::Busy { .. }) => {}
+                begun => break begun.map_err(|refusal| chain(&refusal))?,
+            }
+        };
+
+        run.finished().await;
+        let state = run.config_state();
+        match state.steps.into_iter().find(|step| step.outcome == StepOutcome::Failed) {
+            _ if state.phase == ConfigPhase::Done => Ok(()),
+            Some(step) => Err(format!("{} failed: {}", step.id, step.detail.unwrap_or_default())),
+            None => Err("it was stopped".to_owned()),
+        }
+    }
+}
+
+/// The former settings have been confirmed before, so they need no new connection.
+async fn restore_access(programs: &[String]) -> Result<(), String> {
+    for program in programs {
+        let script = format!("! command -v {program} || {program} check || {{ {program} try && {program} confirm; }}");
+        run_briefly(&script, Instant::now() + SCRIPT_LIMIT).await.map_err(|cause| format!("{program} {cause}"))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,52 @@
+//! Keeps ended access out of the former configuration, until the owner applies a file on purpose.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use muster_api::OwnerLogin;
+use muster_cloudinit::{Step, Withheld};
+
+use super::stored::{read, remove};
+use crate::apply::{ApplyRefusal, Shared};
+
+const FILE: &str = "withheld.json";
+
+impl Shared {
+    pub(in crate::apply) fn withheld(&self) -> io::Result<Withheld> {
+        Ok(read(&self.folder.join(FILE))?.unwrap_or_default())
+    }
+
+    /// Adds to the withheld access, apart from the owner's way in. `old` are the steps that gave it.
+    pub(in crate::apply) fn withhold(&self, mut ended: Withheld, old: &[Step], login: &OwnerLogin) -> io::Result<()> {
+        match login {
+            OwnerLogin::None => {}
+            OwnerLogin::Account { name, key } => {
+                let key = key.as_deref().and_then(|line| line.split_whitespace().nth(1));
+                ended.spare(|user| user == name, key.unwrap_or_default());
+            }
+            OwnerLogin::Unknown => ended.spare(|user| self.grants().may_administer(user, old).unwrap_or(true), ""),
+        }
+        if ended.is_empty() {
+            return Ok(());
+        }
+        ended.extend(self.withheld()?);
+        muster_stdx::write_atomic(&self.folder.join(FILE), &serde_json::to_vec(&ended)?, 0o600)
+    }
+
+    pub(in crate::apply) fn end_withholding(&self) -> io::Result<()> {
+        remove(&self.folder.join(FILE))
+    }
+
+    /// Ends the withheld access that files and settings of accounts give. The caller holds the lock for orders.
+    pub(super) async fn apply_restricted(self: &Arc<Self>, wait: Duration) -> Result<(), ApplyRefusal> {
+        let current = self.complete_configuration().map_err(ApplyRefusal::Journal)?;
+        let Some(current) = current.filter(|_| self.current().is_none()) else {
+            return Err(ApplyRefusal::Busy { step: "a step".to_owned() });
+        };
+        let run = self.return_to(current.request, current.done).await?;
+        // The run goes on after the answer.
+        tokio::time::timeout(wait, run.finished()).await.ok();
+        Ok(())
+    }
+}

@@ -1,0 +1,59 @@
+//! Lets the nodes of one round of a run wait for the batches before theirs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use muster_plan::{Plan, Verb};
+use muster_types::{GroupName, NodeName};
+use tokio::sync::watch;
+
+use super::state::Rollout;
+
+#[derive(Default)]
+pub(crate) struct Batches {
+    groups: BTreeMap<GroupName, Vec<Vec<NodeName>>>,
+    /// The groups in which a node waits for its batch before it gets a new machine, and so a new address.
+    pub(crate) replacing: BTreeSet<GroupName>,
+    /// The nodes that are ready, have failed, or were skipped.
+    ended: watch::Sender<BTreeSet<NodeName>>,
+}
+
+impl Batches {
+    /// If the round leaves nodes out, later ones move up: the first batch must not become larger.
+    pub(crate) fn new(rollout: &Rollout, round: &Plan) -> Self {
+        let changed =
+            round.actions().iter().filter(|action| !action.extra && !action.follows && action.verb != Verb::Keep);
+        let verbs: BTreeMap<&NodeName, Verb> = changed.map(|action| (&action.node, action.verb)).collect();
+
+        let mut all = Self::default();
+        for planned in &rollout.groups {
+            let mut due = planned
+                .batches
+                .concat()
+                .into_iter()
+                .filter(|node| verbs.contains_key(node) && rollout.due(node).is_some());
+            let batches: Vec<Vec<NodeName>> =
+                planned.batches.iter().map(|batch| due.by_ref().take(batch.len()).collect()).collect();
+            if batches.iter().skip(1).flatten().any(|node| verbs[node] == Verb::Replace) {
+                all.replacing.insert(planned.group.clone());
+            }
+            all.groups.insert(planned.group.clone(), batches);
+        }
+        all
+    }
+
+    /// The batches that come before the node's own.
+    pub(crate) fn before(&self, group: &GroupName, node: &NodeName) -> &[Vec<NodeName>] {
+        let batches = self.groups.get(group).map(Vec::as_slice).unwrap_or_default();
+        &batches[..batches.iter().position(|batch| batch.contains(node)).unwrap_or(0)]
+    }
+
+    pub(crate) async fn wait_for(&self, batches: &[Vec<NodeName>]) {
+        let have_ended = |ended: &BTreeSet<NodeName>| batches.iter().flatten().rev().all(|node| ended.contains(node));
+        // The sender belongs to `self`, so it is never closed here.
+        drop(self.ended.subscribe().wait_for(have_ended).await);
+    }
+
+    pub(crate) fn end(&self, node: &NodeName) {
+        self.ended.send_if_modified(|ended| ended.insert(node.clone()));
+    }
+}

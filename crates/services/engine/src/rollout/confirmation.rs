@@ -1,0 +1,104 @@
+//! Confirms a change over a new connection, since a firewall lets an open one pass.
+
+use std::time::Duration;
+
+use muster_api::{TrialOrder, TrialStage};
+use muster_stdx::{Backoff, chain};
+use muster_types::Phase;
+use tokio::time::{Instant, timeout};
+
+use super::agent::{ANSWER_LIMIT, TrialAgent};
+use crate::agents::output::{Output, output};
+use crate::node::context::NodeRun;
+use crate::run::fault::{Fault, Stop};
+use crate::run::retry::Tries;
+
+/// A node that refuses this often has refused for good; one that is silent gets the whole time.
+const REFUSALS_MAX: u32 = 5;
+
+#[derive(Clone, Copy)]
+pub(crate) enum Subject<'a> {
+    /// The configuration that the agent has on trial.
+    Configuration { needs_login: bool },
+    /// The settings that this program of a recipe has brought into force.
+    Access(&'a str),
+}
+
+enum Miss {
+    Silent(String),
+    Refused(String),
+    TooLate,
+}
+
+pub(crate) async fn confirm(node: &mut NodeRun<'_>, subject: Subject<'_>, limit: Duration) -> Result<(), Stop> {
+    let (what, step) = match subject {
+        Subject::Configuration { .. } => ("its configuration", "confirmation"),
+        Subject::Access(_) => ("its settings for access", "access"),
+    };
+    node.enter(Phase::Checking, &format!("a new connection, which confirms {what}")).await;
+
+    let agent = agent_of(node)?;
+    let mut backoff = Backoff::from_millis(250, 2000).until(Instant::now() + limit);
+    let mut refusals = 0;
+    let cause = loop {
+        let cause = match attempt(node, agent, subject).await {
+            Ok(()) => return Ok(()),
+            Err(Miss::TooLate) => break "it could not be reached until its time was over".to_owned(),
+            Err(Miss::Silent(cause)) => cause,
+            Err(Miss::Refused(cause)) => {
+                refusals += 1;
+                cause
+            }
+        };
+        if refusals == REFUSALS_MAX || !backoff.wait().await {
+            break cause;
+        }
+    };
+
+    // Neither another try nor another machine would help.
+    node.tries = Tries::new(None);
+    let reason = format!("no new connection could confirm {what}: {cause}");
+    let hint = "correct the settings of its firewall, its network or sshd in the file, then run `muster up` again";
+    Err(Fault { step: Some(step.to_owned()), ..Fault::new(reason, hint) }.into())
+}
+
+pub(super) fn agent_of<'a>(node: &NodeRun<'a>) -> Result<TrialAgent<'a>, Stop> {
+    Ok(TrialAgent {
+        config: node.run.config,
+        generation: node.run.hold.check()?,
+        node: node.name(),
+        address: node.address()?,
+    })
+}
+
+/// Succeeds at once if the provider needs no log-in.
+pub(super) async fn log_in(node: &NodeRun<'_>) -> Result<(), String> {
+    let Some(machine) = &node.record.machine else { return Ok(()) };
+    let dialer = node.run.config.providers.of(machine).own_dialer();
+    let result = timeout(ANSWER_LIMIT, dialer.log_in_anew(machine)).await.map_err(|_| "no answer")?;
+    result.map_err(|error| chain(&error))
+}
+
+/// The log-in comes first: the confirmation fails if the change was undone meanwhile.
+async fn attempt(node: &NodeRun<'_>, agent: TrialAgent<'_>, subject: Subject<'_>) -> Result<(), Miss> {
+    match subject {
+        Subject::Configuration { needs_login } => {
+            let login = if needs_login { log_in(node).await } else { Ok(()) };
+            let order = if login.is_ok() { TrialOrder::Confirm } else { TrialOrder::Extend };
+            match agent.order(order).await.map_err(|error| Miss::Silent(error.to_string()))? {
+                TrialStage::Open | TrialStage::Confirmed => login.map_err(Miss::Refused),
+                _ => Err(Miss::TooLate),
+            }
+        }
+        Subject::Access(program) => {
+            log_in(node).await.map_err(Miss::Refused)?;
+            let link = agent.config.links.node(agent.node, agent.address);
+            match timeout(ANSWER_LIMIT, output(&*link, &format!("{program} confirm"))).await {
+                Ok(Ok(Output { code: 0, .. })) => Ok(()),
+                Ok(Ok(Output { last_line, .. })) => Err(Miss::Refused(last_line)),
+                Ok(Err(error)) => Err(Miss::Refused(error.to_string())),
+                Err(_) => Err(Miss::Silent("no answer".to_owned())),
+            }
+        }
+    }
+}

@@ -1,0 +1,10 @@
+//! Brings an edit to the nodes in batches, and takes it back if it fails; see `docs/decisions/0111-rollouts.md`.
+
+pub(crate) mod agent;
+pub(crate) mod batches;
+pub(crate) mod confirmation;
+pub(crate) mod finish;
+pub(crate) mod node;
+pub(crate) mod plan;
+mod restore;
+pub(crate) mod state;

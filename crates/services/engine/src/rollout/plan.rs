@@ -1,0 +1,263 @@
+//! Decides which nodes of a plan get an edit, and in which order.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use muster_api::ConfigPhase;
+use muster_cloudinit::{CloudConfig, Withheld, parse_document};
+use muster_plan::{Action, GroupRollout, Verb, levels};
+use muster_spec::RolloutSpec;
+use muster_store::NodeRecord;
+use muster_types::{DataKind, GroupName, NodeName, Phase, Redacted};
+
+use super::state::{Edit, Former, GroupRules, Revocation, Role, Rollout};
+use crate::compile::{Compiled, DesiredNode, Member, Members, NodeValues, Rendered};
+use crate::inspect::facts::{Reports, agents};
+use crate::inspect::health_checks::{CheckInputs, FOR_DECISIONS, diagnose};
+use crate::inspect::protection::left_data;
+use crate::planning::recorded_nodes;
+use crate::report::file_changes::Comparison;
+use crate::run::access::differs;
+use crate::{Engine, Prepared};
+
+/// The files between which a rollout moves.
+#[derive(Clone, Copy)]
+pub struct RolloutFiles<'a> {
+    pub new: &'a Compiled,
+    /// The last good file with its secrets. It is needed only if [`Prepared::may_roll_out`].
+    pub former: Option<&'a Compiled>,
+    /// Whether the new file may give access that an edit has ended before it was taken back.
+    pub restores_access: bool,
+}
+
+struct Planner<'a> {
+    engine: &'a Engine,
+    files: RolloutFiles<'a>,
+    prepared: &'a Prepared,
+    comparison: Comparison<'a>,
+    desired: BTreeMap<&'a NodeName, &'a DesiredNode>,
+    /// The members as the last run has left them.
+    members: Members,
+}
+
+impl Prepared {
+    /// Whether the plan changes an existing node that could take part in a rollout.
+    pub fn may_roll_out(&self, file: &Compiled) -> bool {
+        let guarded =
+            self.desired.iter().filter(|node| settings(file, &node.group).is_on || !node.recipes.access.is_empty());
+        let groups: BTreeSet<&GroupName> = guarded.map(|node| &node.group).collect();
+        self.actions().iter().any(|action| changes_existing(action) && groups.contains(&action.group))
+    }
+
+    /// Whether a failure would stop a rollout.
+    pub fn reverts_on_failure(&self) -> bool {
+        !self.rollout.groups.is_empty()
+    }
+
+    /// The nodes of the rollout that would keep the edit after a failure.
+    pub fn irreversible_nodes(&self) -> BTreeSet<NodeName> {
+        self.rollout.edits.iter().filter(|(_, edit)| edit.obstacle.is_some()).map(|(node, _)| node.clone()).collect()
+    }
+}
+
+impl Engine {
+    /// Adds the rollouts to the plan for a file. Read-only.
+    pub async fn plan_rollouts(&self, files: RolloutFiles<'_>, prepared: Prepared) -> Prepared {
+        let mut rollout = Rollout::default();
+        if prepared.may_roll_out(files.new) {
+            rollout = Planner::new(self, files, &prepared).plan().await;
+        }
+        let is_unfinished = prepared.observation.records.values().any(|record| record.trial.is_some());
+        rollout.is_final = !rollout.edits.is_empty() || is_unfinished;
+        rollout.restores_access = files.restores_access;
+        Prepared { plan: prepared.plan.with_rollouts(rollout.groups.clone()), rollout: Box::new(rollout), ..prepared }
+    }
+}
+
+fn settings(file: &Compiled, group: &GroupName) -> RolloutSpec {
+    file.spec.group(group).and_then(|group| group.rollout).unwrap_or(RolloutSpec::new(file.spec.defaults.rollout))
+}
+
+fn changes_existing(action: &Action) -> bool {
+    matches!(action.verb, Verb::Configure | Verb::Start | Verb::Replace) && !action.follows
+}
+
+fn is_pending(record: &NodeRecord) -> bool {
+    record.trial.as_ref().is_some_and(|trial| trial.is_pending)
+}
+
+impl<'a> Planner<'a> {
+    fn new(engine: &'a Engine, files: RolloutFiles<'a>, prepared: &'a Prepared) -> Self {
+        let member = |record: &NodeRecord| Member {
+            group: record.group.clone(),
+            addresses: record.addresses.clone(),
+            facts: record.facts.clone(),
+            values: NodeValues::of(record.values.clone()),
+        };
+        let joined = prepared.observation.records.values().filter(|record| record.facts.is_some());
+        Self {
+            engine,
+            files,
+            prepared,
+            comparison: Comparison::new(engine, files.new, prepared),
+            desired: prepared.desired.iter().map(|node| (&node.name, node)).collect(),
+            members: Members(joined.map(|record| (record.name.clone(), member(record))).collect()),
+        }
+    }
+
+    async fn plan(&self) -> Rollout {
+        let mut rollout = Rollout { former: self.former(), order: self.order(), ..Rollout::default() };
+        let failing = self.failing_before(&rollout.former).await;
+
+        for action in self.prepared.actions() {
+            let name = &action.node;
+            let (Some(node), Some(record)) = (self.desired.get(name), self.prepared.observation.records.get(name))
+            else {
+                continue;
+            };
+            let is_resumed = is_pending(record) && (changes_existing(action) || action.verb == Verb::Create);
+            let has_failing_new_checks = !action.failing.is_empty() && !failing.contains(name);
+            if !(is_resumed || changes_existing(action) && (has_failing_new_checks || self.is_edited(action, record))) {
+                continue;
+            }
+
+            let role = self.role(action, record, failing.contains(name));
+            match self.edit(node, record, role) {
+                Some(edit) => drop(rollout.edits.insert(name.clone(), edit)),
+                None => drop(rollout.unguarded.insert(name.clone())),
+            }
+        }
+
+        for rules in &rollout.order {
+            let with = |roles: &[Role]| -> Vec<NodeName> {
+                let own = self.prepared.desired.iter().filter(|node| node.group == rules.group).map(|node| &node.name);
+                own.filter(|node| rollout.edits.get(*node).is_some_and(|edit| roles.contains(&edit.role)))
+                    .cloned()
+                    .collect()
+            };
+            let first = with(&[Role::Pending, Role::Together]);
+            rollout.groups.push(GroupRollout::new(
+                rules.group.clone(),
+                first,
+                &with(&[Role::Batched]),
+                rules.batch_max,
+            ));
+        }
+        rollout.groups.retain(|planned| !planned.batches.is_empty());
+        rollout
+    }
+
+    fn order(&self) -> Vec<GroupRules> {
+        let nodes = &self.prepared.desired;
+        let needs = nodes.iter().map(|node| (&node.group, node.needs.iter().collect())).collect();
+        let rules = |group: &GroupName| {
+            let own: Vec<&DesiredNode> = nodes.iter().filter(|node| node.group == *group).collect();
+            let is_one_at_a_time = own.iter().any(|node| node.recipes.one_at_a_time);
+            let settings = settings(self.files.new, group);
+            let by_file = if is_one_at_a_time { 1 } else { settings.batch_max.unwrap_or(own.len() / 2).max(1) };
+            let batch_max = self.engine.config.policy.batch.map_or(by_file, |batch| by_file.min(batch.of(nodes.len())));
+            GroupRules { group: group.clone(), batch_max, is_one_at_a_time, confirm_within: settings.confirm_within }
+        };
+        levels(&needs).into_iter().flatten().map(rules).collect()
+    }
+
+    /// Where the former file cannot be read, or lacks a node, the new one stands in for it.
+    fn former(&self) -> BTreeMap<NodeName, Former> {
+        let mut all = BTreeMap::new();
+        for file in self.files.former.into_iter().chain([self.files.new]) {
+            for node in recorded_nodes(file, &self.prepared.observation) {
+                let Some(new) = self.desired.get(&node.name).filter(|_| !all.contains_key(&node.name)) else {
+                    continue;
+                };
+                let Ok(Rendered { checks, outside, .. }) = file.render(&node.name, &self.members) else { continue };
+                let access_programs = node.recipes.access.iter().map(|access| access.program.clone()).collect();
+                let place = (node.place != new.place).then_some(node.place);
+                all.insert(node.name, Former { checks, outside, access_programs, place });
+            }
+        }
+        all
+    }
+
+    /// The plan has run the new checks, which may fail only because they ask for what the edit adds.
+    async fn failing_before(&self, former: &BTreeMap<NodeName, Former>) -> BTreeSet<NodeName> {
+        let Prepared { observation, replies, .. } = self.prepared;
+        let has_same_checks = |node: &&NodeName| {
+            let both = former.get(*node).zip(self.files.new.render(node, &self.members).ok());
+            both.is_some_and(|(former, new)| former.checks == new.checks && former.outside == new.outside)
+        };
+        let failing = self.prepared.facts.iter().filter(|(_, facts)| !facts.failing.is_empty()).map(|(node, _)| node);
+        let (certain, doubtful): (Vec<&NodeName>, Vec<&NodeName>) = failing.partition(has_same_checks);
+        let Some(file) = self.files.former else { return BTreeSet::new() };
+
+        let config = &self.engine.config;
+        let agents = agents(config, observation);
+        let reports = Reports { observation, replies };
+        let inputs = CheckInputs { desired_state: file, members: &self.members, reports, agents: &agents };
+        let found = diagnose(config, &inputs, &doubtful, FOR_DECISIONS).await;
+        found.into_keys().chain(certain.into_iter().cloned()).collect()
+    }
+
+    /// False for a repair of drift, and if only the node's peers have changed.
+    fn is_edited(&self, action: &Action, record: &NodeRecord) -> bool {
+        let Some(hash) = &record.document_hash else { return false };
+        if action.verb == Verb::Replace {
+            return !self.engine.config.policy.replace.contains(&action.node);
+        }
+        let has_document = |members| self.files.new.render(&action.node, members).is_ok_and(|new| new.hash == *hash);
+        let known = &self.prepared.known.members;
+        !has_document(&self.members) && (*known == self.members || !has_document(known))
+    }
+
+    fn role(&self, action: &Action, record: &NodeRecord, is_failing: bool) -> Role {
+        let config = self.prepared.replies.get(&action.node).and_then(|reply| reply.as_ref().ok()?.config.as_ref());
+        let works = !is_failing
+            && record.phase != Phase::Failed
+            && config.is_some_and(|config| config.phase != ConfigPhase::Failed);
+        if !works && !is_pending(record) {
+            Role::Repair
+        } else if false {
+            Role::Together
+        } else if is_pending(record) {
+            Role::Pending
+        } else {
+            Role::Batched
+        }
+    }
+
+    /// `None` if the node changes without a rollout.
+    fn edit(&self, node: &DesiredNode, record: &NodeRecord, role: Role) -> Option<Edit> {
+        let old = self.comparison.applied(&node.name, Verb::Configure);
+        let rendered = self.comparison.rendered(&node.name, 0);
+        let new = rendered.as_ref().and_then(|rendered| parse_document(&rendered.document).ok()).unwrap_or_default();
+
+        let settings = settings(self.files.new, &node.group);
+        // Nodes enter and leave a VPN together, and their former documents have addresses that no longer exist.
+        let moves = self.prepared.vpn.moves(&self.prepared.observation, &node.name);
+        let may_lock_out = differs(&node.recipes.access, [&old, &new.steps]);
+        if moves || !(settings.is_on || may_lock_out) {
+            return None;
+        }
+
+        let check = None;
+        let ended = Withheld::between(&old, &new.steps, new.prunes);
+        let needs_steps = ended.needs_steps();
+        let ends_access = !ended.restrict(&mut CloudConfig { steps: old, ..CloudConfig::default() }).is_empty();
+        let revocation = rendered.filter(|_| ends_access).map(|rendered| Revocation {
+            document: Redacted::new(rendered.document),
+            hash: rendered.hash,
+            needs_steps,
+        });
+        Some(Edit {
+            role,
+            confirm_within: settings.confirm_within,
+            obstacle: self.obstacle(node, record),
+            check,
+            revocation,
+        })
+    }
+
+    fn obstacle(&self, node: &DesiredNode, record: &NodeRecord) -> Option<String> {
+        let is_replicated = |key: &String| record.data.claims[key].kind == DataKind::Replicated;
+        let left = left_data(record, node).into_iter().find(is_replicated)?;
+        Some(format!("the copies of {left} may differ by now, and the former recipe would overwrite all but one"))
+    }
+}

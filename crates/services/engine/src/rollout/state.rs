@@ -1,0 +1,116 @@
+//! Holds the plan of a run's rollout, and its progress over all rounds of the run.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::time::Duration;
+
+use muster_api::{Check, GossipConfig};
+use muster_plan::GroupRollout;
+use muster_types::{GroupName, NodeName, Redacted};
+use parking_lot::Mutex;
+
+use crate::compile::ExternalChecks;
+
+/// The default has no nodes, and stands for a run without a rollout.
+#[derive(Default)]
+pub(crate) struct Rollout {
+    pub(crate) groups: Vec<GroupRollout>,
+    /// The order of a revert: each group comes after those that it needs.
+    pub(crate) order: Vec<GroupRules>,
+    pub(crate) edits: BTreeMap<NodeName, Edit>,
+    /// What the last good file says about the nodes that may have to return to it.
+    pub(crate) former: BTreeMap<NodeName, Former>,
+    /// The nodes that get an edit without a rollout.
+    pub(crate) unguarded: BTreeSet<NodeName>,
+    /// Whether the run ends the rollouts that earlier runs have left unfinished.
+    pub(crate) is_final: bool,
+    /// Whether the file may give access that an edit has ended before it was taken back.
+    pub(crate) restores_access: bool,
+    pub(crate) progress: Mutex<Progress>,
+}
+
+pub(crate) struct GroupRules {
+    pub(crate) group: GroupName,
+    pub(crate) batch_max: usize,
+    pub(crate) is_one_at_a_time: bool,
+    pub(crate) confirm_within: Duration,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    /// The node works, and waits for its batch.
+    Batched,
+    /// An earlier rollout has failed or was killed on the node, so it goes first.
+    Pending,
+    /// The node changes at the same time as others, and so goes first too.
+    Together,
+    /// The node did not work before. It waits for no batch, and no batch waits for it.
+    Repair,
+}
+
+/// The change of one node.
+pub(crate) struct Edit {
+    pub(crate) role: Role,
+    pub(crate) confirm_within: Duration,
+    /// Why it must not be reverted.
+    pub(crate) obstacle: Option<String>,
+    /// A script that must succeed before a revert.
+    pub(crate) check: Option<Redacted<String>>,
+    pub(crate) revocation: Option<Revocation>,
+}
+
+/// A document that ends access, with guesses for addresses that are not known yet.
+pub(crate) struct Revocation {
+    pub(crate) document: Redacted<String>,
+    pub(crate) hash: String,
+    /// Whether files or settings of accounts have to change for it.
+    pub(crate) needs_steps: bool,
+}
+
+pub(crate) struct Former {
+    pub(crate) checks: Vec<Check>,
+    pub(crate) outside: Option<ExternalChecks>,
+    pub(crate) access_programs: Vec<String>,
+    /// The settings of the gossip, if the edit changes them.
+    pub(crate) place: Option<GossipConfig>,
+}
+
+#[derive(Default)]
+pub(crate) struct Progress {
+    /// The node at which the rollout has stopped.
+    pub(crate) failed: Option<NodeName>,
+    /// The nodes that have become ready with the edit.
+    pub(crate) passed: BTreeSet<NodeName>,
+    /// The trials that wait for their confirmation.
+    pub(crate) open: BTreeMap<NodeName, OpenTrial>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct OpenTrial {
+    pub(crate) address: IpAddr,
+    /// Whether a new log-in to the machine worked before the change, and so has to work after it.
+    pub(crate) needs_login: bool,
+}
+
+impl Rollout {
+    /// The node's change, until it has become ready with it.
+    pub(crate) fn due(&self, node: &NodeName) -> Option<&Edit> {
+        self.edits.get(node).filter(|_| !self.progress.lock().passed.contains(node))
+    }
+
+    pub(crate) fn role(&self, node: &NodeName) -> Option<Role> {
+        self.edits.get(node).map(|edit| edit.role)
+    }
+
+    pub(crate) fn open_trial(&self, node: &NodeName) -> Option<OpenTrial> {
+        self.progress.lock().open.get(node).copied()
+    }
+
+    pub(crate) fn failed(&self) -> Option<NodeName> {
+        self.progress.lock().failed.clone()
+    }
+
+    pub(crate) fn stop_at(&self, node: &NodeName) {
+        self.progress.lock().failed.get_or_insert_with(|| node.clone());
+    }
+}
