@@ -71,6 +71,15 @@ pub(crate) fn unplanned(plan: &Value, changes: Vec<Difference>) -> Vec<Differenc
     unexplained(changes, |place| entries_for(plan, place))
 }
 
+/// The changes that no entry of the plan explains whose effect outlasts a revert.
+pub(crate) fn reversible(plan: &Value, changes: Vec<Difference>) -> Vec<Difference> {
+    static LASTING: LazyLock<Regex> = LazyLock::new(|| {
+        let entries: std::collections::BTreeMap<String, String> = crate::read_toml("lasting-entries.toml");
+        crate::anchored(&entries.into_keys().collect::<Vec<_>>().join("|"))
+    });
+    unexplained(changes, |place| entries_for(plan, place).into_iter().filter(|entry| LASTING.is_match(entry)).collect())
+}
+
 /// The differences from a fresh cluster that the list `kept` of a status does not explain. If the cluster `prunes`, only
 /// what cannot be undone may be kept.
 pub(crate) fn not_kept(status: &Value, prunes: bool, differences: Vec<Difference>) -> Vec<Difference> {

@@ -12,6 +12,7 @@ mod laws;
 mod model;
 mod random;
 mod recipes;
+mod rollouts;
 mod search;
 mod sequence;
 mod sequences;

@@ -133,6 +133,14 @@ impl Settings {
         self.0.get(setting).copied().unwrap_or(0)
     }
 
+    /// Whether edits of the first group are rolled out.
+    pub(crate) fn rolls_out(&self) -> bool {
+        match self.value("rollout") {
+            0 => self.value("edition") > 0,
+            chosen => values_of("rollout")[chosen - 1] != false,
+        }
+    }
+
     pub(crate) fn part_names(&self) -> impl Iterator<Item = &str> {
         self.0.keys().map(String::as_str).filter(|setting| !setting.contains('.'))
     }
@@ -209,7 +217,7 @@ fn insert(file: &mut Value, at: &str, value: Value) {
     }
 }
 
-fn merge(place: &mut Value, value: Value) {
+pub(crate) fn merge(place: &mut Value, value: Value) {
     match value {
         Value::Object(entries) if place.is_object() => {
             for (key, value) in entries {

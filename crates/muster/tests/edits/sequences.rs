@@ -15,6 +15,7 @@ fn quick_known_failures_still_fail() {
 const REPAIRED: &[&str] = &[
     "sandbox: up store=1 team=2; up store=0 team=0",
     "sandbox: up app=1; expire",
+    "sandbox: up edition=1 bob=1; fail:command bob=0 runcmd=1 job=1; back",
     "sandbox: up numbered.uid=1; up numbered.uid=2 job=1",
     "sandbox: up store=1 cleanup=1 bob=1; up cleanup=0 bob=0",
     "sandbox: up job=1 scratch=1 below-mount=1; hand:job.edit; reboot; fail:boot; back",

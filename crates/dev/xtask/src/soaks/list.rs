@@ -86,6 +86,13 @@ pub const SOAKS: &[Soak] = &[
         work: Work::Tests(Tests::new("--workspace --test edits", &["random::"])),
     },
     Soak {
+        name: "rollouts",
+        what: "Gives bad edits to ten web servers under constant requests, kills `up` at each stage, and blocks the \
+               agent's port. At most one node may fail a request, and all must end with their first snapshot.",
+        sources: &[PROGRAM, SANDBOX, EDITS],
+        work: Work::Tests(Tests::new("--workspace --test edits", &["rollouts::"]).at_once(1)),
+    },
+    Soak {
         name: "recipe-edits",
         what: "Runs the scenarios `edit`, `remove` and `upgrade` of `muster recipe test` on `memcached` and \
                `registry`, the sequences of edits of all known failures, and sequences that set, change and remove \

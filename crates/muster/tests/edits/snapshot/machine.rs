@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use muster_testkit::{Output, PATIENCE, Running, wait_for};
+use nix::sched::{CloneFlags, setns};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -92,6 +93,12 @@ impl Machine {
         command.env_clear().env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
         command.args(["--target", &self.pid.to_string()]).args(arguments);
         Running::start(command).wait()
+    }
+
+    /// Moves this thread into the machine's network.
+    pub(crate) fn enter_network(&self) {
+        let network = fs_err::File::open(self.proc().join("ns/net")).unwrap();
+        setns(network.file(), CloneFlags::CLONE_NEWNET).unwrap();
     }
 
     pub(crate) fn set_link(&self, state: &str) {

@@ -12,7 +12,7 @@ use super::{
 use crate::laws::{self, Law, items};
 use crate::model::{self, Settings};
 use crate::sequence::{Action, Fault, Machines};
-use crate::snapshot::{Difference, DifferenceKind};
+use crate::snapshot::{Difference, DifferenceKind, Snapshot};
 
 impl Trial<'_> {
     pub(super) fn apply(&mut self, settings: Settings, fault: Option<Fault>) {
@@ -25,6 +25,7 @@ impl Trial<'_> {
         self.former = std::mem::replace(&mut self.settings, settings);
 
         let before = self.lab.snapshot();
+        let has_worked = self.is_converged;
         let is_host_off = fault == Some(Fault::Off) && self.switch_off();
         let plan: Value = serde_json::from_str(&self.lab.plan("--diff").stdout).unwrap_or_default();
         let output = match fault {
@@ -85,7 +86,10 @@ impl Trial<'_> {
         if self.is_converged {
             self.check_result();
         } else if mistake.is_some() && !(is_spared && output.code == 0) {
-            self.check_bad_edit(&output, &after.differences_from(&before));
+            self.check_bad_edit(&output);
+            if has_worked && output.code != 0 && self.settings.rolls_out() {
+                self.check_rollout(&plan, &output, &before);
+            }
         } else if output.code != 0 && !is_host_off && !output.stderr.contains("the plan ends access") {
             self.report(Law::Refusal, "up fails after it has begun", last_lines(&output));
         }
@@ -202,28 +206,40 @@ impl Trial<'_> {
         }
     }
 
-    /// Access and the effects of commands are not taken back, and new machines have nothing to return to.
-    fn check_bad_edit(&mut self, output: &Output, changes: &[Difference]) {
-        let events = output.stdout.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
-        let failed: Vec<Value> = events.filter(|event| event["phase"] == "failed").collect();
+    fn check_bad_edit(&mut self, output: &Output) {
         if output.code == 0 {
             let is_tolerated = self.settings.value("keep-going") == 1;
             if !is_tolerated {
                 self.report(Law::Effect, "a bad edit succeeds", last_lines(output));
             }
-            return;
-        }
-        if failed.is_empty() || ![1, 3, 4].contains(&output.code) {
+        } else if failed_nodes(output).is_empty() || ![1, 3, 4].contains(&output.code) {
             self.report(Law::Effect, "a bad edit is not reported as the failure of a node", last_lines(output));
         }
-        if [FIRST, SECOND].iter().all(|node| failed.iter().any(|event| event["node"] == *node)) {
+    }
+
+    /// Ended access and what is listed as kept are not taken back, and new machines have nothing to return to.
+    fn check_rollout(&mut self, plan: &Value, output: &Output, before: &Snapshot) {
+        let failed = failed_nodes(output);
+        if failed.contains(FIRST) && failed.contains(SECOND) {
             self.report(Law::Rollout, "a bad edit reaches all nodes", String::new());
         }
-        let is_reversible = |change: &&Difference| {
-            !change.is_access() && !change.fact.contains("/srv/made-by") && change.fact != "machine"
-        };
-        for change in changes.iter().filter(is_reversible) {
-            self.report(Law::Rollout, format!("not taken back: {change}"), change.details());
-        }
+
+        let status = self.lab.muster("status --json").any_json();
+        let fresh = self.fresh[&self.former].clone();
+        self.expect_none(Law::Rollout, |lab| {
+            // A revert also repairs changes by hand.
+            let after = lab.snapshot();
+            let wrong: BTreeSet<String> = after.differences_from(&fresh).into_iter().map(|it| it.fact).collect();
+            let mut changes = after.differences_from(before);
+            changes.retain(|change| wrong.contains(&change.fact));
+            changes.retain(|change| !(change.is_access() && change.kind == DifferenceKind::Missing));
+            laws::not_kept(&status, true, laws::reversible(plan, changes))
+        });
     }
+}
+
+fn failed_nodes(output: &Output) -> BTreeSet<String> {
+    let events = output.stdout.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+    let failures = events.filter(|event| event["phase"] == "failed");
+    failures.filter_map(|event| event["node"].as_str().map(str::to_owned)).collect()
 }
