@@ -49,6 +49,8 @@ enum Name {
     Nodes(nodes::Args),
     /// `up` of 500 local nodes, compared with one and with five clusters of 100
     Growth,
+    /// A good edit of one file on 100 local nodes, with a rollout and without one
+    Rollout(nodes::rollout::Args),
     /// Slurm from the example: without caches, with caches, adding a node, and down
     Slurm(slurm::Args),
     /// Time until a virtual machine is ready, compared with the login prompt of the same image without an agent
@@ -102,6 +104,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     let (section, figures) = match &args.name {
         Name::Nodes(nodes) => ("nodes", nodes::run(nodes, &program)?),
         Name::Growth => ("growth", growth::run(&program)?),
+        Name::Rollout(rollout) => ("rollout", nodes::rollout::run(rollout, &program)?),
         Name::Cli(cli) => ("cli", cli::run(cli, &program)?),
         Name::Exec(exec) => ("exec", hosts::exec(exec, &program)?),
         Name::Hosts(up) => ("hosts", hosts::up(up, &program)?),

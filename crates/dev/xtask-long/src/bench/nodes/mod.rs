@@ -1,5 +1,7 @@
 //! Measures local nodes: time until ready, memory, and the cost of changes.
 
+pub(super) mod rollout;
+
 use std::fmt::Write as _;
 use std::path::Path;
 use std::time::Duration;
