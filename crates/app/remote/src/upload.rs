@@ -44,7 +44,7 @@ pub fn collect(
     for (path, reading) in to_read {
         let quiet = context.quiet();
         let (compiled, read) = files_of(|| quiet.compile(Some(&path), &reading));
-        files.extend(read);
+        files.extend(read.into_keys());
         for (file, hosts) in compiled.iter().flat_map(|compiled| &compiled.host_lists) {
             sent.push(SentFile { path: plain(&std::path::absolute(file)?), content: BASE64_STANDARD.encode(hosts) });
         }

@@ -85,6 +85,7 @@ pub fn to_cluster(
         groups,
         on: None,
         lifetime: Lifetime::default(),
+        confirm_undo: false,
     });
     (spec.map(|spec| Cluster { spec, origins }), out)
 }

@@ -47,6 +47,7 @@ fn cluster(tree: &Tree, context: &Context<'_>, sections: &[KnownSection], out: &
         }
     };
     let defaults = edition::read(&mut map, out);
+    let confirm_undo = map.optional("confirm_undo", out).unwrap_or(defaults.confirm_undo);
     let providers = values::providers(&mut map, context, out);
     let vars = values::vars(&mut map, out);
     let healing = healing::read(&mut map, out);
@@ -70,7 +71,19 @@ fn cluster(tree: &Tree, context: &Context<'_>, sections: &[KnownSection], out: &
         let stand_in = ClusterName::new(PLACEHOLDER_NAME).ok()?;
         Some(Spanned { value: stand_in, span: tree.span })
     });
-    Some(ClusterSpec { name: name?, defaults, providers, vars, healing, blocks, secrets, groups, on, lifetime })
+    Some(ClusterSpec {
+        name: name?,
+        defaults,
+        providers,
+        vars,
+        healing,
+        blocks,
+        secrets,
+        groups,
+        on,
+        lifetime,
+        confirm_undo,
+    })
 }
 
 fn groups(map: &mut MapReader<'_>, context: &Context<'_>, out: &mut Findings) -> Vec<crate::GroupSpec> {

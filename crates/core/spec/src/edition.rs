@@ -12,12 +12,14 @@ pub struct Defaults {
     pub prune: bool,
     /// `rollout` of each group.
     pub rollout: bool,
+    /// `confirm_undo` of the cluster.
+    pub confirm_undo: bool,
 }
 
 pub(crate) fn read(map: &mut MapReader<'_>, out: &mut Findings) -> Defaults {
     let Some(field) = map.field("edition") else { return Defaults::default() };
     if field.tree.as_str().and_then(|text| text.trim().parse().ok()) == Some(LATEST) {
-        return Defaults { prune: true, rollout: true };
+        return Defaults { prune: true, rollout: true, confirm_undo: true };
     }
     let hint = format!("write `edition: {LATEST}`; a later edition needs a newer version of Muster");
     field.wrong("a known edition", &hint, out);

@@ -34,6 +34,8 @@ pub struct ClusterSpec {
     /// Event handlers for every node, as written: event types with a command for each.
     pub on: Option<Tree>,
     pub lifetime: Lifetime,
+    /// Whether a plan that undoes somebody else's newer version needs confirmation.
+    pub confirm_undo: bool,
 }
 
 /// When a forgotten cluster is removed automatically.

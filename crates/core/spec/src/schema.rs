@@ -304,6 +304,7 @@ fn file(context: &SchemaContext<'_>) -> Entries {
             "description": "Selects newer defaults: edits are rolled out, and nodes undo what leaves the file",
             "enum": [crate::edition::LATEST, crate::edition::LATEST.to_string(), null],
         }).example(crate::edition::LATEST)),
+        ("confirm_undo", flag("Ask before a plan undoes somebody else's newer version; on with `edition`").example(true)),
         ("expires", text("Remove the cluster this long after the last `muster up`").example("8h")),
         ("idle", text("Remove the cluster after it was unused for this long").example("1h")),
         ("healing", healing()),

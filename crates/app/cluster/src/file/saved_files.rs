@@ -45,8 +45,8 @@ pub fn keep(compiled: &Compiled, context: &Context) -> Result<(), Failure> {
     let main = place(Path::new(named))?;
     let put = |path: &Path, content: Vec<u8>| Write::put(format!("{FILES}/{}", path.display()), content);
     let mut writes = vec![Write::clear(), Write::put(MAIN, main.display().to_string()), put(&main, text.into())];
-    for file in &compiled.files {
-        writes.push(put(&place(file)?, fs_err::read(file)?));
+    for (file, content) in &compiled.files {
+        writes.push(put(&place(file)?, content.clone()));
     }
     for (file, hosts) in &compiled.host_lists {
         writes.push(put(&place(file)?, hosts.clone().into()));

@@ -4,7 +4,7 @@
 //! also renders the nodes, since the templates of its files are not those of cluster files.
 
 use std::any::Any;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -106,7 +106,8 @@ impl<'a> ClusterBuilder<'a> {
             sources: self.sources,
             warnings: Vec::new(),
             path: self.path,
-            files: BTreeSet::new(),
+            files: BTreeMap::new(),
+            version: None,
             templates: Templates::new(functions::configure),
             groups: self.groups,
             last_view: LastView::default(),

@@ -7,7 +7,7 @@ use muster_doc::read::{Field, Findings};
 use muster_doc::{Diagnostic, Node, SourceId, SourceMap, Span, Tree, codes, suggest};
 
 use super::Source;
-use super::load::read_bounded;
+use super::load::{reachable, read_bounded};
 
 /// Maximum depth of nested includes, and maximum number of included files.
 const DEPTH_MAX: usize = 8;
@@ -26,6 +26,10 @@ pub(super) struct Folders {
 impl Folders {
     pub(super) fn main(&self) -> &Path {
         &self.main
+    }
+
+    pub(super) fn included(&self) -> impl Iterator<Item = &Path> {
+        self.included.values().map(PathBuf::as_path)
     }
 
     /// The folder of the file that contains a position.
@@ -83,7 +87,7 @@ impl Layers<'_> {
         let refused = |message: String, hint: &str| {
             Diagnostic::error(codes::FILE_INCLUDED, message, hint).at(place, "included here")
         };
-        let read = fs_err::canonicalize(path).map_err(|_| "there is no such file".to_owned());
+        let read = reachable(path).and_then(fs_err::canonicalize).map_err(|_| "there is no such file".to_owned());
         let read = read.and_then(|whole| Ok((whole, read_bounded(path)?.ok_or("it is too large")?)));
         let (whole, text) = match read {
             Ok(read) => read,

@@ -26,7 +26,7 @@ mod values;
 mod work;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use muster_doc::template::Templates;
@@ -87,8 +87,10 @@ pub struct Compiled {
     pub warnings: Vec<Diagnostic>,
     /// The path of the file, as the user gave it.
     pub path: String,
-    /// Other files that were read for it.
-    pub files: BTreeSet<PathBuf>,
+    /// Other files that were read for it, with the content that they had then.
+    pub files: BTreeMap<PathBuf, Vec<u8>>,
+    /// The number of the stored version that it was read from; `None` for the files of a user.
+    pub version: Option<u64>,
     /// The hosts of its inventories, as files that go with copies of `files`.
     pub host_lists: BTreeMap<PathBuf, String>,
     /// SHA-256 of its settings, hosts, recipes and files, as they were read. It does not depend on their folder.
@@ -108,4 +110,11 @@ pub struct Compiled {
     pub left_earlier: BTreeMap<NodeName, BTreeSet<String>>,
     /// Renders the nodes, if the file is one of another program.
     renderer: Option<Arc<dyn NodeRenderer>>,
+}
+
+impl Compiled {
+    /// The folders at which the paths in included files start, with symbolic links resolved.
+    pub fn folders_of_includes(&self) -> BTreeSet<&Path> {
+        self.folders.included().collect()
+    }
 }

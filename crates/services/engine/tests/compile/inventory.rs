@@ -22,7 +22,7 @@ fn hosts(listed: &str) -> Result<Vec<String>, String> {
         rejected.diagnostics.iter().map(|found| found.message.clone()).collect::<Vec<_>>().join("\n")
     };
     let compiled = compiled.map_err(said)?;
-    assert!(compiled.files.iter().any(|file| file.ends_with("hosts.ini")), "other machines need it, too");
+    assert!(compiled.files.keys().any(|file| file.ends_with("hosts.ini")), "other machines need it, too");
     let nodes = compiled.desired(&BTreeMap::new(), &BTreeMap::new());
     let host = |settings: &muster_doc::Tree| {
         let host = settings.get("host").expect("it is a host");

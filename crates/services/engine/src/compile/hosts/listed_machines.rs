@@ -6,6 +6,7 @@ use muster_spec::{ClusterSpec, GroupSpec, Population};
 
 use crate::compile::group::Group;
 use crate::compile::layers::Folders;
+use crate::compile::load::original_place;
 use crate::compile::placement::Placement;
 
 /// Makes the hosts of such a group known by their MAC addresses, and the paths in its settings absolute.
@@ -37,7 +38,7 @@ pub(in crate::compile) fn mark(
     for (_, value) in entries.iter_mut().filter(|(key, _)| listed.file_keys().contains(&key.text.as_str())) {
         let path = value.as_str().filter(|path| !value.is_null() && !path.starts_with('~'));
         if let Some(path) = path.and_then(|path| std::path::absolute(folders.of(value.span).join(path)).ok()) {
-            *value = Tree::text(path.to_string_lossy(), value.span);
+            *value = Tree::text(original_place(path).to_string_lossy(), value.span);
         }
     }
 }

@@ -246,17 +246,17 @@ impl Verbatim {
 
 thread_local! {
     /// Files that were read during `files_of`. All files are read through `read_bounded`, on the caller's thread.
-    static READ: RefCell<Option<BTreeSet<PathBuf>>> = const { RefCell::new(None) };
+    static READ: RefCell<Option<BTreeMap<PathBuf, Vec<u8>>>> = const { RefCell::new(None) };
 }
 
-/// Runs a function and returns the paths of all files that it has read, so that they can be copied to another machine to read
+/// Runs a function and returns all files as it has read them, so that they can be copied to another machine to read
 /// the cluster file there in the same way.
-pub fn files_of<T>(work: impl FnOnce() -> T) -> (T, BTreeSet<PathBuf>) {
-    let before = READ.replace(Some(BTreeSet::new()));
+pub fn files_of<T>(work: impl FnOnce() -> T) -> (T, BTreeMap<PathBuf, Vec<u8>>) {
+    let before = READ.replace(Some(BTreeMap::new()));
     let result = work();
     let found = READ.take().unwrap_or_default();
     // An enclosing call gets these files, too.
-    READ.set(before.map(|before| before.union(&found).cloned().collect()));
+    READ.set(before.map(|before| before.into_iter().chain(found.clone()).collect()));
     (result, found)
 }
 
@@ -300,6 +300,17 @@ pub fn within<T>(reach: Option<Reach>, work: impl FnOnce() -> T) -> T {
     result
 }
 
+/// Where a file that a cluster refers to is read from. Respects `within`.
+pub(super) fn reachable(path: &Path) -> io::Result<PathBuf> {
+    REACH.with_borrow(|reach| reach.as_ref().map_or_else(|| Ok(path.to_owned()), |reach| reach.leads(path)))
+}
+
+/// For the stored copy of a cluster file, the original place of a file that was not copied with it.
+pub(super) fn original_place(path: PathBuf) -> PathBuf {
+    let original = REACH.with_borrow(|reach| Some(reach.as_ref().filter(|reach| reach.mounts)?.outside(&path)));
+    original.unwrap_or(path)
+}
+
 /// Reads a file that a cluster refers to; returns `None` if it is too large. Respects `within`, and records the file for
 /// `files_of`.
 pub fn read_bounded(path: &Path) -> Result<Option<Vec<u8>>, String> {
@@ -324,9 +335,7 @@ fn read_limited(path: &Path) -> Result<Option<Vec<u8>>, Unreadable> {
         io::ErrorKind::NotFound => Unreadable::Missing,
         kind => Unreadable::Io(kind),
     };
-    let path = &REACH
-        .with_borrow(|reach| reach.as_ref().map_or_else(|| Ok(path.to_owned()), |reach| reach.leads(path)))
-        .map_err(reason)?;
+    let path = &reachable(path).map_err(reason)?;
     let metadata = fs_err::metadata(path).map_err(reason)?;
     if !metadata.is_file() {
         return Err(Unreadable::NotRegular);
@@ -335,17 +344,13 @@ fn read_limited(path: &Path) -> Result<Option<Vec<u8>>, Unreadable> {
         return Ok(None);
     }
     let text = fs_err::read(path).map_err(reason)?;
-    READ.with_borrow_mut(|read| read.as_mut().map(|read| read.insert(path.to_owned())));
+    READ.with_borrow_mut(|read| read.as_mut().map(|read| read.insert(path.to_owned(), text.clone())));
     Ok(Some(text))
 }
 
 /// The names in a folder that a cluster refers to; `None` if it is not a folder. Respects `within`.
 fn list_folder(path: &Path) -> Option<Vec<String>> {
-    let path = REACH.with_borrow(|reach| match reach {
-        Some(reach) => reach.leads(path),
-        None => Ok(path.to_owned()),
-    });
-    let entries = fs_err::read_dir(path.ok()?).ok()?;
+    let entries = fs_err::read_dir(reachable(path).ok()?).ok()?;
     Some(entries.flatten().filter_map(|entry| entry.file_name().into_string().ok()).collect())
 }
 
