@@ -40,7 +40,8 @@ pub(crate) struct ReadingArgs {
 impl ReadingArgs {
     pub(crate) fn options(&self) -> ReadOptions {
         let Self { provider, nodes, profiles, image, name, agent, no_agent } = self.clone();
-        ReadOptions { provider, nodes, profiles, image, name, agent: (agent || no_agent).then_some(agent) }
+        let agent = (agent || no_agent).then_some(agent);
+        ReadOptions { provider, nodes, profiles, image, name, agent, ..ReadOptions::default() }
     }
 }
 

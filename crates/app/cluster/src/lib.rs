@@ -21,3 +21,4 @@ pub mod resources;
 pub mod run;
 pub mod select;
 pub mod state;
+pub mod versions;

@@ -6,7 +6,7 @@ use muster_engine::{Exit, NodeOutcome, Outcome};
 use muster_plan::Verb;
 use muster_types::{ClusterName, GroupName, MachineId, NodeName, Phase, RunId};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::code::ErrorCode;
 use crate::document::{VERSION, Version, milliseconds};
@@ -19,6 +19,32 @@ pub struct RunEnd {
     pub outcome: Outcome,
     /// Why it was no complete success.
     pub failure: Option<Failure>,
+    pub applied_version: Option<AppliedVersion>,
+}
+
+/// The version of the configuration that a run was to apply.
+#[derive(Debug, Clone, Copy, Serialize, JsonSchema)]
+pub struct AppliedVersion {
+    pub number: u64,
+    pub result: VersionResult,
+    /// The version that the cluster has now; an earlier one if a rollout has stopped.
+    pub current: u64,
+}
+
+/// How the run of a version has ended. `unknown`: it was adopted, or applied before 0.4. `unfinished`: the run is in
+/// progress or was interrupted. `partial`: it was meant for some nodes only. `reverted`: its rollout has stopped, and the
+/// changed nodes are restored. `stopped`: the same, but not all are restored.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum VersionResult {
+    #[default]
+    Unknown,
+    Unfinished,
+    Succeeded,
+    Partial,
+    Failed,
+    Reverted,
+    Stopped,
 }
 
 /// The result of a run that changes nodes. With `--jsonl`, the events replace this document.
@@ -32,6 +58,9 @@ pub struct RunResult<'a> {
     /// Why the run was no complete success; absent if it was one.
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<ErrorReport<'a>>,
+    /// Absent if the run has applied no file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    applied_version: Option<AppliedVersion>,
     counts: RunCounts,
     /// The desired nodes; for `down`, the nodes that could not be removed.
     nodes: Vec<RunNode<'a>>,
@@ -89,11 +118,25 @@ struct RunNode<'a> {
     duration_ms: u64,
 }
 
+impl VersionResult {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Unknown => "unknown",
+            Self::Unfinished => "unfinished",
+            Self::Succeeded => "succeeded",
+            Self::Partial => "partial",
+            Self::Failed => "failed",
+            Self::Reverted => "reverted",
+            Self::Stopped => "stopped",
+        }
+    }
+}
+
 impl RunEnd {
     /// `status` also covers the steps after the nodes, and an interruption.
     pub fn new(outcome: Outcome, status: ExitStatus) -> Self {
         let failure = (status != ExitStatus::DONE).then(|| failure_of(&outcome, status));
-        Self { outcome, failure }
+        Self { outcome, failure, applied_version: None }
     }
 
     pub fn status(&self) -> ExitStatus {
@@ -102,7 +145,7 @@ impl RunEnd {
 }
 
 impl<'a> RunResult<'a> {
-    pub fn new(RunEnd { outcome, failure }: &'a RunEnd) -> Self {
+    pub fn new(RunEnd { outcome, failure, applied_version }: &'a RunEnd) -> Self {
         let counts = outcome.counts();
         let counts = RunCounts {
             created: counts.created,
@@ -122,6 +165,7 @@ impl<'a> RunResult<'a> {
             run: &outcome.run,
             exit: outcome.exit.code(),
             error: failure.as_ref().map(Failure::report),
+            applied_version: *applied_version,
             counts,
             nodes: outcome.nodes.iter().map(RunNode::new).collect(),
             removed: &outcome.removed,

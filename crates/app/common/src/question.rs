@@ -13,6 +13,7 @@ pub struct Question {
 pub enum QuestionKind {
     ApplyPlan,
     ApplySavedFile,
+    UndoVersion,
     RemoveCluster,
     UpdateNodes,
     ShrinkVolume,
@@ -42,6 +43,7 @@ impl QuestionKind {
         match self {
             Self::ApplyPlan => "apply_plan",
             Self::ApplySavedFile => "apply_saved_file",
+            Self::UndoVersion => "undo_version",
             Self::RemoveCluster => "remove_cluster",
             Self::UpdateNodes => "update_nodes",
             Self::ShrinkVolume => "shrink_volume",

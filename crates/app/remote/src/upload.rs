@@ -10,7 +10,7 @@ use muster_app::error::Failure;
 use muster_app::paths::{self, plain};
 use muster_cluster::context::Context;
 use muster_cluster::file::read::ReadOptions;
-use muster_cluster::file::secrets;
+use muster_cluster::file::{origin, secrets};
 use muster_cluster::run::plan_file::PlanFile;
 use muster_engine::compile::files_of;
 
@@ -41,6 +41,7 @@ pub fn collect(
 
     let mut found = BTreeMap::new();
     let mut sent = Vec::new();
+    let mut commit = None;
     for (path, reading) in to_read {
         let quiet = context.quiet();
         let (compiled, read) = files_of(|| quiet.compile(Some(&path), &reading));
@@ -49,6 +50,7 @@ pub fn collect(
             sent.push(SentFile { path: plain(&std::path::absolute(file)?), content: BASE64_STANDARD.encode(hosts) });
         }
         if let Some(compiled) = compiled.ok().filter(|_| needs_secrets) {
+            commit = origin::commit(&path, context);
             let of_file = secrets::read_all(&compiled);
             found.extend((!of_file.is_empty()).then(|| (compiled.spec.name.value.clone(), of_file)));
         }
@@ -60,6 +62,9 @@ pub fn collect(
         }
         let content = BASE64_STANDARD.encode(fs_err::read(&path)?);
         sent.push(SentFile { path: plain(&std::path::absolute(path)?), content });
+    }
+    if let Some(commit) = commit {
+        sent.push(SentFile { path: Path::new("/").join(origin::SENT_COMMIT), content: BASE64_STANDARD.encode(commit) });
     }
     if !found.is_empty() {
         let text = serde_json::to_vec(&found).map_err(anyhow::Error::from)?;

@@ -48,6 +48,9 @@ macro_rules! requests {
 requests! {
     "plan": Plan => PlanResult,
     "up": Up => RunResult,
+    "history": History => Value,
+    "rollback": Rollback => RunResult,
+    "rollback-plan": PlanRollback => PlanResult,
     "scale": Scale => RunResult,
     "start": Start => RunResult,
     "stop": Stop => RunResult,
@@ -197,6 +200,47 @@ pub struct Up {
     pub batch: Option<String>,
     #[serde(default)]
     pub apply: Apply,
+}
+
+/// Lists the versions that were applied to a cluster, and compares two of them.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct History {
+    pub cluster: ClusterName,
+    /// Also return what this version has changed.
+    #[serde(default)]
+    pub version: Option<u32>,
+    /// The same for the latest version, unless one is given.
+    #[serde(default)]
+    pub diff: bool,
+    /// Compare with this version instead of the one before.
+    #[serde(default)]
+    pub from: Option<u32>,
+}
+
+/// Applies an earlier version, with the current secrets and sizes of groups.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Rollback {
+    pub cluster: ClusterName,
+    /// Default: the previous version that has succeeded.
+    #[serde(default)]
+    pub version: Option<u32>,
+    /// Change this many existing nodes at a time, such as `2` or `10%`.
+    #[serde(default)]
+    pub batch: Option<String>,
+    #[serde(default)]
+    pub apply: Apply,
+}
+
+/// Shows what `rollback` would do, and changes nothing.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PlanRollback {
+    pub cluster: ClusterName,
+    /// Default: the previous version that has succeeded.
+    #[serde(default)]
+    pub version: Option<u32>,
 }
 
 /// Changes the number of nodes in groups, within the ranges of the cluster file.

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use muster_app::error::Failure;
 use muster_app::outcome::{RunEnd, RunResult};
 use muster_app::units::duration;
-use muster_engine::{Exit, NodeOperation, NodeOutcome, Outcome};
+use muster_engine::{Exit, NodeOperation, NodeOutcome, Outcome, StoppedRollout};
 use muster_plan::Verb;
-use muster_types::Phase;
+use muster_types::{NodeName, Phase, fold, fold_names};
 
 use crate::output::events::tone;
 use crate::output::printer::{Tone, one_line, with_head};
@@ -24,6 +24,10 @@ pub fn summary(end: &RunEnd, printer: &Printer) -> Result<(), Failure> {
         Format::JsonLines => return Ok(()),
         Format::Json => return printer.json(&RunResult::new(end)),
         Format::Text => accounts(outcome, printer),
+    }
+    if let Some(rollout) = &outcome.rollout {
+        stopped_rollout(end, rollout, printer);
+        return Ok(());
     }
     let removed = match outcome.removed.len() {
         0 => String::new(),
@@ -47,6 +51,28 @@ pub fn summary(end: &RunEnd, printer: &Printer) -> Result<(), Failure> {
         printer.hint("run the same command again to continue; nodes that are ready are not changed");
     }
     Ok(())
+}
+
+fn stopped_rollout(end: &RunEnd, rollout: &StoppedRollout, printer: &Printer) {
+    let version = end.applied_version.filter(|version| version.number != version.current);
+    let subject = version.map_or_else(|| "the change".to_owned(), |version| format!("version {}", version.number));
+    let mut parts = vec![format!("{subject} was not applied")];
+    match rollout.unchanged.len() {
+        0 => {}
+        1 => parts.push("1 other node was not changed".to_owned()),
+        count => parts.push(format!("{count} other nodes were not changed")),
+    }
+    if !rollout.not_restored.is_empty() {
+        parts.push(format!("not restored: {}", fold_names(rollout.not_restored.keys().map(NodeName::as_str))));
+    }
+    if !end.outcome.removed.is_empty() {
+        parts.push(format!("removed: {}", fold(&end.outcome.removed)));
+    }
+
+    printer.note(&printer.tone(&parts.join("; "), Tone::Bad));
+    if let Some(version) = version {
+        printer.hint(&format!("`muster history {}` shows the edit; correct it, and run `muster up`", version.number));
+    }
 }
 
 /// The same for an operation on nodes.

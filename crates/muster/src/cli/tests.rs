@@ -64,5 +64,5 @@ fn the_cluster_file_is_named_only_once() {
 #[test]
 fn the_help_lists_at_most_45_commands() {
     definition().debug_assert();
-    assert!(definition().get_subcommands().filter(|command| !command.is_hide_set()).count() <= 45);
+    assert!(definition().get_subcommands().filter(|command| !command.is_hide_set()).count() <= 47);
 }

@@ -55,7 +55,7 @@ documents! {
 }
 
 pub(crate) const COMMAND: Declaration<Args> = Declaration {
-    section: Some(Section::Build(9)),
+    section: Some(Section::Build(10)),
     documents: &[DOCUMENTS, &[DocumentType::of::<muster_app::outcome::RunResult<'_>>("down")]],
     execution: |args| {
         let route = if args.dry_run { Route::Look } else { Route::Change };

@@ -46,7 +46,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 };
 
 async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    let cluster = file::open(context, args.cluster.as_deref(), args.file.as_deref()).await?;
+    let cluster = file::open_to_compare(context, args.cluster.as_deref(), args.file.as_deref()).await?;
     let report = Box::pin(drift(&cluster, context)).await?;
     show(&report, context)?;
     let pending = args.detailed_exitcode && report.has_drift();

@@ -21,6 +21,7 @@ pub(crate) mod extend;
 pub(crate) mod flock;
 pub(crate) mod fmt;
 pub(crate) mod forward;
+pub(crate) mod history;
 pub(crate) mod hosts;
 pub(crate) mod image;
 pub(crate) mod import;
@@ -50,6 +51,7 @@ pub(crate) mod recipe;
 pub(crate) mod reference;
 pub(crate) mod render;
 pub(crate) mod restore;
+pub(crate) mod rollback;
 pub(crate) mod rtt;
 pub(crate) mod run_operation;
 pub(crate) mod scale;
@@ -147,6 +149,8 @@ commands! {
     Up(up),
     Plan(plan),
     Drift(drift),
+    History(history),
+    Rollback(rollback),
     Scale(scale),
     Node(node),
     Stop(stop),

@@ -99,7 +99,7 @@ fn save(plan: &PlanFile, path: &Path, context: &CommandContext) -> Result<(), Fa
     Ok(())
 }
 
-fn show(result: &PlanResult, context: &CommandContext) -> Result<(), Failure> {
+pub(super) fn show(result: &PlanResult, context: &CommandContext) -> Result<(), Failure> {
     let printer = &context.printer;
     if !printer.is_text() {
         return printer.json(result);
@@ -124,7 +124,11 @@ fn show(result: &PlanResult, context: &CommandContext) -> Result<(), Failure> {
 fn show_change(change: &FileChange, printer: &Printer) {
     let nodes = fold_names(change.nodes.iter().map(NodeName::as_str));
     printer.line(&format!("\n{} on {nodes}: {}", change.path.as_deref().unwrap_or("files"), change.summary));
-    for line in change.diff.lines() {
+    show_diff(&change.diff, printer);
+}
+
+pub(super) fn show_diff(diff: &str, printer: &Printer) {
+    for line in diff.lines() {
         printer.line(&match line.chars().next() {
             Some('+') => printer.data_tone(line, Tone::Good),
             Some('-') => printer.data_tone(line, Tone::Bad),

@@ -19,8 +19,8 @@ const HINT: &str = "use for example `muster scale compute=4`";
 
 /// Change the number of nodes in groups, within the range of `count` in the file
 ///
-/// The number is saved: later runs of `up` use it, too. Like `up`, it applies the edits of the file and shows them in its
-/// plan, but it never shortens or drops the expiry. Nodes with the highest
+/// The number is saved: later runs of `up` use it, too. It applies the edits of the file only in the checkout from which the
+/// latest version came, and never shortens or drops the expiry. Elsewhere it uses the current version. Nodes with the highest
 /// numbers are removed first, unless you choose otherwise; they are drained before if their recipe supports it.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  muster scale compute=4\n  muster scale slurm compute=+1 login=0\n  \

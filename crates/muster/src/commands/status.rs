@@ -88,7 +88,7 @@ fn show_resources(document: &StatusDocument, printer: &Printer) {
         |name: &str| document.nodes.iter().any(|node| node.name.as_str() == name && node.phase == Phase::Ready);
     let mut shown = document.conditions.clone();
     shown.retain(|condition| match condition.kind {
-        ResourceKind::Service | ResourceKind::Volume | ResourceKind::Backup => true,
+        ResourceKind::Service | ResourceKind::Volume | ResourceKind::Backup | ResourceKind::File => true,
         // The table of nodes has the reasons of all others.
         ResourceKind::Node => condition.needs_attention() && is_ready(&condition.name),
         _ => condition.needs_attention(),

@@ -36,6 +36,17 @@ impl Arguments {
             AnyRequest::Up(up) => {
                 Self::of_source("up", &up.source, uploads)?.option("batch", &up.batch).apply(&up.apply)
             }
+            AnyRequest::History(history) => Self::new("history", &history.cluster)
+                .targets(history.version)
+                .flag("diff", history.diff)
+                .option("from", history.from),
+            AnyRequest::Rollback(rollback) => Self::new("rollback", &rollback.cluster)
+                .targets(rollback.version)
+                .option("batch", &rollback.batch)
+                .apply(&rollback.apply),
+            AnyRequest::PlanRollback(plan) => {
+                Self::new("rollback", &plan.cluster).targets(plan.version).flag("dry-run", true)
+            }
             AnyRequest::Scale(scale) => Self::new("scale", &scale.cluster)
                 .targets(scale.groups.iter().map(|(group, count)| format!("{group}={count}")))
                 .flag("oldest", scale.remove == Some(Age::Oldest))

@@ -16,7 +16,7 @@ groups:
 const PUBLISHED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/output.schema.json");
 
 /// Commands that return immediately, in an order in which all of them succeed.
-const COMMANDS: [(&str, &str); 59] = [
+const COMMANDS: [(&str, &str); 61] = [
     ("audit", "audit"),
     ("backup", "backup kept.muster-backup"),
     ("state-info", "state info"),
@@ -38,6 +38,8 @@ const COMMANDS: [(&str, &str); 59] = [
     ("explain", "explain"),
     ("extend", "extend 1h"),
     ("fmt", "fmt --check"),
+    ("history", "history --diff"),
+    ("plan", "rollback 1 --dry-run"),
     ("hosts", "hosts"),
     ("image-ls", "image ls"),
     ("image-prune", "image prune --yes"),

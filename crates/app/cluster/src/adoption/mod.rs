@@ -27,6 +27,7 @@ use crate::run::{DirectGoal, Permit};
 use crate::state::outdated::{self, Outdated};
 use crate::state::unrecovered::Unrecovered;
 use crate::state::{backlog, lost_keys};
+use crate::versions;
 use survey::Survey;
 use takeover::Takeover;
 
@@ -107,7 +108,7 @@ pub async fn with_file(compiled: &mut Compiled, new_secrets: bool, context: &Con
         let lost_secrets = recover(&engine, compiled, &applied, context).await?;
         permit.recall(&engine, compiled).await?;
         backlog::mark_restored(&context.pki(&opened.name))?;
-        saved_files::keep(compiled, context)?;
+        versions::record_adopted(compiled, &opened, context).await?;
         let left =
             Unrecovered { is_under_way: false, secrets: if new_secrets { BTreeSet::new() } else { lost_secrets } };
         left.write(&context.pki(&opened.name))?;

@@ -1,6 +1,9 @@
 //! Loads an existing cluster together with the file that it was created from.
 
+pub(crate) mod bundle;
+mod checkout;
 mod missing_providers;
+pub mod origin;
 pub mod provider_settings;
 pub mod read;
 pub mod saved_files;
@@ -11,7 +14,7 @@ use std::path::Path;
 use muster_app::error::Failure;
 use muster_app::paths;
 use muster_engine::compile::Compiled;
-use muster_types::ClusterName;
+use muster_store::ClusterRecord;
 
 use crate::context::Context;
 use crate::file::read::ReadOptions;
@@ -39,12 +42,20 @@ pub async fn compile(context: &Context, file: Option<&Path>, reading: &ReadOptio
     context.compile_for_cluster(file, reading).await
 }
 
-/// Reads the copy of the selected cluster's file that was saved at the last `up`.
+/// Reads the current version of the selected cluster.
 pub async fn compile_saved(context: &Context) -> Result<Compiled, Failure> {
+    saved_files::compile(&selected_record(context).await?, context)
+}
+
+pub async fn selected_record(context: &Context) -> Result<ClusterRecord, Failure> {
+    record(context, None).await
+}
+
+async fn record(context: &Context, named: Option<&str>) -> Result<ClusterRecord, Failure> {
     let store = context.store()?;
-    let name = context.choose(store.as_ref(), None).await?;
+    let name = context.choose(store.as_ref(), named).await?;
     match store.cluster(&name).await? {
-        Some(record) => saved_files::compile(&record, context),
+        Some(record) => Ok(record),
         None => Err(context.unknown_cluster(store.as_ref(), &name).await?),
     }
 }
@@ -65,28 +76,37 @@ pub async fn open_applied(
     Ok(ClusterFile { compiled, opened })
 }
 
-/// Reads the file of a recorded cluster: the given one, else the one that it was created from, else the copy that was saved at
-/// the last `up`.
+/// Opens a cluster for a change other than `up`: like `open_to_compare`, but with the current version in place of a checkout
+/// that may be outdated.
 pub async fn open(context: &Context, cluster: Option<&str>, file: Option<&Path>) -> Result<ClusterFile, Failure> {
-    let store = context.store()?;
-    let named = cluster.or(file.and_then(Path::to_str));
-    let name: ClusterName = context.choose(store.as_ref(), named).await?;
-    let Some(record) = store.cluster(&name).await? else {
-        return Err(context.unknown_cluster(store.as_ref(), &name).await?);
+    let record = record(context, cluster.or(file.and_then(Path::to_str))).await?;
+    let compiled = match file {
+        Some(file) => Some(context.compile_again(&record, file)?),
+        None => checkout::compile_if_current(&record, context)?,
     };
-    let Some(file) = file.map(Path::to_owned).or_else(|| saved_files::accessible_file(&record, context)) else {
-        let mut compiled = saved_files::compile(&record, context)?;
-        // A remote client may never have had the file.
-        if context.caller.is_none() && !matches!(record.file.as_str(), "" | "-") {
-            let file = saved_files::shown(&record.file, context);
-            context.reporter.notice(&format!("{file} not found: using the copy saved at the last `up` of {name}"));
-        }
+    Box::pin(open_with(context, &record, compiled)).await
+}
+
+/// Reads the file of a recorded cluster: the given one, else the one that it was created from, else its current version.
+pub async fn open_to_compare(
+    context: &Context,
+    cluster: Option<&str>,
+    file: Option<&Path>,
+) -> Result<ClusterFile, Failure> {
+    let record = record(context, cluster.or(file.and_then(Path::to_str))).await?;
+    let file = file.map(Path::to_owned).or_else(|| checkout::find(&record, context));
+    let compiled = file.map(|file| context.compile_again(&record, &file)).transpose()?;
+    Box::pin(open_with(context, &record, compiled)).await
+}
+
+async fn open_with(context: &Context, record: &ClusterRecord, file: Option<Compiled>) -> Result<ClusterFile, Failure> {
+    let Some(mut compiled) = file else {
+        let mut compiled = saved_files::compile(record, context)?;
         let opened = context.with_saved_secrets().reopen(&mut compiled).await?;
         return Ok(ClusterFile { compiled, opened });
     };
-    let mut compiled = context.compile_again(&record, &file)?;
-    if compiled.spec.name.value != name {
-        let message = format!("{} describes cluster {}, not {name}", file.display(), compiled.spec.name.value);
+    if compiled.spec.name.value != record.name {
+        let message = format!("{} describes cluster {}, not {}", compiled.path, compiled.spec.name.value, record.name);
         return Err(Failure::usage(message, "give the cluster's own file with `--file`"));
     }
     let opened = context.create(&mut compiled).await?;

@@ -122,6 +122,8 @@ pub(crate) struct Execution<'a> {
     pub(super) token: CancellationToken,
     /// False after a failure that has been reported, and has not ended the run.
     pub(crate) is_complete: bool,
+    /// A rollout has stopped, so only those edits are still carried out that end access.
+    pub(crate) has_stopped: bool,
     /// What remains on machines that outlive a removed cluster.
     pub(crate) remains: Vec<String>,
 }
@@ -170,6 +172,6 @@ impl<'a> ResourcePlan<'a> {
 
 impl<'a> Execution<'a> {
     pub(crate) fn new(engine: &'a Engine, token: CancellationToken) -> Self {
-        Self { engine, token, is_complete: true, remains: Vec::new() }
+        Self { engine, token, is_complete: true, has_stopped: false, remains: Vec::new() }
     }
 }

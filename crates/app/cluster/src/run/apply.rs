@@ -25,6 +25,7 @@ use crate::run::planning::Orders;
 use crate::run::scale::{RemovalOrder, Wanted};
 use crate::run::{self, Approved, Consent, FileGoal, Goal, Progress, Proposal, Refusal};
 use crate::select::choose_with_hosts;
+use crate::versions::Undone;
 use crate::{lease, remove};
 
 /// How a plan is carried out.
@@ -123,7 +124,7 @@ pub async fn apply(request: ApplyRequest, cluster: &ClusterFile, context: &Conte
 
     let status = finished.status();
     let status = interrupt.status().filter(|_| status != ExitStatus::DONE).unwrap_or(status);
-    let mut end = RunEnd::new(finished.outcome, status);
+    let mut end = RunEnd { applied_version: finished.version, ..RunEnd::new(finished.outcome, status) };
     context.reporter.report(Report::RunEnded { end: &end, operation: None });
     if let Err(failure) = report_expiry(opened, context).await {
         context.reporter.report(Report::Failed(&failure));
@@ -139,10 +140,12 @@ async fn review<'a>(
     mut consent: Consent,
 ) -> Result<Option<Approved<'a>>, Failure> {
     let context = proposal.context;
-    if let Some(plan) = proposal.plan() {
-        let has_question = plan.consent(&engine.policy().allow_destroy).question.is_some();
+    let findings = proposal.facts().findings;
+    if let Some(plan) = findings.plan {
+        let has_question = findings.confirms_undo || plan.consent(&engine.policy().allow_destroy).question.is_some();
         context.reporter.report(Report::Planned { plan, has_question, usually: usual_duration(plan, context) });
     }
+    Undone::warn(findings.undone, context);
 
     loop {
         let refused = match run::approve(proposal, &consent) {

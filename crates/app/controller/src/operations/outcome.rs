@@ -34,9 +34,10 @@ const fn field(
     ResultField { field, type_name, document, kinds }
 }
 
-pub(super) const RESULTS: [ResultField; 11] = [
-    field("plan", "PlanResult", "plan", &["plan"]),
-    field("run", "RunResult", "up", &["up", "scale", "start", "stop", "down", "node"]),
+pub(super) const RESULTS: [ResultField; 12] = [
+    field("plan", "PlanResult", "plan", &["plan", "rollback-plan"]),
+    field("history", "VersionList", "history", &["history"]),
+    field("run", "RunResult", "up", &["up", "rollback", "scale", "start", "stop", "down", "node"]),
     field("removal", "RemovalPreview", "down-dry-run", &["down-plan"]),
     field("expiry", "ExtendResult", "extend", &["extend"]),
     field("exec", "ExecResult", "exec", &["exec"]),

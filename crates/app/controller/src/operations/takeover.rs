@@ -40,6 +40,8 @@ pub(super) fn saved_request(launch: &Launch) -> Option<Vec<u8>> {
     let Launch { caller, request, options, .. } = launch;
     let is_repeatable = match request {
         AnyRequest::Up(up) => up.source.replace.is_none(),
+        // Without a number, a second rollback could go further back.
+        AnyRequest::Rollback(rollback) => rollback.version.is_some(),
         AnyRequest::Scale(_) | AnyRequest::Start(_) | AnyRequest::Stop(_) | AnyRequest::Down(_) => true,
         _ => false,
     };
@@ -55,6 +57,7 @@ impl SavedRequest {
     fn for_the_rest(mut self) -> Self {
         let apply = match &mut self.request {
             AnyRequest::Up(up) => &mut up.apply,
+            AnyRequest::Rollback(rollback) => &mut rollback.apply,
             AnyRequest::Scale(scale) => &mut scale.apply,
             AnyRequest::Start(start) => &mut start.apply,
             _ => return self,

@@ -173,6 +173,7 @@ async fn remove_local_state(
         untouched: 0,
         leftovers: Vec::new(),
         warnings: vec![failure.message()],
+        rollout: None,
         exit: Exit::Done,
         took: std::time::Duration::ZERO,
     });

@@ -1,6 +1,8 @@
-//! Plans, creates, extends and removes whole clusters.
+//! Plans, creates, extends, rolls back and removes whole clusters.
 
 pub mod down;
 pub mod extend;
+pub mod history;
 pub mod plan;
+pub mod rollback;
 pub mod up;

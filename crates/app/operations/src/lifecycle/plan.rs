@@ -13,6 +13,7 @@ use muster_cluster::open::EngineOptions;
 use muster_cluster::run::plan_file::{self, Place, PlanFile};
 use muster_cluster::run::services::{Preview, ServicePlan};
 use muster_cluster::run::{FileGoal, FilePlan};
+use muster_cluster::versions::Undone;
 use muster_engine::FileChange;
 use muster_engine::compile::Compiled;
 use muster_plan::{Consent, Plan};
@@ -37,6 +38,9 @@ pub struct PlanResult {
     #[serde(flatten)]
     pub plan: Plan,
     pub consent: Consent,
+    /// The newer versions of other authors that it takes back.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub undoes: Vec<Undone>,
     /// Why `up` would refuse the plan, if it is not safe or not possible on the nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub refusal: Option<String>,
@@ -64,16 +68,26 @@ pub async fn plan(
     show: impl FnOnce(&PlanResult) -> Result<(), Failure>,
     context: &Context,
 ) -> Result<PlanResult, Failure> {
-    let PlanRequest { source, diff, output } = request;
-    output.map(plan_file::check_name).transpose()?;
-
-    let context = &if source.is_saved { context.with_saved_secrets() } else { context.clone() };
-    let mut compiled = if source.is_saved {
+    let source = &request.source;
+    request.output.map(plan_file::check_name).transpose()?;
+    let compiled = if source.is_saved {
         file::compile_saved(context).await?
     } else {
         file::compile(context, source.file, &source.reading).await?
     };
-    let opened = context.look_at(&mut compiled).await?;
+    Box::pin(plan_compiled(compiled, request, show, context)).await
+}
+
+/// The same for a file that has been read.
+pub(super) async fn plan_compiled(
+    mut compiled: Compiled,
+    request: PlanRequest<'_>,
+    show: impl FnOnce(&PlanResult) -> Result<(), Failure>,
+    context: &Context,
+) -> Result<PlanResult, Failure> {
+    let PlanRequest { source, diff, output } = request;
+    let for_secrets = if source.is_saved { context.with_saved_secrets() } else { context.clone() };
+    let opened = for_secrets.look_at(&mut compiled).await?;
     let policy = source.policy(&opened).await?;
     let replace = policy.replace.clone();
     hosts::replace(&replace, &mut compiled, &opened, context).await?;
@@ -87,12 +101,16 @@ pub async fn plan(
     let mut result = PlanResult {
         plan: plan.clone(),
         consent: plan.consent(&BTreeSet::new()),
+        undoes: planned.undone().to_vec(),
         refusal: hazard.as_ref().map(|error| chain(error)),
         files: if diff { Some(engine.file_changes(compiled, prepared).await) } else { None },
         services: services.as_ref().map(ServicePlan::preview),
         lifetime: prepared.lifetime(),
         saved: None,
     };
+    if planned.confirms_undo() {
+        result.consent.question.get_or_insert_with(|| Undone::QUESTION.to_owned());
+    }
 
     if let Some(path) = output {
         require_file(compiled)?;
@@ -108,6 +126,7 @@ pub async fn plan(
         result.saved = Some(PlanFile::new(place, &reading, replace, &planned.made())?);
     }
     show(&result)?;
+    Undone::warn(&result.undoes, context);
 
     if let Some(error) = engine.obstacle(prepared).await.as_ref().or(hazard.as_ref()) {
         context.reporter.problem(&format!("`up` will be refused: {}", chain(error)), &error.hint());

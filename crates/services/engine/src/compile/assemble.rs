@@ -6,7 +6,7 @@ use muster_doc::template::Templates;
 use muster_doc::{Diagnostic, SourceMap, Span, Spanned, Tree, codes, suggest};
 use muster_pki::Secrets;
 use muster_provider::Factory;
-use muster_spec::{ClusterSpec, Context, GroupSpec, KnownSection, is_memory};
+use muster_spec::{ClusterSpec, Context, Count, GroupSpec, KnownSection, Population, is_memory};
 use muster_store::{ProviderChoice, Reading};
 use muster_types::{ClusterName, GroupName};
 use muster_volume::Volumes;
@@ -17,7 +17,7 @@ use super::from_recipe::list::role_needs;
 use super::group::{Group, GroupBuilder};
 use super::hosts::listed_machines;
 use super::load::{Loader, files_of, with_inventories};
-use super::{Compiled, Options, Rejected, Source, functions, layers, secrets};
+use super::{Compiled, Counts, Options, Rejected, Source, functions, layers, secrets};
 use crate::compile::placement::{Placement, choose};
 use crate::compile::render::early::EarlyRender;
 use crate::members::networks::Networks;
@@ -39,7 +39,12 @@ pub const SECTIONS: &[KnownSection] = &[
 
 /// Reads a cluster file with the recipes and files that it refers to.
 pub fn compile(source: Source, options: &Options<'_>) -> Result<Compiled, Rejected> {
-    let (compiled, files) = files_of(|| assemble(source, options));
+    compile_with_counts(source, options, &Counts::new())
+}
+
+/// The same with other ranges for the `count` of some groups.
+pub fn compile_with_counts(source: Source, options: &Options<'_>, counts: &Counts) -> Result<Compiled, Rejected> {
+    let (compiled, files) = files_of(|| assemble(source, options, counts));
     compiled.map(|compiled| Compiled { files, ..compiled })
 }
 
@@ -49,7 +54,7 @@ pub fn cluster_name(source: &Source) -> Option<ClusterName> {
     ClusterName::new(tree?.get("cluster")?.as_str()?).ok()
 }
 
-fn assemble(source: Source, options: &Options<'_>) -> Result<Compiled, Rejected> {
+fn assemble(source: Source, options: &Options<'_>, counts: &Counts) -> Result<Compiled, Rejected> {
     let mut sources = SourceMap::default();
     let (tree, mut diagnostics) = muster_doc::parse_bytes(&mut sources, &source.path, &source.text);
     let Some(tree) = tree else { return Err(Rejected { sources, diagnostics }) };
@@ -67,10 +72,7 @@ fn assemble(source: Source, options: &Options<'_>) -> Result<Compiled, Rejected>
         inventories.report(&mut diagnostics);
         return Err(rejected(sources, diagnostics));
     };
-    if let Some(name) = options.name {
-        spec.name.value.clone_from(name);
-    }
-    let reading = reading(options);
+    override_spec(&mut spec, options.name, counts);
     check_blocks(&spec.blocks, options, &mut diagnostics);
     let volumes = volumes::read(&mut spec, &mut diagnostics);
     mark_listed_machines(&mut spec, (options, wanted), &folders, &mut diagnostics);
@@ -112,6 +114,7 @@ fn assemble(source: Source, options: &Options<'_>) -> Result<Compiled, Rejected>
         path: source.path,
         files: BTreeMap::new(),
         version: None,
+        counts: counts.clone(),
         content_hash: loader.content_hash(&tree),
         host_lists: inventories.lists,
         templates,
@@ -119,13 +122,24 @@ fn assemble(source: Source, options: &Options<'_>) -> Result<Compiled, Rejected>
         last_view: LastView::default(),
         wanted_secrets,
         secrets: Secrets::default(),
-        reading,
+        reading: reading(options),
         folders: folders.clone(),
         earlier: BTreeMap::new(),
         left_earlier: BTreeMap::new(),
         renderer: None,
     };
     finish(compiled, diagnostics)
+}
+
+fn override_spec(spec: &mut ClusterSpec, name: Option<&ClusterName>, counts: &Counts) {
+    if let Some(name) = name {
+        spec.name.value.clone_from(name);
+    }
+    for group in &mut spec.groups {
+        if let Some(range) = counts.get(&group.name) {
+            group.population = Population::Count(Count { min: *range.start(), max: *range.end() });
+        }
+    }
 }
 
 fn need_boot_servers(spec: &mut ClusterSpec, mut servers: BTreeMap<GroupName, Spanned<GroupName>>) {

@@ -108,6 +108,7 @@ impl<'a> ClusterBuilder<'a> {
             path: self.path,
             files: BTreeMap::new(),
             version: None,
+            counts: BTreeMap::new(),
             templates: Templates::new(functions::configure),
             groups: self.groups,
             last_view: LastView::default(),

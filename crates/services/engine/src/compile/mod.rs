@@ -26,6 +26,7 @@ mod values;
 mod work;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -39,7 +40,7 @@ use muster_types::{ClusterName, GroupName, NodeName};
 
 use layers::Folders;
 
-pub use assemble::{SECTIONS, cluster_name, compile};
+pub use assemble::{SECTIONS, cluster_name, compile, compile_with_counts};
 pub use catalog::{Listed, find_recipe, recipes};
 pub use context::{ClusterView, NodeValue};
 pub use desired::machine_hash::MachineParts;
@@ -56,6 +57,9 @@ pub use types::{
     RenderFault, Rendered, Source,
 };
 pub use values::NodeValues;
+
+/// Ranges that replace the `count` of groups.
+pub type Counts = BTreeMap<GroupName, RangeInclusive<u32>>;
 
 #[derive(Clone, Copy)]
 pub struct Options<'a> {
@@ -91,6 +95,8 @@ pub struct Compiled {
     pub files: BTreeMap<PathBuf, Vec<u8>>,
     /// The number of the stored version that it was read from; `None` for the files of a user.
     pub version: Option<u64>,
+    /// The ranges by which a rollback keeps the sizes of groups.
+    pub counts: Counts,
     /// The hosts of its inventories, as files that go with copies of `files`.
     pub host_lists: BTreeMap<PathBuf, String>,
     /// SHA-256 of its settings, hosts, recipes and files, as they were read. It does not depend on their folder.

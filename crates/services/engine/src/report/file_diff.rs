@@ -123,12 +123,14 @@ pub(super) fn compare(old: Option<&File>, new: &File, redactor: &Redactor) -> Op
     }
     let texts = text(new, redactor).and_then(|new| Ok((old.map_or(Ok(""), |old| text(old, redactor))?, new)));
     Some(match texts {
-        Ok((old, new)) => {
-            let diff = TextDiff::configure().timeout(DIFF_TIMEOUT).diff_lines(old, new);
-            Difference { summary, diff: diff.unified_diff().to_string() }
-        }
+        Ok((old, new)) => Difference { summary, diff: unified_diff(old, new) },
         Err(reason) => Difference { summary: format!("{summary}; not shown: {reason}"), diff: String::new() },
     })
+}
+
+/// The hunks without a header; empty if the texts are equal.
+pub fn unified_diff(old: &str, new: &str) -> String {
+    TextDiff::configure().timeout(DIFF_TIMEOUT).diff_lines(old, new).unified_diff().to_string()
 }
 
 /// The content, or why it is not shown. Redacting is not enough, because the secrets that are being replaced are not known.

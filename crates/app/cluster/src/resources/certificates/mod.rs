@@ -62,7 +62,7 @@ struct Installation<'a> {
 impl Orders for Installation<'_> {
     async fn apply(&self, stage: Stage, execution: &mut Execution<'_>) -> Result<(), Failure> {
         if stage == Stage::AfterNodes {
-            execution.is_complete &= plan::after_plan(self.cluster, &self.plan, &execution.token, self.context).await;
+            execution.is_complete &= plan::after_plan(self.cluster, &self.plan, execution, self.context).await;
         }
         Ok(())
     }

@@ -12,12 +12,12 @@ use muster_pki::named::Authorities;
 use muster_plan::{Plan, ResourceChange, ResourceVerb, Risk, Verb};
 use muster_store::NodeRecord;
 use muster_types::{NodeName, Phase, ResourceKind, fold};
-use tokio_util::sync::CancellationToken;
 
 use super::renewal::{AT_ONCE, is_settled, problems, update};
 use crate::context::Context;
 use crate::file::ClusterFile;
 use crate::open::Opened;
+use crate::resources::resource::Execution;
 
 pub(super) struct CertificatePlan {
     pub(super) changes: Vec<ResourceChange>,
@@ -98,14 +98,23 @@ impl CertificatePlan {
     async fn update(
         &self,
         ClusterFile { compiled, opened }: &ClusterFile,
+        only_removes: bool,
         context: &Context,
     ) -> Result<Vec<String>, Failure> {
+        let declared = opened.certificates.all()?;
         let records = opened.nodes().await?;
         // A node that has failed may still need what its old configuration had.
         let is_configured =
             |record: &&NodeRecord| matches!(record.phase, Phase::Ready | Phase::Draining | Phase::Stopped);
         for record in records.iter().filter(is_configured).filter(|record| self.nodes.contains(&record.name)) {
-            let wanted = definitions(compiled, &record.name, Some(record))?;
+            let mut wanted = definitions(compiled, &record.name, Some(record))?;
+            if only_removes {
+                let known = declared.get(&record.name).filter(|known| known.machine == record.token);
+                let mut staying = known.map(|known| known.definitions.clone()).unwrap_or_default();
+                staying
+                    .retain(|old| old.usage == CertificateUse::Trust || wanted.iter().any(|new| new.name == old.name));
+                wanted = staying;
+            }
             opened.certificates.declare(&record.name, &record.token, &wanted)?;
         }
         let mut errors = Vec::new();
@@ -127,10 +136,11 @@ impl CertificatePlan {
 pub(super) async fn after_plan(
     cluster: &ClusterFile,
     plan: &CertificatePlan,
-    token: &CancellationToken,
+    execution: &Execution<'_>,
     context: &Context,
 ) -> bool {
-    let Some(found) = token.run_until_cancelled(Box::pin(plan.update(cluster, context))).await else { return false };
+    let update = Box::pin(plan.update(cluster, execution.has_stopped, context));
+    let Some(found) = execution.token.run_until_cancelled(update).await else { return false };
     let found = found.unwrap_or_else(|failure| vec![failure.message()]);
     for problem in &found {
         context.reporter.problem(problem, "correct that, and run `muster up` again");

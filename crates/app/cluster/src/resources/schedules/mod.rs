@@ -36,7 +36,7 @@ impl Resource for TaskSchedules {
         }
         let compiled = &inputs.cluster.compiled;
         let context = inputs.context;
-        Ok(ResourcePlan::of(changes(&seen, compiled)).with_orders(Storing { compiled, context }))
+        Ok(ResourcePlan::of(changes(&seen, compiled)).with_orders(Storing { compiled, context, former: seen }))
     }
 
     fn plan_removal<'a>(&self, inputs: &RemovalInputs<'a, '_>) -> ResourcePlan<'a> {
@@ -53,13 +53,16 @@ impl Resource for TaskSchedules {
 struct Storing<'a> {
     compiled: &'a Compiled,
     context: &'a Context,
+    former: BTreeMap<String, ScheduleRequest>,
 }
 
 #[async_trait]
 impl Orders for Storing<'_> {
-    async fn apply(&self, stage: Stage, _: &mut Execution<'_>) -> Result<(), Failure> {
+    async fn apply(&self, stage: Stage, execution: &mut Execution<'_>) -> Result<(), Failure> {
         if stage == Stage::BeforeNodes {
             store(self.compiled, self.context)?;
+        } else if execution.has_stopped {
+            self.context.documents_of(&self.compiled.spec.name.value).put_json(DOCUMENT, &self.former)?;
         }
         Ok(())
     }

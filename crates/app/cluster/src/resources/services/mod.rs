@@ -65,6 +65,7 @@ impl Orders for Update<'_> {
                 let moving = services::before_first_round(execution.engine, &cluster.compiled, (nodes, &last), context);
                 execution.token.run_until_cancelled(Box::pin(moving)).await.transpose()?;
             }
+            Stage::AfterNodes if execution.has_stopped => services::after_nodes_changed(&cluster.opened, context).await,
             Stage::AfterNodes => {
                 execution.is_complete &=
                     services::after_plan(execution.engine, cluster, plan.clone(), &execution.token, context).await;

@@ -1,4 +1,4 @@
-//! Plans and stores the applied file and its secrets, and observes whether the state is current and backed up.
+//! Plans edits of the applied file, stores its secrets, and observes whether the state is current and backed up.
 
 mod edits;
 
@@ -12,8 +12,10 @@ use muster_types::ResourceKind;
 
 use super::resource::{Execution, HealthInputs, Orders, PlanInputs, RemovalInputs, Resource, ResourcePlan, Stage};
 use crate::context::Context;
-use crate::file::{saved_files, secrets};
+use crate::file::secrets;
 use crate::state::{backlog, backup_log, outdated};
+use crate::versions::History;
+use crate::versions::conditions::condition;
 
 pub(super) struct State;
 
@@ -53,6 +55,10 @@ impl Resource for State {
         if backlog::exists(&pki)? {
             backlog::add_conditions(&backlog::read(&pki, &inputs.opened.nodes().await?)?, status);
         }
+        let versions = History::read(inputs.cluster, inputs.context)?.index;
+        if !versions.is_uniform() {
+            status.conditions.extend(condition(&versions, &inputs.opened.nodes().await?));
+        }
         status.conditions.extend(outdated::condition(&pki)?);
         status.conditions.extend(backup_log::condition(&inputs.context.documents())?);
         Ok(())
@@ -73,7 +79,6 @@ impl Orders for Saving<'_> {
         }
         let Self { compiled, extent, context } = *self;
         secrets::store_changed(compiled, context)?;
-        saved_files::keep(compiled, context)?;
 
         let pki = context.pki(&compiled.spec.name.value);
         if extent == Extent::Everything {

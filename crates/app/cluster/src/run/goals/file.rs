@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use muster_app::error::Failure;
+use muster_app::outcome::VersionResult;
 use muster_engine::compile::Compiled;
 use muster_engine::missed::Expected;
 use muster_engine::{
@@ -27,6 +28,7 @@ use crate::run::runner::Runner;
 use crate::run::scale::{self, RemovalOrder, Wanted};
 use crate::run::services::{self, ServicePlan};
 use crate::state::backlog;
+use crate::versions::{FormerPlan, History, Undone, VersionPlan};
 
 /// The goal of `up`, `scale`, `start`, `node replace` and `node rm`.
 pub struct FileGoal<'a> {
@@ -55,6 +57,7 @@ pub struct FilePlan<'a> {
     reviewable: Plan,
     preconditions: Preconditions,
     content: Content,
+    version: VersionPlan,
 }
 
 impl<'a> FileGoal<'a> {
@@ -87,6 +90,10 @@ impl<'a> FileGoal<'a> {
     pub async fn plan(self, engine: &Engine, context: &'a Context) -> Result<FilePlan<'a>, Failure> {
         let Self { cluster, extent, expires, .. } = self;
         let ClusterFile { compiled, opened } = cluster;
+        let version = VersionPlan::new(History::of(opened, context).await?, compiled, extent, context)?;
+        // What a stopped rollout has left of other resources waits for `up` or `rollback`.
+        let extent = if version.keeps_former() { Extent::Nodes } else { extent };
+
         let sizes = scale::overrides(engine, compiled, &self.scale, self.victims.clone()).await?;
         let hosts = opened.hosts(context).map(Arc::new);
         if engine.generation().await.is_some() {
@@ -120,9 +127,15 @@ impl<'a> FileGoal<'a> {
             prepared = prepared.with_open_ports(compiled.open_ports());
         }
         prepared = prepared.with_changes(resources.changes.clone());
+        let history = &version.history;
+        if version.is_rollback() {
+            let former = FormerPlan { history, cluster, engine, prepared: &prepared, context };
+            let access = Box::pin(former.access_changes()).await;
+            prepared = prepared.with_changes(access);
+        }
 
         let content = Content::of(cluster, context).await?;
-        prepared = prepared.bound_to(content.joined(), None);
+        prepared = prepared.bound_to(content.joined(), history.index.latest().map(|latest| latest.number));
         let reviewable = prepared.plan().clone();
         if let Some(time) = expires {
             prepared = prepared.expiring_after(time);
@@ -130,13 +143,25 @@ impl<'a> FileGoal<'a> {
         let preconditions = Preconditions::of(&prepared);
         let mut hazard = Box::pin(engine.hazard(compiled, &prepared, |text| context.reporter.warning(text))).await;
         if let Some(record) = &record {
-            hazard = Box::pin(fixed_networks::hazard(record, opened, context)).await.or(hazard);
-            if let Some(hosts) = opened.hosts(context) {
-                hazard = Box::pin(hosts.unrecorded_node(prepared.plan(), compiled)).await.or(hazard);
-            }
+            hazard = Box::pin(hazard_of_record(record, cluster, prepared.plan(), context)).await.or(hazard);
+        }
+        if version.keeps_former() {
+            let former = FormerPlan { history, cluster, engine, prepared: &prepared, context };
+            hazard = Box::pin(former.hazard(&overrides)).await?.or(hazard);
         }
         let applied = applied.map(Box::new);
-        Ok(FilePlan { prepared, services, hazard, cluster, applied, resources, reviewable, preconditions, content })
+        Ok(FilePlan {
+            prepared,
+            services,
+            hazard,
+            cluster,
+            applied,
+            resources,
+            reviewable,
+            preconditions,
+            content,
+            version,
+        })
     }
 }
 
@@ -151,43 +176,80 @@ impl FilePlan<'_> {
         }
     }
 
+    pub fn undone(&self) -> &[Undone] {
+        &self.version.undone
+    }
+
+    /// The applied file counts too, since an outdated one may lack the setting.
+    pub fn confirms_undo(&self) -> bool {
+        let mut files = self.applied.as_deref().into_iter().chain([&self.cluster.compiled]);
+        !self.undone().is_empty() && files.any(|file| file.spec.confirm_undo)
+    }
+
     pub(in crate::run) fn findings(&self) -> Findings<'_> {
         Findings {
             plan: Some(self.prepared.plan()),
             reviewable: Some(self.made()),
             hazard: self.hazard.as_ref(),
             newer_owner: self.prepared.newer_owner(),
+            undone: self.undone(),
+            confirms_undo: self.confirms_undo(),
             ..Findings::default()
         }
     }
 
     pub(in crate::run) async fn execute(self, runner: &mut Runner<'_>) -> Result<Finished, Failure> {
-        let Self { prepared, services, cluster, applied, resources, .. } = self;
+        let Self { prepared, services, cluster, applied, resources, version, .. } = self;
         let ClusterFile { compiled, opened } = cluster;
         let context = runner.context;
         let pki = context.pki(&opened.name);
-        let earlier = backlog::read(&pki, &opened.store.nodes(&opened.name).await?)?;
+        let before = opened.store.nodes(&opened.name).await?;
+        let earlier = backlog::read(&pki, &before)?;
         let expected = Expected::new(runner.engine, compiled, applied.as_deref(), &prepared, earlier);
         backlog::write(&pki, &expected.during_run())?;
+        version.begin(runner.engine, &prepared, &before)?;
 
         let mut execution = Execution::new(runner.engine, runner.token.clone());
-        resources.apply(Stage::BeforeNodes, &mut execution).await?;
+        // The error of the run matters more than one in recording it.
+        let record_failure = || drop(version.end(VersionResult::Failed));
+        resources.apply(Stage::BeforeNodes, &mut execution).await.inspect_err(|_| record_failure())?;
 
         let handover = services::handover(runner.engine, cluster, services.as_ref(), context);
         let result = runner.up(compiled, prepared, Some((&handover.last.nodes, &handover))).await;
         if let Err(EngineError::Provider { .. } | EngineError::Clock { .. }) = &result {
             remove_unrecorded_folder(opened, context).await;
         }
-        let outcome = result?;
+        let mut outcome = result.inspect_err(|_| record_failure())?;
         let records = opened.store.nodes(&opened.name).await?;
         let missed = expected.after_run(&outcome, &records);
         backlog::write(&pki, &missed)?;
+        version.after_nodes(&outcome, &records)?;
+        version.name_restored(&mut outcome, &before);
+        let mut result = VersionPlan::result_of(&outcome, &missed);
+
         let revoking = Box::pin(skipped::revoke(runner.engine, cluster, &records, missed, context));
         runner.token.run_until_cancelled(revoking).await.transpose()?;
 
+        execution.has_stopped = outcome.rollout.is_some();
         resources.apply(Stage::AfterNodes, &mut execution).await?;
-        Ok(Finished { is_complete: execution.is_complete, ..Finished::of(outcome) })
+        if !execution.is_complete && result == VersionResult::Succeeded {
+            result = if runner.token.is_cancelled() { VersionResult::Unfinished } else { VersionResult::Failed };
+        }
+        Ok(Finished { version: version.end(result)?, is_complete: execution.is_complete, ..Finished::of(outcome) })
     }
+}
+
+/// Why the plan does not fit the recorded hosts or networks.
+async fn hazard_of_record(
+    record: &ClusterRecord,
+    cluster: &ClusterFile,
+    plan: &Plan,
+    context: &Context,
+) -> Option<EngineError> {
+    let ClusterFile { compiled, opened } = cluster;
+    let of_networks = Box::pin(fixed_networks::hazard(record, opened, context)).await;
+    let Some(hosts) = opened.hosts(context) else { return of_networks };
+    Box::pin(hosts.unrecorded_node(plan, compiled)).await.or(of_networks)
 }
 
 /// In the entries of a plan, a forgotten `--profile` looks like an edit of the file.

@@ -8,6 +8,7 @@ pub(super) mod repair;
 mod skipped;
 
 use muster_app::exit::ExitStatus;
+use muster_app::outcome::AppliedVersion;
 use muster_engine::{Exit, Outcome};
 
 /// Who has asked for a run.
@@ -21,6 +22,7 @@ pub enum Initiator {
 /// The result of a run.
 pub struct Finished {
     pub outcome: Outcome,
+    pub(super) version: Option<AppliedVersion>,
     /// What remains on machines that outlive a removed cluster.
     pub remains: Vec<String>,
     /// Whether the steps after the nodes, such as the start of services, have succeeded.
@@ -29,7 +31,7 @@ pub struct Finished {
 
 impl Finished {
     fn of(outcome: Outcome) -> Self {
-        Self { outcome, remains: Vec::new(), is_complete: true }
+        Self { outcome, version: None, remains: Vec::new(), is_complete: true }
     }
 
     pub fn status(&self) -> ExitStatus {

@@ -11,6 +11,7 @@ use crate::run::guards::Findings;
 use crate::run::runner::Runner;
 use crate::run::services::{self, ServicePlan};
 use crate::state::outdated;
+use crate::versions::{self, FormerPlan, History};
 
 /// The goal of healing, of automatic scaling, and of the commands of replaced tools.
 pub struct RepairGoal<'a> {
@@ -27,6 +28,7 @@ pub(in crate::run) struct RepairPlan<'a> {
     goal: RepairGoal<'a>,
     prepared: Prepared,
     hazard: Option<EngineError>,
+    history: History,
 }
 
 impl<'a> RepairGoal<'a> {
@@ -37,17 +39,24 @@ impl<'a> RepairGoal<'a> {
 
     pub(in crate::run) async fn plan(self, engine: &Engine, context: &Context) -> Result<RepairPlan<'a>, Failure> {
         let ClusterFile { compiled, opened } = self.cluster;
+        let history = History::of(opened, context).await?;
+        compiled.version.map(|number| versions::require_current(&history, number)).transpose()?;
+
         let nodes = engine.plan_with(compiled, &self.overrides).await?;
         let services = Box::pin(ServicePlan::for_repair(opened, compiled, nodes.plan(), context)).await;
         let prepared = nodes.with_changes(services);
-        let hazard = if let Some(excess) = self.approval.and_then(|approval| approval.excess(&prepared)) {
+        let mut hazard = if let Some(excess) = self.approval.and_then(|approval| approval.excess(&prepared)) {
             Some(excess)
         } else if self.has_new_files || self.approval.is_some() {
             Box::pin(engine.hazard(compiled, &prepared, |text| tracing::warn!("{text}"))).await
         } else {
             None
         };
-        Ok(RepairPlan { goal: self, prepared, hazard })
+        if compiled.version.is_some() && history.index.keeps_former() {
+            let former = FormerPlan { history: &history, cluster: self.cluster, engine, prepared: &prepared, context };
+            hazard = Box::pin(former.hazard(&self.overrides)).await?.or(hazard);
+        }
+        Ok(RepairPlan { goal: self, prepared, hazard, history })
     }
 }
 
@@ -71,6 +80,8 @@ impl RepairPlan<'_> {
         Box::pin(services::before_plan(runner.engine, compiled, self.prepared.plan(), context)).await?;
         let result = runner.up(compiled, self.prepared, None).await;
         services::after_nodes_changed(opened, context).await;
-        Ok(Finished::of(result?))
+        let outcome = result?;
+        versions::record_repair(&self.history, &outcome)?;
+        Ok(Finished::of(outcome))
     }
 }

@@ -16,6 +16,7 @@ use muster_types::{ClusterName, GroupName, NodeName, fold, fold_names};
 use crate::run::direct::DirectGoal;
 use crate::run::plan_file::{Made, PlanFile};
 use crate::state::outdated::{self, Outdated};
+use crate::versions::Undone;
 
 /// The guards, in the order in which they refuse. Nobody is asked about a run that would be refused anyway.
 const GUARDS: [Guard; 12] = [
@@ -69,6 +70,7 @@ pub(crate) struct Facts<'a> {
 
 /// The facts that the planner of a goal contributes.
 #[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Findings<'a> {
     /// An operation on named nodes has no entries.
     pub(crate) plan: Option<&'a Plan>,
@@ -82,6 +84,10 @@ pub(crate) struct Findings<'a> {
     pub(crate) question: Option<&'a str>,
     /// The protected nodes whose data a direct change may destroy.
     pub(crate) protected: &'a [NodeName],
+    /// The versions of other authors that the plan takes back.
+    pub(crate) undone: &'a [Undone],
+    /// There are such versions, and `confirm_undo` is set.
+    pub(crate) confirms_undo: bool,
     pub(crate) loses_majority: bool,
     pub(crate) has_expired: bool,
     /// The database may have lost an extension of the expiry.
@@ -109,6 +115,7 @@ pub struct Consent {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Question {
     SavedFile,
+    Undo,
     /// The question that follows from the risks of a plan.
     Risks(String),
     Removal,
@@ -159,6 +166,7 @@ impl Question {
     pub(crate) fn kind(&self) -> QuestionKind {
         match self {
             Self::SavedFile => QuestionKind::ApplySavedFile,
+            Self::Undo => QuestionKind::UndoVersion,
             Self::Risks(_) => QuestionKind::ApplyPlan,
             Self::Removal => QuestionKind::RemoveCluster,
         }
@@ -167,6 +175,7 @@ impl Question {
     pub fn text(&self) -> &str {
         match self {
             Self::SavedFile => "The nodes may have got a newer file than the saved one. Apply the saved one?",
+            Self::Undo => Undone::QUESTION,
             Self::Risks(text) => text,
             Self::Removal => "Remove the cluster with all its data?",
         }
@@ -295,6 +304,7 @@ fn confirmation(facts: &Facts<'_>, consent: &Consent) -> Result<(), Refusal> {
     }
     // The user has already reviewed a saved plan.
     if facts.purpose.is_reviewed() && consent.saved_plan.is_none() {
+        questions.extend(facts.findings.confirms_undo.then_some(Question::Undo));
         let risks = facts.findings.plan.and_then(|plan| plan.consent(&facts.policy.allow_destroy).question);
         questions.extend(risks.map(Question::Risks));
     }

@@ -179,7 +179,7 @@ pub(crate) async fn before_down(opened: &Opened, context: &Context) {
 }
 
 /// Updates the nodes and voters in the catalog by the file that was last applied, but not the definitions of services.
-pub(super) async fn after_nodes_changed(opened: &Opened, context: &Context) {
+pub(crate) async fn after_nodes_changed(opened: &Opened, context: &Context) {
     if !exist(&opened.name, context) {
         return;
     }

@@ -1,0 +1,183 @@
+//! Collects a cluster file with everything that was read for it, so that any machine can compile it again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Component, Path, PathBuf};
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use muster_app::error::Failure;
+use muster_app::paths::plain;
+use muster_engine::compile::{Compiled, Counts, Reach};
+use muster_store::{ClusterRecord, ProviderChoice, Reading};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use sha2::{Digest as _, Sha256};
+
+use crate::context::Context;
+use crate::controller_dir::ControllerDir;
+
+/// Name of a cluster file that came from standard input.
+const UNNAMED: &str = "standard-input.yaml";
+/// Stands for the name of the cluster file in comparisons, to which that name does not matter.
+pub(crate) const MAIN: &str = "(cluster file)";
+/// The options are compared like a file of this name.
+const OPTIONS: &str = "(options)";
+
+/// Paths are those on the author's machine without the first `/`, so that references between the files still work.
+/// It has the sources of secrets, but not their values. Its first format is that of version 0.4.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Bundle {
+    pub(crate) main: String,
+    pub(crate) files: BTreeMap<String, Content>,
+    /// The options of the command. The hosts of nodes always come from the cluster's record.
+    pub(crate) reading: Reading,
+    /// Only a rollback has any.
+    pub(crate) counts: Counts,
+}
+
+/// The bytes of a file; base64 in JSON.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Content(pub(crate) Vec<u8>);
+
+/// The contents of a bundle, by names that are the same in every checkout.
+pub(crate) type NamedFiles = BTreeMap<String, Vec<u8>>;
+
+impl Bundle {
+    /// Takes the files of a user as they were compiled, whatever is on the disk now.
+    pub(crate) fn collect(compiled: &Compiled, context: &Context) -> Result<Self, Failure> {
+        let controller = ControllerDir::of(&context.paths);
+        let place = |path: &Path| {
+            let path = std::path::absolute(path)?;
+            let original = controller.sent(&path).map_or(path, |sent| sent.path);
+            Ok::<_, io::Error>(below(&original).display().to_string())
+        };
+
+        let mut files = BTreeMap::new();
+        for (file, content) in linked_files(compiled).iter().chain(&compiled.files) {
+            files.insert(place(file)?, Content(content.clone()));
+        }
+        for (file, hosts) in &compiled.host_lists {
+            files.insert(place(file)?, Content(hosts.clone().into()));
+        }
+        let main = place(Path::new(if compiled.path == "-" { UNNAMED } else { &compiled.path }))?;
+        let (_, text) = compiled.sources.iter().next().unwrap_or_default();
+        files.insert(main.clone(), Content(text.into()));
+
+        let mut reading = Reading { hosts: BTreeMap::new(), ..compiled.reading.clone() };
+        if let Some(definitions) = &mut reading.definitions {
+            *definitions = std::path::absolute(&*definitions)?.display().to_string();
+        }
+        Ok(Self { main, files, reading, counts: Counts::new() })
+    }
+
+    pub(crate) fn named_files(&self) -> NamedFiles {
+        let folder = Path::new(&self.main).parent().unwrap_or(Path::new(""));
+        let name = |path: &String| if *path == self.main { MAIN.to_owned() } else { relative(Path::new(path), folder) };
+        let mut named: NamedFiles = self.files.iter().map(|(path, content)| (name(path), content.0.clone())).collect();
+
+        let Reading { profiles, image, provider, .. } = &self.reading;
+        let mut options: Vec<String> = profiles.iter().map(|profile| format!("--profile {profile}\n")).collect();
+        options.extend(image.iter().map(|image| format!("--image {image}\n")));
+        if let ProviderChoice::Given(provider) = provider {
+            options.push(format!("--provider {provider}\n"));
+        }
+        for (group, range) in &self.counts {
+            options.push(format!("count of {group}: {}..{}\n", range.start(), range.end()));
+        }
+        if !options.is_empty() {
+            named.insert(OPTIONS.to_owned(), options.concat().into());
+        }
+        named
+    }
+
+    /// A hash of the content, which does not depend on the place of the checkout.
+    pub(crate) fn digest(&self) -> String {
+        let mut hash = Sha256::new();
+        for (name, content) in self.named_files() {
+            hash.update(Sha256::digest(name));
+            hash.update(Sha256::digest(content));
+        }
+        hex::encode(hash.finalize())
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.files.values().map(|content| content.0.len()).sum()
+    }
+
+    /// Writes the files below a folder, since the compiler reads from the disk.
+    pub(crate) fn unpack(&self, root: &Path) -> Result<(), Failure> {
+        for (path, content) in &self.files {
+            let path = root.join(below(Path::new(path)));
+            muster_stdx::create_private_dir(path.parent().unwrap_or(root))?;
+            muster_stdx::write_atomic(&path, &content.0, 0o600)?;
+        }
+        Ok(())
+    }
+
+    /// Compiles what `unpack` has written. Runs no command, and reads no secret.
+    pub(crate) fn compile(&self, root: &Path, record: &ClusterRecord, context: &Context) -> Result<Compiled, Failure> {
+        let mut context = context.with_saved_secrets().quiet();
+        let root = fs_err::canonicalize(root)?;
+        let file = root.join(below(Path::new(&self.main)));
+        // The `up` that saved the files was allowed to refer to them.
+        context.reach = Some(Reach { root, mounts: true });
+
+        let reading = Reading { hosts: record.reading.hosts.clone(), ..self.reading.clone() };
+        let mut former = ClusterRecord { reading, ..record.clone() };
+        if let Some(definitions) = &mut former.reading.definitions
+            && let Some(sent) = ControllerDir::of(&context.paths).sent(Path::new(definitions))
+        {
+            *definitions = sent.path.display().to_string();
+        }
+        let mut compiled = context.compile_again_with(&former, &file, self.counts.clone())?;
+
+        // The store keeps the original paths, which users know.
+        compiled.path.clone_from(&record.file);
+        compiled.reading = Reading { hosts: former.reading.hosts, ..self.reading.clone() };
+        Ok(compiled)
+    }
+}
+
+impl Serialize for Content {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&BASE64_STANDARD.encode(&self.0))
+    }
+}
+
+impl<'de> Deserialize<'de> for Content {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        BASE64_STANDARD.decode(String::deserialize(deserializer)?).map(Self).map_err(serde::de::Error::custom)
+    }
+}
+
+/// Normalises a path to a relative one: `/a/../b/c` becomes `b/c`.
+pub(super) fn below(path: &Path) -> PathBuf {
+    plain(path).components().filter(|part| matches!(part, Component::Normal(_))).collect()
+}
+
+fn relative(path: &Path, folder: &Path) -> String {
+    let common = path.iter().zip(folder).take_while(|(one, other)| one == other).count();
+    let rest: PathBuf = path.iter().skip(common).collect();
+    format!("{}{}", "../".repeat(folder.iter().count() - common), rest.display())
+}
+
+/// The paths in an included file start at its real folder. A bundle has no symbolic links, so it needs those files
+/// beside the link too.
+fn linked_files(compiled: &Compiled) -> BTreeMap<PathBuf, Vec<u8>> {
+    let includes = compiled.folders_of_includes();
+    let mut links = BTreeSet::new();
+    for file in compiled.files.keys().filter(|_| !includes.is_empty()) {
+        let (Ok(mut named), Ok(mut real)) = (std::path::absolute(file), fs_err::canonicalize(file)) else { continue };
+        if named.pop() && real.pop() && plain(&named) != real && includes.contains(real.as_path()) {
+            links.insert((named, real));
+        }
+    }
+
+    let mut linked = BTreeMap::new();
+    for (named, real) in links {
+        for (file, content) in &compiled.files {
+            linked.extend(file.strip_prefix(&real).ok().map(|rest| (named.join(rest), content.clone())));
+        }
+    }
+    linked
+}

@@ -1,0 +1,58 @@
+//! Finds out who applies a cluster file, and from which checkout and commit.
+
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use muster_app::paths::plain;
+use muster_sys::accounts::Database;
+
+use crate::context::Context;
+use crate::controller_dir::ControllerDir;
+use crate::file::read;
+
+/// The file with the client's commit, among the files that a client uploads.
+pub const SENT_COMMIT: &str = ".muster/commit";
+/// The variable that replaces `USER@HOST`, for shared accounts and for jobs whose host names change.
+const AUTHOR: &str = "MUSTER_AUTHOR";
+const AUTHOR_CHARS_MAX: usize = 100;
+
+/// An operator of a controller cannot choose another name.
+pub(crate) fn author(context: &Context) -> String {
+    let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.trim().is_empty());
+    let name = context.caller.clone().or_else(|| variable(AUTHOR)).unwrap_or_else(|| {
+        let own = || Database::system().user_name(nix::unistd::getuid().as_raw());
+        format!("{}@{}", variable("SUDO_USER").unwrap_or_else(own), host())
+    });
+    name.chars().filter(|letter| !letter.is_control()).take(AUTHOR_CHARS_MAX).collect()
+}
+
+/// Identifies the place of a cluster file: a path alone can exist on several machines.
+pub(crate) fn checkout(file: &Path, context: &Context) -> String {
+    let path = plain(&std::path::absolute(file).unwrap_or_else(|_| file.to_owned()));
+    match ControllerDir::of(&context.paths).sent(&path) {
+        Some(sent) => format!("operator {sent}"),
+        None => format!("host {}:{}", host(), path.display()),
+    }
+}
+
+/// The commit that is checked out where the file is. Git never runs in a folder that a client has uploaded.
+pub fn commit(file: &Path, context: &Context) -> Option<String> {
+    let text = match &context.reach {
+        _ if file.as_os_str() == "-" => return None,
+        Some(reach) => fs_err::read(reach.root.join(SENT_COMMIT)).ok()?,
+        None => {
+            let folder = fs_err::canonicalize(read::folder(file)).ok()?;
+            folder.ancestors().find(|above| above.join(".git").exists())?;
+            let mut git = Command::new("git");
+            git.args(["rev-parse", "--verify", "HEAD"]).current_dir(&folder).stdin(Stdio::null());
+            git.output().ok()?.stdout
+        }
+    };
+    let commit = std::str::from_utf8(&text).ok()?.trim();
+    let is_hash = matches!(commit.len(), 40 | 64) && commit.bytes().all(|byte| byte.is_ascii_hexdigit());
+    is_hash.then(|| commit.to_owned())
+}
+
+fn host() -> String {
+    nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned()
+}

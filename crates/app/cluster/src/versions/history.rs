@@ -1,0 +1,152 @@
+//! Reads and writes the versions of a cluster in the store.
+
+use muster_app::error::Failure;
+use muster_app::exit::ExitStatus;
+use muster_engine::compile::{Compiled, Counts};
+use muster_store::{ClusterRecord, Documents, Write};
+use muster_types::ClusterName;
+
+use super::current;
+use super::index::{Index, Version};
+use crate::context::Context;
+use crate::file::bundle::Bundle;
+use crate::open::Opened;
+
+const INDEX: &str = "versions/index";
+
+/// The versions of a cluster, as they were when they were read.
+pub struct History {
+    pub index: Index,
+    cluster: ClusterName,
+    documents: Documents,
+    /// The files of the latest version, if an older program has saved them. The next change stores them as a version.
+    imported: Option<Bundle>,
+}
+
+impl History {
+    pub fn read(record: &ClusterRecord, context: &Context) -> Result<Self, Failure> {
+        let mut history = Self::stored(&record.name, context)?;
+        if current::has_label(&history.documents)? {
+            return Ok(history);
+        }
+
+        let saved = current::read(&history.documents, &record.reading)?;
+        if let Some(bundle) = saved.filter(|saved| saved.number.is_none()).map(|saved| saved.bundle) {
+            import(&mut history.index, &bundle);
+            history.imported = Some(bundle);
+        }
+        Ok(history)
+    }
+
+    /// The same for a cluster that need not be recorded yet.
+    pub(crate) async fn of(opened: &Opened, context: &Context) -> Result<Self, Failure> {
+        match opened.store.cluster(&opened.name).await? {
+            Some(record) => Self::read(&record, context),
+            None => Self::stored(&opened.name, context),
+        }
+    }
+
+    fn stored(cluster: &ClusterName, context: &Context) -> Result<Self, Failure> {
+        let documents = context.documents_of(cluster);
+        let index = documents.json(INDEX)?.unwrap_or_default();
+        Ok(Self { index, cluster: cluster.clone(), documents, imported: None })
+    }
+
+    pub fn version(&self, number: u64) -> Result<&Version, Failure> {
+        self.index.get(number).ok_or_else(|| self.missing(number))
+    }
+
+    pub(crate) fn bundle(&self, number: u64) -> Result<Bundle, Failure> {
+        match &self.imported {
+            Some(bundle) if number == self.index.current => Ok(bundle.clone()),
+            _ => self.documents.json(&name_of(number))?.ok_or_else(|| self.missing(number)),
+        }
+    }
+
+    /// Needs no file outside the store.
+    pub fn compile(&self, number: u64, record: &ClusterRecord, context: &Context) -> Result<Compiled, Failure> {
+        self.compile_with(number, self.bundle(number)?.counts, record, context)
+    }
+
+    /// The same with other ranges in place of those that the version has kept.
+    pub fn compile_with(
+        &self,
+        number: u64,
+        counts: Counts,
+        record: &ClusterRecord,
+        context: &Context,
+    ) -> Result<Compiled, Failure> {
+        let bundle = Bundle { counts, ..self.bundle(number)? };
+        let folder = context.paths.cluster(&record.name);
+        muster_stdx::create_private_dir(&folder)?;
+        let root = tempfile::Builder::new().prefix(&format!("version-{number}-")).tempdir_in(folder)?;
+        bundle.unpack(root.path())?;
+
+        let mut compiled = bundle.compile(root.path(), record, context)?;
+        compiled.version = Some(number);
+        Ok(compiled)
+    }
+
+    /// Stores the files of the version that `change` leaves as the latest, in one commit with the list.
+    pub(super) fn add(&self, bundle: &Bundle, change: impl Fn(&mut Index)) -> Result<(), Failure> {
+        self.documents.update(INDEX, |found| {
+            let mut index: Index = found.map(|found| self.documents.parse(&found)).transpose()?.unwrap_or_default();
+            let mut writes = Vec::new();
+            if let Some(imported) = &self.imported {
+                import(&mut index, imported);
+                writes.push(Write::json(name_of(index.current), imported)?);
+                writes.extend(current::writes(index.current, imported)?);
+            }
+
+            change(&mut index);
+            writes.push(Write::json(name_of(index.latest_number()), bundle)?);
+            if !index.keeps_former() {
+                writes.extend(current::writes(index.current, bundle)?);
+            }
+            writes.extend(index.trim().into_iter().map(|number| Write::Remove { name: name_of(number) }));
+            writes.push(Write::json(INDEX, &index)?);
+            Ok((writes, ()))
+        })
+    }
+
+    /// Changes the stored list, and returns it. Writes nothing for a cluster that has been removed meanwhile.
+    pub(super) fn update(&self, change: impl Fn(&mut Index)) -> Result<Index, Failure> {
+        self.documents.update(INDEX, |found| {
+            let Some(found) = found else { return Ok((Vec::new(), Index::default())) };
+            let before: Index = self.documents.parse(&found)?;
+            let mut index = before.clone();
+            change(&mut index);
+
+            let mut writes = Vec::new();
+            if index.current != before.current {
+                writes = current::writes(index.current, &self.bundle(index.current)?)?;
+            }
+            if index != before {
+                writes.push(Write::json(INDEX, &index)?);
+            }
+            Ok((writes, index))
+        })
+    }
+
+    fn missing(&self, number: u64) -> Failure {
+        let cluster = &self.cluster;
+        let message = if (1..self.index.latest_number()).contains(&number) {
+            format!("version {number} of cluster {cluster} is no longer kept")
+        } else {
+            format!("cluster {cluster} has no version {number}")
+        };
+        Failure::new(message, format!("`muster history -c {cluster}` lists its versions"), ExitStatus::FAILED)
+    }
+}
+
+fn name_of(number: u64) -> String {
+    format!("versions/{number}")
+}
+
+fn import(index: &mut Index, bundle: &Bundle) {
+    let number = index.latest_number() + 1;
+    let base = index.current;
+    index.versions.push(Version { number, base, digest: bundle.digest(), bytes: bundle.bytes(), ..Version::default() });
+    index.current = number;
+    index.nodes.clear();
+}

@@ -1,0 +1,200 @@
+//! Defines the list of a cluster's versions, and what follows from it. Pure.
+
+use std::collections::BTreeMap;
+
+use muster_app::outcome::VersionResult;
+use muster_store::NodeRecord;
+use muster_types::{NodeName, Timestamp};
+use serde::{Deserialize, Serialize};
+
+const VERSIONS_MAX: usize = 50;
+/// The limit for the files of all versions of a cluster.
+const BYTES_MAX: usize = 32 << 20;
+const CHECKOUTS_MAX: usize = 16;
+
+/// The stored list. Its first format is that of version 0.4.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Index {
+    /// The oldest comes first.
+    pub versions: Vec<Version>,
+    /// The version that repairs and `scale` use. It is not the latest during a rollout, and after one has stopped.
+    pub current: u64,
+    /// The nodes that may be on another version than the current one.
+    pub(super) nodes: BTreeMap<NodeName, NodeVersion>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Version {
+    pub number: u64,
+    /// Programs before 0.4 have recorded no author, time or program.
+    pub author: Option<String>,
+    pub at: Option<Timestamp>,
+    /// The release of Muster, which supplies the built-in recipes.
+    pub program: Option<String>,
+    pub commit: Option<String>,
+    pub result: VersionResult,
+    /// The version that was current before it; 0 for the first.
+    pub base: u64,
+    /// The version to which it is a rollback.
+    pub restores: Option<u64>,
+    pub(crate) digest: String,
+    pub(super) bytes: usize,
+    /// The places from which it was applied.
+    pub(crate) checkouts: Vec<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct NodeVersion {
+    /// The version that the node is on for as long as its record has `document_hash`.
+    pub(super) number: u64,
+    pub(super) document_hash: Option<String>,
+    /// The version that an unfinished run gives it.
+    pub(super) next: Option<u64>,
+    /// Only a reviewed plan may take the node back from a newer version, since that may lose data.
+    pub(super) is_irreversible: bool,
+}
+
+impl Index {
+    pub fn latest(&self) -> Option<&Version> {
+        self.versions.last()
+    }
+
+    /// 0 if there is no version.
+    pub fn latest_number(&self) -> u64 {
+        self.latest().map_or(0, |latest| latest.number)
+    }
+
+    pub fn get(&self, number: u64) -> Option<&Version> {
+        self.versions.iter().find(|version| version.number == number)
+    }
+
+    /// Whether the cluster keeps to a former version, because the rollout of the latest has not been completed.
+    pub(crate) fn keeps_former(&self) -> bool {
+        self.current != self.latest_number()
+    }
+
+    /// Whether all nodes are known to be on the latest version.
+    pub(crate) fn is_uniform(&self) -> bool {
+        self.nodes.is_empty() && !self.keeps_former()
+    }
+
+    /// The current version and those that it was built on, newest first.
+    pub(super) fn ancestry(&self) -> impl Iterator<Item = &Version> {
+        std::iter::successors(self.get(self.current), |version| self.get(version.base)).take(self.versions.len())
+    }
+
+    /// The version to which `rollback` returns by default. Repeated rollbacks go further back, but an unsuccessful one
+    /// is tried again.
+    pub fn rollback_target(&self) -> Option<&Version> {
+        let latest = self.latest()?;
+        let restored = |version: &Version| self.get(version.restores.filter(|number| *number < version.number)?);
+        if let Some(target) = restored(latest).filter(|_| latest.result != VersionResult::Succeeded) {
+            return Some(target);
+        }
+
+        let origin = std::iter::successors(Some(latest), |version| restored(version)).last()?;
+        let limit = origin.restores.unwrap_or(origin.number);
+        self.versions
+            .iter()
+            .rfind(|version| version.number < limit && version.is_good() && version.digest != latest.digest)
+    }
+
+    pub(super) fn version_of(&self, record: &NodeRecord) -> u64 {
+        match self.nodes.get(&record.name) {
+            Some(node) if node.document_hash == record.document_hash => node.number,
+            Some(node) => node.next.unwrap_or(self.current),
+            None => self.current,
+        }
+    }
+
+    /// The nodes that have completed a configuration, by its version.
+    pub fn nodes_by_version(&self, records: &[NodeRecord]) -> BTreeMap<u64, Vec<NodeName>> {
+        let mut nodes: BTreeMap<u64, Vec<NodeName>> = BTreeMap::new();
+        for record in records.iter().filter(|record| record.document_hash.is_some()) {
+            nodes.entry(self.version_of(record)).or_default().push(record.name.clone());
+        }
+        nodes
+    }
+
+    /// Drops the oldest versions beyond the limits, and returns their numbers.
+    pub(super) fn trim(&mut self) -> Vec<u64> {
+        let target = self.rollback_target().map_or(0, |target| target.number);
+        let needed = [self.current, self.latest_number(), target];
+        let mut dropped = Vec::new();
+        while self.versions.len() > VERSIONS_MAX || self.versions.iter().map(|it| it.bytes).sum::<usize>() > BYTES_MAX {
+            let Some(at) = self.versions.iter().position(|version| !needed.contains(&version.number)) else { break };
+            dropped.push(self.versions.remove(at).number);
+        }
+        dropped
+    }
+}
+
+impl Version {
+    /// `version 8 (ann, 2027-01-05 14:02 UTC)`.
+    pub fn title(&self) -> String {
+        match self.author.as_ref().zip(self.at) {
+            Some((author, at)) => format!("version {} ({author}, {})", self.number, at.strftime("%Y-%m-%d %H:%M UTC")),
+            None => format!("version {}", self.number),
+        }
+    }
+
+    pub(super) fn add_checkout(&mut self, checkout: &str) {
+        self.checkouts.retain(|known| known != checkout);
+        self.checkouts.insert(0, checkout.to_owned());
+        self.checkouts.truncate(CHECKOUTS_MAX);
+    }
+
+    /// A success stays: a later failure with the same files has another cause.
+    pub(super) fn set_result(&mut self, result: VersionResult) {
+        if self.result != VersionResult::Succeeded {
+            self.result = result;
+        }
+    }
+
+    fn is_good(&self) -> bool {
+        matches!(self.result, VersionResult::Succeeded | VersionResult::Unknown)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use VersionResult::{Failed, Succeeded};
+
+    use super::*;
+
+    /// Appends a version, and returns the default of `rollback`.
+    fn add(index: &mut Index, result: VersionResult, restores: Option<u64>) -> Option<u64> {
+        let number = index.latest_number() + 1;
+        let digest = restores.map_or_else(|| number.to_string(), |earlier| index.get(earlier).unwrap().digest.clone());
+        index.versions.push(Version { number, result, restores, digest, ..Version::default() });
+        index.current = number;
+        index.rollback_target().map(|target| target.number)
+    }
+
+    #[test]
+    fn rollbacks_skip_failures_and_go_further_back() {
+        let mut index = Index::default();
+        assert_eq!(add(&mut index, Succeeded, None), None);
+        assert_eq!(add(&mut index, Succeeded, None), Some(1));
+        assert_eq!(add(&mut index, Failed, None), Some(2));
+        assert_eq!(add(&mut index, Succeeded, None), Some(2));
+        assert_eq!(add(&mut index, Failed, Some(2)), Some(2));
+        assert_eq!(add(&mut index, Succeeded, Some(2)), Some(1));
+        assert_eq!(add(&mut index, Succeeded, Some(1)), None);
+    }
+
+    #[test]
+    fn the_limits_spare_the_versions_that_are_needed() {
+        let mut index = Index::default();
+        add(&mut index, Succeeded, None);
+        for _ in 0..=VERSIONS_MAX {
+            add(&mut index, Failed, None);
+        }
+        index.current = 3;
+        assert_eq!(index.trim(), [2, 4]);
+
+        index.versions[0].bytes = BYTES_MAX + 1;
+        index.trim();
+        assert_eq!(index.versions.iter().map(|version| version.number).collect::<Vec<_>>(), [1, 3, 52]);
+    }
+}

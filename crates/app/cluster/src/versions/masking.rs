@@ -1,0 +1,162 @@
+//! Hides what may be secret in the files of versions. Users can write passwords into them, which Muster does not know.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::LazyLock;
+
+use muster_doc::{Node, SourceMap, Tree};
+use muster_engine::Redactor;
+use regex::Regex;
+
+use crate::file::bundle::{MAIN, NamedFiles};
+
+const MARK: &str = "<secret>";
+const READABLE_BY_ALL: u32 = 0o004;
+/// Parts of the names of secret settings.
+const WORDS: &str =
+    r"passw|passphrase|secret|token|credential|bearer|(?:api|access|private)[_-]?key|(?:\b|_)(?:pass|pwd|psk)\b";
+
+static NAME: LazyLock<Regex> = LazyLock::new(|| regex(&format!("(?i){WORDS}")));
+/// Each expression matches a secret, after the text of its first group.
+static VALUES: LazyLock<[Regex; 4]> = LazyLock::new(|| {
+    [
+        regex(&format!(r#"(?i)((?:{WORDS})[\w-]*["']?[ \t=:,>]+)[^\s=:].*"#)),
+        regex(r"(://[^/\s:@]*:)[^/\s]+@"),
+        regex(r"()\$\w{1,8}\$[\w./$=,+]{16,}"),
+        regex(r"()[^\s].*\|\s*chpasswd"),
+    ]
+});
+
+pub(super) struct Masking {
+    redactor: Redactor,
+    /// The paths on nodes that not all users may read, in any of the compared files.
+    private_targets: BTreeSet<String>,
+    /// The names of the files from which these get their content.
+    private_sources: BTreeSet<String>,
+}
+
+impl Masking {
+    pub(super) fn new(versions: [&NamedFiles; 2], redactor: Redactor) -> Self {
+        let trees: Vec<Tree> = versions.into_iter().flatten().filter_map(|(name, it)| parse_yaml(name, it)).collect();
+        let mut entries = Vec::new();
+        for tree in &trees {
+            list_entries("", tree, &mut entries);
+        }
+
+        let private = entries.iter().filter(|(_, entry)| has_private_mode(entry));
+        let private_targets: BTreeSet<String> = private.map(|(name, _)| (*name).to_owned()).collect();
+        entries.retain(|(name, _)| private_targets.contains(*name));
+        let sources = entries.iter().filter_map(|(_, it)| it.get("source").or_else(|| it.get("template"))?.as_str());
+        Self { redactor, private_targets, private_sources: sources.map(|path| file_name(path).to_owned()).collect() }
+    }
+
+    /// The text that may be shown, or why there is none. YAML is written anew, without its comments.
+    pub(super) fn text(&self, name: &str, content: &[u8]) -> Result<String, &'static str> {
+        if self.private_sources.contains(file_name(name)) {
+            return Err("not readable by all users");
+        }
+        if let Some(mut tree) = parse_yaml(name, content) {
+            self.mask_tree("", &mut tree);
+            return Ok(muster_doc::emit(&tree));
+        }
+
+        let text = std::str::from_utf8(content).ok().filter(|text| !text.contains('\0')).ok_or("not UTF-8 text")?;
+        let has_secret_column = has_extension(name, &["csv", "tsv"]) && NAME.is_match(text);
+        if has_secret_column || NAME.is_match(file_name(name)) || has_private_key(text) {
+            return Err("may contain a secret");
+        }
+        Ok(self.mask_text(text))
+    }
+
+    fn mask_tree(&self, key: &str, tree: &mut Tree) {
+        let is_private = self.private_targets.contains(entry_name(key, tree));
+        match &mut tree.node {
+            Node::Null => {}
+            Node::Scalar(scalar) if is_private || has_private_key(&scalar.text) => MARK.clone_into(&mut scalar.text),
+            Node::Scalar(scalar) => scalar.text = self.mask_text(&scalar.text),
+            Node::Seq(items) => {
+                let mut follows_option = false;
+                for item in items {
+                    let is_option = item.as_str().is_some_and(|word| word.starts_with('-') && NAME.is_match(word));
+                    if std::mem::replace(&mut follows_option, is_option) {
+                        *item = Tree::text(MARK, item.span);
+                    }
+                    self.mask_tree("-", item);
+                }
+            }
+            Node::Map(entries) => {
+                for (key, value) in entries {
+                    if NAME.is_match(&key.text) || (is_private && key.text == "content") {
+                        hide_values(value);
+                    } else {
+                        self.mask_tree(&key.text, value);
+                    }
+                }
+            }
+        }
+    }
+
+    fn mask_text(&self, text: &str) -> String {
+        let replacement = format!("${{1}}{MARK}");
+        let mask = |text: String, value: &Regex| value.replace_all(&text, replacement.as_str()).into_owned();
+        VALUES.iter().fold(self.redactor.cleaned(text), mask)
+    }
+}
+
+/// `None` for other formats, and for templates that become YAML only when they are rendered.
+pub(super) fn parse_yaml(name: &str, content: &[u8]) -> Option<Tree> {
+    let is_yaml = name == MAIN
+        || has_extension(name, &["yaml", "yml", "json"])
+        || content.starts_with(b"#cloud-config")
+        || name.contains("_vars/");
+    is_yaml.then(|| muster_doc::parse_bytes(&mut SourceMap::default(), name, content).0).flatten()
+}
+
+fn hide_values(tree: &mut Tree) {
+    match &mut tree.node {
+        Node::Scalar(scalar) if !["true", "false"].contains(&scalar.text.as_str()) => MARK.clone_into(&mut scalar.text),
+        Node::Null | Node::Scalar(_) => {}
+        Node::Seq(items) => items.iter_mut().for_each(hide_values),
+        Node::Map(entries) => entries.iter_mut().for_each(|(_, value)| hide_values(value)),
+    }
+}
+
+/// Lists all values with their names.
+fn list_entries<'a>(key: &'a str, tree: &'a Tree, out: &mut Vec<(&'a str, &'a Tree)>) {
+    out.push((entry_name(key, tree), tree));
+    for item in tree.as_seq().unwrap_or_default() {
+        list_entries("", item, out);
+    }
+    for (key, value) in tree.as_map().unwrap_or_default() {
+        list_entries(&key.text, value, out);
+    }
+}
+
+/// `files` has the path of a file as its key, and `write_files` as a value.
+fn entry_name<'a>(key: &'a str, tree: &'a Tree) -> &'a str {
+    tree.get("path").and_then(Tree::as_str).unwrap_or(key)
+}
+
+/// A mode that comes from a template counts as private.
+fn has_private_mode(entry: &Tree) -> bool {
+    let Some(mode) = entry.get("mode").or_else(|| entry.get("permissions")).and_then(Tree::as_str) else {
+        return false;
+    };
+    !u32::from_str_radix(mode.trim_start_matches("0o"), 8).is_ok_and(|mode| mode & READABLE_BY_ALL != 0)
+}
+
+fn has_private_key(text: &str) -> bool {
+    text.contains("PRIVATE KEY")
+}
+
+fn has_extension(name: &str, extensions: &[&str]) -> bool {
+    Path::new(name).extension().is_some_and(|found| extensions.iter().any(|it| found.eq_ignore_ascii_case(it)))
+}
+
+fn file_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or(path)
+}
+
+fn regex(pattern: &str) -> Regex {
+    Regex::new(pattern).expect("the expression is valid")
+}

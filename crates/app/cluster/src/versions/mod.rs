@@ -1,0 +1,18 @@
+//! Numbers and stores the configurations that were applied to a cluster; see `docs/decisions/0110-versions.md`.
+
+pub(crate) mod conditions;
+pub mod counts;
+pub(crate) mod current;
+pub mod differences;
+mod former;
+mod history;
+mod index;
+mod masking;
+mod recording;
+mod undo;
+
+pub(crate) use former::FormerPlan;
+pub use history::History;
+pub use index::{Index, Version};
+pub(crate) use recording::{VersionPlan, record_adopted, record_repair, require_current};
+pub use undo::Undone;

@@ -1,0 +1,263 @@
+//! Records the version that a run applies, its result, and the nodes that it has not reached.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use muster_app::code::ErrorCode;
+use muster_app::error::Failure;
+use muster_app::exit::ExitStatus;
+use muster_app::outcome::{AppliedVersion, VersionResult};
+use muster_engine::compile::Compiled;
+use muster_engine::missed::Backlog;
+use muster_engine::{Engine, Exit, Extent, NodeOutcome, Outcome, Prepared};
+use muster_plan::Verb;
+use muster_store::NodeRecord;
+use muster_types::{NodeName, Phase, Timestamp};
+
+use super::history::History;
+use super::index::{Index, NodeVersion, Version};
+use super::undo::{self, Undone};
+use crate::context::Context;
+use crate::file::bundle::Bundle;
+use crate::file::origin;
+use crate::open::Opened;
+
+/// What a run with a cluster file means for the versions.
+pub(crate) struct VersionPlan {
+    pub(crate) history: History,
+    pub(crate) undone: Vec<Undone>,
+    /// `None` if the run only uses the current version, as `start` does.
+    target: Option<Target>,
+}
+
+struct Target {
+    /// It has the number of the latest version if it has that content.
+    version: Version,
+    bundle: Bundle,
+}
+
+impl VersionPlan {
+    pub(crate) fn new(
+        history: History,
+        compiled: &Compiled,
+        extent: Extent,
+        context: &Context,
+    ) -> Result<Self, Failure> {
+        if let Some(number) = compiled.version.filter(|_| extent != Extent::Everything) {
+            require_current(&history, number)?;
+            return Ok(Self { history, undone: Vec::new(), target: None });
+        }
+
+        let target = Target::new(&history, compiled, context)?;
+        let undone = undo::find(&history, &target.version, &target.bundle)?;
+        if let Some(message) = Undone::describe(&undone).filter(|_| extent != Extent::Everything) {
+            let hint = "update the file, or run the command without it; `muster up` applies it as it is";
+            return Err(Failure::new(format!("the file is outdated: {message}"), hint, ExitStatus::FAILED));
+        }
+        Ok(Self { history, undone, target: Some(target) })
+    }
+
+    /// Whether the run uses the former version, because the latest one is not applied.
+    pub(crate) fn keeps_former(&self) -> bool {
+        self.target.is_none() && self.history.index.keeps_former()
+    }
+
+    /// Whether the run applies stored files that are older than the latest ones.
+    pub(crate) fn is_rollback(&self) -> bool {
+        self.target.as_ref().is_some_and(|target| target.version.restores.is_some())
+    }
+
+    /// Stores the version before the first change. With a rollout it is not current yet, so that nothing else spreads it.
+    pub(crate) fn begin(&self, engine: &Engine, prepared: &Prepared, records: &[NodeRecord]) -> Result<(), Failure> {
+        let Some(target) = &self.target else { return Ok(()) };
+        let records: BTreeMap<&NodeName, &NodeRecord> = records.iter().map(|record| (&record.name, record)).collect();
+        let number = target.version.number;
+
+        self.history.add(&target.bundle, |index| {
+            let mut nodes = BTreeMap::new();
+            for action in prepared.actions().iter().filter(|action| !action.extra) {
+                let record = records.get(&action.node);
+                let before = record.map_or(index.current, |record| index.version_of(record));
+                let is_unaffected =
+                    action.verb == Verb::Keep && engine.selects(&action.node) && before <= index.current;
+                if is_unaffected || index.current == 0 || (before == number && number == index.current) {
+                    continue;
+                }
+                let was_irreversible = index.nodes.get(&action.node).is_some_and(|node| node.is_irreversible);
+                let node = NodeVersion {
+                    number: before,
+                    document_hash: record.and_then(|record| record.document_hash.clone()),
+                    next: Some(number),
+                    is_irreversible: was_irreversible && before > index.current,
+                };
+                nodes.insert(action.node.clone(), node);
+            }
+            index.nodes = nodes;
+
+            target.add_to(index, VersionResult::Unfinished);
+            if index.current != number {
+                index.current = number;
+            }
+        })
+    }
+
+    /// Records which version the cluster and its nodes have after the engine's run. The caller still holds the lease.
+    pub(crate) fn after_nodes(&self, outcome: &Outcome, records: &[NodeRecord]) -> Result<(), Failure> {
+        let Some(target) = &self.target else { return record_repair(&self.history, outcome) };
+        if outcome.exit == Exit::Interrupted {
+            return Ok(());
+        }
+        let number = target.version.number;
+        let done = finished_nodes(outcome);
+
+        let change = |index: &mut Index| {
+            if outcome.rollout.is_none() {
+                index.current = number;
+            }
+            let mut earlier = std::mem::take(&mut index.nodes);
+            for record in records {
+                let Some(mut node) = earlier.remove(&record.name) else { continue };
+                let has_changed = node.document_hash != record.document_hash;
+                let has_version = match &outcome.rollout {
+                    Some(rollout) if rollout.not_restored.contains_key(&record.name) => true,
+                    Some(rollout) => has_changed && !rollout.restored.contains(&record.name),
+                    None => has_changed || done.contains(&record.name),
+                };
+                if has_version {
+                    node.number = number;
+                }
+                node.is_irreversible |= outcome.rollout.iter().any(|it| it.not_restored.contains_key(&record.name));
+                if node.number != index.current {
+                    let node = NodeVersion { document_hash: record.document_hash.clone(), next: None, ..node };
+                    index.nodes.insert(record.name.clone(), node);
+                }
+            }
+        };
+        self.history.update(change).map(drop)
+    }
+
+    /// The result for the nodes. One that was off catches up later, and says nothing about the version.
+    pub(crate) fn result_of(outcome: &Outcome, missed: &Backlog) -> VersionResult {
+        let was_silent = |node: &NodeOutcome| missed.get(&node.name).is_some_and(|missed| missed.was_silent);
+        let is_acceptable = |node: &NodeOutcome| is_finished(node) || was_silent(node);
+        let has_succeeded = outcome.exit == Exit::Done
+            || outcome.exit == Exit::Partly && outcome.leftovers.is_empty() && outcome.nodes.iter().all(is_acceptable);
+        match &outcome.rollout {
+            Some(rollout) if rollout.not_restored.is_empty() => VersionResult::Reverted,
+            Some(_) => VersionResult::Stopped,
+            None if outcome.exit == Exit::Interrupted => VersionResult::Unfinished,
+            None if !has_succeeded => VersionResult::Failed,
+            None if outcome.untouched > 0 => VersionResult::Partial,
+            None => VersionResult::Succeeded,
+        }
+    }
+
+    pub(crate) fn end(&self, result: VersionResult) -> Result<Option<AppliedVersion>, Failure> {
+        let Some(target) = &self.target else { return Ok(None) };
+        let number = target.version.number;
+        let index = self.history.update(|index| {
+            if let Some(version) = index.versions.iter_mut().find(|version| version.number == number) {
+                version.set_result(result);
+            }
+        })?;
+        Ok(Some(AppliedVersion { number, result, current: index.current }))
+    }
+
+    /// Adds to the result of each restored node which version it has again. `records` are those before the run.
+    pub(crate) fn name_restored(&self, outcome: &mut Outcome, records: &[NodeRecord]) {
+        let Some(rollout) = &outcome.rollout else { return };
+        let target = self.target.as_ref().map(|target| target.version.number);
+        for node in outcome.nodes.iter_mut().filter(|node| rollout.restored.contains(&node.name)) {
+            let record = records.iter().find(|record| record.name == node.name);
+            let restored = match record.map(|record| self.history.index.version_of(record)) {
+                Some(number) if number > 0 && target.is_some_and(|target| target != number) => {
+                    format!("version {number}")
+                }
+                _ => "its former configuration".to_owned(),
+            };
+            let failure = if node.phase == Phase::Failed { format!("{}; ", node.reason) } else { String::new() };
+            node.reason = format!("{failure}{restored} is restored, and healthy");
+        }
+    }
+}
+
+impl Target {
+    fn new(history: &History, compiled: &Compiled, context: &Context) -> Result<Self, Failure> {
+        let index = &history.index;
+        let bundle = match compiled.version {
+            Some(number) => Bundle { counts: compiled.counts.clone(), ..history.bundle(number)? },
+            None => Bundle::collect(compiled, context)?,
+        };
+        let digest = bundle.digest();
+        let is_new = index.latest().is_none_or(|latest| latest.digest != digest);
+
+        let mut version = Version {
+            number: index.latest_number() + u64::from(is_new),
+            author: Some(origin::author(context)),
+            program: Some(env!("CARGO_PKG_VERSION").to_owned()),
+            base: index.current,
+            digest,
+            bytes: bundle.bytes(),
+            ..Version::default()
+        };
+        if let Some(number) = compiled.version {
+            version.restores = Some(number).filter(|number| *number != version.number);
+            version.commit.clone_from(&history.version(number)?.commit);
+        } else {
+            let file = Path::new(&compiled.path);
+            version.add_checkout(&origin::checkout(file, context));
+            version.commit = is_new.then(|| origin::commit(file, context)).flatten();
+        }
+        Ok(Self { version, bundle })
+    }
+
+    fn add_to(&self, index: &mut Index, result: VersionResult) {
+        match index.versions.last_mut().filter(|latest| latest.number == self.version.number) {
+            Some(latest) => {
+                latest.set_result(result);
+                if let Some(checkout) = self.version.checkouts.first() {
+                    latest.add_checkout(checkout);
+                }
+            }
+            None => index.versions.push(Version { at: Some(Timestamp::now()), result, ..self.version.clone() }),
+        }
+    }
+}
+
+/// Makes the file with which a cluster was adopted its current version. Nobody knows whether the nodes have it.
+pub(crate) async fn record_adopted(compiled: &Compiled, opened: &Opened, context: &Context) -> Result<(), Failure> {
+    let history = History::of(opened, context).await?;
+    let target = Target::new(&history, compiled, context)?;
+    history.add(&target.bundle, |index| {
+        target.add_to(index, VersionResult::Unknown);
+        index.current = target.version.number;
+        index.nodes.clear();
+    })
+}
+
+/// Notes the nodes that a run with the current version has brought to it.
+pub(crate) fn record_repair(history: &History, outcome: &Outcome) -> Result<(), Failure> {
+    if history.index.nodes.is_empty() {
+        return Ok(());
+    }
+    let done = finished_nodes(outcome);
+    history.update(|index| index.nodes.retain(|node, _| !done.contains(node))).map(drop)
+}
+
+/// Stored files are read before the lease is taken, so another run may have come in between.
+pub(crate) fn require_current(history: &History, number: u64) -> Result<(), Failure> {
+    let Some(current) = history.index.get(history.index.current).filter(|it| it.number != number) else {
+        return Ok(());
+    };
+    let message = format!("{} was applied in the meantime, so nothing was done", current.title());
+    Err(Failure::new(message, "run the command again", ExitStatus::FAILED).because(ErrorCode::PlanChanged))
+}
+
+fn finished_nodes(outcome: &Outcome) -> BTreeSet<&NodeName> {
+    outcome.nodes.iter().filter(|node| is_finished(node)).map(|node| &node.name).collect()
+}
+
+/// A node that a run has skipped is ready too, but has a reason.
+fn is_finished(node: &NodeOutcome) -> bool {
+    matches!(node.phase, Phase::Ready | Phase::Draining) && node.reason.is_empty()
+}

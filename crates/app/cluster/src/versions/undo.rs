@@ -1,0 +1,170 @@
+//! Finds the versions of other authors that a file takes back, as a checkout from before them does.
+
+use std::collections::BTreeSet;
+
+use muster_app::error::Failure;
+use muster_doc::{Node, Tree};
+use muster_types::Timestamp;
+use schemars::JsonSchema;
+use serde::Serialize;
+use sha2::{Digest as _, Sha256};
+
+use super::history::History;
+use super::index::Version;
+use super::masking::parse_yaml;
+use crate::context::Context;
+use crate::file::bundle::{Bundle, NamedFiles};
+
+/// A message names only the newest of the undone versions.
+const NAMED_MAX: usize = 3;
+
+/// A version of another author whose changes a plan takes back.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
+#[schemars(rename = "UndoneVersion")]
+pub struct Undone {
+    number: u64,
+    /// Null for a version that a program before 0.4 has applied.
+    author: Option<String>,
+    at: Option<Timestamp>,
+    #[serde(skip)]
+    title: String,
+}
+
+/// The hashes of the keys and values of YAML files, and of the lines of other files, each with its place.
+type Settings = BTreeSet<[u8; 32]>;
+
+impl Undone {
+    pub const QUESTION: &str = "The plan undoes somebody else's newer version. Carry it out?";
+
+    pub fn warn(all: &[Self], context: &Context) {
+        if let Some(message) = Self::describe(all) {
+            let hint = format!("`muster history {}` shows what that version has changed", all[0].number);
+            context.reporter.problem(&message, &hint);
+        }
+    }
+
+    /// `None` if nothing is undone.
+    pub(super) fn describe(all: &[Self]) -> Option<String> {
+        let mut titles: Vec<String> = all.iter().take(NAMED_MAX).map(|undone| undone.title.clone()).collect();
+        if all.len() > NAMED_MAX {
+            titles.push(format!("{} more", all.len() - NAMED_MAX));
+        }
+        (!all.is_empty()).then(|| format!("this undoes {}", titles.join(" and ")))
+    }
+}
+
+/// Returns the newest first.
+pub(super) fn find(history: &History, new: &Version, bundle: &Bundle) -> Result<Vec<Undone>, Failure> {
+    let ancestry: Vec<&Version> = history.index.ancestry().collect();
+    let same_content = ancestry.iter().position(|version| version.digest == new.digest);
+    let is_known = |version: &&Version| new.checkouts.iter().any(|checkout| version.checkouts.contains(checkout));
+    let newer = same_content.or_else(|| ancestry.iter().position(is_known)).unwrap_or(ancestry.len());
+
+    let mut undone = ancestry[..newer].to_vec();
+    undone.retain(|version| version.author != new.author && history.index.get(version.base).is_some());
+    if same_content.is_none() && !undone.is_empty() {
+        let of = |number| history.bundle(number).map(|bundle| settings(&bundle.named_files()));
+        let current = of(history.index.current)?;
+        let wanted = settings(&bundle.named_files());
+
+        // A checkout that lacks one version also lacks the later ones, even if they have changed the same value again.
+        let mut lacks_earlier = false;
+        for version in std::mem::take(&mut undone).into_iter().rev() {
+            let change = Change::new(&of(version.base)?, &of(version.number)?, &current);
+            if change.is_undone_by(&wanted) || (lacks_earlier && change.is_missing_in(&wanted)) {
+                undone.insert(0, version);
+                lacks_earlier = true;
+            }
+        }
+    }
+
+    let entry = |it: &Version| Undone { number: it.number, author: it.author.clone(), at: it.at, title: it.title() };
+    Ok(undone.into_iter().map(entry).collect())
+}
+
+/// What a version has changed, as far as that is still in force.
+struct Change {
+    added: Settings,
+    removed: Settings,
+}
+
+impl Change {
+    fn new(before: &Settings, after: &Settings, current: &Settings) -> Self {
+        Self { added: &(after - before) & current, removed: &(before - after) - current }
+    }
+
+    fn is_missing_in(&self, wanted: &Settings) -> bool {
+        !self.added.is_empty() && self.added.is_disjoint(wanted)
+    }
+
+    /// A third value in place of the old and the new one is an ordinary edit.
+    fn is_undone_by(&self, wanted: &Settings) -> bool {
+        if self.removed.is_empty() {
+            self.is_missing_in(wanted)
+        } else {
+            self.added.is_disjoint(wanted) && !self.removed.is_disjoint(wanted)
+        }
+    }
+}
+
+fn settings(files: &NamedFiles) -> Settings {
+    let mut settings = Settings::new();
+    for (name, content) in files {
+        match parse_yaml(name, content) {
+            Some(tree) => add_tree(&mut settings, name, &tree),
+            None => add_lines(&mut settings, name, content),
+        }
+    }
+    settings
+}
+
+fn add_tree(settings: &mut Settings, place: &str, tree: &Tree) {
+    match &tree.node {
+        Node::Null => {}
+        Node::Scalar(scalar) => add_lines(settings, place, scalar.text.as_bytes()),
+        Node::Seq(items) => {
+            for item in items {
+                // Positions shift with every insertion, so users and files are known by their names.
+                let name = item.get("name").or_else(|| item.get("path")).and_then(Tree::as_str).unwrap_or_default();
+                add_tree(settings, &format!("{place}[{name}]"), item);
+            }
+        }
+        Node::Map(entries) => {
+            for (key, value) in entries {
+                let place = format!("{place}/{}", key.text);
+                add_lines(settings, &place, b"");
+                add_tree(settings, &place, value);
+            }
+        }
+    }
+}
+
+fn add_lines(settings: &mut Settings, place: &str, content: &[u8]) {
+    let hash = Sha256::new_with_prefix(place).chain_update([0]);
+    for line in content.split(|byte| *byte == b'\n') {
+        settings.insert(hash.clone().chain_update(line).finalize().into());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_older_file_undoes_a_change_also_with_edits_of_its_own() {
+        let of = |text: &str| settings(&[("a.yaml".to_owned(), text.into())].into());
+        for (before, after, wanted, is_undone) in [
+            ("{a: 1, b: 1}", "{a: 2, b: 1}", "{a: 1, b: 2}", true),
+            ("{a: 1, b: 1}", "{a: 2, b: 1}", "{a: 2, b: 2}", false),
+            ("{a: 1}", "{a: 2}", "{a: 3}", false),
+            ("{a: 1}", "{a: 1, b: 1}", "{a: 2}", true),
+            ("{a: 1}", "{a: 1, b: 1}", "{a: 1, b: 2}", false),
+            ("{a: [x, y]}", "{a: [x]}", "{a: [x, y, z]}", true),
+            ("{a: [x, y]}", "{a: [x]}", "{a: [z, x]}", false),
+            ("{a: 1}", "a: 1 # note", "{a: 2}", false),
+        ] {
+            let change = Change::new(&of(before), &of(after), &of(after));
+            assert_eq!(change.is_undone_by(&of(wanted)), is_undone, "{before}, {after}, {wanted}");
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! Finds the access that an earlier cluster file gives, and a later one has ended. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use muster_cloudinit::{AccountField, Item, Step, StepKind, ended_passwords, losing_access};
+use muster_types::NodeName;
+
+use super::file_changes::Comparison;
+use crate::compile::{Compiled, DesiredNode};
+use crate::{Engine, Prepared};
+
+/// Parts of the names of files with the logins of applications.
+const LOGIN_FILES: [&str; 3] = ["htpasswd", "logins", "pg_hba"];
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ReturningAccess {
+    /// A key, password, sudo rule, group, shell or expiry date of this user.
+    Account(String),
+    /// Lines in this file of keys, sudo rules, exports or logins.
+    Rights(String),
+    Certificate(String),
+    /// Other settings in this file of a firewall, of sshd or of PAM.
+    Restriction(String),
+}
+
+impl Engine {
+    /// `prepared` is the plan for `earlier`. A node that the later file lacks has lost all access.
+    pub fn returning_access(
+        &self,
+        earlier: &Compiled,
+        later: &Compiled,
+        prepared: &Prepared,
+    ) -> Vec<(NodeName, ReturningAccess)> {
+        let comparisons = [earlier, later].map(|file| Comparison::new(self, file, prepared));
+        let mut found = Vec::new();
+        for node in prepared.desired.iter().filter(|node| self.selects(&node.name)) {
+            let [old, new] = comparisons.each_ref().map(|file| file.render(&node.name, 0).unwrap_or_default());
+            let mut access = of_files(node, &old, &new);
+            access.extend(accounts(&old, &new).into_iter().map(ReturningAccess::Account));
+
+            let [old, new] = [earlier, later].map(|file| file.certificates(&node.name, &[]).unwrap_or_default());
+            let ended = old.into_iter().filter(|old| new.iter().all(|new| new.name != old.name));
+            access.extend(ended.map(|certificate| ReturningAccess::Certificate(certificate.name)));
+            found.extend(access.into_iter().map(|access| (node.name.clone(), access)));
+        }
+        found
+    }
+}
+
+impl fmt::Display for ReturningAccess {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Account(user) => write!(f, "{user} gets access back"),
+            Self::Rights(path) => write!(f, "removed entries of {path} return"),
+            Self::Certificate(name) => write!(f, "the certificate {name} is issued again"),
+            Self::Restriction(path) => write!(f, "the restrictions in {path} change"),
+        }
+    }
+}
+
+fn accounts(earlier: &[Step], later: &[Step]) -> BTreeSet<String> {
+    let mut users = &losing_access(earlier, later) | &ended_passwords(earlier, later, true);
+    let before: Vec<_> = earlier.iter().flat_map(Step::effects).collect();
+    for effect in later.iter().flat_map(Step::effects) {
+        let Item::Setting { user, field } = &effect.item else { continue };
+        let value = effect.value.as_ref().map_or("", |value| value.expose().as_str());
+        let restricts = match field {
+            AccountField::Shell => value.ends_with("/nologin") || value.ends_with("/false"),
+            field => *field == AccountField::Expiredate,
+        };
+        let has_account = before.iter().any(|old| matches!(&old.item, Item::User(name) if name == user));
+        if restricts && has_account && !before.iter().any(|old| old.item == effect.item && old.value == effect.value) {
+            users.insert(user.clone());
+        }
+    }
+    users
+}
+
+fn of_files(node: &DesiredNode, earlier: &[Step], later: &[Step]) -> Vec<ReturningAccess> {
+    let later = lines(later);
+    let mut found = Vec::new();
+    for (path, old) in lines(earlier) {
+        let item = Item::File(path.clone());
+        let new = later.get(path);
+        let has_rights = item.is_list_of_rights() || LOGIN_FILES.iter().any(|name| path.contains(name));
+        let restricts = item.removal_opens_access() || node.recipes.access.iter().any(|it| it.files.contains(path));
+        if has_rights && old.iter().any(|line| new.is_none_or(|new| !new.contains(line))) {
+            found.push(ReturningAccess::Rights(path.clone()));
+        } else if restricts && new.is_some_and(|new| *new != old) {
+            found.push(ReturningAccess::Restriction(path.clone()));
+        }
+    }
+    found
+}
+
+/// The lines of each file, without comments.
+fn lines(steps: &[Step]) -> BTreeMap<&String, BTreeSet<&[u8]>> {
+    let mut files: BTreeMap<&String, BTreeSet<&[u8]>> = BTreeMap::new();
+    for step in steps {
+        if let StepKind::File(file) = &step.kind {
+            let lines = file.content.split(|byte| *byte == b'\n');
+            files
+                .entry(&file.path)
+                .or_default()
+                .extend(lines.filter(|line| !matches!(line.first(), None | Some(b'#'))));
+        }
+    }
+    files
+}
