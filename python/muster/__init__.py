@@ -20,7 +20,7 @@ from muster._errors import (
 )
 from muster._files import StrPath
 from muster._operation import Event, Operation
-from muster._results import Action, ExecResult, Node, Run, Service, Volume
+from muster._results import Action, Difference, ExecResult, Node, Run, Service, Version, Volume
 from muster._tasks import Task, TaskResult, Tasks
 
 __version__ = "0.4.0"
@@ -31,6 +31,7 @@ __all__ = [
     "Cluster",
     "CommandFailed",
     "ConfirmationRequired",
+    "Difference",
     "Error",
     "Event",
     "ExecResult",
@@ -47,6 +48,7 @@ __all__ = [
     "TaskResult",
     "Tasks",
     "Unreachable",
+    "Version",
     "Volume",
     "connect",
     "temporary",

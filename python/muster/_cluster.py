@@ -11,7 +11,7 @@ from muster._connection import Connection, segment
 from muster._errors import CommandFailed, Error, Json
 from muster._files import StrPath
 from muster._operation import OnEvent, confirm, run
-from muster._results import Action, ExecResult, Node, Run, Service, Volume
+from muster._results import Action, Difference, ExecResult, Node, Run, Service, Version, Volume
 
 NodeAction = Literal["drain", "resume", "stop", "start", "reboot", "update", "replace", "rm"]
 ServiceAction = Literal["move", "stop", "start", "restart", "begin_maintenance", "end_maintenance", "rm"]
@@ -109,6 +109,24 @@ class Cluster:
     ) -> Run:
         """`scale(web=5)`, or `scale({"web-front": 5})`."""
         return Run.of(self._run("scale", {"groups": {**(groups or {}), **counts}, "apply": options or {}}, yes)["run"])
+
+    def history(self) -> list[Version]:
+        """Lists the versions that were applied, newest first."""
+        history = self._run("history", {})["history"]
+        return [Version.of(raw, history["current"]) for raw in history["versions"]]
+
+    def differences(self, version: int | None = None, *, since: int | None = None) -> list[Difference]:
+        """What a version has changed, by default the latest; or how it differs from the version `since`."""
+        history = self._run("history", {"diff": True, "version": version, "from": since})["history"]
+        return [Difference(raw["path"], raw["summary"], raw["diff"]) for raw in history["differences"]["files"]]
+
+    def rollback_plan(self, version: int | None = None) -> "Plan":
+        """What `rollback` would do. Changes nothing."""
+        return Plan(EarlierVersion(self, version))
+
+    def rollback(self, version: int | None = None, *, yes: bool = False, **options: Unpack[ApplyOptions]) -> Run:
+        """Applies an earlier version; by default the previous one that has succeeded."""
+        return Run.of(self._run("rollback", {"version": version, "apply": options}, yes)["run"])
 
     def start(self, *, yes: bool = False) -> Run:
         return Run.of(self._run("start", {}, yes)["run"])
@@ -230,17 +248,35 @@ class Source:
             where = {"source": source, "files": files, "secrets": dict(self.secrets)}
         return run(self.connection, kind, {**where, **request}, self.on_event, self.observer)
 
+    def plan(self) -> Json:
+        return self.run("plan", {})
+
     def up(self, apply: Mapping[str, object], yes: bool) -> Cluster:
         name = self.run("up", {"apply": apply, **confirm(yes)})["run"]["cluster"]
         return Cluster(self.connection, name, self.on_event)
 
 
-class Plan:
-    """What `up` would do. `question` is what it would ask; `raw` is what `muster plan --json` prints."""
+@dataclass(frozen=True)
+class EarlierVersion:
+    """The source of a rollback."""
 
-    def __init__(self, source: Source) -> None:
+    cluster: Cluster
+    version: int | None
+
+    def plan(self) -> Json:
+        return self.cluster._run("rollback-plan", {"version": self.version})
+
+    def up(self, apply: Mapping[str, object], yes: bool) -> Cluster:
+        self.cluster._run("rollback", {"version": self.version, "apply": apply}, yes)
+        return self.cluster
+
+
+class Plan:
+    """What `up` or `rollback` would do. `question` is what it asks; `raw` is what `muster plan --json` prints."""
+
+    def __init__(self, source: Source | EarlierVersion) -> None:
         self._source = source
-        self.raw: Json = source.run("plan", {})["plan"]
+        self.raw: Json = source.plan()["plan"]
         self.cluster: str = self.raw["cluster"]
         self.hash: str = self.raw["hash"]
         self.question: str | None = self.raw["consent"]["question"]

@@ -2,6 +2,7 @@
 
 import base64
 from dataclasses import dataclass, field
+from datetime import datetime
 
 from muster._errors import Json
 
@@ -52,6 +53,37 @@ class Action:
         nodes = [cls(one["verb"], "node", one["node"], one["reason"]) for one in raw["actions"]]
         others = [cls(one["verb"], one["kind"], one["name"], one["reason"]) for one in raw["changes"]]
         return [action for action in nodes + others if action.verb != "keep"]
+
+
+@dataclass(frozen=True)
+class Version:
+    """A configuration that was applied to a cluster."""
+
+    number: int
+    # Author and time are None if a program before 0.4 has applied it.
+    author: str | None
+    at: datetime | None
+    commit: str | None
+    result: str
+    # Repairs and `scale` use the current version.
+    is_current: bool
+    nodes: tuple[str, ...]
+    raw: Json = field(repr=False, compare=False)
+
+    @classmethod
+    def of(cls, raw: Json, current: int) -> "Version":
+        at = datetime.fromisoformat(raw["at"]) if raw["at"] else None
+        number = raw["number"]
+        return cls(number, raw["author"], at, raw["commit"], raw["result"], number == current, tuple(raw["nodes"]), raw)
+
+
+@dataclass(frozen=True)
+class Difference:
+    """How a file differs between two versions. `diff` is empty if the content may be secret."""
+
+    path: str
+    summary: str
+    diff: str
 
 
 @dataclass(frozen=True)

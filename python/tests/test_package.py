@@ -62,6 +62,22 @@ def test_a_temporary_cluster_is_removed_after_an_error_and_spares_the_cluster_of
         assert kept.down().removed == ("web-1",)
 
 
+def test_versions_are_listed_and_restored_through_a_controller(controller):
+    with muster.connect(**controller) as client:
+        for release in ["one", "two"]:
+            Path("cluster.yaml").write_text(FILE.replace("count", f"files: {{ /etc/release: {release} }}, count"))
+            cluster = client.up()
+        latest, first = cluster.history()
+        assert (latest.number, latest.author, latest.result) == (2, "laptop", "succeeded")
+        assert latest.is_current and first.at < latest.at
+        assert "/etc/release: two" in cluster.differences()[0].diff
+
+        cluster.rollback_plan().apply()
+        assert command("exec", "web-1", "--", "cat", "/etc/release") == "one"
+        assert cluster.rollback(2).raw["applied_version"]["number"] == 4
+        cluster.down()
+
+
 def test_errors_have_a_code_and_a_hint():
     Path("typo.yaml").write_text(FILE.replace("count", "cuont"))
     with pytest.raises(muster.BadFile) as typo, muster.temporary("typo.yaml"):

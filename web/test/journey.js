@@ -235,6 +235,20 @@ async function approvePlans({ page, dialog }) {
   await press(dialog, "Yes");
   await finish(dialog);
   await see(page, "4 of 4 nodes ready");
+
+  await visit(page, "History");
+  const current = page.getByRole("row", { name: "current" });
+  await see(current, "succeeded");
+  await inspect(page);
+  await press(current, "Changes");
+  await see(page, /\+.*count: 3/);
+  await press(page, "All versions");
+  await page.getByRole("button", { name: "Roll back to" }).first().click();
+  await press(page, /Approve plan|Apply/);
+  await press(dialog, "Apply");
+  await finish(dialog);
+  await see(current, "rollback to");
+  await see(page, "4 of 4 nodes ready");
 }
 
 async function readCharts({ page, controller }) {

@@ -6,6 +6,9 @@ import type { Api } from "./types";
 interface Requests {
   plan: Api["PlanRequest"];
   up: Api["UpRequest"];
+  history: Api["HistoryRequest"];
+  rollback: Api["RollbackRequest"];
+  "rollback-plan": Api["RollbackPlanRequest"];
   scale: Api["ScaleRequest"];
   start: Api["StartRequest"];
   stop: Api["StopRequest"];

@@ -18,6 +18,7 @@ const TONES: Record<string, Tone | undefined> = {
   done: "good",
   create: "good",
   failed: "bad",
+  reverted: "bad",
   replace: "bad",
   remove: "bad",
   stopped: "warn",

@@ -7,6 +7,7 @@ import { Failure, Heading, Loaded, Tabs } from "../parts/basics";
 import { Charts, loadCharts } from "../parts/charts";
 import { Events } from "./events";
 import { Health } from "./health";
+import { History } from "./history";
 import { Journal } from "./journal";
 import { ChangeNodes, Extend, RunCommand, Scale } from "./node-actions";
 import { ClusterBadge, ClusterSummary, filtered, Nodes } from "./nodes";
@@ -29,6 +30,7 @@ export function ClusterView({ name, tab = "nodes" }: { name: string; tab?: strin
     vpn: live.data?.status.conditions.some(({ kind, name }) => kind === "network" && name === "vpn") === true && "VPN",
     health: "Health",
     plan: mayOperate && "Plan and drift",
+    history: "History",
     charts: "Charts",
     events: "Events",
     journal: mayOperate && "Journal",
@@ -115,6 +117,7 @@ export function ClusterView({ name, tab = "nodes" }: { name: string; tab?: strin
       )}
       {tab === "vpn" && <Vpn cluster={name} />}
       {tab === "plan" && <PlanAndDrift cluster={name} />}
+      {tab === "history" && <History cluster={name} />}
       {tab === "charts" && <Charts path={`clusters/${name}/history`} charts={loadCharts("Fullest node")} />}
       {tab === "journal" && <Journal cluster={name} nodes="*" />}
       {tab === "events" && <Events cluster={name} />}

@@ -3,13 +3,13 @@
 import { useState } from "preact/hooks";
 import { printed } from "../api/command";
 import { useGet, useOnce } from "../api/live";
-import { result } from "../api/operation";
+import { type Order, result } from "../api/operation";
 import type { Api } from "../api/types";
 import { useCaller } from "../caller";
 import { plural } from "../format";
 import { nodeSet } from "../node-set";
 import { Field, Opens, OperationDialog } from "../parts/action";
-import { Badge, Card, Choice, chosen, Heading, Loaded, Message, Table } from "../parts/basics";
+import { Badge, Card, Choice, chosen, Heading, Loaded, Message, Table, Time } from "../parts/basics";
 import { Editor, type Source } from "./editor";
 import { ResourceProblems } from "./health";
 import { groupBy } from "./nodes";
@@ -30,7 +30,7 @@ export function NewCluster() {
         <Editor example={EXAMPLE} review={setSource} />
         {source && (
           <Plan
-            source={source}
+            change={ofFile(source)}
             applied={(cluster, succeeded) =>
               succeeded ? location.assign(`#/clusters/${cluster}`) : setSource(undefined)
             }
@@ -68,7 +68,7 @@ export function PlanAndDrift({ cluster }: { cluster: string }) {
           </div>
           {choice === "other" && <Editor example="" review={setEdited} />}
           <div class="columns" key={round}>
-            {source && <Plan source={source} applied={again} />}
+            {source && <Plan change={ofFile(source)} applied={again} />}
             <Drift cluster={cluster} />
           </div>
         </>
@@ -77,21 +77,39 @@ export function PlanAndDrift({ cluster }: { cluster: string }) {
   );
 }
 
+/** The requests that plan and apply a change, each with the words of its command. */
+export interface Change {
+  plan: Order;
+  planWords: string[];
+  apply: Extract<Order, { kind: "up" | "rollback" }>;
+  applyWords: string[];
+}
+
+const ofFile = ({ request, words }: Source): Change => ({
+  plan: { kind: "plan", ...request, diff: true },
+  planWords: ["plan", ...words, "--diff"],
+  apply: { kind: "up", ...request },
+  applyWords: ["up", ...words],
+});
+
 interface PlanProps {
-  source: Source;
+  change: Change;
   applied(cluster: string, succeeded: boolean): void;
 }
 
-function Plan({ source, applied }: PlanProps) {
-  const live = useOnce(
-    JSON.stringify(source),
-    async (signal) => (await result({ kind: "plan", ...source.request, diff: true }, signal)).plan!,
-  );
+export function Plan({ change, applied }: PlanProps) {
+  const live = useOnce(JSON.stringify(change.plan), async (signal) => (await result(change.plan, signal)).plan!);
   return (
-    <Card title={live.data ? `Plan for ${live.data.cluster}` : "Plan"} words={["plan", ...source.words, "--diff"]}>
+    <Card title={live.data ? `Plan for ${live.data.cluster}` : "Plan"} words={change.planWords}>
       <Loaded live={live} waiting="Comparing the file with the machines">
         {(plan) => (
           <>
+            {plan.undoes?.map(({ number, author, at }) => (
+              <p>
+                <Badge state="warning" /> This undoes version {number} {author && `of ${author},`}{" "}
+                {at && <Time at={at} />}
+              </p>
+            ))}
             {plan.images.map((image) => (
               <p>Image {image} is built first.</p>
             ))}
@@ -116,7 +134,7 @@ function Plan({ source, applied }: PlanProps) {
                 label={isEmpty(plan) ? "Apply anyway" : "Approve plan"}
                 kind={isEmpty(plan) ? undefined : "primary"}
               >
-                <Approval plan={plan} source={source} applied={applied} />
+                <Approval plan={plan} change={change} applied={applied} />
               </Opens>
             </div>
           </>
@@ -216,35 +234,31 @@ const FileChange = ({
     <div>
       <Names of={nodes.map((node) => ({ node }))} />
     </div>
-    {diff && (
-      <pre class="log diff" tabIndex={0}>
-        {diff
-          .trimEnd()
-          .split("\n")
-          .map((line) => (
-            <span class={{ "+": "good", "-": "bad" }[line[0]]}>{line}</span>
-          ))}
-      </pre>
-    )}
+    {diff && <Diff diff={diff} />}
   </details>
 );
 
-function Approval({ plan, source, applied }: PlanProps & { plan: Api["PlanResult"] }) {
+export const Diff = ({ diff }: { diff: string }) => (
+  <pre class="log diff" tabIndex={0}>
+    {diff
+      .trimEnd()
+      .split("\n")
+      .map((line) => (
+        <span class={{ "+": "good", "-": "bad" }[line[0]]}>{line}</span>
+      ))}
+  </pre>
+);
+
+function Approval({ plan, change, applied }: PlanProps & { plan: Api["PlanResult"] }) {
   const [losses, setLosses] = useState("");
   const allowed = losses.split(" ").filter(Boolean);
-  const words = [
-    "up",
-    ...source.words,
-    "--expect-plan",
-    plan.hash,
-    ...allowed.map((loss) => `--allow-destroy=${loss}`),
-  ];
+  const words = [...change.applyWords, "--expect-plan", plan.hash, ...allowed.map((loss) => `--allow-destroy=${loss}`)];
   return (
     <OperationDialog
       title={`Apply the plan for ${plan.cluster}`}
       verb="Apply"
       words={words}
-      order={{ kind: "up", ...source.request, apply: { expect_plan: plan.hash, allow_destroy: allowed } }}
+      order={{ ...change.apply, apply: { expect_plan: plan.hash, allow_destroy: allowed } }}
       after={(succeeded) => applied(plan.cluster, succeeded)}
     >
       <p>{summary(plan)}. If the plan has changed since you saw it, nothing is done.</p>
