@@ -94,7 +94,7 @@ impl Generator {
             0..4 => self.add_edit(None),
             4..7 => {
                 self.add_edit(None);
-                self.add(Action::Back.into());
+                self.add(self.way_back().into());
             }
             7..11 => self.add_fault(Fault::Mistake(mistake)),
             11..13 => self.add_fault(Fault::Kill(1 + self.dice.roll(8))),
@@ -115,8 +115,12 @@ impl Generator {
     /// Adds an edit with a fault, and its repair by the former or the new file.
     fn add_fault(&mut self, fault: Fault) {
         self.add_edit(Some(fault));
-        let repair = if self.dice.once_in(2) { Action::Back } else { Action::Up(None) };
+        let repair = if self.dice.once_in(2) { self.way_back() } else { Action::Up(None) };
         self.add(repair.into());
+    }
+
+    fn way_back(&self) -> Action {
+        if self.settings.0.len().is_multiple_of(2) { Action::Rollback } else { Action::Back }
     }
 
     /// The change stays during the following steps.
@@ -158,7 +162,7 @@ impl Generator {
     }
 
     fn add(&mut self, step: Step) {
-        if step.action == Action::Back {
+        if matches!(step.action, Action::Back | Action::Rollback) {
             std::mem::swap(&mut self.settings, &mut self.former);
         } else if matches!(step.action, Action::Up(_)) {
             self.former = self.settings.clone();

@@ -96,6 +96,10 @@ impl Lab {
         self.muster(&format!("{UP} {options} {}", self.arguments))
     }
 
+    pub(crate) fn rollback(&self, version: u64) -> Output {
+        self.muster(&format!("rollback {version} --yes --allow-destroy=9 --jsonl"))
+    }
+
     /// Kills `up` after some events of nodes, together with the controller that carries it out.
     pub(crate) fn kill_up(&mut self, events: usize) -> Output {
         let mut running = self.start(&format!("{UP} {}", self.arguments));

@@ -38,6 +38,8 @@ pub(crate) enum Action {
     Up(Option<Fault>),
     /// Applies the file as it was before the last edit.
     Back,
+    /// Returns to the same file with `muster rollback`.
+    Rollback,
     /// Runs the script `PART.NAME` on the first node.
     Hand(String),
     Reboot,
@@ -105,6 +107,7 @@ impl Step {
             ("kill", events) => Action::Up(Some(Fault::Kill(events.parse().expect("a number follows `kill:`")))),
             ("off", "") => Action::Up(Some(Fault::Off)),
             ("back", "") => Action::Back,
+            ("rollback", "") => Action::Rollback,
             ("hand", script) => {
                 model::script_of(script);
                 Action::Hand(script.to_owned())
@@ -170,6 +173,7 @@ impl fmt::Display for Action {
             Self::Up(Some(Fault::Kill(events))) => write!(f, "kill:{events}"),
             Self::Up(Some(Fault::Off)) => f.write_str("off"),
             Self::Back => f.write_str("back"),
+            Self::Rollback => f.write_str("rollback"),
             Self::Hand(script) => write!(f, "hand:{script}"),
             Self::Reboot => f.write_str("reboot"),
             Self::Backup => f.write_str("backup"),

@@ -20,6 +20,7 @@ impl Trial<'_> {
             Some(Fault::Mistake(mistake)) => Some(mistake),
             _ => None,
         };
+        let version = self.rollback_target(&settings);
         self.lab.write_file(&settings, mistake);
         self.history.push(settings.clone());
         self.former = std::mem::replace(&mut self.settings, settings);
@@ -27,11 +28,7 @@ impl Trial<'_> {
         let before = self.lab.snapshot();
         let has_worked = self.is_converged;
         let is_host_off = fault == Some(Fault::Off) && self.switch_off();
-        let plan: Value = serde_json::from_str(&self.lab.plan("--diff").stdout).unwrap_or_default();
-        let output = match fault {
-            Some(Fault::Kill(events)) => self.lab.kill_up(events),
-            _ => self.lab.up(""),
-        };
+        let (plan, output) = self.plan_and_run(version, fault);
         let after = if output.code == 0 { settled_snapshot(&self.lab, &self.settings) } else { self.lab.snapshot() };
         if is_host_off {
             self.switch_on();
@@ -93,6 +90,22 @@ impl Trial<'_> {
         } else if output.code != 0 && !is_host_off && !output.stderr.contains("the plan ends access") {
             self.report(Law::Refusal, "up fails after it has begun", last_lines(&output));
         }
+    }
+
+    fn plan_and_run(&mut self, version: Option<u64>, fault: Option<Fault>) -> (Value, Output) {
+        let plan = match version {
+            Some(version) => self.lab.muster(&format!("rollback {version} --dry-run --json")),
+            None => self.lab.plan("--diff"),
+        };
+        let output = match (version, fault) {
+            (Some(version), _) => self.lab.rollback(version),
+            (None, Some(Fault::Kill(events))) => self.lab.kill_up(events),
+            (None, _) => self.lab.up(""),
+        };
+        if output.code == 0 && !matches!(fault, Some(Fault::Mistake(_))) {
+            self.note_version();
+        }
+        (serde_json::from_str(&plan.stdout).unwrap_or_default(), output)
     }
 
     /// Returns whether the node stays off during the run: `up` starts a sandbox node, but cannot start a host.

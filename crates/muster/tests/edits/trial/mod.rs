@@ -2,6 +2,7 @@
 
 mod apply;
 mod remove;
+mod rollback;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -37,6 +38,8 @@ struct Trial<'a> {
     former: Settings,
     /// Every file that `up` was given.
     history: Vec<Settings>,
+    /// The latest version that each file has become.
+    versions: BTreeMap<Settings, u64>,
     /// The verbs of all actions in the plans that were begun.
     planned: BTreeSet<String>,
     /// Whether the last `up` has succeeded in full, and the state knows it.
@@ -62,6 +65,7 @@ pub(crate) fn run(sequence: &Sequence) -> Vec<Violation> {
         settings: Settings::default(),
         former: Settings::default(),
         history: Vec::new(),
+        versions: BTreeMap::new(),
         planned: BTreeSet::new(),
         is_converged: false,
         has_failed_run: false,
@@ -101,12 +105,13 @@ impl Trial<'_> {
     fn take(&mut self, step: &Step) {
         match &step.action {
             Action::Up(fault) => self.apply(self.settings.edited(&step.edits), *fault),
-            Action::Back => self.apply(self.former.clone(), None),
+            Action::Back | Action::Rollback => self.apply(self.former.clone(), None),
             Action::Hand(script) => self.change_by_hand(script),
             Action::Reboot => self.expect_no_change(|lab| lab.muster(&format!("node reboot {FIRST} --yes"))),
             Action::Backup => self.lab.backup(),
             Action::Restore => {
                 self.expect_no_change(Lab::restore);
+                self.versions.clear();
                 self.is_converged = false;
                 if self.sequence.controller && !self.ended_access.is_empty() {
                     // Nothing shows that a pass of the controller has decided to do nothing.
