@@ -78,9 +78,11 @@ impl Index {
         self.nodes.is_empty() && !self.keeps_former()
     }
 
-    /// The current version and those that it was built on, newest first.
+    /// The newest version that nodes may have, and those that it was built on, newest first.
     pub(super) fn ancestry(&self) -> impl Iterator<Item = &Version> {
-        std::iter::successors(self.get(self.current), |version| self.get(version.base)).take(self.versions.len())
+        let latest = self.latest().filter(|latest| latest.result != VersionResult::Reverted);
+        let newest = latest.or_else(|| self.get(self.current));
+        std::iter::successors(newest, |version| self.get(version.base)).take(self.versions.len())
     }
 
     /// The version to which `rollback` returns by default. Repeated rollbacks go further back, but an unsuccessful one

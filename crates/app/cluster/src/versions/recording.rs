@@ -72,6 +72,7 @@ impl VersionPlan {
         let Some(target) = &self.target else { return Ok(()) };
         let records: BTreeMap<&NodeName, &NodeRecord> = records.iter().map(|record| (&record.name, record)).collect();
         let number = target.version.number;
+        let irreversible = prepared.irreversible_nodes();
 
         self.history.add(&target.bundle, |index| {
             let mut nodes = BTreeMap::new();
@@ -88,14 +89,15 @@ impl VersionPlan {
                     number: before,
                     document_hash: record.and_then(|record| record.document_hash.clone()),
                     next: Some(number),
-                    is_irreversible: was_irreversible && before > index.current,
+                    is_irreversible: (was_irreversible && before > index.current)
+                        || irreversible.contains(&action.node),
                 };
                 nodes.insert(action.node.clone(), node);
             }
             index.nodes = nodes;
 
             target.add_to(index, VersionResult::Unfinished);
-            if index.current != number {
+            if index.current == 0 || !prepared.reverts_on_failure() {
                 index.current = number;
             }
         })

@@ -64,7 +64,7 @@ pub(super) fn find(history: &History, new: &Version, bundle: &Bundle) -> Result<
     undone.retain(|version| version.author != new.author && history.index.get(version.base).is_some());
     if same_content.is_none() && !undone.is_empty() {
         let of = |number| history.bundle(number).map(|bundle| settings(&bundle.named_files()));
-        let current = of(history.index.current)?;
+        let current = of(ancestry[0].number)?;
         let wanted = settings(&bundle.named_files());
 
         // A checkout that lacks one version also lacks the later ones, even if they have changed the same value again.

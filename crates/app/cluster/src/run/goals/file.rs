@@ -78,11 +78,12 @@ impl<'a> FileGoal<'a> {
         engine: &Engine,
         record: &ClusterRecord,
         prepared: Prepared,
+        version: &VersionPlan,
         context: &Context,
     ) -> Prepared {
         let new = &self.cluster.compiled;
         let former = if prepared.may_roll_out(new) { saved_files::look(record, context).await } else { None };
-        let restores_access = self.extent == Extent::Everything && !self.is_saved_file;
+        let restores_access = self.extent == Extent::Everything && (!self.is_saved_file || version.is_rollback());
         engine.plan_rollouts(RolloutFiles { new, former: former.as_ref(), restores_access }, prepared).await
     }
 
@@ -113,7 +114,7 @@ impl<'a> FileGoal<'a> {
 
         let mut prepared = Box::pin(hosts::plan(engine, compiled, &overrides, hosts.as_deref())).await?;
         if let Some(record) = &record {
-            prepared = Box::pin(self.plan_rollouts(engine, record, prepared, context)).await;
+            prepared = Box::pin(self.plan_rollouts(engine, record, prepared, &version, context)).await;
         }
         for warning in prepared.warnings() {
             context.reporter.warning(warning);
