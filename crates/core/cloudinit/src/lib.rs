@@ -25,6 +25,7 @@ pub use grants::{Grant, GrantKind, ended_passwords, ends_access, grants, keys_of
 pub use keys::supported_keys;
 pub use merge_applied::with_past;
 pub use message::expand_message;
+pub use read::plain_path;
 pub use step::{
     AuthorizedKeys, Class, Command, EtcHosts, FileStep, Followed, Group, Hostname, Lock, Mount, Owner, Package,
     Packages, Password, PowerMode, PowerState, Reload, Secret, Section, Step, StepHash, StepId, StepKind, User,

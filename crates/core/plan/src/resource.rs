@@ -17,6 +17,7 @@ pub enum ResourceVerb {
 
 /// What happens to one resource other than a node.
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema, Serialize)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct ResourceChange {
     pub verb: ResourceVerb,
     pub kind: ResourceKind,
@@ -30,6 +31,9 @@ pub struct ResourceChange {
     /// It is carried out only if `--allow-destroy` names its node.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub protected: bool,
+    /// Reverting it could lose data, so a failed rollout leaves its node as it is.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub irreversible: bool,
     /// Its node cannot carry it out, for the cause in `reason`.
     #[serde(skip)]
     pub is_refused: bool,
@@ -91,6 +95,7 @@ impl ResourceChange {
             risk: Risk::NONE,
             intended: false,
             protected: false,
+            irreversible: false,
             is_refused: false,
             node: None,
             steps: None,

@@ -69,6 +69,12 @@ impl ResourceChange {
 }
 
 impl Plan {
+    /// Why the change of a node cannot be reverted, if so.
+    pub fn irreversible(&self, node: &NodeName) -> Option<&str> {
+        let marked = self.changes().iter().find(|change| change.irreversible && change.node.as_ref() == Some(node));
+        marked.map(|change| change.reason.as_str())
+    }
+
     /// `allowed`: the nodes that `--allow-destroy` names already.
     pub fn consent(&self, allowed: &BTreeSet<NodeName>) -> Consent {
         let of_nodes = self.actions().iter().map(|action| action.risk).fold(Risk::NONE, Risk::and);

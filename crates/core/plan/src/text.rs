@@ -77,6 +77,7 @@ impl fmt::Display for ResourceChange {
         write!(f, "{}{node}: {}", self.title(), self.reason)?;
         match &self.node {
             Some(node) if self.protected => write!(f, " (needs `--allow-destroy={node}`)"),
+            _ if self.irreversible => write!(f, " (cannot be reverted)"),
             _ if self.risk.is_none() => Ok(()),
             _ => write!(f, " ({})", self.risk.describe()),
         }

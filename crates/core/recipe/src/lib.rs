@@ -12,8 +12,8 @@ mod systems;
 pub use check::ClusterNames;
 pub use function::{Function, RoleFault};
 pub use model::{
-    AccessSpec, DataSpec, Feature, HookKind, HookSpec, Recipe, RecipeFile, Role, SecretForm, SecretSpec, SharedFolder,
-    Step, StepKind,
+    AccessSpec, ChangeSpec, CheckSpec, DataSpec, Feature, HookKind, HookSpec, Recipe, RecipeFile, Role, SecretForm,
+    SecretSpec, SharedFolder, Step, StepKind, Together,
 };
 pub use schema::{Pattern, Schema, Var, VarKind};
 pub use scripts::{FIXED_PLACES, HOLD_FILE, SETUP_FOLDER, Script};

@@ -57,6 +57,7 @@ pub struct Role {
     pub hooks: BTreeMap<HookKind, HookSpec>,
     /// Whether the nodes of a group are changed and stopped one after the other.
     pub one_at_a_time: Option<bool>,
+    pub changes: ChangeSpec,
     /// Whether generated cluster files have no group for this role.
     pub optional: bool,
     /// Whether its machines hold data, so that they are deleted only if the node is named.
@@ -64,6 +65,30 @@ pub struct Role {
     pub data: BTreeMap<String, DataSpec>,
     /// Roles whose groups must be ready before a node of this one is created.
     pub needs: Vec<Spanned<String>>,
+}
+
+/// What a role says about changes of its nodes.
+#[derive(Debug, Clone, Default)]
+pub struct ChangeSpec {
+    pub check: Option<CheckSpec>,
+    pub together: Option<Together>,
+    /// Whether all nodes get their files before any of them reloads.
+    pub files_first: Option<bool>,
+}
+
+/// A read-only script that can refuse a change, or name its risks.
+#[derive(Debug, Clone)]
+pub struct CheckSpec {
+    pub script: String,
+    pub timeout: Duration,
+}
+
+/// The changes that must reach all nodes of a recipe at once.
+#[derive(Debug, Clone)]
+pub enum Together {
+    Always,
+    /// The changes of these variables and files.
+    For(Vec<Spanned<String>>),
 }
 
 /// Settings that one condition switches on and off.
@@ -154,6 +179,8 @@ pub struct RecipeFile {
     pub rendered: bool,
     pub mode: Option<String>,
     pub owner: Option<Tree>,
+    /// A shell command that must accept the file; a scalar that may be a template.
+    pub validate: Option<Tree>,
     /// Whether commands are meant to change it, so that this needs no warning.
     pub changed_by_commands: bool,
     /// Whether it stays on a node on which its recipe holds data. `None`: only if it is private.
@@ -182,6 +209,8 @@ pub struct Step {
     /// The files whose changes restart a unit.
     pub files: Vec<Tree>,
     pub timeout: Duration,
+    /// Why reverting it could lose data.
+    pub irreversible: Option<String>,
     /// The condition of its feature.
     pub when: Option<String>,
 }

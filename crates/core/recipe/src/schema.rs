@@ -17,6 +17,8 @@ pub struct Var {
     /// `None`: the variable must be set.
     pub default: Option<Tree>,
     pub help: String,
+    /// Why reverting a change of its value could lose data.
+    pub irreversible: Option<String>,
 }
 
 /// The type and limits of a value.

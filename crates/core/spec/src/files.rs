@@ -23,7 +23,13 @@ fn file(key: &Key, tree: &Tree, out: &mut Findings) -> Option<FileSpec> {
         return None;
     }
     if matches!(tree.node, Node::Scalar(_)) {
-        return Some(FileSpec { path, content: Content::Inline(tree.clone()), mode: None, owner: None });
+        return Some(FileSpec {
+            path,
+            content: Content::Inline(tree.clone()),
+            mode: None,
+            owner: None,
+            validate: None,
+        });
     }
     let what = format!("the file `{}`", key.text);
     let mut map = MapReader::new(tree, &what, out)?;
@@ -32,8 +38,16 @@ fn file(key: &Key, tree: &Tree, out: &mut Findings) -> Option<FileSpec> {
     let owner = map.field("owner").and_then(|field| {
         field.single("a user", "write a user, or a user and a group, as in `www-data:www-data`", out).cloned()
     });
+    let validate = map.field("validate").and_then(|field| {
+        if content == Some(Content::Absent) {
+            let message = format!("`{}` has a validator, and is declared absent", key.text);
+            let hint = "give the validator to a file that is written; it also sees what is deleted";
+            out.push(Diagnostic::error(codes::READ_MISSING, message, hint).at(key.span, "this file"));
+        }
+        field.single("a command", "write a shell command, as in `nginx -t`", out).cloned()
+    });
     map.finish(out);
-    Some(FileSpec { path, content: content?, mode, owner })
+    Some(FileSpec { path, content: content?, mode, owner, validate })
 }
 
 fn content(key: &Key, map: &mut MapReader<'_>, out: &mut Findings) -> Option<Content> {

@@ -309,6 +309,8 @@ pub struct FileSpec {
     /// Octal digits, or a template of them.
     pub mode: Option<String>,
     pub owner: Option<Tree>,
+    /// A shell command that must accept the file; a scalar that may be a template.
+    pub validate: Option<Tree>,
 }
 
 #[derive(Debug, Clone, PartialEq)]

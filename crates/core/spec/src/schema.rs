@@ -78,11 +78,13 @@ fn cloud_config() -> Entries {
                            group applies if that is longer";
         time(description).defaults_to("10m").example("1h")
     };
+    let irreversible = text("Why reverting it could lose data; the plan marks it").example("it migrates the database");
     let command = json!({"type": "object", "required": ["command"], "properties": {
         "command": line.clone().example("make install"),
         "rerun": flag("Whether it runs again after it was changed").defaults_to(false).example(true),
         "timeout": timeout(),
         "undo": undo.clone(),
+        "irreversible": irreversible.clone(),
     }});
     let commands = |description: &str| {
         let items = json!({"anyOf": [&line, &command, {"type": "null"}]});
@@ -101,6 +103,7 @@ fn cloud_config() -> Entries {
             ("command", line.clone().example("systemctl restart app")),
             ("timeout", timeout()),
             ("undo", undo.clone()),
+            ("irreversible", irreversible),
         ]),
     );
     let reload = json!({
@@ -637,6 +640,7 @@ fn content() -> Entries {
             .example("0600"),
         ),
         ("owner", text("A user, or a user and a group").defaults_to("root").example("www-data:www-data")),
+        ("validate", text("A command that must accept the new file before it is installed").example("nginx -t")),
     ])
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use muster_types::Generation;
 use serde::{Deserialize, Serialize};
 
-use crate::{AgentRoute, StatusReply};
+use crate::{AgentRoute, ChangeRules, StatusReply};
 
 /// The key in `StatusReply::parts` of a list of [`Kept`]. It is missing if the list is empty.
 pub const KEPT_PART: &str = "kept";
@@ -70,6 +70,12 @@ pub struct Origins {
     pub approved: BTreeSet<String>,
     /// The items that left a document without `prune` which the node has missed.
     pub left_earlier: BTreeSet<String>,
+    /// The ids of the steps that have to wait for the next request. With any, the document ends as failed.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub held: BTreeSet<String>,
+    /// Only the owner uses them, so agents get none.
+    #[serde(skip_serializing_if = "ChangeRules::is_empty")]
+    pub rules: ChangeRules,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

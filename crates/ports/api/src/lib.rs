@@ -3,6 +3,7 @@
 mod agent;
 mod bootstrap;
 pub mod certificates;
+mod change_rules;
 mod condition;
 mod controller;
 mod event;
@@ -25,6 +26,7 @@ pub use agent::{
     Ticket, WindowSize,
 };
 pub use bootstrap::{AGENT_PORT, BOOTSTRAP_FILE, BOOTSTRAP_VERSION, Bootstrap};
+pub use change_rules::{ChangeRules, RecipeCheck, RecipeRules, RecipeVars};
 pub use condition::{Condition, HealthState};
 pub use controller::{COMMAND_BYTES_MAX, CONTROLLER_PORT, CommandRequest, Health, Permission, Role, SentFile};
 pub use event::{EVENT_VERSION, Event, EventBody, OrderingProcess};

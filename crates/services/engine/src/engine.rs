@@ -224,9 +224,9 @@ impl Engine {
         previews.correct(&mut planned);
         self.add_images(desired_state, &desired, &mut planned).await;
         let Planned { plan, inputs, known } = planned;
-        let facts = inputs.facts;
-        Ok(Prepared {
+        let prepared = Prepared {
             systems: BTreeMap::new(),
+            together: Vec::new(),
             warnings: previews.warnings(),
             previews,
             plan,
@@ -240,10 +240,11 @@ impl Engine {
             requested: requested.clone(),
             overrides,
             is_partial,
-            facts,
+            facts: inputs.facts,
             replies,
             generation,
-        })
+        };
+        Ok(self.with_joint_changes(desired_state, prepared))
     }
 
     pub(crate) fn runs_from_memory(&self, observation: &Observation, node: &NodeName) -> bool {

@@ -29,6 +29,7 @@ fn implementation(kind: Kind) -> Option<&'static dyn AnyResource> {
         | Kind::Volumes
         | Kind::Data
         | Kind::Access
+        | Kind::Checks
         | Kind::Configuration => None,
         Kind::Expiry => Some(&expiry::Expiry),
         Kind::Hosts => Some(&hosts::ExistingHosts),

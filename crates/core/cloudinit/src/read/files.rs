@@ -65,7 +65,7 @@ fn path(fields: &mut Fields, item: &Tree) -> Option<String> {
 }
 
 /// Normalises a path: resolves `.`, `..` and repeated slashes. A relative path is taken from the root.
-pub(crate) fn plain_path(path: &str) -> String {
+pub fn plain_path(path: &str) -> String {
     let mut names = Vec::new();
     for name in path.split('/') {
         match name {

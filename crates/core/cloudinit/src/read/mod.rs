@@ -15,6 +15,8 @@ use std::path::Path;
 
 use muster_doc::Tree;
 
+pub use files::plain_path;
+
 use crate::draft::Draft;
 use crate::fields::Fields;
 use crate::step::{Section, StepKind};

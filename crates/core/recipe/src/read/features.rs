@@ -85,6 +85,7 @@ fn removal_script(
         rendered: is_inline,
         mode: Some("0600".to_owned()),
         owner: None,
+        validate: None,
         changed_by_commands: false,
         needed_by_data: Some(false),
         when: None,

@@ -1,5 +1,6 @@
 //! Reads `recipe.yaml` and the files next to it.
 
+mod changes;
 mod data;
 mod features;
 mod parts;
@@ -70,6 +71,7 @@ fn recipe(name: &str, tree: &Tree, texts: &mut Texts<'_>, out: &mut Findings) ->
     let description = common.description.clone();
     let recipe = Recipe { name: name.to_owned(), description, common, roles, systems, test };
     refer(&recipe, out);
+    changes::check_references(&recipe, out);
     shared_secrets(&recipe, out);
     Some(recipe)
 }
@@ -150,6 +152,7 @@ fn role(owner: &str, map: &mut MapReader<'_>, texts: &mut Texts<'_>, out: &mut F
         shared_folders: parts::shared_folders(map, out),
         hooks,
         one_at_a_time: map.optional("one_at_a_time", out),
+        changes: changes::read(map, texts, out),
         optional: map.optional("optional", out).unwrap_or_default(),
         keep: map.optional("keep", out),
         data: data::read(map, out),
@@ -201,6 +204,7 @@ fn file(key: &Key, tree: &Tree, texts: &mut Texts<'_>, out: &mut Findings) -> Op
     let source: Option<Spanned<String>> = map.optional("source", out);
     let mode = map.optional::<String>("mode", out);
     let owner = map.get("owner").cloned();
+    let validate = map.get("validate").cloned();
     let changed_by_commands = map.optional("changed_by_commands", out).unwrap_or(false);
     let needed_by_data = map.optional("needed_by_data", out);
     let when = map.optional("when", out);
@@ -213,7 +217,7 @@ fn file(key: &Key, tree: &Tree, texts: &mut Texts<'_>, out: &mut Findings) -> Op
         return None;
     };
     let content = texts.scalar(&name, out)?;
-    Some(RecipeFile { path, content, rendered, mode, owner, changed_by_commands, needed_by_data, when })
+    Some(RecipeFile { path, content, rendered, mode, owner, validate, changed_by_commands, needed_by_data, when })
 }
 
 /// The other files of the folder; each used one is added to the sources.

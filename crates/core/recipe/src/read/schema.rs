@@ -32,8 +32,15 @@ fn var(key: &Key, tree: &Tree, out: &mut Findings) -> Option<Var> {
     let schema = schema(&mut map, out);
     let default = map.get("default").cloned();
     let help = map.optional("help", out).unwrap_or_default();
+    // The mark of a key counts for the whole variable.
+    let irreversible = super::changes::irreversible(&mut map, out).or_else(|| marked_key(&schema));
     map.finish(out);
-    Some(Var { span: key.span, schema, default, help })
+    Some(Var { span: key.span, schema, default, help, irreversible })
+}
+
+fn marked_key(schema: &Schema) -> Option<String> {
+    let of_keys = schema.keys.iter().flatten().find_map(|(_, var)| var.irreversible.clone());
+    of_keys.or_else(|| marked_key(schema.items.as_ref()?))
 }
 
 /// Reads `type` and its limits.

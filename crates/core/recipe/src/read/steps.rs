@@ -53,7 +53,7 @@ fn named(kind: StepKind, name: Spanned<String>, out: &mut Findings) -> Option<St
         return None;
     }
     let timeout = if kind.installs() { INSTALL_TIMEOUT } else { HOOK_TIMEOUT };
-    Some(Step { kind, name, commands: String::new(), files: Vec::new(), timeout, when: None })
+    Some(Step { kind, name, commands: String::new(), files: Vec::new(), timeout, irreversible: None, when: None })
 }
 
 fn entry(kind: StepKind, key: &Key, tree: &Tree, texts: &mut Texts<'_>, out: &mut Findings) -> Option<Step> {
@@ -67,6 +67,9 @@ fn entry(kind: StepKind, key: &Key, tree: &Tree, texts: &mut Texts<'_>, out: &mu
     let nothing = Tree { node: Node::Map(Vec::new()), span: key.span };
     let mut map = MapReader::new(if tree.is_null() { &nothing } else { tree }, &what, out)?;
     step.timeout = map.optional("timeout", out).unwrap_or(step.timeout);
+    if kind != StepKind::Publish {
+        step.irreversible = super::changes::irreversible(&mut map, out);
+    }
     let commands = match kind {
         StepKind::Repository => repository(name, &mut map, texts, out),
         StepKind::Archive => archive(name, &mut map, out),

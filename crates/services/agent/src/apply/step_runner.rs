@@ -14,7 +14,7 @@ use super::Shared;
 use super::journal::{Done, Failed, Started, StepDetails};
 use super::limit::{Limit, PACKAGES_TIMEOUT};
 use super::progress::{Failure, Run, milliseconds};
-use super::removal::Stage;
+use super::removal::{List, Stage};
 use super::steps::{self, PowerDue, StepError};
 use crate::apply::steps::{Applied, Context};
 use crate::apply::subprocess::StepLog;
@@ -146,11 +146,16 @@ impl Worker {
     }
 
     async fn steps(&mut self) -> Result<(), Stop> {
+        let held = List::read(&self.shared.folder).map(List::into_held_steps).unwrap_or_default();
         let mut index = 0;
         while index < self.document.steps.len() {
             if self.run.replaced().is_cancelled() {
                 self.run.warn("another document is to be applied; skipping the rest of this one".to_owned());
                 return Err(Stop);
+            }
+            if held.contains(self.document.steps[index].id.as_str()) {
+                index += 1;
+                continue;
             }
             if let StepKind::Command(command) = &self.document.steps[index].kind {
                 let (section, end) = (command.section, self.section_end(index));
@@ -163,7 +168,7 @@ impl Worker {
             }
             self.shared.certificates.assign_owners();
         }
-        Ok(())
+        if held.is_empty() { Ok(()) } else { Err(Stop) }
     }
 
     fn section_end(&self, first: usize) -> usize {

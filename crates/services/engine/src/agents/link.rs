@@ -104,6 +104,11 @@ pub trait AgentLink: Send + Sync {
     /// Runs a shell command on the node; its exit is the last item. Dropping the stream kills it and all its child processes.
     async fn run(&self, command: &str) -> Result<LinkStream<RunEvent>, LinkError>;
 
+    /// The same for a script that may be long or contain secrets, which the shell gets as its input.
+    async fn run_script(&self, _script: &Redacted<String>) -> Result<LinkStream<RunEvent>, LinkError> {
+        Err(LinkError::Unreachable { reason: "it does not accept scripts".to_owned() })
+    }
+
     /// Runs a shell command on the node with a file of this machine as its input; returns its exit code.
     async fn feed(&self, _command: &str, _input: &Path) -> Result<i32, LinkError> {
         Err(LinkError::Unreachable { reason: "it does not accept files".to_owned() })

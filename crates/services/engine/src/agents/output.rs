@@ -3,7 +3,7 @@
 use futures_util::StreamExt as _;
 use muster_api::LogStream;
 
-use crate::agents::link::{AgentLink, LinkError, RunEvent};
+use crate::agents::link::{AgentLink, LinkError, LinkStream, RunEvent};
 
 /// Enough for keys and chains of certificates.
 pub(crate) const VALUE_BYTES_MAX: usize = 64 << 10;
@@ -21,7 +21,10 @@ pub struct Output {
 
 /// Runs a command without logging its output.
 pub async fn output(link: &dyn AgentLink, command: &str) -> Result<Output, LinkError> {
-    let mut events = link.run(command).await?;
+    collect(link.run(command).await?).await
+}
+
+pub(crate) async fn collect(mut events: LinkStream<RunEvent>) -> Result<Output, LinkError> {
     let mut output = Output::default();
     while let Some(event) = events.next().await {
         let (stream, text) = match event? {

@@ -191,14 +191,16 @@ impl AgentLink for TransportLink {
     async fn run(&self, command: &str) -> Result<LinkStream<RunEvent>, LinkError> {
         let mut stream = self.client.exec(&by_shell(command)).await?;
         stream.send(Frame::new(FrameKind::StdinClosed, "")).await?;
-        Ok(Box::pin(stream::unfold(Some(Command::new(stream)), |command| async {
-            let mut command = command?;
-            match command.next().await {
-                Ok(RunEvent::Ended { code }) => Some((Ok(RunEvent::Ended { code }), None)),
-                Ok(event) => Some((Ok(event), Some(command))),
-                Err(error) => Some((Err(error), None)),
-            }
-        })))
+        Ok(Command::new(stream).events())
+    }
+
+    async fn run_script(&self, script: &Redacted<String>) -> Result<LinkStream<RunEvent>, LinkError> {
+        let mut stream = self.client.exec(&by_shell("exec /bin/sh -s")).await?;
+        for chunk in script.expose().as_bytes().chunks(FRAME_BYTES_MAX) {
+            stream.send(Frame::new(FrameKind::Stdin, chunk.to_vec())).await?;
+        }
+        stream.send(Frame::new(FrameKind::StdinClosed, "")).await?;
+        Ok(Command::new(stream).events())
     }
 
     async fn ping(&self) -> Result<(), LinkError> {
@@ -227,6 +229,17 @@ struct Command {
 impl Command {
     fn new(stream: ExecStream) -> Self {
         Self { stream, out: Vec::new(), err: Vec::new(), ready: VecDeque::new() }
+    }
+
+    fn events(self) -> LinkStream<RunEvent> {
+        Box::pin(stream::unfold(Some(self), |command| async {
+            let mut command = command?;
+            match command.next().await {
+                Ok(RunEvent::Ended { code }) => Some((Ok(RunEvent::Ended { code }), None)),
+                Ok(event) => Some((Ok(event), Some(command))),
+                Err(error) => Some((Err(error), None)),
+            }
+        }))
     }
 
     async fn next(&mut self) -> Result<RunEvent, LinkError> {

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use muster_api::RecipeRules;
 use muster_doc::template::{Prepared, Templates, Value, is_template, to_plain_value, to_value};
 use muster_doc::{Diagnostic, Key, Node, SourceMap, Spanned, Tree, codes};
 use muster_plan::OpenPort;
@@ -72,6 +73,8 @@ pub(super) struct PreparedRecipe {
     /// The same with normalised numbers, as used by templates before
     /// `docs/decisions/0032-templates.md`.
     plain_vars: Vec<Value>,
+    /// Empty, or with as many entries as `vars`.
+    rules: Vec<RecipeRules>,
     pub(super) health: Option<Prepared>,
     /// The part of `health` with database logins, whose templates may use secrets.
     pub(super) logins: Option<Prepared>,
@@ -185,6 +188,13 @@ impl Group {
 
     pub(super) fn vars(&self, recipe: usize, index: u32) -> Value {
         of_node(&self.recipes[recipe].vars, position(index))
+    }
+
+    /// The rules for changes that the roles of a node have, each with the name of its recipe.
+    pub(super) fn rules(&self, index: u32) -> impl Iterator<Item = (&String, &RecipeRules)> {
+        self.recipes.iter().filter_map(move |PreparedRecipe { origin, rules, .. }| {
+            Some((&origin.as_ref()?.recipe, rules.get(position(index)).or(rules.last())?))
+        })
     }
 
     pub(super) fn plain_vars(&self, recipe: usize, index: u32) -> Value {
@@ -341,6 +351,7 @@ impl GroupBuilder<'_, '_> {
             named_values: recipe.named_values,
             conditions: recipe.conditions,
             units: recipe.units,
+            rules: recipe.rules,
         }
     }
 
@@ -370,7 +381,8 @@ impl GroupBuilder<'_, '_> {
                     Verbatim { content, base64: false }
                 }
             };
-            Some(write_file(&file.path, content, file.mode.as_deref(), file.owner.as_ref()))
+            let written = write_file(&file.path, content, file.mode.as_deref(), file.owner.as_ref());
+            Some(with_key(written, "validate", file.validate.clone()))
         });
         let written = ("write_files", Tree::seq(entries.collect(), span));
 
@@ -444,6 +456,14 @@ pub(super) fn write_file(path: &Spanned<String>, content: Verbatim, mode: Option
         }
     }
     Tree::map(entries, span)
+}
+
+/// Adds a key to a mapping if there is a value.
+pub(super) fn with_key(mut mapping: Tree, key: &str, value: Option<Tree>) -> Tree {
+    if let (Node::Map(entries), Some(value)) = (&mut mapping.node, value) {
+        entries.push((Key { text: key.to_owned(), span: value.span }, value));
+    }
+    mapping
 }
 
 /// Splits health checks into those without and those with database logins, both with the same structure.

@@ -79,6 +79,8 @@ pub struct RecipeSettings {
     pub one_at_a_time: bool,
     /// In the order in which they run after the health checks of a node.
     pub tasks: Vec<OwnerTask>,
+    /// Whether a recipe has a check, or marks variables or changes.
+    pub has_rules: bool,
     pub has_join_hook: bool,
     pub has_cluster_health: bool,
     /// Paths of the files that commands are meant to change.
@@ -116,6 +118,8 @@ pub struct OwnerTask {
     pub path: String,
     /// Whether it runs on only one node of the cluster; otherwise its output is a published value.
     pub once: bool,
+    /// Why reverting it could lose data.
+    pub irreversible: Option<String>,
     pub timeout: Duration,
 }
 

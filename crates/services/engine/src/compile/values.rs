@@ -23,8 +23,11 @@ impl NodeValues {
     pub(crate) const MACHINE: &str = "machine";
     /// Present when the hooks `join` have run.
     pub(crate) const JOINED: &str = "join";
+    /// The variables of its recipes, which concern no other node.
+    pub(crate) const VARS: &str = "vars";
 
-    pub fn of(known: BTreeMap<String, Redacted<String>>) -> Self {
+    pub fn of(mut known: BTreeMap<String, Redacted<String>>) -> Self {
+        known.remove(Self::VARS);
         Self { known, placeholder: None }
     }
 

@@ -24,6 +24,7 @@ use crate::node::context::NodeRun;
 use crate::node::earlier_rules::{Rendering, as_run};
 use crate::node::name_list::some;
 use crate::node::{checks, packages, turns};
+use crate::planning::change_rules::gate;
 use crate::rollout::node::begin_trial;
 use crate::run::fault::{Fault, LOG_LINES_MAX, Stop};
 use crate::run::retry::Tries;
@@ -78,6 +79,7 @@ pub(crate) async fn configure(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     let _slot = node.run.agent_slots.acquire().await;
     node.enter(Phase::Configuring, "").await;
     let link = node.link()?;
+    Box::pin(gate::pass(node, &link, &rendered)).await?;
     let begun = Instant::now();
     apply(node, &link, &rendered, Reloads::IfChanged).await?;
     if checks::needs_reload(node) {
@@ -288,7 +290,7 @@ async fn apply_once(
         match event? {
             ApplyEvent::Finished { phase, changed, .. } => {
                 node.tally.changed = node.tally.changed.max(changed);
-                if phase == ConfigPhase::Failed && progress.failed.is_none() {
+                if phase == ConfigPhase::Failed && progress.failed.is_none() && request.origins.held.is_empty() {
                     progress.failed = Some(Fault::new("its configuration failed", logs_hint(node)));
                 }
                 return Ok(());

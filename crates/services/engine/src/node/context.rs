@@ -51,6 +51,8 @@ pub(crate) struct Tally {
     pub(crate) changed: usize,
     /// How many times a configuration was applied, including those that changed nothing.
     pub(crate) applied: usize,
+    /// Whether a part of a configuration was applied in advance.
+    pub(crate) has_staged: bool,
     pub(crate) begun: Instant,
     /// Time until it was ready.
     pub(crate) ready_after: Duration,
@@ -107,7 +109,13 @@ impl<'a> NodeRun<'a> {
             machine_seen: part.machine.as_ref().map(|machine| machine.id.clone()),
             machine: part.machine,
             creation: Creation { may_have_machine: part.action.token.is_some(), ..Creation::default() },
-            tally: Tally { changed: 0, applied: 0, begun: Instant::now(), ready_after: Duration::ZERO },
+            tally: Tally {
+                changed: 0,
+                applied: 0,
+                has_staged: false,
+                begun: Instant::now(),
+                ready_after: Duration::ZERO,
+            },
             extras: part.extras,
             leaving,
             has_failed,

@@ -72,6 +72,13 @@ fn data_paths(node: &NodeRun<'_>) -> BTreeMap<String, String> {
     declared.iter().zip(hooks).filter_map(|(data, hook)| Some((data.key.clone(), places(&hook)?))).collect()
 }
 
+/// Whether the next configuration uses a place for data that the node has not claimed yet.
+pub(crate) fn has_unclaimed_data(node: &NodeRun<'_>) -> bool {
+    let claims = claims_of(&node.record, declared_data(node));
+    declared_data(node).iter().any(|data| own_claim(&claims, data).is_none())
+        || data_paths(node).iter().any(|(key, hash)| node.record.data.places.get(key) != Some(hash))
+}
+
 /// `--allow-destroy` may have been given for another loss, so it covers only what the plan has named.
 pub(crate) fn may_destroy(node: &NodeRun<'_>, kind: ResourceKind, name: &str) -> bool {
     let mut named =

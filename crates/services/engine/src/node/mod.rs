@@ -4,7 +4,7 @@ pub(crate) mod checks;
 pub(crate) mod config_diff;
 pub(crate) mod configure;
 pub(crate) mod context;
-mod data;
+pub(crate) mod data;
 pub(crate) mod drain;
 pub(crate) mod earlier_rules;
 pub(crate) mod external_checks;
@@ -31,6 +31,7 @@ use muster_types::{NodeName, Phase, Timestamp};
 use crate::EngineError;
 use crate::node::context::NodeRun;
 use crate::node::drain::Reason;
+use crate::planning::change_rules::{gate, phases};
 use crate::rollout::node as rollout;
 use crate::run::access;
 use crate::run::fault::{Fault, Stop};
@@ -104,7 +105,8 @@ pub(crate) async fn update_facts(node: &mut NodeRun<'_>) -> Result<(), EngineErr
     let asked = node.run.config.policy.asks_for(node.name());
     data::update_protection(node).await?;
     let has_new_claims = data::update_claims(node);
-    if said.is_none() && !has_new_claims && (!asked || node.record.reason == outdated) {
+    let has_new_vars = asked && gate::record_vars(node);
+    if said.is_none() && !has_new_claims && !has_new_vars && (!asked || node.record.reason == outdated) {
         return Ok(());
     }
     node.record.facts = said.or(node.record.facts.take());
@@ -129,6 +131,12 @@ async fn remove_or_fail(node: &mut NodeRun<'_>) -> Result<Option<NodeOutcome>, E
 async fn become_ready(node: &mut NodeRun<'_>) -> Result<NodeOutcome, EngineError> {
     let before = node.record.phase;
     Box::pin(rollout::end_access(node)).await;
+    match Box::pin(phases::prepare(node)).await {
+        Ok(()) => {}
+        Err(Stop::Run(error)) => return Err(*error),
+        Err(Stop::Node(fault)) => return give_up(node, before, *fault).await,
+    }
+
     // All images are built at the start of the run. If one cannot be, the attempt below reports it at once.
     let is_new = matches!(node.action.verb, Verb::Create | Verb::Replace);
     let needs =
@@ -164,8 +172,7 @@ async fn become_ready(node: &mut NodeRun<'_>) -> Result<NodeOutcome, EngineError
             if group_turn.is_some() {
                 node.run.turns.fail(&node.action.group, node.name());
             }
-            Box::pin(rollout::fail(node, &fault)).await;
-            return fail(node, fault).await;
+            return give_up(node, before, fault).await;
         };
         verb = next;
     }
@@ -285,6 +292,19 @@ async fn stay_planned(node: &mut NodeRun<'_>, reason: String) -> Result<NodeOutc
     Ok(node.outcome(Phase::Planned, Fault::new(reason, hint)))
 }
 
+/// A refusal fails the run, but a node that it has left untouched stays ready, so that nothing tries to repair it.
+async fn give_up(node: &mut NodeRun<'_>, before: Phase, fault: Fault) -> Result<NodeOutcome, EngineError> {
+    Box::pin(rollout::fail(node, &fault)).await;
+    if !fault.is_untouched || before != Phase::Ready {
+        return fail(node, fault).await;
+    }
+    let reason = node.record.reason.clone();
+    node.write_end(Phase::Ready, &reason).await?;
+    node.emit_failure(&fault).await;
+    node.run.state.end(node.name(), Err(fault.reason.clone()));
+    Ok(node.outcome(Phase::Failed, fault))
+}
+
 async fn fail(node: &mut NodeRun<'_>, mut fault: Fault) -> Result<NodeOutcome, EngineError> {
     // The machine is queried again, since its state from before the failure does not explain it.
     if let Some(remark) = node.machine_problem(Duration::ZERO).await.filter(|remark| !fault.reason.contains(remark)) {
@@ -325,7 +345,8 @@ pub(crate) async fn follow_members(node: &mut NodeRun<'_>) -> Result<NodeOutcome
             Err(Stop::Node(fault)) => *fault,
         };
         let Some(verb) = try_again(node, &fault).await else {
-            node.write_end(Phase::Failed, &fault.reason).await?;
+            let phase = if fault.is_untouched { Phase::Ready } else { Phase::Failed };
+            node.write_end(phase, &fault.reason).await?;
             node.emit_failure(&fault).await;
             node.run.state.end_late(node.name(), &fault.reason);
             return Ok(node.outcome(Phase::Failed, fault));

@@ -9,6 +9,7 @@ use crate::node::configure::Reloads;
 use crate::node::context::NodeRun;
 use crate::node::name_list::some;
 use crate::node::{checks, configure};
+use crate::planning::change_rules::gate;
 use crate::run::fault::{Fault, Stop};
 
 /// Returns when the members will not change any more and the node's configuration is up to date. Each update includes all
@@ -47,6 +48,7 @@ async fn apply_update(node: &mut NodeRun<'_>, rendered: Rendered) -> Result<(), 
     let _slot = node.run.agent_slots.acquire().await;
     node.enter(Phase::Configuring, "").await;
     let link = node.link()?;
+    Box::pin(gate::pass(node, &link, &rendered)).await?;
     node.tally.applied += 1;
     configure::apply(node, &link, &rendered, Reloads::IfChanged).await?;
     node.record.document = Some(Redacted::new(rendered.document.clone()));

@@ -1,5 +1,6 @@
 //! Makes a plan from what was observed. Pure.
 
+pub(crate) mod change_rules;
 pub(crate) mod extent;
 pub(crate) mod moves;
 pub(crate) mod overrides;

@@ -14,6 +14,7 @@ use crate::inspect::observe::Observation;
 use crate::inspect::previews::Previews;
 use crate::members::state::InitialState;
 use crate::members::vpn::plan::VpnPlan;
+use crate::planning::change_rules::together::Together;
 use crate::planning::moves::Moves;
 use crate::planning::overrides::Overrides;
 use crate::resources::orders::Orders;
@@ -39,6 +40,7 @@ pub struct Prepared {
     pub(crate) facts: BTreeMap<NodeName, Facts>,
     pub(crate) replies: Replies,
     pub(crate) previews: Previews,
+    pub(crate) together: Vec<Together>,
     pub(crate) warnings: Vec<String>,
     /// Of nodes that it changes, if their recipes list systems.
     pub(crate) systems: BTreeMap<NodeName, System>,

@@ -41,7 +41,7 @@ pub(crate) struct Comparison<'a> {
     pub(super) prepared: &'a Prepared,
     /// The members with two different guesses for addresses and facts that are not known yet.
     guesses: [Members; 2],
-    redactor: Redactor,
+    pub(crate) redactor: Redactor,
 }
 
 impl Engine {

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt as _, stream};
-use muster_cloudinit::{CloudConfig, Lock, Section, Step, StepKind, ends_access, revoked};
+use muster_cloudinit::{CloudConfig, Lock, Section, Step, StepKind, ended_passwords, ends_access, revoked};
 use muster_plan::Verb;
 use muster_types::{NodeName, fold_names};
 
@@ -160,19 +160,19 @@ impl Engine {
 impl<'a> Comparison<'a> {
     fn ends_access(&self, node: &NodeName, verb: Verb) -> bool {
         self.preview(node).is_some_and(|preview| !preview.reply.revoked.is_empty())
-            || self.render(node, 0).is_some_and(|steps| ends_access(&self.applied(node, verb), &steps))
+            || self.document(node, 0).is_some_and(|new| {
+                let old = self.applied(node, verb);
+                ends_access(&old, &new.steps) || !ended_passwords(&old, &new.steps, new.prunes).is_empty()
+            })
     }
 
     /// Why the node would fail, with hints. Without an agent that can tell, a script checks the accounts.
     async fn refusals(&self, node: &DesiredNode, verb: Verb) -> Vec<(String, &'a str)> {
-        let refused = self
-            .prepared
-            .plan
-            .changes()
-            .iter()
-            .find(|change| change.is_refused && change.node.as_ref() == Some(&node.name));
-        if let Some(change) = refused {
-            return vec![(format!("{}: {}", change.title(), change.reason), "")];
+        let own = self.prepared.plan.changes().iter().filter(|change| change.node.as_ref() == Some(&node.name));
+        let refused = own.filter(|change| change.is_refused);
+        let refused: Vec<_> = refused.map(|change| (format!("{}: {}", change.title(), change.reason), "")).collect();
+        if !refused.is_empty() {
+            return refused;
         }
         if let Some(refusals) = self.prepared.previews.refusals(&node.name) {
             return refusals.into_iter().map(|(text, hint)| (self.cleaned(&text), hint)).collect();

@@ -31,6 +31,8 @@ kinds! {
     Access,
     /// What has left the configuration of nodes.
     Configuration,
+    /// What recipes and validators say about the changes of nodes.
+    Checks,
     Expiry,
     Hosts,
     /// The saved cluster file with its secrets, and the backups of the state.

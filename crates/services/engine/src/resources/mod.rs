@@ -4,6 +4,7 @@
 
 mod access;
 mod boot;
+mod checks;
 mod cloud;
 pub(crate) mod configuration;
 mod data;
@@ -40,6 +41,7 @@ fn implementation(kind: Kind) -> Option<&'static dyn AnyResource> {
         Kind::Data => Some(&data::Data),
         Kind::Access => Some(&access::AccessSettings),
         Kind::Configuration => Some(&configuration::Configuration),
+        Kind::Checks => Some(&checks::Checks),
         Kind::Expiry => Some(&expiry::ClusterExpiry),
         Kind::Hosts
         | Kind::State

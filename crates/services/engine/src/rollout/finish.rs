@@ -81,7 +81,7 @@ async fn close(context: RunContext<'_>, mut record: NodeRecord) -> Result<(), En
 async fn restore_all(context: RunContext<'_>, records: &[NodeRecord]) -> Result<Restorations, EngineError> {
     let rollout = context.rollout;
     let mut results = Restorations::new();
-    let mut together = Vec::new();
+    let mut together: BTreeMap<usize, Vec<Changed>> = BTreeMap::new();
     let mut groups = Vec::new();
     for rules in &rollout.order {
         let mut own = Vec::new();
@@ -90,7 +90,7 @@ async fn restore_all(context: RunContext<'_>, records: &[NodeRecord]) -> Result<
             let contacts = others.filter_map(|other| other.addresses.first().copied()).take(CONTACTS_MAX).collect();
             let changed = Changed { record: record.clone(), confirm_within: rules.confirm_within, contacts };
             match rollout.role(&record.name) {
-                Some(Role::Together) => together.push(changed),
+                Some(Role::Together) => together.entry(rules.level).or_default().push(changed),
                 Some(Role::Repair) if record.phase == Phase::Ready => {
                     let reason = "it works with the edit, and did not work before".to_owned();
                     results.insert(record.name.clone(), Restoration::Refused(reason));
@@ -102,7 +102,9 @@ async fn restore_all(context: RunContext<'_>, records: &[NodeRecord]) -> Result<
         groups.push((rules, own));
     }
 
-    results.extend(restore_batch(context, &together).await?);
+    for nodes in together.values() {
+        results.extend(restore_batch(context, nodes).await?);
+    }
     for (rules, nodes) in groups {
         results.extend(restore_group(context, rules, &nodes).await?);
     }

@@ -14,6 +14,7 @@ use crate::compile::{Compiled, DesiredNode, Member, Members, NodeValues, Rendere
 use crate::inspect::facts::{Reports, agents};
 use crate::inspect::health_checks::{CheckInputs, FOR_DECISIONS, diagnose};
 use crate::inspect::protection::left_data;
+use crate::planning::change_rules::revert_script;
 use crate::planning::recorded_nodes;
 use crate::report::file_changes::Comparison;
 use crate::run::access::differs;
@@ -149,15 +150,26 @@ impl<'a> Planner<'a> {
     fn order(&self) -> Vec<GroupRules> {
         let nodes = &self.prepared.desired;
         let needs = nodes.iter().map(|node| (&node.group, node.needs.iter().collect())).collect();
-        let rules = |group: &GroupName| {
+        let rules = |level: usize, group: &GroupName| {
             let own: Vec<&DesiredNode> = nodes.iter().filter(|node| node.group == *group).collect();
             let is_one_at_a_time = own.iter().any(|node| node.recipes.one_at_a_time);
             let settings = settings(self.files.new, group);
             let by_file = if is_one_at_a_time { 1 } else { settings.batch_max.unwrap_or(own.len() / 2).max(1) };
             let batch_max = self.engine.config.policy.batch.map_or(by_file, |batch| by_file.min(batch.of(nodes.len())));
-            GroupRules { group: group.clone(), batch_max, is_one_at_a_time, confirm_within: settings.confirm_within }
+            GroupRules {
+                group: group.clone(),
+                level,
+                batch_max,
+                is_one_at_a_time,
+                confirm_within: settings.confirm_within,
+            }
         };
-        levels(&needs).into_iter().flatten().map(rules).collect()
+
+        let mut order = Vec::new();
+        for (level, groups) in levels(&needs).into_iter().enumerate() {
+            order.extend(groups.into_iter().map(|group| rules(level, group)));
+        }
+        order
     }
 
     /// Where the former file cannot be read, or lacks a node, the new one stands in for it.
@@ -214,8 +226,6 @@ impl<'a> Planner<'a> {
             && config.is_some_and(|config| config.phase != ConfigPhase::Failed);
         if !works && !is_pending(record) {
             Role::Repair
-        } else if false {
-            Role::Together
         } else if is_pending(record) {
             Role::Pending
         } else {
@@ -237,7 +247,11 @@ impl<'a> Planner<'a> {
             return None;
         }
 
-        let check = None;
+        // Members of a quorum, and settings that can lock the owner out, still go to one node first.
+        let may_join = role != Role::Repair && !node.recipes.one_at_a_time && !may_lock_out;
+        let role = if may_join && self.partners(&node.name).is_some() { Role::Together } else { role };
+
+        let check = rendered.as_ref().and_then(|rendered| revert_script(record, rendered));
         let ended = Withheld::between(&old, &new.steps, new.prunes);
         let needs_steps = ended.needs_steps();
         let ends_access = !ended.restrict(&mut CloudConfig { steps: old, ..CloudConfig::default() }).is_empty();
@@ -249,10 +263,23 @@ impl<'a> Planner<'a> {
         Some(Edit {
             role,
             confirm_within: settings.confirm_within,
-            obstacle: self.obstacle(node, record),
+            obstacle: self.irreversible(&node.name).or_else(|| self.obstacle(node, record)),
             check,
             revocation,
         })
+    }
+
+    /// The nodes that change together with this one, including itself.
+    fn partners(&self, node: &NodeName) -> Option<&BTreeSet<NodeName>> {
+        self.prepared.together.iter().map(|set| &set.nodes).find(|nodes| nodes.contains(node))
+    }
+
+    fn irreversible(&self, node: &NodeName) -> Option<String> {
+        if let Some(reason) = self.prepared.irreversible(node) {
+            return Some(format!("its change cannot be reverted: {reason}"));
+        }
+        let other = self.partners(node)?.iter().find(|other| self.prepared.irreversible(other).is_some())?;
+        Some(format!("it changes together with {other}, whose change cannot be reverted"))
     }
 
     fn obstacle(&self, node: &DesiredNode, record: &NodeRecord) -> Option<String> {

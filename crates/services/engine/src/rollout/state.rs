@@ -31,6 +31,8 @@ pub(crate) struct Rollout {
 
 pub(crate) struct GroupRules {
     pub(crate) group: GroupName,
+    /// A group needs only groups of lower levels.
+    pub(crate) level: usize,
     pub(crate) batch_max: usize,
     pub(crate) is_one_at_a_time: bool,
     pub(crate) confirm_within: Duration,

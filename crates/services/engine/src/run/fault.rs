@@ -19,6 +19,8 @@ pub(crate) struct Fault {
     pub(crate) timed_out: bool,
     /// The provider may have executed the call although it failed, so the intent stays open.
     pub(crate) uncertain: bool,
+    /// The change was refused before it began, so the node works as before.
+    pub(crate) is_untouched: bool,
 }
 
 impl Fault {

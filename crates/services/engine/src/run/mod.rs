@@ -41,6 +41,7 @@ use crate::inspect::protection::protected_without_record;
 use crate::lease::LeaseGuard;
 use crate::members::seeds::SeedNodes;
 use crate::members::state::{InitialState, RunState};
+use crate::planning::change_rules::together::JointChange;
 use crate::rollout::batches::Batches;
 use crate::rollout::state::Rollout;
 use crate::run::access::AccessTrials;
@@ -95,6 +96,7 @@ pub(crate) struct Run<'a> {
     pub(crate) access: AccessTrials,
     /// Held while a node runs commands that only one node of the cluster may run.
     pub(crate) once: tokio::sync::Mutex<()>,
+    pub(crate) joint_changes: Vec<JointChange>,
     pub(crate) pace: StragglerDetector,
     pub(crate) machine_lists: MachineLists,
 }
@@ -131,6 +133,7 @@ impl<'a> Run<'a> {
             turns: GroupTurns::new(desired, &config.policy),
             access: AccessTrials::default(),
             once: tokio::sync::Mutex::default(),
+            joint_changes: Vec::new(),
             pace: plan.map(StragglerDetector::new).unwrap_or_default(),
             machine_lists: MachineLists::new(&config.providers),
         }

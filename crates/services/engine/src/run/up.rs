@@ -26,6 +26,7 @@ use crate::node::context::{NodePart, NodeRun};
 use crate::node::unlisted;
 use crate::node::{self, NodeResult};
 use crate::planning::PlanOptions;
+use crate::planning::change_rules::together::JointChange;
 use crate::planning::moves::Moves;
 use crate::planning::overrides::Overrides;
 use crate::planning::prepared::Prepared;
@@ -215,7 +216,8 @@ async fn execute(
     record_moves(context.config, context.hold, &moves, &mut observation).await?;
 
     let start = Start { desired: &desired, observation: &observation, replies: &replies, known };
-    let run = Run::new(context, desired_state, start, Some(&plan));
+    let joint_changes = prepared.together.into_iter().map(JointChange::new).collect();
+    let run = Run { joint_changes, ..Run::new(context, desired_state, start, Some(&plan)) };
     let reports = Reports { observation: &observation, replies: &replies };
     let execution = Execution { context, run: &run, orders, plan: &plan, desired: &desired, reports, vpn: &vpn, token };
     execution.apply(Stage::Begin).await?;

@@ -169,6 +169,11 @@ impl List {
         self.entries.retain(|known| known.effect.item != *item);
     }
 
+    /// The ids of the steps that wait for the owner's next request, also after a restart of the agent.
+    pub(in crate::apply) fn into_held_steps(self) -> BTreeSet<String> {
+        self.origins.held
+    }
+
     pub(in crate::apply) fn has(&self, item: &Item) -> bool {
         self.entries.iter().any(|entry| entry.effect.item == *item)
     }

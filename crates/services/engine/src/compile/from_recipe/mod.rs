@@ -3,11 +3,13 @@
 pub(super) mod label;
 pub(super) mod list;
 pub(super) mod named_values;
+mod rules;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use muster_api::RecipeRules;
 use muster_doc::template::Prepared;
 use muster_doc::{Diagnostic, Span, Spanned, Tree, codes};
 use muster_recipe::{ClusterNames, Function, HookKind, HookSpec, Recipe, Role, RoleFault, Script, StepKind};
@@ -16,7 +18,7 @@ use muster_spec::{GroupSpec, RecipeRef};
 use super::context::Origin;
 use super::from_recipe::list::{RoleNeed, Selected, conflicts, declared, undeclared, vars_of};
 use super::from_recipe::named_values::Conditions;
-use super::group::write_file;
+use super::group::{with_key, write_file};
 use super::handlers::handlers;
 use super::load::Verbatim;
 use super::{DeclaredData, NodeValues, OwnerTask, RecipeSettings};
@@ -64,6 +66,8 @@ pub(super) struct OfRecipe {
     pub(super) vars: Vec<Tree>,
     /// The same, converted to the types that the recipe declares.
     pub(super) typed_vars: Vec<Tree>,
+    /// Empty, or one entry for each kind of node.
+    pub(super) rules: Vec<RecipeRules>,
     pub(super) health: Option<Tree>,
     pub(super) named_values: Vec<(String, Prepared)>,
     /// The names of the conditions that hold; one entry for each kind of node.
@@ -152,6 +156,9 @@ impl FromRecipes {
     /// `skipped`: 1 if another role of the same recipe has brought the part that they share.
     fn add(&mut self, mut own: OfRecipe, function: &Function<'_>, skipped: usize, out: &mut Vec<Diagnostic>) {
         let at = self.each.len();
+        own.rules = own.typed_vars.iter().filter_map(|vars| rules::of(function, vars)).collect();
+        self.for_owner.has_rules |= !own.rules.is_empty();
+
         let mut added = Vec::new();
         for script in function.scripts() {
             added.extend(of_script(&script));
@@ -160,7 +167,13 @@ impl FromRecipes {
             if matches!(kind, StepKind::Unit { .. }) {
                 own.units.push((script.path, script.step.when.clone()));
             } else if script.reload().is_none() && !self.for_owner.tasks.iter().any(|task| task.key == key) {
-                self.for_owner.tasks.push(OwnerTask { key, path: script.path, once: kind == StepKind::Once, timeout });
+                self.for_owner.tasks.push(OwnerTask {
+                    key,
+                    path: script.path,
+                    once: kind == StepKind::Once,
+                    irreversible: script.step.irreversible.clone(),
+                    timeout,
+                });
             }
         }
         // Handlers of the role are stored next to the shared ones.
@@ -286,7 +299,8 @@ fn of_script(script: &Script<'_>) -> Vec<Piece> {
             ("command", text(&script.path)),
             ("timeout", timeout),
         ];
-        configs.push(("muster", Tree::map([("reload", Tree::seq(vec![Tree::map(entries, span)], span))], span)));
+        let reload = with_key(Tree::map(entries, span), "irreversible", script.step.irreversible.as_deref().map(text));
+        configs.push(("muster", Tree::map([("reload", Tree::seq(vec![reload], span))], span)));
     }
     configs.into_iter().map(|entry| Piece::of_recipe(Tree::map([entry], span), script.step.when.clone())).collect()
 }
@@ -306,6 +320,7 @@ fn pieces(role: &Role) -> Vec<Piece> {
             Verbatim::of(text.as_bytes().to_vec(), file.content.span)
         };
         let written = write_file(&file.path, content, file.mode.as_deref(), file.owner.as_ref());
+        let written = with_key(written, "validate", file.validate.clone());
         let span = written.span;
         let tree = Tree::map([("write_files", Tree::seq(vec![written], span))], span);
         let path = file.when.as_ref().map(|_| file.path.value.clone());

@@ -31,7 +31,8 @@ impl Compiled {
             let scope = Value::from_object(Scope { vars, ..self.scope(Arc::clone(&node), group, part.recipe, view) });
             self.templates.render_as_before(&part.tree, &scope).ok_or_else(Vec::new)
         };
-        let config = self.config(name, group, render, &mut found);
+        let mut config = self.config(name, group, render, &mut found);
+        super::rules::extract(&mut config, group, group.index_of(name), &mut found);
         found.is_empty().then_some(config)
     }
 }

@@ -9,6 +9,7 @@ pub(crate) mod hooks;
 mod open_ports;
 mod origins;
 mod reloads;
+mod rules;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -112,7 +113,8 @@ impl Compiled {
             let rendered = self.templates.render(&part.tree, &scopes[part.recipe], &self.sources);
             rendered.inspect(|tree| origins::add_part(&mut origins, group, part, tree))
         };
-        let config = self.config(name, group, render, &mut out);
+        let mut config = self.config(name, group, render, &mut out);
+        origins.rules = rules::extract(&mut config, group, index, &mut out);
         let (mut checks, mut outside): (Vec<Check>, Option<ExternalChecks>) = (Vec::new(), None);
         for (at, (recipe, logins)) in group.recipes.iter().zip(scopes).enumerate() {
             // No secrets, since checks are shown to users, and commands are visible in process lists.

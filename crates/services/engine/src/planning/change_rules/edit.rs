@@ -1,0 +1,196 @@
+//! Compares a node's configuration with its next one, and finds the rules that the difference concerns. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use muster_api::{ConfigPhase, Origins, RecipeRules, RecipeVars, StatusReply};
+use muster_cloudinit::{CloudConfig, FileStep, Step, StepId, StepKind, parse_document};
+use muster_plan::{Action, Verb};
+use muster_store::NodeRecord;
+
+use super::recorded_vars;
+use crate::agents::link::Replies;
+use crate::compile::Rendered;
+use crate::inspect::observe::Observation;
+
+/// What is known of a machine before its change. The default is a new machine.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Before<'a> {
+    pub(crate) record: Option<&'a NodeRecord>,
+    pub(crate) status: Option<&'a StatusReply>,
+    pub(crate) fails_health_checks: bool,
+}
+
+pub(crate) struct Edit {
+    pub(super) old: CloudConfig,
+    pub(super) new: CloudConfig,
+    pub(super) origins: Origins,
+    /// The variables of those recipes for which they are known.
+    pub(super) old_vars: BTreeMap<String, RecipeVars>,
+    /// The steps of the new document that may run.
+    running: BTreeSet<StepId>,
+    /// Whether the node keeps the document that it has.
+    pub(super) is_repair: bool,
+    /// Whether its last configuration or its health checks have failed.
+    pub(crate) is_failing: bool,
+    /// Whether no configuration has ever succeeded on the machine.
+    pub(super) is_first: bool,
+}
+
+pub(super) fn file_of(step: &Step) -> Option<&FileStep> {
+    if let StepKind::File(file) = &step.kind { Some(file) } else { None }
+}
+
+fn path_of(step: &Step) -> Option<&String> {
+    match &step.kind {
+        StepKind::File(FileStep { path, .. }) | StepKind::Absent(path) => Some(path),
+        _ => None,
+    }
+}
+
+impl<'a> Before<'a> {
+    pub(crate) fn planned(observation: &'a Observation, replies: &'a Replies, action: &Action) -> Self {
+        if matches!(action.verb, Verb::Create | Verb::Replace) {
+            return Self::default();
+        }
+        Self {
+            record: observation.records.get(&action.node),
+            status: replies.get(&action.node).and_then(|reply| reply.as_ref().ok()),
+            fails_health_checks: !action.failing.is_empty(),
+        }
+    }
+}
+
+impl Edit {
+    /// `None` if there are no rules, or if the agent will refuse the document anyway.
+    pub(crate) fn new(before: Before<'_>, rendered: &Rendered) -> Option<Self> {
+        if rendered.origins.rules.is_empty() {
+            return None;
+        }
+        let new = parse_document(&rendered.document).ok()?;
+        let old = before.record.and_then(|record| parse_document(record.document.as_ref()?.expose()).ok());
+        let old = old.unwrap_or_default();
+
+        let recorded = before.record.and_then(|record| record.document_hash.as_ref());
+        let config = before.status.and_then(|status| status.config.as_ref());
+        // A failed or killed run has left this document, so any file may differ from the record.
+        let unrecorded = config.map(|it| &it.hash).filter(|hash| Some(*hash) != recorded && **hash != rendered.hash);
+        let vars_of = |hash: &String| recorded_vars::of_document(before.record?, hash);
+
+        let known: BTreeSet<_> = old.steps.iter().map(|step| &step.hash).collect();
+        let mut running: Vec<&Step> = Vec::new();
+        for step in &new.steps {
+            let has_drifted = before.status.is_some_and(|it| it.drifted.iter().any(|id| id == step.id.as_str()));
+            let is_due = match &step.kind {
+                StepKind::File(_) => unrecorded.is_some(),
+                StepKind::Reload(reload) => running.iter().any(|earlier| reload.watches(&earlier.kind)),
+                _ => false,
+            };
+            if has_drifted || is_due || !known.contains(&step.hash) {
+                running.push(step);
+            }
+        }
+
+        Some(Self {
+            running: running.iter().map(|step| step.id.clone()).collect(),
+            old_vars: unrecorded.and_then(vars_of).or_else(|| vars_of(recorded?)).unwrap_or_default(),
+            is_repair: recorded == Some(&rendered.hash) && unrecorded.is_none(),
+            is_failing: before.fails_health_checks || config.is_some_and(|it| it.phase != ConfigPhase::Done),
+            is_first: recorded.is_none() && config.is_none_or(|it| it.phase != ConfigPhase::Done),
+            origins: rendered.origins.clone(),
+            old,
+            new,
+        })
+    }
+
+    pub(super) fn runs(&self, step: &Step) -> bool {
+        self.running.contains(&step.id)
+    }
+
+    pub(super) fn running(&self) -> impl Iterator<Item = &Step> {
+        self.new.steps.iter().filter(|step| self.runs(step))
+    }
+
+    /// The files that the node deletes.
+    pub(super) fn deleted(&self) -> BTreeSet<&String> {
+        let wanted: BTreeSet<&String> = self.new.steps.iter().filter_map(path_of).collect();
+        let whole = self.old.steps.iter().filter_map(file_of).filter(|file| !file.append).map(|file| &file.path);
+        let left = whole.filter(|path| self.new.prunes && !wanted.contains(path));
+        left.chain(self.running().filter(|step| file_of(step).is_none()).filter_map(path_of)).collect()
+    }
+
+    pub(super) fn changed_paths(&self) -> BTreeSet<&String> {
+        self.running().filter_map(path_of).chain(self.deleted()).collect()
+    }
+
+    /// Whether the two documents differ in this file; restoring it after a change by hand does not count.
+    pub(super) fn changes_file(&self, path: &String) -> bool {
+        let versions = |document: &CloudConfig| -> Vec<_> {
+            document.steps.iter().filter(|step| path_of(step) == Some(path)).map(|step| step.hash.clone()).collect()
+        };
+        versions(&self.old) != versions(&self.new)
+    }
+
+    pub(super) fn is_of(&self, recipe: &str, step: &Step) -> bool {
+        let has = |name: &String| self.origins.recipes.get(name).is_some_and(|owner| owner == recipe);
+        path_of(step).map_or_else(|| step.effects().iter().any(|effect| has(&effect.item.to_string())), has)
+    }
+
+    /// Whether the node has had the recipe before.
+    pub(super) fn has_had(&self, recipe: &str) -> bool {
+        self.old_vars.contains_key(recipe)
+            || self.old.steps.iter().any(|step| file_of(step).is_some() && self.is_of(recipe, step))
+    }
+
+    /// The recipes with rules whose variables or steps change.
+    pub(super) fn recipes(&self) -> impl Iterator<Item = (&String, &RecipeRules)> {
+        self.origins.rules.recipes.iter().filter(|(recipe, rules)| {
+            let has_other_vars = self.old_vars.get(*recipe).is_some_and(|old| *old != rules.vars);
+            has_other_vars && !self.is_repair || self.running().any(|step| self.is_of(recipe, step))
+        })
+    }
+
+    /// The recipes whose checks have to run.
+    pub(super) fn checked_recipes(&self) -> impl Iterator<Item = (&String, &RecipeRules)> {
+        self.recipes().filter(|(_, rules)| !rules.checks.is_empty() && !self.is_urgent_repair())
+    }
+
+    /// The paths whose validators have to run. A file may include any other one of its recipe or group.
+    pub(super) fn validated_paths(&self) -> Vec<&String> {
+        let owners: BTreeSet<_> = self.changed_paths().into_iter().map(|path| self.origins.recipes.get(path)).collect();
+        let deletes = !self.deleted().is_empty();
+        let paths = self.origins.rules.validators.keys().filter(|_| !self.is_urgent_repair());
+        paths.filter(|path| deletes || owners.contains(&self.origins.recipes.get(*path))).collect()
+    }
+
+    /// A failing node gets back what it had, and nobody is asked.
+    fn is_urgent_repair(&self) -> bool {
+        self.is_repair && self.is_failing
+    }
+
+    /// Whether a variable has another value than before; `None` if that is unknown.
+    pub(super) fn changes_var(&self, recipe: &str, name: &str) -> Option<bool> {
+        let new = self.origins.rules.recipes.get(recipe).and_then(|rules| rules.vars.get(name));
+        if self.is_repair || new.is_none() {
+            return Some(false);
+        }
+        Some(Some(self.old_vars.get(recipe)?.get(name)?) != new)
+    }
+
+    /// The steps and variables that cannot be reverted, each with its reason.
+    pub(crate) fn irreversible(&self) -> BTreeMap<String, String> {
+        let mut marked = self.origins.rules.irreversible.clone();
+        marked.retain(|id, _| self.running.iter().any(|step| step.as_str() == id));
+
+        for (recipe, rules) in self.recipes().filter(|(recipe, _)| self.has_had(recipe)) {
+            for (name, reason) in &rules.irreversible {
+                let reason = match self.changes_var(recipe, name) {
+                    Some(false) => continue,
+                    Some(true) => reason.clone(),
+                    None => format!("its former value is not recorded; if it changes, {reason}"),
+                };
+                marked.insert(format!("{recipe}/{name}"), reason);
+            }
+        }
+        marked
+    }
+}

@@ -1,0 +1,98 @@
+//! Takes the nodes that change together through their common phases: all pass their checks, and with `files_first` all get
+//! their files, before any of them goes on.
+
+use muster_types::{Phase, ResourceKind, fold};
+
+use super::gate::Gate;
+use super::stages;
+use super::together::JointChange;
+use crate::compile::Rendered;
+use crate::node::context::NodeRun;
+use crate::node::{configure, data};
+use crate::run::fault::Stop;
+
+/// Runs before the node waits for anything else, since the nodes of a set may need each other.
+pub(crate) async fn prepare(node: &mut NodeRun<'_>) -> Result<(), Stop> {
+    let run = node.run;
+    let Some(joint) = run.joint_changes.iter().find(|joint| joint.set.nodes.contains(node.name())) else {
+        return Ok(());
+    };
+    let rendered = early_document(node).await;
+    let link = node.link().ok();
+    let gate = link.as_ref().zip(rendered.as_ref()).and_then(|(link, rendered)| Gate::new(node, link, rendered));
+    let gate = gate.as_ref();
+
+    let nodes: Vec<_> = joint.set.nodes.iter().cloned().collect();
+    let reason = format!("{}, which change together", fold(&nodes));
+    run.emitter.phase(node.name(), Phase::Planned, &reason, "").await;
+
+    let checked = check(node, gate).await;
+    end_phase(node, joint, gate, checked).await?;
+    if !joint.set.files_first {
+        return Ok(());
+    }
+    let written = write_files(node, gate).await;
+    end_phase(node, joint, gate, written).await
+}
+
+/// `None` if the document needs something that the node gets only in its own turn.
+async fn early_document(node: &mut NodeRun<'_>) -> Option<Rendered> {
+    use ResourceKind::{Certificate, Disk, Volume};
+
+    let run = node.run;
+    let mut own = run.changes.iter().filter(|change| change.node.as_ref().is_none_or(|name| name == node.name()));
+    if own.any(|change| matches!(change.kind, Certificate | Disk | Volume)) || data::has_unclaimed_data(node) {
+        return None;
+    }
+
+    // Rendering must not wait for the address of a node that in turn waits for this set.
+    run.state.with_members(|members| run.desired_state.render(node.name(), members)).ok()?;
+    configure::render(node).await.ok().map(|(_, rendered)| rendered)
+}
+
+async fn check(node: &mut NodeRun<'_>, gate: Option<&Gate<'_>>) -> Result<(), Stop> {
+    let Some(gate) = gate else { return Ok(()) };
+    let _slot = node.run.agent_slots.acquire().await;
+    gate.check(node).await.map(drop)
+}
+
+async fn write_files(node: &mut NodeRun<'_>, gate: Option<&Gate<'_>>) -> Result<(), Stop> {
+    let _slot = node.run.agent_slots.acquire().await;
+    let cause = match gate {
+        None => "they need a new address, volume, certificate or place for data",
+        Some(gate) if gate.has_old_agent(node).await? => "its agent is older than 0.4, so run `muster upgrade`",
+        Some(gate) => {
+            let findings = gate.check(node).await?;
+            gate.validate(node, findings).await?;
+            return gate.apply_without(node, stages::only_files(&gate.edit)).await;
+        }
+    };
+    node.run.emitter.warn(Some(node.name()), format!("other nodes may reload before it has its files: {cause}")).await;
+    Ok(())
+}
+
+async fn end_phase(
+    node: &mut NodeRun<'_>,
+    joint: &JointChange,
+    gate: Option<&Gate<'_>>,
+    result: Result<(), Stop>,
+) -> Result<(), Stop> {
+    let own = match &result {
+        Ok(()) => None,
+        Err(Stop::Node(fault)) => Some(&**fault),
+        // The run ends, and with it the tasks that wait.
+        Err(Stop::Run(_)) => return result,
+    };
+    // The others fail too, but the result should name the cause.
+    if own.is_some() && node.run.rollout.due(node.name()).is_some() {
+        node.run.rollout.stop_at(node.name());
+    }
+    let of_other = joint.end_phase(node.name(), own).await;
+    result?;
+
+    match (of_other, gate) {
+        (None, _) => Ok(()),
+        (Some(fault), Some(gate)) => Err(gate.stop(node, fault).await),
+        (Some(fault), None) => Err(fault.into()),
+    }
+}

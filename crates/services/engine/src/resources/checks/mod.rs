@@ -1,0 +1,215 @@
+//! Adds to a plan what the checks of recipes and the validators of files say, and marks what cannot be reverted.
+
+use std::collections::BTreeMap;
+
+use async_trait::async_trait;
+use futures_util::{StreamExt as _, stream};
+use muster_api::Condition;
+use muster_plan::{Action, ResourceChange, ResourceVerb, Risk, Verb};
+use muster_types::{NodeName, ResourceKind, fold};
+
+use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};
+use crate::compile::DesiredNode;
+use crate::inspect::foreign_data::{Access, host_of};
+use crate::inspect::protection::{holds_data, is_protected};
+use crate::planning::change_rules::edit::{Before, Edit};
+use crate::planning::change_rules::examination::{self, Examiner, Scope};
+use crate::planning::change_rules::finding::{Finding, Verdict};
+use crate::planning::change_rules::stages;
+use crate::planning::change_rules::together::Together;
+use crate::report::file_changes::Comparison;
+use crate::{EngineError, Extent};
+
+pub(super) struct Checks;
+
+/// What the rules say about the change of one node.
+#[derive(Default)]
+pub(super) struct Review {
+    findings: Vec<Finding>,
+    /// What only the run can decide, as text for people.
+    postponed: Vec<String>,
+    /// The reasons by step or variable.
+    irreversible: BTreeMap<String, String>,
+    is_failing: bool,
+    is_protected: bool,
+}
+
+/// A node that the plan changes.
+struct Candidate<'a> {
+    inputs: PlanInputs<'a>,
+    comparison: &'a Comparison<'a>,
+    node: &'a DesiredNode,
+    action: &'a Action,
+}
+
+#[async_trait]
+impl Resource for Checks {
+    type Seen = Vec<(NodeName, Review)>;
+
+    async fn observe(&self, inputs: PlanInputs<'_>) -> Result<Self::Seen, EngineError> {
+        let comparison = Comparison::new(inputs.engine, inputs.desired_state, inputs.prepared);
+        let nodes: BTreeMap<_, _> = inputs.prepared.desired.iter().map(|node| (&node.name, node)).collect();
+        let mut work = Vec::new();
+        for action in inputs.prepared.plan.actions() {
+            let Some(&node) = nodes.get(&action.node) else { continue };
+            let has_machine = match action.verb {
+                Verb::Configure | Verb::Start => true,
+                Verb::Create | Verb::Replace => host_of(node).is_some(),
+                Verb::Keep | Verb::Remove => false,
+            };
+            if has_machine {
+                let candidate = Candidate { inputs, comparison: &comparison, node, action };
+                work.push(async move { (node.name.clone(), candidate.review().await) });
+            }
+        }
+        Ok(stream::iter(work).buffered(inputs.engine.config.concurrency_max).collect().await)
+    }
+
+    fn plan(&self, inputs: PlanInputs<'_>, seen: Self::Seen) -> Result<ResourcePlan, EngineError> {
+        let prepared = inputs.prepared;
+        let mut plan = ResourcePlan::default();
+        let mut postponed: BTreeMap<String, Vec<NodeName>> = BTreeMap::new();
+        for (node, review) in seen {
+            let extent = prepared.overrides.extent;
+            plan.changes.extend(review.findings.iter().map(|finding| review.entry(&node, finding, extent)));
+            for (name, reason) in review.irreversible {
+                plan.changes.push(ResourceChange { irreversible: true, ..update(name, reason).on(&node) });
+            }
+            for text in review.postponed {
+                postponed.entry(text).or_default().push(node.clone());
+            }
+        }
+
+        for (text, nodes) in postponed {
+            plan.warnings.push(format!("the check of {} has to wait for the run: {text}", fold(&nodes)));
+        }
+        plan.changes.extend(prepared.together.iter().filter(|set| set.files_first).map(files_first));
+        Ok(plan)
+    }
+
+    async fn plan_removal(&self, _: RemovalInputs<'_>) -> Vec<ResourceChange> {
+        // No recipe can refuse the end of its cluster.
+        Vec::new()
+    }
+
+    async fn conditions(&self, _: HealthInputs<'_>) -> Vec<Condition> {
+        // The checks judge changes, and have no state.
+        Vec::new()
+    }
+}
+
+impl Review {
+    fn entry(&self, node: &NodeName, finding: &Finding, extent: Extent) -> ResourceChange {
+        let entry = finding.entry(node);
+        match finding.verdict {
+            // Only the repair of a failing node may go ahead without an answer, since its software may be down.
+            Verdict::Unknown if !self.is_failing => ResourceChange { is_refused: true, risk: Risk::NONE, ..entry },
+            Verdict::Unknown | Verdict::Risk(_) if extent == Extent::Nodes => {
+                let reason = format!("{}; only `muster up` can ask about that", entry.reason);
+                ResourceChange { is_refused: true, risk: Risk::NONE, reason, ..entry }
+            }
+            Verdict::Risk(risk) if risk.loses_data && self.is_protected => entry.destroying_data_of(node),
+            _ => entry,
+        }
+    }
+}
+
+impl Candidate<'_> {
+    async fn review(&self) -> Review {
+        let PlanInputs { desired_state, prepared, .. } = self.inputs;
+        let name = &self.node.name;
+        let before = Before::planned(&prepared.observation, &prepared.replies, self.action);
+        let record = prepared.observation.records.get(name);
+        let mut review = Review {
+            is_protected: record.is_some_and(|record| holds_data(record) || is_protected(record, self.node)),
+            irreversible: self.irreversible_tasks(),
+            ..Review::default()
+        };
+
+        // The system of a host without an agent is only among the guesses, and so are the nodes that a follower will list.
+        let is_known = before.status.is_some() && !self.action.follows;
+        let exact = is_known.then(|| desired_state.render(name, &prepared.known.members).ok()).flatten();
+        let is_exact = exact.is_some();
+        let Some(rendered) = exact.or_else(|| self.comparison.rendered(name, 0)) else { return review };
+        let Some(edit) = Edit::new(before, &rendered) else { return review };
+
+        review.is_failing = edit.is_failing;
+        let marked = edit.irreversible().into_iter().filter(|_| before.record.is_some());
+        review.irreversible.extend(marked.map(|(name, reason)| (name, self.comparison.cleaned(&reason))));
+        if !examination::is_needed(&edit) {
+            return review;
+        }
+        let Some(findings) = self.examine(&edit, before).await else {
+            review.postponed.push("its agent does not answer".to_owned());
+            return review;
+        };
+
+        let has_guesses = !is_exact && self.comparison.rendered(name, 1).is_none_or(|it| it.hash != rendered.hash);
+        let may_pass_later = self.may_pass_later(&edit, &findings);
+        for finding in findings {
+            let entry = finding.entry(name);
+            let cause = if has_guesses && entry.is_refused {
+                "with guesses for new nodes"
+            } else if finding.is_about_file() && may_pass_later {
+                "without the new packages, accounts, mounts or certificates"
+            } else {
+                review.findings.push(finding);
+                continue;
+            };
+            review.postponed.push(format!("{cause}, the configuration {} fails: {}", entry.name, entry.reason));
+        }
+        review
+    }
+
+    /// `None` if the machine cannot be asked.
+    async fn examine(&self, edit: &Edit, before: Before<'_>) -> Option<Vec<Finding>> {
+        let config = &self.inputs.engine.config;
+        let node = &self.node.name;
+        let address = self.inputs.prepared.observation.machine(node).and_then(|machine| machine.addresses.first());
+        let link = address.filter(|_| before.status.is_some()).map(|address| config.links.node(node, *address));
+        let access = match &link {
+            Some(link) => Access::Agent(&**link),
+            None => {
+                let hosts = config.providers.existing_hosts().filter(|_| before.record.is_none())?;
+                let host = host_of(self.node)?;
+                // A host that is off must not stop the others.
+                hosts.run(host, "true").await.ok()?;
+                Access::Login(hosts, host)
+            }
+        };
+        Some(Examiner { node, access, redactor: &self.comparison.redactor }.examine(edit, Scope::Everything).await)
+    }
+
+    /// Whether the run provides something that the validators may need, before it repeats them.
+    fn may_pass_later(&self, edit: &Edit, findings: &[Finding]) -> bool {
+        let holds_steps = !self.inputs.prepared.previews.has_old_agent(&self.node.name);
+        holds_steps && stages::before_files(edit).is_some()
+            || stages::before_reloads(edit, findings, host_of(self.node).is_some()).is_some()
+            || self.gets_certificate()
+    }
+
+    fn gets_certificate(&self) -> bool {
+        let name = &self.node.name;
+        let wanted = self.inputs.desired_state.certificates(name, &[]).unwrap_or_default();
+        let store = self.inputs.engine.config.links.certificates().filter(|_| !wanted.is_empty());
+        let installed = store.and_then(|store| Some(store.of(name).ok()??.definitions)).unwrap_or_default();
+        wanted.iter().any(|new| installed.iter().all(|old| old.path != new.path))
+    }
+
+    /// The marked entries of `once` that no node has run.
+    fn irreversible_tasks(&self) -> BTreeMap<String, String> {
+        let records = &self.inputs.prepared.observation.records;
+        let marked = self.node.recipes.tasks.iter().filter_map(|it| Some((it.key.clone(), it.irreversible.clone()?)));
+        marked.filter(|(key, _)| records.values().all(|record| !record.values.contains_key(key))).collect()
+    }
+}
+
+fn update(name: String, reason: String) -> ResourceChange {
+    ResourceChange::new(ResourceVerb::Update, ResourceKind::Configuration, name, reason)
+}
+
+fn files_first(set: &Together) -> ResourceChange {
+    let recipes: Vec<&str> = set.recipes.iter().map(String::as_str).collect();
+    let nodes: Vec<NodeName> = set.nodes.iter().cloned().collect();
+    update(format!("of {}", recipes.join(", ")), format!("{} get their files before any reload", fold(&nodes)))
+}
