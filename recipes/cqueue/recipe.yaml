@@ -16,6 +16,9 @@ secrets:
 files:
   /etc/muster/cqueue.env: { template: cqueue.env.j2, mode: "0600" }
 
+# Workers lose the broker when its passwords change.
+together: [/etc/muster/cqueue.env]
+
 roles:
   master:
     description: RabbitMQ with the tasks, Redis with their results, and the REST interface

@@ -19,15 +19,27 @@ secrets:
 cloud_init:
   users: [{ name: galaxy, system: true, homedir: /var/lib/galaxy, no_create_home: true }]
 
+# Jobs fail on a worker that disagrees with the server about these.
+together: [containers, /etc/galaxy/host_key, /etc/galaxy/authorized_keys]
+
 roles:
   server:
     description: the web interface, the database, the data and the task queue
     data:
       histories: { paths: [/var/lib/galaxy, /srv/galaxy, /etc/galaxy/galaxy.yml] }
     vars:
-      version: &version { type: text, default: 26.1.1, pattern: "[0-9][0-9a-z.]*", help: version of Galaxy }
+      version: &version
+        type: text
+        default: 26.1.1
+        pattern: "[0-9][0-9a-z.]*"
+        help: version of Galaxy
+        irreversible: another version of Galaxy may migrate the database
       admin: &admin { type: text, default: admin@example.org, pattern: "[A-Za-z0-9._+-]+@[A-Za-z0-9.-]+", help: the administrator's login }
-      postgresql: &postgresql { type: bool, default: false, help: whether the database is PostgreSQL on the same node instead of SQLite }
+      postgresql: &postgresql
+        type: bool
+        default: false
+        help: whether the database is PostgreSQL on the same node instead of SQLite
+        irreversible: Galaxy stores new work in another database
       jobs:
         type: mapping
         default: {}

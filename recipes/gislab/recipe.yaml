@@ -43,6 +43,9 @@ health:
   command: /etc/gislab/bin/gislab-agent check
   timeout: 60s
 
+# Members find each other only with the same port and key.
+together: [port, /etc/gislab/keyring.json]
+
 roles:
   server:
     description: load balancer for the clients that accept work

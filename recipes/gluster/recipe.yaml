@@ -33,6 +33,9 @@ reload:
       systemd-run --quiet --collect --unit gluster-follow
       /usr/local/sbin/gluster-follow {{ vars.mount_point }} {{ role_nodes("server") | map(attribute="name") | join(" ") }}
 
+# Nodes with different CAs refuse each other.
+together: [/usr/lib/ssl/glusterfs.ca]
+
 roles:
   server:
     description: stores a copy in /srv/gluster, and mounts the folder

@@ -12,12 +12,18 @@ vars:
     default: ""
     pattern: "(https?://[A-Za-z0-9._:/-]+)?"
     help: address of the apt repository of one minor version, from the instructions for installing kubeadm
+    irreversible: Kubernetes and etcd may not read what a later version has stored
   folder:
     type: text
     default: ""
     pattern: "(/[A-Za-z0-9._-]+)*"
     help: a folder on the nodes with the programs of Kubernetes, etcd and CoreDNS, used in place of packages and public images
-  replicated: { type: bool, default: false, help: "allows several control nodes; set it for all groups, when the cluster is created" }
+    irreversible: Kubernetes and etcd may not read what a later version has stored
+  replicated:
+    type: bool
+    default: false
+    help: "allows several control nodes; set it for all groups, when the cluster is created"
+    irreversible: it changes how etcd runs
 
 secrets:
   token: { bytes: 16, as: hex, help: lets workers join }
@@ -67,6 +73,7 @@ roles:
         type: list
         default: []
         help: releases that Helm installs
+        irreversible: a chart may migrate or delete its data
         items:
           type: mapping
           keys:

@@ -9,6 +9,9 @@ systems:
 vars:
   port: { type: number, default: 11211, min: 1024, max: 65535, help: where the servers listen }
 
+# Clients have one port for all servers.
+together: [port]
+
 roles:
   server:
     description: runs memcached

@@ -21,6 +21,9 @@ files:
   /etc/prometheus/tls/node.crt: { template: node.crt.j2 }
   /etc/prometheus/tls/node.key: { template: node.key.j2, mode: "0640", owner: "root:prometheus" }
 
+# Nodes with different CAs refuse each other.
+together: [/etc/prometheus/tls/ca.crt]
+
 roles:
   server:
     description: collects the metrics, evaluates alerts, and shows the dashboard

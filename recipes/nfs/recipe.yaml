@@ -31,6 +31,9 @@ secrets:
   client_key: { as: ssh-key, help: authenticates clients that use SFTP }
   host_key: { as: ssh-key, help: authenticates the server to them }
 
+# Clients that use SFTP cannot connect with the former keys.
+together: [/etc/nfs-share/host_key, /etc/nfs-share/client_key]
+
 roles:
   server:
     description: stores the folder in /srv/nfs/share, and exports it to the current clients

@@ -14,6 +14,9 @@ secrets:
   password: { bytes: 24, help: password of that account }
   ca: { as: ca, help: signs the certificates of the registry and the mirror }
 
+# Clients cannot pull with the former port or login.
+together: [port, user, /etc/docker/registry/password]
+
 roles:
   server:
     description: stores images

@@ -53,7 +53,11 @@ systems:
   redhat: { refused: it has the names of packages only for version 9 of Rocky Linux and its relatives }
 
 vars:
-  production: { type: bool, default: false, help: "whether memory and GPUs are scheduled, jobs confined, priorities set by fair share, and nodes checked" }
+  production:
+    type: bool
+    default: false
+    help: "whether memory and GPUs are scheduled, jobs confined, priorities set by fair share, and nodes checked"
+    irreversible: Slurm counts cores differently, and going back can abort jobs
   memory_per_cpu: { type: number, default: 0, min: 0, help: "MiB for each processor of a job that asks for no memory; by default what the smallest node has" }
   partition:
     type: text
@@ -142,7 +146,12 @@ vars:
         memory_mb: { type: number, default: 0, min: 0, help: its memory in MiB }
         gpus: { type: number, default: 0, min: 0, help: its GPUs of NVIDIA }
   start_timeout: { type: number, default: 1200, min: 10, max: 65533, help: seconds after which a job is requeued if its node has not started }
-  state_folder: { type: text, default: "", pattern: "(/[A-Za-z0-9._-]+)*", help: "a path in a shared folder for the state of the jobs; `slurm/backup` needs one" }
+  state_folder:
+    type: text
+    default: ""
+    pattern: "(/[A-Za-z0-9._-]+)*"
+    help: "a path in a shared folder for the state of the jobs; `slurm/backup` needs one"
+    irreversible: the state of the jobs moves to another folder
   node_check: { type: text, default: "", help: "script: every 10 s on compute nodes, as root; a node is drained while it fails, with its last line as the reason" }
   # Scripts that run before and after jobs and steps. Slurm determines where and as which user they run.
   prolog_slurmctld: { type: text, default: "", help: "script: at a job's start, on the head, as `slurm`" }
@@ -215,9 +224,26 @@ reload:
     files: [/etc/slurm/settings, /etc/systemd/system/slurm-upkeep.service, /usr/local/sbin/slurm-node, /usr/local/sbin/slurm-logins]
     command: slurm-node configure && systemctl daemon-reload && systemctl enable slurm-upkeep && systemctl restart slurm-upkeep
 
+# The head hands its settings to all nodes at once, and jobs fail on a node that lacks what they name.
+together:
+  - production
+  - restrict_logins
+  - mpi
+  - state_folder
+  - shared
+  - shared_protocol
+  - prolog
+  - epilog
+  - task_prolog
+  - task_epilog
+  - srun_prolog
+  - srun_epilog
+  - /etc/munge/munge.key
+
 roles:
   head:
     description: slurmctld, and slurmdbd on MariaDB
+    check: { source: check-change.sh }
     data:
       jobs: { paths: [/var/lib/slurm/slurmctld, /var/spool/slurmctld, /var/spool/slurm/ctld] }
       accounting:

@@ -25,6 +25,9 @@ files:
   /etc/spark/spark-defaults.conf: { template: defaults.conf.j2, mode: "0640", owner: "root:spark" }
   /usr/local/bin/spark-submit: { source: spark-submit.sh, mode: "0755" }
 
+# Master, workers and drivers need the same version and key.
+together: [version, /etc/spark/spark-defaults.conf]
+
 roles:
   master:
     description: assigns the workers to applications

@@ -7,7 +7,11 @@ systems:
   redhat: { refused: it uses Debian's packages and paths }
 
 vars:
-  replicated: { type: bool, default: false, help: allows several managers; set it for all groups }
+  replicated:
+    type: bool
+    default: false
+    help: allows several managers; set it for all groups
+    irreversible: further managers may have joined the quorum
 
 secrets:
   ca: { as: ca, when: replicated, help: managers give their join token to holders of its certificates }
