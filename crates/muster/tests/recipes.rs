@@ -8,6 +8,8 @@ mod administration;
 mod catalogue;
 #[path = "recipes/changes.rs"]
 mod changes;
+#[path = "recipes/checks.rs"]
+mod checks;
 #[path = "recipes/data.rs"]
 mod data;
 #[path = "recipes/features.rs"]

@@ -1,0 +1,171 @@
+//! Validators, checks of recipes, irreversible steps, and nodes that change together.
+
+use muster_testkit::{Sandbox, require_nodes};
+
+const RECIPE: &str = r#"
+vars:
+  text: { type: text, default: one }
+  schema: { type: number, default: 1, irreversible: it migrates the database }
+check: { source: check.sh }
+files:
+  /etc/app/conf: { template: conf.j2, validate: '! grep invalid "$MUSTER_FILE"' }
+reload:
+  - { name: app, files: [/etc/app/conf], command: "cat /etc/app/conf >> /srv/loaded; ! grep broken /etc/app/conf" }
+"#;
+
+/// Each test decides the answers by a script on the node.
+const CHECK: &str = "[ ! -e /srv/answer ] || . /srv/answer\n";
+
+fn sandbox_with(recipe: &str) -> Sandbox {
+    let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
+    sandbox.write("recipes/app/recipe.yaml", recipe);
+    sandbox.write("recipes/app/conf.j2", "{{ vars.text }} {{ vars.schema }}\n");
+    sandbox.write("recipes/app/check.sh", CHECK);
+    set_vars(&sandbox, "");
+    sandbox
+}
+
+/// The nodes a-1, a-2 and b-1.
+fn cluster_with(recipe: &str) -> Sandbox {
+    require_nodes();
+    let sandbox = sandbox_with(recipe);
+    sandbox.muster(&["up"]).success();
+    sandbox
+}
+
+fn set_vars(sandbox: &Sandbox, vars: &str) {
+    let groups = "{ a: { recipe: app, count: 2 }, b: { recipe: app, needs: [a] } }";
+    sandbox.write("cluster.yaml", &format!("cluster: shop\nedition: 2027\nvars: {{ {vars} }}\ngroups: {groups}\n"));
+}
+
+fn shell(sandbox: &Sandbox, node: &str, script: &str) -> String {
+    sandbox.muster(&["exec", node, "--", "sh", "-ec", script]).success().stdout
+}
+
+fn answer(sandbox: &Sandbox, node: &str, script: &str) {
+    shell(sandbox, node, &format!("cat > /srv/answer <<'END'\n{script}\nEND"));
+}
+
+/// What the node's reloads have loaded, in their order.
+fn loaded(sandbox: &Sandbox, node: &str) -> String {
+    shell(sandbox, node, "cat /srv/loaded").trim().replace('\n', ", ")
+}
+
+#[track_caller]
+fn assert_up_fails(sandbox: &Sandbox, message: &str) {
+    let run = sandbox.muster(&["up", "--yes"]);
+    assert!(matches!(run.code, 1 | 3) && run.to_string().contains(message), "{run}");
+}
+
+#[test]
+fn mistakes_in_rules_are_refused() {
+    let cases = [
+        ("check:", "together: [txet]\ncheck:", "did you mean `text`"),
+        ("it migrates the database", "true", "say why"),
+        ("source: check.sh", "timeout: 1m", "name a shell script"),
+    ];
+    for (right, wrong, message) in cases {
+        let refused = sandbox_with(&RECIPE.replace(right, wrong)).muster(&["validate"]).exits(65);
+        assert!(refused.stderr.contains(message), "{wrong}: {refused}");
+    }
+}
+
+#[test]
+fn a_validator_sees_all_new_files_at_their_paths() {
+    require_nodes();
+    let sandbox = sandbox_with(RECIPE);
+    let describe = |included: &str| {
+        let main = "/etc/web/main: { content: 'true', validate: 'cat /etc/web/parts/* | sh' }";
+        let groups = format!("{{ a: {{ files: {{ {main}, {included} }} }} }}");
+        sandbox.write("cluster.yaml", &format!("cluster: shop\nedition: 2027\ngroups: {groups}\n"));
+    };
+    describe("/etc/web/parts/a: exit 0");
+    sandbox.muster(&["up"]).success();
+
+    // The new part would not be reached if the validator still saw the deleted one.
+    describe("/etc/web/parts/b: echo wrong $((6 * 7)); exit 5");
+    assert_up_fails(&sandbox, "exit code 5: wrong 42");
+    assert_eq!(shell(&sandbox, "a-1", "ls /etc/web/parts; find /run -name 'muster-check.*'"), "a\n");
+
+    describe("/etc/web/parts/b: exit 0");
+    sandbox.muster(&["up"]).success();
+    assert_eq!(shell(&sandbox, "a-1", "ls /etc/web/parts"), "b\n");
+}
+
+#[test]
+fn a_check_refuses_or_asks_before_the_first_change() {
+    let sandbox = cluster_with(RECIPE);
+    set_vars(&sandbox, "text: invalid");
+    assert_up_fails(&sandbox, "its validator refuses it");
+
+    set_vars(&sandbox, "text: two");
+    answer(&sandbox, "b-1", "echo refuse: $(cat $MUSTER_OLD/vars/text) to $(cat $MUSTER_NEW/files/etc/app/conf)");
+    assert_up_fails(&sandbox, "its check refuses: one to two 1");
+    answer(&sandbox, "b-1", "exit 7");
+    assert_up_fails(&sandbox, "unknown: exit code 7");
+
+    answer(&sandbox, "b-1", "echo interrupts_work: ends 3 jobs");
+    let asked = sandbox.muster(&["up"]).exits(64);
+    assert!(asked.to_string().contains("ends 3 jobs"), "{asked}");
+    assert_eq!(loaded(&sandbox, "a-1"), "one 1");
+
+    sandbox.muster(&["up", "--yes"]).success();
+    assert_eq!(loaded(&sandbox, "b-1"), "one 1, two 1");
+}
+
+#[test]
+fn a_risk_that_grows_after_the_plan_leaves_the_node_ready() {
+    let sandbox = cluster_with(RECIPE);
+    set_vars(&sandbox, "text: two");
+    answer(&sandbox, "a-1", "echo >> /srv/jobs; echo interrupts_work: ends $(wc -l < /srv/jobs) jobs");
+    assert_up_fails(&sandbox, "which nobody has approved");
+    assert_eq!(shell(&sandbox, "a-1", "cat /etc/app/conf"), "one 1\n");
+
+    set_vars(&sandbox, "");
+    sandbox.muster(&["plan", "--detailed-exitcode"]).success();
+}
+
+#[test]
+fn a_mark_or_a_check_stops_a_revert() {
+    let sandbox = cluster_with(RECIPE);
+    set_vars(&sandbox, "text: broken");
+    assert_up_fails(&sandbox, "reload[app] failed");
+    assert_eq!(loaded(&sandbox, "a-1"), "one 1, broken 1, one 1");
+
+    answer(&sandbox, "a-1", "[ $MUSTER_REASON != revert ] || echo loses_data: rows of $(cat $MUSTER_OLD/vars/text)");
+    assert_up_fails(&sandbox, "rows of broken");
+    assert_eq!(shell(&sandbox, "a-1", "rm /srv/answer; cat /etc/app/conf"), "broken 1\n");
+    set_vars(&sandbox, "");
+    sandbox.muster(&["up", "--yes"]).success();
+
+    set_vars(&sandbox, "text: broken, schema: 2");
+    let plan = sandbox.muster(&["plan"]).success();
+    assert!(plan.stdout.contains("it migrates the database (cannot be reverted)"), "{plan}");
+    assert_up_fails(&sandbox, "reload[app] failed");
+    assert_eq!(shell(&sandbox, "a-1", "cat /etc/app/conf"), "broken 2\n");
+    assert_eq!(loaded(&sandbox, "a-2"), "one 1");
+}
+
+#[test]
+fn files_reach_all_nodes_before_any_reload_and_all_revert() {
+    let sandbox = cluster_with(&format!("{RECIPE}together: [text]\nfiles_first: true\n"));
+    set_vars(&sandbox, "text: two");
+    sandbox.muster(&["up"]).success();
+    let written = shell(&sandbox, "b-1", "date -r /etc/app/conf +%s%N");
+    let reloaded = shell(&sandbox, "a-1", "date -r /srv/loaded +%s%N");
+    assert!(written <= reloaded, "{written} {reloaded}");
+    assert_eq!(loaded(&sandbox, "b-1"), "one 1, two 1");
+
+    set_vars(&sandbox, "text: broken");
+    assert_up_fails(&sandbox, "reload[app] failed");
+    assert_eq!(loaded(&sandbox, "a-2"), "one 1, two 1, broken 1, two 1");
+    assert_eq!(shell(&sandbox, "b-1", "cat /etc/app/conf"), "two 1\n");
+
+    // The last node refuses after the plan, and so the first one does not begin.
+    set_vars(&sandbox, "text: three");
+    answer(&sandbox, "b-1", "echo >> /srv/jobs; echo interrupts_work: ends $(wc -l < /srv/jobs) jobs");
+    assert_up_fails(&sandbox, "which nobody has approved");
+    assert!(!loaded(&sandbox, "a-1").contains("three"));
+    set_vars(&sandbox, "text: two");
+    sandbox.muster(&["plan", "--detailed-exitcode"]).success();
+}
