@@ -39,7 +39,7 @@ const COMMANDS: [(&str, &str); 61] = [
     ("extend", "extend 1h"),
     ("fmt", "fmt --check"),
     ("history", "history --diff"),
-    ("plan", "rollback 1 --dry-run"),
+    ("plan", "rollback --dry-run 1"),
     ("hosts", "hosts"),
     ("image-ls", "image ls"),
     ("image-prune", "image prune --yes"),

@@ -13,8 +13,8 @@ pub(crate) fn condition(index: &Index, records: &[NodeRecord]) -> Option<Conditi
     let is_unfinished = latest.result == VersionResult::Unfinished;
 
     let mut causes = Vec::new();
-    if index.keeps_former() {
-        let state = if is_unfinished { "is being rolled out, or its run was interrupted" } else { "was not applied" };
+    if index.keeps_former() || is_unfinished {
+        let state = if is_unfinished { "is being applied, or its run was interrupted" } else { "was not applied" };
         causes.push(format!("version {} {state}", latest.number));
     }
     for (number, nodes) in index.nodes_by_version(records).iter().filter(|(number, _)| **number != current) {

@@ -3,15 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use muster_app::error::Failure;
+use muster_engine::compile::Compiled;
 use muster_engine::{Engine, EngineError, Overrides, Prepared, ReturningAccess};
 use muster_plan::{ResourceChange, ResourceVerb, Risk, Verb};
+use muster_store::ClusterRecord;
 use muster_types::{GroupName, NodeName, ResourceKind, fold_names};
 
 use super::history::History;
+use super::undo::Undone;
 use crate::context::Context;
-use crate::file::ClusterFile;
+use crate::file::{ClusterFile, origin};
 
-/// A plan that was made from a stored version.
+/// A plan whose files may be older than the latest version.
 #[derive(Clone, Copy)]
 pub(crate) struct FormerPlan<'a> {
     pub(crate) history: &'a History,
@@ -34,6 +37,22 @@ impl FormerPlan<'_> {
                 vec![entry("a later version cannot be compiled, so access that it has ended may return".to_owned())]
             }
         }
+    }
+
+    /// The versions of other authors that were not completed, but have ended access that the plan gives again.
+    pub(crate) fn undone_revocations(self, record: &ClusterRecord) -> Vec<Undone> {
+        let index = &self.history.index;
+        let author = Some(origin::author(self.context));
+        let gives_back = |number| -> Result<bool, Failure> {
+            let later = self.compile(number, record)?;
+            let ended = self.engine.returning_access(&self.compile(index.current, record)?, &later, self.prepared);
+            let mut given = self.engine.returning_access(&self.cluster.compiled, &later, self.prepared);
+            given.retain(|(_, access)| !matches!(access, ReturningAccess::Restriction(_)));
+            Ok(given.iter().any(|access| ended.contains(access)))
+        };
+
+        let later = index.versions.iter().rev().filter(|it| it.number > index.current && it.author != author);
+        later.filter(|version| gives_back(version.number).unwrap_or(true)).map(Undone::of).collect()
     }
 
     /// Why a repair or `scale` must wait for `up` or `rollback`, while the latest version is not applied.
@@ -92,14 +111,19 @@ impl FormerPlan<'_> {
 
         let numbers = index.versions.iter().map(|version| version.number);
         for number in numbers.filter(|number| *number >= index.current && Some(*number) != compiled.version) {
-            let mut later = self.history.compile(number, &record, self.context)?;
-            later.give_secrets(compiled.given_secrets().clone());
-            self.context.set_commands(&mut later, None)?;
+            let later = self.compile(number, &record)?;
             for (node, access) in self.engine.returning_access(compiled, &later, self.prepared) {
                 found.entry(access).or_default().insert(node);
             }
         }
         Ok(found)
+    }
+
+    fn compile(self, number: u64, record: &ClusterRecord) -> Result<Compiled, Failure> {
+        let mut compiled = self.history.compile(number, record, self.context)?;
+        compiled.give_secrets(self.cluster.compiled.given_secrets().clone());
+        self.context.set_commands(&mut compiled, None)?;
+        Ok(compiled)
     }
 }
 

@@ -14,12 +14,13 @@ use muster_plan::Verb;
 use muster_store::NodeRecord;
 use muster_types::{NodeName, Phase, Timestamp};
 
+use super::former::FormerPlan;
 use super::history::History;
 use super::index::{Index, NodeVersion, Version};
 use super::undo::{self, Undone};
 use crate::context::Context;
 use crate::file::bundle::Bundle;
-use crate::file::origin;
+use crate::file::{ClusterFile, origin};
 use crate::open::Opened;
 
 /// What a run with a cluster file means for the versions.
@@ -55,6 +56,31 @@ impl VersionPlan {
             return Err(Failure::new(format!("the file is outdated: {message}"), hint, ExitStatus::FAILED));
         }
         Ok(Self { history, undone, target: Some(target) })
+    }
+
+    /// Adds to the plan what it gives back of the access that later versions have ended.
+    pub(crate) async fn check_access(
+        &mut self,
+        engine: &Engine,
+        cluster: &ClusterFile,
+        prepared: Prepared,
+        context: &Context,
+    ) -> Result<Prepared, Failure> {
+        let former = FormerPlan { history: &self.history, cluster, engine, prepared: &prepared, context };
+        if self.is_rollback() {
+            let changes = former.access_changes().await;
+            return Ok(prepared.with_changes(changes));
+        }
+
+        if self.target.is_some()
+            && self.history.index.keeps_former()
+            && let Some(record) = cluster.opened.store.cluster(&cluster.opened.name).await?
+        {
+            let mut undone = former.undone_revocations(&record);
+            undone.retain(|version| !self.undone.contains(version));
+            self.undone.splice(..0, undone);
+        }
+        Ok(prepared)
     }
 
     /// Whether the run uses the former version, because the latest one is not applied.

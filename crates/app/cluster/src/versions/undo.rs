@@ -36,6 +36,10 @@ type Settings = BTreeSet<[u8; 32]>;
 impl Undone {
     pub const QUESTION: &str = "The plan undoes somebody else's newer version. Carry it out?";
 
+    pub(super) fn of(version: &Version) -> Self {
+        Self { number: version.number, author: version.author.clone(), at: version.at, title: version.title() }
+    }
+
     pub fn warn(all: &[Self], context: &Context) {
         if let Some(message) = Self::describe(all) {
             let hint = format!("`muster history {}` shows what that version has changed", all[0].number);
@@ -78,8 +82,7 @@ pub(super) fn find(history: &History, new: &Version, bundle: &Bundle) -> Result<
         }
     }
 
-    let entry = |it: &Version| Undone { number: it.number, author: it.author.clone(), at: it.at, title: it.title() };
-    Ok(undone.into_iter().map(entry).collect())
+    Ok(undone.into_iter().map(Undone::of).collect())
 }
 
 /// What a version has changed, as far as that is still in force.

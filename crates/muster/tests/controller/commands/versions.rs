@@ -142,3 +142,20 @@ fn a_cluster_keeps_to_the_former_version_after_a_bad_edit() {
     assert_says(&run(&sandbox, "status"), "web-[1-2] are on version 3");
     assert_eq!(results(&sandbox), ["succeeded", "reverted", "succeeded", "partial"]);
 }
+
+#[test]
+fn access_that_a_reverted_version_has_ended_does_not_return_unnoticed() {
+    require_nodes();
+    let sandbox = new_sandbox();
+    let with_user = |name| format!("{FILE}    cloud_init: {{ users: [{{ name: {name}, sudo: 'ALL=(ALL) ALL' }}] }}\n");
+    check_out(&sandbox, "bob", &with_user("eve"), "one");
+    run_as("bob", &sandbox, "up bob/cluster.yaml").success();
+    check_out(&sandbox, "ann", &format!("{FILE}    cloud_init: {{ runcmd: ['false'] }}\n"), "one");
+    assert_says(&run(&sandbox, "up ann/cluster.yaml --yes"), "version 2 was not applied");
+
+    assert_says(&run(&sandbox, "scale web=2 --yes").exits(1), "on web-2, eve gets access back");
+    assert_says(&run(&sandbox, "rollback").exits(64), "eve gets access back");
+    assert_says(&run_as("bob", &sandbox, "up bob/cluster.yaml").exits(64), "undoes version 2 (ann, ");
+    sandbox.write("bob/cluster.yaml", &with_user("ida"));
+    assert!(run_as("bob", &sandbox, "plan bob/cluster.yaml --json").success().json()["undoes"].is_null());
+}

@@ -91,7 +91,7 @@ impl<'a> FileGoal<'a> {
     pub async fn plan(self, engine: &Engine, context: &'a Context) -> Result<FilePlan<'a>, Failure> {
         let Self { cluster, extent, expires, .. } = self;
         let ClusterFile { compiled, opened } = cluster;
-        let version = VersionPlan::new(History::of(opened, context).await?, compiled, extent, context)?;
+        let mut version = VersionPlan::new(History::of(opened, context).await?, compiled, extent, context)?;
         // What a stopped rollout has left of other resources waits for `up` or `rollback`.
         let extent = if version.keeps_former() { Extent::Nodes } else { extent };
 
@@ -128,13 +128,9 @@ impl<'a> FileGoal<'a> {
             prepared = prepared.with_open_ports(compiled.open_ports());
         }
         prepared = prepared.with_changes(resources.changes.clone());
-        let history = &version.history;
-        if version.is_rollback() {
-            let former = FormerPlan { history, cluster, engine, prepared: &prepared, context };
-            let access = Box::pin(former.access_changes()).await;
-            prepared = prepared.with_changes(access);
-        }
+        prepared = Box::pin(version.check_access(engine, cluster, prepared, context)).await?;
 
+        let history = &version.history;
         let content = Content::of(cluster, context).await?;
         prepared = prepared.bound_to(content.joined(), history.index.latest().map(|latest| latest.number));
         let reviewable = prepared.plan().clone();
