@@ -21,4 +21,3 @@ pub mod resources;
 pub mod run;
 pub mod select;
 pub mod state;
-pub mod versions;

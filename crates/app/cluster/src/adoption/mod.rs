@@ -26,8 +26,8 @@ use crate::run::services::STORED;
 use crate::run::{DirectGoal, Permit};
 use crate::state::outdated::{self, Outdated};
 use crate::state::unrecovered::Unrecovered;
+use crate::state::versions;
 use crate::state::{backlog, lost_keys};
-use crate::versions;
 use survey::Survey;
 use takeover::Takeover;
 

@@ -9,7 +9,7 @@ use muster_store::ClusterRecord;
 use crate::context::Context;
 use crate::file::bundle::Bundle;
 use crate::file::{origin, saved_files};
-use crate::versions::History;
+use crate::state::versions::History;
 
 /// The file at the recorded path. Tells the user if it is missing.
 pub(super) fn find(record: &ClusterRecord, context: &Context) -> Option<PathBuf> {

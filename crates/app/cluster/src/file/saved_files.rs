@@ -13,7 +13,7 @@ use muster_types::ClusterName;
 use crate::context::Context;
 use crate::controller_dir::ControllerDir;
 use crate::file::bundle::{Bundle, below};
-use crate::versions::{History, current};
+use crate::state::versions::{History, current};
 
 /// The compiler reads files, so the current version is cached in this folder of the cluster.
 const FOLDER: &str = "saved-files";

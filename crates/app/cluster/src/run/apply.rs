@@ -25,7 +25,7 @@ use crate::run::planning::Orders;
 use crate::run::scale::{RemovalOrder, Wanted};
 use crate::run::{self, Approved, Consent, FileGoal, Goal, Progress, Proposal, Refusal};
 use crate::select::choose_with_hosts;
-use crate::versions::Undone;
+use crate::state::versions::Undone;
 use crate::{lease, remove};
 
 /// How a plan is carried out.

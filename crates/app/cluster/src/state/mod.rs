@@ -19,3 +19,4 @@ pub mod restore;
 pub mod rollback;
 pub mod template_outputs;
 pub(crate) mod unrecovered;
+pub mod versions;

@@ -13,7 +13,7 @@ use muster_cluster::open::EngineOptions;
 use muster_cluster::run::plan_file::{self, Place, PlanFile};
 use muster_cluster::run::services::{Preview, ServicePlan};
 use muster_cluster::run::{FileGoal, FilePlan};
-use muster_cluster::versions::Undone;
+use muster_cluster::state::versions::Undone;
 use muster_engine::FileChange;
 use muster_engine::compile::Compiled;
 use muster_plan::{Consent, Plan};

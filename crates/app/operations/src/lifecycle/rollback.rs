@@ -7,7 +7,7 @@ use muster_cluster::context::Context;
 use muster_cluster::file::read::ReadOptions;
 use muster_cluster::file::{self, ClusterFile};
 use muster_cluster::run::apply::{ApplyOptions, ApplyRequest, apply};
-use muster_cluster::versions::{History, counts};
+use muster_cluster::state::versions::{History, counts};
 use muster_engine::Extent;
 use muster_engine::compile::{Compiled, Counts};
 use muster_plan::Batch;

@@ -13,9 +13,9 @@ use muster_types::ResourceKind;
 use super::resource::{Execution, HealthInputs, Orders, PlanInputs, RemovalInputs, Resource, ResourcePlan, Stage};
 use crate::context::Context;
 use crate::file::secrets;
+use crate::state::versions::History;
+use crate::state::versions::conditions::condition;
 use crate::state::{backlog, backup_log, outdated};
-use crate::versions::History;
-use crate::versions::conditions::condition;
 
 pub(super) struct State;
 

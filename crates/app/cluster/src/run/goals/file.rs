@@ -28,7 +28,7 @@ use crate::run::runner::Runner;
 use crate::run::scale::{self, RemovalOrder, Wanted};
 use crate::run::services::{self, ServicePlan};
 use crate::state::backlog;
-use crate::versions::{FormerPlan, History, Undone, VersionPlan};
+use crate::state::versions::{FormerPlan, History, Undone, VersionPlan};
 
 /// The goal of `up`, `scale`, `start`, `node replace` and `node rm`.
 pub struct FileGoal<'a> {

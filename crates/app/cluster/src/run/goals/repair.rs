@@ -11,7 +11,7 @@ use crate::run::guards::Findings;
 use crate::run::runner::Runner;
 use crate::run::services::{self, ServicePlan};
 use crate::state::outdated;
-use crate::versions::{self, FormerPlan, History};
+use crate::state::versions::{self, FormerPlan, History};
 
 /// The goal of healing, of automatic scaling, and of the commands of replaced tools.
 pub struct RepairGoal<'a> {

@@ -16,7 +16,7 @@ use muster_types::{ClusterName, GroupName, NodeName, fold, fold_names};
 use crate::run::direct::DirectGoal;
 use crate::run::plan_file::{Made, PlanFile};
 use crate::state::outdated::{self, Outdated};
-use crate::versions::Undone;
+use crate::state::versions::Undone;
 
 /// The guards, in the order in which they refuse. Nobody is asked about a run that would be refused anyway.
 const GUARDS: [Guard; 12] = [
