@@ -33,7 +33,7 @@ fn a_bad_edit_stops_at_one_of_ten_nodes() {
 
     // A failure in the last batch takes the earlier ones back too.
     site.run("web-7", "printf 202 >/run/allergy");
-    assert_fails_with(&site.up(answering(202)), "web-1, then web-[2-5], then web-[6-10]");
+    assert_fails_with(&site.up(answering(202)), "batch 3 of the rollout, after web-[2-5]");
     site.assert_as_at_first();
 
     site.up(answering(201)).success();
@@ -59,7 +59,7 @@ fn a_node_that_is_cut_off_reverts_by_itself() {
 
 fn survive_block(site: &Site, rule: &str) {
     let before = site.lab.snapshot();
-    assert_fails_with(&site.up(blocking(rule)), "no new connection");
+    assert_fails_with(&site.up(blocking(rule)), "version 1 is restored, and healthy");
     let written = site.lab.snapshot().changes_since(&before);
     assert!(written.iter().all(|change| change.place == "web-1"), "{written:?}");
     site.assert_as_at_first();

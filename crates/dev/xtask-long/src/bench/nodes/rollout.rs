@@ -26,7 +26,7 @@ pub(in crate::bench) fn run(&Args { runs, nodes }: &Args, program: &Path) -> Res
     let edit = |rollout: bool, run: u32| {
         sandbox.write("cluster.yaml", &file(nodes, rollout, run));
         let output = sandbox.muster(&["up"]).success();
-        ensure!(output.to_string().contains("rollout of node") == rollout, "the plan ignores `rollout`: {output}");
+        ensure!(output.to_string().contains("of the rollout") == rollout, "`up` ignores `rollout`: {output}");
         Ok(output.elapsed)
     };
     let mut plain = Vec::new();
