@@ -60,6 +60,7 @@ async fn ensure_mounted(mount: &Mount, context: &mut Context<'_>) -> Result<Appl
     let mount = &with_kept_options(machine, mount, &found)?;
     let point = machine.inside(&mount.point);
     let stays_in_memory = stays_in_memory(machine, mount, &found)?;
+    let has_stayed = Ledger::on(machine).line_of_kept_mount(mount, &found)? == Some(fstab::line(mount));
     // Recorded before the mount, and so undone after it.
     files::prepare(machine, &path, Edit::Lines, Access::public())?;
     if !is_swap(mount) && !point.exists() {
@@ -81,7 +82,7 @@ async fn ensure_mounted(mount: &Mount, context: &mut Context<'_>) -> Result<Appl
         run(context, "systemctl", &["daemon-reload"]).await?;
     }
     if is_mounted(mount) {
-        if !rewritten || is_swap(mount) || is_foreign && mount.has_default_options() {
+        if !rewritten || has_stayed || is_swap(mount) || is_foreign && mount.has_default_options() {
             return Ok(applied);
         }
         if is_foreign || stays_in_memory {
@@ -122,7 +123,9 @@ pub(super) fn check(machine: &Machine, mount: &Mount) -> Result<(), StepError> {
 
 /// Whether the mount point has files in memory that the mount keeps.
 fn stays_in_memory(machine: &Machine, mount: &Mount, fstab: &[u8]) -> Result<bool, StepError> {
-    let in_memory = fstab::memory_type(fstab, mount).filter(|_| is_mounted(mount) && has_files(machine, mount));
+    let kept = Ledger::on(machine).line_of_kept_mount(mount, fstab)?;
+    let lines = kept.as_ref().map_or(fstab, String::as_bytes);
+    let in_memory = fstab::memory_type(lines, mount).filter(|_| is_mounted(mount) && has_files(machine, mount));
     let stays = in_memory.as_ref() == Some(&mount.filesystem);
     if in_memory.is_some() && !stays && Ledger::of(machine).is_some() {
         return Err(StepError::FilesInMemory { point: mount.point.clone() });

@@ -71,6 +71,18 @@ impl Ledger<'_> {
         Ok(is_same.then_some(Mount { device, point, filesystem, options, dump, pass }))
     }
 
+    /// The former line of a mount at the same point that has left fstab, but is still mounted.
+    pub(crate) fn line_of_kept_mount(&self, mount: &Mount, text: &[u8]) -> Result<Option<String>, StepError> {
+        let line = fstab::line(mount);
+        if !fstab::lines_like(text, &line).is_empty() {
+            return Ok(None);
+        }
+        let target = fstab::target(line.as_bytes()).unwrap_or_default();
+        let Some(Change::Mount(change)) = self.get(&mount_key(&target))? else { return Ok(None) };
+        let Some(source) = self.mounted(&target) else { return Ok(None) };
+        Ok(change.written.into_iter().find(|line| self.is_mount_of(line.as_bytes(), &target, &source)))
+    }
+
     /// Fails if others use the mount point for another device. Returns whether they have mounted this one.
     pub(crate) fn record_mount(&self, mount: &Mount, text: &[u8]) -> Result<bool, StepError> {
         let change = self.mount_change(mount, text)?;
