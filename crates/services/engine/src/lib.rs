@@ -20,7 +20,6 @@ mod recovery;
 mod redact;
 mod report;
 mod resources;
-mod rollout;
 mod run;
 
 pub use agents::link::{AgentLink, AgentLinks, Invitation, LinkError, LinkStream, RunEvent};
@@ -57,9 +56,9 @@ pub use report::status::Probes;
 pub use resources::expiry::term::{WantedExpiry, has_unknown_length};
 pub use resources::kind::Kind;
 pub use resources::schedules;
-pub use rollout::plan::RolloutFiles;
 pub use run::adopt::Adopted;
 pub use run::node_operations::{NodeOperation, NodeOrder, PreparedOperation, Refused, Rounds};
 pub use run::outcome::{Counts, Exit, NodeOutcome, Outcome, StoppedRollout};
 pub use run::ownership::{NewerOwner, Ownership};
+pub use run::rollout::plan::RolloutFiles;
 pub use run::update::UPDATE_SCRIPT;

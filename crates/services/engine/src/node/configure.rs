@@ -25,9 +25,9 @@ use crate::node::earlier_rules::{Rendering, as_run};
 use crate::node::name_list::some;
 use crate::node::{checks, packages, turns};
 use crate::planning::change_rules::gate;
-use crate::rollout::node::begin_trial;
 use crate::run::fault::{Fault, LOG_LINES_MAX, Stop};
 use crate::run::retry::Tries;
+use crate::run::rollout::node::begin_trial;
 use crate::run::stragglers::Straggler;
 
 /// The step of a configuration that installs packages.

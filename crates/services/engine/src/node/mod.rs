@@ -32,10 +32,10 @@ use crate::EngineError;
 use crate::node::context::NodeRun;
 use crate::node::drain::Reason;
 use crate::planning::change_rules::{gate, phases};
-use crate::rollout::node as rollout;
 use crate::run::access;
 use crate::run::fault::{Fault, Stop};
 use crate::run::outcome::NodeOutcome;
+use crate::run::rollout::node as rollout;
 
 /// The result of a node's task.
 #[derive(Debug)]

@@ -18,7 +18,7 @@ use crate::planning::change_rules::together::Together;
 use crate::planning::moves::Moves;
 use crate::planning::overrides::Overrides;
 use crate::resources::orders::Orders;
-use crate::rollout::state::Rollout;
+use crate::run::rollout::state::Rollout;
 
 /// A plan with the orders for its entries. `Engine::up` consumes it.
 pub struct Prepared {

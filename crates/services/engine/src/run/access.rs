@@ -15,9 +15,9 @@ use crate::agents::output::{Output, output};
 use crate::compile::Hook;
 use crate::node::context::NodeRun;
 use crate::node::drain;
-use crate::rollout::confirmation::{Subject, confirm};
 use crate::run::fault::{Fault, Stop};
 use crate::run::retry::Tries;
+use crate::run::rollout::confirmation::{Subject, confirm};
 
 const TRY_LIMIT: Duration = Duration::from_mins(2);
 /// Less than the minute after which a node undoes the settings.

@@ -22,12 +22,12 @@ use crate::members::vpn::INVITED;
 use crate::node::context::{new_token, word};
 use crate::node::removal::{open_removal, still_listed};
 use crate::providers::SelectedProvider;
-use crate::rollout::state::Rollout;
 use crate::run::fault::{Fault, Stop};
 use crate::run::machines::concurrency;
 use crate::run::machines::list_machines;
 use crate::run::outcome::{NodeOutcome, Outcome};
 use crate::run::results::{Parts, emit_end};
+use crate::run::rollout::state::Rollout;
 use crate::run::{ProviderCall, RunContext, ask};
 use crate::{Engine, EngineError, PreparedRemoval};
 

@@ -16,6 +16,7 @@ pub(crate) mod results;
 pub(crate) mod retry;
 pub(crate) mod rollback;
 pub(crate) mod rolling;
+pub(crate) mod rollout;
 pub(crate) mod stragglers;
 pub(crate) mod up;
 pub(crate) mod update;
@@ -42,14 +43,14 @@ use crate::lease::LeaseGuard;
 use crate::members::seeds::SeedNodes;
 use crate::members::state::{InitialState, RunState};
 use crate::planning::change_rules::together::JointChange;
-use crate::rollout::batches::Batches;
-use crate::rollout::state::Rollout;
 use crate::run::access::AccessTrials;
 use crate::run::fault::{Fault, Stop};
 use crate::run::group_turns::GroupTurns;
 use crate::run::image_builds::ImageBuilds;
 use crate::run::machines::{MachineLists, MachineSlots};
 use crate::run::rolling::Rolling;
+use crate::run::rollout::batches::Batches;
+use crate::run::rollout::state::Rollout;
 use crate::run::stragglers::StragglerDetector;
 
 /// What every step of a run needs.

@@ -21,10 +21,10 @@ use crate::node::context::{NodePart, NodeRun};
 use crate::node::drain::Reason;
 use crate::node::{checks, configure, drain, join, machine};
 use crate::planning::prepared::Prepared;
-use crate::rollout::state::Rollout;
 use crate::run::fault::{Fault, Stop};
 use crate::run::outcome::{NodeOutcome, Outcome, exit_as};
 use crate::run::results::{Parts, emit_end};
+use crate::run::rollout::state::Rollout;
 use crate::run::{Run, RunContext, Start, access, update};
 use crate::{Engine, EngineError, NewerOwner, Overrides};
 

@@ -32,10 +32,10 @@ use crate::planning::overrides::Overrides;
 use crate::planning::prepared::Prepared;
 use crate::resources::expiry::term;
 use crate::resources::orders::{Execution, Round, RoundOrders, Stage};
-use crate::rollout::finish::finish;
 use crate::run::outcome::{NodeOutcome, Outcome};
 use crate::run::results::{Parts, emit_end};
 use crate::run::rollback::Added;
+use crate::run::rollout::finish::finish;
 use crate::run::{Run, RunContext, Start};
 use crate::{Engine, EngineError, Rounds, expiry};
 
