@@ -13,7 +13,6 @@
 
 mod commands;
 mod error;
-mod follow;
 mod journal;
 mod leftovers;
 mod limit;

@@ -6,8 +6,8 @@ use muster_api::{ApplyEvent, ConfigPhase, StepOutcome};
 use muster_stdx::{OnError, Supervisor};
 use tokio::sync::mpsc;
 
-use super::log::{Logs, Reader};
-use super::progress::{EVENTS_MAX, Run, Slot, milliseconds};
+use crate::apply::log::{Logs, Reader};
+use crate::apply::progress::{EVENTS_MAX, Run, Slot, milliseconds};
 
 /// Events are created on demand from the state of the run and its log files, so a slow client needs no extra memory.
 pub(super) fn follow(run: &Arc<Run>, logs: &Logs, supervisor: &Supervisor) -> mpsc::Receiver<ApplyEvent> {

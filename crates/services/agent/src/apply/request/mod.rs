@@ -1,5 +1,7 @@
 //! Accepts requests to apply a document: parses it, stops the previous document, and starts the new one.
 
+mod follow;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +12,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::follow::follow;
+use self::follow::follow;
 use super::journal::{Done, Opened, Opening};
 use super::limit::format_duration;
 use super::progress::Run;
