@@ -1,5 +1,6 @@
 //! Returns the node to the configuration that it had before a trial.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +16,8 @@ use crate::apply::subprocess::run_briefly;
 use crate::apply::{ApplyRefusal, Shared};
 
 const SCRIPT_LIMIT: Duration = Duration::from_mins(10);
+const LOG_FILE: &str = "reverted.log";
+const LOG_LINES_MAX: usize = 1000;
 
 impl Shared {
     /// Can be repeated after a crash. Returns the stage in which the trial ends.
@@ -53,9 +56,23 @@ impl Shared {
             self.run_check(check.expose()).await.map_err(|cause| format!("the check of a recipe {cause}"))?;
         }
 
+        if let Err(error) = self.save_logs(tried) {
+            tracing::warn!(%error, "cannot save the output of the failed steps");
+        }
+
         let ended = muster_cloudinit::Withheld::between(&former.steps, tried.steps(), tried.prunes);
         self.withhold(ended, &former.steps, &trial.terms.login)
             .map_err(|error| format!("cannot record the access that has ended: {error}"))
+    }
+
+    /// The revert deletes or replaces the logs of the steps that have failed.
+    fn save_logs(&self, tried: &Run) -> io::Result<()> {
+        let mut lines = Vec::new();
+        for step in tried.config_state().steps.iter().filter(|step| step.outcome == StepOutcome::Failed) {
+            let output = self.logs.tail(&step.id, LOG_LINES_MAX)?;
+            lines.extend(output.iter().map(|line| format!("{}: {line}\n", step.id)));
+        }
+        muster_stdx::write_atomic(&self.folder.join(LOG_FILE), lines.concat().as_bytes(), 0o600)
     }
 
     fn undo_of_protected_data<'a>(&self, former: &CloudConfig, tried: &'a Run) -> Option<&'a Step> {
