@@ -35,6 +35,7 @@ fn a_bad_edit_stops_at_one_of_ten_nodes() {
     site.run("web-7", "printf 202 >/run/allergy");
     assert_fails_with(&site.up(answering(202)), "batch 3 of the rollout, after web-[2-5]");
     site.assert_as_at_first();
+    site.run("web-7", "grep -xF 'reload[web]: 202' /var/lib/muster/apply/reverted.log");
 
     site.up(answering(201)).success();
     assert_eq!(site.statuses(), [201; 10]);
@@ -97,7 +98,7 @@ fn up_is_killed_after_each_event_and_run_again() {
 fn batches_of_a_killed_run_are_taken_back_by_the_next() {
     let mut site = Site::new(10);
     site.run("web-7", "printf 202 >/run/allergy");
-    let unhealthy = site.unhealthy_during(|site| kill_at_each_stage(site, 202, 5));
+    let unhealthy = site.unhealthy_during(|site| kill_at_each_stage(site, 202, 11));
     assert!(unhealthy.is_empty(), "{unhealthy:?}");
 }
 

@@ -34,7 +34,7 @@ impl Site {
     pub(super) fn edit(&self, changes: Value) {
         // `/run/allergy` lets one node fail with a status that the others accept.
         let load =
-            "! cmp -s /etc/web/status /run/allergy && cp /etc/web/status /run/next && mv /run/next /run/web-status";
+            "! grep -sxf /etc/web/status /run/allergy && cp /etc/web/status /run/next && mv /run/next /run/web-status";
         let mut group = json!({
             "count": self.count,
             "rollout": { "confirm_within": "8s" },
@@ -101,7 +101,11 @@ impl Site {
         assert_eq!(self.statuses(), vec![200; self.count]);
         self.edit(json!({}));
         let plan = self.lab.plan("").success().any_json();
-        assert!(crate::laws::is_empty(&plan), "{plan:#}");
+        for action in plan["actions"].as_array().unwrap() {
+            // A killed run may have recorded its intent for a node that no run has changed since.
+            let is_unfinished = action["reason"] == "an earlier run was changing it and did not finish";
+            assert!(action["verb"] == "keep" || is_unfinished && action["steps"] == json!([]), "{action:#}");
+        }
     }
 }
 

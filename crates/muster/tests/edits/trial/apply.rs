@@ -34,16 +34,7 @@ impl Trial<'_> {
             self.switch_on();
         }
 
-        let mut changes = after.changes_since(&before);
-        match self.sequence.steps[self.steps - 1].action {
-            // The services of that node move without a plan, and snapshots know its address only while it runs.
-            Action::Up(Some(Fault::Off)) => changes.retain(|change| {
-                change.place != SECOND && !may_lag(change) && !change.fact.starts_with(&format!("name {SECOND}"))
-            }),
-            // The agents are still writing. The next comparison with a fresh cluster finds such a file if it stays.
-            Action::Up(Some(Fault::Kill(_))) => changes.retain(|change| !change.fact.contains(".muster-new-")),
-            _ => {}
-        }
+        let changes = self.changes_that_need_a_plan(&before, &after);
         if output.code != 0 && !output.stdout.contains(r#""type":"run_started""#) {
             self.check_plan(&Value::Null, changes);
             if !is_host_off && self.adopt_if_asked(&output) {
@@ -106,6 +97,24 @@ impl Trial<'_> {
             self.note_version();
         }
         (serde_json::from_str(&plan.stdout).unwrap_or_default(), output)
+    }
+
+    fn changes_that_need_a_plan(&self, before: &Snapshot, after: &Snapshot) -> Vec<Difference> {
+        let mut changes = after.changes_since(before);
+        match self.sequence.steps[self.steps - 1].action {
+            // The services of that node move without a plan, and snapshots know its address only while it runs.
+            Action::Up(Some(Fault::Off)) => changes.retain(|change| {
+                change.place != SECOND && !may_lag(change) && !change.fact.starts_with(&format!("name {SECOND}"))
+            }),
+            // The agents are still writing. The next comparison with a fresh cluster finds such a file if it stays.
+            Action::Up(Some(Fault::Kill(_))) => changes.retain(|change| !change.fact.contains(".muster-new-")),
+            // A revert runs the former reloads, also those that the edit has removed.
+            Action::Up(Some(Fault::Mistake(_))) if self.settings.rolls_out() => {
+                changes.retain(|change| change.fact != "file /srv/made-by-reload");
+            }
+            _ => {}
+        }
+        changes
     }
 
     /// Returns whether the node stays off during the run: `up` starts a sandbox node, but cannot start a host.
@@ -245,9 +254,18 @@ impl Trial<'_> {
             let wrong: BTreeSet<String> = after.differences_from(&fresh).into_iter().map(|it| it.fact).collect();
             let mut changes = after.differences_from(before);
             changes.retain(|change| wrong.contains(&change.fact));
-            changes.retain(|change| !(change.is_access() && change.kind == DifferenceKind::Missing));
+            changes.retain(|change| !ends_access(change));
             laws::not_kept(&status, true, laws::reversible(plan, changes))
         });
+    }
+}
+
+/// The folder of a key, and the duty to change a password, end together with them.
+fn ends_access(change: &Difference) -> bool {
+    match &change.kind {
+        DifferenceKind::Missing => change.is_access() || change.fact.ends_with("/.ssh"),
+        DifferenceKind::Field { name, .. } => *name == "must_change",
+        DifferenceKind::Extra => false,
     }
 }
 
