@@ -51,6 +51,11 @@ fn a_node_that_was_failing_neither_waits_nor_stops_the_others() {
 
     site.up(answering(202)).success();
     assert_eq!(site.statuses(), [202; 3]);
+
+    // A revert must not take a repair back.
+    site.run("web-3", "printf 500 >/run/web-status");
+    assert_fails_with(&site.up(answering(201)), "web-3 not restored: it works with the edit");
+    assert_eq!(site.statuses(), [202, 202, 201]);
 }
 
 #[test]

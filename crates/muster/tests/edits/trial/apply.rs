@@ -111,6 +111,7 @@ impl Trial<'_> {
             // A revert runs the former reloads, also those that the edit has removed.
             Action::Up(Some(Fault::Mistake(_))) if self.settings.rolls_out() => {
                 changes.retain(|change| change.fact != "file /srv/made-by-reload");
+                changes.retain(|change| !(change.fact.starts_with("folder ") && ends_access(change)));
             }
             _ => {}
         }

@@ -6,7 +6,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use muster_api::TrialOrder;
 use muster_plan::Verb;
 use muster_store::NodeRecord;
-use muster_types::{NodeName, Phase};
+use muster_types::{NodeName, Phase, fold};
 
 use super::agent::TrialAgent;
 use super::restore::{Changed, Restoration, restore, save};
@@ -51,7 +51,18 @@ pub(crate) async fn finish(
         account(rollout, &mut stopped, outcome, restoration);
     }
     stopped.not_restored.values_mut().for_each(|reason| context.emitter.redactor.clean(reason));
+    warn_of_unrestored_nodes(context, &stopped).await;
     Ok(Some(stopped))
+}
+
+async fn warn_of_unrestored_nodes(context: RunContext<'_>, stopped: &StoppedRollout) {
+    let mut by_reason: BTreeMap<String, Vec<NodeName>> = BTreeMap::new();
+    for (node, reason) in &stopped.not_restored {
+        by_reason.entry(reason.clone()).or_default().push(node.clone());
+    }
+    for (reason, nodes) in by_reason {
+        context.emitter.warn(None, format!("{} not restored: {reason}", fold(&nodes))).await;
+    }
 }
 
 /// A node that has failed after its batch, or on which the check of the whole cluster has failed.
