@@ -60,7 +60,7 @@ fn data_below_mounts_and_originals_on_a_full_disk_are_not_lost() {
          for folder in bound memory busy/inner; do echo data >$folder/data; done; cat /dev/zero >small/filler || true",
     );
 
-    lab.describe_with(EDITION, "", "hosts: [a1]");
+    lab.describe_with(EDITION, "", "hosts: [a1], rollout: false");
     assert_says(&lab.muster("up --yes").exits(1), &["No space left"]);
     assert_eq!(on_host("cd /srv/small; cat conf; rm filler; ls -A"), "oursconf\n");
     lab.muster("up --yes").success();
@@ -68,6 +68,11 @@ fn data_below_mounts_and_originals_on_a_full_disk_are_not_lost() {
     let found = on_host("cd /srv; cat small/conf disk/* memory/* busy/inner/* covered/*; test ! -e bound");
     assert_eq!(found, "original\ndata\ndata\ndata\nours");
     assert_says(&lab.muster("status").success(), &["mount:/srv/memory", "mount:/srv/busy", "file:/srv/covered/conf"]);
+
+    // The mounts return to the file, as they do in a revert.
+    lab.describe_with(EDITION, "", group);
+    lab.muster("up --yes").success();
+    assert_eq!(on_host("cd /srv; cat bound/data memory/data busy/inner/data"), "data\ndata\ndata\n");
 }
 
 #[test]
