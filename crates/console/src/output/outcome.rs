@@ -57,7 +57,7 @@ fn stopped_rollout(end: &RunEnd, rollout: &StoppedRollout, printer: &Printer) {
     let version = end.applied_version.filter(|version| version.number != version.current);
     let subject = version.map_or_else(|| "the change".to_owned(), |version| format!("version {}", version.number));
     let mut parts = vec![format!("{subject} was not applied")];
-    match rollout.unchanged.len() {
+    match rollout.unchanged.iter().filter(|node| **node != rollout.failed).count() {
         0 => {}
         1 => parts.push("1 other node was not changed".to_owned()),
         count => parts.push(format!("{count} other nodes were not changed")),
