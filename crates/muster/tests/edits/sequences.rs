@@ -41,6 +41,7 @@ const LASTING_EFFECTS: &[&str] = &[
     "hosts: up anna=1 bob=1 line-a=1; hand:anna.delete; up; hand:line-a.comment; up",
     "sandbox: up scratch=1 absent-file=1; hand:scratch.read-only; up absent-file=0",
     "sandbox: up anna.primary_group=1; up anna=0; back",
+    "sandbox: up anna.primary_group=1; fail:boot anna=0; back",
     "hosts: up bob=1 job=1; up bob=0 job=2; rollback; fail:command job=0; rollback",
     "sandbox: up machine.size=1; up machine=0 line-b=1",
     "systemd: up daemon=1; hand:daemon.disable; up job=1",

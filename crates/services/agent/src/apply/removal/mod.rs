@@ -129,17 +129,21 @@ impl List {
             }
             _ => self.remove(&entry.effect.item),
         }
-        if let Item::Setting { user, field: AccountField::PrimaryGroup } = &entry.effect.item {
-            // The account may have got a group of its own, which stays if the setting returns.
-            let item = Item::Creation { user: user.clone(), uid: None, others: String::new() };
-            let effect = Effect { item, step: entry.effect.step.clone(), value: None };
-            self.add(Entry { effect, reason: Some("files may belong to its group".to_owned()), ..entry.clone() });
-        }
+        self.keep_own_group(&entry.effect, entry.recipe.clone());
         self.write(undoer.folder).map_err(StepError::Journal)?;
         if let (Item::File(path), None) = (&entry.effect.item, reason) {
             undoer.forget_file(path)?;
         }
         Ok(has_changed)
+    }
+
+    /// An account that has lost its primary group may have got one of its own, which stays if the setting returns.
+    pub(super) fn keep_own_group(&mut self, undone: &Effect, recipe: Option<String>) {
+        let Item::Setting { user, field: AccountField::PrimaryGroup } = &undone.item else { return };
+        let item = Item::Creation { user: user.clone(), uid: None, others: String::new() };
+        let effect = Effect { item, step: undone.step.clone(), value: None };
+        let reason = Some("files may belong to its group".to_owned());
+        self.add(Entry { effect, recipe, reason, is_shared: false, is_for_data: false });
     }
 
     /// For a host that leaves its cluster: undoes what the ledger alone does not. Returns what remains, for people.

@@ -11,6 +11,7 @@ use muster_cloudinit::{
 use serde::{Deserialize, Serialize};
 
 use super::reserve;
+use crate::apply::removal::List;
 use crate::apply::steps::undo::Assessment;
 use crate::apply::steps::{StepError, has_shared_keys};
 use crate::apply::{Applier, ApplyRefusal, Shared, plan};
@@ -153,6 +154,15 @@ impl Shared {
             && matches!(undoer.assess(&effect)?, Assessment::Undo(_))
         {
             undoer.undo(&effect).await?;
+
+            let listed = List::read(&self.folder).and_then(|mut list| {
+                list.keep_own_group(&effect, None);
+                list.write(&self.folder)
+            });
+            if let Err(error) = listed {
+                tracing::warn!(%error, "cannot list the new group of an account as kept");
+            }
+            self.refresh_kept();
         }
         Ok(())
     }
