@@ -156,6 +156,27 @@ impl Secrets {
         })
     }
 
+    /// Stores values that nodes may have, without making them the current ones.
+    pub fn add_for_redaction(
+        documents: &Documents,
+        values: BTreeMap<String, Redacted<String>>,
+    ) -> Result<(), PkiError> {
+        if values.is_empty() {
+            return Ok(());
+        }
+        documents.update(NAME, move |found| {
+            let mut secrets = Self::parse(documents, found)?;
+            for (name, value) in values.clone() {
+                let previous = secrets.previous.entry(name).or_default();
+                previous.retain(|known| *known != value);
+                previous.insert(0, value);
+                previous.truncate(PREVIOUS_MAX);
+            }
+            let stored = Stored { version: VERSION, secrets: secrets.current, previous: secrets.previous };
+            Ok((vec![Write::json(NAME, &stored)?], ()))
+        })
+    }
+
     pub fn get(&self, name: &str) -> Option<&Redacted<String>> {
         self.current.get(name)
     }

@@ -5,11 +5,11 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use muster_app::error::Failure;
-use muster_doc::{Diagnostic, codes};
+use muster_doc::{Diagnostic, Node, Tree, codes};
 use muster_engine::compile::Compiled;
 use muster_engine::compile::local_commands::output;
 use muster_pki::Secrets;
-use muster_spec::{SecretSource, SecretSpec};
+use muster_spec::{ClusterSpec, SecretSource, SecretSpec};
 use muster_types::Redacted;
 
 use crate::context::Context;
@@ -123,10 +123,38 @@ pub(crate) fn changed(compiled: &Compiled, context: &Context) -> Result<Uploaded
     Ok(changed.collect())
 }
 
-/// Stores those values, once their plan is approved.
+/// The changed secrets that are no credentials of a provider.
+pub(crate) fn changed_for_nodes(compiled: &Compiled, context: &Context) -> Result<UploadedSecrets, Failure> {
+    let mut changed = changed(compiled, context)?;
+    changed.retain(|name, _| !is_credential(name, &compiled.spec));
+    Ok(changed)
+}
+
+/// Prepares a rollout: repairs keep using the former values until it has ended, but providers need the new ones at once.
+pub(crate) fn store_for_rollout(compiled: &Compiled, context: &Context) -> Result<(), Failure> {
+    let pki = context.pki(&compiled.spec.name.value);
+    let (credentials, others) =
+        changed(compiled, context)?.into_iter().partition(|(name, _)| is_credential(name, &compiled.spec));
+    Secrets::open_or_create(&pki, &BTreeMap::new(), credentials)?;
+    Ok(Secrets::add_for_redaction(&pki, others)?)
+}
+
+/// Makes the changed values the current ones.
 pub(crate) fn store_changed(compiled: &Compiled, context: &Context) -> Result<(), Failure> {
     Secrets::open_or_create(&context.pki(&compiled.spec.name.value), &BTreeMap::new(), changed(compiled, context)?)?;
     Ok(())
+}
+
+fn is_credential(name: &str, spec: &ClusterSpec) -> bool {
+    let of_groups = spec.groups.iter().flat_map(|group| group.blocks.values());
+    spec.blocks.values().chain(of_groups).any(|block| mentions(block, name))
+}
+
+fn mentions(tree: &Tree, name: &str) -> bool {
+    match &tree.node {
+        Node::Map(entries) => entries.iter().any(|(_, value)| mentions(value, name)),
+        _ => tree.as_str() == Some(name),
+    }
 }
 
 fn unreadable(secret: &SecretSpec, reason: &str) -> Diagnostic {

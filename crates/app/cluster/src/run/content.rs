@@ -1,8 +1,6 @@
 //! Computes the digests by which an approval covers what nodes get; see `docs/decisions/0113-approvals.md`.
 
 use muster_app::error::Failure;
-use muster_doc::{Node, Tree};
-use muster_spec::ClusterSpec;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
@@ -30,8 +28,9 @@ impl Content {
             None => hex::encode(Sha256::digest(value.to_string())),
         };
 
-        let mut changed = secrets::changed(compiled, context)?;
-        changed.retain(|name, _| exists && opened.authority.is_some() && !is_credential(name, &compiled.spec));
+        // The credentials of providers may differ between the job that plans and the one that applies.
+        let mut changed = secrets::changed_for_nodes(compiled, context)?;
+        changed.retain(|_, _| exists && opened.authority.is_some());
         Ok(Self {
             files: digest(json!([compiled.content_hash, compiled.reading.image])),
             secrets: digest(changed.iter().map(|(name, value)| json!([name, value.expose()])).collect()),
@@ -41,18 +40,5 @@ impl Content {
 
     pub(super) fn joined(&self) -> String {
         format!("{} {} {}", self.files, self.secrets, self.program)
-    }
-}
-
-/// The credentials of providers may differ between the job that plans and the one that applies.
-fn is_credential(name: &str, spec: &ClusterSpec) -> bool {
-    let of_groups = spec.groups.iter().flat_map(|group| group.blocks.values());
-    spec.blocks.values().chain(of_groups).any(|block| mentions(block, name))
-}
-
-fn mentions(tree: &Tree, name: &str) -> bool {
-    match &tree.node {
-        Node::Map(entries) => entries.iter().any(|(_, value)| mentions(value, name)),
-        _ => tree.as_str() == Some(name),
     }
 }

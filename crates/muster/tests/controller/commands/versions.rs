@@ -159,3 +159,29 @@ fn access_that_a_reverted_version_has_ended_does_not_return_unnoticed() {
     sandbox.write("bob/cluster.yaml", &with_user("ida"));
     assert!(run_as("bob", &sandbox, "plan bob/cluster.yaml --json").success().json()["undoes"].is_null());
 }
+
+#[test]
+fn a_bad_value_of_a_secret_is_taken_back_with_its_version() {
+    require_nodes();
+    let sandbox = new_sandbox();
+    let reload = "{ name: app, files: [/etc/token], command: 'grep -qv wrong /etc/token' }";
+    let file = format!("{FILE}    cloud_init: {{ muster: {{ reload: [{reload}] }} }}\n");
+    check_out(&sandbox, ".", &file, "one");
+    run(&sandbox, "up").success();
+
+    sandbox.write("token", "the wrong value");
+    let failed = run(&sandbox, "up --yes");
+    assert_says(&failed, "version 1 is restored");
+    assert_says(&failed, "the former value of the secret `token` is still in use");
+    assert_says(&run(&sandbox, "history 2").success(), "(secret token)");
+    assert_eq!(run(&sandbox, "history --json").success().json()["rollback"], 1);
+    run(&sandbox, "start").success();
+    run(&sandbox, "scale web=2").success();
+    assert_eq!(["web-1", "web-2"].map(|node| read(&sandbox, node, "token")), ["the first value"; 2]);
+
+    sandbox.write("token", "the second value");
+    run(&sandbox, "up --yes").success();
+    fs_err::remove_file(sandbox.work().join("cluster.yaml")).unwrap();
+    run(&sandbox, "scale web=3").success();
+    assert_eq!(["web-1", "web-3"].map(|node| read(&sandbox, node, "token")), ["the second value"; 2]);
+}

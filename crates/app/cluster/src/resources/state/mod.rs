@@ -1,4 +1,4 @@
-//! Plans edits of the applied file, stores its secrets, and observes whether the state is current and backed up.
+//! Plans edits of the applied file and its secrets, and observes whether the state is current and backed up.
 
 mod edits;
 
@@ -78,8 +78,6 @@ impl Orders for Saving<'_> {
             return Ok(());
         }
         let Self { compiled, extent, context } = *self;
-        secrets::store_changed(compiled, context)?;
-
         let pki = context.pki(&compiled.spec.name.value);
         if extent == Extent::Everything {
             outdated::clear(&pki)?;

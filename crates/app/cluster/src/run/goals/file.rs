@@ -8,14 +8,15 @@ use muster_app::outcome::VersionResult;
 use muster_engine::compile::Compiled;
 use muster_engine::missed::Expected;
 use muster_engine::{
-    Engine, EngineError, Extent, Overrides, Preconditions, Prepared, RolloutFiles, WantedExpiry, has_unknown_length,
+    Engine, EngineError, Exit, Extent, Outcome, Overrides, Preconditions, Prepared, RolloutFiles, WantedExpiry,
+    has_unknown_length,
 };
 use muster_plan::Plan;
 use muster_store::ClusterRecord;
 
 use super::{Finished, skipped};
 use crate::context::Context;
-use crate::file::{ClusterFile, saved_files};
+use crate::file::{ClusterFile, saved_files, secrets};
 use crate::hosts;
 use crate::remove::remove_unrecorded_folder;
 use crate::resources;
@@ -205,6 +206,11 @@ impl FilePlan<'_> {
         let expected = Expected::new(runner.engine, compiled, applied.as_deref(), &prepared, earlier);
         backlog::write(&pki, &expected.during_run())?;
         version.begin(runner.engine, &prepared, &before)?;
+        if prepared.reverts_on_failure() {
+            secrets::store_for_rollout(compiled, context)?;
+        } else {
+            secrets::store_changed(compiled, context)?;
+        }
 
         let mut execution = Execution::new(runner.engine, runner.token.clone());
         // The error of the run matters more than one in recording it.
@@ -220,6 +226,7 @@ impl FilePlan<'_> {
         let records = opened.store.nodes(&opened.name).await?;
         let missed = expected.after_run(&outcome, &records);
         backlog::write(&pki, &missed)?;
+        store_applied_secrets(compiled, &outcome, context)?;
         version.after_nodes(&outcome, &records)?;
         version.name_restored(&mut outcome, &before);
         let mut result = VersionPlan::result_of(&outcome, &missed);
@@ -234,6 +241,18 @@ impl FilePlan<'_> {
         }
         Ok(Finished { version: version.end(result)?, is_complete: execution.is_complete, ..Finished::of(outcome) })
     }
+}
+
+/// New values of secrets become current together with their version.
+fn store_applied_secrets(compiled: &Compiled, outcome: &Outcome, context: &Context) -> Result<(), Failure> {
+    if outcome.rollout.is_none() && outcome.exit != Exit::Interrupted {
+        return secrets::store_changed(compiled, context);
+    }
+    for name in secrets::changed(compiled, context)?.keys() {
+        let message = format!("the former value of the secret `{name}` is still in use");
+        context.reporter.problem(&message, "if it must end now, apply the new value without other edits");
+    }
+    Ok(())
 }
 
 /// Why the plan does not fit the recorded hosts or networks.

@@ -17,7 +17,7 @@ const BYTES_MAX: usize = 256 << 10;
 /// How one file differs between two versions.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct FileDifference {
-    /// The path from the folder of the cluster file, or `(cluster file)`, or `(options)`.
+    /// The path from the folder of the cluster file, or `(cluster file)`, `(options)` or `(secret NAME)`.
     pub path: String,
     /// For people: `new`, `changed` or `removed`, and why the content is not shown.
     pub summary: String,
@@ -41,7 +41,14 @@ pub fn between(
 
     let names: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
     let changed = names.into_iter().filter(|name| old.get(*name) != new.get(*name));
-    Ok(changed.map(|name| compare(name, old.get(name), new.get(name), &masking)).collect())
+    let files = changed.map(|name| compare(name, old.get(name), new.get(name), &masking));
+
+    let secrets = history.version(to)?.secrets.iter().map(|name| FileDifference {
+        path: format!("(secret {name})"),
+        summary: format!("changed by version {to}"),
+        diff: String::new(),
+    });
+    Ok(files.chain(secrets).collect())
 }
 
 fn compare(name: &str, old: Option<&Vec<u8>>, new: Option<&Vec<u8>>, masking: &Masking) -> FileDifference {

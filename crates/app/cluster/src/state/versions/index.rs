@@ -37,6 +37,9 @@ pub struct Version {
     pub base: u64,
     /// The version to which it is a rollback.
     pub restores: Option<u64>,
+    /// The secrets to which it gives new values.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) secrets: Vec<String>,
     pub(crate) digest: String,
     pub(super) bytes: usize,
     /// The places from which it was applied.
@@ -96,9 +99,17 @@ impl Index {
 
         let origin = std::iter::successors(Some(latest), |version| restored(version)).last()?;
         let limit = origin.restores.unwrap_or(origin.number);
-        self.versions
-            .iter()
-            .rfind(|version| version.number < limit && version.is_good() && version.digest != latest.digest)
+        // The latest version may differ from the current one only in its secrets.
+        let differs = |version: &Version| version.digest != latest.digest || version.number == self.current;
+        self.versions.iter().rfind(|version| version.number < limit && version.is_good() && differs(version))
+    }
+
+    /// Whether a run with these files, and new values of these secrets, repeats the latest version.
+    pub(super) fn is_latest(&self, digest: &str, secrets: &[String]) -> bool {
+        self.latest().is_some_and(|latest| {
+            let unapplied = if self.keeps_former() { latest.secrets.as_slice() } else { &[] };
+            latest.digest == digest && unapplied == secrets
+        })
     }
 
     pub(super) fn version_of(&self, record: &NodeRecord) -> u64 {

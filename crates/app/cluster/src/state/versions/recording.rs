@@ -20,7 +20,7 @@ use super::index::{Index, NodeVersion, Version};
 use super::undo::{self, Undone};
 use crate::context::Context;
 use crate::file::bundle::Bundle;
-use crate::file::{ClusterFile, origin};
+use crate::file::{ClusterFile, origin, secrets};
 use crate::open::Opened;
 
 /// What a run with a cluster file means for the versions.
@@ -217,13 +217,15 @@ impl Target {
             None => Bundle::collect(compiled, context)?,
         };
         let digest = bundle.digest();
-        let is_new = index.latest().is_none_or(|latest| latest.digest != digest);
+        let secrets: Vec<String> = secrets::changed_for_nodes(compiled, context)?.into_keys().collect();
+        let is_new = !index.is_latest(&digest, &secrets);
 
         let mut version = Version {
             number: index.latest_number() + u64::from(is_new),
             author: Some(origin::author(context)),
             program: Some(env!("CARGO_PKG_VERSION").to_owned()),
             base: index.current,
+            secrets,
             digest,
             bytes: bundle.bytes(),
             ..Version::default()
