@@ -63,7 +63,7 @@ impl List {
     }
 
     /// Agents before 0.4.0 wrote no list.
-    pub(super) fn exists(folder: &Path) -> bool {
+    pub(in crate::apply) fn exists(folder: &Path) -> bool {
         folder.join(FILE).exists()
     }
 

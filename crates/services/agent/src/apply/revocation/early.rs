@@ -157,7 +157,8 @@ impl Shared {
 
             let listed = List::read(&self.folder).and_then(|mut list| {
                 list.keep_own_group(&effect, None);
-                list.write(&self.folder)
+                // A first list would also record that the machine is not protected.
+                if List::exists(&self.folder) { list.write(&self.folder) } else { Ok(()) }
             });
             if let Err(error) = listed {
                 tracing::warn!(%error, "cannot list the new group of an account as kept");
