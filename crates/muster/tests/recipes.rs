@@ -22,6 +22,8 @@ mod operation;
 mod playbooks;
 #[path = "recipes/protection.rs"]
 mod protection;
+#[path = "recipes/rollouts.rs"]
+mod rollouts;
 #[path = "recipes/site.rs"]
 mod site;
 #[path = "recipes/systems.rs"]

@@ -5,6 +5,9 @@ use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
 
+/// By default, a service has failed when its check has failed this many times in a row.
+pub const CHECK_FAILURES: u32 = 3;
+
 pub const SERVICES_MAX: usize = 256;
 /// The time that systemd or a container engine gets to kill processes.
 pub(crate) const KILL_MS: u64 = 5000;

@@ -22,8 +22,8 @@ mod voter;
 
 pub use catalog::{Catalog, LEASE_MS, Move, NodeEntry, PORT, Service, Stage, TICK_MS, VoterId, Voters};
 pub use definition::{
-    Balancer, Check, Definition, Instances, Kind, Options, Program, Rules, SERVICES_MAX, base_name, check_name,
-    check_together, replace_placeholder,
+    Balancer, CHECK_FAILURES, Check, Definition, Instances, Kind, Options, Program, Rules, SERVICES_MAX, base_name,
+    check_name, check_together, replace_placeholder,
 };
 pub use member::{Action, Event, Identity, Member};
 pub use message::Message;

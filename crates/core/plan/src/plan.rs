@@ -361,7 +361,9 @@ impl Plan {
         let nodes = (PLAN_VERSION, &self.cluster, &self.provider, &self.images, actions);
         let mut content = serde_json::to_vec(&nodes).expect(SERIALISABLE);
         if !self.changes.is_empty() || !self.clouds.is_empty() {
-            content.extend(serde_json::to_vec(&(&self.changes, &self.clouds)).expect(SERIALISABLE));
+            let mut changes = self.changes.clone();
+            changes.iter_mut().filter(|change| change.quotes_errors).for_each(|change| change.reason.clear());
+            content.extend(serde_json::to_vec(&(&changes, &self.clouds)).expect(SERIALISABLE));
         }
         hex::encode(Sha256::digest(content))
     }

@@ -37,6 +37,9 @@ pub struct ResourceChange {
     /// Its node cannot carry it out, for the cause in `reason`.
     #[serde(skip)]
     pub is_refused: bool,
+    /// `reason` quotes the errors of a program, which may have a time or a process id. The hash of a plan leaves it out.
+    #[serde(skip)]
+    pub quotes_errors: bool,
     /// The node that has the resource.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeName>,
@@ -97,6 +100,7 @@ impl ResourceChange {
             protected: false,
             irreversible: false,
             is_refused: false,
+            quotes_errors: false,
             node: None,
             steps: None,
             digest: None,

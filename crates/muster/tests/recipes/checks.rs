@@ -38,7 +38,7 @@ fn set_vars(sandbox: &Sandbox, vars: &str) {
     sandbox.write("cluster.yaml", &format!("cluster: shop\nedition: 2027\nvars: {{ {vars} }}\ngroups: {groups}\n"));
 }
 
-fn shell(sandbox: &Sandbox, node: &str, script: &str) -> String {
+pub(super) fn shell(sandbox: &Sandbox, node: &str, script: &str) -> String {
     sandbox.muster(&["exec", node, "--", "sh", "-ec", script]).success().stdout
 }
 
@@ -52,7 +52,7 @@ fn loaded(sandbox: &Sandbox, node: &str) -> String {
 }
 
 #[track_caller]
-fn assert_up_fails(sandbox: &Sandbox, message: &str) {
+pub(super) fn assert_up_fails(sandbox: &Sandbox, message: &str) {
     let run = sandbox.muster(&["up", "--yes"]);
     assert!(matches!(run.code, 1 | 3) && run.to_string().contains(message), "{run}");
 }
@@ -168,4 +168,12 @@ fn files_reach_all_nodes_before_any_reload_and_all_revert() {
     assert!(!loaded(&sandbox, "a-1").contains("three"));
     set_vars(&sandbox, "text: two");
     sandbox.muster(&["plan", "--detailed-exitcode"]).success();
+
+    // One check that refuses the way back keeps all nodes together, also those that have failed.
+    set_vars(&sandbox, "text: broken");
+    answer(&sandbox, "b-1", "[ $MUSTER_REASON != revert ] || echo refuse: no way back");
+    assert_up_fails(&sandbox, "no way back");
+    for node in ["a-1", "a-2", "b-1"] {
+        assert_eq!(shell(&sandbox, node, "cat /etc/app/conf"), "broken 1\n");
+    }
 }

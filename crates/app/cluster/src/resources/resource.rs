@@ -122,7 +122,7 @@ pub(crate) struct Execution<'a> {
     pub(super) token: CancellationToken,
     /// False after a failure that has been reported, and has not ended the run.
     pub(crate) is_complete: bool,
-    /// A rollout has stopped, so only those edits are still carried out that end access.
+    /// A rollout has stopped or the plan was refused, so only those edits are still carried out that end access.
     pub(crate) has_stopped: bool,
     /// What remains on machines that outlive a removed cluster.
     pub(crate) remains: Vec<String>,

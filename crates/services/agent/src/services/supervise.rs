@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use muster_failover::Kind;
+use muster_failover::{CHECK_FAILURES, Kind};
 use muster_stdx::{chain, read_at_most};
 use muster_sys::process::signal_pidfd;
 use muster_sys::session::{SessionChild, pidfd_open, signal_group};
@@ -23,8 +23,6 @@ use super::unit::Unit;
 use super::watchdog::{Notice, notify};
 use super::{address, check, marks};
 
-/// By default, a service has failed when its check has failed this many times in a row.
-const CHECK_FAILURES: u32 = 3;
 /// How long the successor of a daemon's main process may take to write the pid file.
 const HANDOVER_MS: u64 = 1000;
 

@@ -35,10 +35,11 @@ use crate::planning::change_rules::{gate, phases};
 use crate::run::access;
 use crate::run::fault::{Fault, Stop};
 use crate::run::outcome::NodeOutcome;
-use crate::run::rollout::node as rollout;
+use crate::run::rollout::services::ServiceWatch;
+use crate::run::rollout::{held, node as rollout};
 
 /// The result of a node's task.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct NodeResult {
     pub(crate) outcome: Option<NodeOutcome>,
     /// The node, if it was removed as planned.
@@ -117,6 +118,9 @@ pub(crate) async fn update_facts(node: &mut NodeRun<'_>) -> Result<(), EngineErr
 }
 
 async fn remove_or_fail(node: &mut NodeRun<'_>) -> Result<Option<NodeOutcome>, EngineError> {
+    if let Some(outcome) = Box::pin(held::hold_removal(node)).await {
+        return Ok(Some(outcome));
+    }
     match removal::remove(node).await {
         Ok(()) => Ok(None),
         Err(Stop::Run(error)) => Err(*error),
@@ -135,6 +139,9 @@ async fn become_ready(node: &mut NodeRun<'_>) -> Result<NodeOutcome, EngineError
         Ok(()) => {}
         Err(Stop::Run(error)) => return Err(*error),
         Err(Stop::Node(fault)) => return give_up(node, before, *fault).await,
+    }
+    if let Some(outcome) = Box::pin(held::hold_change(node, before)).await {
+        return Ok(outcome);
     }
 
     // All images are built at the start of the run. If one cannot be, the attempt below reports it at once.
@@ -161,6 +168,8 @@ async fn become_ready(node: &mut NodeRun<'_>) -> Result<NodeOutcome, EngineError
     if let Err(failed) = rollout::enter(node) {
         return Ok(node.stay_unchanged(before, &failed).await);
     }
+
+    let services = Box::pin(ServiceWatch::begin(node)).await;
     let mut verb = node.action.verb;
     while let Err(stop) = attempt(node, verb).await {
         let fault = match stop {
@@ -176,6 +185,10 @@ async fn become_ready(node: &mut NodeRun<'_>) -> Result<NodeOutcome, EngineError
         };
         verb = next;
     }
+    if let Err(fault) = Box::pin(services.end(node)).await {
+        return give_up(node, before, fault).await;
+    }
+
     node.mark_ready().await?;
     rollout::pass(node);
     drop((turn, group_turn));

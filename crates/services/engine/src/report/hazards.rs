@@ -23,11 +23,11 @@ const MATCH_ACCOUNT: &str = "remove that setting from the file, or change the ac
 const FREE_MOUNT_POINT: &str = "use another mount point, or unmount it and remove its line from /etc/fstab";
 
 impl Engine {
-    /// Why a plan must not be carried out, if so.
+    /// Why a plan must not be carried out, if so. A refused plan that ends access is limited to that instead.
     pub async fn hazard(
         &self,
         desired_state: &dyn DesiredState,
-        prepared: &Prepared,
+        prepared: &mut Prepared,
         warn: impl Fn(&str),
     ) -> Option<EngineError> {
         if let Some(hazard) = self.data_in_memory(prepared) {
@@ -56,9 +56,13 @@ impl Engine {
 
         let work: Vec<_> = nodes.iter().map(|node| comparison.refusals(node, verbs[&node.name])).collect();
         let results: Vec<_> = stream::iter(work).buffered(self.config.concurrency_max).collect().await;
-        let (lines, hint) = summarise(&nodes, results.into_iter())?;
+        let (lines, hint) = summarise(&nodes, results.iter().cloned())?;
         if nodes.iter().any(|node| comparison.ends_access(&node.name, verbs[&node.name])) {
-            warn(&format!("the plan ends access, so it is carried out although these nodes will fail:\n  {lines}"));
+            warn(&format!("the plan ends access, so that part is carried out although these nodes refuse:\n  {lines}"));
+            let refusing = nodes.iter().zip(results);
+            let refusals = refusing.filter_map(|(node, found)| Some((node.name.clone(), found.first()?.0.clone())));
+            let refusals = refusals.collect();
+            prepared.hold_for_refusals(refusals);
             return None;
         }
         let message = format!("these nodes cannot apply the plan, so nothing was changed:\n  {lines}");

@@ -6,8 +6,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
 use muster_api::EventBody;
 use muster_plan::{Action, Plan, Policy, Verb};
 use muster_store::{ClusterRecord, Intent, Reading};
@@ -36,6 +36,7 @@ use crate::run::outcome::{NodeOutcome, Outcome};
 use crate::run::results::{Parts, emit_end};
 use crate::run::rollback::Added;
 use crate::run::rollout::finish::finish;
+use crate::run::rollout::verdict;
 use crate::run::{Run, RunContext, Start};
 use crate::{Engine, EngineError, Rounds, expiry};
 
@@ -238,6 +239,7 @@ async fn execute(
             tasks.push(Box::pin(async move { node::run(&mut node).await }));
         }
     }
+    tasks.push(Box::pin(verdict::judge(&run, &observation.records).map(|()| Ok(NodeResult::default()))));
     warn_of_failed_renewals(&run).await;
     result.interrupted = drive(&run, tasks, token, |finished| {
         result.leftovers.extend(finished.leftovers);
@@ -258,6 +260,7 @@ async fn execute(
     result.removed.sort_by(|a, b| (a.index(), a).cmp(&(b.index(), b)));
     result.has_moved = run.state.has_moved() || !run.batches.replacing.is_empty();
     result.nodes = in_order(&run, &plan, outcomes, result.interrupted);
+    verdict::fail_dependents(&run, &mut result.nodes);
     Ok(result)
 }
 

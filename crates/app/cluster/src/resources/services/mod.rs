@@ -61,11 +61,22 @@ impl Orders for Update<'_> {
         let Self { plan, nodes, cluster, context } = self;
         match stage {
             Stage::BeforeNodes => {
-                let last = services::handover(execution.engine, cluster, plan.as_ref(), context).last.nodes;
+                // A refused plan removes no machine, so no service has to move.
+                let last = if execution.has_stopped {
+                    services::losses(nodes)
+                } else {
+                    services::handover(execution.engine, cluster, plan.as_ref(), context).last.nodes
+                };
                 let moving = services::before_first_round(execution.engine, &cluster.compiled, (nodes, &last), context);
                 execution.token.run_until_cancelled(Box::pin(moving)).await.transpose()?;
             }
-            Stage::AfterNodes if execution.has_stopped => services::after_nodes_changed(&cluster.opened, context).await,
+            Stage::AfterNodes if execution.has_stopped => {
+                services::after_nodes_changed(&cluster.opened, context).await;
+                if let Some(plan) = plan {
+                    let starting = Box::pin(plan.running.start_again(&cluster.opened, context));
+                    services::warn(execution.token.run_until_cancelled(starting).await.unwrap_or(Ok(())), context);
+                }
+            }
             Stage::AfterNodes => {
                 execution.is_complete &=
                     services::after_plan(execution.engine, cluster, plan.clone(), &execution.token, context).await;

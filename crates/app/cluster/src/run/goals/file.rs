@@ -125,6 +125,9 @@ impl<'a> FileGoal<'a> {
             PlanInputs { cluster, context, hosts, extent, engine, nodes: prepared.plan(), applied: applied.as_ref() };
         let mut resources = resources::plan(&inputs).await?;
         let services = resources.services.take();
+        if let Some(services) = &services {
+            services.running.add_to(&mut prepared, context);
+        }
         if extent != Extent::Nodes {
             prepared = prepared.with_open_ports(compiled.open_ports());
         }
@@ -139,7 +142,7 @@ impl<'a> FileGoal<'a> {
             prepared = prepared.expiring_after(time);
         }
         let preconditions = Preconditions::of(&prepared);
-        let mut hazard = Box::pin(engine.hazard(compiled, &prepared, |text| context.reporter.warning(text))).await;
+        let mut hazard = Box::pin(engine.hazard(compiled, &mut prepared, |text| context.reporter.warning(text))).await;
         if let Some(record) = &record {
             hazard = Box::pin(hazard_of_record(record, cluster, prepared.plan(), context)).await.or(hazard);
         }
@@ -213,6 +216,7 @@ impl FilePlan<'_> {
         }
 
         let mut execution = Execution::new(runner.engine, runner.token.clone());
+        execution.has_stopped = prepared.is_refused();
         // The error of the run matters more than one in recording it.
         let record_failure = || drop(version.end(VersionResult::Failed));
         resources.apply(Stage::BeforeNodes, &mut execution).await.inspect_err(|_| record_failure())?;
@@ -234,7 +238,7 @@ impl FilePlan<'_> {
         let revoking = Box::pin(skipped::revoke(runner.engine, cluster, &records, missed, context));
         runner.token.run_until_cancelled(revoking).await.transpose()?;
 
-        execution.has_stopped = outcome.rollout.is_some();
+        execution.has_stopped |= outcome.rollout.is_some();
         resources.apply(Stage::AfterNodes, &mut execution).await?;
         if !execution.is_complete && result == VersionResult::Succeeded {
             result = if runner.token.is_cancelled() { VersionResult::Unfinished } else { VersionResult::Failed };

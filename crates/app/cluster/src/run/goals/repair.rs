@@ -44,11 +44,11 @@ impl<'a> RepairGoal<'a> {
 
         let nodes = engine.plan_with(compiled, &self.overrides).await?;
         let services = Box::pin(ServicePlan::for_repair(opened, compiled, nodes.plan(), context)).await;
-        let prepared = nodes.with_changes(services);
+        let mut prepared = nodes.with_changes(services);
         let mut hazard = if let Some(excess) = self.approval.and_then(|approval| approval.excess(&prepared)) {
             Some(excess)
         } else if self.has_new_files || self.approval.is_some() {
-            Box::pin(engine.hazard(compiled, &prepared, |text| tracing::warn!("{text}"))).await
+            Box::pin(engine.hazard(compiled, &mut prepared, |text| tracing::warn!("{text}"))).await
         } else {
             None
         };

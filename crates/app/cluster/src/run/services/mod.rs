@@ -11,6 +11,7 @@ mod orders;
 mod plan;
 mod planned;
 mod resolve;
+mod rollout;
 mod update;
 mod voters;
 mod waiting;
@@ -71,7 +72,7 @@ pub fn exist(cluster: &ClusterName, context: &Context) -> bool {
 }
 
 /// The nodes whose machines a plan removes.
-fn losses(plan: &Plan) -> Vec<NodeName> {
+pub(crate) fn losses(plan: &Plan) -> Vec<NodeName> {
     let losses =
         plan.actions().iter().filter(|action| matches!(action.verb, Verb::Remove | Verb::Replace) && !action.extra);
     losses.map(|action| action.node.clone()).collect()
@@ -193,7 +194,7 @@ pub(crate) async fn after_nodes_changed(opened: &Opened, context: &Context) {
 }
 
 /// Prints a failure without ending the command. Returns whether there was none.
-pub(super) fn warn(result: Result<(), Failure>, context: &Context) -> bool {
+pub(crate) fn warn(result: Result<(), Failure>, context: &Context) -> bool {
     let Err(failure) = result else { return true };
     context.reporter.notice(&format!("services: {}", failure.message()));
     if let Failure::Error { hint, .. } = &failure {

@@ -15,6 +15,7 @@ use serde::Serialize;
 use super::last_round::LastRound;
 use super::planned::interruption;
 use super::resolve::{Nodes, VoterRule};
+use super::rollout::RunningServices;
 use super::{FailoverTime, ServiceClient, exist, losses};
 use crate::context::Context;
 use crate::open::Opened;
@@ -26,6 +27,7 @@ pub struct ServicePlan {
     /// `None` removes the service.
     pub(super) edits: BTreeMap<String, Option<Definition>>,
     pub(super) last: LastRound,
+    pub(crate) running: RunningServices,
     pub failover: FailoverTime,
 }
 
@@ -78,7 +80,13 @@ impl ServicePlan {
         let staying = plan.actions().iter().filter(|action| action.verb != Verb::Remove);
         let nodes = Nodes::new(compiled, staying.map(|action| (&action.node, &action.group)));
         let failover = FailoverTime::of(&Voters::first(Vec::new(), nodes.settings.lease_ms));
-        let mut planned = Self { changes: Vec::new(), edits: BTreeMap::new(), last: LastRound::default(), failover };
+        let mut planned = Self {
+            changes: Vec::new(),
+            edits: BTreeMap::new(),
+            last: LastRound::default(),
+            running: RunningServices::default(),
+            failover,
+        };
         if extent == Extent::Nodes {
             planned.add_copies(&mut known, &nodes);
         } else {
@@ -88,6 +96,8 @@ impl ServicePlan {
         planned.changes.extend(unedited.iter().filter_map(|(name, service)| placement(name, service, &nodes)));
         planned.last =
             client.as_ref().map(|client| client.last_round(plan, &nodes, &planned.edits)).unwrap_or_default();
+        planned.running =
+            client.as_ref().map(|client| RunningServices::new(client, &planned.edits)).unwrap_or_default();
         client.iter().try_for_each(|client| planned.add_interruptions(client, plan))?;
         if !unedited.is_empty() || planned.edits.values().any(Option::is_some) {
             planned.changes.extend(match client.as_ref().zip(catalog) {

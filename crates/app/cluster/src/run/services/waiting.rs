@@ -13,9 +13,9 @@ use muster_types::fold_names;
 use super::ServiceClient;
 
 /// The default of `watch`.
-const WATCH_MS: u64 = 10_000;
+pub(super) const WATCH_MS: u64 = 10_000;
 /// A new service without a check must run for this long to count as healthy.
-const PROBATION_MS: u64 = 1000;
+pub(super) const PROBATION_MS: u64 = 1000;
 /// A service without a node has failed when nothing has changed for this long: if it has crashed, and if nodes may only be slow.
 const NO_PROGRESS_TIMEOUT: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(15));
 

@@ -135,7 +135,8 @@ impl Finding {
         };
 
         let entry = ResourceChange::new(ResourceVerb::Update, ResourceKind::Configuration, subject.to_string(), reason);
-        let entry = entry.on(node);
+        let quotes_errors = !matches!(verdict, Verdict::Risk(_) | Verdict::Irreversible);
+        let entry = ResourceChange { quotes_errors, ..entry.on(node) };
         match verdict {
             Verdict::Risk(risk) => entry.with_risk(*risk),
             Verdict::Irreversible => ResourceChange { irreversible: true, ..entry },

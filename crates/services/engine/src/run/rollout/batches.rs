@@ -15,6 +15,8 @@ pub(crate) struct Batches {
     pub(crate) replacing: BTreeSet<GroupName>,
     /// The nodes that are ready, have failed, or were skipped.
     ended: watch::Sender<BTreeSet<NodeName>>,
+    /// Whether the batches have succeeded, once that is known.
+    success: watch::Sender<Option<bool>>,
 }
 
 impl Batches {
@@ -51,6 +53,19 @@ impl Batches {
         let have_ended = |ended: &BTreeSet<NodeName>| batches.iter().flatten().rev().all(|node| ended.contains(node));
         // The sender belongs to `self`, so it is never closed here.
         drop(self.ended.subscribe().wait_for(have_ended).await);
+    }
+
+    pub(crate) fn nodes(&self) -> Vec<NodeName> {
+        self.groups.values().flatten().flatten().cloned().collect()
+    }
+
+    pub(crate) fn conclude(&self, has_succeeded: bool) {
+        self.success.send_replace(Some(has_succeeded));
+    }
+
+    /// Waits for `conclude`.
+    pub(crate) async fn has_succeeded(&self) -> bool {
+        self.success.subscribe().wait_for(Option::is_some).await.is_ok_and(|success| *success == Some(true))
     }
 
     pub(crate) fn end(&self, node: &NodeName) {

@@ -11,6 +11,7 @@ use muster_types::{NodeName, Phase, fold};
 use super::agent::TrialAgent;
 use super::restore::{Changed, Restoration, restore, save};
 use super::state::{GroupRules, Role, Rollout};
+use super::veto::vetoes;
 use crate::EngineError;
 use crate::compile::HookKind;
 use crate::run::RunContext;
@@ -91,6 +92,7 @@ async fn close(context: RunContext<'_>, mut record: NodeRecord) -> Result<(), En
 /// A revert restarts services like any change, so the nodes that work return in batches too.
 async fn restore_all(context: RunContext<'_>, records: &[NodeRecord]) -> Result<Restorations, EngineError> {
     let rollout = context.rollout;
+    let vetoes = Box::pin(vetoes(context, records)).await;
     let mut results = Restorations::new();
     let mut together: BTreeMap<usize, Vec<Changed>> = BTreeMap::new();
     let mut groups = Vec::new();
@@ -101,6 +103,9 @@ async fn restore_all(context: RunContext<'_>, records: &[NodeRecord]) -> Result<
             let contacts = others.filter_map(|other| other.addresses.first().copied()).take(CONTACTS_MAX).collect();
             let changed = Changed { record: record.clone(), confirm_within: rules.confirm_within, contacts };
             match rollout.role(&record.name) {
+                _ if vetoes.contains_key(&record.name) => {
+                    results.insert(record.name.clone(), Restoration::Refused(vetoes[&record.name].clone()));
+                }
                 Some(Role::Together) => together.entry(rules.level).or_default().push(changed),
                 Some(Role::Repair) if record.phase == Phase::Ready => {
                     let reason = "it works with the edit, and did not work before".to_owned();

@@ -25,7 +25,9 @@ const EXTENSIONS: u32 = 4;
 pub(crate) async fn end_access(node: &NodeRun<'_>) {
     let run = node.run;
     let Some(revocation) = run.rollout.due(node.name()).and_then(|edit| edit.revocation.as_ref()) else { return };
-    let waits = !run.batches.before(&node.action.group, node.name()).is_empty() || !node.action.needs.is_empty();
+    let waits = !run.batches.before(&node.action.group, node.name()).is_empty()
+        || !node.action.needs.is_empty()
+        || run.rollout.safeguards.held.contains(node.name());
     let answers = run.replies.get(node.name()).is_some_and(Result::is_ok);
     let Some(agent) = agent_of(node).ok().filter(|_| waits && answers) else { return };
 
@@ -173,7 +175,8 @@ pub(crate) async fn fail(node: &mut NodeRun<'_>, fault: &Fault) {
     let (Some(trial), Ok(agent)) = (trial, agent_of(node)) else { return };
 
     // A repair may need several edits, so it stays unless it has cut the node off.
-    let stays = edit.role == Role::Repair
+    // A node that changes together with others waits for their checks.
+    let stays = (edit.role == Role::Repair || rollout.safeguards.is_in_checked_set(node.name()))
         && fault.step.as_deref() != Some("access")
         && (!trial.needs_login || log_in(node).await.is_ok());
     let order = if stays { TrialOrder::Confirm } else { TrialOrder::Revert };

@@ -71,6 +71,7 @@ impl Engine {
         rollout.is_final = !rollout.edits.is_empty() || is_unfinished;
         rollout.restores_access = files.restores_access;
         Prepared { plan: prepared.plan.with_rollouts(rollout.groups.clone()), rollout: Box::new(rollout), ..prepared }
+            .with_safeguards(&self.config.policy)
     }
 }
 

@@ -9,6 +9,7 @@ use muster_plan::GroupRollout;
 use muster_types::{GroupName, NodeName, Redacted};
 use parking_lot::Mutex;
 
+use super::safeguards::Safeguards;
 use crate::compile::ExternalChecks;
 
 /// The default has no nodes, and stands for a run without a rollout.
@@ -26,6 +27,7 @@ pub(crate) struct Rollout {
     pub(crate) is_final: bool,
     /// Whether the file may give access that an edit has ended before it was taken back.
     pub(crate) restores_access: bool,
+    pub(crate) safeguards: Safeguards,
     pub(crate) progress: Mutex<Progress>,
 }
 
@@ -83,6 +85,8 @@ pub(crate) struct Progress {
     pub(crate) failed: Option<NodeName>,
     /// The nodes that have become ready with the edit.
     pub(crate) passed: BTreeSet<NodeName>,
+    /// Unchanged nodes with the checks that the edit has broken.
+    pub(crate) failing_dependents: BTreeMap<NodeName, Vec<String>>,
     /// The trials that wait for their confirmation.
     pub(crate) open: BTreeMap<NodeName, OpenTrial>,
 }
@@ -102,6 +106,11 @@ impl Rollout {
 
     pub(crate) fn role(&self, node: &NodeName) -> Option<Role> {
         self.edits.get(node).map(|edit| edit.role)
+    }
+
+    /// Whether the node's failure stops the rollout.
+    pub(crate) fn is_decisive(&self, node: &NodeName) -> bool {
+        self.role(node).is_some_and(|role| role != Role::Repair)
     }
 
     pub(crate) fn open_trial(&self, node: &NodeName) -> Option<OpenTrial> {

@@ -1,0 +1,91 @@
+//! What a rollout watches and holds back besides the edited nodes: services, dependent groups and removals.
+
+use muster_testkit::{Sandbox, require_nodes};
+
+use super::checks::{assert_up_fails, shell};
+
+fn sandbox() -> Sandbox {
+    require_nodes();
+    Sandbox::new(env!("CARGO_BIN_EXE_muster"))
+}
+
+fn describe(sandbox: &Sandbox, groups: &str, services: &str) {
+    let file = format!("cluster: shop\nedition: 2027\ngroups: {{ {groups} }}\nservices: {{ {services} }}\n");
+    sandbox.write("cluster.yaml", &file);
+}
+
+#[test]
+fn a_failing_service_stops_the_rollout_and_runs_again() {
+    let sandbox = sandbox();
+    let service = "app: { command: sleep 9999, instances: all, restarts: 0, watch: 1s, \
+                   check: { command: 'tee -a /srv/seen </etc/app | grep good', interval: 200ms, failures: 1 } }";
+    let edit = |text: &str| describe(&sandbox, &format!("a: {{ count: 3, files: {{ /etc/app: {text} }} }}"), service);
+    edit("good");
+    sandbox.muster(&["up"]).success();
+
+    edit("bad");
+    assert_up_fails(&sandbox, "fails after the edit: its check failed");
+    assert_eq!(shell(&sandbox, "a-1", "cat /etc/app").trim(), "good");
+    assert!(!shell(&sandbox, "a-2", "cat /srv/seen").contains("bad"));
+    let list = sandbox.muster(&["service", "ls"]).success();
+    assert_eq!(list.stdout.matches("running").count(), 3, "{list}");
+
+    edit("good too");
+    sandbox.muster(&["up"]).success();
+}
+
+#[test]
+fn a_machine_stays_until_the_rollout_has_succeeded_but_its_access_ends() {
+    let sandbox = sandbox();
+    let edit = |count: usize, text: &str, groups: &str| {
+        let group = format!(
+            "a: {{ count: {count}, health: {{ command: grep good /etc/app, timeout: 1s }}, \
+             files: {{ /etc/app: {{ content: {text}, validate: 'date +%N; ! grep -q invalid $MUSTER_FILE' }} }}, \
+             cloud_init: {{ users: [{{ name: bob, groups: [{groups}] }}] }} }}"
+        );
+        describe(&sandbox, &group, "");
+    };
+    edit(2, "good", "adm, staff");
+    sandbox.muster(&["up"]).success();
+
+    // The validator prints a time, which must not change the hash.
+    edit(1, "invalid", "staff");
+    let plan = sandbox.muster(&["plan", "--json"]).success().any_json();
+    let hash = plan["hash"].as_str().unwrap();
+    let refused = sandbox.muster(&["up", "--yes", "--allow-destroy=1", "--expect-plan", hash]).exits(3);
+    assert!(refused.to_string().contains("not removed: the plan was refused"), "{refused}");
+    for node in ["a-1", "a-2"] {
+        assert_eq!(shell(&sandbox, node, "id -nG bob; cat /etc/app").trim(), "bob staff\ngood");
+    }
+
+    edit(1, "bad", "");
+    assert_up_fails(&sandbox, "not removed: the rollout has not succeeded");
+    assert_eq!(shell(&sandbox, "a-2", "id -nG bob"), "bob\n");
+
+    edit(1, "good too", "");
+    sandbox.muster(&["up", "--yes"]).success();
+    sandbox.muster(&["plan", "--detailed-exitcode"]).success();
+}
+
+#[test]
+fn an_edit_that_breaks_a_dependent_group_is_reverted() {
+    let sandbox = sandbox();
+    let edit = |text: &str| {
+        let groups = format!(
+            "db: {{ on_failure: replace, files: {{ /srv/www/text: {text} }}, health: {{ ports: [8000] }}, cloud_init: \
+             {{ runcmd: ['setsid /usr/bin/python3 -m http.server -d /srv/www 8000 >/dev/null 2>&1 &'] }} }}, \
+             web: {{ needs: [db], health: {{ command: 'curl -s --noproxy db-1 db-1:8000/text | grep good', timeout: 4s }} }}"
+        );
+        describe(&sandbox, &groups, "");
+    };
+    edit("good");
+    sandbox.muster(&["up"]).success();
+
+    edit("bad");
+    assert_up_fails(&sandbox, "the edit of a group that it needs has made its check fail");
+    assert_eq!(shell(&sandbox, "db-1", "cat /srv/www/text").trim(), "good");
+
+    edit("good too");
+    let run = sandbox.muster(&["up"]).success();
+    assert!(run.stderr.contains("a failure on db-1 cannot be reverted"), "{run}");
+}

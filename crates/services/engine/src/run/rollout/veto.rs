@@ -1,0 +1,44 @@
+//! Runs the checks of all nodes that have changed together, before any of them reverts.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, stream};
+use muster_store::NodeRecord;
+use muster_types::NodeName;
+use tokio::time::timeout;
+
+use super::agent::ANSWER_LIMIT;
+use crate::agents::output::collect;
+use crate::run::RunContext;
+
+/// The script limits its own time; this limit is for a connection that has become silent.
+const SCRIPT_LIMIT: Duration = Duration::from_mins(10);
+
+/// The nodes that must keep the edit, each with the reason.
+pub(super) async fn vetoes(context: RunContext<'_>, records: &[NodeRecord]) -> BTreeMap<NodeName, String> {
+    let mut all = BTreeMap::new();
+    for set in &context.rollout.safeguards.checked_sets {
+        let changed = records.iter().filter(|record| set.contains(&record.name) && record.trial.is_some());
+        let work: Vec<_> = changed.map(|record| objection(context, record)).collect();
+        let objections: Vec<_> = stream::iter(work).buffered(context.config.limits.agents_max).collect().await;
+        if let Some(reason) = objections.into_iter().flatten().next() {
+            all.extend(set.iter().map(|node| (node.clone(), reason.clone())));
+        }
+    }
+    all
+}
+
+/// A node that is cut off has none: it runs its check and reverts by itself.
+async fn objection(context: RunContext<'_>, record: &NodeRecord) -> Option<String> {
+    let script = context.rollout.edits.get(&record.name)?.check.as_ref()?;
+    let link = context.config.links.node(&record.name, *record.addresses.first()?);
+    let events = timeout(ANSWER_LIMIT, link.run_script(script)).await.ok()?.ok()?;
+    let cause = match timeout(SCRIPT_LIMIT, collect(events)).await {
+        Ok(Ok(output)) if output.code == 0 => return None,
+        Ok(Ok(output)) => output.last_line,
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => "no answer in time".to_owned(),
+    };
+    Some(format!("the check of a recipe on {} stops the revert of all that change together: {cause}", record.name))
+}
