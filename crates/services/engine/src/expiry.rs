@@ -9,7 +9,8 @@ use muster_types::{ClusterName, Timestamp};
 use crate::config::EngineConfig;
 use crate::inspect::observe::observe;
 use crate::lease::LeaseGuard;
-use crate::resources::expiry::term::later;
+use crate::planning::extent::Extent;
+use crate::resources::expiry::term::{self, WantedExpiry, later};
 use crate::{Engine, EngineError};
 
 /// How the expiry of a cluster is changed.
@@ -46,6 +47,20 @@ pub(crate) async fn set_on_machines(
         })?;
     }
     Ok(())
+}
+
+/// Sets the expiry that has waited for the success of a rollout.
+pub(crate) async fn set_deferred(
+    config: &EngineConfig,
+    hold: &LeaseGuard,
+    wanted: WantedExpiry,
+) -> Result<(), EngineError> {
+    let record = config.store.cluster(hold.cluster()).await.map_err(EngineError::store("read the cluster"))?;
+    let Some(mut record) = record else { return Ok(()) };
+    record.term = term::next(record.term, wanted, Extent::Everything, Timestamp::now());
+    set_on_machines(config, hold, record.term).await?;
+    let written = config.store.put_cluster(&record, hold.check()?).await;
+    written.map(drop).map_err(EngineError::store("record the cluster's expiry"))
 }
 
 impl Engine {

@@ -185,3 +185,24 @@ fn a_bad_value_of_a_secret_is_taken_back_with_its_version() {
     run(&sandbox, "scale web=3").success();
     assert_eq!(["web-1", "web-3"].map(|node| read(&sandbox, node, "token")), ["the second value"; 2]);
 }
+
+#[test]
+fn neither_a_reverted_version_nor_a_rollback_makes_a_cluster_expire() {
+    require_nodes();
+    let sandbox = new_sandbox();
+    let expires = || !run(&sandbox, "status --json").json()["ends_at"].is_null();
+    check_out(&sandbox, ".", FILE, "one");
+    run(&sandbox, "up").success();
+
+    check_out(&sandbox, ".", &format!("{FILE}    cloud_init: {{ runcmd: ['false'] }}\nexpires: 1h\n"), "two");
+    assert_says(&run(&sandbox, "up --yes"), "version 2 was not applied");
+    assert!(!expires());
+
+    check_out(&sandbox, ".", &format!("{FILE}expires: 1h\n"), "three");
+    run(&sandbox, "up --yes").success();
+    assert!(expires());
+    for line in ["rollback --yes", "rollback 3 --yes"] {
+        run(&sandbox, line).success();
+        assert!(!expires(), "{line}");
+    }
+}

@@ -48,7 +48,7 @@ impl Cluster {
     }
 
     async fn plan(&self, engine: &Engine, extent: Extent) -> Prepared {
-        let lifetime = Some(WantedExpiry { file: self.lifetime, given: None });
+        let lifetime = Some(WantedExpiry { file: self.lifetime, ..WantedExpiry::default() });
         let plan = engine.plan_with(&self.file, &Overrides { lifetime, extent, ..Overrides::default() }).await.unwrap();
         assert_eq!((self.changing_calls().len(), self.owner.take_ordered_nodes()), (0, Vec::new()), "while planning");
         plan

@@ -5,7 +5,16 @@ use crate::model::Settings;
 use crate::sequence::Action;
 
 /// What a rollback keeps, so that its result differs from a fresh cluster.
-const KEPT: [&str; 5] = ["/secrets", "/groups/a/count", "/groups/a/scale", "/groups/b/count", "/groups/b/scale"];
+const KEPT: [&str; 8] = [
+    "/secrets",
+    "/edition",
+    "/expires",
+    "/idle",
+    "/groups/a/count",
+    "/groups/a/scale",
+    "/groups/b/count",
+    "/groups/b/scale",
+];
 
 impl Trial<'_> {
     pub(super) fn note_version(&mut self) {

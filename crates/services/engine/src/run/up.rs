@@ -92,6 +92,7 @@ impl Engine {
         emitter.emit(planned(&prepared.plan)).await;
         emitter.decided(&prepared.plan).await;
         let context = RunContext { config: &self.config, hold: &hold, emitter: &emitter, rollout: &rollout };
+        let sooner_expiry = if rollout.groups.is_empty() { None } else { prepared.defer_sooner_expiry() };
         let requested = prepared.requested.clone();
         let has_cluster_health = prepared.desired.iter().any(|node| node.recipes.has_cluster_health);
         let mut result = match last {
@@ -118,6 +119,10 @@ impl Engine {
                 Some(Err(error)) => result = Err(error),
                 None => parts.interrupted = true,
             }
+        }
+        let is_applied = stopped.is_none() && result.as_ref().is_ok_and(|parts| !parts.interrupted);
+        if let Some(wanted) = sooner_expiry.filter(|_| is_applied) {
+            result = expiry::set_deferred(&self.config, &hold, wanted).await.and(result);
         }
         let mut result =
             result.map(|parts| Outcome { rollout: stopped, ..parts.into_outcome(cluster, &emitter, begun) });

@@ -65,7 +65,7 @@ async fn a_replaced_owner_gets_an_error_and_changes_nothing() {
 
 async fn living(world: &World, lifetime: Lifetime) {
     let process = world.process();
-    let lifetime = Some(WantedExpiry { file: lifetime, given: None });
+    let lifetime = Some(WantedExpiry { file: lifetime, ..WantedExpiry::default() });
     let overrides = Overrides { lifetime, extent: Extent::Everything, ..Overrides::default() };
     let plan = process.engine.plan_with(&web(1), &overrides).await.unwrap();
     process.engine.up(&web(1), plan, CancellationToken::new()).await.unwrap();

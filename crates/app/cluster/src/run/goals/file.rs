@@ -104,7 +104,8 @@ impl<'a> FileGoal<'a> {
 
         let record = opened.store.cluster(&opened.name).await?.filter(|_| extent != Extent::Nodes);
         let applied = record.as_ref().and_then(|record| saved_files::compile(record, context).ok());
-        let lifetime = Some(WantedExpiry { file: compiled.spec.lifetime, given: None });
+        let only_extends = compiled.version.is_some();
+        let lifetime = Some(WantedExpiry { file: compiled.spec.lifetime, given: None, only_extends });
         let mut overrides = Overrides { lifetime, extent, ..sizes };
         if let Some(record) = &record {
             warn_of_dropped_profiles(record, compiled, context);

@@ -13,6 +13,7 @@ use muster_types::{ResourceKind, Timestamp};
 
 use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};
 use crate::EngineError;
+use crate::planning::extent::Extent;
 use crate::planning::prepared::Prepared;
 
 pub(super) struct ClusterExpiry;
@@ -47,6 +48,15 @@ impl Prepared {
         self.overrides.lifetime = self.requested.lifetime;
         let change = expiry_change(&self);
         Self { plan: self.plan.without_changes_of(ResourceKind::Expiry).with_changes(change), ..self }
+    }
+
+    /// Keeps the run from bringing the end of the cluster forward. Returns what is left to do, if the plan does that.
+    pub(crate) fn defer_sooner_expiry(&mut self) -> Option<term::WantedExpiry> {
+        expiry_change(self).filter(|change| change.risk.loses_data && self.overrides.extent == Extent::Everything)?;
+        let wanted = self.overrides.lifetime?;
+        self.overrides.lifetime = Some(term::WantedExpiry { only_extends: true, ..wanted });
+        self.requested.lifetime = self.overrides.lifetime;
+        Some(wanted)
     }
 
     /// The lifetime that the cluster has after the run.

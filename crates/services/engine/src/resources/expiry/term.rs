@@ -15,6 +15,8 @@ pub struct WantedExpiry {
     pub file: Lifetime,
     /// `--expires`.
     pub given: Option<Duration>,
+    /// The file may extend or remove the expiry, but neither add nor shorten it.
+    pub only_extends: bool,
 }
 
 /// `--expires` applies until `expires` in the file changes. Without a new setting, a run can only postpone the end.
@@ -33,7 +35,7 @@ pub(crate) fn next(old: Option<Expiry>, wanted: WantedExpiry, extent: Extent, no
     let applies = |from: Option<u64>, to: Option<u64>| match extent {
         Extent::Nodes => false,
         Extent::Edits => from.zip(to).is_some_and(|(from, to)| to >= from),
-        Extent::Everything => true,
+        Extent::Everything => !(wanted.only_extends && is_below(to, from)),
     };
     let sets_length = wanted.given.is_some() || applies(length_ms(before), length_ms(edited));
     let mut new = if sets_length { edited } else { Expiry { wanted_at: edited.wanted_at, ..before } };
@@ -106,7 +108,7 @@ mod tests {
 
     fn wanted(file: Option<u64>, given: Option<u64>) -> WantedExpiry {
         let file = Lifetime { expires: file.map(Duration::from_hours), idle: None };
-        WantedExpiry { file, given: given.map(Duration::from_hours) }
+        WantedExpiry { file, given: given.map(Duration::from_hours), only_extends: false }
     }
 
     #[test]
