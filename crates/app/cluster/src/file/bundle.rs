@@ -33,6 +33,8 @@ pub(crate) struct Bundle {
     pub(crate) reading: Reading,
     /// Only a rollback has any.
     pub(crate) counts: Counts,
+    /// It is a rollback to a file from before the edition.
+    pub(crate) keeps_edition: bool,
 }
 
 /// The bytes of a file; base64 in JSON.
@@ -67,7 +69,7 @@ impl Bundle {
         if let Some(definitions) = &mut reading.definitions {
             *definitions = std::path::absolute(&*definitions)?.display().to_string();
         }
-        Ok(Self { main, files, reading, counts: Counts::new() })
+        Ok(Self { main, files, reading, counts: Counts::new(), keeps_edition: false })
     }
 
     pub(crate) fn named_files(&self) -> NamedFiles {
@@ -84,6 +86,7 @@ impl Bundle {
         for (group, range) in &self.counts {
             options.push(format!("count of {group}: {}..{}\n", range.start(), range.end()));
         }
+        options.extend(self.keeps_edition.then(|| "the edition stays\n".to_owned()));
         if !options.is_empty() {
             named.insert(OPTIONS.to_owned(), options.concat().into());
         }
@@ -130,6 +133,9 @@ impl Bundle {
             *definitions = sent.path.display().to_string();
         }
         let mut compiled = context.compile_again_with(&former, &file, self.counts.clone())?;
+        if self.keeps_edition {
+            compiled.keep_edition();
+        }
 
         // The store keeps the original paths, which users know.
         compiled.path.clone_from(&record.file);

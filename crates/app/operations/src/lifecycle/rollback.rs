@@ -63,7 +63,15 @@ async fn compile(number: Option<u64>, context: &Context) -> Result<Compiled, Fai
             format!("another release has applied version {number}; built-in recipes are now those of {VERSION}");
         context.reporter.warning(&message);
     }
-    with_current_sizes(&history, version.number, &record, context).await
+    let mut compiled = with_current_sizes(&history, version.number, &record, context).await?;
+
+    let applied = history.index.ancestry().next().map_or(0, |applied| applied.number);
+    let has_edition = |file: &Compiled| file.spec.defaults.prune;
+    if !has_edition(&compiled) && history.compile(applied, &record, context).is_ok_and(|file| has_edition(&file)) {
+        context.reporter.notice("The cluster keeps its edition, which that version lacks.");
+        compiled.keep_edition();
+    }
+    Ok(compiled)
 }
 
 async fn with_current_sizes(

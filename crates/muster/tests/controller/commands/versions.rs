@@ -206,3 +206,16 @@ fn neither_a_reverted_version_nor_a_rollback_makes_a_cluster_expire() {
         assert!(!expires(), "{line}");
     }
 }
+
+#[test]
+fn a_rollback_to_a_version_without_the_edition_undoes_what_was_added_with_it() {
+    require_nodes();
+    let sandbox = new_sandbox();
+    check_out(&sandbox, ".", &FILE.replace("edition: 2027\n", ""), "one");
+    run(&sandbox, "up").success();
+    check_out(&sandbox, ".", &format!("{FILE}      /etc/added: new\n"), "one");
+    run(&sandbox, "up").success();
+
+    run(&sandbox, "rollback --yes").success();
+    run(&sandbox, "exec web-1 -- test ! -e /etc/added").success();
+}

@@ -115,6 +115,7 @@ fn assemble(source: Source, options: &Options<'_>, counts: &Counts) -> Result<Co
         files: BTreeMap::new(),
         version: None,
         counts: counts.clone(),
+        keeps_edition: false,
         content_hash: loader.content_hash(&tree),
         host_lists: inventories.lists,
         templates,

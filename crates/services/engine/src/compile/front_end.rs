@@ -109,6 +109,7 @@ impl<'a> ClusterBuilder<'a> {
             files: BTreeMap::new(),
             version: None,
             counts: BTreeMap::new(),
+            keeps_edition: false,
             templates: Templates::new(functions::configure),
             groups: self.groups,
             last_view: LastView::default(),

@@ -97,6 +97,8 @@ pub struct Compiled {
     pub version: Option<u64>,
     /// The ranges by which a rollback keeps the sizes of groups.
     pub counts: Counts,
+    /// Whether a rollback gives it the edition, which its file lacks.
+    pub keeps_edition: bool,
     /// The hosts of its inventories, as files that go with copies of `files`.
     pub host_lists: BTreeMap<PathBuf, String>,
     /// SHA-256 of its settings, hosts, recipes and files, as they were read. It does not depend on their folder.
@@ -119,6 +121,13 @@ pub struct Compiled {
 }
 
 impl Compiled {
+    /// Gives an earlier version the defaults of the edition, so that a rollback undoes what later ones have added.
+    pub fn keep_edition(&mut self) {
+        self.keeps_edition = true;
+        self.spec.defaults = muster_spec::Defaults { prune: true, rollout: true, confirm_undo: true };
+        self.spec.confirm_undo = true;
+    }
+
     /// The folders at which the paths in included files start, with symbolic links resolved.
     pub fn folders_of_includes(&self) -> BTreeSet<&Path> {
         self.folders.included().collect()

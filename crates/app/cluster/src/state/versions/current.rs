@@ -26,6 +26,7 @@ struct Label {
     number: u64,
     reading: Reading,
     counts: Counts,
+    keeps_edition: bool,
 }
 
 /// `documents` are those of the cluster, and `recorded` the options in its record.
@@ -39,9 +40,10 @@ pub(crate) fn read(documents: &Documents, recorded: &Reading) -> Result<Option<C
 
     let number = label.as_ref().map(|label| label.number);
     let counts = label.as_ref().map(|label| label.counts.clone()).unwrap_or_default();
+    let keeps_edition = label.as_ref().is_some_and(|label| label.keeps_edition);
     let reading = label.map_or_else(|| recorded.clone(), |label| label.reading);
     let files = all.into_iter().filter_map(|it| Some((it.name.strip_prefix(FILES)?.to_owned(), Content(it.content))));
-    Ok(Some(Current { number, bundle: Bundle { main, files: files.collect(), reading, counts } }))
+    Ok(Some(Current { number, bundle: Bundle { main, files: files.collect(), reading, counts, keeps_edition } }))
 }
 
 pub(super) fn has_label(documents: &Documents) -> Result<bool, Failure> {
@@ -54,7 +56,12 @@ pub(crate) fn revision(documents: &Documents) -> Option<Revision> {
 
 /// The steps that replace it, among the documents of the cluster.
 pub(super) fn writes(number: u64, bundle: &Bundle) -> Result<Vec<Write>, Failure> {
-    let label = Label { number, reading: bundle.reading.clone(), counts: bundle.counts.clone() };
+    let label = Label {
+        number,
+        reading: bundle.reading.clone(),
+        counts: bundle.counts.clone(),
+        keeps_edition: bundle.keeps_edition,
+    };
     let mut writes = vec![
         Write::Trim { prefix: format!("{PREFIX}/"), keep: 0 },
         Write::put(format!("{PREFIX}/{MAIN}"), bundle.main.clone()),

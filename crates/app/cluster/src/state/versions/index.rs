@@ -82,7 +82,7 @@ impl Index {
     }
 
     /// The newest version that nodes may have, and those that it was built on, newest first.
-    pub(super) fn ancestry(&self) -> impl Iterator<Item = &Version> {
+    pub fn ancestry(&self) -> impl Iterator<Item = &Version> {
         let latest = self.latest().filter(|latest| latest.result != VersionResult::Reverted);
         let newest = latest.or_else(|| self.get(self.current));
         std::iter::successors(newest, |version| self.get(version.base)).take(self.versions.len())

@@ -213,7 +213,11 @@ impl Target {
     fn new(history: &History, compiled: &Compiled, context: &Context) -> Result<Self, Failure> {
         let index = &history.index;
         let bundle = match compiled.version {
-            Some(number) => Bundle { counts: compiled.counts.clone(), ..history.bundle(number)? },
+            Some(number) => Bundle {
+                counts: compiled.counts.clone(),
+                keeps_edition: compiled.keeps_edition,
+                ..history.bundle(number)?
+            },
             None => Bundle::collect(compiled, context)?,
         };
         let digest = bundle.digest();
