@@ -156,6 +156,7 @@ fn access_that_a_reverted_version_has_ended_does_not_return_unnoticed() {
     assert_says(&run(&sandbox, "scale web=2 --yes").exits(1), "on web-2, eve gets access back");
     assert_says(&run(&sandbox, "rollback").exits(64), "eve gets access back");
     assert_says(&run_as("bob", &sandbox, "up bob/cluster.yaml").exits(64), "undoes version 2 (ann, ");
+    assert_says(&run(&sandbox, "up bob/cluster.yaml").exits(64), "eve gets access back");
     sandbox.write("bob/cluster.yaml", &with_user("ida"));
     assert!(run_as("bob", &sandbox, "plan bob/cluster.yaml --json").success().json()["undoes"].is_null());
 }
@@ -218,4 +219,24 @@ fn a_rollback_to_a_version_without_the_edition_undoes_what_was_added_with_it() {
 
     run(&sandbox, "rollback --yes").success();
     run(&sandbox, "exec web-1 -- test ! -e /etc/added").success();
+}
+
+#[test]
+fn a_return_to_the_time_before_an_irreversible_step_needs_consent() {
+    require_nodes();
+    let sandbox = new_sandbox();
+    let file = format!("{FILE}    keep: true\n");
+    let migration = "    cloud_init: { runcmd: [{ command: 'true', irreversible: it migrates }] }\n";
+    for (more, release) in [("", "one"), (migration, "two"), (migration, "three")] {
+        check_out(&sandbox, ".", &format!("{file}{more}"), release);
+        run(&sandbox, "up").success();
+    }
+    run(&sandbox, "rollback").success();
+
+    check_out(&sandbox, ".", &file, "one");
+    assert_says(&run(&sandbox, "up").exits(64), "version 2 cannot be reverted: it migrates");
+    assert_says(&run(&sandbox, "rollback --yes"), "--allow-destroy=web-1");
+    assert_eq!(read(&sandbox, "web-1", "release"), "two");
+    run(&sandbox, "rollback --yes --allow-destroy=web-1").success();
+    assert_eq!(read(&sandbox, "web-1", "release"), "one");
 }

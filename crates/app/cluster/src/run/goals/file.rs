@@ -133,7 +133,7 @@ impl<'a> FileGoal<'a> {
             prepared = prepared.with_open_ports(compiled.open_ports());
         }
         prepared = prepared.with_changes(resources.changes.clone());
-        prepared = Box::pin(version.check_access(engine, cluster, prepared, context)).await?;
+        prepared = Box::pin(version.check_later_versions(engine, cluster, prepared, context)).await?;
 
         let history = &version.history;
         let content = Content::of(cluster, context).await?;

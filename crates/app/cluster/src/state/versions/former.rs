@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use muster_app::error::Failure;
 use muster_engine::compile::Compiled;
-use muster_engine::{Engine, EngineError, Overrides, Prepared, ReturningAccess};
+use muster_engine::{Engine, EngineError, Overrides, Prepared, ReturningAccess, holds_data};
 use muster_plan::{ResourceChange, ResourceVerb, Risk, Verb};
 use muster_store::ClusterRecord;
 use muster_types::{GroupName, NodeName, ResourceKind, fold_names};
 
 use super::history::History;
-use super::undo::Undone;
+use super::index::Version;
 use crate::context::Context;
-use crate::file::{ClusterFile, origin};
+use crate::file::ClusterFile;
 
 /// A plan whose files may be older than the latest version.
 #[derive(Clone, Copy)]
@@ -39,10 +39,38 @@ impl FormerPlan<'_> {
         }
     }
 
-    /// The versions of other authors that were not completed, but have ended access that the plan gives again.
-    pub(crate) fn undone_revocations(self, record: &ClusterRecord) -> Vec<Undone> {
+    /// The entries for the nodes that return to a version from before an irreversible step.
+    pub(super) async fn irreversible_changes(self, target: &Version) -> Result<Vec<ResourceChange>, Failure> {
+        let versions = &self.history.index.versions;
+        let same_files = versions.iter().rfind(|version| version.digest == target.digest);
+        let Some(earlier) = target.restores.or(same_files.map(|version| version.number)) else { return Ok(Vec::new()) };
+        let later = versions.iter().filter(|version| version.number > earlier);
+        if later.clone().all(|version| version.irreversible.is_empty()) {
+            return Ok(Vec::new());
+        }
+
+        let records = self.cluster.opened.nodes().await?;
+        let protected: BTreeSet<&NodeName> = records.iter().filter(|it| holds_data(it)).map(|it| &it.name).collect();
+        let mut changes = Vec::new();
+        for action in self.prepared.actions().iter().filter(|it| matches!(it.verb, Verb::Configure | Verb::Start)) {
+            let node = &action.node;
+            let marked = later.clone().find_map(|version| Some((version.number, version.irreversible.get(node)?)));
+            let Some((number, step)) = marked else { continue };
+
+            let reason = format!("it returns to version {earlier}, but version {number} cannot be reverted: {step}");
+            let entry = ResourceChange::new(ResourceVerb::Update, ResourceKind::Configuration, "version", reason);
+            changes.push(if target.restores.is_some() && protected.contains(node) {
+                entry.destroying_data_of(node)
+            } else {
+                entry.on(node).with_risk(Risk::LOSES_DATA)
+            });
+        }
+        Ok(changes)
+    }
+
+    /// The versions that were not completed, but have ended access that the plan gives again.
+    pub(super) fn undone_revocations(self, record: &ClusterRecord) -> Vec<Version> {
         let index = &self.history.index;
-        let author = Some(origin::author(self.context));
         let gives_back = |number| -> Result<bool, Failure> {
             let later = self.compile(number, record)?;
             let ended = self.engine.returning_access(&self.compile(index.current, record)?, &later, self.prepared);
@@ -51,8 +79,8 @@ impl FormerPlan<'_> {
             Ok(given.iter().any(|access| ended.contains(access)))
         };
 
-        let later = index.versions.iter().rev().filter(|it| it.number > index.current && it.author != author);
-        later.filter(|version| gives_back(version.number).unwrap_or(true)).map(Undone::of).collect()
+        let later = index.versions.iter().rev().filter(|it| it.number > index.current);
+        later.filter(|version| gives_back(version.number).unwrap_or(true)).cloned().collect()
     }
 
     /// Why a repair or `scale` must wait for `up` or `rollback`, while the latest version is not applied.
@@ -98,7 +126,9 @@ impl FormerPlan<'_> {
         let current = index.current;
         Ok((!causes.is_empty()).then(|| EngineError::NodesRefuse {
             message: format!("version {latest} was not completed, and with version {current}: {}", causes.join("; ")),
-            hint: format!("first apply a corrected file with `muster up`, or run `muster rollback {current}`"),
+            hint: format!(
+                "first apply a corrected file with `muster up`, or review `muster rollback {current} --dry-run`"
+            ),
         }))
     }
 

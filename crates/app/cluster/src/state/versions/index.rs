@@ -40,6 +40,9 @@ pub struct Version {
     /// The secrets to which it gives new values.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) secrets: Vec<String>,
+    /// The nodes on which it may have run a step that cannot be reverted, with the reason.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) irreversible: BTreeMap<NodeName, String>,
     pub(crate) digest: String,
     pub(super) bytes: usize,
     /// The places from which it was applied.
@@ -136,7 +139,12 @@ impl Index {
         let mut dropped = Vec::new();
         while self.versions.len() > VERSIONS_MAX || self.versions.iter().map(|it| it.bytes).sum::<usize>() > BYTES_MAX {
             let Some(at) = self.versions.iter().position(|version| !needed.contains(&version.number)) else { break };
-            dropped.push(self.versions.remove(at).number);
+            let version = self.versions.remove(at);
+            // A rollback to an older version still passes its steps. The latest one stays, so there is a next one.
+            if at > 0 {
+                self.versions[at].irreversible.extend(version.irreversible);
+            }
+            dropped.push(version.number);
         }
         dropped
     }

@@ -58,29 +58,31 @@ impl VersionPlan {
         Ok(Self { history, undone, target: Some(target) })
     }
 
-    /// Adds to the plan what it gives back of the access that later versions have ended.
-    pub(crate) async fn check_access(
+    /// Adds to the plan what it takes back of later versions: the end of access, and irreversible steps.
+    pub(crate) async fn check_later_versions(
         &mut self,
         engine: &Engine,
         cluster: &ClusterFile,
         prepared: Prepared,
         context: &Context,
     ) -> Result<Prepared, Failure> {
+        let Some(target) = &self.target else { return Ok(prepared) };
         let former = FormerPlan { history: &self.history, cluster, engine, prepared: &prepared, context };
+        let mut changes = former.irreversible_changes(&target.version).await?;
         if self.is_rollback() {
-            let changes = former.access_changes().await;
-            return Ok(prepared.with_changes(changes));
-        }
-
-        if self.target.is_some()
-            && self.history.index.keeps_former()
+            changes.extend(former.access_changes().await);
+        } else if self.history.index.keeps_former()
             && let Some(record) = cluster.opened.store.cluster(&cluster.opened.name).await?
         {
-            let mut undone = former.undone_revocations(&record);
-            undone.retain(|version| !self.undone.contains(version));
+            let revocations = former.undone_revocations(&record);
+            if !revocations.is_empty() {
+                changes.extend(former.access_changes().await);
+            }
+            let of_others = revocations.iter().filter(|version| version.author != target.version.author);
+            let undone: Vec<Undone> = of_others.map(Undone::of).filter(|it| !self.undone.contains(it)).collect();
             self.undone.splice(..0, undone);
         }
-        Ok(prepared)
+        Ok(prepared.with_changes(changes))
     }
 
     /// Whether the run uses the former version, because the latest one is not applied.
@@ -123,6 +125,10 @@ impl VersionPlan {
             index.nodes = nodes;
 
             target.add_to(index, VersionResult::Unfinished);
+            if let Some(latest) = index.versions.last_mut() {
+                let marked = prepared.plan().changes().iter().filter(|change| change.irreversible);
+                latest.irreversible.extend(marked.filter_map(|it| Some((it.node.clone()?, it.reason.clone()))));
+            }
             if index.current == 0 || !prepared.reverts_on_failure() {
                 index.current = number;
             }
