@@ -9,7 +9,7 @@ use muster_store::ClusterRecord;
 use crate::context::Context;
 use crate::file::bundle::Bundle;
 use crate::file::{origin, saved_files};
-use crate::state::versions::History;
+use crate::state::versions::{History, undoes_others};
 
 /// The file at the recorded path. Tells the user if it is missing.
 pub(super) fn find(record: &ClusterRecord, context: &Context) -> Option<PathBuf> {
@@ -25,7 +25,8 @@ pub(super) fn find(record: &ClusterRecord, context: &Context) -> Option<PathBuf>
 /// Returns that file if the latest version came from this very checkout, and it has not gone back to an earlier one.
 pub(super) fn compile_if_current(record: &ClusterRecord, context: &Context) -> Result<Option<Compiled>, Failure> {
     let Some(file) = find(record, context) else { return Ok(None) };
-    let index = History::read(record, context)?.index;
+    let history = History::read(record, context)?;
+    let index = &history.index;
     let Some(current) = index.get(index.current) else { return context.compile_again(record, &file).map(Some) };
 
     // Older programs have recorded only the path, which is enough if no other machine shares the state.
@@ -35,7 +36,10 @@ pub(super) fn compile_if_current(record: &ClusterRecord, context: &Context) -> R
     if is_origin && !index.keeps_former() {
         let compiled = context.compile_again(record, &file)?;
         let digest = digest_of(&compiled)?;
-        if digest == current.digest || index.versions.iter().all(|version| version.digest != digest) {
+        let is_older = index.versions.iter().any(|version| version.digest == digest)
+            || origin::lacks_commit(&file, current.commit.as_deref(), context)
+            || undoes_others(&history, &compiled, context)?;
+        if digest == current.digest || !is_older {
             return Ok(Some(compiled));
         }
     } else if let Ok(compiled) = context.quiet().compile_again(record, &file)

@@ -53,6 +53,20 @@ pub fn commit(file: &Path, context: &Context) -> Option<String> {
     is_hash.then(|| commit.to_owned())
 }
 
+/// Whether the checkout is on another commit than `applied`, and not known to descend from it.
+pub(crate) fn lacks_commit(file: &Path, applied: Option<&str>, context: &Context) -> bool {
+    let Some(applied) = applied else { return false };
+    if commit(file, context).is_none_or(|own| own == applied) {
+        return false;
+    }
+    if context.reach.is_some() {
+        return true;
+    }
+    let mut git = Command::new("git");
+    git.args(["merge-base", "--is-ancestor", applied, "HEAD"]).current_dir(read::folder(file)).stdin(Stdio::null());
+    !git.output().is_ok_and(|output| output.status.success())
+}
+
 fn host() -> String {
     nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned()
 }

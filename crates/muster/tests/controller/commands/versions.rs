@@ -240,3 +240,28 @@ fn a_return_to_the_time_before_an_irreversible_step_needs_consent() {
     run(&sandbox, "rollback --yes --allow-destroy=web-1").success();
     assert_eq!(read(&sandbox, "web-1", "release"), "one");
 }
+
+#[test]
+fn scale_does_not_apply_an_older_branch_of_the_same_checkout() {
+    require_nodes();
+    let sandbox = new_sandbox();
+    let git = |line: &str| {
+        let mut git = std::process::Command::new("git");
+        git.args(["-c", "user.name=test", "-c", "user.email=test@example.org"]).args(line.split(' '));
+        assert!(git.current_dir(sandbox.work()).output().unwrap().status.success(), "{line}");
+    };
+    git("init");
+    for release in ["one", "two"] {
+        check_out(&sandbox, ".", FILE, release);
+        git("add cluster.yaml release");
+        git("commit -m release");
+    }
+    run(&sandbox, "up").success();
+
+    sandbox.write("release", "three");
+    git("commit -am release");
+    run(&sandbox, "scale web=2").success();
+    git("checkout HEAD~2");
+    assert_says(&run(&sandbox, "scale web=3").success(), "using version 2");
+    assert_eq!(read(&sandbox, "web-3", "release"), "three");
+}

@@ -14,5 +14,5 @@ mod undo;
 pub(crate) use former::FormerPlan;
 pub use history::History;
 pub use index::{Index, Version};
-pub(crate) use recording::{VersionPlan, record_adopted, record_repair, require_current};
+pub(crate) use recording::{VersionPlan, record_adopted, record_repair, require_current, undoes_others};
 pub use undo::Undone;

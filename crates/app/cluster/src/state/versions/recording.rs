@@ -50,7 +50,7 @@ impl VersionPlan {
         }
 
         let target = Target::new(&history, compiled, context)?;
-        let undone = undo::find(&history, &target.version, &target.bundle)?;
+        let undone = target.undone(&history, compiled, context)?;
         if let Some(message) = Undone::describe(&undone).filter(|_| extent != Extent::Everything) {
             let hint = "update the file, or run the command without it; `muster up` applies it as it is";
             return Err(Failure::new(format!("the file is outdated: {message}"), hint, ExitStatus::FAILED));
@@ -251,6 +251,12 @@ impl Target {
         Ok(Self { version, bundle })
     }
 
+    fn undone(&self, history: &History, compiled: &Compiled, context: &Context) -> Result<Vec<Undone>, Failure> {
+        let file = Path::new(&compiled.path);
+        let has_commit = |version: &Version| !origin::lacks_commit(file, version.commit.as_deref(), context);
+        undo::find(history, &self.version, &self.bundle, has_commit)
+    }
+
     fn add_to(&self, index: &mut Index, result: VersionResult) {
         match index.versions.last_mut().filter(|latest| latest.number == self.version.number) {
             Some(latest) => {
@@ -262,6 +268,11 @@ impl Target {
             None => index.versions.push(Version { at: Some(Timestamp::now()), result, ..self.version.clone() }),
         }
     }
+}
+
+/// Whether a file takes back a version of another author.
+pub(crate) fn undoes_others(history: &History, compiled: &Compiled, context: &Context) -> Result<bool, Failure> {
+    Ok(!Target::new(history, compiled, context)?.undone(history, compiled, context)?.is_empty())
 }
 
 /// Makes the file with which a cluster was adopted its current version. Nobody knows whether the nodes have it.

@@ -1,6 +1,6 @@
 //! Finds the versions of other authors that a file takes back, as a checkout from before them does.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use muster_app::error::Failure;
 use muster_doc::{Node, Tree};
@@ -30,8 +30,17 @@ pub struct Undone {
     title: String,
 }
 
-/// The hashes of the keys and values of YAML files, and of the lines of other files, each with its place.
-type Settings = BTreeSet<[u8; 32]>;
+type Hash = [u8; 32];
+type Settings = BTreeSet<Setting>;
+
+/// A key or value of a YAML file, or a line of a text.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Setting {
+    place: Hash,
+    line: Hash,
+    /// Its place holds one value, and is no list or text.
+    is_single: bool,
+}
 
 impl Undone {
     pub const QUESTION: &str = "The plan undoes somebody else's newer version. Carry it out?";
@@ -57,11 +66,19 @@ impl Undone {
     }
 }
 
-/// Returns the newest first.
-pub(super) fn find(history: &History, new: &Version, bundle: &Bundle) -> Result<Vec<Undone>, Failure> {
+/// Returns the newest first. `has_commit` says whether the checkout contains the commit of a version.
+pub(super) fn find(
+    history: &History,
+    new: &Version,
+    bundle: &Bundle,
+    has_commit: impl Fn(&Version) -> bool,
+) -> Result<Vec<Undone>, Failure> {
     let ancestry: Vec<&Version> = history.index.ancestry().collect();
     let same_content = ancestry.iter().position(|version| version.digest == new.digest);
-    let is_known = |version: &&Version| new.checkouts.iter().any(|checkout| version.checkouts.contains(checkout));
+    let is_known = |version: &&Version| {
+        let is_same_place = new.checkouts.iter().any(|checkout| version.checkouts.contains(checkout));
+        is_same_place && version.author == new.author && has_commit(version)
+    };
     let newer = same_content.or_else(|| ancestry.iter().position(is_known)).unwrap_or(ancestry.len());
 
     let mut undone = ancestry[..newer].to_vec();
@@ -75,7 +92,7 @@ pub(super) fn find(history: &History, new: &Version, bundle: &Bundle) -> Result<
         let mut lacks_earlier = false;
         for version in std::mem::take(&mut undone).into_iter().rev() {
             let change = Change::new(&of(version.base)?, &of(version.number)?, &current);
-            if change.is_undone_by(&wanted) || (lacks_earlier && change.is_missing_in(&wanted)) {
+            if change.is_undone_by(&wanted, &current) || (lacks_earlier && !change.added.is_subset(&wanted)) {
                 undone.insert(0, version);
                 lacks_earlier = true;
             }
@@ -96,18 +113,24 @@ impl Change {
         Self { added: &(after - before) & current, removed: &(before - after) - current }
     }
 
-    fn is_missing_in(&self, wanted: &Settings) -> bool {
-        !self.added.is_empty() && self.added.is_disjoint(wanted)
-    }
+    /// One setting is enough. A third value in place of the old and the new one is an ordinary edit.
+    fn is_undone_by(&self, wanted: &Settings, current: &Settings) -> bool {
+        let missing = count_by_place(self.added.difference(wanted).filter(|setting| !setting.is_single));
+        let replaced = count_by_place(self.removed.iter());
+        let new = count_by_place(wanted.difference(current));
+        let lacks_lines = missing.iter().any(|(place, count)| Some(count) > replaced.get(place).min(new.get(place)));
+        let lacks_value = self.added.difference(wanted).any(|setting| !new.contains_key(&setting.place));
 
-    /// A third value in place of the old and the new one is an ordinary edit.
-    fn is_undone_by(&self, wanted: &Settings) -> bool {
-        if self.removed.is_empty() {
-            self.is_missing_in(wanted)
-        } else {
-            self.added.is_disjoint(wanted) && !self.removed.is_disjoint(wanted)
-        }
+        lacks_lines || lacks_value || !self.removed.is_disjoint(wanted)
     }
+}
+
+fn count_by_place<'a>(settings: impl Iterator<Item = &'a Setting>) -> BTreeMap<Hash, usize> {
+    let mut counts = BTreeMap::new();
+    for setting in settings {
+        *counts.entry(setting.place).or_default() += 1;
+    }
+    counts
 }
 
 fn settings(files: &NamedFiles) -> Settings {
@@ -135,7 +158,7 @@ fn add_tree(settings: &mut Settings, place: &str, tree: &Tree) {
         Node::Map(entries) => {
             for (key, value) in entries {
                 let place = format!("{place}/{}", key.text);
-                add_lines(settings, &place, b"");
+                add_lines(settings, &format!("{place}:"), b"");
                 add_tree(settings, &place, value);
             }
         }
@@ -143,9 +166,10 @@ fn add_tree(settings: &mut Settings, place: &str, tree: &Tree) {
 }
 
 fn add_lines(settings: &mut Settings, place: &str, content: &[u8]) {
-    let hash = Sha256::new_with_prefix(place).chain_update([0]);
+    let is_single = !place.contains("[]") && !content.contains(&b'\n');
+    let place = Sha256::digest(place).into();
     for line in content.split(|byte| *byte == b'\n') {
-        settings.insert(hash.clone().chain_update(line).finalize().into());
+        settings.insert(Setting { place, line: Sha256::digest(line).into(), is_single });
     }
 }
 
@@ -164,10 +188,14 @@ mod tests {
             ("{a: 1}", "{a: 1, b: 1}", "{a: 1, b: 2}", false),
             ("{a: [x, y]}", "{a: [x]}", "{a: [x, y, z]}", true),
             ("{a: [x, y]}", "{a: [x]}", "{a: [z, x]}", false),
+            ("{a: 1}", "{a: 1, files: {x: 1}}", "{a: 1, files: {y: 1}}", true),
+            ("{a: 1}", "{a: 2, b: 1}", "{a: 3}", true),
+            ("{a: [x]}", "{a: [x, y]}", "{a: [x, z]}", true),
+            ("{a: [w, x]}", "{a: [w, y]}", "{a: [w, z]}", false),
             ("{a: 1}", "a: 1 # note", "{a: 2}", false),
         ] {
             let change = Change::new(&of(before), &of(after), &of(after));
-            assert_eq!(change.is_undone_by(&of(wanted)), is_undone, "{before}, {after}, {wanted}");
+            assert_eq!(change.is_undone_by(&of(wanted), &of(after)), is_undone, "{before}, {after}, {wanted}");
         }
     }
 }
