@@ -13,14 +13,15 @@ use crate::file::bundle::{MAIN, NamedFiles};
 const MARK: &str = "<secret>";
 const READABLE_BY_ALL: u32 = 0o004;
 /// Parts of the names of secret settings.
-const WORDS: &str =
-    r"passw|passphrase|secret|token|credential|bearer|(?:api|access|private)[_-]?key|(?:\b|_)(?:pass|pwd|psk)\b";
+const WORDS: &str = r"passw|passphrase|secret|token|credential|bearer|(?:api|access|private)[_-]?key|[_-]key\b|(?:\b|_)(?:pass|pwd|psk)\b";
 
 static NAME: LazyLock<Regex> = LazyLock::new(|| regex(&format!("(?i){WORDS}")));
 /// Each expression matches a secret, after the text of its first group.
-static VALUES: LazyLock<[Regex; 4]> = LazyLock::new(|| {
+static VALUES: LazyLock<[Regex; 6]> = LazyLock::new(|| {
     [
         regex(&format!(r#"(?i)((?:{WORDS})[\w-]*["']?[ \t=:,>]+)[^\s=:].*"#)),
+        regex(r"((?:mysql|mariadb).*?\s-p)\S+"),
+        regex(r"(\s(?:-u|--user)[ =]?[^\s:]+:)\S+"),
         regex(r"(://[^/\s:@]*:)[^/\s]+@"),
         regex(r"()\$\w{1,8}\$[\w./$=,+]{16,}"),
         regex(r"()[^\s].*\|\s*chpasswd"),
@@ -33,6 +34,8 @@ pub(super) struct Masking {
     private_targets: BTreeSet<String>,
     /// The names of the files from which these get their content.
     private_sources: BTreeSet<String>,
+    /// The words in their content, which include the variables that they use.
+    private_words: BTreeSet<String>,
 }
 
 impl Masking {
@@ -47,7 +50,14 @@ impl Masking {
         let private_targets: BTreeSet<String> = private.map(|(name, _)| (*name).to_owned()).collect();
         entries.retain(|(name, _)| private_targets.contains(*name));
         let sources = entries.iter().filter_map(|(_, it)| it.get("source").or_else(|| it.get("template"))?.as_str());
-        Self { redactor, private_targets, private_sources: sources.map(|path| file_name(path).to_owned()).collect() }
+        let private_sources: BTreeSet<String> = sources.map(|path| file_name(path).to_owned()).collect();
+
+        let inline = entries.iter().filter_map(|(_, entry)| entry.get("content")?.as_str());
+        let files = versions.into_iter().flatten().filter(|(name, _)| private_sources.contains(file_name(name)));
+        let texts = inline.chain(files.filter_map(|(_, content)| std::str::from_utf8(content).ok()));
+        let words = texts.flat_map(|text| text.split(|letter: char| !letter.is_alphanumeric() && letter != '_'));
+        let private_words = words.map(str::to_owned).collect();
+        Self { redactor, private_targets, private_sources, private_words }
     }
 
     /// The text that may be shown, or why there is none. YAML is written anew, without its comments.
@@ -85,8 +95,10 @@ impl Masking {
                 }
             }
             Node::Map(entries) => {
+                let are_variables = key == "vars";
                 for (key, value) in entries {
-                    if NAME.is_match(&key.text) || (is_private && key.text == "content") {
+                    let is_private_variable = are_variables && self.private_words.contains(key.text.as_str());
+                    if NAME.is_match(&key.text) || is_private_variable || (is_private && key.text == "content") {
                         hide_values(value);
                     } else {
                         self.mask_tree(&key.text, value);
@@ -159,4 +171,22 @@ fn file_name(path: &str) -> &str {
 
 fn regex(pattern: &str) -> Regex {
     Regex::new(pattern).expect("the expression is valid")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn literal_secrets_are_hidden_and_other_values_are_shown() {
+        let text = "\
+vars: { db: hidden, encryption_key: hidden, port: shown }
+files: { /etc/app: { mode: '0600', content: 'hidden {{ vars.db }}' } }
+runcmd: [mysql -u root -phidden, 'curl -u admin:hidden shown', mkdir -p shown]
+";
+        let files: NamedFiles = [(MAIN.to_owned(), text.into())].into();
+        let masking = Masking::new([&files, &files], Redactor::new(Vec::new()));
+        let masked = masking.text(MAIN, text.as_bytes()).unwrap();
+        assert_eq!((masked.matches("hidden").count(), masked.matches("shown").count()), (0, 3), "{masked}");
+    }
 }
