@@ -24,6 +24,11 @@ pub trait DesiredState: Send + Sync {
         Reading::default()
     }
 
+    /// Whether it is an earlier version to which the cluster returns.
+    fn is_rollback(&self) -> bool {
+        false
+    }
+
     /// The file's settings for a provider, as YAML. With them, the provider can be opened again without the file.
     fn settings(&self, provider: &str) -> Option<String>;
 
@@ -84,6 +89,10 @@ impl DesiredState for Compiled {
 
     fn reading(&self) -> Reading {
         self.reading.clone()
+    }
+
+    fn is_rollback(&self) -> bool {
+        self.is_rollback
     }
 
     fn settings(&self, provider: &str) -> Option<String> {

@@ -87,7 +87,7 @@ async fn with_current_sizes(
         (!counts.is_empty()).then(|| history.compile_with(number, counts, record, context)).transpose()
     });
 
-    let compiled = match adapted {
+    let mut compiled = match adapted {
         Ok(adapted) => adapted.unwrap_or(earlier),
         Err(failure) => {
             let cause = failure.message();
@@ -97,6 +97,8 @@ async fn with_current_sizes(
             earlier
         }
     };
+    compiled.is_rollback = true;
+
     for (group, range) in &compiled.counts {
         let range = format!("{}..{}", range.start(), range.end());
         context.reporter.notice(&format!("Group {group} keeps its size; `muster scale` changes it within {range}."));

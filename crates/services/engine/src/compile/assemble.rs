@@ -113,6 +113,7 @@ fn assemble(source: Source, options: &Options<'_>, counts: &Counts) -> Result<Co
         warnings: Vec::new(),
         path: source.path,
         files: BTreeMap::new(),
+        is_rollback: false,
         version: None,
         counts: counts.clone(),
         keeps_edition: false,

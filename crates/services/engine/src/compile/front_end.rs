@@ -107,6 +107,7 @@ impl<'a> ClusterBuilder<'a> {
             warnings: Vec::new(),
             path: self.path,
             files: BTreeMap::new(),
+            is_rollback: false,
             version: None,
             counts: BTreeMap::new(),
             keeps_edition: false,

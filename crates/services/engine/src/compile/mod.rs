@@ -93,6 +93,8 @@ pub struct Compiled {
     pub path: String,
     /// Other files that were read for it, with the content that they had then.
     pub files: BTreeMap<PathBuf, Vec<u8>>,
+    /// Whether `rollback` applies it.
+    pub is_rollback: bool,
     /// The number of the stored version that it was read from; `None` for the files of a user.
     pub version: Option<u64>,
     /// The ranges by which a rollback keeps the sizes of groups.

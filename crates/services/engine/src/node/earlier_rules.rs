@@ -50,6 +50,10 @@ impl DesiredState for WithExecutedCommands<'_> {
         self.desired_state.reading()
     }
 
+    fn is_rollback(&self) -> bool {
+        self.desired_state.is_rollback()
+    }
+
     fn settings(&self, provider: &str) -> Option<String> {
         self.desired_state.settings(provider)
     }

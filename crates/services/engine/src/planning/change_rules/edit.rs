@@ -7,7 +7,7 @@ use muster_cloudinit::{CloudConfig, FileStep, Step, StepId, StepKind, parse_docu
 use muster_plan::{Action, Verb};
 use muster_store::NodeRecord;
 
-use super::recorded_vars;
+use super::recorded_vars::{self, InstalledRecipe};
 use crate::agents::link::Replies;
 use crate::compile::Rendered;
 use crate::inspect::observe::Observation;
@@ -18,6 +18,8 @@ pub(crate) struct Before<'a> {
     pub(crate) record: Option<&'a NodeRecord>,
     pub(crate) status: Option<&'a StatusReply>,
     pub(crate) fails_health_checks: bool,
+    /// Whether the change returns it to an earlier version.
+    pub(crate) is_rollback: bool,
 }
 
 pub(crate) struct Edit {
@@ -26,6 +28,10 @@ pub(crate) struct Edit {
     pub(super) origins: Origins,
     /// The variables of those recipes for which they are known.
     pub(super) old_vars: BTreeMap<String, RecipeVars>,
+    /// The recipes with checks that the node has now. Empty unless the edit is a rollback.
+    installed: BTreeMap<String, InstalledRecipe>,
+    /// The hash of the document that a failed or killed run has left in place of `old`.
+    pub(super) unrecorded: Option<String>,
     /// The steps of the new document that may run.
     running: BTreeSet<StepId>,
     /// Whether the node keeps the document that it has.
@@ -56,6 +62,7 @@ impl<'a> Before<'a> {
             record: observation.records.get(&action.node),
             status: replies.get(&action.node).and_then(|reply| reply.as_ref().ok()),
             fails_health_checks: !action.failing.is_empty(),
+            is_rollback: false,
         }
     }
 }
@@ -63,7 +70,7 @@ impl<'a> Before<'a> {
 impl Edit {
     /// `None` if there are no rules, or if the agent will refuse the document anyway.
     pub(crate) fn new(before: Before<'_>, rendered: &Rendered) -> Option<Self> {
-        if rendered.origins.rules.is_empty() {
+        if rendered.origins.rules.is_empty() && !before.is_rollback {
             return None;
         }
         let new = parse_document(&rendered.document).ok()?;
@@ -75,6 +82,11 @@ impl Edit {
         // A failed or killed run has left this document, so any file may differ from the record.
         let unrecorded = config.map(|it| &it.hash).filter(|hash| Some(*hash) != recorded && **hash != rendered.hash);
         let vars_of = |hash: &String| recorded_vars::of_document(before.record?, hash);
+        let installed_with = |hash: &String| recorded_vars::installed(before.record?, hash);
+        let installed = unrecorded.or(recorded).filter(|_| before.is_rollback).and_then(installed_with);
+        if rendered.origins.rules.is_empty() && installed.is_none() {
+            return None;
+        }
 
         let known: BTreeSet<_> = old.steps.iter().map(|step| &step.hash).collect();
         let mut running: Vec<&Step> = Vec::new();
@@ -93,6 +105,8 @@ impl Edit {
         Some(Self {
             running: running.iter().map(|step| step.id.clone()).collect(),
             old_vars: unrecorded.and_then(vars_of).or_else(|| vars_of(recorded?)).unwrap_or_default(),
+            installed: installed.unwrap_or_default(),
+            unrecorded: unrecorded.cloned(),
             is_repair: recorded == Some(&rendered.hash) && unrecorded.is_none(),
             is_failing: before.fails_health_checks || config.is_some_and(|it| it.phase != ConfigPhase::Done),
             is_first: recorded.is_none() && config.is_none_or(|it| it.phase != ConfigPhase::Done),
@@ -152,6 +166,17 @@ impl Edit {
     /// The recipes whose checks have to run.
     pub(super) fn checked_recipes(&self) -> impl Iterator<Item = (&String, &RecipeRules)> {
         self.recipes().filter(|(_, rules)| !rules.checks.is_empty() && !self.is_urgent_repair())
+    }
+
+    /// The installed recipes that a rollback changes, and whose checks have to judge the way back.
+    pub(super) fn returning_recipes(&self) -> impl Iterator<Item = (&String, &InstalledRecipe)> {
+        self.installed.iter().filter(|(recipe, installed)| {
+            let stays = self.origins.recipes.values().any(|owner| owner == *recipe);
+            let changes = self.recipes().any(|(changed, _)| changed == *recipe)
+                || self.running().any(|step| self.is_of(recipe, step))
+                || installed.paths.iter().any(|path| self.changes_file(path));
+            stays && changes && !self.is_repair
+        })
     }
 
     /// The paths whose validators have to run. A file may include any other one of its recipe or group.

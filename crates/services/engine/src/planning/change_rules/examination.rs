@@ -22,7 +22,9 @@ pub(crate) struct Examiner<'a> {
 
 /// Whether the edit concerns any check or validator.
 pub(crate) fn is_needed(edit: &Edit) -> bool {
-    edit.checked_recipes().next().is_some() || !edit.validated_paths().is_empty()
+    edit.checked_recipes().next().is_some()
+        || edit.returning_recipes().next().is_some()
+        || !edit.validated_paths().is_empty()
 }
 
 impl Examiner<'_> {
@@ -38,7 +40,15 @@ impl Examiner<'_> {
             }
             Err(cause) => subjects.map(|subject| subject.unknown(&self.cleaned(&cause))).collect(),
         };
-        findings.dedup();
+
+        // In a rollback, both versions of a recipe may name the same risk.
+        let mut entries = Vec::new();
+        findings.retain(|finding| {
+            let entry = finding.entry(self.node);
+            let is_new = !entries.contains(&entry);
+            entries.push(entry);
+            is_new
+        });
         findings
     }
 

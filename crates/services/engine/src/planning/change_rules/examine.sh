@@ -29,6 +29,13 @@ current() {
   [ ! -f "$1" ] || cat "$1" >"$new$1" || exit
 }
 
+# installed PATH: takes the old file from the node, whose last configuration is not recorded.
+installed() {
+  [ -f "$1" ] || return 0
+  put "old/files$1" ''
+  cat "$1" >"$stage/old/files$1" || exit
+}
+
 # withdraw PATH BASE64: removes an earlier addition. The dots keep the last line breaks.
 withdraw() {
   whole=$(cat "$new$1" && echo .)

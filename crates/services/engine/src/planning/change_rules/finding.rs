@@ -16,6 +16,8 @@ const TIMED_OUT: [&str; 2] = ["124", "137"];
 pub(crate) enum Subject {
     /// The check of the recipe with this name.
     Check(String),
+    /// The check of the installed version of this recipe, which is asked about a rollback.
+    WayBack(String),
     Validator {
         path: String,
         is_private: bool,
@@ -47,7 +49,7 @@ pub(crate) struct Finding {
 impl fmt::Display for Subject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Check(recipe) => write!(f, "of {recipe}"),
+            Self::Check(recipe) | Self::WayBack(recipe) => write!(f, "of {recipe}"),
             Self::Validator { path, .. } => f.write_str(path),
         }
     }
@@ -123,10 +125,16 @@ impl Finding {
         matches!(self.verdict, Verdict::Invalid | Verdict::NoProgram { .. })
     }
 
+    pub(crate) fn is_about_way_back(&self) -> bool {
+        matches!(self.subject, Subject::WayBack(_))
+    }
+
     pub(crate) fn entry(&self, node: &NodeName) -> ResourceChange {
         let Self { subject, verdict, text } = self;
         let reason = match (verdict, subject) {
             (Verdict::Risk(_) | Verdict::Irreversible, _) => text.clone(),
+            (Verdict::Refused, Subject::WayBack(_)) => format!("its check refuses the way back: {text}"),
+            (Verdict::Unknown, Subject::WayBack(_)) => format!("the risk of the way back is unknown: {text}"),
             (Verdict::Refused, _) => format!("its check refuses: {text}"),
             (Verdict::Invalid, _) => format!("its validator refuses it with {text}"),
             (Verdict::NoProgram { .. }, _) => format!("the program of its validator is missing: {text}"),
@@ -138,6 +146,8 @@ impl Finding {
         let quotes_errors = !matches!(verdict, Verdict::Risk(_) | Verdict::Irreversible);
         let entry = ResourceChange { quotes_errors, ..entry.on(node) };
         match verdict {
+            // No edit can correct the installed check, so the administrator may overrule it for each node.
+            Verdict::Refused | Verdict::Unknown if self.is_about_way_back() => entry.destroying_data_of(node),
             Verdict::Risk(risk) => entry.with_risk(*risk),
             Verdict::Irreversible => ResourceChange { irreversible: true, ..entry },
             Verdict::Unknown => entry.with_risk(Risk::LOSES_DATA.and(Risk::INTERRUPTS_WORK)),

@@ -50,8 +50,12 @@ impl<'a> Gate<'a> {
     pub(super) fn new(node: &NodeRun<'_>, link: &'a Arc<dyn AgentLink>, rendered: &'a Rendered) -> Option<Self> {
         let is_as_planned = node.tally.applied == 0 && !node.creation.is_new;
         let status = node.run.replies.get(node.name()).and_then(|reply| reply.as_ref().ok()).filter(|_| is_as_planned);
-        let before =
-            Before { record: Some(&node.record), status, fails_health_checks: !node.action.failing.is_empty() };
+        let before = Before {
+            record: Some(&node.record),
+            status,
+            fails_health_checks: !node.action.failing.is_empty(),
+            is_rollback: node.run.desired_state.is_rollback(),
+        };
         Some(Self { link, rendered, edit: Edit::new(before, rendered)? })
     }
 

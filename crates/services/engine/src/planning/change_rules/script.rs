@@ -13,6 +13,7 @@ use muster_types::{NodeName, Redacted};
 
 use super::edit::{Before, Edit, file_of};
 use super::finding::Subject;
+use super::recorded_vars::InstalledRecipe;
 use crate::compile::Rendered;
 
 const FUNCTIONS: &str = include_str!("examine.sh");
@@ -78,7 +79,8 @@ impl Script {
             Scope::Validators | Scope::InstalledFiles => Vec::new(),
         };
         let paths = if scope == Scope::Revert { Vec::new() } else { edit.validated_paths() };
-        if recipes.is_empty() && paths.is_empty() {
+        let returning: Vec<_> = edit.returning_recipes().filter(|_| scope == Scope::Everything).collect();
+        if recipes.is_empty() && returning.is_empty() && paths.is_empty() {
             return None;
         }
 
@@ -88,7 +90,8 @@ impl Script {
         let list: String = changed.iter().flat_map(|path| [path.as_str(), "\n"]).collect();
         script.put("lists/changed", list.as_bytes());
 
-        let is_checked = |step: &&Step| recipes.iter().any(|recipe| edit.is_of(recipe, step));
+        let asked = || recipes.iter().chain(returning.iter().map(|(recipe, _)| recipe));
+        let is_checked = |step: &&Step| asked().any(|recipe| edit.is_of(recipe, step));
         for file in edit.old.steps.iter().filter(is_checked).filter_map(file_of).filter(|file| !file.append) {
             script.put(&format!("old/files{}", file.path), &file.content);
         }
@@ -97,6 +100,9 @@ impl Script {
             script.add_file(edit, path);
         }
 
+        for (recipe, installed) in returning {
+            script.add_way_back(edit, recipe, installed);
+        }
         for recipe in recipes {
             script.add_checks(edit, recipe, scope);
         }
@@ -156,13 +162,35 @@ impl Script {
         }
     }
 
-    fn add_checks(&mut self, edit: &Edit, recipe: &str, scope: Scope) {
-        let rules = &edit.origins.rules.recipes[recipe];
-        for (side, vars) in [("old", edit.old_vars.get(recipe)), ("new", Some(&rules.vars))] {
+    fn add_vars(&mut self, edit: &Edit, recipe: &str) {
+        let new = edit.origins.rules.recipes.get(recipe).map(|rules| &rules.vars);
+        for (side, vars) in [("old", edit.old_vars.get(recipe)), ("new", new)] {
             for (name, value) in vars.into_iter().flatten() {
                 self.put(&format!("recipes/{recipe}/{side}/vars/{name}"), value.expose().as_bytes());
             }
         }
+    }
+
+    fn add_way_back(&mut self, edit: &Edit, recipe: &str, installed: &InstalledRecipe) {
+        self.add_vars(edit, recipe);
+        for path in &installed.paths {
+            let recorded = edit.old.steps.iter().filter_map(file_of).rfind(|file| file.path == *path && !file.append);
+            if edit.unrecorded.is_some() {
+                self.call("installed", &[path]);
+            } else if let Some(file) = recorded {
+                self.put(&format!("old/files{path}"), &file.content);
+            }
+        }
+
+        for check in &installed.checks {
+            let number = self.add_command(Subject::WayBack(recipe.to_owned()), &check.script, check.timeout_s);
+            self.call("check", &[&number, &check.timeout_s.to_string(), recipe, "revert", "old", "new"]);
+        }
+    }
+
+    fn add_checks(&mut self, edit: &Edit, recipe: &str, scope: Scope) {
+        let rules = &edit.origins.rules.recipes[recipe];
+        self.add_vars(edit, recipe);
 
         let [reason, from, to] = match scope {
             Scope::Revert => ["revert", "new", "old"],

@@ -102,6 +102,7 @@ impl Review {
     fn entry(&self, node: &NodeName, finding: &Finding, extent: Extent) -> ResourceChange {
         let entry = finding.entry(node);
         match finding.verdict {
+            Verdict::Unknown if finding.is_about_way_back() => entry,
             // Only the repair of a failing node may go ahead without an answer, since its software may be down.
             Verdict::Unknown if !self.is_failing => ResourceChange { is_refused: true, risk: Risk::NONE, ..entry },
             Verdict::Unknown | Verdict::Risk(_) if extent == Extent::Nodes => {
@@ -119,6 +120,7 @@ impl Candidate<'_> {
         let PlanInputs { desired_state, prepared, .. } = self.inputs;
         let name = &self.node.name;
         let before = Before::planned(&prepared.observation, &prepared.replies, self.action);
+        let before = Before { is_rollback: desired_state.is_rollback(), ..before };
         let record = prepared.observation.records.get(name);
         let mut review = Review {
             is_protected: record.is_some_and(|record| holds_data(record) || is_protected(record, self.node)),
