@@ -437,7 +437,8 @@ impl PortForwarding for Client {
         let sockets = new.map(|wanted| ports::listen(wanted.port)).collect::<Result<Vec<_>, _>>()?;
         // The last file: the supervisor uses it to find the owner of each connecting program.
         let is_private = wanted.iter().any(|wanted| !wanted.anyone);
-        let owners = sockets.first().filter(|_| is_private).map(ports::owners).transpose()?;
+        // A port for all users gets it too if possible, since a later call may restrict that port.
+        let owners = sockets.first().map(ports::owners).filter(|owners| is_private || owners.is_ok()).transpose()?;
         let files: Vec<BorrowedFd<'_>> =
             sockets.iter().map(AsFd::as_fd).chain(owners.as_ref().map(AsFd::as_fd)).collect();
         match self.ask_or_start("publish ports", &Request::Publish(wanted.to_vec()), &files).await? {

@@ -51,6 +51,27 @@ impl OpenPorts {
         Self(rules)
     }
 
+    /// The traffic that both admit.
+    #[must_use]
+    pub fn common(&self, other: &Self) -> Self {
+        if self.covers(other) {
+            return other.clone();
+        }
+        let own = self.0.iter().filter(|rule| other.admits(rule));
+        Self(own.chain(other.0.iter().filter(|rule| self.admits(rule))).cloned().collect())
+    }
+
+    /// Whether it admits all traffic that the other does.
+    pub fn covers(&self, other: &Self) -> bool {
+        other.0.iter().all(|rule| self.admits(rule))
+    }
+
+    fn admits(&self, rule: &FirewallRule) -> bool {
+        let network = |rule: &FirewallRule| parse_network(rule.from.as_deref()?);
+        let mut of_port = self.0.iter().filter(|own| own.port == rule.port && own.is_udp == rule.is_udp);
+        of_port.any(|own| network(own).zip(network(rule)).is_some_and(|(outer, inner)| outer.contains(&inner)))
+    }
+
     /// Such as `open-1f3c09ab52de`; `None` without rules.
     pub fn name(&self) -> Option<String> {
         let digest = Sha256::digest(self.describe());

@@ -119,6 +119,15 @@ pub trait CloudResources: Send + Sync {
     /// Makes the changes of `difference`. Idempotent.
     async fn update(&self, machine: &MachineId, settings: Option<&Tree>) -> Result<(), ProviderError>;
 
+    /// Closes what `settings` have opened on a machine beyond `former`, which includes the settings of the cluster.
+    /// Opens nothing. Returns whether the machine has all open ports of `former`.
+    async fn limit_open_ports(
+        &self,
+        machine: &MachineId,
+        settings: Option<&Tree>,
+        former: Option<&Tree>,
+    ) -> Result<bool, ProviderError>;
+
     /// From now on, the group of all machines is to have the rules `FirewallRule::of_hub` for this port.
     fn set_hub_port(&self, _port: Option<u16>) {}
 

@@ -13,7 +13,7 @@ use muster_types::ClusterName;
 use crate::context::Context;
 use crate::controller_dir::ControllerDir;
 use crate::file::bundle::{Bundle, below};
-use crate::state::versions::{History, current};
+use crate::state::versions::{History, current, public_ports};
 
 /// The compiler reads files, so the current version is cached in this folder of the cluster.
 const FOLDER: &str = "saved-files";
@@ -57,6 +57,7 @@ pub fn compile(record: &ClusterRecord, context: &Context) -> Result<Compiled, Fa
     let _lock = cache(&saved.bundle, &folder)?;
     let mut compiled = saved.bundle.compile(&folder.join(FILES), record, context)?;
     compiled.version = Some(number);
+    public_ports::withhold(&mut compiled, record, context)?;
     Ok(compiled)
 }
 

@@ -77,7 +77,11 @@ fn event(provider: &str, finding: Finding) -> EventBody {
 }
 
 /// Publishes ports before the first node exists, so that a port that is in use is reported at once.
-async fn publish(config: &EngineConfig, ports: &[Publication], desired: &[DesiredNode]) -> Result<(), EngineError> {
+pub(crate) async fn publish(
+    config: &EngineConfig,
+    ports: &[Publication],
+    desired: &[DesiredNode],
+) -> Result<(), EngineError> {
     let first = config.providers.name();
     let provider_of = |port: &Publication| {
         let group = port.tags.get(GROUP_TAG).map(String::as_str);

@@ -79,6 +79,21 @@ impl CloudResources for Ec2Provider {
         Box::pin(self.update_instance(machine, &settings)).await
     }
 
+    async fn limit_open_ports(
+        &self,
+        machine: &MachineId,
+        settings: Option<&Tree>,
+        former: Option<&Tree>,
+    ) -> Result<bool> {
+        let open = self.settings_of(settings)?.open;
+        let former = crate::settings::merged(former, None)?.open;
+        if !former.covers(&open) {
+            let instance = self.region.instance(machine).await?;
+            Box::pin(self.set_open_ports(machine, &instance, &open.common(&former))).await?;
+        }
+        Ok(open.covers(&former))
+    }
+
     fn set_hub_port(&self, port: Option<u16>) {
         *self.firewall.hub_port.lock() = port;
     }

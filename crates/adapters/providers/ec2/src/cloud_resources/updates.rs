@@ -119,7 +119,7 @@ impl Ec2Provider {
         }
     }
 
-    async fn set_open_ports(&self, id: &MachineId, instance: &Xml, open: &OpenPorts) -> Result<()> {
+    pub(super) async fn set_open_ports(&self, id: &MachineId, instance: &Xml, open: &OpenPorts) -> Result<()> {
         let kept = instance.items("groupSet").iter().filter(|group| !self.firewall.is_for_open_ports(group));
         let mut groups: Vec<String> = kept.map(|group| group.text("groupId").to_owned()).collect();
         groups.extend(self.firewall.group_for(open, instance.text("vpcId")).await?);

@@ -42,6 +42,17 @@ impl OpenStack {
         Ok(None)
     }
 
+    async fn open_only(&self, machine: &MachineId, open: &OpenPorts) -> Result<()> {
+        let server = servers::get(&self.project.api, machine.as_str()).await?;
+        let port = server.as_ref().and_then(|server| server.get(PORT_KEY));
+        let port = port.ok_or_else(|| ProviderError::permanent("update", "it has no port").machine(machine))?;
+        let tag = |value: String| Tags::from([(OPEN_TAG.to_owned(), value)]);
+        // Until the change is known to have succeeded, the server matches no settings.
+        self.tag(machine, &tag("changing".to_owned())).await?;
+        Box::pin(self.set_open_ports(port, open)).await?;
+        self.tag(machine, &tag(open.name().unwrap_or_default())).await
+    }
+
     /// Gives a port the group for these rules instead of any other such group.
     async fn set_open_ports(&self, port: &str, open: &OpenPorts) -> Result<()> {
         let api = &self.project.api;
@@ -113,14 +124,21 @@ impl CloudResources for OpenStack {
 
     async fn update(&self, machine: &MachineId, settings: Option<&Tree>) -> Result<()> {
         let open = self.server_settings(settings).open;
-        let server = servers::get(&self.project.api, machine.as_str()).await?;
-        let port = server.as_ref().and_then(|server| server.get(PORT_KEY));
-        let port = port.ok_or_else(|| ProviderError::permanent("update", "it has no port").machine(machine))?;
-        let tag = |value: String| Tags::from([(OPEN_TAG.to_owned(), value)]);
-        // Until the change is known to have succeeded, the server matches no settings.
-        self.tag(machine, &tag("changing".to_owned())).await?;
-        Box::pin(self.set_open_ports(port, &open)).await?;
-        self.tag(machine, &tag(open.name().unwrap_or_default())).await
+        self.open_only(machine, &open).await
+    }
+
+    async fn limit_open_ports(
+        &self,
+        machine: &MachineId,
+        settings: Option<&Tree>,
+        former: Option<&Tree>,
+    ) -> Result<bool> {
+        let open = self.server_settings(settings).open;
+        let former = crate::settings::read(former).0.server.open;
+        if !former.covers(&open) {
+            self.open_only(machine, &open.common(&former)).await?;
+        }
+        Ok(open.covers(&former))
     }
 
     fn set_hub_port(&self, port: Option<u16>) {

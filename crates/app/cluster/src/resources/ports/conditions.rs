@@ -37,3 +37,9 @@ pub(super) fn of_port(port: &Publication, open: &OpenPorts, nodes: &[NodeStatus]
             .with_remedy("check the provider with `muster doctor`"),
     }
 }
+
+pub(super) fn of_unwanted_port(port: u16) -> Condition {
+    let cause = "it is forwarded, but the current version does not publish it";
+    Condition::new(ResourceKind::Port, port.to_string(), HealthState::Warning, cause)
+        .with_remedy("unless a rollout is in progress, run `muster up` or `muster rollback`")
+}

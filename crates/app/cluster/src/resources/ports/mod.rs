@@ -1,6 +1,7 @@
 //! Plans and observes the ports of this machine that are forwarded to nodes. The engine passes them to the provider.
 
 mod conditions;
+mod revert;
 
 use async_trait::async_trait;
 use muster_api::StatusDocument;
@@ -28,7 +29,9 @@ impl Resource for Ports {
         if !inputs.applies_edits() {
             return Ok(ResourcePlan::default());
         }
-        Ok(ResourcePlan::of(changes(&old, &inputs.cluster.compiled.publications(), inputs.nodes)))
+        let PlanInputs { cluster, context, nodes, .. } = *inputs;
+        let plan = ResourcePlan::of(changes(&old, &cluster.compiled.publications(), nodes));
+        Ok(plan.with_orders(revert::Revert { old, cluster, context }))
     }
 
     fn plan_removal<'a>(&self, inputs: &RemovalInputs<'a, '_>) -> ResourcePlan<'a> {
@@ -37,10 +40,12 @@ impl Resource for Ports {
     }
 
     async fn conditions(&self, inputs: HealthInputs<'_>, status: &mut StatusDocument) -> Result<(), Failure> {
-        let wanted = inputs.applied.map(Compiled::publications).unwrap_or_default();
-        if !wanted.is_empty() {
-            let open = conditions::open_ports(&inputs.opened.providers).await;
-            status.conditions.extend(wanted.iter().map(|port| conditions::of_port(port, &open, &status.nodes)));
+        let Some(wanted) = inputs.applied.map(Compiled::publications) else { return Ok(()) };
+        let open = conditions::open_ports(&inputs.opened.providers).await;
+        status.conditions.extend(wanted.iter().map(|port| conditions::of_port(port, &open, &status.nodes)));
+
+        for &port in open.iter().flatten().filter(|port| wanted.iter().all(|wanted| wanted.port != **port)) {
+            status.conditions.push(conditions::of_unwanted_port(port));
         }
         Ok(())
     }

@@ -115,7 +115,7 @@ impl Index {
         })
     }
 
-    pub(super) fn version_of(&self, record: &NodeRecord) -> u64 {
+    pub(crate) fn version_of(&self, record: &NodeRecord) -> u64 {
         match self.nodes.get(&record.name) {
             Some(node) if node.document_hash == record.document_hash => node.number,
             Some(node) => node.next.unwrap_or(self.current),

@@ -8,6 +8,7 @@ mod former;
 mod history;
 mod index;
 mod masking;
+pub(crate) mod public_ports;
 mod recording;
 mod undo;
 

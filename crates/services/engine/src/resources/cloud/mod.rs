@@ -5,6 +5,7 @@ mod conditions;
 mod observe;
 mod plan;
 mod removal;
+pub(super) mod revert;
 mod routes;
 
 use async_trait::async_trait;

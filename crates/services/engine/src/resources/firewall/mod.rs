@@ -4,6 +4,7 @@ mod apply;
 mod conditions;
 mod observe;
 mod plan;
+pub(super) mod revert;
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
