@@ -13,7 +13,7 @@ use nix::unistd::Pid;
 use crate::{Serving, new_sandbox};
 
 const FILE: &str = "cluster: healed\ngroups:\n  web: { count: 3, recipe: hello }\n";
-const HEALED_WITHIN: Duration = Duration::from_mins(2);
+pub(crate) const HEALED_WITHIN: Duration = Duration::from_mins(2);
 
 /// Finds the first process of a node among the processes of the machine.
 fn first_process(sandbox: &Sandbox, node: &str) -> Pid {
@@ -73,7 +73,7 @@ fn a_killed_node_is_back_and_the_log_says_why() {
 }
 
 /// Opens the provider of a cluster directly, to simulate a power failure or a broken cable.
-async fn outside(sandbox: &Sandbox, cluster: &str) -> Arc<dyn Provider> {
+pub(crate) async fn outside(sandbox: &Sandbox, cluster: &str) -> Arc<dyn Provider> {
     let context = OpenContext {
         scope: cluster.to_owned(),
         documents: muster_provider::Documents::in_memory(),
@@ -89,7 +89,7 @@ async fn outside(sandbox: &Sandbox, cluster: &str) -> Arc<dyn Provider> {
         .unwrap()
 }
 
-async fn machines(provider: &dyn Provider) -> Vec<Machine> {
+pub(crate) async fn machines(provider: &dyn Provider) -> Vec<Machine> {
     let mut machines = provider.list(&Tags::new()).await.unwrap();
     machines.sort_by(|a, b| a.name.as_str().cmp(b.name.as_str()));
     machines

@@ -10,6 +10,7 @@ mod guides;
 #[path = "../slurm/jobs.rs"]
 mod jobs;
 mod occopus;
+mod reverts;
 mod simulated;
 mod sirikata;
 mod updates;

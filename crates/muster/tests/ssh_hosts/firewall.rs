@@ -64,6 +64,13 @@ fn open_and_close(machines: &Machines) {
     let pair = rules();
     machines.run("ufw-1", &format!("bash -c ': </dev/tcp/{}/7374'", address("zones-1")));
 
+    // A reverted edit takes its rules with it.
+    let file = fs_err::read_to_string(sandbox.work().join("cluster.yaml")).unwrap();
+    let edit = "rollout: true, ports: [8123], cloud_init: { runcmd: ['false'] }, hosts:";
+    sandbox.write("cluster.yaml", &file.replace("hosts:", edit));
+    assert_says(&muster("up --yes"), &["allow TCP 8123", "version 2 was not applied"]);
+    assert_eq!(rules(), pair);
+
     let restored = "remove host ufw-1: its agent is removed, and it is restored";
     let closed = "remove firewall n-1/ufw: no longer allow TCP 7374, 7376, 7378 from n-2";
     assert_says(&muster("down --dry-run").success(), &[restored, closed]);

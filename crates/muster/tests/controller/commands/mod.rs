@@ -1,6 +1,7 @@
 //! Commands that run through a controller, for its own user and for remote operators.
 
 mod approvals;
+mod reverts;
 mod versions;
 
 use muster_testkit::{PATIENCE, Sandbox, require_nodes, skipped, wait_for};
