@@ -17,7 +17,7 @@ fn describe(sandbox: &Sandbox, groups: &str, services: &str) {
 #[test]
 fn a_failing_service_stops_the_rollout_and_runs_again() {
     let sandbox = sandbox();
-    let service = "app: { command: sleep 9999, instances: all, restarts: 0, watch: 1s, \
+    let service = "app: { command: sleep 9999, instances: all, restarts: 0, watch: 1s, start_timeout: 3s, \
                    check: { command: 'tee -a /srv/seen </etc/app | grep good', interval: 200ms, failures: 1 } }";
     let edit = |text: &str| describe(&sandbox, &format!("a: {{ count: 3, files: {{ /etc/app: {text} }} }}"), service);
     edit("good");
@@ -31,6 +31,18 @@ fn a_failing_service_stops_the_rollout_and_runs_again() {
     assert_eq!(list.stdout.matches("running").count(), 3, "{list}");
 
     edit("good too");
+    sandbox.muster(&["up"]).success();
+
+    // Only the new check accepts the new file, and the nodes return if the new program fails.
+    let group = "a: { count: 3, files: { /etc/app: fine } }";
+    let updated = service.replace("good", "fine");
+    describe(&sandbox, group, &updated.replace("sleep 9999", "exit 1"));
+    assert_up_fails(&sandbox, "was not applied");
+    assert_eq!(shell(&sandbox, "a-3", "cat /etc/app").trim(), "good too");
+    let list = sandbox.muster(&["service", "ls"]).success();
+    assert_eq!(list.stdout.matches("running").count(), 3, "{list}");
+
+    describe(&sandbox, group, &updated);
     sandbox.muster(&["up"]).success();
 }
 

@@ -61,5 +61,5 @@ pub use run::node_operations::{NodeOperation, NodeOrder, PreparedOperation, Refu
 pub use run::outcome::{Counts, Exit, NodeOutcome, Outcome, StoppedRollout};
 pub use run::ownership::{NewerOwner, Ownership};
 pub use run::rollout::plan::RolloutFiles;
-pub use run::rollout::safeguards::WatchedService;
+pub use run::rollout::safeguards::{ServiceUpdates, WatchedService};
 pub use run::update::UPDATE_SCRIPT;

@@ -44,7 +44,8 @@ impl Engine {
         let emitter = self.emitter(cluster);
         emitter.emit(EventBody::RunStarted { cluster: cluster.clone(), command: "down".to_owned() }).await;
         emitter.ordered(&self.config, "").await;
-        let context = RunContext { config: &self.config, hold: &hold, emitter: &emitter, rollout: &Rollout::default() };
+        let rollout = Rollout::default();
+        let context = RunContext::new(&self.config, &hold, &emitter, &rollout);
         let result = remove(context, plan, &token).await;
         let result = result.map(|parts| parts.into_outcome(cluster, &emitter, begun));
         emit_end(&emitter, result.as_ref(), begun).await;

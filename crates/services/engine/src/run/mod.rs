@@ -50,6 +50,7 @@ use crate::run::image_builds::ImageBuilds;
 use crate::run::machines::{MachineLists, MachineSlots};
 use crate::run::rolling::Rolling;
 use crate::run::rollout::batches::Batches;
+use crate::run::rollout::safeguards::ServiceUpdates;
 use crate::run::rollout::state::Rollout;
 use crate::run::stragglers::StragglerDetector;
 
@@ -60,6 +61,18 @@ pub(crate) struct RunContext<'a> {
     pub(crate) hold: &'a LeaseGuard,
     pub(crate) emitter: &'a Emitter,
     pub(crate) rollout: &'a Rollout,
+    pub(crate) service_updates: Option<&'a dyn ServiceUpdates>,
+}
+
+impl<'a> RunContext<'a> {
+    pub(crate) fn new(
+        config: &'a EngineConfig,
+        hold: &'a LeaseGuard,
+        emitter: &'a Emitter,
+        rollout: &'a Rollout,
+    ) -> Self {
+        Self { config, hold, emitter, rollout, service_updates: None }
+    }
 }
 
 /// The cluster at the start of a run.
@@ -110,7 +123,7 @@ impl<'a> Run<'a> {
         start: Start<'a>,
         plan: Option<&'a Plan>,
     ) -> Self {
-        let RunContext { config, hold, emitter, rollout } = context;
+        let RunContext { config, hold, emitter, rollout, .. } = context;
         let Start { desired, observation, replies, known } = start;
         emitter.redactor.learn(&known.members);
         Self {

@@ -24,6 +24,7 @@ use crate::planning::prepared::Prepared;
 use crate::run::fault::{Fault, Stop};
 use crate::run::outcome::{NodeOutcome, Outcome, exit_as};
 use crate::run::results::{Parts, emit_end};
+use crate::run::rollout::safeguards::ServiceUpdates;
 use crate::run::rollout::state::Rollout;
 use crate::run::{Run, RunContext, Start, access, update};
 use crate::{Engine, EngineError, NewerOwner, Overrides};
@@ -95,6 +96,11 @@ impl PreparedOperation {
 #[async_trait::async_trait]
 pub trait Rounds: Send + Sync {
     async fn prepare(&self, nodes: &[NodeName]) -> Result<(), Refused>;
+
+    /// The last step of the run's rollout, if it has one.
+    fn service_updates(&self) -> Option<&dyn ServiceUpdates> {
+        None
+    }
 }
 
 /// Why the nodes of a batch must be left as they are.
@@ -172,7 +178,8 @@ impl Engine {
         let command = format!("{} of {} nodes", order.operation.as_str(), order.nodes.len());
         emitter.emit(EventBody::RunStarted { cluster: cluster.clone(), command }).await;
         emitter.ordered(&self.config, "").await;
-        let context = RunContext { config: &self.config, hold: &hold, emitter: &emitter, rollout: &Rollout::default() };
+        let rollout = Rollout::default();
+        let context = RunContext::new(&self.config, &hold, &emitter, &rollout);
         let known = std::mem::take(&mut prepared.known);
         let Prepared { desired, observation, replies, .. } = &prepared;
         let start = Start { desired, observation, replies, known };

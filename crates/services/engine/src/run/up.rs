@@ -66,7 +66,7 @@ impl Engine {
         last: (&[NodeName], &dyn Rounds),
         token: CancellationToken,
     ) -> Result<Outcome, EngineError> {
-        Box::pin(self.run_plan(desired_state, plan, Some(last).filter(|(nodes, _)| !nodes.is_empty()), token)).await
+        Box::pin(self.run_plan(desired_state, plan, Some(last), token)).await
     }
 
     async fn run_plan(
@@ -91,11 +91,12 @@ impl Engine {
         emitter.ordered(&self.config, prepared.plan.hash()).await;
         emitter.emit(planned(&prepared.plan)).await;
         emitter.decided(&prepared.plan).await;
-        let context = RunContext { config: &self.config, hold: &hold, emitter: &emitter, rollout: &rollout };
+        let service_updates = last.and_then(|(_, rounds)| rounds.service_updates());
+        let context = RunContext { service_updates, ..RunContext::new(&self.config, &hold, &emitter, &rollout) };
         let sooner_expiry = if rollout.groups.is_empty() { None } else { prepared.defer_sooner_expiry() };
         let requested = prepared.requested.clone();
         let has_cluster_health = prepared.desired.iter().any(|node| node.recipes.has_cluster_health);
-        let mut result = match last {
+        let mut result = match last.filter(|(nodes, _)| !nodes.is_empty()) {
             Some(last) => Box::pin(self.execute_in_rounds(context, desired_state, (prepared, last), &token)).await,
             None => {
                 let all = std::mem::take(&mut prepared.orders);
@@ -244,7 +245,8 @@ async fn execute(
             tasks.push(Box::pin(async move { node::run(&mut node).await }));
         }
     }
-    tasks.push(Box::pin(verdict::judge(&run, &observation.records).map(|()| Ok(NodeResult::default()))));
+    let judging = verdict::judge(&run, &observation.records, context.service_updates);
+    tasks.push(Box::pin(judging.map(|()| Ok(NodeResult::default()))));
     warn_of_failed_renewals(&run).await;
     result.interrupted = drive(&run, tasks, token, |finished| {
         result.leftovers.extend(finished.leftovers);
@@ -265,7 +267,7 @@ async fn execute(
     result.removed.sort_by(|a, b| (a.index(), a).cmp(&(b.index(), b)));
     result.has_moved = run.state.has_moved() || !run.batches.replacing.is_empty();
     result.nodes = in_order(&run, &plan, outcomes, result.interrupted);
-    verdict::fail_dependents(&run, &mut result.nodes);
+    verdict::report_late_failure(&run, &mut result.nodes);
     Ok(result)
 }
 

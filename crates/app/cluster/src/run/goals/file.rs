@@ -125,14 +125,14 @@ impl<'a> FileGoal<'a> {
         let inputs =
             PlanInputs { cluster, context, hosts, extent, engine, nodes: prepared.plan(), applied: applied.as_ref() };
         let mut resources = resources::plan(&inputs).await?;
-        let services = resources.services.take();
-        if let Some(services) = &services {
-            services.running.add_to(&mut prepared, context);
-        }
+        let mut services = resources.services.take();
         if extent != Extent::Nodes {
             prepared = prepared.with_open_ports(compiled.open_ports());
         }
         prepared = prepared.with_changes(resources.changes.clone());
+        if let Some(services) = &mut services {
+            services.running.add_to(&mut prepared, compiled, context);
+        }
         prepared = Box::pin(version.check_later_versions(engine, cluster, prepared, context)).await?;
 
         let history = &version.history;
@@ -238,6 +238,9 @@ impl FilePlan<'_> {
 
         let revoking = Box::pin(skipped::revoke(runner.engine, cluster, &records, missed, context));
         runner.token.run_until_cancelled(revoking).await.transpose()?;
+
+        let returning = Box::pin(handover.updates.take_back(&outcome));
+        services::warn(runner.token.run_until_cancelled(returning).await.unwrap_or(Ok(())), context);
 
         execution.has_stopped |= outcome.rollout.is_some();
         resources.apply(Stage::AfterNodes, &mut execution).await?;

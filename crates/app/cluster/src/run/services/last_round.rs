@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
 use muster_app::error::Failure;
-use muster_engine::{Refused, Rounds};
+use muster_engine::{Refused, Rounds, ServiceUpdates};
 use muster_failover::{Catalog, Definition, base_name};
 use muster_plan::{Plan, Verb};
 use muster_types::{NodeName, Phase};
 
 use super::resolve::Nodes;
+use super::rollout_updates::RolloutUpdates;
 use super::{Absence, ServiceClient, losses, vacate};
 use crate::context::Context;
 use crate::file::ClusterFile;
@@ -79,6 +80,7 @@ fn may_run(catalog: &Catalog, service: &str, node: &NodeName) -> bool {
 /// Moves the services from the nodes of the last round to the new machines.
 pub(crate) struct Handover<'a> {
     pub(crate) last: LastRound,
+    pub(crate) updates: RolloutUpdates<'a>,
     pub(super) cluster: &'a ClusterFile,
     pub(super) context: &'a Context,
 }
@@ -99,6 +101,10 @@ impl Handover<'_> {
 
 #[async_trait]
 impl Rounds for Handover<'_> {
+    fn service_updates(&self) -> Option<&dyn ServiceUpdates> {
+        if self.updates.entries.is_empty() { None } else { Some(&self.updates) }
+    }
+
     async fn prepare(&self, nodes: &[NodeName]) -> Result<(), Refused> {
         Box::pin(self.run(nodes)).await.map_err(|failure| Refused {
             reason: failure.message(),

@@ -12,6 +12,7 @@ mod plan;
 mod planned;
 mod resolve;
 mod rollout;
+mod rollout_updates;
 mod update;
 mod voters;
 mod waiting;
@@ -98,6 +99,11 @@ pub(crate) fn handover<'a>(
 ) -> Handover<'a> {
     Handover {
         last: plan.filter(|_| engine.drains()).map(|plan| plan.last.clone()).unwrap_or_default(),
+        updates: rollout_updates::RolloutUpdates {
+            entries: plan.map(|plan| plan.running.updates.clone()).unwrap_or_default(),
+            opened: &cluster.opened,
+            context,
+        },
         cluster,
         context,
     }

@@ -4,12 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use muster_app::error::Failure;
+use muster_engine::compile::Compiled;
 use muster_engine::{Prepared, WatchedService};
 use muster_failover::{CHECK_FAILURES, Definition, base_name};
 
 use super::client::ServiceClient;
+use super::rollout_updates::{ProgramUpdate, allows_updates};
 use super::waiting::{PROBATION_MS, WATCH_MS};
 use crate::context::Context;
+use crate::file::secrets;
 use crate::open::Opened;
 
 /// A batch waits no longer for a check with a long interval, unless `watch` says so.
@@ -20,12 +23,14 @@ const DETECTION_MS_MAX: u64 = 120_000;
 pub(crate) struct RunningServices {
     watched: BTreeMap<String, WatchedService>,
     /// Those that get a new program. The old one need not work with the new configuration of its node.
-    updated: BTreeSet<String>,
+    pub(super) updates: BTreeMap<String, ProgramUpdate>,
+    /// Whether the plan edits services in other ways too.
+    has_other_edits: bool,
 }
 
 impl RunningServices {
     pub(super) fn new(client: &ServiceClient<'_>, edits: &BTreeMap<String, Option<Definition>>) -> Self {
-        let mut running = Self::default();
+        let mut running = Self { has_other_edits: !edits.is_empty(), ..Self::default() };
         let Some(catalog) = &client.catalog else { return running };
         let table = client.table();
         for (name, service) in &catalog.services {
@@ -35,18 +40,33 @@ impl RunningServices {
             if next.program == service.definition.program {
                 running.watched.insert(name.clone(), times(next, catalog.voters.promise_max_ms()));
             } else {
-                running.updated.insert(base_name(name).to_owned());
+                let update = ProgramUpdate { former: service.definition.clone(), new: next.clone() };
+                running.updates.insert(name.clone(), update);
             }
         }
+        running.has_other_edits =
+            edits.keys().any(|name| !running.updates.get(name).is_some_and(ProgramUpdate::is_independent));
         running
     }
 
-    pub(crate) fn add_to(&self, prepared: &mut Prepared, context: &Context) {
+    /// Keeps the updates only if they can be part of the plan's rollout. The plan must have all its entries.
+    pub(crate) fn add_to(&mut self, prepared: &mut Prepared, compiled: &Compiled, context: &Context) {
+        let updates = std::mem::take(&mut self.updates);
         if !prepared.reverts_on_failure() {
             return;
         }
         prepared.watch_services(self.watched.clone());
-        for name in &self.updated {
+
+        // New values of secrets reach services only after the rollout.
+        let keeps_secrets = || secrets::changed(compiled, context).is_ok_and(|changed| changed.is_empty());
+        if !self.has_other_edits && (updates.is_empty() || allows_updates(prepared) && keeps_secrets()) {
+            self.updates = updates;
+            return;
+        }
+
+        prepared.ignore_dependents();
+        let names: BTreeSet<&str> = updates.keys().map(|name| base_name(name)).collect();
+        for name in names {
             context.reporter.problem(
                 &format!("service {name} is updated after the rollout, so its failure would not revert the nodes"),
                 "apply the edits of nodes and services in separate runs, or run `muster rollback` after a failure",

@@ -126,7 +126,7 @@ impl ServiceClient<'_> {
         self.publish(catalog).await
     }
 
-    async fn update(&mut self, name: &str, definition: Definition) -> Result<(), Failure> {
+    pub(super) async fn update(&mut self, name: &str, definition: Definition) -> Result<(), Failure> {
         let names = BTreeSet::from([name.to_owned()]);
         self.edit(name, |service, serial| {
             let old = std::mem::replace(&mut service.definition, definition.clone());

@@ -44,8 +44,7 @@ pub(crate) async fn hold_removal(node: &mut NodeRun<'_>) -> Option<NodeOutcome> 
     let is_refused = !safeguards.refusals.is_empty();
     if !is_revoked && (is_refused || run.rollout.edits.values().any(|edit| edit.revocation.is_some())) {
         let name = node.name();
-        let message =
-            format!("{name} may still give access that the edit ends; `muster node stop {name}` prevents that");
+        let message = format!("it may still give access that the edit ends; `muster node stop {name}` prevents that");
         run.emitter.warn(Some(name), message).await;
     }
 

@@ -18,6 +18,11 @@ impl Prepared {
         self.rollout.safeguards.services = services;
     }
 
+    /// For a plan that updates services only after the rollout: until then, the nodes that use them may fail.
+    pub fn ignore_dependents(&mut self) {
+        self.rollout.safeguards.dependents.clear();
+    }
+
     /// Whether nodes refuse the plan, so that it runs only to end access.
     pub fn is_refused(&self) -> bool {
         !self.rollout.safeguards.refusals.is_empty()

@@ -30,6 +30,12 @@ pub struct WatchedService {
     pub restart: Duration,
 }
 
+/// Gives services their new programs after the last batch. An error stops the rollout.
+#[async_trait::async_trait]
+pub trait ServiceUpdates: Send + Sync {
+    async fn apply(&self) -> Result<(), String>;
+}
+
 impl Safeguards {
     pub(crate) fn is_in_checked_set(&self, node: &NodeName) -> bool {
         self.checked_sets.iter().any(|set| set.contains(node))

@@ -85,8 +85,8 @@ pub(crate) struct Progress {
     pub(crate) failed: Option<NodeName>,
     /// The nodes that have become ready with the edit.
     pub(crate) passed: BTreeSet<NodeName>,
-    /// Unchanged nodes with the checks that the edit has broken.
-    pub(crate) failing_dependents: BTreeMap<NodeName, Vec<String>>,
+    /// Why it has stopped after its last batch.
+    pub(crate) late_failure: Option<String>,
     /// The trials that wait for their confirmation.
     pub(crate) open: BTreeMap<NodeName, OpenTrial>,
 }
