@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use muster_types::Redacted;
+use serde::{Deserialize, Serialize};
 
 /// Names a step within its document: `runcmd[2]` (counted from 0), `write_files[/etc/motd]`, `users[deploy]`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -216,7 +217,7 @@ pub struct User {
     pub ssh_authorized_keys: Vec<String>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Secret {
     /// Leave the password as it is.
     Keep,
@@ -225,7 +226,7 @@ pub enum Secret {
     Plain(Redacted<String>),
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Lock {
     Locked,
     /// The default. An account of an existing host keeps its lock as it is, unless the cluster has created the account.
@@ -235,7 +236,7 @@ pub enum Lock {
 }
 
 /// Password and lock are set when the step is new or changed, but never restored: the user may have changed them since.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Password {
     pub user: String,
     pub secret: Secret,

@@ -101,3 +101,74 @@ fn an_edit_that_breaks_a_dependent_group_is_reverted() {
     let run = sandbox.muster(&["up"]).success();
     assert!(run.stderr.contains("a failure on db-1 cannot be reverted"), "{run}");
 }
+
+/// Writes a group whose first check needs a good `/etc/app`.
+fn describe_app(sandbox: &Sandbox, text: &str, files: &str, settings: &str) {
+    let health = "health: { commands: [grep good /etc/app, test ! -e /late], timeout: 1s }";
+    describe(sandbox, &format!("a: {{ {health}, files: {{ /etc/app: {text}, {files} }}, {settings} }}"), "");
+}
+
+#[test]
+fn a_protected_node_asks_about_an_undo_and_reverts_the_rest_without_its_data() {
+    let sandbox = sandbox();
+    describe_app(&sandbox, "good", "/etc/state: seed", "keep: true");
+    sandbox.muster(&["up"]).success();
+    shell(&sandbox, "a-1", "echo data >/etc/state");
+
+    describe_app(&sandbox, "bad", "", "keep: true, cloud_init: { runcmd: [{ command: echo new >/db, undo: rm /db }] }");
+    let asked = sandbox.muster(&["up"]).exits(64);
+    assert!(asked.to_string().contains("on a-1: it cannot be reverted"), "{asked}");
+    assert_up_fails(&sandbox, "version 1 is restored");
+    assert_eq!(shell(&sandbox, "a-1", "cat /etc/state /db /etc/app").trim(), "data\nnew\ngood");
+}
+
+#[test]
+fn replaced_and_removed_access_outlasts_a_revert() {
+    let sandbox = sandbox();
+    let edit = |text: &str| {
+        let files = format!("/etc/htpasswd: 'ann:{text}', /etc/pg_hba.conf: {text}");
+        let settings = format!(
+            "count: 2, cloud_init: {{ users: [{{ name: ann, ssh_authorized_keys: [ssh-rsa AAAA{text}], \
+             lock_passwd: false, hashed_passwd: $6$salt${text}, sudo: 'ALL=(ALL) /bin/{text}' }}] }}"
+        );
+        describe_app(&sandbox, text, &files, &settings);
+    };
+    edit("good");
+    sandbox.muster(&["up"]).success();
+
+    edit("wrong");
+    let run = sandbox.muster(&["up", "--yes"]).exits(3).to_string();
+    assert!(run.contains("access is not reverted: /etc/htpasswd, ann"), "{run}");
+    assert!(run.contains("the former /etc/pg_hba.conf still has"), "{run}");
+    for node in ["a-1", "a-2"] {
+        let script = "grep -rhoE 'good|wrong' /etc/app ~ann/.ssh /etc/shadow /etc/sudoers.d/*ann* /etc/htpasswd";
+        assert_eq!(shell(&sandbox, node, script), "good\nwrong\nwrong\nwrong\nwrong\n", "{node}");
+    }
+    let status = sandbox.muster(&["status"]);
+    assert!(!status.stdout.contains("configuration/"), "{status}");
+}
+
+#[test]
+fn stopped_and_partly_failing_nodes_do_not_keep_a_bad_edit() {
+    let sandbox = sandbox();
+    let assert_all_have = |text: &str| {
+        for node in ["a-1", "a-2"] {
+            assert_eq!(shell(&sandbox, node, "cat /etc/app").trim(), text, "{node}");
+        }
+    };
+    describe_app(&sandbox, "good", "", "count: 2");
+    sandbox.muster(&["up"]).success();
+    sandbox.muster(&["stop"]).success();
+
+    describe_app(&sandbox, "bad", "", "count: 2");
+    assert_up_fails(&sandbox, "version 1 is restored");
+    assert_all_have("good");
+
+    sandbox.muster(&["exec", "*", "--", "touch", "/late"]).success();
+    assert_up_fails(&sandbox, "not changed: the same change has failed on a-1");
+    assert_all_have("good");
+
+    describe_app(&sandbox, "good too", "", "count: 2");
+    assert_up_fails(&sandbox, "some health checks fail already");
+    assert_all_have("good too");
+}

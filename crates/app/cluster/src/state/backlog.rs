@@ -50,7 +50,8 @@ fn condition(node: &NodeName, missed: &Missed) -> Option<Condition> {
     if missed.lacks_configuration() {
         causes.push("it lacks the configuration of the last file".to_owned());
     }
-    if let Some(users) = missed.losing.as_ref().filter(|users| !users.is_empty()) {
+    let is_settled = missed.is_reverted && missed.is_revoked;
+    if let Some(users) = missed.losing.as_ref().filter(|users| !users.is_empty() && !is_settled) {
         let users = users.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
         let state = if missed.is_revoked { "has ended" } else { "has not ended there" };
         causes.push(format!("the removed access of {users} {state}"));

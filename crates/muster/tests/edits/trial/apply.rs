@@ -240,7 +240,7 @@ impl Trial<'_> {
         }
     }
 
-    /// Ended access and what is listed as kept are not taken back, and new machines have nothing to return to.
+    /// Ended or replaced access and what is listed as kept are not taken back. New machines have nothing to return to.
     fn check_rollout(&mut self, plan: &Value, output: &Output, before: &Snapshot) {
         let failed = failed_nodes(output);
         if failed.contains(FIRST) && failed.contains(SECOND) {
@@ -255,7 +255,8 @@ impl Trial<'_> {
             let wrong: BTreeSet<String> = after.differences_from(&fresh).into_iter().map(|it| it.fact).collect();
             let mut changes = after.differences_from(before);
             changes.retain(|change| wrong.contains(&change.fact));
-            changes.retain(|change| !ends_access(change));
+            let ended: Vec<Difference> = changes.iter().filter(|change| ends_access(change)).cloned().collect();
+            changes.retain(|change| !ends_access(change) && !ended.iter().any(|old| replaces(change, old)));
             laws::not_kept(&status, true, laws::reversible(plan, changes))
         });
     }
@@ -268,6 +269,12 @@ fn ends_access(change: &Difference) -> bool {
         DifferenceKind::Field { name, .. } => *name == "must_change",
         DifferenceKind::Extra => false,
     }
+}
+
+/// Whether a user has got another key, password or sudo rule for the one that has ended.
+fn replaces(new: &Difference, ended: &Difference) -> bool {
+    let has_same_kind_and_user = new.fact.split(' ').take(2).eq(ended.fact.split(' ').take(2));
+    new.is_access() && !new.fact.starts_with("member ") && new.place == ended.place && has_same_kind_and_user
 }
 
 fn failed_nodes(output: &Output) -> BTreeSet<String> {

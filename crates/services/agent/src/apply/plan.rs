@@ -57,7 +57,10 @@ pub(super) fn carry_back(
 ) -> Result<Vec<Done>, ApplyRefusal> {
     let mut carried = carry(facts, &[], former, removed)?;
     for step in &former.steps {
-        let has_lasted = match step.kind {
+        let has_lasted = match &step.kind {
+            StepKind::File(file) if !file.append && !facts.done.contains_key(step.id.as_str()) => {
+                removed.has(&Item::File(file.path.clone()))
+            }
             StepKind::Command(_) if step.undo.is_some() => removed.has(&Item::Command(step.hash.to_string())),
             StepKind::Command(_) => step.class == Class::Once { rerun: false },
             StepKind::PowerState(_) | StepKind::Upgrade | StepKind::UpdateIndex => true,

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use muster_api::{ConfigPhase, ConfigState, LogLine, StepOutcome, StepState};
-use muster_cloudinit::{Class, CloudConfig, Section, Step, StepKind};
+use muster_cloudinit::{Class, CloudConfig, Section, Step, StepId, StepKind};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -115,6 +115,8 @@ pub(super) struct Run {
     steps: Vec<Step>,
     /// Whether its document asks for removals.
     pub(super) prunes: bool,
+    /// The completed steps that a revert does not repair.
+    pub(super) spared: Vec<StepId>,
     /// Cancelled if another document is to be applied.
     replaced: CancellationToken,
     state: Mutex<State>,
@@ -146,6 +148,7 @@ impl Run {
             of_boot: false,
             steps: document.steps.clone(),
             prunes: document.prunes,
+            spared: Vec::new(),
             replaced: CancellationToken::new(),
             state: Mutex::new(State { slots: slots.collect(), warnings, finished: None }),
             version: watch::Sender::new(0),

@@ -75,7 +75,7 @@ impl Worker {
         let _unwinding = PanicGuard { shared: Arc::clone(&self.shared), run: Arc::clone(&self.run) };
         self.end_leftovers().await;
         let services = self.services_before().await;
-        let drifted = if self.mode == Mode::Boot { self.drifted_before_boot() } else { Vec::new() };
+        let drifted = if self.mode == Mode::Boot { self.drifted_before_boot() } else { self.run.spared.clone() };
         let phase = match self.converge().await {
             Ok(()) => ConfigPhase::Done,
             Err(Stop) => ConfigPhase::Failed,
@@ -204,7 +204,7 @@ impl Worker {
         let (id, hash) = (step.id.as_str(), step.hash.as_str());
         let (done, note) = self.shared.facts(|facts| (facts.done.get(id).cloned(), facts.notes.get(id).cloned()));
         if let Some(done) = done.as_ref().filter(|done| done.hash == hash)
-            && !self.shared.has_to_be_done(step, done, self.mode)
+            && (self.run.spared.contains(&step.id) || !self.shared.has_to_be_done(step, done, self.mode))
         {
             self.report_skipped(index);
             return Ok(());

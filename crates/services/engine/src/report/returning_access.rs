@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use muster_cloudinit::{AccountField, Item, Step, StepKind, ended_passwords, losing_access};
+use muster_cloudinit::{AccountField, Item, Step, StepKind, Withheld, ended_passwords, losing_access};
 use muster_types::NodeName;
 
 use super::file_changes::Comparison;
@@ -77,15 +77,29 @@ fn accounts(earlier: &[Step], later: &[Step]) -> BTreeSet<String> {
     users
 }
 
+/// The files of keys, sudo rules, exports or logins with lines that the later steps lack.
+pub(crate) fn files_with_removed_rights(earlier: &[Step], later: &[Step]) -> Vec<String> {
+    let later = lines(later);
+    let mut files = lines(earlier);
+    files.retain(|&path, old| {
+        let has_rights =
+            Item::File(path.clone()).is_list_of_rights() || LOGIN_FILES.iter().any(|name| path.contains(name));
+        has_rights && old.iter().any(|line| later.get(path).is_none_or(|new| !new.contains(line)))
+    });
+    files.into_keys().cloned().collect()
+}
+
 fn of_files(node: &DesiredNode, earlier: &[Step], later: &[Step]) -> Vec<ReturningAccess> {
+    let removed = files_with_removed_rights(earlier, later);
+    let ended = Withheld::between(earlier, later, true);
+    let ended = ended.subjects();
     let later = lines(later);
     let mut found = Vec::new();
     for (path, old) in lines(earlier) {
         let item = Item::File(path.clone());
         let new = later.get(path);
-        let has_rights = item.is_list_of_rights() || LOGIN_FILES.iter().any(|name| path.contains(name));
         let restricts = item.removal_opens_access() || node.recipes.access.iter().any(|it| it.files.contains(path));
-        if has_rights && old.iter().any(|line| new.is_none_or(|new| !new.contains(line))) {
+        if removed.contains(path) || ended.contains(path.as_str()) {
             found.push(ReturningAccess::Rights(path.clone()));
         } else if restricts && new.is_some_and(|new| *new != old) {
             found.push(ReturningAccess::Restriction(path.clone()));

@@ -91,6 +91,7 @@ impl FormerPlan<'_> {
         let scaled: BTreeSet<&GroupName> = sizes.scaled.keys().chain(sizes.chosen.keys()).collect();
         let mut causes = Vec::new();
         let mut new_machines = BTreeSet::new();
+        let mut ahead = BTreeSet::new();
         for action in self.prepared.actions().iter().filter(|action| !action.extra && action.verb != Verb::Keep) {
             let node = &action.node;
             if matches!(action.verb, Verb::Create | Verb::Replace) {
@@ -99,6 +100,7 @@ impl FormerPlan<'_> {
 
             let is_ahead =
                 records.iter().any(|record| record.name == *node && index.version_of(record) > index.current);
+            ahead.extend(is_ahead.then(|| node.clone()));
             // A killed run may have begun a change that the node's record does not show.
             let is_irreversible =
                 index.nodes.get(node).is_some_and(|it| it.is_irreversible && (is_ahead || it.next.is_some()));
@@ -115,7 +117,9 @@ impl FormerPlan<'_> {
         for (access, nodes) in self.returning_access().await? {
             // The agents of existing machines withhold ended access themselves, and restrictions are reverted.
             let nodes = match access {
-                ReturningAccess::Account(_) | ReturningAccess::Rights(_) => &nodes & &new_machines,
+                ReturningAccess::Account(_) => &nodes & &new_machines,
+                // Agents do not know the formats of all such files.
+                ReturningAccess::Rights(_) => &nodes & &(&new_machines | &ahead),
                 ReturningAccess::Certificate(_) => nodes,
                 ReturningAccess::Restriction(_) => continue,
             };

@@ -150,6 +150,7 @@ impl Shared {
         let mut opened = None;
         let compared = self.compare(&document, &request.origins, done_before.as_deref());
         let (carried, removed) = compared.map_err(|refusal| self.refuse(request.generation, refusal))?;
+        let spared = if done_before.is_some() { self.changed_files(&document, &carried) } else { Vec::new() };
         let folder = self.folder.clone();
         blocking(move || removed.write_for_document(&folder)).await?.map_err(ApplyRefusal::Journal)?;
         if facts.hash != request.hash {
@@ -165,7 +166,8 @@ impl Shared {
             let path = self.journal(|journal| journal.beside("next"));
             opened = Some(blocking(move || opening.write(path)).await?.map_err(ApplyRefusal::Journal)?);
         }
-        let run = Arc::new(Run::new(request.hash, &document, warnings, step_timeout));
+        let mut run = Run::new(request.hash, &document, warnings, step_timeout);
+        run.spared = spared;
         let reload = request.reload;
         let mut state = self.lock();
         // A newer owner may have sent a request in the meantime.
@@ -187,7 +189,7 @@ impl Shared {
         if let Err(error) = self.logs.keep_only(document.steps.iter().map(|step| step.id.as_str())) {
             tracing::debug!(%error, "cannot remove old logs");
         }
-        Ok(self.start(&mut state, run, document, Mode::Ask))
+        Ok(self.start(&mut state, Arc::new(run), document, Mode::Ask))
     }
 }
 

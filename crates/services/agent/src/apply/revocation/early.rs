@@ -5,8 +5,7 @@ use std::io;
 
 use muster_api::{OwnerLogin, RevokeRequest, Revoked};
 use muster_cloudinit::{
-    AccountField, CloudConfig, GrantKind, Item, Step, StepKind, Withheld, ended_passwords, losing_access,
-    parse_document,
+    AccountField, CloudConfig, GrantKind, Item, Step, StepKind, ended_passwords, losing_access, parse_document,
 };
 use serde::{Deserialize, Serialize};
 
@@ -101,7 +100,7 @@ impl Shared {
         // Access ends even if that cannot be recorded.
         let marked = self.write_mark(&Mark { hash: None, passwords: &earlier | &passwords });
 
-        let withheld = self.withhold(Withheld::between(old, &new.steps, new.prunes), old, login);
+        let withheld = self.withhold(old, &new.steps, new.prunes, login);
 
         let mut with_keys = grants.holders_of_keys()?;
         // A shared home may have keys that other groups give.

@@ -5,13 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use muster_api::{ConfigPhase, StepOutcome, TrialStage};
-use muster_cloudinit::{CloudConfig, Step, items, parse_document};
+use muster_cloudinit::{CloudConfig, Step, StepId, StepKind, parse_document};
 use muster_stdx::chain;
 use muster_types::shell::quote;
 use tokio::time::Instant;
 
 use super::stored::{Trial, remove};
+use crate::apply::journal::Done;
 use crate::apply::progress::Run;
+use crate::apply::steps::holds;
 use crate::apply::subprocess::run_briefly;
 use crate::apply::{ApplyRefusal, Shared};
 
@@ -46,11 +48,12 @@ impl Shared {
 
     /// The error says why the node must stay as it is.
     async fn prepare_revert(&self, trial: &Trial, former: &CloudConfig, tried: &Run) -> Result<(), String> {
+        // Healing may bring the former configuration even to a node that refuses now.
+        self.withhold(&former.steps, tried.steps(), tried.prunes, &trial.terms.login)
+            .map_err(|error| format!("cannot record the access that has ended: {error}"))?;
+
         if let Some(obstacle) = &trial.terms.obstacle {
             return Err(obstacle.clone());
-        }
-        if let Some(step) = self.undo_of_protected_data(former, tried) {
-            return Err(format!("the `undo` of {} could delete the protected data of this machine", step.id));
         }
         for check in &trial.terms.checks {
             self.run_check(check.expose()).await.map_err(|cause| format!("the check of a recipe {cause}"))?;
@@ -59,10 +62,7 @@ impl Shared {
         if let Err(error) = self.save_logs(tried) {
             tracing::warn!(%error, "cannot save the output of the failed steps");
         }
-
-        let ended = muster_cloudinit::Withheld::between(&former.steps, tried.steps(), tried.prunes);
-        self.withhold(ended, &former.steps, &trial.terms.login)
-            .map_err(|error| format!("cannot record the access that has ended: {error}"))
+        Ok(())
     }
 
     /// The revert deletes or replaces the logs of the steps that have failed.
@@ -75,16 +75,23 @@ impl Shared {
         muster_stdx::write_atomic(&self.folder.join(LOG_FILE), lines.concat().as_bytes(), 0o600)
     }
 
-    fn undo_of_protected_data<'a>(&self, former: &CloudConfig, tried: &'a Run) -> Option<&'a Step> {
-        if self.lock().is_protected != Some(true) {
-            return None;
-        }
-        let wanted = items(&former.steps);
-        tried.steps().iter().find(|step| {
-            step.undo.is_some()
-                && step.effects().iter().any(|effect| !wanted.contains(&effect.item))
-                && self.facts(|facts| facts.done(step.id.as_str(), step.hash.as_str()).is_some())
-        })
+    /// The steps of the `former` document whose files something other than the edit has changed. They may hold data.
+    pub(in crate::apply) fn changed_files(&self, former: &CloudConfig, carried: &[Done]) -> Vec<StepId> {
+        let run = self.lock().run.clone();
+        let tried = run.as_ref().map(|run| run.steps()).unwrap_or_default();
+        let is_changed = |step: &&Step| {
+            let StepKind::File(file) = &step.kind else { return false };
+            let Some(done) = carried.iter().find(|done| done.hash == step.hash.as_str()) else { return false };
+            let is_edit = |other: &Step| {
+                matches!(&other.kind, StepKind::File(it) if it.path == file.path)
+                    && former.steps.iter().all(|known| known.hash != other.hash)
+            };
+            !file.append
+                && !tried.iter().any(is_edit)
+                && self.machine.inside(&file.path).exists()
+                && !holds(&self.machine, &step.kind, &done.memo)
+        };
+        former.steps.iter().filter(is_changed).map(|step| step.id.clone()).collect()
     }
 
     /// The script has secrets, so it must not be an argument.

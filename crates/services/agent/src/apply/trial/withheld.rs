@@ -17,8 +17,15 @@ impl Shared {
         Ok(read(&self.folder.join(FILE))?.unwrap_or_default())
     }
 
-    /// Adds to the withheld access, apart from the owner's way in. `old` are the steps that gave it.
-    pub(in crate::apply) fn withhold(&self, mut ended: Withheld, old: &[Step], login: &OwnerLogin) -> io::Result<()> {
+    /// Adds what the `new` steps end to the withheld access, apart from the owner's way in.
+    pub(in crate::apply) fn withhold(
+        &self,
+        old: &[Step],
+        new: &[Step],
+        prunes: bool,
+        login: &OwnerLogin,
+    ) -> io::Result<()> {
+        let mut ended = Withheld::between(old, new, prunes);
         match login {
             OwnerLogin::None => {}
             OwnerLogin::Account { name, key } => {
@@ -27,10 +34,11 @@ impl Shared {
             }
             OwnerLogin::Unknown => ended.spare(|user| self.grants().may_administer(user, old).unwrap_or(true), ""),
         }
+
+        ended.extend(self.withheld()?, new);
         if ended.is_empty() {
             return Ok(());
         }
-        ended.extend(self.withheld()?);
         muster_stdx::write_atomic(&self.folder.join(FILE), &serde_json::to_vec(&ended)?, 0o600)
     }
 

@@ -99,6 +99,7 @@ impl Expected {
 
         for (node, missed) in &mut self.changed {
             missed.has_ended = true;
+            missed.is_reverted = outcome.rollout.is_some();
             if has_succeeded {
                 missed.approval = self.approvals.remove(node);
             }
@@ -158,6 +159,7 @@ impl Inputs<'_> {
             was_silent: status.is_none(),
             has_ended: false,
             is_restored: false,
+            is_reverted: false,
             obstacle: None,
             attempts: 0,
             retry_at: None,

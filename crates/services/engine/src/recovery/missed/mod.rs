@@ -47,6 +47,9 @@ pub struct Missed {
     /// False while the run is in progress, and after it was killed.
     pub has_ended: bool,
     is_restored: bool,
+    /// The rollout of that document has stopped, so only its revocations are due.
+    #[serde(default)]
+    pub is_reverted: bool,
     /// Why the last attempt to catch up has failed.
     pub obstacle: Option<String>,
     attempts: u32,
@@ -61,7 +64,8 @@ impl Missed {
 
     /// Whether the last run had another configuration for the node than its record has.
     pub fn lacks_configuration(&self) -> bool {
-        self.recorded.as_ref() != Some(&self.hash) || self.possible.len() > 1
+        let is_due = !self.is_reverted || self.approval.is_some();
+        is_due && self.recorded.as_ref() != Some(&self.hash) || self.possible.len() > 1
     }
 
     /// A node whose document a restored state does not know may have given access since, which must stay.

@@ -1,11 +1,13 @@
 //! Asks a node that has missed a run for its state, and sends it the revocations.
 
-use muster_api::{OwnerLogin, REVOKE, RevokeRequest, StatusReply};
+use muster_api::{OwnerLogin, REVOKE, RevokeRequest, StatusReply, TrialOrder};
+use muster_cloudinit::{Withheld, parse_document};
 use muster_doc::Tree;
 use muster_store::NodeRecord;
 
 use super::Missed;
 use crate::compile::Compiled;
+use crate::run::rollout::agent::TrialAgent;
 use crate::{Engine, EngineConfig, EngineError};
 
 impl Engine {
@@ -31,8 +33,27 @@ impl Engine {
     ) -> Result<Vec<String>, EngineError> {
         let generation = self.hold(&record.cluster).await?.check()?;
         let request = RevokeRequest { generation, document: missed.document.clone(), hash: missed.hash.clone(), login };
-        Ok(send(&self.config, record, &request).await)
+        let problems = send(&self.config, record, &request).await;
+        let Some(&address) = record.addresses.first().filter(|_| missed.is_reverted && needs_steps(record, missed))
+        else {
+            return Ok(problems);
+        };
+
+        let agent = TrialAgent { config: &self.config, generation, node: &record.name, address };
+        Ok(match agent.order(TrialOrder::Restrict).await {
+            // The steps have deleted the agent's note that these revocations are complete.
+            Ok(_) => send(&self.config, record, &request).await,
+            Err(error) if problems.is_empty() => vec![error.to_string()],
+            Err(_) => problems,
+        })
     }
+}
+
+/// Whether files of rights have to change, or replacements have to be given.
+fn needs_steps(record: &NodeRecord, missed: &Missed) -> bool {
+    let old = record.document.as_ref().and_then(|text| parse_document(text.expose()).ok());
+    let new = parse_document(missed.document.expose()).ok();
+    old.zip(new).is_some_and(|(old, new)| Withheld::between(&old.steps, &new.steps, new.prunes).needs_steps())
 }
 
 /// `host`: the node's entry in the file, if it is an existing host.

@@ -9,6 +9,7 @@ use muster_store::NodeRecord;
 use muster_types::{NodeName, Phase, fold};
 
 use super::agent::TrialAgent;
+use super::notices::warn_of_access;
 use super::restore::{Changed, Restoration, restore, save};
 use super::state::{GroupRules, Role, Rollout};
 use super::veto::vetoes;
@@ -53,6 +54,7 @@ pub(crate) async fn finish(
     }
     stopped.not_restored.values_mut().for_each(|reason| context.emitter.redactor.clean(reason));
     warn_of_unrestored_nodes(context, &stopped).await;
+    warn_of_access(context).await;
     Ok(Some(stopped))
 }
 

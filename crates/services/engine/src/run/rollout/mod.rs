@@ -3,9 +3,11 @@
 pub(crate) mod agent;
 pub(crate) mod batches;
 pub(crate) mod confirmation;
+mod degraded;
 pub(crate) mod finish;
 pub(crate) mod held;
 pub(crate) mod node;
+mod notices;
 pub(crate) mod plan;
 mod restore;
 mod safeguard_plan;

@@ -59,7 +59,7 @@ pub(crate) async fn wait_for_batch(node: &NodeRun<'_>) {
 /// Runs after all waits, before the first change. The error is the node at which the rollout has stopped.
 pub(crate) fn enter(node: &mut NodeRun<'_>) -> Result<(), NodeName> {
     let rollout = node.run.rollout;
-    if rollout.due(node.name()).is_none_or(|edit| edit.role == Role::Repair) {
+    if rollout.due(node.name()).is_none_or(|edit| edit.role == Role::Repair && edit.degraded.is_none()) {
         return Ok(());
     }
     if let Some(failed) = rollout.failed() {
@@ -168,7 +168,11 @@ pub(crate) fn pass(node: &NodeRun<'_>) {
 pub(crate) async fn fail(node: &mut NodeRun<'_>, fault: &Fault) {
     let rollout = node.run.rollout;
     let Some(edit) = rollout.due(node.name()) else { return };
-    if edit.role != Role::Repair {
+    let stops = match &edit.degraded {
+        Some(degraded) => Box::pin(degraded.has_worsened(node)).await,
+        None => edit.role != Role::Repair,
+    };
+    if stops {
         rollout.stop_at(node.name());
     }
     let trial = rollout.progress.lock().open.remove(node.name());
@@ -176,7 +180,7 @@ pub(crate) async fn fail(node: &mut NodeRun<'_>, fault: &Fault) {
 
     // A repair may need several edits, so it stays unless it has cut the node off.
     // A node that changes together with others waits for their checks.
-    let stays = (edit.role == Role::Repair || rollout.safeguards.is_in_checked_set(node.name()))
+    let stays = (!stops || rollout.safeguards.is_in_checked_set(node.name()))
         && fault.step.as_deref() != Some("access")
         && (!trial.needs_login || log_in(node).await.is_ok());
     let order = if stays { TrialOrder::Confirm } else { TrialOrder::Revert };

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::{StreamExt as _, stream};
 use muster_api::ConfigPhase;
 use muster_cloudinit::{CloudConfig, Withheld, parse_document};
 use muster_plan::{Action, GroupRollout, Verb, levels};
@@ -9,11 +10,13 @@ use muster_spec::RolloutSpec;
 use muster_store::NodeRecord;
 use muster_types::{DataKind, GroupName, NodeName, Phase, Redacted};
 
+use super::degraded::Degraded;
+use super::notices;
 use super::state::{Edit, Former, GroupRules, Revocation, Role, Rollout};
 use crate::compile::{Compiled, DesiredNode, Member, Members, NodeValues, Rendered};
 use crate::inspect::facts::{Reports, agents};
-use crate::inspect::health_checks::{CheckInputs, FOR_DECISIONS, diagnose};
-use crate::inspect::protection::left_data;
+use crate::inspect::health_checks::{CheckInputs, FOR_DECISIONS, diagnose, should_pass};
+use crate::inspect::protection::{is_protected, left_data};
 use crate::planning::change_rules::revert_script;
 use crate::planning::recorded_nodes;
 use crate::report::file_changes::Comparison;
@@ -70,8 +73,12 @@ impl Engine {
         let is_unfinished = prepared.observation.records.values().any(|record| record.trial.is_some());
         rollout.is_final = !rollout.edits.is_empty() || is_unfinished;
         rollout.restores_access = files.restores_access;
+
+        let asking = prepared.desired.iter().filter(|node| settings(files.new, &node.group).is_on);
+        let asking = asking.map(|node| node.name.clone()).collect();
         Prepared { plan: prepared.plan.with_rollouts(rollout.groups.clone()), rollout: Box::new(rollout), ..prepared }
             .with_safeguards(&self.config.policy)
+            .with_notices(&asking)
     }
 }
 
@@ -129,23 +136,52 @@ impl<'a> Planner<'a> {
             }
         }
 
-        for rules in &rollout.order {
-            let with = |roles: &[Role]| -> Vec<NodeName> {
-                let own = self.prepared.desired.iter().filter(|node| node.group == rules.group).map(|node| &node.name);
-                own.filter(|node| rollout.edits.get(*node).is_some_and(|edit| roles.contains(&edit.role)))
-                    .cloned()
-                    .collect()
-            };
-            let first = with(&[Role::Pending, Role::Together]);
-            rollout.groups.push(GroupRollout::new(
-                rules.group.clone(),
-                first,
-                &with(&[Role::Batched]),
-                rules.batch_max,
-            ));
+        for (node, degraded) in Box::pin(self.degraded(&rollout)).await {
+            rollout.edits.entry(node).and_modify(|edit| edit.degraded = degraded);
         }
+        rollout.groups = rollout.order.iter().map(|rules| self.batches(rules, &rollout.edits)).collect();
         rollout.groups.retain(|planned| !planned.batches.is_empty());
         rollout
+    }
+
+    fn batches(&self, rules: &GroupRules, edits: &BTreeMap<NodeName, Edit>) -> GroupRollout {
+        let mut first = Vec::new();
+        let mut working = Vec::new();
+        let mut degraded = Vec::new();
+        for node in self.prepared.desired.iter().filter(|node| node.group == rules.group) {
+            let Some(edit) = edits.get(&node.name) else { continue };
+            let list = match edit.role {
+                Role::Pending | Role::Together => &mut first,
+                Role::Batched => &mut working,
+                Role::Repair if edit.degraded.is_none() => continue,
+                // The members of a quorum may become healthy only together.
+                Role::Repair if rules.is_one_at_a_time || self.partners(&node.name).is_some() => &mut first,
+                Role::Repair => &mut degraded,
+            };
+            list.push(node.name.clone());
+        }
+        GroupRollout::new(rules.group.clone(), first, &[working, degraded].concat(), rules.batch_max)
+    }
+
+    /// Asks the failing nodes which of their checks still pass.
+    async fn degraded(&self, rollout: &Rollout) -> Vec<(NodeName, Option<Degraded>)> {
+        let Prepared { observation, replies, .. } = self.prepared;
+        let config = &self.engine.config;
+        let mut work = Vec::new();
+        for action in self.prepared.actions() {
+            let node = &action.node;
+            if action.verb == Verb::Configure
+                && rollout.role(node) == Some(Role::Repair)
+                && settings(self.files.new, &action.group).is_on
+                && should_pass(node, Reports { observation, replies })
+                && let Some(former) = rollout.former.get(node)
+                && let Some(new) = self.comparison.rendered(node, 0)
+            {
+                let examined = Degraded::examine(config, &observation.records[node], &former.checks, new.checks);
+                work.push(async move { (node.clone(), examined.await) });
+            }
+        }
+        stream::iter(work).buffer_unordered(config.limits.agents_max).collect().await
     }
 
     fn order(&self) -> Vec<GroupRules> {
@@ -225,12 +261,14 @@ impl<'a> Planner<'a> {
         let works = !is_failing
             && record.phase != Phase::Failed
             && config.is_some_and(|config| config.phase != ConfigPhase::Failed);
-        if !works && !is_pending(record) {
-            Role::Repair
-        } else if is_pending(record) {
+        // Stopped nodes start together, since their checks may need each other.
+        let is_stopped = action.verb == Verb::Start && record.phase == Phase::Stopped;
+        if is_pending(record) || is_stopped && settings(self.files.new, &action.group).is_on {
             Role::Pending
-        } else {
+        } else if works {
             Role::Batched
+        } else {
+            Role::Repair
         }
     }
 
@@ -254,6 +292,11 @@ impl<'a> Planner<'a> {
 
         let check = rendered.as_ref().and_then(|rendered| revert_script(record, rendered));
         let ended = Withheld::between(&old, &new.steps, new.prunes);
+        let mut notices = notices::of_access(&old, &new, &ended);
+        if let Some(rendered) = rendered.as_ref().filter(|_| is_protected(record, node)) {
+            notices.extend(notices::of_commands(&old, &new.steps, &rendered.origins));
+        }
+
         let needs_steps = ended.needs_steps();
         let ends_access = !ended.restrict(&mut CloudConfig { steps: old, ..CloudConfig::default() }).is_empty();
         let revocation = rendered.filter(|_| ends_access).map(|rendered| Revocation {
@@ -267,6 +310,8 @@ impl<'a> Planner<'a> {
             obstacle: self.irreversible(&node.name).or_else(|| self.obstacle(node, record)),
             check,
             revocation,
+            degraded: None,
+            notices,
         })
     }
 

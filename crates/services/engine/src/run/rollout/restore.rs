@@ -109,7 +109,10 @@ async fn revert(context: RunContext<'_>, agent: TrialAgent<'_>, changed: &Change
     }
 
     emitter.phase(agent.node, Phase::Checking, "its former health checks", "").await;
-    let failing = wait_for_checks(config, &changed.record, &former.checks, former.outside.as_ref()).await;
+    let degraded = rollout.edits.get(agent.node).and_then(|edit| edit.degraded.as_ref());
+    let checks = degraded.map_or(&former.checks, |degraded| &degraded.passing);
+    let outside = former.outside.as_ref().filter(|_| degraded.is_none());
+    let failing = wait_for_checks(config, &changed.record, checks, outside).await;
     if failing.is_empty() {
         return Restoration::Healthy;
     }

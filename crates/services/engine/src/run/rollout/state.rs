@@ -9,6 +9,8 @@ use muster_plan::GroupRollout;
 use muster_types::{GroupName, NodeName, Redacted};
 use parking_lot::Mutex;
 
+use super::degraded::Degraded;
+use super::notices::Notice;
 use super::safeguards::Safeguards;
 use crate::compile::ExternalChecks;
 
@@ -44,11 +46,11 @@ pub(crate) struct GroupRules {
 pub(crate) enum Role {
     /// The node works, and waits for its batch.
     Batched,
-    /// An earlier rollout has failed or was killed on the node, so it goes first.
+    /// An earlier rollout has failed or was killed on the node, or the node is stopped, so it goes first.
     Pending,
     /// The node changes at the same time as others, and so goes first too.
     Together,
-    /// The node did not work before. It waits for no batch, and no batch waits for it.
+    /// The node did not work before. Unless it is `degraded`, it is in no batch, and its failure stops none.
     Repair,
 }
 
@@ -61,6 +63,9 @@ pub(crate) struct Edit {
     /// A script that must succeed before a revert.
     pub(crate) check: Option<Redacted<String>>,
     pub(crate) revocation: Option<Revocation>,
+    /// Set for a repair of a node that still passes some of its checks.
+    pub(crate) degraded: Option<Degraded>,
+    pub(crate) notices: Vec<Notice>,
 }
 
 /// A document that ends access, with guesses for addresses that are not known yet.

@@ -19,8 +19,8 @@ pub(crate) async fn judge(
 ) {
     let rollout = run.rollout;
     let mut nodes = run.batches.nodes();
-    nodes.retain(|node| rollout.is_decisive(node));
     run.batches.wait_for(std::slice::from_ref(&nodes)).await;
+    nodes.retain(|node| rollout.is_decisive(node));
 
     let refusing = rollout.safeguards.refusals.keys().next();
     if let Some(node) = refusing.filter(|_| !rollout.groups.is_empty()) {

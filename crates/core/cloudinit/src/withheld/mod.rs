@@ -2,10 +2,15 @@
 //!
 //! Nodes store these types, so later versions must be able to read them.
 
+mod files;
+mod replacements;
+
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use self::files::{add_line, is_required, lines_of};
+use self::replacements::Replacements;
 use crate::document::CloudConfig;
 use crate::fingerprint;
 use crate::grants::{GrantKind, ended_passwords, revoked};
@@ -13,7 +18,10 @@ use crate::step::{FileStep, Lock, Step, StepKind, User};
 
 /// The access that earlier documents must not give again.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Withheld(BTreeSet<Entry>);
+pub struct Withheld {
+    ended: BTreeSet<Entry>,
+    replacements: Replacements,
+}
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct Entry {
@@ -39,6 +47,20 @@ enum Access {
         path: String,
         line: String,
     },
+    /// A line of an htpasswd file.
+    Login {
+        path: String,
+        line: String,
+    },
+    Export {
+        path: String,
+        line: String,
+    },
+    /// The edit adds this line to the revoked keys of sshd.
+    RevokedKey {
+        path: String,
+        line: String,
+    },
     /// The edit locks the password.
     Lock,
     /// The edit lets the account expire on this day.
@@ -52,9 +74,18 @@ impl Entry {
         Self { user: Some(user.to_owned()), access }
     }
 
+    /// Whether this line of a file gives access.
+    fn is_right(&self) -> bool {
+        !matches!(self.access, Access::RevokedKey { .. })
+    }
+
     fn path(&self) -> Option<&str> {
         match &self.access {
-            Access::KeyInFile { path, .. } | Access::SudoInFile { path, .. } => Some(path),
+            Access::KeyInFile { path, .. }
+            | Access::SudoInFile { path, .. }
+            | Access::Login { path, .. }
+            | Access::Export { path, .. }
+            | Access::RevokedKey { path, .. } => Some(path),
             _ => None,
         }
     }
@@ -69,8 +100,16 @@ impl Withheld {
                 _ => false,
             })
         };
-        let mut ended = &rights(old) - &rights(new);
+        let old_rights = rights(old);
+        let new_rights = rights(new);
+        let mut ended = &old_rights - &new_rights;
         ended.retain(|entry| prunes || entry.path().is_none_or(is_managed));
+
+        // A rewritten export may be the mistake, and its clients would have no storage without the former line.
+        let is_export = |entry: &Entry| matches!(entry.access, Access::Export { .. });
+        if new_rights.difference(&old_rights).any(is_export) {
+            ended.retain(|entry| !is_export(entry));
+        }
         ended.extend(&restrictions(new) - &restrictions(old));
 
         let mut users = ended_passwords(old, new, prunes);
@@ -84,32 +123,46 @@ impl Withheld {
                 ended.insert(Entry::of(&password.user, Access::Password(step.hash.to_string())));
             }
         }
-        Self(ended)
+
+        let mut replacements = Replacements::find(&ended, new);
+        replacements.lines.retain(|entry| !old_rights.contains(entry));
+        Self { ended, replacements }
     }
 
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.ended.is_empty()
     }
 
-    /// Whether some of it ends only when steps run, and not by a revocation of grants.
+    /// The files and the users that it concerns.
+    pub fn subjects(&self) -> BTreeSet<&str> {
+        self.ended.iter().filter_map(|entry| entry.path().or(entry.user.as_deref())).collect()
+    }
+
+    /// Whether some of it takes effect only when steps run, and not by a revocation of grants.
     pub fn needs_steps(&self) -> bool {
-        self.0.iter().any(|entry| {
-            entry.path().is_some() || matches!(entry.access, Access::Lock | Access::Expiry(_) | Access::Shell(_))
-        })
+        self.replacements != Replacements::default()
+            || self.ended.iter().any(|entry| {
+                entry.path().is_some() || matches!(entry.access, Access::Lock | Access::Expiry(_) | Access::Shell(_))
+            })
     }
 
-    pub fn extend(&mut self, other: Self) {
-        self.0.extend(other.0);
+    /// Adds what earlier edits have ended. Only the steps of the `latest` edit say what replaces it.
+    pub fn extend(&mut self, earlier: Self, latest: &[Step]) {
+        self.ended.extend(earlier.ended);
+        self.replacements = Replacements::find(&self.ended, latest);
     }
 
     /// Leaves out what the owner of a host may need to log in and to use sudo. An empty `key` stands for any key.
     pub fn spare(&mut self, may_be_owner: impl Fn(&str) -> bool, key: &str) {
-        self.0.retain(|entry| {
-            let is_other_key = match &entry.access {
-                Access::Key(line) | Access::KeyInFile { line, .. } => !line.contains(key),
+        self.ended.retain(|entry| {
+            let is_unneeded = match &entry.access {
+                Access::Key(line) | Access::KeyInFile { line, .. } | Access::RevokedKey { line, .. } => {
+                    !line.contains(key)
+                }
+                Access::Login { .. } | Access::Export { .. } => true,
                 _ => false,
             };
-            is_other_key || entry.user.as_deref().is_some_and(|user| !may_be_owner(user))
+            is_unneeded || entry.user.as_deref().is_some_and(|user| !may_be_owner(user))
         });
     }
 
@@ -138,43 +191,79 @@ impl Withheld {
             StepKind::Group(group) => {
                 group.members.retain(|user| !self.has(user, Access::Membership(group.name.clone())));
             }
-            StepKind::AuthorizedKeys(keys) => keys.keys.retain(|key| !self.has(&keys.user, Access::Key(key.clone()))),
+            StepKind::AuthorizedKeys(keys) => self.restrict_keys(&keys.user, &mut keys.keys),
             StepKind::Password(password) => {
+                if self.has(&password.user, Access::Password(step.hash.to_string())) {
+                    let Some(new) = self.replacements.passwords.get(&password.user) else { return false };
+                    password.clone_from(new);
+                }
                 if self.has(&password.user, Access::Lock) {
                     password.lock = Lock::Locked;
                 }
-                return !self.has(&password.user, Access::Password(step.hash.to_string()));
             }
-            StepKind::File(file) => {
-                let lines = lines_of(file);
-                let is_ended = |right: &Option<Entry>| right.as_ref().is_some_and(|right| self.0.contains(right));
-                if lines.iter().any(|(_, right)| is_ended(right)) {
-                    let kept = lines.iter().filter(|(_, right)| !is_ended(right));
-                    file.content = kept.flat_map(|(line, _)| line.bytes()).collect();
-                    return !file.content.is_empty();
-                }
-            }
+            StepKind::File(file) => return self.restrict_file(file),
             _ => {}
         }
         true
     }
 
+    fn restrict_file(&self, file: &mut FileStep) -> bool {
+        for entry in &self.ended {
+            if let Access::RevokedKey { path, line } = &entry.access
+                && *path == file.path
+            {
+                add_line(file, line);
+            }
+        }
+
+        let is_ended = |entry: &Entry| entry.is_right() && self.ended.contains(entry);
+        let (ended, kept): (Vec<_>, Vec<_>) =
+            lines_of(file).into_iter().partition(|(_, entry)| entry.as_ref().is_some_and(is_ended));
+        if ended.is_empty() {
+            return true;
+        }
+
+        file.content = kept.iter().flat_map(|(line, _)| line.bytes()).collect();
+        for line in ended.iter().filter_map(|(_, entry)| entry.as_ref()).flat_map(|entry| self.replacements.of(entry)) {
+            add_line(file, line);
+        }
+        !file.content.is_empty() || is_required(file)
+    }
+
+    fn restrict_keys(&self, user: &str, keys: &mut Vec<String>) {
+        let mut entries = keys.iter().map(|key| Entry::of(user, Access::Key(key.clone())));
+        let Some(ended) = entries.find(|entry| self.ended.contains(entry)) else { return };
+
+        keys.retain(|key| !self.has(user, Access::Key(key.clone())));
+        for key in self.replacements.of(&ended) {
+            if !keys.contains(key) {
+                keys.push(key.clone());
+            }
+        }
+    }
+
     fn restrict_user(&self, user: &mut User) {
-        for entry in self.0.iter().filter(|entry| entry.user.as_ref() == Some(&user.name)) {
+        self.restrict_keys(&user.name, &mut user.ssh_authorized_keys);
+
+        let is_ended = |rule: &String| self.has(&user.name, Access::Sudo(rule.clone()));
+        match self.replacements.sudo.get(&user.name) {
+            Some(rules) if user.sudo.iter().any(is_ended) => user.sudo.clone_from(rules),
+            _ => user.sudo.retain(|rule| !is_ended(rule)),
+        }
+
+        for entry in self.ended.iter().filter(|entry| entry.user.as_ref() == Some(&user.name)) {
             match &entry.access {
-                Access::Key(ended) => user.ssh_authorized_keys.retain(|key| key != ended),
-                Access::Sudo(ended) => user.sudo.retain(|rule| rule != ended),
                 Access::Membership(ended) => user.groups.retain(|group| group != ended),
                 Access::PrimaryGroup(ended) => drop(user.primary_group.take_if(|group| group == ended)),
                 Access::Expiry(day) => user.expires_day = Some(user.expires_day.unwrap_or(*day).min(*day)),
                 Access::Shell(shell) => user.shell = Some(shell.clone()),
-                Access::Password(_) | Access::KeyInFile { .. } | Access::SudoInFile { .. } | Access::Lock => {}
+                _ => {}
             }
         }
     }
 
     fn has(&self, user: &str, access: Access) -> bool {
-        self.0.contains(&Entry::of(user, access))
+        self.ended.contains(&Entry::of(user, access))
     }
 }
 
@@ -196,7 +285,9 @@ fn rights(steps: &[Step]) -> BTreeSet<Entry> {
             StepKind::AuthorizedKeys(keys) => {
                 rights.extend(keys.keys.iter().map(|key| Entry::of(&keys.user, Access::Key(key.clone()))));
             }
-            StepKind::File(file) => rights.extend(lines_of(file).into_iter().filter_map(|(_, right)| right)),
+            StepKind::File(file) => {
+                rights.extend(lines_of(file).into_iter().filter_map(|(_, entry)| entry.filter(Entry::is_right)))
+            }
             _ => {}
         }
     }
@@ -216,42 +307,14 @@ fn restrictions(steps: &[Step]) -> BTreeSet<Entry> {
             StepKind::Password(password) if password.lock == Lock::Locked => {
                 restrictions.insert(Entry::of(&password.user, Access::Lock));
             }
+            StepKind::File(file) => {
+                restrictions
+                    .extend(lines_of(file).into_iter().filter_map(|(_, entry)| entry.filter(|it| !it.is_right())));
+            }
             _ => {}
         }
     }
     restrictions
-}
-
-/// The lines of a file of keys or sudo rules, each with what it allows. Other files have none.
-fn lines_of(file: &FileStep) -> Vec<(String, Option<Entry>)> {
-    let is_sudo = file.path.starts_with("/etc/sudoers");
-    if !is_sudo && !file.path.contains("authorized_keys") {
-        return Vec::new();
-    }
-
-    let mut lines: Vec<String> = Vec::new();
-    for line in String::from_utf8_lossy(&file.content).split_inclusive('\n') {
-        match lines.last_mut().filter(|last| last.ends_with("\\\n")) {
-            Some(continued) => continued.push_str(line),
-            None => lines.push(line.to_owned()),
-        }
-    }
-
-    let right = |line: &str| {
-        let first = line.split_whitespace().next().filter(|word| !word.starts_with(['#', '@']))?;
-        let path = file.path.clone();
-        let line = line.trim().to_owned();
-        if !is_sudo {
-            let is_key = ["ssh-", "ecdsa-"].iter().any(|kind| line.contains(kind));
-            return is_key.then_some(Entry { user: None, access: Access::KeyInFile { path, line } });
-        }
-        // Other rules need the aliases, and would allow more without a line that only forbids.
-        let forbids = line.contains('!') && !line.contains(',');
-        let is_rule = !first.starts_with("Defaults") && !first.ends_with("_Alias") && !forbids;
-        let is_user = first.starts_with(|letter: char| letter.is_ascii_lowercase()) && !first.contains(',');
-        is_rule.then(|| Entry { user: is_user.then(|| first.to_owned()), access: Access::SudoInFile { path, line } })
-    };
-    lines.iter().map(|line| (line.clone(), right(line))).collect()
 }
 
 #[cfg(test)]
@@ -270,10 +333,47 @@ mod tests {
     #[test]
     fn only_the_access_that_both_documents_give_is_left() {
         let old = "users: [{name: a, sudo: ALL, groups: [adm, audio], ssh_authorized_keys: [ssh-rsa A, ssh-rsa B]}]";
-        let new = "users: [{name: a, groups: [audio], shell: /bin/false, ssh_authorized_keys: [ssh-rsa B, ssh-rsa C]}]";
+        let new = "users: [{name: a, groups: [audio], shell: /bin/false, ssh_authorized_keys: [ssh-rsa B]}, b]";
         let left = "users: [{name: a, groups: [audio], shell: /bin/false, ssh_authorized_keys: [ssh-rsa B]}]";
         assert_eq!(reverted(old, new, "root"), parse_document(left).unwrap().steps);
         assert!(grants(&reverted("users: [{name: a, hashed_passwd: x, lock_passwd: false}]", "", "root")).is_empty());
+    }
+
+    #[test]
+    fn a_replacement_ends_with_a_later_edit() {
+        let with = |keys| parse_document(&format!("users: [{{name: a, ssh_authorized_keys: [{keys}]}}]")).unwrap();
+        let mut old = with("ssh-rsa A");
+        let first = Withheld::between(&old.steps, &with("ssh-rsa B").steps, true);
+        let mut second = Withheld::default();
+        second.extend(first, &with("ssh-rsa C").steps);
+        second.restrict(&mut old);
+        assert_eq!(old.steps, with("ssh-rsa C").steps);
+    }
+
+    #[test]
+    fn a_sudo_rule_that_may_be_invalid_replaces_nothing() {
+        let with = |rule| parse_document(&format!("users: [{{name: a, sudo: '{rule}'}}]")).unwrap().steps;
+        let old = with("ALL=(ALL) ALL");
+        for (rule, is_plain) in [("ALL=(root) NOPASSWD: /bin/a, /bin/b -x", true), ("ALL=(ALL) NOPASWD:ALL", false)] {
+            let new = with(rule);
+            assert_eq!(Withheld::between(&old, &new, true).interrupted_sudo(&old, &new).is_empty(), is_plain);
+        }
+    }
+
+    #[test]
+    fn each_format_keeps_its_ended_lines_out() {
+        for [path, old, new, left] in [
+            ["/etc/nginx/htpasswd", r"a:1\nb:2\n", r"a:3\nc:4\n", r"a:3\n"],
+            ["/etc/nginx/htpasswd", "a:1", "", ""],
+            ["/etc/exports", r"/a x(rw)\n/a y(rw)\n", "/a x(rw)", r"/a x(rw)\n"],
+            ["/etc/exports", "/a x(rw)", "/a x(wr)", "/a x(rw)"],
+            ["/etc/ssh/keys/a", "ssh-rsa AAAA1", "ssh-rsa AAAA2", r"ssh-rsa AAAA2\n"],
+            ["/etc/ssh/revoked", "ssh-rsa AAAA1", "ssh-rsa AAAA2", r"ssh-rsa AAAA1\nssh-rsa AAAA2\n"],
+            ["/etc/ssh/sshd_config", "HostKeyAlgorithms ssh-rsa", "", "HostKeyAlgorithms ssh-rsa"],
+        ] {
+            let with = |lines| format!("write_files: [{{path: {path}, content: \"{lines}\"}}]");
+            assert_eq!(reverted(&with(old), &with(new), "a"), parse_document(&with(left)).unwrap().steps);
+        }
     }
 
     #[test]

@@ -1,0 +1,63 @@
+//! Judges an edit on a node that fails some of its health checks already, by the checks that still pass.
+
+use futures_util::future::join_all;
+use muster_api::{Check, CheckKind, ConfigPhase};
+use muster_store::NodeRecord;
+
+use super::confirmation::agent_of;
+use crate::config::EngineConfig;
+use crate::inspect::health_checks::wait_for_checks;
+use crate::node::context::NodeRun;
+
+/// How long a check may fail while the plan is made.
+const PLAN_TIMEOUT_MS: u64 = 1000;
+
+pub(crate) struct Degraded {
+    /// The former checks that passed before the edit.
+    pub(super) passing: Vec<Check>,
+    /// The new checks, without those that failed before.
+    expected: Vec<Check>,
+}
+
+impl Degraded {
+    /// `None` if no check of the node's software passes.
+    pub(super) async fn examine(
+        config: &EngineConfig,
+        record: &NodeRecord,
+        former: &[Check],
+        mut expected: Vec<Check>,
+    ) -> Option<Self> {
+        let mut work = Vec::new();
+        for check in former.iter().filter(|check| !matches!(check.kind, CheckKind::Ping | CheckKind::Agent)) {
+            let brief = [Check { timeout_ms: PLAN_TIMEOUT_MS, ..check.clone() }];
+            work.push(async move { (check, wait_for_checks(config, record, &brief, None).await.is_empty()) });
+        }
+
+        let mut passing = Vec::new();
+        for (check, passes) in join_all(work).await {
+            if passes {
+                passing.push(check.clone());
+            } else {
+                expected.retain(|new| new.kind != check.kind);
+            }
+        }
+        (!passing.is_empty()).then_some(Self { passing, expected })
+    }
+
+    /// A former check alone proves nothing, since the edit may have moved what it asks for.
+    pub(super) async fn has_worsened(&self, node: &NodeRun<'_>) -> bool {
+        let config = node.run.config;
+        let Ok(agent) = agent_of(node) else { return true };
+        let link = config.links.node(agent.node, agent.address);
+        let Ok(Ok(status)) = tokio::time::timeout(config.limits.list, link.status()).await else { return true };
+        if status.config.is_none_or(|it| it.phase != ConfigPhase::Done) {
+            return true;
+        }
+
+        let (former, new) = tokio::join!(
+            wait_for_checks(config, &node.record, &self.passing, None),
+            wait_for_checks(config, &node.record, &self.expected, None)
+        );
+        !former.is_empty() && !new.is_empty()
+    }
+}

@@ -1,0 +1,125 @@
+//! Tells the user what a revert cannot take back: in the plan, and after a rollout has stopped.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use muster_api::Origins;
+use muster_cloudinit::{CloudConfig, Effect, Item, Step, Withheld, items};
+use muster_plan::{ResourceChange, ResourceVerb, Risk};
+use muster_types::{NodeName, ResourceKind, fold};
+
+use super::state::{Edit, Role, Rollout};
+use crate::Prepared;
+use crate::report::returning_access::files_with_removed_rights;
+use crate::run::RunContext;
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Notice {
+    /// The `undo` of this step does not run on a machine with protected data.
+    HeldUndo(String),
+    /// The old sudo rights of this user or file end before the new ones are given.
+    InterruptedSudo(String),
+    /// A revert does not give back the access of these users and files.
+    Ended(Vec<String>),
+    /// A revert gives back removed entries of this file.
+    Returning(String),
+}
+
+/// The group's own commands whose `undo` a revert would need. Recipes guard the way in with their `access`.
+pub(super) fn of_commands(old: &[Step], new: &[Step], origins: &Origins) -> Vec<Notice> {
+    let known = items(old);
+    let added = new.iter().flat_map(Step::effects).filter(Effect::has_undo).filter(|it| !known.contains(&it.item));
+    let own = added.filter(|effect| !origins.recipes.contains_key(&effect.item.to_string()));
+    own.map(|effect| Notice::HeldUndo(effect.step)).collect()
+}
+
+pub(super) fn of_access(old: &[Step], new: &CloudConfig, ended: &Withheld) -> Vec<Notice> {
+    let mut reverted = CloudConfig { steps: old.to_vec(), ..CloudConfig::default() };
+    let mut notices = Vec::new();
+    if !ended.restrict(&mut reverted).is_empty() {
+        let added = &items(&new.steps) - &items(old);
+        let is_added =
+            |name: &String| added.contains(&Item::File(name.clone())) || added.contains(&Item::User(name.clone()));
+        let subjects = ended.subjects().into_iter().map(str::to_owned);
+        notices.push(Notice::Ended(subjects.filter(|name| !is_added(name)).collect()));
+    }
+    notices.extend(ended.interrupted_sudo(old, &new.steps).into_iter().map(Notice::InterruptedSudo));
+    notices.extend(files_with_removed_rights(&reverted.steps, &new.steps).into_iter().map(Notice::Returning));
+    notices
+}
+
+impl Prepared {
+    /// Adds the questions and warnings. `asking`: the nodes whose groups have rollouts turned on.
+    pub(super) fn with_notices(mut self, asking: &BTreeSet<NodeName>) -> Self {
+        let edits = || self.rollout.edits.iter().filter(|(node, _)| asking.contains(*node));
+        let mut by_cause: BTreeMap<&str, Vec<NodeName>> = BTreeMap::new();
+        for (node, edit) in edits() {
+            let cause = if self.previews.has_old_agent(node) {
+                "an agent before version 0.4 cannot revert an edit; run `muster upgrade` first"
+            } else if edit.degraded.is_some() {
+                "some health checks fail already, so only the others can stop the rollout"
+            } else if edit.role == Role::Repair {
+                "failing or unreachable already, so the edit is applied at once, and stays if it fails"
+            } else {
+                continue;
+            };
+            by_cause.entry(cause).or_default().push(node.clone());
+        }
+
+        let questions: Vec<_> = grouped(edits()).iter().filter_map(|(notice, nodes)| question(notice, nodes)).collect();
+        self.warnings.extend(by_cause.iter().map(|(cause, nodes)| format!("{}: {cause}", fold(nodes))));
+        self.with_changes(questions)
+    }
+}
+
+/// Runs after a rollout has stopped.
+pub(super) async fn warn_of_access(context: RunContext<'_>) {
+    for warning in access_warnings(context.rollout) {
+        context.emitter.warn(None, warning).await;
+    }
+}
+
+fn access_warnings(rollout: &Rollout) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (notice, nodes) in grouped(rollout.edits.iter()) {
+        let nodes = fold(&nodes);
+        warnings.push(match notice {
+            Notice::Ended(subjects) => format!(
+                "on {nodes}, removed or replaced access is not reverted: {}; `muster rollback` gives it back",
+                subjects.join(", ")
+            ),
+            Notice::Returning(path) => format!(
+                "on {nodes}, the former {path} still has the entries that the edit removes; \
+                 apply a corrected file to end that access"
+            ),
+            Notice::HeldUndo(_) | Notice::InterruptedSudo(_) => continue,
+        });
+    }
+    warnings
+}
+
+fn grouped<'a>(edits: impl Iterator<Item = (&'a NodeName, &'a Edit)>) -> BTreeMap<&'a Notice, Vec<NodeName>> {
+    let mut all: BTreeMap<&Notice, Vec<NodeName>> = BTreeMap::new();
+    for (node, edit) in edits {
+        for notice in &edit.notices {
+            all.entry(notice).or_default().push(node.clone());
+        }
+    }
+    all
+}
+
+fn question(notice: &Notice, nodes: &[NodeName]) -> Option<ResourceChange> {
+    let (name, cause) = match notice {
+        Notice::HeldUndo(step) => (
+            step.clone(),
+            "it cannot be reverted, even if it cuts the node off: no `undo` runs on a machine with protected data",
+        ),
+        Notice::InterruptedSudo(subject) => (
+            format!("sudo:{subject}"),
+            "the old rights end at once, and a revert leaves neither; to avoid that, add the new ones in an earlier run",
+        ),
+        Notice::Ended(_) | Notice::Returning(_) => return None,
+    };
+    let reason = format!("on {}: {cause}", fold(nodes));
+    let entry = ResourceChange::new(ResourceVerb::Add, ResourceKind::Configuration, name, reason);
+    Some(entry.with_risk(Risk::INTERRUPTS_WORK))
+}
