@@ -245,6 +245,9 @@ impl Trial<'_> {
         let failed = failed_nodes(output);
         if failed.contains(FIRST) && failed.contains(SECOND) {
             self.report(Law::Rollout, "a bad edit reaches all nodes", String::new());
+            if !laws::items(&plan["changes"]).any(|change| change["name"] == "rollout") {
+                self.report(Law::Plan, "the plan does not say that the edit has no rollout", String::new());
+            }
         }
 
         let status = self.lab.muster("status --json").any_json();

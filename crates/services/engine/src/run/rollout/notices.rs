@@ -65,7 +65,10 @@ impl Prepared {
             by_cause.entry(cause).or_default().push(node.clone());
         }
 
-        let questions: Vec<_> = grouped(edits()).iter().filter_map(|(notice, nodes)| question(notice, nodes)).collect();
+        let mut questions: Vec<_> =
+            grouped(edits()).iter().filter_map(|(notice, nodes)| question(notice, nodes)).collect();
+        let moving: Vec<NodeName> = self.rollout.unguarded.intersection(asking).cloned().collect();
+        questions.extend((!moving.is_empty()).then(|| question_without_rollout(&moving)));
         self.warnings.extend(by_cause.iter().map(|(cause, nodes)| format!("{}: {cause}", fold(nodes))));
         self.with_changes(questions)
     }
@@ -122,4 +125,13 @@ fn question(notice: &Notice, nodes: &[NodeName]) -> Option<ResourceChange> {
     let reason = format!("on {}: {cause}", fold(nodes));
     let entry = ResourceChange::new(ResourceVerb::Add, ResourceKind::Configuration, name, reason);
     Some(entry.with_risk(Risk::INTERRUPTS_WORK))
+}
+
+fn question_without_rollout(nodes: &[NodeName]) -> ResourceChange {
+    let reason = format!(
+        "on {}: entering or leaving a VPN has no batches and no revert; apply other edits in a separate run",
+        fold(nodes)
+    );
+    ResourceChange::new(ResourceVerb::Remove, ResourceKind::Configuration, "rollout", reason)
+        .with_risk(Risk::INTERRUPTS_WORK)
 }
