@@ -76,8 +76,8 @@ pub async fn open_applied(
     Ok(ClusterFile { compiled, opened })
 }
 
-/// Opens a cluster for a change other than `up`: like `open_to_compare`, but with the current version in place of a checkout
-/// that may be outdated.
+/// Opens a cluster for a change other than `up`: like `open_to_compare`, but with the current version in place of a
+/// checkout that may be outdated.
 pub async fn open(context: &Context, cluster: Option<&str>, file: Option<&Path>) -> Result<ClusterFile, Failure> {
     let record = record(context, cluster.or(file.and_then(Path::to_str))).await?;
     let compiled = match file {
@@ -87,7 +87,8 @@ pub async fn open(context: &Context, cluster: Option<&str>, file: Option<&Path>)
     Box::pin(open_with(context, &record, compiled)).await
 }
 
-/// Reads the file of a recorded cluster: the given one, else the one that it was created from, else its current version.
+/// Reads the file of a recorded cluster: the given one, else the one that it was created from, else its current
+/// version.
 pub async fn open_to_compare(
     context: &Context,
     cluster: Option<&str>,

@@ -1,5 +1,5 @@
-//! Compiles the current version of a cluster. The controller uses it, so that edits have no effect until the next `up`; so do
-//! commands that cannot rely on the original file.
+//! Compiles the current version of a cluster. The controller uses it, so that edits have no effect until the next `up`;
+//! so do commands that cannot rely on the original file.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -130,7 +130,8 @@ pub(crate) fn changed_for_nodes(compiled: &Compiled, context: &Context) -> Resul
     Ok(changed)
 }
 
-/// Prepares a rollout: repairs keep using the former values until it has ended, but providers need the new ones at once.
+/// Prepares a rollout: repairs keep using the former values until it has ended, but providers need the new ones at
+/// once.
 pub(crate) fn store_for_rollout(compiled: &Compiled, context: &Context) -> Result<(), Failure> {
     let pki = context.pki(&compiled.spec.name.value);
     let (credentials, others) =

@@ -4,7 +4,8 @@ use muster_engine::compile::Counts;
 use muster_spec::{ClusterSpec, Count, Population};
 use muster_store::{ClusterRecord, NodeRecord};
 
-/// The ranges that replace those of `earlier`. Groups that it lacks, and lists of hosts, are configuration like any other.
+/// The ranges that replace those of `earlier`. Groups that it lacks, and lists of hosts, are configuration like any
+/// other.
 pub fn keeping_sizes(
     earlier: &ClusterSpec,
     latest: &ClusterSpec,

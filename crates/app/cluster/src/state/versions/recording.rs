@@ -95,7 +95,8 @@ impl VersionPlan {
         self.target.as_ref().is_some_and(|target| target.version.restores.is_some())
     }
 
-    /// Stores the version before the first change. With a rollout it is not current yet, so that nothing else spreads it.
+    /// Stores the version before the first change. With a rollout it is not current yet, so that nothing else spreads
+    /// it.
     pub(crate) fn begin(&self, engine: &Engine, prepared: &Prepared, records: &[NodeRecord]) -> Result<(), Failure> {
         let Some(target) = &self.target else { return Ok(()) };
         let records: BTreeMap<&NodeName, &NodeRecord> = records.iter().map(|record| (&record.name, record)).collect();

@@ -205,7 +205,8 @@ impl<'a> Loader<'a> {
     }
 }
 
-/// SHA-256 of the texts in their order, lower-case hex. File names are not included, since a file may have several paths.
+/// SHA-256 of the texts in their order, lower-case hex. File names are not included, since a file may have several
+/// paths.
 pub fn sources_hash(sources: &SourceMap) -> String {
     let mut hash = Sha256::new();
     for (_, text) in sources.iter() {

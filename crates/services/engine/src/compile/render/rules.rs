@@ -52,8 +52,8 @@ fn add_role(all: &mut RecipeRules, mut role: RecipeRules) {
 }
 
 fn items(list: Option<&mut Tree>) -> &mut [Tree] {
-    match list {
-        Some(Tree { node: Node::Seq(items), .. }) => items,
+    match list.map(|list| &mut list.node) {
+        Some(Node::Seq(items)) => items,
         _ => &mut [],
     }
 }

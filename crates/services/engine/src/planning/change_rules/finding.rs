@@ -56,7 +56,8 @@ impl fmt::Display for Subject {
 }
 
 impl Subject {
-    /// The findings of the command with this number, in the redacted output of `examine.sh`. None means that it has passed.
+    /// The findings of the command with this number, in the redacted output of `examine.sh`. None means that it has
+    /// passed.
     pub(super) fn findings(&self, number: usize, output: &str) -> Vec<Finding> {
         let lines = |word: &str| -> Vec<&str> {
             let start = format!("{number} {word} ");

@@ -1,5 +1,5 @@
-//! Takes the nodes that change together through their common phases: all pass their checks, and with `files_first` all get
-//! their files, before any of them goes on.
+//! Takes the nodes that change together through their common phases: all pass their checks, and with `files_first` all
+//! get their files, before any of them goes on.
 
 use muster_types::{Phase, ResourceKind, fold};
 

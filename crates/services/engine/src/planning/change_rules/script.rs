@@ -60,8 +60,8 @@ pub(super) struct Script {
     timeouts_s: u64,
 }
 
-/// A script that succeeds if the checks of the recipes allow the way back from `new` to the recorded document. Its last line
-/// says why they do not. `None` if no check is concerned.
+/// A script that succeeds if the checks of the recipes allow the way back from `new` to the recorded document. Its last
+/// line says why they do not. `None` if no check is concerned.
 pub(crate) fn revert_script(record: &NodeRecord, new: &Rendered) -> Option<Redacted<String>> {
     let edit = Edit::new(Before { record: Some(record), ..Before::default() }, new)?;
     let script = Script::new(&record.name, &edit, Scope::Revert)?;

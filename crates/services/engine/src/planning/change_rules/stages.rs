@@ -51,8 +51,8 @@ pub(crate) fn before_files(edit: &Edit) -> Option<Held> {
     helps.then(|| ids(edit.new.steps.iter().filter(|step| is_held(step))))
 }
 
-/// The stage that installs the files and runs the commands, but starts no unit and no reload. `None` if that could not end
-/// the findings, or could harm a working program.
+/// The stage that installs the files and runs the commands, but starts no unit and no reload. `None` if that could not
+/// end the findings, or could harm a working program.
 pub(crate) fn before_reloads(edit: &Edit, findings: &[Finding], is_existing_host: bool) -> Option<Held> {
     let mut of_files = findings.iter().filter(|finding| finding.is_about_file());
     let is_unused = of_files.all(|finding| finding.verdict == Verdict::NoProgram { has_file: false });

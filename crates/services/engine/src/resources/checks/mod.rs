@@ -128,7 +128,8 @@ impl Candidate<'_> {
             ..Review::default()
         };
 
-        // The system of a host without an agent is only among the guesses, and so are the nodes that a follower will list.
+        // The system of a host without an agent is only among the guesses, and so are the nodes that a follower will
+        // list.
         let is_known = before.status.is_some() && !self.action.follows;
         let exact = is_known.then(|| desired_state.render(name, &prepared.known.members).ok()).flatten();
         let is_exact = exact.is_some();

@@ -307,7 +307,7 @@ impl<'a> Planner<'a> {
         Some(Edit {
             role,
             confirm_within: settings.confirm_within,
-            obstacle: self.irreversible(&node.name).or_else(|| self.obstacle(node, record)),
+            obstacle: self.irreversible(&node.name).or_else(|| Self::obstacle(node, record)),
             check,
             revocation,
             degraded: None,
@@ -328,7 +328,7 @@ impl<'a> Planner<'a> {
         Some(format!("it changes together with {other}, whose change cannot be reverted"))
     }
 
-    fn obstacle(&self, node: &DesiredNode, record: &NodeRecord) -> Option<String> {
+    fn obstacle(node: &DesiredNode, record: &NodeRecord) -> Option<String> {
         let is_replicated = |key: &String| record.data.claims[key].kind == DataKind::Replicated;
         let left = left_data(record, node).into_iter().find(is_replicated)?;
         Some(format!("the copies of {left} may differ by now, and the former recipe would overwrite all but one"))

@@ -51,6 +51,7 @@ pub(crate) enum Step {
 
 /// How a process ended.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "a story has one at a time")]
 pub(crate) enum End {
     Died,
     /// Another process holds the lease.
