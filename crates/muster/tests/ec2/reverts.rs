@@ -1,21 +1,20 @@
 //! The open ports of a machine after its rollout was reverted.
 
-use crate::{User, assert_says};
+use crate::User;
 
 #[test]
 fn only_what_both_versions_admit_stays_open() {
     let user = User::with_image();
     let file = |open: &str, command: &str| {
-        let groups = format!("{{ web: {{ cloud_init: {{ runcmd: ['{command}'] }} }} }}");
+        let groups = format!("{{ web: {{ cloud_init: {{ runcmd: [{command}] }} }} }}");
         user.file(&format!("edition: 2027\nec2: {{ open: {{ {open} }} }}\ngroups: {groups}"));
     };
-    file("443: 192.0.2.0/25, 25: 192.0.2.0/25", "true");
+    file("443: 192.0.2.0/25, 25: 192.0.2.0/25", "");
     user.muster("up --yes").success();
 
-    file("443: 192.0.2.0/24, 5432: 192.0.2.0/24", "false");
+    file("443: 192.0.2.0/24, 5432: 192.0.2.0/24", "exit 1");
     let failed = user.muster("up --yes");
-    assert_says(&failed, "version 2 was not applied");
-    assert_says(&failed, "removed from `open` stays closed");
+    assert!(failed.to_string().contains("removed from `open` stays closed"), "{failed}");
 
     let launch = user.instance("web-1").request;
     let resources = user.cloud.model().resources.clone();

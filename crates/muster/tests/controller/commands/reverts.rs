@@ -122,11 +122,12 @@ async fn a_running_controller_replaces_a_lost_node_with_the_former_version() {
     assert_fails(&up(&sandbox, "bad", "count: 3"), "version 2 was not applied");
 
     let provider = outside(&sandbox, "lab").await;
+    run(&sandbox, "exec web-1 -- touch /srv/old").success();
     let lost = machines(&*provider).await.remove(0);
     provider.destroy(&lost.id).await.unwrap();
     let found = wait_for("the new machine", HEALED_WITHIN, || Some(content(&sandbox)).filter(|it| !it.is_empty()));
     assert_eq!(found, "one");
     wait_for("all nodes", HEALED_WITHIN, || (run(&sandbox, "status").code == 0).then_some(()));
-    assert_ne!(machines(&*provider).await[0].id, lost.id);
+    run(&sandbox, "exec web-1 -- test ! -e /srv/old").success();
     serving.end().success();
 }
