@@ -43,7 +43,7 @@ pub(crate) async fn judge(
         }
     }
 
-    let have_passed = nodes.iter().all(|node| rollout.due(node).is_none());
+    let have_passed = nodes.iter().all(|node| !rollout.is_decisive(node) || rollout.due(node).is_none());
     run.batches.conclude(have_passed && refusing.is_none() && rollout.failed().is_none());
 }
 
