@@ -5,19 +5,13 @@ use muster_api::{Check, CheckKind, ConfigPhase};
 use muster_store::NodeRecord;
 
 use super::confirmation::agent_of;
+use super::state::Degraded;
 use crate::config::EngineConfig;
 use crate::inspect::health_checks::wait_for_checks;
 use crate::node::context::NodeRun;
 
 /// How long a check may fail while the plan is made.
 const PLAN_TIMEOUT_MS: u64 = 1000;
-
-pub(crate) struct Degraded {
-    /// The former checks that passed before the edit.
-    pub(super) passing: Vec<Check>,
-    /// The new checks, without those that failed before.
-    expected: Vec<Check>,
-}
 
 impl Degraded {
     /// `None` if no check of the node's software passes.

@@ -7,22 +7,10 @@ use muster_cloudinit::{CloudConfig, Effect, Item, Step, Withheld, items};
 use muster_plan::{ResourceChange, ResourceVerb, Risk};
 use muster_types::{NodeName, ResourceKind, fold};
 
-use super::state::{Edit, Role, Rollout};
+use super::state::{Edit, Notice, Role, Rollout};
 use crate::Prepared;
 use crate::report::returning_access::files_with_removed_rights;
 use crate::run::RunContext;
-
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Notice {
-    /// The `undo` of this step does not run on a machine with protected data.
-    HeldUndo(String),
-    /// The old sudo rights of this user or file end before the new ones are given.
-    InterruptedSudo(String),
-    /// A revert does not give back the access of these users and files.
-    Ended(Vec<String>),
-    /// A revert gives back removed entries of this file.
-    Returning(String),
-}
 
 /// The group's own commands whose `undo` a revert would need. Recipes guard the way in with their `access`.
 pub(super) fn of_commands(old: &[Step], new: &[Step], origins: &Origins) -> Vec<Notice> {

@@ -10,9 +10,8 @@ use muster_spec::RolloutSpec;
 use muster_store::NodeRecord;
 use muster_types::{DataKind, GroupName, NodeName, Phase, Redacted};
 
-use super::degraded::Degraded;
 use super::notices;
-use super::state::{Edit, Former, GroupRules, Revocation, Role, Rollout};
+use super::state::{Degraded, Edit, Former, GroupRules, Revocation, Role, Rollout};
 use crate::compile::{Compiled, DesiredNode, Member, Members, NodeValues, Rendered};
 use crate::inspect::facts::{Reports, agents};
 use crate::inspect::health_checks::{CheckInputs, FOR_DECISIONS, diagnose, should_pass};

@@ -9,8 +9,6 @@ use muster_plan::GroupRollout;
 use muster_types::{GroupName, NodeName, Redacted};
 use parking_lot::Mutex;
 
-use super::degraded::Degraded;
-use super::notices::Notice;
 use super::safeguards::Safeguards;
 use crate::compile::ExternalChecks;
 
@@ -66,6 +64,26 @@ pub(crate) struct Edit {
     /// Set for a repair of a node that still passes some of its checks.
     pub(crate) degraded: Option<Degraded>,
     pub(crate) notices: Vec<Notice>,
+}
+
+pub(crate) struct Degraded {
+    /// The former checks that passed before the edit.
+    pub(super) passing: Vec<Check>,
+    /// The new checks, without those that failed before.
+    pub(super) expected: Vec<Check>,
+}
+
+/// Something that a revert cannot take back, or takes back against the purpose of the edit.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Notice {
+    /// The `undo` of this step does not run on a machine with protected data.
+    HeldUndo(String),
+    /// The old sudo rights of this user or file end before the new ones are given.
+    InterruptedSudo(String),
+    /// A revert does not give back the access of these users and files.
+    Ended(Vec<String>),
+    /// A revert gives back removed entries of this file.
+    Returning(String),
 }
 
 /// A document that ends access, with guesses for addresses that are not known yet.
