@@ -18,9 +18,8 @@ pub(crate) async fn judge(
     updates: Option<&dyn ServiceUpdates>,
 ) {
     let rollout = run.rollout;
-    let mut nodes = run.batches.nodes();
+    let nodes = run.batches.nodes();
     run.batches.wait_for(std::slice::from_ref(&nodes)).await;
-    nodes.retain(|node| rollout.is_decisive(node));
 
     let refusing = rollout.safeguards.refusals.keys().next();
     if let Some(node) = refusing.filter(|_| !rollout.groups.is_empty()) {
