@@ -92,7 +92,12 @@ impl<'a> FileGoal<'a> {
     pub async fn plan(self, engine: &Engine, context: &'a Context) -> Result<FilePlan<'a>, Failure> {
         let Self { cluster, extent, expires, .. } = self;
         let ClusterFile { compiled, opened } = cluster;
-        let mut version = VersionPlan::new(History::of(opened, context).await?, compiled, extent, context)?;
+        let mut version = VersionPlan::new(
+            History::of(&opened.name, opened.store.as_ref(), context).await?,
+            compiled,
+            extent,
+            context,
+        )?;
         // What a stopped rollout has left of other resources waits for `up` or `rollback`.
         let extent = if version.keeps_former() { Extent::Nodes } else { extent };
 

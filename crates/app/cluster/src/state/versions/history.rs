@@ -3,14 +3,13 @@
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_engine::compile::{Compiled, Counts};
-use muster_store::{ClusterRecord, Documents, Write};
+use muster_store::{ClusterRecord, Documents, Store, Write};
 use muster_types::ClusterName;
 
 use super::current;
 use super::index::{Index, Version};
 use crate::context::Context;
 use crate::file::bundle::Bundle;
-use crate::open::Opened;
 
 const INDEX: &str = "versions/index";
 
@@ -39,10 +38,10 @@ impl History {
     }
 
     /// The same for a cluster that need not be recorded yet.
-    pub(crate) async fn of(opened: &Opened, context: &Context) -> Result<Self, Failure> {
-        match opened.store.cluster(&opened.name).await? {
+    pub(crate) async fn of(cluster: &ClusterName, store: &dyn Store, context: &Context) -> Result<Self, Failure> {
+        match store.cluster(cluster).await? {
             Some(record) => Self::read(&record, context),
-            None => Self::stored(&opened.name, context),
+            None => Self::stored(cluster, context),
         }
     }
 

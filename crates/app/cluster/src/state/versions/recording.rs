@@ -278,7 +278,7 @@ pub(crate) fn undoes_others(history: &History, compiled: &Compiled, context: &Co
 
 /// Makes the file with which a cluster was adopted its current version. Nobody knows whether the nodes have it.
 pub(crate) async fn record_adopted(compiled: &Compiled, opened: &Opened, context: &Context) -> Result<(), Failure> {
-    let history = History::of(opened, context).await?;
+    let history = History::of(&opened.name, opened.store.as_ref(), context).await?;
     let target = Target::new(&history, compiled, context)?;
     history.add(&target.bundle, |index| {
         target.add_to(index, VersionResult::Unknown);
