@@ -50,6 +50,7 @@ const LASTING_EFFECTS: &[&str] = &[
     "hosts: up listed-hosts=3 ssh=2 ssh.port=1; up listed-hosts=1; back",
     "hosts: up anna.primary_group=1 runcmd=1 store=1; up runcmd=2 anna=0",
     "sandbox: up follower=2 machine.local=1; off machine.local=0",
+    "hosts: up gossip.port=1; fail:command gossip=0; up job=1",
 ];
 
 #[test]

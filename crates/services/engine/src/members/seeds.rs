@@ -37,9 +37,10 @@ impl Seeds {
 }
 
 impl SeedNodes {
-    /// The members of the largest gossip ring.
-    pub(crate) fn of(replies: &Replies, observation: &Observation) -> Self {
-        let views = views(replies);
+    /// The members of the largest gossip ring; only those on `port`, if it is given.
+    pub(crate) fn of(replies: &Replies, observation: &Observation, port: Option<u16>) -> Self {
+        let mut views = views(replies);
+        views.retain(|(_, view)| port.is_none() || view.place.as_ref().map(|place| place.port) == port);
         let separated = separated(&views);
         let members = views.into_iter().map(|(node, _)| node).filter(|node| !separated.contains(node));
         let members = members.filter_map(|node| Some((node.clone(), *observation.machine(node)?.addresses.first()?)));

@@ -126,6 +126,8 @@ impl<'a> Run<'a> {
         let RunContext { config, hold, emitter, rollout, .. } = context;
         let Start { desired, observation, replies, known } = start;
         emitter.redactor.learn(&known.members);
+        // Later batches move to a new port only after the first one has joined.
+        let seed_port = desired.first().filter(|_| !rollout.groups.is_empty()).map(|node| node.place.port);
         Self {
             config,
             hold,
@@ -137,7 +139,7 @@ impl<'a> Run<'a> {
             replies,
             protected_without_record: protected_without_record(observation, replies),
             state: RunState::new(desired, known, plan.map(moving).unwrap_or_default()),
-            seeds: SeedNodes::of(replies, observation),
+            seeds: SeedNodes::of(replies, observation, seed_port),
             image_builds: ImageBuilds::new(config, desired_state),
             machine_slots: MachineSlots::new(config),
             agent_slots: Semaphore::new(config.limits.agents_max),
