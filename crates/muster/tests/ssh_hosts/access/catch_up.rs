@@ -8,7 +8,12 @@ use crate::lab::{Lab, PATIENCE, assert_says};
 const BOB: &str = "{ name: bob, ssh_authorized_keys: [ssh-rsa BOB] }";
 
 fn describe(lab: &Lab, version: u8, config: &str) {
-    let group = format!("hosts: [a1, a2], files: {{ /etc/version: v{version} }}, cloud_init: {{ {config} }}");
+    describe_with_rollout(lab, version, config, true);
+}
+
+fn describe_with_rollout(lab: &Lab, version: u8, config: &str, rollout: bool) {
+    let files = format!("files: {{ /etc/version: v{version} }}");
+    let group = format!("hosts: [a1, a2], rollout: {rollout}, {files}, cloud_init: {{ {config} }}");
     lab.describe_with("edition: 2027", "", &group);
 }
 
@@ -72,6 +77,15 @@ fn access_ends_although_the_disk_of_the_agent_is_full() {
 
 #[test]
 fn a_failed_run_only_takes_access_away_and_the_former_file_returns_it() {
+    miss_a_failed_run(false, "v1 ssh-rsa KEPT bob ALL=/bin/id bob 0\n");
+}
+
+#[test]
+fn a_host_that_has_missed_a_reverted_run_gets_the_replacements_of_ended_access() {
+    miss_a_failed_run(true, "v1 ssh-rsa KEPT ssh-rsa NEW bob ALL=/bin/id bob ALL=(root) /bin/sh bob 1\n");
+}
+
+fn miss_a_failed_run(rollout: bool, remaining_access: &str) {
     let lab = Lab::new(2);
     let first = "users: [{ name: bob, ssh_authorized_keys: [ssh-rsa OLD, ssh-rsa KEPT], primary_group: adm, groups: [users], \
                  sudo: [ALL=/bin/ls, ALL=/bin/id], lock_passwd: false, hashed_passwd: $6$old }]";
@@ -82,14 +96,17 @@ fn a_failed_run_only_takes_access_away_and_the_former_file_returns_it() {
     let before = lab.hosts.run("a1", access);
 
     let second = "runcmd: ['false'], users: [{ name: bob, ssh_authorized_keys: [ssh-rsa KEPT, ssh-rsa NEW], \
-                  sudo: [ALL=/bin/id, ALL=/bin/sh], lock_passwd: false, hashed_passwd: $6$new }]";
-    describe(&lab, 2, second);
+                  sudo: [ALL=/bin/id, ALL=(root) /bin/sh], lock_passwd: false, hashed_passwd: $6$new }]";
+    describe_with_rollout(&lab, 2, second, rollout);
     up_without_first(&lab);
     start_agent(&lab);
     assert_says(&lab.muster("status --json"), &["it answers again", "access of bob has not ended there"]);
 
-    serve_until(&lab, |status| status.contains("access of bob has ended"));
-    assert_eq!(lab.hosts.run("a1", access), "v1 ssh-rsa KEPT bob ALL=/bin/id bob 0\n");
+    // After a revert, the host lacks nothing else, so its condition ends.
+    serve_until(&lab, |status| {
+        if rollout { !status.contains("access of bob") } else { status.contains("access of bob has ended") }
+    });
+    assert_eq!(lab.hosts.run("a1", access), remaining_access);
 
     describe(&lab, 1, first);
     lab.muster("up --yes").success();
