@@ -58,9 +58,10 @@ fn cluster_files_of_the_guides_are_right() {
     for guide in fs_err::read_dir(Path::new(DOCUMENTS).join("guides")).unwrap() {
         let path = guide.unwrap().path();
         let files = blocks(path.to_str().unwrap()).into_iter().map(|(_, text)| text);
-        // Folders that the commands of a guide create do not exist here.
+        // Files and folders that the commands of a guide create do not exist here.
         // Bare metal and plug-ins need their real providers, with which their own tests check the guides.
-        let is_left_out = |text: &str| ["mounts:", "metal:", "libvirt:"].iter().any(|key| text.contains(key));
+        let is_left_out =
+            |text: &str| ["mounts:", "source: shop.conf", "metal:", "libvirt:"].iter().any(|key| text.contains(key));
         for text in files.filter(|text| text.contains("\ngroups:\n") && !is_left_out(text)) {
             // Some are pieces.
             let name = if text.lines().any(|line| line.starts_with("cluster:")) { "" } else { "cluster: demo\n" };
