@@ -77,18 +77,18 @@ fn access_ends_although_the_disk_of_the_agent_is_full() {
 
 #[test]
 fn a_failed_run_only_takes_access_away_and_the_former_file_returns_it() {
-    miss_a_failed_run(false, "v1 ssh-rsa KEPT bob ALL=/bin/id bob 0\n");
+    miss_a_failed_run(false, "v1 ssh-rsa KEPT bob ALL=(root) /bin/id bob 0\n");
 }
 
 #[test]
 fn a_host_that_has_missed_a_reverted_run_gets_the_replacements_of_ended_access() {
-    miss_a_failed_run(true, "v1 ssh-rsa KEPT ssh-rsa NEW bob ALL=/bin/id bob ALL=(root) /bin/sh bob 1\n");
+    miss_a_failed_run(true, "v1 ssh-rsa KEPT ssh-rsa NEW bob ALL=(root) /bin/id bob ALL=(root) /bin/sh bob 1\n");
 }
 
 fn miss_a_failed_run(rollout: bool, remaining_access: &str) {
     let lab = Lab::new(2);
     let first = "users: [{ name: bob, ssh_authorized_keys: [ssh-rsa OLD, ssh-rsa KEPT], primary_group: adm, groups: [users], \
-                 sudo: [ALL=/bin/ls, ALL=/bin/id], lock_passwd: false, hashed_passwd: $6$old }]";
+                 sudo: [ALL=/bin/ls, ALL=(root) /bin/id], lock_passwd: false, hashed_passwd: $6$old }]";
     let access = "echo $(cat /etc/version) $(grep -hv '^#' ~bob/.ssh/authorized_keys /etc/sudoers.d/*bob) $(id -nG bob) \
                   $(grep -c '^bob:.6' /etc/shadow)";
     describe(&lab, 1, first);
@@ -96,7 +96,7 @@ fn miss_a_failed_run(rollout: bool, remaining_access: &str) {
     let before = lab.hosts.run("a1", access);
 
     let second = "runcmd: ['false'], users: [{ name: bob, ssh_authorized_keys: [ssh-rsa KEPT, ssh-rsa NEW], \
-                  sudo: [ALL=/bin/id, ALL=(root) /bin/sh], lock_passwd: false, hashed_passwd: $6$new }]";
+                  sudo: [ALL=(root) /bin/id, ALL=(root) /bin/sh], lock_passwd: false, hashed_passwd: $6$new }]";
     describe_with_rollout(&lab, 2, second, rollout);
     up_without_first(&lab);
     start_agent(&lab);
@@ -131,8 +131,16 @@ fn a_host_gets_the_last_file_that_has_succeeded() {
     describe(&lab, 4, "runcmd: ['false']");
     up_without_first(&lab);
     start_agent(&lab);
-    serve_until(&lab, |status| status.contains("it is ready") && status.contains("lacks"));
+    serve_until(&lab, |status| !status.contains("lacks"));
     assert_eq!(lab.hosts.run("a1", "cat /etc/version"), "v3");
+
+    describe(&lab, 5, "");
+    up_without_first(&lab);
+    describe_with_rollout(&lab, 6, "runcmd: ['false']", false);
+    up_without_first(&lab);
+    start_agent(&lab);
+    serve_until(&lab, |status| status.contains("it is ready") && status.contains("lacks"));
+    assert_eq!(lab.hosts.run("a1", "cat /etc/version"), "v5");
 }
 
 #[test]
