@@ -286,7 +286,7 @@ fn rights(steps: &[Step]) -> BTreeSet<Entry> {
                 rights.extend(keys.keys.iter().map(|key| Entry::of(&keys.user, Access::Key(key.clone()))));
             }
             StepKind::File(file) => {
-                rights.extend(lines_of(file).into_iter().filter_map(|(_, entry)| entry.filter(Entry::is_right)))
+                rights.extend(lines_of(file).into_iter().filter_map(|(_, entry)| entry.filter(Entry::is_right)));
             }
             _ => {}
         }
