@@ -286,13 +286,16 @@ impl Trial<'_> {
 
 /// Takes a snapshot when the first node has what the file must show, or when the time for that is over.
 fn settled_snapshot(lab: &Lab, settings: &Settings) -> Snapshot {
+    const WORKER: &str = "process muster worker";
     let start = Instant::now();
     wait_for("the effects of the file", PATIENCE, || {
         let snapshot = lab.snapshot();
         // Files are written by `up` itself, and probes run later.
         let is_settled =
             missing_effects(&snapshot, settings).all(|fact| fact.starts_with("file ") || fact.starts_with("probe "));
-        pause_unless(is_settled || start.elapsed() > SETTLING_TIME).then_some(snapshot)
+        // The controller starts the worker of each node on its own.
+        let has_workers = !snapshot.has(FIRST, WORKER) || snapshot.has(SECOND, WORKER);
+        pause_unless((is_settled && has_workers) || start.elapsed() > SETTLING_TIME).then_some(snapshot)
     })
 }
 
