@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use muster_api::Origins;
 use muster_cloudinit::{CloudConfig, Effect, Item, Step, Withheld, items};
-use muster_plan::{ResourceChange, ResourceVerb, Risk};
+use muster_plan::{ResourceChange, ResourceVerb, Risk, Verb};
 use muster_types::{NodeName, ResourceKind, fold};
 
 use super::state::{Edit, Notice, Role, Rollout};
@@ -55,7 +55,10 @@ impl Prepared {
 
         let mut questions: Vec<_> =
             grouped(edits()).iter().filter_map(|(notice, nodes)| question(notice, nodes)).collect();
-        let moving: Vec<NodeName> = self.rollout.unguarded.intersection(asking).cloned().collect();
+        let configured = self.actions().iter().filter(|action| action.verb == Verb::Configure).map(|it| &it.node);
+        let moving = configured.filter(|node| self.vpn.moves(&self.observation, node)).chain(&self.rollout.unguarded);
+        let moving: BTreeSet<NodeName> = moving.cloned().collect();
+        let moving: Vec<NodeName> = moving.intersection(asking).cloned().collect();
         questions.extend((!moving.is_empty()).then(|| question_without_rollout(&moving)));
         self.warnings.extend(by_cause.iter().map(|(cause, nodes)| format!("{}: {cause}", fold(nodes))));
         self.with_changes(questions)
