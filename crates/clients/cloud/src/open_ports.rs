@@ -51,25 +51,16 @@ impl OpenPorts {
         Self(rules)
     }
 
-    /// The traffic that both admit.
-    #[must_use]
-    pub fn common(&self, other: &Self) -> Self {
-        if self.covers(other) {
-            return other.clone();
+    /// What a machine admits in a rollout from these ports to `new`; `None` if they are the same.
+    pub fn in_rollout(self, new: Self, is_reverted: bool) -> Option<Self> {
+        if self == new {
+            return None;
         }
-        let own = self.0.iter().filter(|rule| other.admits(rule));
-        Self(own.chain(other.0.iter().filter(|rule| self.admits(rule))).cloned().collect())
-    }
-
-    /// Whether it admits all traffic that the other does.
-    pub fn covers(&self, other: &Self) -> bool {
-        other.0.iter().all(|rule| self.admits(rule))
-    }
-
-    fn admits(&self, rule: &FirewallRule) -> bool {
-        let network = |rule: &FirewallRule| parse_network(rule.from.as_deref()?);
-        let mut of_port = self.0.iter().filter(|own| own.port == rule.port && own.is_udp == rule.is_udp);
-        of_port.any(|own| network(own).zip(network(rule)).is_some_and(|(outer, inner)| outer.contains(&inner)))
+        if is_reverted {
+            return Some(self);
+        }
+        let both = &self.0 | &new.0;
+        Some(if both.len() > RULES_MAX { new } else { Self(both) })
     }
 
     /// Such as `open-1f3c09ab52de`; `None` without rules.

@@ -262,21 +262,27 @@ async fn open_ports_belong_to_one_group_and_change_on_its_servers() {
     let cloud = Simulated::new();
     let provider = cloud.provider("");
     let (before, after) = (block("open: { 443: 192.0.2.0/24 }"), block("open: { 53/udp: 192.0.2.0/24 }"));
-    let id = provider.create(&MachineRequest { settings: Some(before), ..request(1) }).await.unwrap().id;
+    let id = provider.create(&MachineRequest { settings: Some(before.clone()), ..request(1) }).await.unwrap().id;
     let machine = provider.wait_running(&id).await.unwrap();
     running(&*provider, 2).await;
     let ports_with = |number: u16| {
         let mut state = cloud.server.state();
-        let rule = state.all("security_group_rules").iter().find(|rule| rule["port_range_min"] == number);
-        let group = rule.map(|rule| rule["security_group_id"].clone()).unwrap_or_default();
-        let has_group =
-            |port: &&serde_json::Value| port["security_groups"].as_array().is_some_and(|all| all.contains(&group));
+        let rules = state.all("security_group_rules").iter().filter(|rule| rule["port_range_min"] == number);
+        let groups: Vec<_> = rules.map(|rule| rule["security_group_id"].clone()).collect();
+        let has_group = |port: &&serde_json::Value| {
+            port["security_groups"].as_array().is_some_and(|all| all.iter().any(|it| groups.contains(it)))
+        };
         state.all("ports").iter().filter(has_group).count()
     };
     assert_eq!([22, 443, 53].map(ports_with), [2, 1, 0]);
 
     let resources = provider.capabilities().cloud_resources.unwrap();
     assert_eq!(resources.difference(&machine, Some(&after)).unwrap().changes, ["open only UDP 53 to 192.0.2.0/24"]);
+    for (is_reverted, expected) in [(false, [2, 1, 1]), (true, [2, 1, 0])] {
+        let edit = muster_provider::EditedSettings { former: Some(&before), new: Some(&after), is_reverted };
+        resources.open_ports_of(&id, edit).await.unwrap();
+        assert_eq!([22, 443, 53].map(ports_with), expected);
+    }
     resources.update(&id, Some(&after)).await.unwrap();
     assert_eq!([22, 443, 53].map(ports_with), [2, 0, 1]);
     for machine in provider.list(&Tags::new()).await.unwrap() {

@@ -172,3 +172,46 @@ fn stopped_and_partly_failing_nodes_do_not_keep_a_bad_edit() {
     assert_up_fails(&sandbox, "some health checks fail already");
     assert_all_have("good too");
 }
+
+#[test]
+fn nodes_learn_of_new_peers_before_their_batch_and_after_a_revert() {
+    let sandbox = sandbox();
+    // With the text `waits`, a node is healthy only when a-2 knows a-3.
+    let edit = |count: usize, text: &str, groups: &str| {
+        let mistake = if text == "bad" { "exit 1" } else { "" };
+        let group = format!(
+            "a: {{ count: {count}, files: {{ /etc/app: {text}, /srv/www/peers: {{ template: peers.j2 }} }}, \
+             health: {{ timeout: 15s, command: 'grep good /etc/app || curl -s --noproxy a-2 a-2:8000/peers | grep a-3' }}, \
+             cloud_init: {{ users: [{{ name: bob, groups: [{groups}] }}], bootcmd: [{mistake}], \
+             runcmd: ['setsid /usr/bin/python3 -m http.server -d /srv/www 8000 >/dev/null 2>&1 &'] }} }}"
+        );
+        describe(&sandbox, &group, "");
+    };
+    sandbox.write("peers.j2", "{{ members('a') | map(attribute='name') | join(' ') }}\n");
+    edit(2, "good", "staff");
+    sandbox.muster(&["up"]).success();
+
+    edit(3, "waits", "staff");
+    sandbox.muster(&["up", "--yes"]).success();
+    sandbox.muster(&["plan", "--detailed-exitcode"]).success();
+
+    edit(4, "bad", "");
+    assert_up_fails(&sandbox, "version 2 is restored");
+    for node in ["a-1", "a-2", "a-3"] {
+        let found = shell(&sandbox, node, "id -nG bob; cat /srv/www/peers /etc/app");
+        assert_eq!(found.trim(), "bob\na-1 a-2 a-3 a-4\nwaits", "{node}");
+    }
+}
+
+#[test]
+fn the_plan_asks_if_a_revert_would_give_access_back() {
+    let sandbox = sandbox();
+    let edit =
+        |user: &str| describe(&sandbox, &format!("a: {{ files: {{ /etc/pg_hba.conf: local all {user} peer }} }}"), "");
+    edit("bob");
+    sandbox.muster(&["up"]).success();
+
+    edit("anna");
+    let asked = sandbox.muster(&["up"]).exits(64);
+    assert!(asked.to_string().contains("a revert gives them back"), "{asked}");
+}

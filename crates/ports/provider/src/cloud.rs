@@ -94,6 +94,16 @@ pub enum AbandonedPurpose {
     DataDisk,
 }
 
+/// The settings of a machine in a rollout.
+#[derive(Clone, Copy)]
+pub struct EditedSettings<'a> {
+    /// Includes the settings of the cluster.
+    pub former: Option<&'a Tree>,
+    pub new: Option<&'a Tree>,
+    /// Until then, the machine needs the ports of both.
+    pub is_reverted: bool,
+}
+
 #[async_trait]
 pub trait CloudResources: Send + Sync {
     async fn location(&self) -> Result<CloudLocation, ProviderError>;
@@ -119,14 +129,8 @@ pub trait CloudResources: Send + Sync {
     /// Makes the changes of `difference`. Idempotent.
     async fn update(&self, machine: &MachineId, settings: Option<&Tree>) -> Result<(), ProviderError>;
 
-    /// Closes what `settings` have opened on a machine beyond `former`, which includes the settings of the cluster.
-    /// Opens nothing. Returns whether the machine has all open ports of `former`.
-    async fn limit_open_ports(
-        &self,
-        machine: &MachineId,
-        settings: Option<&Tree>,
-        former: Option<&Tree>,
-    ) -> Result<bool, ProviderError>;
+    /// Sets the open ports of a machine whose settings are edited. Does nothing if the edit leaves them as they are.
+    async fn open_ports_of(&self, machine: &MachineId, edit: EditedSettings<'_>) -> Result<(), ProviderError>;
 
     /// From now on, the group of all machines is to have the rules `FirewallRule::of_hub` for this port.
     fn set_hub_port(&self, _port: Option<u16>) {}

@@ -31,8 +31,8 @@ pub use capabilities::{
     PortForwarding, PowerOff, Progress, Resize, Throttle,
 };
 pub use cloud::{
-    Abandoned, AbandonedPurpose, CloudLocation, CloudResources, FirewallRule, MachineChoice, MachineDifference,
-    SecurityGroup,
+    Abandoned, AbandonedPurpose, CloudLocation, CloudResources, EditedSettings, FirewallRule, MachineChoice,
+    MachineDifference, SecurityGroup,
 };
 pub use diagnosis::{Finding, Verdict};
 pub use disks::{Disk, Disks};

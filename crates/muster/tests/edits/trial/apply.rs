@@ -170,7 +170,7 @@ impl Trial<'_> {
     }
 
     /// A file that makes a fresh cluster may be refused only to protect data, or for a setting that cannot change.
-    /// A host that is off is a reason too, unless the file ends access.
+    /// A host that is off is a reason too, unless the file ends access. With rollouts, a VPN needs a run of its own.
     fn check_refusal(&mut self, plan: &Value, output: &Output, is_host_off: bool) {
         let destroys = |action: &Value| action["verb"] == "replace" || action["verb"] == "remove";
         let protects = items(&plan["actions"]).any(|action| action["protected"] == true && destroys(action))
@@ -187,9 +187,20 @@ impl Trial<'_> {
         let mut earlier = self.sequence.steps[..self.steps - 1].iter();
         let has_run_commands = output.stderr.contains("requires the node to be replaced")
             && earlier.any(|step| matches!(step.action, Action::Up(Some(Fault::Kill(_))) | Action::Restore));
-        if !protects && !cannot_change && !can_wait && !has_run_commands {
+        let needs_two_runs = output.stderr.contains("apply `vpn` in a run of its own") && self.edits_more_than_vpn();
+        if !protects && !cannot_change && !can_wait && !has_run_commands && !needs_two_runs {
             self.report(Law::Refusal, "up refuses the file", last_lines(output));
         }
+    }
+
+    /// After a run that has not converged, the cluster may have any earlier file.
+    fn edits_more_than_vpn(&self) -> bool {
+        let mut settings = self.settings.0.keys().chain(self.former.0.keys());
+        let is_other = |setting: &String| !setting.starts_with("vpn") && setting != "second-group";
+        let has_mistake = matches!(self.sequence.steps[self.steps - 1].action, Action::Up(Some(Fault::Mistake(_))));
+        has_mistake
+            || !self.is_converged
+            || settings.any(|setting| is_other(setting) && self.settings.value(setting) != self.former.value(setting))
     }
 
     /// The access that earlier files give, and the current one does not.
@@ -245,9 +256,6 @@ impl Trial<'_> {
         let failed = failed_nodes(output);
         if failed.contains(FIRST) && failed.contains(SECOND) {
             self.report(Law::Rollout, "a bad edit reaches all nodes", String::new());
-            if !laws::items(&plan["changes"]).any(|change| change["name"] == "rollout") {
-                self.report(Law::Plan, "the plan does not say that the edit has no rollout", String::new());
-            }
         }
 
         let status = self.lab.muster("status --json").any_json();

@@ -260,7 +260,7 @@ fn request(node: &NodeRun<'_>, rendered: &Rendered) -> Result<ApplyRequest, Stop
             ..origins.unwrap_or_default()
         },
         is_on_trial: false,
-        withholds_access: !node.run.rollout.restores_access,
+        withholds_access: node.uses_former_file || !node.run.rollout.restores_access,
     })
 }
 

@@ -81,6 +81,8 @@ pub(crate) struct NodeRun<'a> {
     pub(crate) outdated: String,
     /// Whether its machine has just started, and its health checks have not passed since.
     pub(crate) is_starting: bool,
+    /// Whether the document that is being applied comes from the file before the edit of a rollout.
+    pub(crate) uses_former_file: bool,
     /// Remaining attempts by the failure policy of its group.
     pub(crate) tries: Tries,
     pub(crate) extras: Vec<&'a Action>,
@@ -121,6 +123,7 @@ impl<'a> NodeRun<'a> {
             has_failed,
             outdated: String::new(),
             is_starting: false,
+            uses_former_file: false,
             tries,
             leftovers: Vec::new(),
         }

@@ -26,9 +26,10 @@ use std::time::Duration;
 
 use muster_plan::Verb;
 use muster_store::IntentAction;
-use muster_types::{NodeName, Phase, Timestamp};
+use muster_types::{GroupName, NodeName, Phase, Timestamp};
 
 use crate::EngineError;
+use crate::members::state::Blocked;
 use crate::node::context::NodeRun;
 use crate::node::drain::Reason;
 use crate::planning::change_rules::{gate, phases};
@@ -36,7 +37,7 @@ use crate::run::access;
 use crate::run::fault::{Fault, Stop};
 use crate::run::outcome::NodeOutcome;
 use crate::run::rollout::services::ServiceWatch;
-use crate::run::rollout::{held, node as rollout};
+use crate::run::rollout::{held, node as rollout, peers};
 
 /// The result of a node's task.
 #[derive(Debug, Default)]
@@ -153,10 +154,12 @@ async fn become_ready(node: &mut NodeRun<'_>) -> Result<NodeOutcome, EngineError
         let message: Vec<String> = waiting.iter().map(|group| format!("group {group}")).collect();
         node.enter(Phase::Planned, &message.join(", ")).await;
     }
-    if let Err(blocked) = node.run.state.ready(needs).await {
-        return stay_planned(node, blocked.reason).await;
+    match Box::pin(wait_for_others(node, needs)).await {
+        Ok(None) => {}
+        Ok(Some(blocked)) => return stay_planned(node, blocked.reason).await,
+        Err(Stop::Run(error)) => return Err(*error),
+        Err(Stop::Node(fault)) => return give_up(node, before, *fault).await,
     }
-    Box::pin(rollout::wait_for_batch(node)).await;
     let turn = match node.run.rolling.turn(node.action).await {
         Ok(turn) => turn,
         Err(failed) => return Ok(node.stay_unchanged(before, &failed).await),
@@ -193,6 +196,16 @@ async fn become_ready(node: &mut NodeRun<'_>) -> Result<NodeOutcome, EngineError
     rollout::pass(node);
     drop((turn, group_turn));
     follow_members(node).await
+}
+
+/// Waits for the groups that the node needs, and then for its batch. Returns why it cannot begin.
+async fn wait_for_others(node: &mut NodeRun<'_>, needs: &[GroupName]) -> Result<Option<Blocked>, Stop> {
+    let are_ready = node.run.state.ready(needs);
+    if let Err(blocked) = peers::follow_during(node, are_ready).await? {
+        return Ok(Some(blocked));
+    }
+    rollout::wait_for_batch(node).await?;
+    Ok(None)
 }
 
 /// The next attempt by the failure policy of its group; `None`: the node is left as it is, for inspection.

@@ -44,7 +44,7 @@ pub(crate) async fn apply_updates(node: &mut NodeRun<'_>) -> Result<(), Stop> {
 
 /// Applies a new configuration, and records it after its checks have passed. After a crash, the next run gets the state
 /// from the agent.
-async fn apply_update(node: &mut NodeRun<'_>, rendered: Rendered) -> Result<(), Stop> {
+pub(crate) async fn apply_update(node: &mut NodeRun<'_>, rendered: Rendered) -> Result<(), Stop> {
     let _slot = node.run.agent_slots.acquire().await;
     node.enter(Phase::Configuring, "").await;
     let link = node.link()?;

@@ -13,6 +13,7 @@ use super::lockouts::{self, Transition};
 use super::login_files::{self, LoginFiles};
 use super::system_diff::{self, call, script};
 use crate::compile::DesiredNode;
+use crate::run::rollout::vpn;
 use crate::{DesiredState, Engine, EngineError, Prepared};
 
 const UPGRADE: &str = "run `muster upgrade` first";
@@ -30,7 +31,8 @@ impl Engine {
         prepared: &mut Prepared,
         warn: impl Fn(&str),
     ) -> Option<EngineError> {
-        if let Some(hazard) = self.data_in_memory(prepared) {
+        if let Some(hazard) = self.data_in_memory(prepared).or_else(|| vpn::refusal(&prepared.rollout.edited_with_vpn))
+        {
             return Some(hazard);
         }
 

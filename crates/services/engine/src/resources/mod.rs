@@ -14,7 +14,7 @@ pub(crate) mod kind;
 mod networks;
 pub(crate) mod orders;
 pub(crate) mod resource;
-mod reverted_ports;
+pub(crate) mod reverted_ports;
 pub mod schedules;
 pub(crate) mod volumes;
 mod vpn;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt as _, stream};
+use muster_doc::Tree;
 use muster_store::NodeRecord;
 use muster_types::{GroupName, NodeName, fold};
 
@@ -45,11 +46,10 @@ impl Engine {
             let Some(former) = former_nodes.iter().find(is_own) else { continue };
             let Some(edited) = reverted_nodes.iter().find(is_own) else { continue };
             let Some(machine) = &record.machine else { continue };
-            let blocks = current.spec.blocks.get(&former.provider).into_iter().chain(&former.settings);
-            let settings = blocks.cloned().reduce(|shared, own| shared.merged(&own));
+            let settings = provider_settings(current, former);
             work.push(async move {
                 let on_host = firewall::revert::close_added_ports(config, former, edited).await;
-                let in_cloud = cloud::revert::close_added_ports(config, machine, settings.as_ref(), edited).await;
+                let in_cloud = cloud::revert::restore_ports(config, machine, settings.as_ref(), edited).await;
                 on_host.and(in_cloud).err().map(|cause| (cause, record.name.clone()))
             });
         }
@@ -66,6 +66,12 @@ impl Engine {
     }
 }
 
+/// The settings of the cluster for a node's provider, together with those of its group.
+pub(crate) fn provider_settings(file: &Compiled, node: &DesiredNode) -> Option<Tree> {
+    let blocks = file.spec.blocks.get(&node.provider).into_iter().chain(&node.settings);
+    blocks.cloned().reduce(|shared, own| shared.merged(&own))
+}
+
 fn nodes_of(file: &Compiled, records: &[NodeRecord]) -> Vec<DesiredNode> {
     let mut existing: BTreeMap<GroupName, BTreeSet<NodeName>> = BTreeMap::new();
     for record in records {
@@ -74,7 +80,7 @@ fn nodes_of(file: &Compiled, records: &[NodeRecord]) -> Vec<DesiredNode> {
     file.desired(&existing, &BTreeMap::new())
 }
 
-fn edited_ways_in(current: &Compiled, reverted: &Compiled) -> Vec<String> {
+pub(crate) fn edited_ways_in(current: &Compiled, reverted: &Compiled) -> Vec<String> {
     let providers: BTreeSet<&String> = current.spec.blocks.keys().chain(reverted.spec.blocks.keys()).collect();
     let mut warnings = Vec::new();
     for provider in providers {

@@ -32,7 +32,7 @@ use crate::planning::overrides::Overrides;
 use crate::planning::prepared::Prepared;
 use crate::resources::expiry::term;
 use crate::resources::orders::{Execution, Round, RoundOrders, Stage};
-use crate::run::outcome::{NodeOutcome, Outcome};
+use crate::run::outcome::{NodeOutcome, Outcome, StoppedRollout};
 use crate::run::results::{Parts, emit_end};
 use crate::run::rollback::Added;
 use crate::run::rollout::finish::finish;
@@ -115,7 +115,8 @@ impl Engine {
         }
         let mut stopped = None;
         if let Some(parts) = result.as_mut().ok().filter(|parts| !parts.interrupted) {
-            match token.run_until_cancelled(Box::pin(finish(context, &mut parts.nodes))).await {
+            let finishing = self.finish_rollout(context, (desired_state, &requested), &mut parts.nodes);
+            match token.run_until_cancelled(Box::pin(finishing)).await {
                 Some(Ok(found)) => stopped = found,
                 Some(Err(error)) => result = Err(error),
                 None => parts.interrupted = true,
@@ -138,6 +139,20 @@ impl Engine {
         }
         emit_end(&emitter, result.as_ref(), begun).await;
         result
+    }
+
+    async fn finish_rollout(
+        &self,
+        context: RunContext<'_>,
+        wanted: (&dyn DesiredState, &Overrides),
+        outcomes: &mut [NodeOutcome],
+    ) -> Result<Option<StoppedRollout>, EngineError> {
+        let Some(mut stopped) = finish(context, outcomes).await? else { return Ok(None) };
+        // The result of the revert must be recorded in any case.
+        if let Err(error) = Box::pin(self.update_peers(context, wanted, &mut stopped, outcomes)).await {
+            context.emitter.warn(None, format!("the lists of peers may lack the new machines: {error}")).await;
+        }
+        Ok(Some(stopped))
     }
 
     /// Executes the plan. Plans and executes again if an address has changed meanwhile, since other nodes may be configured with
@@ -378,7 +393,7 @@ fn whole_path(file: &str) -> String {
 }
 
 /// The plan by node: one task each.
-fn parts<'a>(plan: &'a Plan, desired: &'a [DesiredNode], observation: &Observation) -> Vec<NodePart<'a>> {
+pub(super) fn parts<'a>(plan: &'a Plan, desired: &'a [DesiredNode], observation: &Observation) -> Vec<NodePart<'a>> {
     let desired: BTreeMap<&NodeName, &DesiredNode> = desired.iter().map(|node| (&node.name, node)).collect();
     let mut open: BTreeMap<&NodeName, Vec<Intent>> = BTreeMap::new();
     for intent in &observation.intents {

@@ -6,8 +6,8 @@ mod warnings;
 use async_trait::async_trait;
 use muster_doc::Tree;
 use muster_provider::{
-    Abandoned, CloudLocation, CloudResources, FirewallRule, Machine, MachineBatch, MachineChoice, MachineDifference,
-    SecurityGroup, Tags,
+    Abandoned, CloudLocation, CloudResources, EditedSettings, FirewallRule, Machine, MachineBatch, MachineChoice,
+    MachineDifference, SecurityGroup, Tags,
 };
 use muster_types::MachineId;
 
@@ -79,19 +79,11 @@ impl CloudResources for Ec2Provider {
         Box::pin(self.update_instance(machine, &settings)).await
     }
 
-    async fn limit_open_ports(
-        &self,
-        machine: &MachineId,
-        settings: Option<&Tree>,
-        former: Option<&Tree>,
-    ) -> Result<bool> {
-        let open = self.settings_of(settings)?.open;
-        let former = crate::settings::merged(former, None)?.open;
-        if !former.covers(&open) {
-            let instance = self.region.instance(machine).await?;
-            Box::pin(self.set_open_ports(machine, &instance, &open.common(&former))).await?;
-        }
-        Ok(open.covers(&former))
+    async fn open_ports_of(&self, machine: &MachineId, edit: EditedSettings<'_>) -> Result<()> {
+        let former = crate::settings::merged(edit.former, None)?.open;
+        let Some(open) = former.in_rollout(self.settings_of(edit.new)?.open, edit.is_reverted) else { return Ok(()) };
+        let instance = self.region.instance(machine).await?;
+        Box::pin(self.set_open_ports(machine, &instance, &open)).await
     }
 
     fn set_hub_port(&self, port: Option<u16>) {

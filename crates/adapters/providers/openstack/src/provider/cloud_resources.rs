@@ -4,8 +4,8 @@ use async_trait::async_trait;
 use muster_cloud::{OPEN_TAG, OpenPorts};
 use muster_doc::Tree;
 use muster_provider::{
-    Abandoned, AbandonedPurpose, CloudLocation, CloudResources, FirewallRule, Machine, MachineBatch, MachineChoice,
-    MachineDifference, ProviderError, SecurityGroup, Tags,
+    Abandoned, AbandonedPurpose, CloudLocation, CloudResources, EditedSettings, FirewallRule, Machine, MachineBatch,
+    MachineChoice, MachineDifference, ProviderError, SecurityGroup, Tags,
 };
 use muster_types::MachineId;
 use serde_json::{Value, json};
@@ -127,18 +127,12 @@ impl CloudResources for OpenStack {
         self.open_only(machine, &open).await
     }
 
-    async fn limit_open_ports(
-        &self,
-        machine: &MachineId,
-        settings: Option<&Tree>,
-        former: Option<&Tree>,
-    ) -> Result<bool> {
-        let open = self.server_settings(settings).open;
-        let former = crate::settings::read(former).0.server.open;
-        if !former.covers(&open) {
-            self.open_only(machine, &open.common(&former)).await?;
-        }
-        Ok(open.covers(&former))
+    async fn open_ports_of(&self, machine: &MachineId, edit: EditedSettings<'_>) -> Result<()> {
+        let former = crate::settings::read(edit.former).0.server.open;
+        let Some(open) = former.in_rollout(self.server_settings(edit.new).open, edit.is_reverted) else {
+            return Ok(());
+        };
+        self.open_only(machine, &open).await
     }
 
     fn set_hub_port(&self, port: Option<u16>) {

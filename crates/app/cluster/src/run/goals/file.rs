@@ -84,6 +84,7 @@ impl<'a> FileGoal<'a> {
     ) -> Prepared {
         let new = &self.cluster.compiled;
         let former = if prepared.may_roll_out(new) { saved_files::look(record, context).await } else { None };
+        let former = former.map(Arc::new);
         let restores_access = self.extent == Extent::Everything && (!self.is_saved_file || version.is_rollback());
         engine.plan_rollouts(RolloutFiles { new, former: former.as_ref(), restores_access }, prepared).await
     }
@@ -135,6 +136,7 @@ impl<'a> FileGoal<'a> {
             prepared = prepared.with_open_ports(compiled.open_ports());
         }
         prepared = prepared.with_changes(resources.changes.clone());
+        prepared.warning_of_lasting_changes().inspect(|warning| context.reporter.warning(warning));
         if let Some(services) = &mut services {
             services.running.add_to(&mut prepared, compiled, context);
         }

@@ -155,6 +155,8 @@ impl VersionPlan {
                 let has_changed = node.document_hash != record.document_hash;
                 let has_version = match &outcome.rollout {
                     Some(rollout) if rollout.not_restored.contains_key(&record.name) => true,
+                    // Its list of peers may have changed.
+                    Some(rollout) if rollout.unchanged.contains(&record.name) => false,
                     Some(rollout) => has_changed && !rollout.restored.contains(&record.name),
                     None => has_changed || done.contains(&record.name),
                 };

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use muster_doc::Tree;
-use muster_provider::{Abandoned, FirewallRule, ProviderError, Tags};
-use muster_types::MachineId;
+use muster_provider::{Abandoned, EditedSettings, FirewallRule, ProviderError, Tags};
+use muster_types::{MachineId, NodeName};
 
 use crate::EngineError;
 use crate::resources::orders::{Execution, Orders, Stage};
@@ -29,6 +29,7 @@ pub(super) enum CloudCall {
         rule: FirewallRule,
     },
     Update {
+        node: NodeName,
         /// The provider's own id.
         machine: MachineId,
         settings: Option<Tree>,
@@ -50,9 +51,33 @@ impl CloudOrder {
 #[async_trait]
 impl Orders for Vec<CloudOrder> {
     async fn apply(&self, stage: Stage, execution: &Execution<'_>) -> Result<(), EngineError> {
-        let due = self.iter().filter(|order| execution.is_due(stage, order.closes_access())).collect();
+        let has_rollout = !execution.context.rollout.groups.is_empty();
+        if has_rollout && execution.is_due(stage, false) {
+            open_ports_of_both_files(execution.context, self).await?;
+        }
+
+        let waits =
+            |order: &CloudOrder| order.closes_access() || has_rollout && matches!(order.call, CloudCall::Update { .. });
+        let due = self.iter().filter(|order| execution.is_due(stage, waits(order))).collect();
         carry_out(execution.context, due).await
     }
+}
+
+/// A node needs its former ports until its batch, and the new ones afterwards.
+async fn open_ports_of_both_files(context: RunContext<'_>, orders: &[CloudOrder]) -> Result<(), EngineError> {
+    for CloudOrder { provider, call } in orders {
+        let CloudCall::Update { node, machine, settings, .. } = call else { continue };
+        let Some(former) = context.rollout.former.get(node) else { continue };
+        let selected = context.config.providers.named(provider)?;
+        let cloud = selected.capabilities().cloud_resources.expect("the order was planned with this provider");
+
+        context.hold.check()?;
+        let edit =
+            EditedSettings { former: former.provider_settings.as_ref(), new: settings.as_ref(), is_reverted: false };
+        let opened = within(context.config.limits.provider_call, cloud.open_ports_of(machine, edit)).await;
+        opened.map_err(failed(provider, "open the ports of a machine"))?;
+    }
+    Ok(())
 }
 
 async fn carry_out(context: RunContext<'_>, orders: Vec<&CloudOrder>) -> Result<(), EngineError> {
@@ -69,7 +94,7 @@ async fn carry_out(context: RunContext<'_>, orders: Vec<&CloudOrder>) -> Result<
                 let removed = within(limit, cloud.remove_rule(group, rule)).await;
                 removed.map_err(failed(provider, "remove a firewall rule"))?;
             }
-            CloudCall::Update { machine, settings, tags } => {
+            CloudCall::Update { machine, settings, tags, .. } => {
                 let update = async {
                     cloud.tag(machine, tags).await?;
                     cloud.update(machine, settings.as_ref()).await

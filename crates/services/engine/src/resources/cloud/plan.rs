@@ -100,8 +100,12 @@ impl CloudPlan {
                 ResourceChange::new(ResourceVerb::Update, ResourceKind::Node, node.name.as_str(), changes.join("; "));
             self.changes.push(change.with_risk(Risk::OPENS_ACCESS.only_if(opens_access)));
             let tags = Tags::from([(MADE_FROM_TAG.to_owned(), node.machine_hash.clone())]);
-            let call =
-                CloudCall::Update { machine: selected.own_id(&machine.id), settings: node.settings.clone(), tags };
+            let call = CloudCall::Update {
+                node: node.name.clone(),
+                machine: selected.own_id(&machine.id),
+                settings: node.settings.clone(),
+                tags,
+            };
             self.orders.push(CloudOrder { provider: target.provider.to_owned(), call });
         }
         self.warnings.extend(warned.into_iter().map(|(warning, nodes)| format!("{}: {warning}", fold_names(nodes))));

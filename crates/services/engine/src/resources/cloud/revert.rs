@@ -1,6 +1,7 @@
-//! Closes the ports that a reverted edit has opened on a machine in a cloud.
+//! Gives a machine in a cloud the open ports that it had before a reverted edit.
 
 use muster_doc::Tree;
+use muster_provider::EditedSettings;
 use muster_types::MachineId;
 
 use super::apply::within;
@@ -8,7 +9,7 @@ use crate::EngineConfig;
 use crate::compile::DesiredNode;
 
 /// `former` includes the settings of the cluster. The error says why the machine's ports differ from them.
-pub(in crate::resources) async fn close_added_ports(
+pub(in crate::resources) async fn restore_ports(
     config: &EngineConfig,
     machine: &MachineId,
     former: Option<&Tree>,
@@ -19,7 +20,6 @@ pub(in crate::resources) async fn close_added_ports(
     let Some(cloud) = cloud else { return Ok(()) };
 
     let machine = provider.own_id(machine);
-    let call = cloud.limit_open_ports(&machine, reverted.settings.as_ref(), former);
-    let has_all = within(config.limits.provider_call, call).await.map_err(|error| error.to_string())?;
-    if has_all { Ok(()) } else { Err("what the edit has removed from `open` stays closed".to_owned()) }
+    let edit = EditedSettings { former, new: reverted.settings.as_ref(), is_reverted: true };
+    within(config.limits.provider_call, cloud.open_ports_of(&machine, edit)).await.map_err(|error| error.to_string())
 }

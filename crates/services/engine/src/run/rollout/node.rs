@@ -10,6 +10,7 @@ use muster_types::{NodeName, Phase, fold};
 
 use super::agent::TrialAgent;
 use super::confirmation::{self, Subject, agent_of, log_in};
+use super::peers::follow_during;
 use super::restore::reset_document;
 use super::state::{Edit, OpenTrial, Role};
 use crate::inspect::foreign_data::host_of;
@@ -48,12 +49,13 @@ pub(crate) async fn end_access(node: &NodeRun<'_>) {
     }
 }
 
-pub(crate) async fn wait_for_batch(node: &NodeRun<'_>) {
-    let earlier = node.run.batches.before(&node.action.group, node.name());
-    let Some(last) = earlier.last() else { return };
+pub(crate) async fn wait_for_batch(node: &mut NodeRun<'_>) -> Result<(), Stop> {
+    let batches = &node.run.batches;
+    let earlier = batches.before(&node.action.group, node.name());
+    let Some(last) = earlier.last() else { return Ok(()) };
     let reason = format!("batch {} of the rollout, after {}", earlier.len() + 1, fold(last));
     node.run.emitter.phase(node.name(), Phase::Planned, &reason, "").await;
-    node.run.batches.wait_for(earlier).await;
+    follow_during(node, batches.wait_for(earlier)).await
 }
 
 /// Runs after all waits, before the first change. The error is the node at which the rollout has stopped.
@@ -73,6 +75,9 @@ pub(crate) fn enter(node: &mut NodeRun<'_>) -> Result<(), NodeName> {
 
 /// Runs before a document is sent. Returns whether that document is on trial.
 pub(crate) async fn begin_trial(node: &mut NodeRun<'_>) -> Result<bool, Stop> {
+    if node.uses_former_file {
+        return Ok(false);
+    }
     let rollout = node.run.rollout;
     let Some(edit) = rollout.due(node.name()).filter(|_| node.record.document_hash.is_some()) else {
         // `on_failure` may have replaced a machine that was on trial.

@@ -36,6 +36,20 @@ pub(super) fn of_access(old: &[Step], new: &CloudConfig, ended: &Withheld) -> Ve
 }
 
 impl Prepared {
+    /// Names the resources whose changes a revert would not take back.
+    pub fn warning_of_lasting_changes(&self) -> Option<String> {
+        let name = |change: &ResourceChange| match change.kind {
+            ResourceKind::Volume => Some(format!("the volume {}", change.name)),
+            ResourceKind::Certificate => Some(format!("the certificate {}", change.name)),
+            ResourceKind::Network if change.name == "vpn" => Some("the VPN".to_owned()),
+            _ => None,
+        };
+        let names: BTreeSet<String> = self.plan.changes().iter().filter_map(name).collect();
+        let names = Vec::from_iter(names).join(", ");
+        (self.reverts_on_failure() && !names.is_empty())
+            .then(|| format!("a revert would not take back the changes of {names}"))
+    }
+
     /// Adds the questions and warnings. `asking`: the nodes whose groups have rollouts turned on.
     pub(super) fn with_notices(mut self, asking: &BTreeSet<NodeName>) -> Self {
         let edits = || self.rollout.edits.iter().filter(|(node, _)| asking.contains(*node));
@@ -111,18 +125,22 @@ fn question(notice: &Notice, nodes: &[NodeName]) -> Option<ResourceChange> {
             format!("sudo:{subject}"),
             "the old rights end at once, and a revert leaves neither; to avoid that, add the new ones in an earlier run",
         ),
-        Notice::Ended(_) | Notice::Returning(_) => return None,
+        Notice::Returning(path) => {
+            (format!("access:{path}"), "its removed entries end only with the batch, and a revert gives them back")
+        }
+        Notice::Ended(_) => return None,
     };
     let reason = format!("on {}: {cause}", fold(nodes));
     let entry = ResourceChange::new(ResourceVerb::Add, ResourceKind::Configuration, name, reason);
-    Some(entry.with_risk(Risk::INTERRUPTS_WORK))
+    Some(entry.with_risk(if matches!(notice, Notice::Returning(_)) {
+        Risk::OPENS_ACCESS
+    } else {
+        Risk::INTERRUPTS_WORK
+    }))
 }
 
 fn question_without_rollout(nodes: &[NodeName]) -> ResourceChange {
-    let reason = format!(
-        "on {}: entering or leaving a VPN has no batches and no revert; apply other edits in a separate run",
-        fold(nodes)
-    );
+    let reason = format!("on {}: entering or leaving a VPN has no batches and no revert", fold(nodes));
     ResourceChange::new(ResourceVerb::Remove, ResourceKind::Configuration, "rollout", reason)
         .with_risk(Risk::INTERRUPTS_WORK)
 }

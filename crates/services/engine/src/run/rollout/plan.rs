@@ -1,6 +1,7 @@
 //! Decides which nodes of a plan get an edit, and in which order.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use futures_util::{StreamExt as _, stream};
 use muster_api::ConfigPhase;
@@ -10,24 +11,26 @@ use muster_spec::RolloutSpec;
 use muster_store::NodeRecord;
 use muster_types::{DataKind, GroupName, NodeName, Phase, Redacted};
 
-use super::notices;
+use super::peers::recorded_members;
 use super::state::{Degraded, Edit, Former, GroupRules, Revocation, Role, Rollout};
-use crate::compile::{Compiled, DesiredNode, Member, Members, NodeValues, Rendered};
+use super::{notices, vpn};
+use crate::compile::{Compiled, DesiredNode, Members, Rendered};
 use crate::inspect::facts::{Reports, agents};
 use crate::inspect::health_checks::{CheckInputs, FOR_DECISIONS, diagnose, should_pass};
 use crate::inspect::protection::{is_protected, left_data};
 use crate::planning::change_rules::revert_script;
 use crate::planning::recorded_nodes;
 use crate::report::file_changes::Comparison;
+use crate::resources::reverted_ports::{edited_ways_in, provider_settings};
 use crate::run::access::differs;
-use crate::{Engine, Prepared};
+use crate::{DesiredState as _, Engine, Prepared};
 
 /// The files between which a rollout moves.
 #[derive(Clone, Copy)]
 pub struct RolloutFiles<'a> {
     pub new: &'a Compiled,
     /// The last good file with its secrets. It is needed only if [`Prepared::may_roll_out`].
-    pub former: Option<&'a Compiled>,
+    pub former: Option<&'a Arc<Compiled>>,
     /// Whether the new file may give access that an edit has ended before it was taken back.
     pub restores_access: bool,
 }
@@ -64,7 +67,7 @@ impl Prepared {
 
 impl Engine {
     /// Adds the rollouts to the plan for a file. Read-only.
-    pub async fn plan_rollouts(&self, files: RolloutFiles<'_>, prepared: Prepared) -> Prepared {
+    pub async fn plan_rollouts(&self, files: RolloutFiles<'_>, mut prepared: Prepared) -> Prepared {
         let mut rollout = Rollout::default();
         if prepared.may_roll_out(files.new) {
             rollout = Planner::new(self, files, &prepared).plan().await;
@@ -72,6 +75,10 @@ impl Engine {
         let is_unfinished = prepared.observation.records.values().any(|record| record.trial.is_some());
         rollout.is_final = !rollout.edits.is_empty() || is_unfinished;
         rollout.restores_access = files.restores_access;
+        if let Some(former) = files.former.filter(|_| !rollout.groups.is_empty()) {
+            let lasting = edited_ways_in(former, files.new).into_iter();
+            prepared.warnings.extend(lasting.map(|text| format!("after a revert, {text}")));
+        }
 
         let asking = prepared.desired.iter().filter(|node| settings(files.new, &node.group).is_on);
         let asking = asking.map(|node| node.name.clone()).collect();
@@ -95,20 +102,13 @@ fn is_pending(record: &NodeRecord) -> bool {
 
 impl<'a> Planner<'a> {
     fn new(engine: &'a Engine, files: RolloutFiles<'a>, prepared: &'a Prepared) -> Self {
-        let member = |record: &NodeRecord| Member {
-            group: record.group.clone(),
-            addresses: record.addresses.clone(),
-            facts: record.facts.clone(),
-            values: NodeValues::of(record.values.clone()),
-        };
-        let joined = prepared.observation.records.values().filter(|record| record.facts.is_some());
         Self {
             engine,
             files,
             prepared,
             comparison: Comparison::new(engine, files.new, prepared),
             desired: prepared.desired.iter().map(|node| (&node.name, node)).collect(),
-            members: Members(joined.map(|record| (record.name.clone(), member(record))).collect()),
+            members: recorded_members(&prepared.observation.records),
         }
     }
 
@@ -140,7 +140,48 @@ impl<'a> Planner<'a> {
         }
         rollout.groups = rollout.order.iter().map(|rules| self.batches(rules, &rollout.edits)).collect();
         rollout.groups.retain(|planned| !planned.batches.is_empty());
+        if let Some(file) = self.files.former {
+            rollout.followers = self.followers(file, &rollout);
+            rollout.edited_with_vpn = self.edited_with_vpn(file, &failing);
+            rollout.former_file = Some(Arc::clone(file));
+        }
         rollout
+    }
+
+    fn followers(&self, former: &Compiled, rollout: &Rollout) -> BTreeSet<NodeName> {
+        if !self.prepared.actions().iter().any(|action| matches!(action.verb, Verb::Create | Verb::Replace)) {
+            return BTreeSet::new();
+        }
+        let has_former_file = |record: &&NodeRecord| {
+            rollout.is_decisive(&record.name)
+                && record.phase == Phase::Ready
+                && record.trial.is_none()
+                && former.render(&record.name, &self.members).is_ok_and(|it| Some(it.hash) == record.document_hash)
+        };
+        self.prepared.observation.records.values().filter(has_former_file).map(|it| it.name.clone()).collect()
+    }
+
+    /// A rollback cannot be split, so it only asks.
+    fn edited_with_vpn(&self, former: &Compiled, failing: &BTreeSet<NodeName>) -> Vec<NodeName> {
+        let new = self.files.new;
+        if new.is_rollback || former.vpn() == new.vpn() {
+            return Vec::new();
+        }
+
+        let observation = &self.prepared.observation;
+        let mut nodes = Vec::new();
+        for action in self.prepared.actions().iter().filter(|it| !it.extra && settings(new, &it.group).is_on) {
+            let name = &action.node;
+            if changes_existing(action)
+                && self.prepared.vpn.moves(observation, name)
+                && self.role(action, &observation.records[name], failing.contains(name)) != Role::Repair
+                && let [Ok(before), Ok(after)] = [former, new].map(|file| file.render(name, &self.members))
+                && vpn::has_other_edits(self.desired[name], &before, &after)
+            {
+                nodes.push(name.clone());
+            }
+        }
+        nodes
     }
 
     fn batches(&self, rules: &GroupRules, edits: &BTreeMap<NodeName, Edit>) -> GroupRollout {
@@ -211,15 +252,16 @@ impl<'a> Planner<'a> {
     /// Where the former file cannot be read, or lacks a node, the new one stands in for it.
     fn former(&self) -> BTreeMap<NodeName, Former> {
         let mut all = BTreeMap::new();
-        for file in self.files.former.into_iter().chain([self.files.new]) {
+        for file in self.files.former.map(Arc::as_ref).into_iter().chain([self.files.new]) {
             for node in recorded_nodes(file, &self.prepared.observation) {
                 let Some(new) = self.desired.get(&node.name).filter(|_| !all.contains_key(&node.name)) else {
                     continue;
                 };
                 let Ok(Rendered { checks, outside, .. }) = file.render(&node.name, &self.members) else { continue };
                 let access_programs = node.recipes.access.iter().map(|access| access.program.clone()).collect();
+                let provider_settings = provider_settings(file, &node);
                 let place = (node.place != new.place).then_some(node.place);
-                all.insert(node.name, Former { checks, outside, access_programs, place });
+                all.insert(node.name, Former { checks, outside, access_programs, place, provider_settings });
             }
         }
         all
@@ -239,7 +281,7 @@ impl<'a> Planner<'a> {
         let config = &self.engine.config;
         let agents = agents(config, observation);
         let reports = Reports { observation, replies };
-        let inputs = CheckInputs { desired_state: file, members: &self.members, reports, agents: &agents };
+        let inputs = CheckInputs { desired_state: file.as_ref(), members: &self.members, reports, agents: &agents };
         let found = diagnose(config, &inputs, &doubtful, FOR_DECISIONS).await;
         found.into_keys().chain(certain.into_iter().cloned()).collect()
     }

@@ -2,15 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use muster_api::{Check, GossipConfig};
+use muster_doc::Tree;
 use muster_plan::GroupRollout;
 use muster_types::{GroupName, NodeName, Redacted};
 use parking_lot::Mutex;
 
 use super::safeguards::Safeguards;
-use crate::compile::ExternalChecks;
+use crate::compile::{Compiled, ExternalChecks};
 
 /// The default has no nodes, and stands for a run without a rollout.
 #[derive(Default)]
@@ -21,6 +23,11 @@ pub(crate) struct Rollout {
     pub(crate) edits: BTreeMap<NodeName, Edit>,
     /// What the last good file says about the nodes that may have to return to it.
     pub(crate) former: BTreeMap<NodeName, Former>,
+    pub(crate) former_file: Option<Arc<Compiled>>,
+    /// The working nodes that have exactly that file, so that it can give them the machines which the run creates.
+    pub(crate) followers: BTreeSet<NodeName>,
+    /// The nodes that ask for a rollout, but would get an edit together with a new address in the VPN.
+    pub(crate) edited_with_vpn: Vec<NodeName>,
     /// The nodes that get an edit without a rollout.
     pub(crate) unguarded: BTreeSet<NodeName>,
     /// Whether the run ends the rollouts that earlier runs have left unfinished.
@@ -100,6 +107,7 @@ pub(crate) struct Former {
     pub(crate) access_programs: Vec<String>,
     /// The settings of the gossip, if the edit changes them.
     pub(crate) place: Option<GossipConfig>,
+    pub(crate) provider_settings: Option<Tree>,
 }
 
 #[derive(Default)]
