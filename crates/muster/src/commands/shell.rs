@@ -1,25 +1,19 @@
 //! `muster shell`: opens a terminal on a node.
 
-use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
 
-use muster_api::{ExecExit, ExecRequest, Frame, FrameKind, Permission};
+use muster_api::Permission;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_cluster::agents::Agents;
 use muster_cluster::audit::AuditedCommand;
-use muster_cluster::select::select;
 use muster_console::context::CommandContext;
 use muster_console::output::printer::window;
+use muster_operations::exec::shell::{Shell, ShellInput, ShellRequest, TerminalEvent};
 use muster_sys::terminal::RawTerminal;
-use muster_transport::{ExecReceiver, ExecSender, TransportError};
 use tokio::io::AsyncReadExt as _;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::declaration::{Declaration, Execution, Input, Route, Run, Section};
-
-/// A login shell: bash if the node has it, else sh.
-const SHELL: [&str; 3] = ["/bin/sh", "-c", "command -v bash >/dev/null && exec bash -l; exec sh -l"];
 
 /// Open a shell on a node
 #[derive(Debug, clap::Args)]
@@ -60,31 +54,22 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
         let hint = format!("run a command without a terminal with `muster exec {} -- CMD`", args.node);
         return Err(Failure::usage("standard input is not a terminal", hint));
     }
-    let (opened, nodes) = select(&args.node, context).await?;
-    let [node] = nodes.as_slice() else {
-        return Err(Failure::usage(
-            "a shell can be opened on one node only",
-            "select a single node, or use `muster exec` for several",
-        ));
-    };
-    let command = if args.command.is_empty() { SHELL.map(str::to_owned).to_vec() } else { args.command };
+    let shell = Shell::on(&args.node, context).await?;
     let term = std::env::var("TERM").unwrap_or_else(|_| "xterm".to_owned());
-    let env = BTreeMap::from([("TERM".to_owned(), term)]);
-    let request = ExecRequest { command, env, cwd: None, user: args.user, tty: Some(window()) };
-    let agents = Agents::new(&opened)?;
-    let stream = agents.exec(node, &request, &request.command).await?;
-    let (sender, mut receiver) = stream.split();
+    let request = ShellRequest { command: args.command, user: args.user, term, window: window() };
+    let (input, mut output) = shell.start(request).await?;
+
     let raw = RawTerminal::enter()?;
     let exit = tokio::select! {
         // Ends when the shell ends.
-        exit = receive(&mut receiver, context) => exit,
+        exit = output.receive(|bytes| context.printer.raw(bytes)) => exit,
         // Never returns; unsent keys are dropped.
-        never = pass_keys(sender) => match never {},
+        never = pass_keys(input) => match never {},
     };
     drop(raw);
     let exit = match exit {
         Ok(exit) => exit,
-        Err(error) => return Err(agents.explain_break(node, error.as_ref()).await.into()),
+        Err(lost) => return Err(shell.explain(lost).await),
     };
     if let Some(error) = exit.error {
         context.printer.note(&error);
@@ -92,42 +77,22 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
     Ok(ExitStatus(u8::try_from(exit.code).unwrap_or(u8::MAX)))
 }
 
-/// Prints the shell's output until it ends. Fails if the connection is lost before, with its error if there is one.
-async fn receive(receiver: &mut ExecReceiver, context: &CommandContext) -> Result<ExecExit, Option<TransportError>> {
-    while let Some(frame) = receiver.recv().await.map_err(Some)? {
-        if frame.kind == FrameKind::Exit {
-            let unreadable = |error: serde_json::Error| ExecExit {
-                code: ExitStatus::UNREACHABLE.0.into(),
-                error: Some(format!("cannot parse the exit status of the shell: {error}")),
-                stdin_bytes: None,
-            };
-            return Ok(serde_json::from_slice(&frame.payload).unwrap_or_else(unreadable));
-        }
-        context.printer.raw(&frame.payload);
-    }
-    Err(None)
-}
-
 /// Sends keys and window sizes until the connection is closed.
-async fn pass_keys(mut sender: ExecSender) -> std::convert::Infallible {
+async fn pass_keys(mut input: ShellInput) -> std::convert::Infallible {
     let mut resized = signal(SignalKind::window_change()).ok();
     let mut stdin = tokio::io::stdin();
     let mut buffer = vec![0; 4 << 10];
     loop {
-        let frame = tokio::select! {
+        let event = tokio::select! {
             // Cancelling this read loses no data: tokio keeps it for the next one.
             length = stdin.read(&mut buffer) => match length {
-                Ok(length) if length > 0 => Frame::new(FrameKind::Stdin, buffer[..length].to_vec()),
-                _ => Frame::new(FrameKind::StdinClosed, ""),
+                Ok(length) if length > 0 => TerminalEvent::Keys(buffer[..length].to_vec()),
+                _ => TerminalEvent::Closed,
             },
             // Only the newest size matters.
-            () = resize(resized.as_mut()) => {
-                let Ok(size) = serde_json::to_vec(&window()) else { continue };
-                Frame::new(FrameKind::Resize, size)
-            }
+            () = resize(resized.as_mut()) => TerminalEvent::Resized(window()),
         };
-        let closed = frame.kind == FrameKind::StdinClosed;
-        if sender.send(frame).await.is_err() || closed {
+        if input.send(event).await.is_break() {
             std::future::pending::<()>().await;
         }
     }

@@ -5,6 +5,7 @@ mod input;
 mod job;
 mod output;
 mod over_ssh;
+pub mod shell;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
