@@ -12,4 +12,5 @@ pub mod outcome;
 pub mod paths;
 pub mod question;
 pub mod report;
+pub mod this_program;
 pub mod units;

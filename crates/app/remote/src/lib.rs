@@ -4,3 +4,4 @@ pub mod connect;
 pub mod contexts;
 pub mod tasks;
 pub mod upload;
+pub mod web;

@@ -1,9 +1,6 @@
 //! `muster recipe connect`: gives `kubectl`, `helm` and `docker` on this machine access to a cluster while the command runs.
 
 use std::ffi::OsString;
-use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
-use std::process::{Command, Stdio};
 
 use muster_api::Permission;
 use muster_app::document::{VERSION, Version};
@@ -12,7 +9,7 @@ use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::audit::AuditedCommand;
 use muster_console::context::CommandContext;
-use muster_operations::forward::{ControlPlane, Destination, Orchestrator};
+use muster_operations::forward::{ClientAccess, ControlPlane, Orchestrator};
 use muster_types::shell::quote;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -60,9 +57,6 @@ pub(crate) struct ClientSetting {
     value: String,
 }
 
-/// A context of the user's `docker`, which is removed with this.
-struct DockerContext(String);
-
 documents! {
     const DOCUMENTS:
     "recipe-connect" => ClientSetting,
@@ -76,10 +70,10 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 };
 
 impl Recipe {
-    fn name(self) -> &'static str {
+    fn orchestrator(self) -> Orchestrator {
         match self {
-            Self::Kubernetes => "kubernetes",
-            Self::Swarm => "swarm",
+            Self::Kubernetes => Orchestrator::Kubernetes,
+            Self::Swarm => Orchestrator::Swarm,
         }
     }
 }
@@ -88,7 +82,7 @@ fn execution(args: &Args) -> Execution {
     if !args.stdio && args.describe.is_none() {
         return Execution::new(Route::Here);
     }
-    let (action, arguments) = ("recipe connect".to_owned(), args.recipe.name().to_owned());
+    let (action, arguments) = ("recipe connect".to_owned(), args.recipe.orchestrator().recipe().to_owned());
     let order = Some(AuditedCommand { nodes: None, action, arguments });
     let input = if args.stdio { Input::Everything } else { Input::Answers };
     Execution { input, ends_with_reader: true, order, ..Execution::new(Route::Look(Permission::Operate)) }
@@ -99,33 +93,22 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
         Box::pin(at_the_cluster(&args, context)).await?;
         return Ok(ExitStatus::DONE);
     }
-    let (mut open, name) = (OpenPorts::new(context)?, args.recipe.name());
-    let folder =
-        tempfile::Builder::new().prefix("muster-").permissions(std::fs::Permissions::from_mode(0o700)).tempdir()?;
-    let program = [nested::program(context)?, ["connect", name, "--stdio"].map(str::to_owned).into()].concat();
-    let describe = async |port: u16| nested::output(&["connect", name, &format!("--describe={port}")], context).await;
-    let (variable, value, _docker) = match args.recipe {
-        Recipe::Kubernetes => {
-            let port = open.ports.open(0, Destination::Program(program)).await?.port();
-            let file = folder.path().join("kubeconfig");
-            muster_stdx::write_atomic(&file, describe(port).await?.as_bytes(), 0o600)?;
-            ("KUBECONFIG", file.display().to_string(), None)
-        }
-        Recipe::Swarm => {
-            // Web pages cannot reach a Unix socket.
-            let (socket, cluster) = (folder.path().join("docker.sock"), describe(0).await?);
-            open.ports.open_socket(&socket, program)?;
-            let docker = DockerContext::create(&cluster, &socket)?;
-            ("DOCKER_CONTEXT", docker.0.clone(), Some(docker))
-        }
-    };
-    let setting = ClientSetting { version: VERSION, variable, value };
-    if !args.command.is_empty() {
-        return run_client(&args.command, &setting, &mut open).await;
+
+    let mut open = OpenPorts::new(context)?;
+    let access = ClientAccess::open(args.recipe.orchestrator(), &open.ports, &nested::program(context)?).await?;
+    if let Some((client, arguments)) = args.command.split_first() {
+        // Ctrl-C reaches the client itself, which may continue, as a shell does.
+        return tokio::select! {
+            // The first of these ends the command.
+            status = access.run(client, arguments) => status,
+            () = open.terminated() => Ok(ExitStatus::FAILED),
+        };
     }
+
+    let setting = ClientSetting { version: VERSION, variable: access.variable, value: access.value.clone() };
     if context.printer.is_text() {
         context.printer.note("Connected until Ctrl-C. In another terminal, run:");
-        context.printer.line(&format!("export {variable}={}", quote(&setting.value)));
+        context.printer.line(&format!("export {}={}", setting.variable, quote(&setting.value)));
     } else {
         context.printer.json_line(&setting)?;
     }
@@ -133,59 +116,10 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
 }
 
 async fn at_the_cluster(args: &Args, context: &CommandContext) -> Result<(), Failure> {
-    let orchestrator = match args.recipe {
-        Recipe::Kubernetes => Orchestrator::Kubernetes,
-        Recipe::Swarm => Orchestrator::Swarm,
-    };
-    let found = Box::pin(ControlPlane::find(orchestrator, context)).await?;
-    match (args.describe, args.recipe) {
-        (Some(port), Recipe::Kubernetes) => context.printer.raw(&found.kubeconfig(port).await?),
-        (Some(_), Recipe::Swarm) => context.printer.raw(found.cluster().as_str().as_bytes()),
-        (None, _) => Box::pin(found.connect(tokio::io::stdin(), tokio::io::stdout())).await?,
+    let found = Box::pin(ControlPlane::find(args.recipe.orchestrator(), context)).await?;
+    match args.describe {
+        Some(port) => context.printer.raw(&found.describe(port).await?),
+        None => Box::pin(found.connect(tokio::io::stdin(), tokio::io::stdout())).await?,
     }
     Ok(())
-}
-
-/// Ctrl-C reaches the client itself, which may continue, as a shell does.
-async fn run_client(words: &[OsString], setting: &ClientSetting, open: &mut OpenPorts) -> Result<ExitStatus, Failure> {
-    let mut command = tokio::process::Command::new(&words[0]);
-    command.args(&words[1..]).env(setting.variable, &setting.value).kill_on_drop(true);
-    if setting.variable == "DOCKER_CONTEXT" {
-        // It would take precedence.
-        command.env_remove("DOCKER_HOST");
-    }
-    tokio::select! {
-        // The first of these ends the command.
-        status = command.status() => {
-            let status = status.map_err(|error| not_started(&words[0].to_string_lossy(), &error))?;
-            Ok(status.code().and_then(|code| u8::try_from(code).ok()).map_or(ExitStatus::FAILED, ExitStatus))
-        }
-        () = open.terminated() => Ok(ExitStatus::FAILED),
-    }
-}
-
-impl DockerContext {
-    /// Its name is new, so that no context of the user or of another connection is changed.
-    fn create(cluster: &str, socket: &Path) -> Result<Self, Failure> {
-        let name = format!("muster-{cluster}-{}", std::process::id());
-        let mut command = Command::new("docker");
-        command.args(["context", "create", &name, &format!("--docker=host=unix://{}", socket.display())]);
-        let ended = command.stdin(Stdio::null()).output().map_err(|error| not_started("docker", &error))?;
-        if ended.status.success() {
-            return Ok(Self(name));
-        }
-        let message = format!("cannot create the Docker context: {}", String::from_utf8_lossy(&ended.stderr).trim());
-        Err(Failure::new(message, "check that `docker context ls` works", ExitStatus::FAILED))
-    }
-}
-
-impl Drop for DockerContext {
-    fn drop(&mut self) {
-        // A context that is left leads nowhere.
-        Command::new("docker").args(["context", "rm", "--force", &self.0]).stdin(Stdio::null()).output().ok();
-    }
-}
-
-fn not_started(program: &str, error: &std::io::Error) -> Failure {
-    Failure::new(format!("cannot start {program}: {error}"), "install it on this machine", ExitStatus::FAILED)
 }

@@ -1,7 +1,6 @@
 //! `muster desktop`: shows the X11 session of a node in a VNC viewer or in the browser.
 
 use std::net::SocketAddr;
-use std::process::Stdio;
 
 use muster_api::Permission;
 use muster_app::document::{VERSION, Version};
@@ -10,7 +9,7 @@ use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::audit::AuditedCommand;
 use muster_console::context::CommandContext;
-use muster_operations::forward::{Destination, Forwarder};
+use muster_operations::forward::desktop::{DesktopRequest, run_viewer};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -83,7 +82,7 @@ fn execution(args: &Args) -> Execution {
         return Execution::new(if args.check { Route::Look(Permission::Operate) } else { Route::Here });
     }
     let (nodes, action) = (Some(args.node.clone()), format!("desktop {}", args.node));
-    let order = Some(AuditedCommand { nodes, action, arguments: args.options().join(" ") });
+    let order = Some(AuditedCommand { nodes, action, arguments: args.request().options().join(" ") });
     Execution {
         input: Input::Everything,
         ends_with_reader: true,
@@ -93,34 +92,31 @@ fn execution(args: &Args) -> Execution {
 }
 
 impl Args {
-    /// Those that the program on the node takes, too.
-    fn options(&self) -> Vec<String> {
-        let display = self.display.map(|display| format!("--display={display}"));
-        display.into_iter().chain(self.view_only.then(|| "--view-only".to_owned())).collect()
+    fn request(&self) -> DesktopRequest<'_> {
+        DesktopRequest { node: &self.node, display: self.display, is_view_only: self.view_only }
     }
 }
 
 async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    if args.stdio || args.check {
-        return Box::pin(connect(&args, context)).await;
+    let request = args.request();
+    if args.check {
+        context.printer.raw(&Box::pin(request.describe(context)).await?);
+        return Ok(ExitStatus::DONE);
     }
-    let options = args.options();
-    let check: Vec<&str> =
-        ["desktop", &args.node, "--check"].into_iter().chain(options.iter().map(String::as_str)).collect();
-    let found = nested::output(&check, context).await?;
-    let [cluster, node, display] = found.split_whitespace().collect::<Vec<_>>()[..] else {
-        return Err(Failure::new("the node has not named its display", "run `muster upgrade`", ExitStatus::FAILED));
-    };
+    if args.stdio {
+        Box::pin(request.connect(tokio::io::stdin(), tokio::io::stdout(), context)).await?;
+        return Ok(ExitStatus::DONE);
+    }
+
+    let desktop = request.find(&nested::program(context)?).await?;
     if args.browser {
-        let query =
-            format!("display={}&{}", display.trim_start_matches(':'), if args.view_only { "keys=off&" } else { "" });
-        return super::open::show(&format!("clusters/{cluster}/nodes/{node}/desktop?{query}"), None, true, context)
-            .await;
+        return super::open::show(&desktop.web_view, None, true, context).await;
     }
+
     let mut open = OpenPorts::new(context)?;
-    let words = vec!["desktop".to_owned(), format!("{cluster}:{node}"), "--stdio".to_owned()];
-    let destination = Destination::Program([nested::program(context)?, words, options].concat());
-    let listens = open.ports.open(args.port.unwrap_or(0), destination).await?;
+    let listens = open.ports.open(args.port.unwrap_or(0), desktop.destination).await?;
+    let node = &desktop.node;
+    let display = &desktop.display;
     if context.printer.is_text() {
         context
             .printer
@@ -129,13 +125,10 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
         context.printer.json_line(&DesktopAddress { version: VERSION, listens, node, display })?;
     }
     let viewer = async {
-        match view(listens, args.no_viewer).await {
-            Some(Ok(status)) => return if status.success() { ExitStatus::DONE } else { ExitStatus::FAILED },
-            Some(Err(error)) => {
-                let hint = "connect another viewer to this address, install tigervnc-viewer, or use `--browser`";
-                context.reporter.problem(&format!("cannot start the VNC viewer: {error}"), hint);
-            }
-            None => {}
+        if !args.no_viewer
+            && let Some(status) = run_viewer(listens, context).await
+        {
+            return status;
         }
         std::future::pending().await
     };
@@ -145,28 +138,4 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
         // Its window is closed, so the port is no longer needed.
         status = viewer => Ok(status),
     }
-}
-
-/// Returns when the viewer has ended.
-async fn view(address: SocketAddr, is_unwanted: bool) -> Option<std::io::Result<std::process::ExitStatus>> {
-    let line = std::env::var("VNCVIEWER").unwrap_or_else(|_| "vncviewer".to_owned());
-    let mut words = line.split_whitespace();
-    let mut command = tokio::process::Command::new(words.next().filter(|_| !is_unwanted)?);
-    // With one colon, viewers take the number for that of a display.
-    command.args(words).arg(format!("{}::{}", address.ip(), address.port()));
-    Some(command.stdin(Stdio::null()).stdout(Stdio::null()).kill_on_drop(true).status().await)
-}
-
-async fn connect(args: &Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    let forwarder = Forwarder::new(&args.node, context).await?;
-    let mut words = [vec!["desktop-session".to_owned()], args.options()].concat();
-    if args.check {
-        let mut found = format!("{} {} ", forwarder.cluster(), forwarder.node()).into_bytes();
-        words.push("--check".to_owned());
-        forwarder.to_helper(&words, tokio::io::empty(), &mut found).await?;
-        context.printer.raw(&found);
-    } else {
-        forwarder.to_helper(&words, tokio::io::stdin(), tokio::io::stdout()).await?;
-    }
-    Ok(ExitStatus::DONE)
 }

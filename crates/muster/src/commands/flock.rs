@@ -36,7 +36,7 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
     let invocation = Invocation::parse(&args.words)?;
     let inventory = super::inventory::read("*", context).await?;
     let nodes: Vec<_> = inventory.nodes.into_iter().map(|host| (host.name, host.groups)).collect();
-    let (program, words) = (nested::program(context)?, invocation.translate(&nodes)?);
+    let (program, words) = (nested::program(context)?.words, invocation.translate(&nodes)?);
     let mut command = std::process::Command::new(&program[0]);
     command.args(&program[1..]).args((!context.printer.is_text()).then_some("--json")).args(words);
     Err(command.exec().into())

@@ -107,7 +107,8 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
         }
         (Some(forwarder), None) => forwarder.node().clone(),
         (None, _) => {
-            nested::output(&["forward", &args.node, "--check"], context).await?.parse().map_err(anyhow::Error::from)?
+            let name = nested::program(context)?.output(&["forward", &args.node, "--check"]).await?;
+            name.parse().map_err(anyhow::Error::from)?
         }
     };
     if args.check {
@@ -119,8 +120,8 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
         let destination = match &forwarder {
             Some(forwarder) => Destination::Port(Arc::clone(forwarder), port),
             None => {
-                let words = vec!["forward".to_owned(), args.node.clone(), format!("--stdio={port}")];
-                Destination::Program([nested::program(context)?, words].concat())
+                let words = ["forward", &args.node, &format!("--stdio={port}")];
+                Destination::Program(nested::program(context)?.command_line(&words))
             }
         };
         let at = open.ports.open(own, destination).await?;

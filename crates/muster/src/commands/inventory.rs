@@ -52,7 +52,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 
 /// From the controller, if there is one.
 pub(super) async fn read(nodes: &str, context: &CommandContext) -> Result<Inventory, Failure> {
-    let text = nested::output(&["inventory", "--source", "--", nodes], context).await?;
+    let text = nested::program(context)?.output(&["inventory", "--source", "--", nodes]).await?;
     Ok(serde_json::from_str(&text).map_err(anyhow::Error::from)?)
 }
 
@@ -62,7 +62,7 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
         context.printer.raw(&serde_json::to_vec(&inventory).map_err(anyhow::Error::from)?);
         return Ok(ExitStatus::DONE);
     }
-    let (inventory, program) = (read(&args.nodes, context).await?, nested::program(context)?);
+    let (inventory, program) = (read(&args.nodes, context).await?, nested::program(context)?.words);
     let nodes: Vec<_> = inventory.nodes.iter().filter(|host| host.is_selected).collect();
     context.printer.line(&match args.format {
         Format::Dynamic => format!("{:#}", inventory.dynamic(&nodes, Connection::Ssh(&program))),

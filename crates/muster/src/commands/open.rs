@@ -1,17 +1,13 @@
 //! `muster open`: opens the web interface of a controller in the browser.
 
-use std::net::{Ipv4Addr, SocketAddr};
-use std::process::Stdio;
-
 use muster_api::Health;
 use muster_app::document::{VERSION, Version};
 use muster_app::documents;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_console::context::CommandContext;
-use muster_remote::contexts::{Contexts, LOCAL};
-use muster_server::{Gateway, Listening};
-use muster_stdx::{chain, percent_encode};
+use muster_remote::web::{WebAccess, start_browser};
+use muster_stdx::percent_encode;
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::signal::unix::{SignalKind, signal};
@@ -70,19 +66,8 @@ pub(super) async fn show(
     starts_browser: bool,
     context: &CommandContext,
 ) -> Result<ExitStatus, Failure> {
-    let contexts = Contexts::read()?;
-    let client = contexts.client(context.controller.as_deref(), &context.paths)?;
-    let health = client.get::<Health>("the health", "/api/v1/health").await;
-    let health = health.map_err(|error| Failure::new(chain(&error), error.hint(), ExitStatus::UNREACHABLE))?;
-    let bound = Listening::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, port.unwrap_or(0)))).await;
-    let (listening, address) = bound
-        .map_err(|error| Failure::new(chain(&error), "choose another `--port`, or omit it", ExitStatus::FAILED))?;
-    let (gateway, code) = Gateway::new(client)?;
-    // The page adds the context to the commands that it shows: another controller may have a cluster of the same name.
-    let name = context.controller.as_deref().or(contexts.current.as_deref()).unwrap_or(LOCAL);
-    let named = if contexts.known.is_empty() { String::new() } else { format!("context={}&", percent_encode(name)) };
-    // Browsers send nothing after `#` to servers.
-    let url = format!("http://{address}/#/{view}{named}code={}", code.expose());
+    let WebAccess { url, address, health, gateway, listening } =
+        WebAccess::open(view, port, context.controller.as_deref(), context).await?;
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     let printer = &context.printer;
     if printer.is_text() {
@@ -111,23 +96,4 @@ pub(super) async fn show(
         _ = terminate.recv() => {}
     }
     Ok(ExitStatus::DONE)
-}
-
-/// Tries the commands in `BROWSER`, which are separated by colons and may have `%s` for the link. Returns whether one worked.
-async fn start_browser(url: &str) -> bool {
-    let chosen = std::env::var("BROWSER").unwrap_or_default();
-    // Without a desktop, xdg-open would start a text browser.
-    let has_desktop = ["DISPLAY", "WAYLAND_DISPLAY"].iter().any(|name| std::env::var_os(name).is_some());
-    for line in chosen.split(':').chain(has_desktop.then_some("xdg-open")) {
-        let mut words = line.split_whitespace().map(|word| word.replace("%s", url));
-        let Some(program) = words.next() else { continue };
-        let mut command = tokio::process::Command::new(program);
-        command.args(words).args((!line.contains("%s")).then_some(url));
-        // In a process group of its own, so that Ctrl-C does not close the browser.
-        command.process_group(0).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        if command.status().await.is_ok_and(|status| status.success()) {
-            return true;
-        }
-    }
-    false
 }

@@ -55,7 +55,7 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 
 async fn run(Args { nodes, playbook, options }: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let collects_results = !context.printer.is_text();
-    let play = Play { playbook, options, program: nested::program(context)?, collects_results };
+    let play = Play { playbook, options, program: nested::program(context)?.words, collects_results };
     play.check()?;
     let (status, mut nodes) = play.run(&super::inventory::read(&nodes, context).await?).await?;
     if collects_results {

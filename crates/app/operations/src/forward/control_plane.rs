@@ -29,6 +29,10 @@ pub struct ControlPlane {
 }
 
 impl Orchestrator {
+    pub fn recipe(self) -> &'static str {
+        self.role().0
+    }
+
     /// The recipe, and the role of the nodes with the API.
     fn role(self) -> (&'static str, &'static str) {
         match self {
@@ -87,12 +91,20 @@ impl ControlPlane {
         Ok(self)
     }
 
-    pub fn cluster(&self) -> &ClusterName {
+    /// What a client needs: a kubeconfig for this local port, or for Swarm the name of the cluster.
+    pub async fn describe(&self, port: u16) -> Result<Vec<u8>, Failure> {
+        match self.orchestrator {
+            Orchestrator::Kubernetes => self.kubeconfig(port).await,
+            Orchestrator::Swarm => Ok(self.cluster().as_str().as_bytes().to_vec()),
+        }
+    }
+
+    fn cluster(&self) -> &ClusterName {
         self.forwarder.cluster()
     }
 
     /// A kubeconfig with a new certificate of an administrator, for this port of the user's machine.
-    pub async fn kubeconfig(&self, port: u16) -> Result<Vec<u8>, Failure> {
+    async fn kubeconfig(&self, port: u16) -> Result<Vec<u8>, Failure> {
         let (name, server) = (format!("muster-{}", self.cluster()), format!("https://127.0.0.1:{port}"));
         let (words, mut text) = (["sh", "-c", KUBECONFIG, "kubeconfig", &name, &server].map(str::to_owned), Vec::new());
         self.forwarder.to_program(&words, empty(), &mut text).await?;

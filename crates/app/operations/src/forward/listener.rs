@@ -47,7 +47,7 @@ impl LocalPorts {
     }
 
     /// Opens a Unix socket with a program for each connection. Only the user may have access to its folder.
-    pub fn open_socket(&self, path: &Path, program: Vec<String>) -> Result<(), Failure> {
+    pub(super) fn open_socket(&self, path: &Path, program: Vec<String>) -> Result<(), Failure> {
         let (listener, supervisor) = (UnixListener::bind(path)?, self.supervisor.clone());
         self.supervisor.spawn("socket", OnError::Shutdown, accept_on_socket(listener, program, supervisor));
         Ok(())

@@ -1,6 +1,8 @@
 //! Connects programs of this machine to ports and desktops of nodes.
 
+mod client_access;
 mod control_plane;
+pub mod desktop;
 mod listener;
 
 use std::net::SocketAddr;
@@ -21,6 +23,7 @@ use muster_transport::ExecSender;
 use muster_types::{ClusterName, NodeName, OneLine};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
+pub use client_access::ClientAccess;
 pub use control_plane::{ControlPlane, Orchestrator};
 pub use listener::{Destination, LocalPorts};
 
@@ -97,7 +100,7 @@ impl Forwarder {
     }
 
     /// Runs the node's program with these arguments, and connects its standard input and output.
-    pub async fn to_helper(
+    async fn to_helper(
         &self,
         arguments: &[String],
         input: impl AsyncRead + Unpin,
