@@ -5,7 +5,8 @@ use std::path::Path;
 
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_doc::{SourceMap, Tree, parse_tagged};
+use muster_cluster::file::read::source;
+use muster_doc::{SourceMap, Tree, decode, parse_tagged};
 use pretty_yaml::config::{FormatOptions, LanguageOptions, LayoutOptions};
 
 const WIDTH: usize = 120;
@@ -19,8 +20,35 @@ const RUN: &str = "muster-fmt-run-";
 /// Tags with a meaning in Occopus files.
 const TAGS: [&str; 2] = ["!yaml_import", "!text_import"];
 
+pub struct FormattedFile {
+    pub name: String,
+    pub text: String,
+    /// Whether `text` differs from what was read.
+    pub differs: bool,
+}
+
+/// Formats a file in place. The path `-` is standard input, for which nothing is written.
+pub fn format_file(path: &Path) -> Result<FormattedFile, Failure> {
+    let file = check_file(path)?;
+    if file.differs && path != Path::new("-") {
+        write(path, &file.text)?;
+    }
+    Ok(file)
+}
+
+/// Formats a file without writing it.
+pub fn check_file(path: &Path) -> Result<FormattedFile, Failure> {
+    let source = source(Some(path), None)?;
+    let name = source.path;
+    let original = decode(&source.text)
+        .ok_or_else(|| Failure::new(format!("{name} is not UTF-8"), "save the file as UTF-8", ExitStatus::BAD_FILE))?;
+    let text = formatted(&name, &original)?;
+    let differs = text.as_bytes() != source.text;
+    Ok(FormattedFile { name, text, differs })
+}
+
 /// Returns the formatted text. For invalid YAML, returns all its mistakes.
-pub fn formatted(name: &str, text: &str) -> Result<String, Failure> {
+pub(crate) fn formatted(name: &str, text: &str) -> Result<String, Failure> {
     let before = parsed(name, text)?;
     let keeps_meaning = |new: &str| new == text || parsed(name, new).is_ok_and(|after| after.same(&before));
     if text.len() >= LONG_BYTES
@@ -136,7 +164,7 @@ fn parsed(name: &str, text: &str) -> Result<Tree, Failure> {
 }
 
 /// Replaces the file's content, and keeps its mode.
-pub fn write(path: &Path, text: &str) -> Result<(), Failure> {
+fn write(path: &Path, text: &str) -> Result<(), Failure> {
     use std::os::unix::fs::PermissionsExt as _;
     let path = fs_err::canonicalize(path)?;
     let mode = fs_err::metadata(&path)?.permissions().mode();

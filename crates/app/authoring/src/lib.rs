@@ -4,3 +4,4 @@ pub mod format;
 pub mod init;
 pub mod recipe;
 pub mod render;
+pub mod schema;

@@ -7,10 +7,8 @@ use muster_app::document::{VERSION, Version};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::{documents, paths};
-use muster_authoring::format::{formatted, write};
-use muster_cluster::file::read::source;
+use muster_authoring::format::{check_file, format_file};
 use muster_console::context::CommandContext;
-use muster_doc::decode;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -58,22 +56,12 @@ fn run(args: &Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let files = if args.files.is_empty() { &default[..] } else { &args.files };
     let mut changed = Vec::new();
     for path in files {
-        let source = source(Some(path), None)?;
-        let name = source.path;
-        let text = decode(&source.text).ok_or_else(|| {
-            Failure::new(format!("{name} is not UTF-8"), "save the file as UTF-8", ExitStatus::BAD_FILE)
-        })?;
-        let new = formatted(&name, &text)?;
-        let differs = new.as_bytes() != source.text;
-        if path == Path::new("-") {
-            if !args.check {
-                context.printer.data(&new);
-            }
-        } else if differs && !args.check {
-            write(path, &new)?;
+        let file = if args.check { check_file(path)? } else { format_file(path)? };
+        if path == Path::new("-") && !args.check {
+            context.printer.data(&file.text);
         }
-        if differs {
-            changed.push(name);
+        if file.differs {
+            changed.push(file.name);
         }
     }
     if context.printer.is_text() {
