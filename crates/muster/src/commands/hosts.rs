@@ -1,27 +1,22 @@
 //! `muster node addresses`: prints the names and addresses of nodes, or writes them to /etc/hosts.
 
-use std::fmt::Write as _;
 use std::net::IpAddr;
-use std::time::Duration;
 
-use muster_api::{AGENT_PORT, Permission};
+use muster_api::Permission;
 use muster_app::document::{VERSION, Version};
 use muster_app::documents;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_cluster::hosts_file::{FILE, forget, keep};
+use muster_cluster::hosts_file::FILE;
 use muster_console::context::CommandContext;
 use muster_console::output::printer::Tone;
+use muster_operations::nodes::addresses;
 use muster_store::NodeRecord;
 use muster_types::{ClusterName, NodeName};
 use schemars::JsonSchema;
 use serde::Serialize;
-use tokio::net::TcpStream;
 
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
-
-/// How long to wait for a node before it is reported as unreachable from here.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Print the names and addresses of a cluster's nodes, or add them to /etc/hosts
 ///
@@ -86,29 +81,28 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
         let name = args.cluster.unwrap_or_default();
         let name: ClusterName =
             name.parse().map_err(|error| Failure::usage(error, "give a cluster name, such as `demo`"))?;
-        forget(&name).map_err(unwritable)?;
+        addresses::forget(&name)?;
         printer.note(&format!("names of {name} removed from {FILE}"));
         return Ok(ExitStatus::DONE);
     }
     let opened = context.open(args.cluster.as_deref()).await?;
     let nodes = opened.nodes().await?;
-    let lines = lines(&opened.name, &nodes);
     if !args.write {
         if printer.is_text() {
-            printer.data(&lines);
+            printer.data(&addresses::lines(&opened.name, &nodes));
             return Ok(ExitStatus::DONE);
         }
         let nodes = nodes.iter().map(|node| NodeAddresses { name: &node.name, addresses: &node.addresses });
         printer.json(&HostList { version: VERSION, cluster: &opened.name, nodes: nodes.collect() })?;
         return Ok(ExitStatus::DONE);
     }
-    keep(&opened.name, &lines).map_err(unwritable)?;
+    addresses::write(&opened.name, &nodes)?;
     printer.note(&format!(
         "names of {} nodes written to {FILE}, such as {}",
         nodes.len(),
         example(&opened.name, &nodes)
     ));
-    if !answers(&nodes).await {
+    if !addresses::are_reachable(&nodes).await {
         let warning = "this machine cannot reach their addresses";
         printer.note(&format!("{} {warning}", printer.tone("warning:", Tone::Busy)));
         printer.hint("nodes of the provider `local` are reachable only with `local: { uplink: true }` in the file, as root; otherwise use `muster forward`");
@@ -116,32 +110,6 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
     Ok(ExitStatus::DONE)
 }
 
-fn unwritable(error: std::io::Error) -> Failure {
-    let status = match error.kind() {
-        std::io::ErrorKind::PermissionDenied => ExitStatus::NO_PERMISSION,
-        _ => ExitStatus::FAILED,
-    };
-    Failure::new(error, format!("`muster node addresses | sudo tee -a {FILE}` adds the current names"), status)
-}
-
 fn example(cluster: &ClusterName, nodes: &[NodeRecord]) -> String {
     nodes.first().map_or_else(String::new, |node| format!("{}.{cluster}", node.name))
-}
-
-/// The name with the cluster comes first, because several clusters may have a `web-1`.
-fn lines(cluster: &ClusterName, nodes: &[NodeRecord]) -> String {
-    let mut text = String::new();
-    for node in nodes {
-        if let Some(address) = node.addresses.first() {
-            writeln!(text, "{address} {name}.{cluster} {name}", name = node.name)
-                .expect("writing to a String cannot fail");
-        }
-    }
-    text
-}
-
-async fn answers(nodes: &[NodeRecord]) -> bool {
-    let Some(address) = nodes.iter().find_map(|node| node.addresses.first()) else { return true };
-    let call = TcpStream::connect((*address, AGENT_PORT));
-    matches!(tokio::time::timeout(ANSWER_TIMEOUT, call).await, Ok(Ok(_)))
 }

@@ -7,13 +7,9 @@ use muster_app::documents;
 use muster_app::env::{STORE, STORE_KEY_FILE};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_cluster::state::backend::{Configured, SQLITE};
-use muster_cluster::state::relocation::{self, Moved};
-use muster_cluster::state::rollback;
+use muster_cluster::state::relocation::Moved;
 use muster_console::context::CommandContext;
-use muster_sql::Settings;
-use muster_store::StoreError;
-use muster_types::Redacted;
+use muster_operations::this_machine::move_state::move_state;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -61,13 +57,8 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 };
 
 async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    let Moved { place, clusters, configuration, old_files } = if args.target.eq_ignore_ascii_case(SQLITE) {
-        relocation::to_files(context)?
-    } else {
-        relocation::to_server(configured(&args)?, context)?
-    };
-    // Records the history of the database, by which a later restore of it is noticed.
-    rollback::check(&*context.store()?, context).await?;
+    let Moved { place, clusters, configuration, old_files } =
+        move_state(&args.target, args.key_file.as_deref(), context).await?;
     let printer = &context.printer;
     if !printer.is_text() {
         printer.json(&MovedState { version: VERSION, place, clusters, old_files })?;
@@ -91,13 +82,4 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
         printer.hint(&format!("{STORE} names another place: unset it"));
     }
     Ok(ExitStatus::DONE)
-}
-
-fn configured(args: &Args) -> Result<Configured, Failure> {
-    if Settings::from_environment(&args.target).map_err(StoreError::from)?.has_password_in_url {
-        return Err(Failure::usage("the URL contains a password, which process lists show", "put it into ~/.pgpass"));
-    }
-    let hint = "create one with `(umask 077; openssl rand -hex 32 > FILE)`, and add `--key-file FILE`";
-    let key_file = args.key_file.as_ref().ok_or_else(|| Failure::usage("a state in PostgreSQL needs a key", hint))?;
-    Ok(Configured { url: Redacted::new(args.target.clone()), key_file: std::path::absolute(key_file)? })
 }

@@ -7,9 +7,9 @@ use muster_app::document::{VERSION, Version};
 use muster_app::documents;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_cluster::select::{select, wrong};
 use muster_console::context::CommandContext;
-use muster_types::{NODE_SET_NAMES_MAX, NodeSet, fold_names, natural_order, split_cluster};
+use muster_operations::nodes::sets::expand;
+use muster_types::fold_names;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -132,25 +132,7 @@ impl Sets {
         } else {
             self.sets.iter().map(String::as_str).collect()
         };
-        let mut names = Vec::new();
-        for text in sets {
-            let (cluster, expression) = split_cluster(text).map_err(wrong)?;
-            let set = NodeSet::parse(expression).map_err(wrong)?;
-            match set.names() {
-                Some(own) if cluster.is_none() => names.extend(own.into_iter().map(str::to_owned)),
-                _ => {
-                    let (_, nodes) = select(text, context).await?;
-                    names.extend(nodes.into_iter().map(|node| node.name.to_string()));
-                }
-            }
-        }
-        names.sort_unstable_by(|left, right| natural_order(left, right));
-        names.dedup();
-        if names.len() > NODE_SET_NAMES_MAX {
-            let message = format!("the sets contain {} names, but the limit is {NODE_SET_NAMES_MAX}", names.len());
-            return Err(Failure::usage(message, "split them into smaller sets"));
-        }
-        Ok(names)
+        expand(&sets, context).await
     }
 }
 

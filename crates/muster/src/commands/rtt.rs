@@ -8,7 +8,8 @@ use muster_app::exit::ExitStatus;
 use muster_cluster::gossip::GossipClient;
 use muster_console::context::CommandContext;
 use muster_console::output::table::table;
-use muster_types::{NodeName, natural_order};
+use muster_operations::gossip::round_trips;
+use muster_types::NodeName;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -57,33 +58,13 @@ pub(crate) const COMMAND: Declaration<Args> = Declaration {
 async fn run(args: &Args, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let peers = GossipClient::open(None, context).await?;
     let from = &args.from;
-    if let Some(to) = &args.to {
-        peers.agent(to)?;
-    }
-    // The node itself has the best data; if it does not answer, another one is asked.
-    let reply = match peers.agent(from)?.members(None).await {
-        Ok(reply) => reply,
-        Err(_) => peers.ask(|agent| async move { agent.members(Some(from)).await }).await?,
-    };
-    let is_asked = |name: &str| args.to.as_ref().map_or(name != from.as_str(), |to| to.as_str() == name);
-    let members = reply.members.iter().filter(|member| is_asked(&member.name));
-    let mut times: Vec<(&str, f64)> =
-        members.filter_map(|member| Some((member.name.as_str(), member.rtt_ms?))).collect();
-    times.sort_by(|a, b| natural_order(a.0, b.0));
-    if times.is_empty() {
-        let message = format!("{} has no round-trip times for {from} yet", reply.node);
-        return Err(Failure::new(
-            message,
-            "nodes ping each other every second: try again in a moment",
-            ExitStatus::FAILED,
-        ));
-    }
+    let times = round_trips::estimate(&peers, from, args.to.as_ref()).await?;
     if !context.printer.is_text() {
-        let rtt = times.into_iter().map(|(to, rtt_ms)| RoundTrip { to, rtt_ms }).collect();
+        let rtt = times.iter().map(|(to, rtt_ms)| RoundTrip { to, rtt_ms: *rtt_ms }).collect();
         context.printer.json(&RoundTripList { version: VERSION, from, rtt })?;
         return Ok(ExitStatus::DONE);
     }
-    let rows = times.iter().map(|(to, ms)| vec![from.to_string(), (*to).to_owned(), format!("{ms:.3} ms")]);
+    let rows = times.iter().map(|(to, ms)| vec![from.to_string(), to.clone(), format!("{ms:.3} ms")]);
     context.printer.line(&table(&context.printer, &["FROM", "TO", "RTT"], rows));
     Ok(ExitStatus::DONE)
 }

@@ -3,4 +3,5 @@
 pub mod events;
 pub mod keys;
 pub mod queries;
+pub mod round_trips;
 pub mod tags;

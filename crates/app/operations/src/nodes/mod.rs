@@ -1,6 +1,8 @@
 //! Starts, stops, drains, replaces and removes nodes.
 
+pub mod addresses;
 pub mod kept;
+pub mod sets;
 pub mod snapshots;
 
 use std::collections::BTreeSet;

@@ -3,4 +3,5 @@
 pub mod discovery;
 pub mod doctor;
 pub mod links;
+pub mod move_state;
 pub mod plugin_test;
