@@ -1,9 +1,11 @@
 //! Client for the controller's task API.
 
+pub mod change;
 mod file;
 pub mod output;
 pub mod state;
 pub mod submit;
+pub mod wait;
 
 use std::time::{Duration, Instant};
 

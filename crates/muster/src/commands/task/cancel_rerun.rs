@@ -3,8 +3,8 @@
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_console::context::CommandContext;
-use muster_remote::tasks::{Client, parse_selector, resolve};
-use muster_task::{CancelRequest, TaskSet, TaskSpec, TaskView, Tasks};
+use muster_remote::tasks::{Client, change, parse_selector};
+use muster_task::TaskSet;
 
 use super::ChangedTasks;
 
@@ -35,23 +35,17 @@ pub(super) struct RerunArgs {
 }
 
 pub(super) async fn cancel(args: CancelArgs, client: &Client, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    let request = CancelRequest { ids: resolve(&args.ids, client).await?, reason: args.reason };
-    let done: Tasks = client.post("/api/v1/tasks/cancel", &request).await?;
-    print_changed(&done.ids, "cancelled", "they have already finished, or do not exist", context)
+    let ids = change::cancel(&args.ids, args.reason, client).await?;
+    print_changed(&ids, "cancelled", "they have already finished, or do not exist", context)
 }
 
 pub(super) async fn rerun(args: RerunArgs, client: &Client, context: &CommandContext) -> Result<ExitStatus, Failure> {
-    let request = Tasks { ids: resolve(&args.ids, client).await? };
     if args.copy {
-        let id =
-            request.ids.single().ok_or_else(|| Failure::usage("`--copy` takes one task", "run it once for each"))?;
-        let task: TaskView = client.get(&format!("/api/v1/tasks/{id}")).await?;
-        let copy = TaskSpec { after: Vec::new(), not_before: None, deadline: None, ..TaskSpec::clone(&task.spec) };
-        let done: Tasks = client.post("/api/v1/tasks", &copy).await?;
-        return print_changed(&done.ids, "submitted", "", context);
+        let ids = change::submit_copy(&args.ids, client).await?;
+        return print_changed(&ids, "submitted", "", context);
     }
-    let done: Tasks = client.post("/api/v1/tasks/rerun", &request).await?;
-    print_changed(&done.ids, "queued again", "they succeeded, have not finished, or do not exist", context)
+    let ids = change::rerun(&args.ids, client).await?;
+    print_changed(&ids, "queued again", "they succeeded, have not finished, or do not exist", context)
 }
 
 fn print_changed(ids: &TaskSet, what: &str, else_why: &str, context: &CommandContext) -> Result<ExitStatus, Failure> {

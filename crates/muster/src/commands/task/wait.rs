@@ -8,15 +8,13 @@ use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::units::duration;
 use muster_console::context::CommandContext;
+use muster_remote::tasks::wait::until_finished;
 use muster_remote::tasks::{Client, Target, parse_selector, resolve};
 use muster_task::{ForecastView, Progress};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::logs::show_result;
-
-/// Timeout of each request; the progress bar is updated between requests.
-const WAIT_MS: u64 = 500;
 
 /// Wait until tasks have finished
 ///
@@ -54,25 +52,17 @@ pub(super) async fn until_over(
     if let Ok(style) = ProgressStyle::with_template("{bar:30} {pos} of {len}{msg}") {
         bar.set_style(style);
     }
-    let path = format!("/api/v1/tasks/{ids}/progress?wait_ms=");
-    // The first request waits without a progress bar, which short tasks do not need.
-    let mut progress: Progress = client.get(&format!("{path}{WAIT_MS}")).await?;
-    if progress.tasks == 0 {
-        let hint = "`muster task ls` lists all tasks";
-        return Err(Failure::usage(format!("there is no task {ids}"), hint));
-    }
-    while progress.over < progress.tasks {
-        bar.set_length(progress.items.total);
-        bar.set_position(progress.items.succeeded + progress.items.failed);
-        let next = format!("{path}{WAIT_MS}");
-        let forecast: ForecastView = client
-            .retry_until_answered(context, async |client| client.get("the tasks", "/api/v1/forecast").await)
-            .await?;
+    let show = |progress: &Progress, forecast: Option<&ForecastView>| {
+        let Some(forecast) = forecast else {
+            bar.set_length(progress.items.total);
+            bar.set_position(progress.items.succeeded + progress.items.failed);
+            return;
+        };
         let left =
             forecast.seconds.map_or_else(String::new, |seconds| format!(", whole queue finished in {seconds:.0} s"));
         bar.set_message(format!(", {} running, {} failed{left}", progress.items.running, progress.items.failed));
-        progress = client.retry_until_answered(context, async |client| client.get("the tasks", &next).await).await?;
-    }
+    };
+    let progress = until_finished(&ids, show, client, context).await?;
     bar.finish_and_clear();
     if with_result && progress.tasks == 1 && progress.items.total == 1 {
         return show_result(&Target { task: ids, item: None }, client, context).await;
