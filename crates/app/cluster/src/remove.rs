@@ -42,6 +42,7 @@ pub async fn give_up(name: &ClusterName, context: &Context) -> Result<Vec<String
 }
 
 /// Deletes the folder of a cluster that was refused before it was recorded. The lease is still held.
+#[expect(clippy::disallowed_methods, reason = "there is no cluster: it has neither a record nor machines")]
 pub(crate) async fn remove_unrecorded_folder(opened: &Opened, context: &Context) {
     let is_unknown = matches!(opened.store.cluster(&opened.name).await, Ok(None));
     let is_empty = opened.providers.list(&Tags::new()).await.is_ok_and(|machines| machines.is_empty());

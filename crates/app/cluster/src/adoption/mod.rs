@@ -105,7 +105,7 @@ pub async fn with_file(compiled: &mut Compiled, new_secrets: bool, context: &Con
             number_as_recorded(compiled, &providers)?;
         }
         keep_drained(&opened, &adopted.nodes, context).await?;
-        let lost_secrets = recover(&engine, compiled, &applied, context).await?;
+        let lost_secrets = recover(&permit, &engine, compiled, &applied, context).await?;
         permit.recall(&engine, compiled).await?;
         backlog::mark_restored(&context.pki(&opened.name))?;
         versions::record_adopted(compiled, &opened, context).await?;
@@ -214,6 +214,7 @@ async fn keep_drained(opened: &Opened, nodes: &[NodeName], context: &Context) ->
 
 /// Stores the secrets that the configurations contain, and returns the names of those that are still unknown.
 async fn recover(
+    permit: &Permit,
     engine: &Engine,
     compiled: &mut Compiled,
     applied: &BTreeMap<NodeName, Redacted<String>>,
@@ -234,7 +235,7 @@ async fn recover(
         Err(failure) => context.reporter.warning(&format!("{}; the next `muster up` needs it", failure.message())),
     }
     known.extend(secrets::look(compiled, context.local_commands));
-    let recovered = engine.recover(compiled, &known, &missing, applied).await?;
+    let recovered = permit.recover(engine, compiled, &known, &missing, applied).await?;
     for name in &recovered.succeeded {
         context
             .reporter

@@ -313,7 +313,7 @@ async fn remove_held(permit: &Permit, stray: &Stray, context: &Context, store: &
         permit.destroy_stray(&providers, machine).await?;
     }
     if stray.folder.is_some() || stray.orphaned.is_some() {
-        providers.release().await?;
+        permit.release(&providers).await?;
     }
     // Checks the provider's list twice, because the first one may be outdated.
     for _ in 0..2 {

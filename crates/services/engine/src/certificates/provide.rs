@@ -9,6 +9,7 @@ use crate::run::fault::{Fault, Stop};
 
 /// Removes nothing, since the old configuration may still use it. An owner or a reload that only the configuration creates is
 /// no problem yet: the end of the run looks again.
+#[expect(clippy::disallowed_methods, reason = "a step of an approved run")]
 pub(crate) async fn provide(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     let Some(certificates) = node.run.config.links.certificates() else { return Ok(()) };
     let mut wanted = node.run.desired_state.certificates(node.name(), &node.record.addresses).map_err(|found| {

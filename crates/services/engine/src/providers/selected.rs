@@ -101,11 +101,11 @@ impl SelectedProvider {
         self.logged("destroy", Some(id), self.provider().destroy(&self.own_id(id))).await
     }
 
-    pub async fn start(&self, id: &MachineId) -> Answer<()> {
+    pub(crate) async fn start(&self, id: &MachineId) -> Answer<()> {
         self.logged("start", Some(id), self.provider().start(&self.own_id(id))).await
     }
 
-    pub async fn stop(&self, id: &MachineId) -> Answer<()> {
+    pub(crate) async fn stop(&self, id: &MachineId) -> Answer<()> {
         let refused = || {
             ProviderError::permanent("stop", format!("the provider `{}` does not shut down hosts", self.name()))
                 .hint("it could not be started again from here; use `muster node drain` to move its work away")
@@ -115,7 +115,7 @@ impl SelectedProvider {
         self.logged("stop", Some(id), stop).await
     }
 
-    pub async fn reboot(&self, id: &MachineId) -> Answer<()> {
+    pub(crate) async fn reboot(&self, id: &MachineId) -> Answer<()> {
         self.logged("reboot", Some(id), self.provider().reboot(&self.own_id(id))).await
     }
 
@@ -146,7 +146,7 @@ impl SelectedProvider {
         self.provider().console(&self.own_id(id), lines).await.map_err(|error| named(error, id))
     }
 
-    pub async fn release(&self) -> Answer<()> {
+    pub(crate) async fn release(&self) -> Answer<()> {
         self.logged(&format!("release{}", self.on()), None, self.provider().release()).await
     }
 

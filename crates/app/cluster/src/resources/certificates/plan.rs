@@ -95,6 +95,7 @@ impl CertificatePlan {
         Self { changes, nodes: wanted.into_keys().collect() }
     }
 
+    #[expect(clippy::disallowed_methods, reason = "a step of an approved run")]
     async fn update(
         &self,
         ClusterFile { compiled, opened }: &ClusterFile,

@@ -20,6 +20,7 @@ pub(crate) const AT_ONCE: usize = 32;
 pub type Updates = BTreeMap<NodeName, Result<Vec<Observed>, String>>;
 
 /// Revokes the certificates of machines that are gone, renews those that are due, and sends current revocation lists.
+#[expect(clippy::disallowed_methods, reason = "renewals only maintain what an approved run has declared")]
 pub async fn update(opened: &Opened, occasion: Occasion, context: &Context) -> Result<Updates, Failure> {
     if occasion == Occasion::Controller {
         outdated::refuse(&context.pki(&opened.name))?;
@@ -78,6 +79,7 @@ pub async fn clusters_using(ca: &str, context: &Context) -> Result<Vec<ClusterNa
 }
 
 /// For a cluster that is removed, which a damaged CA must not prevent. Its CAs stay.
+#[expect(clippy::disallowed_methods, reason = "the cluster has been removed or given up")]
 pub(crate) fn revoke_all(cluster: &ClusterName, context: &Context) {
     let certificates = context.certificates(cluster);
     let gone = certificates.all().map(|all| all.into_iter().map(|(node, it)| (node, it.machine)).collect());

@@ -1,17 +1,20 @@
 //! Makes the direct changes that the guards have admitted. A lint keeps commands from making them in another way.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use muster_api::{KeptAction, OwnerLogin};
 use muster_engine::compile::Compiled;
 use muster_engine::missed::Missed;
 use muster_engine::vpn::{Network, Vpn};
 use muster_engine::{
-    Adopted, AgentLinks, Engine, EngineError, ExpiryChange, LinkError, Providers, VolumeError, VolumeNode,
+    Adopted, AgentLinks, Engine, EngineError, ExpiryChange, LinkError, Providers, Recovered, VolumeError, VolumeNode,
 };
+use muster_pki::Secrets;
 use muster_provider::{
     Account, ExistingHosts, Handover, MachineBatch, NetworkBoot, ProviderError, SnapshotAction, Snapshots,
 };
 use muster_store::{ClusterRecord, NodeRecord, StoreError};
-use muster_types::{ClusterName, KeptItem, MachineId, NodeName};
+use muster_types::{ClusterName, KeptItem, MachineId, NodeName, Redacted};
 use muster_volume::{Report, Step};
 
 use super::DirectGoal::{self, Adjust, Admit, Adopt, Revert, Revoke, Sweep};
@@ -103,6 +106,18 @@ impl Permit {
         engine.adopt(cluster).await
     }
 
+    pub async fn recover(
+        &self,
+        engine: &Engine,
+        compiled: &mut Compiled,
+        known: &Secrets,
+        missing: &BTreeSet<String>,
+        applied: &BTreeMap<NodeName, Redacted<String>>,
+    ) -> Result<Recovered, EngineError> {
+        self.require(&[Adopt]);
+        engine.recover(compiled, known, missing, applied).await
+    }
+
     pub async fn recall(&self, engine: &Engine, compiled: &Compiled) -> Result<(), EngineError> {
         self.require(&[Adopt]);
         engine.recall(compiled).await
@@ -131,6 +146,11 @@ impl Permit {
     pub async fn destroy_stray(&self, providers: &Providers, machine: &MachineId) -> Result<(), ProviderError> {
         self.require(&[Sweep]);
         providers.destroy_stray(machine).await
+    }
+
+    pub async fn release(&self, providers: &Providers) -> Result<(), ProviderError> {
+        self.require(&[Sweep]);
+        providers.release().await
     }
 
     pub async fn purge(&self, account: &dyn Account, scope: &str) -> Result<(), ProviderError> {
