@@ -48,7 +48,7 @@ pub fn check_file(path: &Path) -> Result<FormattedFile, Failure> {
 }
 
 /// Returns the formatted text. For invalid YAML, returns all its mistakes.
-pub(crate) fn formatted(name: &str, text: &str) -> Result<String, Failure> {
+fn formatted(name: &str, text: &str) -> Result<String, Failure> {
     let before = parsed(name, text)?;
     let keeps_meaning = |new: &str| new == text || parsed(name, new).is_ok_and(|after| after.same(&before));
     if text.len() >= LONG_BYTES
