@@ -142,9 +142,9 @@ async fn carry_out(
     let name = clients.volume;
     let rest = match steps {
         [Step::Destroy(mounts), rest @ ..] => {
-            clients.run(ClientStep::Suspend, mounts).await;
+            clients.run(permit, ClientStep::Suspend, mounts).await;
             if let Err(error) = permit.change_volume(node, report, name, &steps[..1]).await {
-                clients.run(ClientStep::Resume, mounts).await;
+                clients.run(permit, ClientStep::Resume, mounts).await;
                 return Err(error);
             }
             rest
@@ -152,7 +152,7 @@ async fn carry_out(
         all => all,
     };
     if let Some(Step::Unexport(mounts)) = rest.last() {
-        clients.run(ClientStep::Remove, mounts).await;
+        clients.run(permit, ClientStep::Remove, mounts).await;
     }
     permit.change_volume(node, report, name, rest).await
 }
@@ -307,6 +307,7 @@ async fn plan(
                 volume.iter().flat_map(|volume| &volume.logical).find(|logical| !logical.mounts.is_empty())
             {
                 let action = "measure the file system";
+                #[expect(clippy::disallowed_methods, reason = "this script only measures")]
                 let output = node.query(action, &minimum_script(name, &logical.name)).await?;
                 minimum =
                     output.trim().parse().map_err(|_| VolumeError::Failed { action: action.to_owned(), output })?;
@@ -321,7 +322,7 @@ async fn plan(
 
 impl Clients<'_> {
     /// A client that does not answer does not prevent the removal.
-    async fn run(&self, step: ClientStep, mounts: &[String]) {
+    async fn run(&self, permit: &Permit, step: ClientStep, mounts: &[String]) {
         let (Some(address), Some(mount)) = (self.server.addresses.first(), mounts.first()) else { return };
         let script = &step.script(self.volume, &address.to_string(), mount);
         let (action, result) = match step {
@@ -332,7 +333,7 @@ impl Clients<'_> {
         let clients = stream::iter(self.nodes.iter().filter(|(record, _)| record.name != self.server.name));
         clients
             .for_each_concurrent(QUERIES_MAX, |(record, node)| async move {
-                if let Err(error) = node.query(action, script).await {
+                if let Err(error) = permit.change_mount(node, action, script).await {
                     self.context.reporter.notice(&format!("{} {result}: {}", record.name, chain(&error)));
                 }
             })

@@ -64,6 +64,12 @@ impl Permit {
         node.carry_out(report, volume, steps).await
     }
 
+    /// Runs a script that mounts or unmounts a volume on one of its clients.
+    pub async fn change_mount(&self, client: &VolumeNode<'_>, action: &str, script: &str) -> Result<(), VolumeError> {
+        self.require(&[Adjust]);
+        client.query(action, script).await.map(drop)
+    }
+
     pub async fn snapshot(
         &self,
         provider: &dyn Snapshots,
