@@ -123,9 +123,9 @@ impl Service {
                     let now = self.start.elapsed();
                     match input {
                         Input::Data(bytes) => self.member.gossip.stream_data(now, id, &bytes),
-                        Input::Ended(reason) => {
+                        Input::Ended(error) => {
                             self.streams.close(id);
-                            self.member.gossip.stream_ended(now, id, &reason);
+                            self.member.gossip.stream_ended(now, id, error.as_deref());
                         }
                     }
                 }

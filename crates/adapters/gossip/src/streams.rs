@@ -22,7 +22,8 @@ const LINGER: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(crate) enum Input {
     Data(Vec<u8>),
-    Ended(String),
+    /// The stream has ended, with the error if it failed.
+    Ended(Option<String>),
 }
 
 #[derive(Debug)]
@@ -65,11 +66,8 @@ impl Streams {
         self.writers.insert(id, writer);
         let inbox = self.inbox.clone();
         self.supervisor.spawn("gossip stream", OnError::Log, async move {
-            let reason = match exchange(id, connect, first, writes, &inbox).await {
-                Ok(()) => "EOF".to_owned(),
-                Err(error) => error.to_string(),
-            };
-            inbox.send((id, Input::Ended(reason))).await
+            let result = exchange(id, connect, first, writes, &inbox).await;
+            inbox.send((id, Input::Ended(result.err().map(|error| error.to_string())))).await
         });
     }
 }

@@ -29,6 +29,14 @@ pub struct Others {
     pub count: u32,
 }
 
+/// `newuidmap` or `newgidmap` has refused a map. It is the inner error of an `io::Error`.
+#[derive(Debug, thiserror::Error)]
+#[error("{program} failed: {stderr}")]
+pub struct IdMapError {
+    pub program: &'static str,
+    pub stderr: String,
+}
+
 impl IdMap {
     /// Writes the map of a process in a new user namespace. The caller must be the same user, outside the namespace.
     pub fn write(&self, pid: u32) -> io::Result<()> {
@@ -52,14 +60,14 @@ struct IdRanges {
     count: u32,
 }
 
-fn map_ids(program: &str, pid: u32, ids: IdRanges) -> io::Result<()> {
+fn map_ids(program: &'static str, pid: u32, ids: IdRanges) -> io::Result<()> {
     let numbers = [pid, 0, ids.own, 1, 1, ids.first, ids.count].map(|number| number.to_string());
     let output = Command::new(program).args(numbers).output()?;
     if output.status.success() {
         return Ok(());
     }
-    let said = String::from_utf8_lossy(&output.stderr);
-    Err(io::Error::new(io::ErrorKind::PermissionDenied, format!("{program} failed: {}", said.trim())))
+    let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+    Err(io::Error::new(io::ErrorKind::PermissionDenied, IdMapError { program, stderr }))
 }
 
 /// Whether this process is in a created user namespace, where its privileges apply only inside.

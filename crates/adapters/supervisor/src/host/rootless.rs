@@ -1,9 +1,10 @@
 //! Explains why a user cannot create the namespaces of nodes.
 
+use std::io;
 use std::path::Path;
 
 use muster_provider::ProviderError;
-use muster_sys::user::{id_map, run_as_root};
+use muster_sys::user::{IdMapError, id_map, run_as_root};
 use muster_sys::{for_apt_or_dnf, is_installed};
 use nix::sched::CloneFlags;
 
@@ -40,13 +41,11 @@ pub fn refusal() -> Option<Refusal> {
     let mount = ["-n", "-t", "tmpfs", "none", "/tmp"].map(std::ffi::OsStr::new);
     let error = if is_installed("mount") { run_as_root("mount", &mount, &map) } else { run_as_root("true", &[], &map) }
         .err()?;
-    Some(explain(&muster_stdx::chain(&error), |name| {
-        number(&Path::new("/proc/sys").join(name.replace('.', "/")).to_string_lossy()).ok()
-    }))
+    Some(explain(&error, |name| number(&Path::new("/proc/sys").join(name.replace('.', "/")).to_string_lossy()).ok()))
 }
 
 /// Distributions restrict user namespaces in several ways, and none of them reports the reason.
-fn explain(error: &str, setting: impl Fn(&str) -> Option<u64>) -> Refusal {
+fn explain(error: &io::Error, setting: impl Fn(&str) -> Option<u64>) -> Refusal {
     let refusal = |reason: &str, remedy: &str| Refusal { reason: reason.to_owned(), remedy: remedy.to_owned() };
     if setting("kernel.unprivileged_userns_clone") == Some(0) {
         let reason = "only root may create user namespaces on this machine (kernel.unprivileged_userns_clone=0)";
@@ -66,13 +65,14 @@ fn explain(error: &str, setting: impl Fn(&str) -> Option<u64>) -> Refusal {
         let command = format!("echo '{profile}' | sudo tee {file} && sudo apparmor_parser --replace {file}");
         return refusal(reason, &format!("install Muster's package, or give this program a profile: {command}"));
     }
-    if error.contains("newuidmap") || error.contains("newgidmap") {
+    let cause = muster_stdx::chain(error);
+    if matches!(error.get_ref(), Some(inner) if inner.is::<IdMapError>()) {
         return refusal(
-            &format!("subordinate ids cannot be used ({error})"),
+            &format!("subordinate ids cannot be used ({cause})"),
             for_apt_or_dnf("sudo apt-get install --reinstall uidmap", "sudo dnf reinstall shadow-utils"),
         );
     }
-    let reason = format!("user namespaces cannot be created ({error}); is this a container?");
+    let reason = format!("user namespaces cannot be created ({cause}); is this a container?");
     refusal(&reason, "run muster with sudo, or the container with `--security-opt seccomp=unconfined`")
 }
 
@@ -82,14 +82,16 @@ mod tests {
 
     #[test]
     fn each_refusal_has_a_remedy() {
-        let ask = |name: &'static str, value: u64, error: &str| {
+        let ask = |name: &'static str, value: u64, error: &io::Error| {
             explain(error, |asked| (asked == name).then_some(value)).remedy
         };
-        let denied = "Operation not permitted (os error 1)";
+        let denied = &io::Error::from(io::ErrorKind::PermissionDenied);
+        let unmapped =
+            &io::Error::other(IdMapError { program: "newuidmap", stderr: "write to uid_map failed".to_owned() });
         assert!(ask("kernel.unprivileged_userns_clone", 0, denied).contains("userns_clone=1"));
         assert!(ask("user.max_user_namespaces", 0, denied).contains("max_user_namespaces=65536"));
         assert!(ask("kernel.apparmor_restrict_unprivileged_userns", 1, denied).contains("{ userns, }"));
-        assert!(ask("x", 1, "newuidmap refuses: write to uid_map failed").contains("--reinstall uidmap"));
+        assert!(ask("x", 1, unmapped).contains("--reinstall uidmap"));
         assert!(ask("user.max_user_namespaces", 9, denied).contains("sudo"));
     }
 }

@@ -18,7 +18,7 @@ const JOINS_AT_ONCE: usize = 8;
 /// The maximum number of addresses of one join.
 const JOIN_ADDRESSES_MAX: usize = 4096;
 
-/// The driver's reason when the other end has closed a stream.
+/// The reason that is reported when the other end has closed a stream.
 const ENDED: &str = "EOF";
 
 #[derive(Debug)]
@@ -189,11 +189,13 @@ impl Gossip {
         }
     }
 
-    /// The other end closed the stream, or the connection failed.
-    pub fn stream_ended(&mut self, now: Time, id: StreamId, reason: &str) {
+    /// The other end closed the stream, or the connection failed with `error`.
+    pub fn stream_ended(&mut self, now: Time, id: StreamId, error: Option<&str>) {
         self.advance(now);
-        if let Some(stream) = self.take_stream(id) {
-            self.stream_failed(id, &stream, reason);
+        let Some(stream) = self.take_stream(id) else { return };
+        // The receiver of a one-way message closes the stream without an answer.
+        if error.is_some() || stream.purpose != Purpose::Tell {
+            self.stream_failed(id, &stream, error.unwrap_or(ENDED));
         }
     }
 
@@ -219,10 +221,10 @@ impl Gossip {
         match stream.purpose {
             Purpose::Join(operation) => self.join_step(operation, stream.peer, Err(reason.to_owned())),
             Purpose::Ping => self.stream_ping_ended(id, Err(reason)),
-            Purpose::Tell if reason != ENDED => {
+            Purpose::Tell => {
                 self.warn(Warning::Untold { peer: stream.peer, reason: reason.to_owned() });
             }
-            Purpose::Accepted | Purpose::Sync | Purpose::Reconnect | Purpose::Tell => {}
+            Purpose::Accepted | Purpose::Sync | Purpose::Reconnect => {}
         }
     }
 

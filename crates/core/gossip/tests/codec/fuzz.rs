@@ -119,7 +119,7 @@ fn a_member_survives_damage() {
             {
                 let bytes = damage(&streams[rng.random_range(0..streams.len())], other, &mut rng);
                 gossip.stream_data(now, stream, &bytes);
-                gossip.stream_ended(now, stream, "EOF");
+                gossip.stream_ended(now, stream, None);
             }
             let connects: Vec<_> = std::iter::from_fn(|| gossip.poll())
                 .filter_map(|output| if let Output::Connect { stream, .. } = output { Some(stream) } else { None })
@@ -127,7 +127,7 @@ fn a_member_survives_damage() {
             for stream in connects {
                 let bytes = damage(&streams[rng.random_range(0..streams.len())], other, &mut rng);
                 gossip.stream_data(now, stream, &bytes);
-                gossip.stream_ended(now, stream, "EOF");
+                gossip.stream_ended(now, stream, None);
             }
         }
         let stats = gossip.stats();

@@ -75,7 +75,7 @@ fn a_probe_fails_as_soon_as_no_indirect_ping_can_succeed() {
         lone.hear(helper, &Message::Nack(Nack { sequence }));
     }
     let (stream, ..) = lone.connects[0];
-    lone.act(|gossip, now| gossip.stream_ended(now, stream, "connection refused"));
+    lone.act(|gossip, now| gossip.stream_ended(now, stream, Some("connection refused")));
     assert_eq!(lone.gossip.peer(&target).map(|peer| peer.state), Some(PeerState::Suspect));
     let evidence = Evidence { helpers: 3, without_answer: 3, stream: Some("connection refused".to_owned()) };
     assert!(lone.warnings.contains(&Warning::Suspected { name: target, evidence }));

@@ -293,7 +293,7 @@ fn an_answer_that_no_packet_has_room_for_takes_a_stream() {
     let Ok(SerfMessage::QueryResponse(response)) = SerfMessage::decode(&bytes) else { panic!("it answers") };
     assert_eq!((to, response.payload.len()), (address(2), 100_000));
     // The other end has received it and closes the stream.
-    lone.act(|gossip, now| gossip.stream_ended(now, stream, "EOF"));
+    lone.act(|gossip, now| gossip.stream_ended(now, stream, None));
     assert_eq!(lone.warnings, []);
 
     // The receiving side.

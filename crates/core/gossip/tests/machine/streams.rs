@@ -88,7 +88,7 @@ fn a_join_tries_all_addresses_and_reports_failures() {
         } else if to == address(8) {
             lone.receive(stream, &StreamMessage::Error("no installed keys".to_owned()));
         } else if to != address(9) {
-            lone.act(|gossip, now| gossip.stream_ended(now, stream, "connection refused"));
+            lone.act(|gossip, now| gossip.stream_ended(now, stream, Some("connection refused")));
         }
     }
     lone.run_for(11 * SECOND);

@@ -30,7 +30,7 @@ enum Happening {
     Packet { node: usize, from: SocketAddr, bytes: Vec<u8> },
     Connect { node: usize, from: (usize, StreamId), bytes: Vec<u8> },
     Data { node: usize, stream: StreamId, bytes: Vec<u8> },
-    Ended { node: usize, stream: StreamId, reason: &'static str },
+    Ended { node: usize, stream: StreamId, error: Option<&'static str> },
 }
 
 impl Happening {
@@ -217,7 +217,7 @@ impl World {
         let node = &mut self.nodes[number];
         let Some(gossip) = &mut node.gossip else {
             if let Happening::Connect { from: (other, stream), .. } = happening {
-                self.end(other, stream, "connection refused");
+                self.end(other, stream, Some("connection refused"));
             }
             return;
         };
@@ -236,13 +236,13 @@ impl World {
                         gossip.stream_data(now, stream, &bytes);
                         self.nodes[other].ends.insert(theirs, (number, stream));
                     }
-                    None => self.end(other, theirs, "EOF"),
+                    None => self.end(other, theirs, None),
                 }
             }
             Happening::Data { stream, bytes, .. } => gossip.stream_data(now, stream, &bytes),
-            Happening::Ended { stream, reason, .. } => {
+            Happening::Ended { stream, error, .. } => {
                 node.ends.remove(&stream);
-                gossip.stream_ended(now, stream, reason);
+                gossip.stream_ended(now, stream, error);
             }
         }
         self.settle(number);
@@ -290,7 +290,7 @@ impl World {
             }
             Output::Close { stream } => {
                 if let Some((other, stream)) = self.nodes[number].ends.remove(&stream) {
-                    self.end(other, stream, "EOF");
+                    self.end(other, stream, None);
                 }
             }
             Output::Event(event) => self.event(number, event),
@@ -314,9 +314,9 @@ impl World {
         }
     }
 
-    fn end(&mut self, node: usize, stream: StreamId, reason: &'static str) {
+    fn end(&mut self, node: usize, stream: StreamId, error: Option<&'static str>) {
         // After the data that was written before.
-        self.schedule(self.now + self.network.delay.end, Happening::Ended { node, stream, reason });
+        self.schedule(self.now + self.network.delay.end, Happening::Ended { node, stream, error });
     }
 
     fn reached(&self, from: usize, to: SocketAddr) -> Option<usize> {

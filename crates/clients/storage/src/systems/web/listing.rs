@@ -46,32 +46,50 @@ fn child<'a>(path: &'a str, folder: &str) -> Option<&'a str> {
 
 /// The entries of an answer to PROPFIND, named by their whole paths. There is at least one.
 pub(super) fn described(answer: &str) -> Result<Vec<Entry>> {
-    let entry = |response: &Xml| {
-        let parts = response.items("").iter().filter(|part| part.text("status").contains(" 200"));
-        let properties: Vec<&Xml> = parts.flat_map(|part| part.items("prop")).collect();
-        let get = |name: &str| properties.iter().find(|property| property.name() == name);
-        let name = path_of(response.text("href"));
-        if properties.is_empty() {
-            let status = response.find("status").map_or("", |status| status.text(""));
-            return Entry::unreadable(
-                name,
-                format!("the server does not describe it: {}", muster_types::OneLine(status)),
-            );
-        }
-        let modified = get("getlastmodified").and_then(|time| rest::http_time(time.text("")));
-        if get("resourcetype").map_or(response.text("href").ends_with('/'), |kind| kind.at("collection").is_some()) {
-            return Entry { modified, ..Entry::folder(name) };
-        }
-        Entry {
-            name,
-            size: get("getcontentlength").and_then(|size| size.text("").parse().ok()),
-            modified,
-            ..Entry::default()
-        }
+    read_responses(answer, entry)
+}
+
+/// The entry of an answer to PROPFIND with depth 0.
+pub(super) fn single(answer: &str) -> Result<Entry> {
+    let read = |response: &Xml| match entry(response) {
+        Entry { problem: Some(_), .. } if status_line(response).contains(" 404") => Err(StorageError::not_found()),
+        Entry { problem: Some(problem), .. } => Err(StorageError::new(ErrorKind::Failed, problem)),
+        entry => Ok(entry),
     };
+    read_responses(answer, read)?.swap_remove(0)
+}
+
+fn read_responses<T>(answer: &str, read: impl Fn(&Xml) -> T) -> Result<Vec<T>> {
     let answer = Xml::parse(answer).filter(|answer| answer.name() == "multistatus").unwrap_or_default();
-    let entries: Vec<Entry> = answer.items("").iter().filter(|part| part.name() == "response").map(entry).collect();
+    let entries: Vec<T> = answer.items("").iter().filter(|part| part.name() == "response").map(read).collect();
     if entries.is_empty() { Err(not_understood("one of WebDAV")) } else { Ok(entries) }
+}
+
+fn entry(response: &Xml) -> Entry {
+    let parts = response.items("").iter().filter(|part| part.text("status").contains(" 200"));
+    let properties: Vec<&Xml> = parts.flat_map(|part| part.items("prop")).collect();
+    let get = |name: &str| properties.iter().find(|property| property.name() == name);
+    let name = path_of(response.text("href"));
+    if properties.is_empty() {
+        return Entry::unreadable(
+            name,
+            format!("the server does not describe it: {}", muster_types::OneLine(status_line(response))),
+        );
+    }
+    let modified = get("getlastmodified").and_then(|time| rest::http_time(time.text("")));
+    if get("resourcetype").map_or(response.text("href").ends_with('/'), |kind| kind.at("collection").is_some()) {
+        return Entry { modified, ..Entry::folder(name) };
+    }
+    Entry {
+        name,
+        size: get("getcontentlength").and_then(|size| size.text("").parse().ok()),
+        modified,
+        ..Entry::default()
+    }
+}
+
+fn status_line(response: &Xml) -> &str {
+    response.find("status").map_or("", |status| status.text(""))
 }
 
 /// Behind a proxy, the server's own path of the folder may have another beginning.

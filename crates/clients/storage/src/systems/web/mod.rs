@@ -160,9 +160,9 @@ impl Web {
         }
     }
 
-    async fn describe(&self, path: &str, depth: &str) -> Result<Vec<Entry>> {
+    async fn propfind(&self, path: &str, depth: &str) -> Result<String> {
         let response = self.call("PROPFIND", path, &[("depth", depth.to_owned())]).await?;
-        listing::described(&response.collect(DOCUMENT_BYTES_MAX).await?.text())
+        Ok(response.collect(DOCUMENT_BYTES_MAX).await?.text())
     }
 
     /// Asks for the first byte. Signed URLs often do not allow HEAD.
@@ -227,11 +227,7 @@ impl System for Web {
 
     async fn stat(&self, path: &str) -> Result<Entry> {
         if self.is_dav {
-            return match self.describe(path, "0").await?.swap_remove(0) {
-                Entry { problem: Some(problem), .. } if problem.contains(" 404") => Err(StorageError::not_found()),
-                Entry { problem: Some(problem), .. } => Err(StorageError::new(ErrorKind::Failed, problem)),
-                entry => Ok(entry),
-            };
+            return listing::single(&self.propfind(path, "0").await?);
         }
         // Not every server redirects to the name with a slash.
         match found(self.probe(path).await)? {
@@ -243,7 +239,8 @@ impl System for Web {
     async fn list(&self, folder: &str, _: bool, sink: Sink<'_>) -> Result<()> {
         let path = if folder.is_empty() { String::new() } else { format!("{folder}/") };
         if self.is_dav {
-            return listing::children(self.describe(&path, "1").await?, folder)?.into_iter().try_for_each(sink);
+            let entries = listing::described(&self.propfind(&path, "1").await?)?;
+            return listing::children(entries, folder)?.into_iter().try_for_each(sink);
         }
         let (response, url) = self.follow("GET", &path, &[], NO_BODY).await?;
         let page = successful(response).await?.collect(DOCUMENT_BYTES_MAX).await?;
