@@ -187,7 +187,7 @@ impl Trial<'_> {
         let mut earlier = self.sequence.steps[..self.steps - 1].iter();
         let has_run_commands = output.stderr.contains("requires the node to be replaced")
             && earlier.any(|step| matches!(step.action, Action::Up(Some(Fault::Kill(_))) | Action::Restore));
-        let needs_two_runs = output.stderr.contains("apply `vpn` in a run of its own") && self.edits_more_than_vpn();
+        let needs_two_runs = output.stdout.contains("apply `vpn` in a run of its own") && self.edits_more_than_vpn();
         if !protects && !cannot_change && !can_wait && !has_run_commands && !needs_two_runs {
             self.report(Law::Refusal, "up refuses the file", last_lines(output));
         }

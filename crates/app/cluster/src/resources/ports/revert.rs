@@ -46,6 +46,7 @@ impl Revert<'_> {
         let index = History::read(&record, self.context)?.index;
         let mut nodes = opened.nodes().await?;
         nodes.retain(|node| index.version_of(node) <= index.current);
+        #[expect(clippy::disallowed_methods, reason = "only `execute` carries out orders")]
         let mut warnings = engine.revert_ports(&current, compiled, &nodes).await?;
 
         for Publication { port, anyone, .. } in current.publications() {
