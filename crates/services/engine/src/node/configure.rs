@@ -20,7 +20,7 @@ use crate::inspect::{protection, systems};
 use crate::members::state::Blocked;
 use crate::members::versions::Version;
 use crate::node::config_diff::{has_document, possible};
-use crate::node::context::NodeRun;
+use crate::node::context::{NodeRun, Source};
 use crate::node::earlier_rules::{Rendering, as_run};
 use crate::node::name_list::some;
 use crate::node::{checks, packages, turns};
@@ -260,7 +260,7 @@ fn request(node: &NodeRun<'_>, rendered: &Rendered) -> Result<ApplyRequest, Stop
             ..origins.unwrap_or_default()
         },
         is_on_trial: false,
-        withholds_access: node.uses_former_file || !node.run.rollout.restores_access,
+        withholds_access: node.source == Source::FormerFile || !node.run.rollout.restores_access,
     })
 }
 

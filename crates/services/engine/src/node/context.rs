@@ -58,6 +58,14 @@ pub(crate) struct Tally {
     pub(crate) ready_after: Duration,
 }
 
+/// Where the document that is being applied comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Source {
+    PlannedFile,
+    /// The file before the edit of a rollout.
+    FormerFile,
+}
+
 /// Steps are functions of their modules that take this.
 pub(crate) struct NodeRun<'a> {
     pub(crate) run: &'a Run<'a>,
@@ -81,8 +89,7 @@ pub(crate) struct NodeRun<'a> {
     pub(crate) outdated: String,
     /// Whether its machine has just started, and its health checks have not passed since.
     pub(crate) is_starting: bool,
-    /// Whether the document that is being applied comes from the file before the edit of a rollout.
-    pub(crate) uses_former_file: bool,
+    pub(crate) source: Source,
     /// Remaining attempts by the failure policy of its group.
     pub(crate) tries: Tries,
     pub(crate) extras: Vec<&'a Action>,
@@ -123,7 +130,7 @@ impl<'a> NodeRun<'a> {
             has_failed,
             outdated: String::new(),
             is_starting: false,
-            uses_former_file: false,
+            source: Source::PlannedFile,
             tries,
             leftovers: Vec::new(),
         }

@@ -14,7 +14,7 @@ use super::peers::follow_during;
 use super::restore::reset_document;
 use super::state::{Edit, OpenTrial, Role};
 use crate::inspect::foreign_data::host_of;
-use crate::node::context::NodeRun;
+use crate::node::context::{NodeRun, Source};
 use crate::recovery::missed::revocation::{login_to, send};
 use crate::run::Run;
 use crate::run::fault::{Fault, Stop};
@@ -75,7 +75,7 @@ pub(crate) fn enter(node: &mut NodeRun<'_>) -> Result<(), NodeName> {
 
 /// Runs before a document is sent. Returns whether that document is on trial.
 pub(crate) async fn begin_trial(node: &mut NodeRun<'_>) -> Result<bool, Stop> {
-    if node.uses_former_file {
+    if node.source == Source::FormerFile {
         return Ok(false);
     }
     let rollout = node.run.rollout;

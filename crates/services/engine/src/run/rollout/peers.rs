@@ -11,7 +11,7 @@ use muster_types::{NodeName, Phase};
 use super::state::Role;
 use crate::compile::{Member, Members, NodeValues, Rendered};
 use crate::node::config_diff::possible;
-use crate::node::context::NodeRun;
+use crate::node::context::{NodeRun, Source};
 use crate::node::reconfigure::apply_update;
 use crate::planning::PlanOptions;
 use crate::run::fault::{Fault, Stop};
@@ -130,9 +130,9 @@ async fn update(node: &mut NodeRun<'_>, rendered: Rendered) -> Result<(), Stop> 
     let obstacle = if let Some(failed) = run.turns.failed(group) {
         format!("{failed} has failed")
     } else {
-        node.uses_former_file = true;
+        node.source = Source::FormerFile;
         let result = Box::pin(apply_update(node, rendered)).await;
-        node.uses_former_file = false;
+        node.source = Source::PlannedFile;
         match result {
             Err(Stop::Node(fault)) if fault.is_untouched => fault.reason,
             result => return result.inspect_err(|_| run.turns.fail(group, node.name())),
