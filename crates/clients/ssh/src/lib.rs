@@ -4,6 +4,7 @@
 //! line. [`Client::connect`] logs in once; all [`Session`]s share that connection, and hosts behind a jump host share the connection
 //! to it. A connection ends with its last session, also when this process is killed.
 
+mod accepted_key;
 mod client;
 mod command;
 mod connection;

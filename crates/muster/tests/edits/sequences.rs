@@ -51,6 +51,8 @@ const LASTING_EFFECTS: &[&str] = &[
     "hosts: up listed-hosts=3 ssh=2 ssh.port=1; up listed-hosts=1; back",
     "hosts: up anna.primary_group=1 runcmd=1 store=1; up runcmd=2 anna=0",
     "sandbox: up follower=2 machine.local=1; off machine.local=0",
+    "hosts: up default-keys=2; fail:command default-keys=0",
+    "hosts: up bootcmd=1 job.owner=2; hand:job.edit; up job.owner=1 bootcmd=2",
     "hosts: up gossip.port=1; fail:command gossip=0; up job=1",
 ];
 

@@ -162,3 +162,33 @@ fn down_keeps_the_key_of_its_login_if_only_the_cluster_lists_it() {
     assert_eq!(lab.hosts.run("a1", "cat /home/admin/.ssh/authorized_keys"), format!("ssh-rsa colleague\n{key}\n"));
     assert!(lab.try_on("admin@a1", "true"));
 }
+
+#[test]
+fn the_login_account_keeps_the_accepted_key_and_loses_the_others_despite_a_failed_rollout() {
+    let lab = Lab::new(2);
+    let unused = lab.hosts.key().with_file_name("host_key");
+    let settings = fs_err::read_to_string(lab.hosts.config()).unwrap();
+    fs_err::write(lab.hosts.config(), format!("IdentityFile {}\n{settings}", unused.display())).unwrap();
+
+    let own = public_key(&lab);
+    let describe = |keys: &str, command: &str| {
+        let settings = format!("ssh_authorized_keys: [{keys}], runcmd: [{command}]");
+        lab.describe(&format!("hosts: [a1, a2], rollout: true, cloud_init: {{ {settings} }}"));
+    };
+    describe(&format!("'{own}', ssh-ed25519 AAAD leaver"), "");
+    lab.muster("up").success();
+    for host in ["a1", "a2"] {
+        lab.hosts.run(host, ": >/etc/ssh/authorized");
+    }
+
+    describe("ssh-ed25519 AAAD leaver", "");
+    assert_says(&lab.muster("up --yes"), &["Muster logs in as root"]);
+
+    describe(&format!("'{own}'"), "exit 1");
+    assert_says(&lab.muster("up --yes"), &["was not applied"]);
+    for host in ["a1", "a2"] {
+        lab.hosts.run(host, "! grep leaver /root/.ssh/authorized_keys");
+    }
+    lab.muster("down --yes").success();
+    lab.hosts.run("a2", "true");
+}

@@ -69,7 +69,10 @@ pub trait ExistingHosts: Send + Sync {
     /// The account that logs in to a host; `None` if it cannot. Needs no password for `sudo`.
     async fn login_account(&self, host: &Tree) -> Option<LoginAccount>;
 
-    /// The first public key that a log-in to a host offers, as a line of `authorized_keys`.
+    /// The public key that a host accepts for a new log-in, as a line of `authorized_keys`; `None` if it is not certain.
+    async fn accepted_key(&self, host: &Tree) -> Option<String>;
+
+    /// That key, or else the first one that a log-in offers.
     async fn login_key(&self, host: &Tree) -> Option<String>;
 
     /// Runs a shell script as root, and returns its output.

@@ -164,7 +164,14 @@ impl ExistingHosts for SshProvider {
         Some(LoginAccount { name: session.resolved().user.clone(), sudo_needs_password })
     }
 
+    async fn accepted_key(&self, host: &Tree) -> Option<String> {
+        Some(Box::pin(self.logins.client.accepted_key(&self.target(Some(host)).ok()?)).await?.line)
+    }
+
     async fn login_key(&self, host: &Tree) -> Option<String> {
+        if let Some(key) = self.accepted_key(host).await {
+            return Some(key);
+        }
         let session = Box::pin(self.logins.client.connect(&self.target(Some(host)).ok()?)).await.ok()?;
         Some(session.public_key().await.ok()?.line)
     }

@@ -31,7 +31,8 @@ impl SshProvider {
         if run("block; exit 0").await?.is_empty() {
             return Ok(());
         }
-        let Ok(key) = own.public_key().await else { return Ok(()) };
+        let accepted = Box::pin(self.logins.client.accepted_key(root.target())).await;
+        let Some(key) = accepted.or(own.public_key().await.ok()) else { return Ok(()) };
         let Some(text) = key.line.split_whitespace().nth(1).map(quote) else { return Ok(()) };
         let is_ours = |found: crate::claim::Found| found.claim.is_some_and(|claim| claim.token == record.token);
         if run(&format!("only_in_block {text}; exit 0")).await?.is_empty() || !host::look(root).await.is_ok_and(is_ours)

@@ -48,6 +48,12 @@ pub(crate) fn with_password(mut ssh: Command, method: &str, password: &Redacted<
 impl Session {
     /// The first key that `ssh` can use for this host without a question: from its key files, or else from the agent.
     pub async fn public_key(&self) -> Result<PublicKey, SshError> {
+        let first = self.usable_keys().await.into_iter().next();
+        first.ok_or_else(|| SshError::new(self.target(), Problem::NoKey, "one with a passphrase needs `ssh-add`"))
+    }
+
+    pub(crate) async fn usable_keys(&self) -> Vec<PublicKey> {
+        let mut keys = Vec::new();
         let loaded = output(Command::new("ssh-add").arg("-L")).await;
         let key =
             |name: &str, text: &str| Some(PublicKey { name: name.to_owned(), line: text.lines().next()?.to_owned() });
@@ -58,17 +64,17 @@ impl Session {
             if !text.split_whitespace().nth(1).is_some_and(|key| loaded.contains(key)) {
                 text = output(Command::new("ssh-keygen").args(["-y", "-P", "", "-f"]).arg(&path)).await;
             }
-            if let Some(key) = key(name, &text) {
-                return Ok(key);
-            }
+            keys.extend(key(name, &text));
         }
-        let of_agent = key("of ssh-agent", &loaded).filter(|_| self.target().key.is_none());
-        of_agent.ok_or_else(|| SshError::new(self.target(), Problem::NoKey, "one with a passphrase needs `ssh-add`"))
+        if self.target().key.is_none() {
+            keys.extend(loaded.lines().filter_map(|line| key("of ssh-agent", line)));
+        }
+        keys
     }
 }
 
 /// Empty if the program fails.
-async fn output(command: &mut Command) -> String {
+pub(crate) async fn output(command: &mut Command) -> String {
     let output = command.stdin(Stdio::null()).kill_on_drop(true).output().await.ok();
     output
         .filter(|output| output.status.success())

@@ -29,6 +29,7 @@ impl Trial<'_> {
         let has_worked = self.is_converged;
         let is_host_off = fault == Some(Fault::Off) && self.switch_off();
         let (plan, output) = self.plan_and_run(version, fault);
+        self.note_given_up_files(&output);
         let after = if output.code == 0 { settled_snapshot(&self.lab, &self.settings) } else { self.lab.snapshot() };
         if is_host_off {
             self.switch_on();

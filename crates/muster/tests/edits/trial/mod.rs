@@ -52,6 +52,9 @@ struct Trial<'a> {
     data: BTreeMap<String, &'static str>,
     /// Access that an earlier file gave, and the current one does not.
     ended_access: BTreeSet<Difference>,
+    /// Files with a change by hand that the first host has kept and listed when its node was replaced. They are the
+    /// host's own from then on.
+    given_up: BTreeSet<String>,
 }
 
 pub(crate) fn run(sequence: &Sequence) -> Vec<Violation> {
@@ -72,6 +75,7 @@ pub(crate) fn run(sequence: &Sequence) -> Vec<Violation> {
         fresh: BTreeMap::new(),
         data: BTreeMap::new(),
         ended_access: BTreeSet::new(),
+        given_up: BTreeSet::new(),
     };
 
     // A command that hangs is a finding like any other: it is shrunk, and the search goes on.
@@ -228,13 +232,27 @@ impl Trial<'_> {
     fn expect_none(&mut self, law: Law, find: impl Fn(&Lab) -> Vec<Difference>) {
         let start = Instant::now();
         let differences = wait_for("effects that lag", PATIENCE, || {
-            let differences = find(&self.lab);
+            let mut differences = find(&self.lab);
+            differences.retain(|it| !(matches!(law, Law::History | Law::Down) && self.is_given_up(it)));
             let lagging = differences.iter().filter(|difference| may_lag(difference));
             let mut violations = lagging.filter_map(|it| self.new_violation(law, it, it.details()));
             let are_known = violations.all(|violation| crate::known::entry_for(&violation).is_some());
             pause_unless(are_known || start.elapsed() > SETTLING_TIME).then_some(differences)
         });
         self.report_all(law, differences);
+    }
+
+    fn note_given_up_files(&mut self, output: &Output) {
+        if self.sequence.steps[..self.steps].iter().any(|step| matches!(step.action, Action::Hand(_))) {
+            let listed =
+                output.stderr.lines().filter_map(|line| line.strip_prefix("remaining on ")?.split(": ").nth(1));
+            self.given_up.extend(listed.filter(|path| path.starts_with("/etc/")).map(str::to_owned));
+        }
+    }
+
+    fn is_given_up(&self, difference: &Difference) -> bool {
+        let Some(("file" | "folder", path)) = difference.fact.split_once(' ') else { return false };
+        difference.place == FIRST && self.given_up.iter().any(|file| std::path::Path::new(file).starts_with(path))
     }
 
     fn report_all(&mut self, law: Law, differences: impl IntoIterator<Item = Difference>) {

@@ -299,8 +299,7 @@ pub(super) fn revoke_keys(machine: &Machine, user: &str) -> Result<(), StepError
     place.authorize(machine, &[]).map(drop)
 }
 
-/// Removes the cluster's keys that are not `wanted`, and adds none. A `needed` key stays; if the file lacks it, any key may
-/// be the needed one, and all stay.
+/// Removes the cluster's keys that are not `wanted`, and adds none. A `needed` key stays.
 pub(super) fn restrict_keys(
     machine: &Machine,
     user: &str,
@@ -315,10 +314,8 @@ pub(super) fn restrict_keys(
     let given = Block::find(&text).other_than(&[]);
     let given: Vec<String> = String::from_utf8_lossy(&given).lines().map(str::to_owned).collect();
 
-    let text = String::from_utf8_lossy(&text);
-    let is_listed = |key: &str| text.lines().any(|line| !line.trim_start().starts_with('#') && line.contains(key));
     let mut staying = given.clone();
-    staying.retain(|line| wanted.contains(line) || needed.is_some_and(|key| line.contains(key) || !is_listed(key)));
+    staying.retain(|line| wanted.contains(line) || needed.is_some_and(|key| line.contains(key)));
     if staying != given {
         place.authorize(machine, &staying)?;
     }

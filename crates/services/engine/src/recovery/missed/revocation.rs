@@ -64,7 +64,7 @@ pub(crate) async fn login_to(config: &EngineConfig, record: &NodeRecord, host: O
     };
     let Some(host) = host else { return OwnerLogin::Unknown };
     match hosts.login_account(host).await {
-        Some(account) => OwnerLogin::Account { name: account.name, key: hosts.login_key(host).await },
+        Some(account) => OwnerLogin::Account { name: account.name, key: hosts.accepted_key(host).await },
         None => OwnerLogin::Unknown,
     }
 }
