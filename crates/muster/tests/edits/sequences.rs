@@ -53,6 +53,7 @@ const LASTING_EFFECTS: &[&str] = &[
     "sandbox: up follower=2 machine.local=1; off machine.local=0",
     "hosts: up default-keys=2; fail:command default-keys=0",
     "hosts: up bootcmd=1 job.owner=2; hand:job.edit; up job.owner=1 bootcmd=2",
+    "hosts: up scratch=1; hand:scratch.unmount; reboot",
     "hosts: up gossip.port=1; fail:command gossip=0; up job=1",
 ];
 

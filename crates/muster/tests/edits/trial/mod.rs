@@ -7,6 +7,7 @@ mod rollback;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use muster_testkit::{Output, PATIENCE, wait_for};
@@ -163,7 +164,12 @@ impl Trial<'_> {
                 let after = lab.snapshot();
                 let wrong: BTreeSet<String> = after.differences_from(&fresh).into_iter().map(|it| it.fact).collect();
                 let mut changes = after.differences_from(&before);
-                changes.retain(|change| wrong.contains(&change.fact) || !is_transient(change));
+                let mounts = changes.iter().filter_map(|change| change.fact.strip_prefix("mount "));
+                let mounts: Vec<String> = mounts.map(str::to_owned).collect();
+                let is_mounted = |change: &Difference| {
+                    path_of(change).is_some_and(|path| mounts.iter().any(|mount| path.starts_with(mount)))
+                };
+                changes.retain(|change| wrong.contains(&change.fact) || !(is_transient(change) || is_mounted(change)));
                 changes
             });
         }
@@ -251,8 +257,8 @@ impl Trial<'_> {
     }
 
     fn is_given_up(&self, difference: &Difference) -> bool {
-        let Some(("file" | "folder", path)) = difference.fact.split_once(' ') else { return false };
-        difference.place == FIRST && self.given_up.iter().any(|file| std::path::Path::new(file).starts_with(path))
+        let Some(path) = path_of(difference) else { return false };
+        difference.place == FIRST && self.given_up.iter().any(|file| Path::new(file).starts_with(path))
     }
 
     fn report_all(&mut self, law: Law, differences: impl IntoIterator<Item = Difference>) {
@@ -319,6 +325,10 @@ fn settled_snapshot(lab: &Lab, settings: &Settings) -> Snapshot {
 
 fn missing_effects(snapshot: &Snapshot, settings: &Settings) -> impl Iterator<Item = &'static String> {
     settings.shown_facts().filter(|fact| !snapshot.has(FIRST, fact) && !snapshot.has(CLUSTER, fact))
+}
+
+fn path_of(difference: &Difference) -> Option<&Path> {
+    difference.fact.strip_prefix("file ").or(difference.fact.strip_prefix("folder ")).map(Path::new)
 }
 
 /// Whether the fact is one of the running system, which a reboot builds anew.
