@@ -60,12 +60,14 @@ impl Snapshot {
         let mut snapshot = Self::default();
         let mut address_names = BTreeMap::new();
         let mut cluster = Facts::default();
+        let mut serving = Vec::new();
         for machine in machines {
             let mut facts = Facts::default();
             let names = accounts::read(machine, &mut facts)?;
             files::read(machine, &names, &mut facts)?;
             kernel::read(machine, &names, &mut facts)?;
             address_names.extend(kernel::read_interfaces(machine, &mut facts)?);
+            serving.extend(facts.0.contains_key("port tcp 7100").then_some(machine.node.as_str()));
 
             for (fact, fields) in facts.0.extract_if(.., |fact, _| MOVABLE.is_match(fact)) {
                 let copies = cluster.0.keys().filter(|other| other.starts_with(&fact)).count();
@@ -75,6 +77,7 @@ impl Snapshot {
         }
         snapshot.0.insert(CLUSTER.to_owned(), cluster);
         snapshot.replace_addresses(&address_names);
+        snapshot.replace_backends(&serving);
         Ok(snapshot)
     }
 
@@ -131,6 +134,17 @@ impl Snapshot {
 
     fn cluster(&mut self) -> &mut Facts {
         self.0.entry(CLUSTER.to_owned()).or_default()
+    }
+
+    /// A balancer must name the nodes on which the service listens, whichever these are.
+    fn replace_backends(&mut self, serving: &[&str]) {
+        let facts = self.0.values_mut().flat_map(|facts| &mut facts.0);
+        let files = facts.filter(|(fact, _)| fact.starts_with("file /etc/haproxy/"));
+        for content in files.filter_map(|(_, fields)| fields.get_mut("content")) {
+            for node in serving {
+                *content = content.replace(&format!(" of {node}>"), " of the service>");
+            }
+        }
     }
 
     /// Which address a node gets depends on the order of creation. An address that no node has stays as it is.
