@@ -23,6 +23,7 @@ const REPAIRED: &[&str] = &[
     "hosts: up edition=1 anna.primary_group=1 job.mode=1 line-a=1 line-b=1 renamed=1 scratch=1 undone-runcmd=1; \
      up anna=0 job.mode=0 line-a=0 renamed=2 scratch=0 undone-runcmd=0",
     "sandbox: up edition=1; fail:check vpn=1; up vpn=1; fail:command vpn=0",
+    "sandbox: up edition=1 bob.plain_text_passwd=1; fail:boot bob.plain_text_passwd=0; back",
     "systemd: up edition=1 daemon=1; hand:daemon.disable; up; up daemon=0",
 ];
 

@@ -32,11 +32,13 @@ impl Shared {
 
         let mut preview = Preview { abandoned: plan::abandoned(&facts, &slots, &document), ..Preview::default() };
         (preview.removals, preview.kept) = removed.predict(&self.undoer(&document.steps));
+        let ended_passwords = self.ended_password_steps(&document.steps);
         let mut running: Vec<&Step> = Vec::new();
         for step in &document.steps {
             let earlier = carried.get(step.id.as_str());
             let done = earlier.filter(|done| done.hash == step.hash.as_str());
             let runs = done.is_none_or(|done| self.has_to_be_done(step, done, Mode::Ask))
+                || ended_passwords.contains(&step.id.as_str())
                 || running.iter().any(|before| overwrites(before, step) || steps::makes_due(&machine, before, step));
             if !runs {
                 continue;
