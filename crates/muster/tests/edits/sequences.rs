@@ -24,6 +24,7 @@ const REPAIRED: &[&str] = &[
      up anna=0 job.mode=0 line-a=0 renamed=2 scratch=0 undone-runcmd=0",
     "sandbox: up edition=1; fail:check vpn=1; up vpn=1; fail:command vpn=0",
     "sandbox: up edition=1 bob.plain_text_passwd=1; fail:boot bob.plain_text_passwd=0; back",
+    "sandbox+controller: up bootcmd=1 worker=1; off bootcmd=2",
     "systemd: up edition=1 daemon=1; hand:daemon.disable; up; up daemon=0",
 ];
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use muster_api::{EventBody, StepOutcome};
+use muster_provider::MachineState;
 use muster_stdx::Backoff;
 use muster_store::Drained;
 use muster_types::{NodeName, Phase, Timestamp};
@@ -114,12 +115,7 @@ pub(crate) async fn run_unless_skipped(node: &mut NodeRun<'_>, kind: HookKind, r
 }
 
 pub(crate) async fn run_hooks(node: &mut NodeRun<'_>, kind: HookKind, reason: Reason) -> Result<(), Stop> {
-    let is_stopped =
-        node.machine.as_ref().is_some_and(|machine| machine.state == muster_provider::MachineState::Stopped);
-    // A machine that was drained for its stop has nothing left to end, and cannot run hooks.
-    let is_off = is_stopped
-        && node.record.drained == Some(Drained::Stopped)
-        && matches!(reason, Reason::Remove | Reason::Replace);
+    let is_off = matches!(reason, Reason::Remove | Reason::Replace) && has_nothing_to_end(node, kind);
     for mut hook in hooks_of(node, kind)? {
         if kind == HookKind::Left || is_off {
             hook.on.retain(|other| other != node.name());
@@ -135,6 +131,16 @@ pub(crate) async fn run_hooks(node: &mut NodeRun<'_>, kind: HookKind, reason: Re
         run_hook(node, kind.as_str(), &hook, limit).await?;
     }
     Ok(())
+}
+
+/// Whether the machine is stopped, so that it cannot run this hook, and does not need it either.
+fn has_nothing_to_end(node: &NodeRun<'_>, kind: HookKind) -> bool {
+    let Some(machine) = node.machine.as_ref().filter(|machine| machine.state == MachineState::Stopped) else {
+        return false;
+    };
+    // An existing host counts as stopped also if only its agent is, while its work goes on.
+    let is_powered_off = node.run.config.providers.of(&machine.id).capabilities().existing_hosts.is_none();
+    node.record.drained == Some(Drained::Stopped) || kind == HookKind::Drain && is_powered_off
 }
 
 async fn record_leaving(node: &mut NodeRun<'_>, phase: Phase, reason: &str) -> Result<(), EngineError> {
