@@ -22,7 +22,7 @@ const REPAIRED: &[&str] = &[
     "sandbox: up bob.plain_text_passwd=1; hand:bob.delete; up",
     "hosts: up edition=1 anna.primary_group=1 job.mode=1 line-a=1 line-b=1 renamed=1 scratch=1 undone-runcmd=1; \
      up anna=0 job.mode=0 line-a=0 renamed=2 scratch=0 undone-runcmd=0",
-    "sandbox: up edition=1; fail:check vpn=1; up vpn=1; fail:command vpn=0",
+    "sandbox: up edition=1 certificate=1; fail:check vpn=1; up vpn=1; fail:command vpn=0",
     "sandbox: up edition=1 bob.plain_text_passwd=1; fail:boot bob.plain_text_passwd=0; back",
     "sandbox+controller: up bootcmd=1 worker=1; off bootcmd=2",
     "systemd: up edition=1 daemon=1; hand:daemon.disable; up; up daemon=0",

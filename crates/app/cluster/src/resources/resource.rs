@@ -1,6 +1,7 @@
 //! Defines what a run and a status ask of each kind of resource outside the engine.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -10,7 +11,7 @@ use muster_engine::compile::Compiled;
 use muster_engine::{Engine, Extent};
 use muster_plan::{Plan, ResourceChange, ResourceVerb, Risk};
 use muster_store::ClusterRecord;
-use muster_types::ResourceKind;
+use muster_types::{NodeName, ResourceKind};
 use tokio_util::sync::CancellationToken;
 
 use crate::context::Context;
@@ -83,6 +84,8 @@ pub(crate) struct PlanInputs<'a, 'p> {
     pub(crate) extent: Extent,
     pub(crate) engine: &'p Engine,
     pub(crate) nodes: &'p Plan,
+    /// The addresses that existing nodes get in the run.
+    pub(crate) moved: BTreeMap<NodeName, Vec<IpAddr>>,
     /// The file of the last `up`; `None` for a new cluster.
     pub(crate) applied: Option<&'p Compiled>,
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::IpAddr;
 use std::ops::Deref;
 
 use muster_plan::{Facts, OpenPort, Plan, ResourceChange};
@@ -51,6 +52,12 @@ pub struct Prepared {
 impl Prepared {
     pub fn plan(&self) -> &Plan {
         &self.plan
+    }
+
+    /// The next addresses of the nodes that enter or leave a VPN, or move within it.
+    pub fn moved_addresses(&self) -> BTreeMap<NodeName, Vec<IpAddr>> {
+        let moving = self.observation.records.keys().filter(|node| self.vpn.moves(&self.observation, node));
+        moving.filter_map(|node| Some((node.clone(), self.observation.machine(node)?.addresses.clone()))).collect()
     }
 
     /// What the user should know about the plan.

@@ -22,7 +22,7 @@ impl Resource for Certificates {
     type Seen<'a> = Option<CertificateObservation>;
 
     async fn observe<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<Self::Seen<'a>, Failure> {
-        CertificateObservation::new(inputs.engine, inputs.cluster, inputs.nodes, inputs.context).await
+        CertificateObservation::new(inputs).await
     }
 
     fn plan<'a>(&self, inputs: &PlanInputs<'a, '_>, seen: Self::Seen<'a>) -> Result<ResourcePlan<'a>, Failure> {

@@ -1,13 +1,14 @@
 //! Plans the changes of `certificates`, and carries them out after the nodes have been configured.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use futures_util::{StreamExt as _, stream};
 use muster_api::certificates::{CertificateDefinition, CertificateUse};
 use muster_app::error::Failure;
+use muster_engine::AgentLinks as _;
 use muster_engine::certificates::{Declared, Need, Observed, Occasion};
 use muster_engine::compile::Compiled;
-use muster_engine::{AgentLinks as _, Engine};
 use muster_pki::named::Authorities;
 use muster_plan::{Plan, ResourceChange, ResourceVerb, Risk, Verb};
 use muster_store::NodeRecord;
@@ -17,7 +18,7 @@ use super::renewal::{AT_ONCE, is_settled, problems, update};
 use crate::context::Context;
 use crate::file::ClusterFile;
 use crate::open::Opened;
-use crate::resources::resource::Execution;
+use crate::resources::resource::{Execution, PlanInputs};
 
 pub(super) struct CertificatePlan {
     pub(super) changes: Vec<ResourceChange>,
@@ -43,12 +44,8 @@ pub(in crate::resources) struct CertificateObservation {
 
 impl CertificateObservation {
     /// `None` for a cluster without certificates.
-    pub(super) async fn new(
-        engine: &Engine,
-        cluster: &ClusterFile,
-        plan: &Plan,
-        context: &Context,
-    ) -> Result<Option<Self>, Failure> {
+    pub(super) async fn new(inputs: &PlanInputs<'_, '_>) -> Result<Option<Self>, Failure> {
+        let PlanInputs { engine, cluster, nodes: plan, context, .. } = *inputs;
         let ClusterFile { compiled, opened } = cluster;
         let declared = opened.certificates.all()?;
         if declared.is_empty() && !compiled.spec.groups.iter().any(|group| compiled.has_certificates(&group.name)) {
@@ -61,7 +58,9 @@ impl CertificateObservation {
         let mut wanted = BTreeMap::new();
         for action in actions.filter(|action| action.verb != Verb::Remove) {
             let record = records.get(&action.node).filter(|_| !matches!(action.verb, Verb::Create | Verb::Replace));
-            wanted.insert(action.node.clone(), (record.cloned(), definitions(compiled, &action.node, record)?));
+            let addresses = record.map(|record| inputs.moved.get(&record.name).unwrap_or(&record.addresses).as_slice());
+            let definitions = definitions(compiled, &action.node, addresses.unwrap_or_default())?;
+            wanted.insert(action.node.clone(), (record.cloned(), definitions));
         }
         let cas: BTreeSet<&String> = wanted.values().flat_map(|(_, all)| all).map(|it| &it.ca).collect();
         cas.into_iter().try_for_each(|ca| Authorities::new(&context.documents()).open(ca).map(drop))?;
@@ -108,7 +107,7 @@ impl CertificatePlan {
         let is_configured =
             |record: &&NodeRecord| matches!(record.phase, Phase::Ready | Phase::Draining | Phase::Stopped);
         for record in records.iter().filter(is_configured).filter(|record| self.nodes.contains(&record.name)) {
-            let mut wanted = definitions(compiled, &record.name, Some(record))?;
+            let mut wanted = definitions(compiled, &record.name, &record.addresses)?;
             if only_removes {
                 let known = declared.get(&record.name).filter(|known| known.machine == record.token);
                 let mut staying = known.map(|known| known.definitions.clone()).unwrap_or_default();
@@ -152,9 +151,8 @@ pub(super) async fn after_plan(
 fn definitions(
     compiled: &Compiled,
     node: &NodeName,
-    record: Option<&NodeRecord>,
+    addresses: &[IpAddr],
 ) -> Result<Vec<CertificateDefinition>, Failure> {
-    let addresses = record.map(|record| record.addresses.as_slice()).unwrap_or_default();
     compiled
         .certificates(node, addresses)
         .map_err(|diagnostics| Failure::Rejected { sources: compiled.sources.clone(), diagnostics })

@@ -128,8 +128,16 @@ impl<'a> FileGoal<'a> {
             context.reporter.warning(warning);
         }
 
-        let inputs =
-            PlanInputs { cluster, context, hosts, extent, engine, nodes: prepared.plan(), applied: applied.as_ref() };
+        let inputs = PlanInputs {
+            cluster,
+            context,
+            hosts,
+            extent,
+            engine,
+            nodes: prepared.plan(),
+            moved: prepared.moved_addresses(),
+            applied: applied.as_ref(),
+        };
         let mut resources = resources::plan(&inputs).await?;
         let mut services = resources.services.take();
         if extent != Extent::Nodes {
