@@ -25,6 +25,7 @@ const REPAIRED: &[&str] = &[
     "sandbox: up edition=1 certificate=1; fail:check vpn=1; up vpn=1; fail:command vpn=0",
     "sandbox: up edition=1 bob.plain_text_passwd=1; fail:boot bob.plain_text_passwd=0; back",
     "sandbox+controller: up bootcmd=1 worker=1; off bootcmd=2",
+    "sandbox: up edition=1 second-group=1 gossip.port=1; fail:command gossip.port=2; up",
     "systemd: up edition=1 daemon=1; hand:daemon.disable; up; up daemon=0",
 ];
 

@@ -124,7 +124,10 @@ impl<'a> Planner<'a> {
             };
             let is_resumed = is_pending(record) && (changes_existing(action) || action.verb == Verb::Create);
             let has_failing_new_checks = !action.failing.is_empty() && !failing.contains(name);
-            if !(is_resumed || changes_existing(action) && (has_failing_new_checks || self.is_edited(action, record))) {
+            // The settings of the gossip are not in the document.
+            let has_new_place = rollout.former.get(name).is_some_and(|former| former.place.is_some());
+            let is_edited = || has_failing_new_checks || has_new_place || self.is_edited(action, record);
+            if !(is_resumed || changes_existing(action) && is_edited()) {
                 continue;
             }
 
