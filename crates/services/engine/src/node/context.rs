@@ -1,11 +1,12 @@
 //! The state that all steps of a node share during a run: its record, its machine and its open intents.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use muster_api::EventBody;
-use muster_plan::{Action, Verb};
+use muster_plan::{Action, Plan, Verb};
 use muster_provider::{Machine, MachineState};
 use muster_spec::OnFailure;
 use muster_store::{Drained, Intent, IntentAction, NodeRecord};
@@ -13,7 +14,7 @@ use muster_types::{ClientToken, MachineId, NodeName, Phase, Timestamp};
 
 use crate::EngineError;
 use crate::compile::DesiredNode;
-use crate::inspect::observe::volumes_of;
+use crate::inspect::observe::{Observation, volumes_of};
 use crate::inspect::protection;
 use crate::run::Run;
 use crate::run::fault::{Fault, Stop};
@@ -32,6 +33,29 @@ pub(crate) struct NodePart<'a> {
     pub(crate) record: Option<NodeRecord>,
     pub(crate) open: Vec<Intent>,
     pub(crate) machine: Option<Machine>,
+}
+
+/// The plan by node: one task each.
+pub(crate) fn parts<'a>(plan: &'a Plan, desired: &'a [DesiredNode], observation: &Observation) -> Vec<NodePart<'a>> {
+    let desired: BTreeMap<&NodeName, &DesiredNode> = desired.iter().map(|node| (&node.name, node)).collect();
+    let mut open: BTreeMap<&NodeName, Vec<Intent>> = BTreeMap::new();
+    for intent in &observation.intents {
+        open.entry(&intent.node).or_default().push(intent.clone());
+    }
+    let mut extras: BTreeMap<&NodeName, Vec<&Action>> = BTreeMap::new();
+    for action in plan.actions().iter().filter(|action| action.extra) {
+        extras.entry(&action.node).or_default().push(action);
+    }
+    let mains = plan.actions().iter().filter(|action| !action.extra);
+    let part = |action: &'a Action| NodePart {
+        action,
+        extras: extras.remove(&action.node).unwrap_or_default(),
+        desired: desired.get(&action.node).copied(),
+        record: observation.records.get(&action.node).cloned(),
+        open: open.remove(&action.node).unwrap_or_default(),
+        machine: observation.machine(&action.node).cloned(),
+    };
+    mains.map(part).collect()
 }
 
 /// How far the creation of a machine has come.

@@ -10,7 +10,7 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use muster_api::EventBody;
 use muster_plan::{Action, Plan, Policy, Verb};
-use muster_store::{ClusterRecord, Intent, Reading};
+use muster_store::{ClusterRecord, Reading};
 use muster_types::{NodeName, Phase, Timestamp};
 use tokio_util::sync::CancellationToken;
 
@@ -22,7 +22,7 @@ use crate::inspect::facts::Reports;
 use crate::inspect::observe::Observation;
 use crate::inspect::preflight;
 use crate::lease::LeaseGuard;
-use crate::node::context::{NodePart, NodeRun};
+use crate::node::context::{NodeRun, parts};
 use crate::node::unlisted;
 use crate::node::{self, NodeResult};
 use crate::planning::PlanOptions;
@@ -390,29 +390,6 @@ fn note_providers(record: &mut ClusterRecord, desired_state: &dyn DesiredState, 
 fn whole_path(file: &str) -> String {
     let whole = std::path::absolute(file).ok().filter(|path| path.exists());
     whole.map_or_else(|| file.to_owned(), |whole| whole.display().to_string())
-}
-
-/// The plan by node: one task each.
-pub(super) fn parts<'a>(plan: &'a Plan, desired: &'a [DesiredNode], observation: &Observation) -> Vec<NodePart<'a>> {
-    let desired: BTreeMap<&NodeName, &DesiredNode> = desired.iter().map(|node| (&node.name, node)).collect();
-    let mut open: BTreeMap<&NodeName, Vec<Intent>> = BTreeMap::new();
-    for intent in &observation.intents {
-        open.entry(&intent.node).or_default().push(intent.clone());
-    }
-    let mut extras: BTreeMap<&NodeName, Vec<&Action>> = BTreeMap::new();
-    for action in plan.actions().iter().filter(|action| action.extra) {
-        extras.entry(&action.node).or_default().push(action);
-    }
-    let mains = plan.actions().iter().filter(|action| !action.extra);
-    let part = |action: &'a Action| NodePart {
-        action,
-        extras: extras.remove(&action.node).unwrap_or_default(),
-        desired: desired.get(&action.node).copied(),
-        record: observation.records.get(&action.node).cloned(),
-        open: open.remove(&action.node).unwrap_or_default(),
-        machine: observation.machine(&action.node).cloned(),
-    };
-    mains.map(part).collect()
 }
 
 /// Asking the nodes for the plan has renewed the certificates that were due.

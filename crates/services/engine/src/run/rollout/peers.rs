@@ -11,12 +11,11 @@ use muster_types::{NodeName, Phase};
 use super::state::Role;
 use crate::compile::{Member, Members, NodeValues, Rendered};
 use crate::node::config_diff::possible;
-use crate::node::context::{NodeRun, Source};
+use crate::node::context::{NodeRun, Source, parts};
 use crate::node::reconfigure::apply_update;
 use crate::planning::PlanOptions;
 use crate::run::fault::{Fault, Stop};
 use crate::run::outcome::{NodeOutcome, StoppedRollout};
-use crate::run::up::parts;
 use crate::run::{Run, RunContext, Start};
 use crate::{DesiredState, Engine, EngineError, Overrides, Prepared};
 
