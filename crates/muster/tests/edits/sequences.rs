@@ -41,6 +41,8 @@ const LASTING_EFFECTS: &[&str] = &[
     "hosts: up bob=1 anna.shell=1 runcmd=1; up runcmd=2 bob=0 anna.shell=0",
     "sandbox: up system.hostname=1 job.owner=2; up system.preserve_hostname=2 job.owner=1",
     "hosts: up reload=1 runcmd.rerun=1 anna.shell=1; up reload=0 runcmd=0 anna=0; up anna=1",
+    "sandbox: up anna=1; up anna.primary_group=2; hand:anna.delete; up anna=0",
+    "sandbox: up edition=1 bob=1 bob.groups=1 bob.plain_text_passwd=2; hand:bob.delete; fail:command bob=0; up",
     "sandbox: up anna=1; hand:anna.delete; up team=3 robot=1",
     "hosts: up anna=1 bob=1 line-a=1; hand:anna.delete; up; hand:line-a.comment; up",
     "sandbox: up scratch=1 absent-file=1; hand:scratch.read-only; up absent-file=0",

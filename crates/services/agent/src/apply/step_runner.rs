@@ -203,9 +203,8 @@ impl Worker {
         let step = &self.document.steps[index];
         let (id, hash) = (step.id.as_str(), step.hash.as_str());
         let (done, note) = self.shared.facts(|facts| (facts.done.get(id).cloned(), facts.notes.get(id).cloned()));
-        if let Some(done) = done.as_ref().filter(|done| done.hash == hash)
-            && (self.run.spared.contains(&step.id) || !self.shared.has_to_be_done(step, done, self.mode))
-        {
+        let holds = |done: &Done| done.hash == hash && !self.shared.has_to_be_done(step, done, self.mode);
+        if self.run.spared.contains(&step.id) || done.as_ref().is_some_and(holds) {
             self.report_skipped(index);
             return Ok(());
         }

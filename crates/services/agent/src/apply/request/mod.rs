@@ -150,7 +150,11 @@ impl Shared {
         let mut opened = None;
         let compared = self.compare(&document, &request.origins, done_before.as_deref());
         let (carried, removed) = compared.map_err(|refusal| self.refuse(request.generation, refusal))?;
-        let spared = if done_before.is_some() { self.changed_files(&document, &carried) } else { Vec::new() };
+        let spared = if done_before.is_some() {
+            [self.changed_files(&document, &carried), self.deleted_accounts(&document)].concat()
+        } else {
+            Vec::new()
+        };
         let folder = self.folder.clone();
         blocking(move || removed.write_for_document(&folder)).await?.map_err(ApplyRefusal::Journal)?;
         if facts.hash != request.hash {

@@ -94,6 +94,22 @@ impl Shared {
         former.steps.iter().filter(is_changed).map(|step| step.id.clone()).collect()
     }
 
+    /// The steps of the `former` document for accounts that somebody has deleted, and that the edit does not want either.
+    pub(in crate::apply) fn deleted_accounts(&self, former: &CloudConfig) -> Vec<StepId> {
+        let run = self.lock().run.clone();
+        let tried = run.as_ref().map(|run| run.steps()).unwrap_or_default();
+        let is_deleted = |name: &String| {
+            tried.iter().all(|step| account_of(step) != Some(name))
+                && matches!(self.machine.directory().user(name), Ok(None))
+        };
+        former
+            .steps
+            .iter()
+            .filter(|step| account_of(step).is_some_and(is_deleted))
+            .map(|step| step.id.clone())
+            .collect()
+    }
+
     /// The script has secrets, so it must not be an argument.
     async fn run_check(&self, script: &str) -> Result<(), String> {
         let path = self.scratch.join("revert-check");
@@ -129,6 +145,15 @@ impl Shared {
             Some(step) => Err(format!("{} failed: {}", step.id, step.detail.unwrap_or_default())),
             None => Err("it was stopped".to_owned()),
         }
+    }
+}
+
+fn account_of(step: &Step) -> Option<&String> {
+    match &step.kind {
+        StepKind::User(user) => Some(&user.name),
+        StepKind::Password(password) => Some(&password.user),
+        StepKind::AuthorizedKeys(keys) => Some(&keys.user),
+        _ => None,
     }
 }
 

@@ -75,8 +75,14 @@ impl Undoer<'_> {
             Item::HostsEntry => self.assess_hosts_entry(),
             Item::Setting { user, field } => self.assess_setting(user, *field, value),
             Item::User(name) => {
-                let exists = self.ledger().has_created_user(name) && machine.directory().user(name)?.is_some();
-                stays_if(exists, "files may belong to the account")
+                let is_own = self.ledger().has_created_user(name);
+                if is_own && machine.directory().user(name)?.is_none() {
+                    return stays_if(
+                        machine.directory().group(name)?.is_some(),
+                        "the account is gone, but not its group",
+                    );
+                }
+                stays_if(is_own, "files may belong to the account")
             }
             Item::Group(name) => {
                 let is_own = self.ledger().has_created(&Account::Group(name.clone()));
