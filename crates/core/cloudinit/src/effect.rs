@@ -306,7 +306,9 @@ fn of_user(user: &User) -> Vec<(Item, Option<String>)> {
     items.extend((!user.ssh_authorized_keys.is_empty()).then(|| (Item::KeysFile(user.name.clone()), None)));
 
     let [shell, group] = [&user.default_shell, &user.primary_group].map(|value| value.as_deref().unwrap_or_default());
-    let others = format!("{} {} {shell} {group}", user.system, user.user_group);
+    let gid = user.group_ids.get(&user.name).filter(|gid| Some(**gid) != user.uid).map(|gid| format!(" {gid}"));
+    let gid = gid.unwrap_or_default();
+    let others = format!("{} {} {shell} {group}{gid}", user.system, user.user_group);
     items.push((Item::Creation { user: user.name.clone(), uid: user.uid, others }, None));
 
     let settings = [

@@ -114,7 +114,7 @@ fn of_mount(mount: &Mount) -> StepHash {
         .finish()
 }
 
-/// Leaves out `default_shell`, which has no effect once the step is done.
+/// Leaves out `default_shell` and `group_ids`, which have no effect once the step is done.
 fn of_user(user: &User) -> StepHash {
     let number = |value: Option<i64>| value.map(|value| value.to_string());
     Fingerprint::new("user")

@@ -1,5 +1,6 @@
 //! Defines the steps of a document, decoded and ready to be executed.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
@@ -205,6 +206,8 @@ pub struct User {
     pub shell: Option<String>,
     /// The shell of a new account without `shell`.
     pub default_shell: Option<String>,
+    /// The ids for groups that have to be created, by name.
+    pub group_ids: BTreeMap<String, u32>,
     pub home: Option<String>,
     pub create_home: bool,
     pub system: bool,

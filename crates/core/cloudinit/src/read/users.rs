@@ -16,6 +16,7 @@ pub(super) const KEYS: &[&str] = &[
     "default_shell",
     "expiredate",
     "gecos",
+    "group_ids",
     "groups",
     "hashed_passwd",
     "homedir",
@@ -204,6 +205,7 @@ fn user(fields: &mut Fields, item: &Tree, name: &str) -> User {
         user_group: !fields.flag(item, "no_user_group", false),
         shell: path_field(fields, item, "shell"),
         default_shell: path_field(fields, item, "default_shell"),
+        group_ids: group_ids(fields, item).into_iter().collect(),
         home: path_field(fields, item, "homedir"),
         create_home: !(system || no_home),
         system,
@@ -212,6 +214,15 @@ fn user(fields: &mut Fields, item: &Tree, name: &str) -> User {
         sudo: sudo(fields, item),
         ssh_authorized_keys: present(item, "ssh_authorized_keys").map_or_else(Vec::new, |tree| ssh_keys(fields, tree)),
     }
+}
+
+fn group_ids(fields: &mut Fields, item: &Tree) -> Vec<(String, u32)> {
+    let Some(tree) = present(item, "group_ids") else { return Vec::new() };
+    if tree.as_map().is_none() {
+        fields.unsuitable(tree, "`group_ids` is not a mapping".to_owned(), "write `group_ids: { lab: 3000 }`");
+    }
+    let entries = tree.as_map().unwrap_or_default().iter();
+    entries.filter_map(|(name, id)| Some((name.text.clone(), fields.number(id, "a group id")?))).collect()
 }
 
 fn path_field(fields: &mut Fields, item: &Tree, key: &str) -> Option<String> {

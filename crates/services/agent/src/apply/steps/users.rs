@@ -26,7 +26,7 @@ const SKELETON_DEPTH_MAX: usize = 8;
 
 pub(super) async fn group(group: &Group, context: &mut Context<'_>) -> Result<Applied, StepError> {
     let machine = context.machine;
-    let mut changed = ensure_group(&group.name, false, context).await?;
+    let mut changed = ensure_group(&group.name, None, context).await?;
     let _lock = lock(machine).await?;
     let mut accounts = Accounts::load(machine)?;
     let mut warnings = Vec::new();
@@ -72,16 +72,14 @@ async fn is_missing(machine: &Machine, account: &Account) -> Result<bool, StepEr
 }
 
 /// Creates a missing group, with the node's own tool if available.
-async fn ensure_group(name: &str, system: bool, context: &mut Context<'_>) -> Result<bool, StepError> {
+async fn ensure_group(name: &str, id: Option<u32>, context: &mut Context<'_>) -> Result<bool, StepError> {
     let machine = context.machine;
     if !is_missing(machine, &Account::Group(name.to_owned())).await? {
         return Ok(false);
     }
     if let Some(program) = machine.find("groupadd") {
         let mut command = account_tool(machine, &program);
-        if system {
-            command.arg("--system");
-        } else if let Some(gid) = Ledger::on(machine).id_above_deleted()? {
+        if let Some(gid) = id.or(Ledger::on(machine).id_above_deleted()?) {
             command.arg("--gid").arg(gid.to_string());
         }
         command.arg("--").arg(name);
@@ -89,7 +87,10 @@ async fn ensure_group(name: &str, system: bool, context: &mut Context<'_>) -> Re
     } else {
         let _lock = lock(machine).await?;
         let mut accounts = Accounts::load(machine)?;
-        accounts.add_group(name, system)?;
+        match id {
+            Some(id) => accounts.add_group_with(name, id),
+            None => accounts.add_group(name, false)?,
+        }
         accounts.save()?;
     }
     Ok(true)
@@ -115,11 +116,14 @@ pub(super) async fn user(user: &User, context: &mut Context<'_>) -> Result<bool,
     let machine = context.machine;
     let mut changed = false;
     for group in user.groups.iter().chain(&user.primary_group).filter(|_| user.create_groups) {
-        changed |= ensure_group(group, false, context).await?;
+        changed |= ensure_group(group, user.group_ids.get(group).copied(), context).await?;
     }
     let was_created = Ledger::on(machine).has_created_user(&user.name);
     if is_missing(machine, &Account::User(user.name.clone())).await? {
         let former_uid = if was_created { reclaim_ids(machine, user).await? } else { None };
+        if let Some(&id) = user.group_ids.get(&user.name) {
+            ensure_group(&user.name, Some(id), context).await?;
+        }
         let free_uid = Ledger::on(machine).id_above_deleted()?.filter(|_| !user.system);
         add(&User { uid: user.uid.or(former_uid).or(free_uid), ..user.clone() }, context).await?;
         Ledger::on(machine).record_ids(&user.name)?;
@@ -145,7 +149,7 @@ pub(super) fn user_holds(machine: &Machine, user: &User) -> Result<bool, StepErr
     let mut accounts = Accounts::load(machine)?;
     accounts.converge(user)?;
     let place = UserHome::of(machine, &user.name)?;
-    let home = !place.needs_home(machine, user) || place.home.is_dir();
+    let home = !place.needs_home(machine, user) || place.has_home();
     Ok(!accounts.changed()
         && home
         && sudo_holds(machine, user)?
@@ -360,8 +364,17 @@ impl UserHome {
         user.create_home && (is_own || user.home.is_some() || !user.ssh_authorized_keys.is_empty())
     }
 
+    /// A home whose server does not answer is not missing, and a later step may mount it again.
+    fn has_home(&self) -> bool {
+        use io::ErrorKind::{NotADirectory, NotFound};
+        match fs_err::metadata(&self.home) {
+            Ok(found) => found.is_dir(),
+            Err(error) => !matches!(error.kind(), NotFound | NotADirectory),
+        }
+    }
+
     fn ensure_home(&self, machine: &Machine, user: &str) -> Result<bool, StepError> {
-        if self.home.is_dir() {
+        if self.has_home() {
             return Ok(false);
         }
         if let Some(ledger) = Ledger::of(machine).filter(|ledger| !ledger.has_created_user(user)) {
