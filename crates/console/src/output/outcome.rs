@@ -90,6 +90,8 @@ pub(crate) fn operation_summary(end: &RunEnd, operation: NodeOperation, printer:
         NodeOperation::Reboot => "rebooted",
         NodeOperation::Upgrade => "upgraded",
         NodeOperation::Update => "updated",
+        NodeOperation::RebootWhenIdle => "will reboot when idle",
+        NodeOperation::UpdateWhenIdle => "will update when idle",
     };
     let done = outcome.nodes.iter().filter(|node| node.phase == operation.aim() && node.verb != Verb::Keep).count();
     let tone = if outcome.exit == Exit::Done { Tone::Good } else { Tone::Bad };

@@ -271,11 +271,20 @@ pub enum HookKind {
     FindData,
     /// The files of `access` are about to change: lists what would lose its access.
     FindAccess,
+    /// Its packages are about to be updated; a failure refuses that.
+    Update,
+    /// The node is to reboot or update itself when it has no more work.
+    WhenIdle,
+    /// A plan is about to be made: prints what the machine has.
+    SurveyAsk,
+    /// The template that turns the answers of all machines into values.
+    SurveyDecide,
 }
 
 impl HookKind {
     /// The keys of `hooks`.
-    pub(crate) const OF_NODES: [Self; 6] = [Self::Join, Self::Drain, Self::Resume, Self::Stop, Self::Leave, Self::Left];
+    pub(crate) const OF_NODES: [Self; 8] =
+        [Self::Join, Self::Drain, Self::Resume, Self::Stop, Self::Leave, Self::Left, Self::Update, Self::WhenIdle];
 
     pub fn as_str(self) -> &'static str {
         match self {
@@ -288,6 +297,10 @@ impl HookKind {
             Self::ClusterHealth => "cluster_health",
             Self::FindData => "data",
             Self::FindAccess => "access",
+            Self::Update => "update",
+            Self::WhenIdle => "when_idle",
+            Self::SurveyAsk => "ask",
+            Self::SurveyDecide => "decide",
         }
     }
 }

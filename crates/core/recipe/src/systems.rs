@@ -85,6 +85,10 @@ impl SupportedSystems {
         }
     }
 
+    pub fn lists(&self, system: &System) -> bool {
+        self.position(system).is_some()
+    }
+
     pub fn tested(&self) -> Vec<&str> {
         self.0.iter().filter(|(_, support)| *support == Support::Tested).map(|(name, _)| name.as_str()).collect()
     }

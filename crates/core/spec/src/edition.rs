@@ -6,6 +6,7 @@ use muster_doc::read::{Findings, MapReader};
 pub const LATEST: u16 = 2027;
 
 /// The settings whose default depends on the edition. `Default` gives those of a file without one.
+#[expect(clippy::struct_excessive_bools, reason = "a table of independent defaults")]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Defaults {
     /// `muster.prune` of cloud-config.
@@ -14,12 +15,14 @@ pub struct Defaults {
     pub rollout: bool,
     /// `confirm_undo` of the cluster.
     pub confirm_undo: bool,
+    /// Whether the variables of recipes have their `edition_default`.
+    pub recipe_vars: bool,
 }
 
 pub(crate) fn read(map: &mut MapReader<'_>, out: &mut Findings) -> Defaults {
     let Some(field) = map.field("edition") else { return Defaults::default() };
     if field.tree.as_str().and_then(|text| text.trim().parse().ok()) == Some(LATEST) {
-        return Defaults { prune: true, rollout: true, confirm_undo: true };
+        return Defaults { prune: true, rollout: true, confirm_undo: true, recipe_vars: true };
     }
     let hint = format!("write `edition: {LATEST}`; a later edition needs a newer version of Muster");
     field.wrong("a known edition", &hint, out);

@@ -9,7 +9,7 @@ use muster_provider::Publication;
 use muster_store::Reading;
 use muster_types::{ClusterName, GroupName, NodeName};
 
-use crate::compile::{Compiled, DesiredNode, Hook, HookKind, Members, RenderFault, Rendered};
+use crate::compile::{Compiled, DesiredNode, Hook, HookKind, Members, RenderFault, Rendered, Survey};
 use crate::members::vpn::{self, VpnSection};
 
 /// The nodes that should exist, with the configuration of each. Implemented by compiled files, and by simpler types in tests.
@@ -70,6 +70,10 @@ pub trait DesiredState: Send + Sync {
         _addresses: &[IpAddr],
     ) -> Result<Vec<CertificateDefinition>, Vec<Diagnostic>> {
         Ok(Vec::new())
+    }
+
+    fn survey<'a>(&'a self, _recipe: &'a str) -> Option<Survey<'a>> {
+        None
     }
 
     /// Hooks of a node, which may also be one that is to be removed, if its group is in the file.
@@ -136,6 +140,10 @@ impl DesiredState for Compiled {
         addresses: &[IpAddr],
     ) -> Result<Vec<CertificateDefinition>, Vec<Diagnostic>> {
         Compiled::certificates(self, node, addresses)
+    }
+
+    fn survey<'a>(&'a self, recipe: &'a str) -> Option<Survey<'a>> {
+        Some(Survey { file: self, recipe })
     }
 
     fn hooks(&self, node: &NodeName, kind: HookKind, members: &Members) -> Result<Vec<Hook>, RenderFault> {

@@ -16,6 +16,7 @@ use crate::inspect::health_checks::{CheckInputs, FOR_DECISIONS, Failing, diagnos
 use crate::inspect::observe::{Observation, observe, observe_available};
 use crate::inspect::preflight;
 use crate::inspect::previews::Previews;
+use crate::inspect::survey::Surveyor;
 use crate::lease::LeaseGuard;
 use crate::members::vpn::plan::VpnPlan;
 use crate::node::earlier_rules::WithExecutedCommands;
@@ -195,6 +196,11 @@ impl Engine {
         let (vpn, agents, replies) =
             VpnPlan::with_replies(&self.config, settings.as_ref(), &desired, &mut observation).await?;
         let reports = Reports { observation: &observation, replies: &replies };
+        let surveyor = Surveyor { config: &self.config, policy: &policy, reports, agents: &agents };
+        let decisions = Box::pin(surveyor.run(desired_state, &desired)).await?;
+        observation.surveyed = decisions.values;
+
+        let reports = Reports { observation: &observation, replies: &replies };
         let failing = if asks_health {
             let members = members(&desired, reports, &BTreeSet::new());
             let ground = CheckInputs { desired_state, members: &members, reports, agents: &agents };
@@ -227,6 +233,7 @@ impl Engine {
         let prepared = Prepared {
             systems: BTreeMap::new(),
             together: Vec::new(),
+            survey_findings: decisions.findings,
             warnings: previews.warnings(),
             previews,
             plan,

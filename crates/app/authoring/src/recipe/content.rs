@@ -7,7 +7,7 @@ use muster_app::document::{Document, VERSION, Version, milliseconds};
 use muster_app::error::Failure;
 use muster_doc::template::to_plain_value;
 use muster_doc::{Node, Tree, scalar, suggest};
-use muster_recipe::{Function, HookSpec, Pattern, Recipe, Schema, Var, VarKind};
+use muster_recipe::{Function, HookKind, HookSpec, Pattern, Recipe, Schema, Var, VarKind};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Number, Value, json};
@@ -229,7 +229,9 @@ pub fn description<'r>(function: &Function<'r>, role: Option<&str>) -> &'r str {
 }
 
 pub fn hooks<'r>(function: &Function<'r>) -> Vec<(&'static str, &'r HookSpec)> {
-    function.hooks().into_iter().map(|(kind, hook)| (kind.as_str(), hook)).collect()
+    let mut hooks = function.hooks();
+    hooks.retain(|kind, _| !matches!(kind, HookKind::SurveyAsk | HookKind::SurveyDecide));
+    hooks.into_iter().map(|(kind, hook)| (kind.as_str(), hook)).collect()
 }
 
 /// As in the recipe; may be templates.

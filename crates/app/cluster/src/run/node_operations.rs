@@ -35,6 +35,7 @@ pub async fn operate(request: OperationRequest, cluster: &ClusterFile, context: 
         hosts.ask_password(&[], &Vec::from_iter(nodes.clone())).await?;
     }
 
+    let again = if kind.is_deferred() { format!("{again} --when-idle") } else { again };
     let interrupt = reporter.resumable(&again)?;
     let has_services = services::exist(&opened.name, context);
     let policy = Policy { batch, moves_services: has_services, ..Policy::default() };

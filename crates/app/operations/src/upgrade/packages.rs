@@ -58,7 +58,13 @@ impl Updates {
     }
 
     /// Asks, and updates the nodes that need it.
-    pub async fn install(self, drain: Drain, batch: Batch, context: &Context) -> Result<RunEnd, Failure> {
+    pub async fn install(
+        self,
+        kind: NodeOperation,
+        drain: Drain,
+        batch: Batch,
+        context: &Context,
+    ) -> Result<RunEnd, Failure> {
         let Self { nodes, cluster, again } = self;
         let nodes: BTreeSet<_> = nodes.into_iter().filter(PendingUpdate::has_work).map(|update| update.node).collect();
         let text = "Drain and update these nodes, and reboot those that need it?";
@@ -66,7 +72,7 @@ impl Updates {
             return Err(Failure::declined("not confirmed; nothing was updated", ""));
         }
 
-        let request = OperationRequest { kind: NodeOperation::Update, nodes, again, drain, batch: Some(batch) };
+        let request = OperationRequest { kind, nodes, again, drain, batch: Some(batch) };
         Box::pin(operate(request, &cluster, context)).await
     }
 }

@@ -1,4 +1,4 @@
-//! Reads `check`, `together` and `files_first` of a recipe, and the reasons of `irreversible`.
+//! Reads `survey`, `check`, `together` and `files_first` of a recipe, and the reasons of `irreversible`.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use muster_doc::read::{Findings, MapReader};
 use muster_doc::{Diagnostic, Spanned, codes, scalar, suggest};
 
 use super::Texts;
-use crate::model::{ChangeSpec, CheckSpec, Recipe, Together};
+use crate::model::{ChangeSpec, CheckSpec, HookKind, HookSpec, Recipe, Together};
 
 const CHECK_TIMEOUT: Duration = Duration::from_mins(1);
 
@@ -16,6 +16,19 @@ pub(super) fn read(map: &mut MapReader<'_>, texts: &mut Texts<'_>, out: &mut Fin
         together: together(map, out),
         files_first: map.optional("files_first", out),
     }
+}
+
+pub(super) fn survey(map: &mut MapReader<'_>, texts: &mut Texts<'_>, out: &mut Findings) -> Vec<(HookKind, HookSpec)> {
+    let tree = map.get("survey").filter(|tree| !tree.is_null());
+    let Some(mut map) = tree.and_then(|tree| MapReader::new(tree, "`survey`", out)) else { return Vec::new() };
+    let mut hooks = Vec::new();
+    for kind in [HookKind::SurveyAsk, HookKind::SurveyDecide] {
+        let name = map.required(kind.as_str(), "name a template in the recipe's folder", out);
+        let command = name.and_then(|name| texts.scalar(&name, out));
+        hooks.extend(command.map(|command| (kind, HookSpec { on: None, command, timeout: CHECK_TIMEOUT })));
+    }
+    map.finish(out);
+    hooks
 }
 
 pub(super) fn irreversible(map: &mut MapReader<'_>, out: &mut Findings) -> Option<String> {

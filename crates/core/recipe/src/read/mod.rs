@@ -51,7 +51,8 @@ fn recipe(name: &str, tree: &Tree, texts: &mut Texts<'_>, out: &mut Findings) ->
         let found = Diagnostic::error(codes::RECIPE_BAD, message, "give both the same name");
         out.push(found.at(given.span, "not the folder's name"));
     }
-    let common = role(name, &mut map, texts, out);
+    let mut common = role(name, &mut map, texts, out);
+    common.hooks.extend(changes::survey(&mut map, texts, out));
     let mut roles = BTreeMap::new();
     if let Some(tree) = map.get("roles").filter(|tree| !tree.is_null()) {
         let entries = MapReader::new(tree, "`roles`", out).map_or(&[][..], |map| map.entries());

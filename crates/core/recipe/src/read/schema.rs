@@ -13,7 +13,7 @@ pub(super) fn vars(map: &mut MapReader<'_>, out: &mut Findings) -> BTreeMap<Stri
     let vars = named(tree, "`vars`", out);
     for (name, var) in &vars {
         // Defaults of nested keys are checked where those keys are read.
-        if let Some(default) = &var.default {
+        for default in var.default.iter().chain(&var.edition_default) {
             let found = check_default(name, var, default).into_iter();
             out.diagnostics.extend(found.map(|found| Diagnostic { code: codes::RECIPE_BAD, ..found }));
         }
@@ -31,11 +31,12 @@ fn var(key: &Key, tree: &Tree, out: &mut Findings) -> Option<Var> {
     let mut map = MapReader::new(tree, &what, out)?;
     let schema = schema(&mut map, out);
     let default = map.get("default").cloned();
+    let edition_default = map.get("edition_default").cloned();
     let help = map.optional("help", out).unwrap_or_default();
     // The mark of a key counts for the whole variable.
     let irreversible = super::changes::irreversible(&mut map, out).or_else(|| marked_key(&schema));
     map.finish(out);
-    Some(Var { span: key.span, schema, default, help, irreversible })
+    Some(Var { span: key.span, schema, default, edition_default, help, irreversible })
 }
 
 fn marked_key(schema: &Schema) -> Option<String> {
@@ -68,6 +69,10 @@ fn schema(map: &mut MapReader<'_>, out: &mut Findings) -> Schema {
         Some(Box::new(schema))
     });
     let keys = limit("keys", &[VarKind::Mapping], out).map(|field| named(field.tree, "`keys`", out));
+    for (_, var) in keys.iter().flatten().filter(|(_, var)| var.edition_default.is_some()) {
+        let message = "only a whole variable can have an `edition_default`";
+        out.push(Diagnostic::error(codes::RECIPE_BAD, message, "move it to the variable").at(var.span, "a key"));
+    }
     Schema { kind, pattern, choices, min, max, items, keys }
 }
 

@@ -45,7 +45,13 @@ enum Verb {
     /// Drain nodes and power them off; their data is kept
     Stop(NodeOperationArgs),
     /// Drain nodes, reboot them, check them and put them back into service
-    Reboot(NodeOperationArgs),
+    Reboot {
+        #[command(flatten)]
+        args: NodeOperationArgs,
+        /// Do not wait: each node takes no new jobs, and reboots itself when its last one has ended
+        #[arg(long, conflicts_with_all = ["drain_timeout", "batch"])]
+        when_idle: bool,
+    },
     Update(update::Args),
     /// Start stopped nodes; their data is kept
     Start(Worked),
@@ -121,7 +127,8 @@ pub(crate) async fn perform(args: Args, context: &Context) -> Result<Option<RunE
             args.operate(NodeOperation::Resume, context).await
         }
         Verb::Stop(args) => args.operate(NodeOperation::Stop, context).await,
-        Verb::Reboot(args) => args.operate(NodeOperation::Reboot, context).await,
+        Verb::Reboot { args, when_idle: true } => args.operate(NodeOperation::RebootWhenIdle, context).await,
+        Verb::Reboot { args, .. } => args.operate(NodeOperation::Reboot, context).await,
         Verb::Update(args) => Box::pin(update::perform(args, context)).await.map(Some),
         Verb::Start(args) => args.change(NodeChange::Start, context).await,
         Verb::Replace(args) => args.change(NodeChange::Replace, context).await,

@@ -8,6 +8,7 @@ use muster_app::outcome::RunEnd;
 use muster_cluster::context::Context;
 use muster_console::context::CommandContext;
 use muster_console::output::printer::one_line;
+use muster_engine::NodeOperation;
 use muster_operations::upgrade::packages::{PendingUpdate, Updates};
 use muster_plan::Batch;
 use schemars::JsonSchema;
@@ -34,6 +35,15 @@ pub(super) struct Args {
     batch: Batch,
     #[command(flatten)]
     draining: DrainOptions,
+    /// Do not wait: each node takes no new jobs, and updates and reboots itself when its last one has ended
+    #[arg(long, conflicts_with_all = ["drain_timeout", "batch"])]
+    when_idle: bool,
+}
+
+impl Args {
+    fn operation(&self) -> NodeOperation {
+        if self.when_idle { NodeOperation::UpdateWhenIdle } else { NodeOperation::Update }
+    }
 }
 
 /// The nodes that an update would change.
@@ -66,7 +76,7 @@ pub(super) async fn run(args: Args, context: &CommandContext) -> Result<ExitStat
         printer.json(&PendingUpdates { version: VERSION, nodes: updates.nodes })?;
         return Ok(ExitStatus::DONE);
     }
-    Ok(updates.install(args.draining.drain(), args.batch, context).await?.status())
+    Ok(updates.install(args.operation(), args.draining.drain(), args.batch, context).await?.status())
 }
 
 pub(super) async fn perform(args: Args, context: &Context) -> Result<RunEnd, Failure> {
@@ -78,7 +88,7 @@ pub(super) async fn perform(args: Args, context: &Context) -> Result<RunEnd, Fai
     for update in &updates.nodes {
         context.reporter.detail(&describe(update));
     }
-    updates.install(args.draining.drain(), args.batch, context).await
+    updates.install(args.operation(), args.draining.drain(), args.batch, context).await
 }
 
 fn describe(PendingUpdate { node, packages, kept_back, reboot, unfinished }: &PendingUpdate) -> String {

@@ -329,7 +329,7 @@ impl GroupBuilder<'_, '_> {
         let lone = group.files.is_empty() && choice.cloud_init.is_empty() && choice.health.is_empty();
         from_recipes(
             &recipes.collect::<Vec<_>>(),
-            &RecipeInputs { group, vars, groups: &groups, lone },
+            &RecipeInputs { group, vars, groups: &groups, lone, has_edition_defaults: self.spec.defaults.recipe_vars },
             &mut Conditions {
                 templates: self.templates,
                 sources: self.sources,

@@ -51,12 +51,14 @@ pub use load::{Reach, files_of, local_commands, read_bounded, sources_hash, with
 pub use merge::merge as merge_cloud_configs;
 pub use muster_recipe::HookKind;
 pub use render::NodeConfig;
+pub use render::survey::{Survey, SurveyedNode};
 pub(crate) use render::written;
 pub use types::{
     DeclaredData, DesiredNode, ExternalChecks, Hook, Member, MemberMap, Members, OwnerTask, RecipeSettings,
     RenderFault, Rendered, Source,
 };
 pub use values::NodeValues;
+pub(crate) use values::Surveyed;
 
 /// Ranges that replace the `count` of groups.
 pub type Counts = BTreeMap<GroupName, RangeInclusive<u32>>;
@@ -126,7 +128,8 @@ impl Compiled {
     /// Gives an earlier version the defaults of the edition, so that a rollback undoes what later ones have added.
     pub fn keep_edition(&mut self) {
         self.keeps_edition = true;
-        self.spec.defaults = muster_spec::Defaults { prune: true, rollout: true, confirm_undo: true };
+        self.spec.defaults =
+            muster_spec::Defaults { prune: true, rollout: true, confirm_undo: true, ..self.spec.defaults };
         self.spec.confirm_undo = true;
     }
 

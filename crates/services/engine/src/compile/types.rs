@@ -81,6 +81,8 @@ pub struct RecipeSettings {
     pub tasks: Vec<OwnerTask>,
     /// Whether a recipe has a check, or marks variables or changes.
     pub has_rules: bool,
+    /// The names of its recipes that have a `survey`.
+    pub surveys: BTreeSet<String>,
     pub has_join_hook: bool,
     pub has_cluster_health: bool,
     /// Paths of the files that commands are meant to change.

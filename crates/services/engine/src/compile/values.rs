@@ -1,6 +1,7 @@
 //! Values that belong to the current machine of a node, and the template function that reads published ones.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use muster_doc::suggest;
 use muster_doc::template::{TemplateError, Value, error_with_hint};
@@ -8,7 +9,7 @@ use muster_recipe::StepKind;
 use muster_types::Redacted;
 
 use super::RecipeSettings;
-use super::context::{Scope, note_missing};
+use super::context::{NodeValue, Scope, note_missing};
 
 /// What the owner has recorded about the machine of a node. A new machine starts without any.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -16,7 +17,11 @@ pub struct NodeValues {
     pub known: BTreeMap<String, Redacted<String>>,
     /// What templates get for an unknown value, in renderings that are not applied. Without it, they wait.
     pub placeholder: Option<String>,
+    pub surveyed: Arc<Surveyed>,
 }
+
+/// What the surveys of recipes have decided for a node, keyed by `RECIPE/NAME`.
+pub(crate) type Surveyed = BTreeMap<String, String>;
 
 impl NodeValues {
     /// A random id of the machine.
@@ -25,14 +30,17 @@ impl NodeValues {
     pub(crate) const JOINED: &str = "join";
     /// The variables of its recipes, which concern no other node.
     pub(crate) const VARS: &str = "vars";
+    /// `surveyed`, as JSON.
+    pub(crate) const SURVEYED: &str = "surveyed";
 
     pub fn of(mut known: BTreeMap<String, Redacted<String>>) -> Self {
         known.remove(Self::VARS);
-        Self { known, placeholder: None }
+        let surveyed = known.remove(Self::SURVEYED).and_then(|text| serde_json::from_str(text.expose()).ok());
+        Self { known, placeholder: None, surveyed: Arc::new(surveyed.unwrap_or_default()) }
     }
 
     pub fn placeholders(text: &str) -> Self {
-        Self { known: BTreeMap::new(), placeholder: Some(text.to_owned()) }
+        Self { placeholder: Some(text.to_owned()), ..Self::default() }
     }
 
     pub(super) fn key(kind: StepKind, recipe: &str, name: &str) -> String {
@@ -53,6 +61,15 @@ impl NodeValues {
         let keys = recipes.tasks.iter().map(|task| task.key.as_str());
         keys.chain(recipes.has_join_hook.then_some(Self::JOINED)).find(|key| !self.known.contains_key(*key))
     }
+}
+
+/// `surveyed(NAME, NODE)`: what the recipe's survey has decided for a node, by default for the one that is rendered.
+pub(super) fn surveyed(scope: &Scope, name: &str, of: Option<&Value>) -> Result<Value, TemplateError> {
+    let node = of.map_or_else(|| scope.node.clone(), Value::downcast_object::<NodeValue>);
+    let Some((node, origin)) = node.zip(scope.origin.as_ref()) else {
+        return Err(error_with_hint("`surveyed` needs a recipe and a node", "write `surveyed(\"NAME\", node)`"));
+    };
+    Ok(Value::from(node.values.surveyed.get(&format!("{}/{name}", origin.recipe)).map_or("", String::as_str)))
 }
 
 /// `published(ROLE, NAME)`: a value of the first node with a role. The role must be one that the reader needs: its nodes are

@@ -91,7 +91,11 @@ pub(crate) fn members(desired: &[DesiredNode], reports: Reports<'_>, moving: &BT
         let member = stays.then(|| member(&node.name, &node.group, reports));
         let none =
             || Member { group: node.group.clone(), addresses: Vec::new(), facts: None, values: NodeValues::default() };
-        (node.name.clone(), member.unwrap_or_else(none))
+        let mut member = member.unwrap_or_else(none);
+        if let Some(surveyed) = reports.observation.surveyed.get(&node.name) {
+            member.values.surveyed = surveyed.clone().into();
+        }
+        (node.name.clone(), member)
     };
     Members(desired.iter().map(member).collect())
 }

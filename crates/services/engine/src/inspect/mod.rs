@@ -16,4 +16,5 @@ pub(crate) mod preflight;
 pub(crate) mod previews;
 pub(crate) mod probes;
 pub(crate) mod protection;
+pub(crate) mod survey;
 pub(crate) mod systems;

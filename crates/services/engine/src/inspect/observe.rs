@@ -41,6 +41,8 @@ pub(crate) struct Observation {
     pub(crate) machines: BTreeMap<MachineId, Machine>,
     pub(crate) intents: Vec<Intent>,
     pub(crate) assignment: Assignment,
+    /// What the surveys of recipes have decided for this plan. Nodes without an entry have their recorded values.
+    pub(crate) surveyed: BTreeMap<NodeName, BTreeMap<String, String>>,
 }
 
 /// The value of a cluster's ownership tag. It is derived from the CA, which exists as long as the cluster, so that machines
@@ -95,7 +97,8 @@ pub(crate) async fn observe_available(config: &EngineConfig, name: &ClusterName)
     }
     let records: BTreeMap<NodeName, NodeRecord> = nodes.into_iter().map(|node| (node.name.clone(), node)).collect();
     let (name, assignment) = (name.clone(), Assignment::default());
-    let mut observation = Observation { name, cluster, owner_tag, records, machines, intents, assignment };
+    let mut observation =
+        Observation { name, cluster, owner_tag, records, machines, intents, assignment, surveyed: BTreeMap::new() };
     observation.assignment = muster_plan::assign(&observation.observed(), &observation.recorded());
     Ok(Available { observation, silent, is_any })
 }

@@ -213,8 +213,11 @@ impl RunState {
     }
 
     /// Stores the values of a node. If one that others may have used changes, the run is planned again.
-    pub(crate) fn set_values(&self, node: &NodeName, values: NodeValues) {
+    pub(crate) fn set_values(&self, node: &NodeName, mut values: NodeValues) {
         let mut members = self.members.lock();
+        // What the plan has decided holds for the whole run.
+        values.surveyed =
+            members.0.get(node).map(|member| std::sync::Arc::clone(&member.values.surveyed)).unwrap_or_default();
         // Changing the members copies them, and most nodes have no values.
         let Some(before) = members.0.get(node).map(|member| &member.values).filter(|before| **before != values) else {
             return;
@@ -242,7 +245,7 @@ impl RunState {
         if let Some(member) = self.members.lock().0.get_mut(node) {
             member.addresses.clear();
             member.facts = None;
-            member.values = NodeValues::default();
+            member.values.known.clear();
         }
         address.send_replace(Address::Unknown);
         self.change(node);

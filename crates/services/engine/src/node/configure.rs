@@ -23,7 +23,7 @@ use crate::node::config_diff::{has_document, possible};
 use crate::node::context::{NodeRun, Source};
 use crate::node::earlier_rules::{Rendering, as_run};
 use crate::node::name_list::some;
-use crate::node::{checks, packages, turns};
+use crate::node::{checks, owner_tasks, packages, turns};
 use crate::planning::change_rules::gate;
 use crate::run::fault::{Fault, LOG_LINES_MAX, Stop};
 use crate::run::retry::Tries;
@@ -90,6 +90,7 @@ pub(crate) async fn configure(node: &mut NodeRun<'_>) -> Result<(), Stop> {
         node.run.pace.done(&node.action.group, begun.elapsed());
     }
     node.tally.applied += 1;
+    owner_tasks::record_survey(node);
     node.record.document = Some(Redacted::new(rendered.document.clone()));
     node.record.document_hash = Some(rendered.hash.clone());
     become_healthy(node, &link, &rendered).await?;

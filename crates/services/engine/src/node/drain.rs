@@ -31,6 +31,7 @@ pub(crate) enum Reason {
     /// The machine has disappeared.
     Lost,
     Reboot,
+    Update,
     Stop,
     /// All nodes are stopped.
     Shutdown,
@@ -150,7 +151,7 @@ async fn record_leaving(node: &mut NodeRun<'_>, phase: Phase, reason: &str) -> R
     node.save().await
 }
 
-pub(super) fn hooks_of(node: &NodeRun<'_>, kind: HookKind) -> Result<Vec<Hook>, Stop> {
+pub(crate) fn hooks_of(node: &NodeRun<'_>, kind: HookKind) -> Result<Vec<Hook>, Stop> {
     let hooks = |members: &Members| node.run.desired_state.hooks(node.name(), kind, members);
     let found = node.run.state.with_leaving(hooks).unwrap_or_else(|| node.run.state.with_members(hooks));
     found.map_err(|fault| match fault {

@@ -233,6 +233,7 @@ async fn joined(node: &mut NodeRun<'_>, status: StatusReply) -> Result<(), Stop>
         node.run.emitter.warn(Some(node.name()), message).await;
     }
     owner_tasks::name_machine(node);
+    owner_tasks::record_survey(node);
     node.run.state.set_facts(node.name(), &status.facts);
     node.run.state.arrived(node.name());
     node.is_starting = is_starting(&status);

@@ -108,7 +108,13 @@ pub(crate) async fn update_facts(node: &mut NodeRun<'_>) -> Result<(), EngineErr
     data::update_protection(node).await?;
     let has_new_claims = data::update_claims(node);
     let has_new_vars = asked && gate::record_vars(node);
-    if said.is_none() && !has_new_claims && !has_new_vars && (!asked || node.record.reason == outdated) {
+    let has_new_survey = asked && owner_tasks::record_survey(node);
+    if said.is_none()
+        && !has_new_claims
+        && !has_new_vars
+        && !has_new_survey
+        && (!asked || node.record.reason == outdated)
+    {
         return Ok(());
     }
     node.record.facts = said.or(node.record.facts.take());

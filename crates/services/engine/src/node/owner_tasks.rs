@@ -17,6 +17,17 @@ pub(crate) fn name_machine(node: &mut NodeRun<'_>) {
     }
 }
 
+/// Copies what surveys have decided for the node into its record. Returns whether that has changed it.
+pub(crate) fn record_survey(node: &mut NodeRun<'_>) -> bool {
+    let text = node.run.state.with_members(|members| {
+        let surveyed = &*members.0.get(node.name())?.values.surveyed;
+        serde_json::to_string(surveyed).ok().filter(|_| !surveyed.is_empty()).map(Redacted::new)
+    });
+    let before = node.record.values.remove(NodeValues::SURVEYED);
+    node.record.values.extend(text.clone().map(|text| (NodeValues::SURVEYED.to_owned(), text)));
+    before != text
+}
+
 pub(crate) async fn run_owner_tasks(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     let (run, Some(desired)) = (node.run, node.desired) else { return Ok(()) };
     for task in &desired.recipes.tasks {

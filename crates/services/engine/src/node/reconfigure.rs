@@ -8,7 +8,7 @@ use crate::members::versions::FollowerFailed;
 use crate::node::configure::Reloads;
 use crate::node::context::NodeRun;
 use crate::node::name_list::some;
-use crate::node::{checks, configure};
+use crate::node::{checks, configure, owner_tasks};
 use crate::planning::change_rules::gate;
 use crate::run::fault::{Fault, Stop};
 
@@ -51,6 +51,7 @@ pub(crate) async fn apply_update(node: &mut NodeRun<'_>, rendered: Rendered) -> 
     Box::pin(gate::pass(node, &link, &rendered)).await?;
     node.tally.applied += 1;
     configure::apply(node, &link, &rendered, Reloads::IfChanged).await?;
+    owner_tasks::record_survey(node);
     node.record.document = Some(Redacted::new(rendered.document.clone()));
     node.record.document_hash = Some(rendered.hash.clone());
     checks::run_checks(node, &link, &rendered).await?;

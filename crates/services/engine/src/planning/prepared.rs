@@ -15,6 +15,7 @@ use crate::inspect::observe::Observation;
 use crate::inspect::previews::Previews;
 use crate::members::state::InitialState;
 use crate::members::vpn::plan::VpnPlan;
+use crate::planning::change_rules::finding::Finding;
 use crate::planning::change_rules::together::Together;
 use crate::planning::moves::Moves;
 use crate::planning::overrides::Overrides;
@@ -42,6 +43,7 @@ pub struct Prepared {
     pub(crate) replies: Replies,
     pub(crate) previews: Previews,
     pub(crate) together: Vec<Together>,
+    pub(crate) survey_findings: Vec<(NodeName, Finding)>,
     pub(crate) warnings: Vec<String>,
     /// Of nodes that it changes, if their recipes list systems.
     pub(crate) systems: BTreeMap<NodeName, System>,

@@ -43,6 +43,10 @@ pub enum NodeOperation {
     Upgrade,
     /// Drained, their packages updated, rebooted if these need it, checked, resumed.
     Update,
+    /// Their recipes are told to reboot them when they have no more work.
+    RebootWhenIdle,
+    /// The same for an update.
+    UpdateWhenIdle,
 }
 
 impl NodeOperation {
@@ -51,9 +55,9 @@ impl NodeOperation {
             Self::Drain => "drain",
             Self::Resume => "resume",
             Self::Stop => "stop",
-            Self::Reboot => "reboot",
+            Self::Reboot | Self::RebootWhenIdle => "reboot",
             Self::Upgrade => "upgrade",
-            Self::Update => "update",
+            Self::Update | Self::UpdateWhenIdle => "update",
         }
     }
 
@@ -62,10 +66,15 @@ impl NodeOperation {
         matches!(self, Self::Reboot | Self::Upgrade | Self::Update)
     }
 
+    /// Whether the nodes carry it out by themselves, after the command has ended.
+    pub fn is_deferred(self) -> bool {
+        matches!(self, Self::RebootWhenIdle | Self::UpdateWhenIdle)
+    }
+
     /// The phase of nodes after the operation.
     pub fn aim(self) -> Phase {
         match self {
-            Self::Drain => Phase::Draining,
+            Self::Drain | Self::RebootWhenIdle | Self::UpdateWhenIdle => Phase::Draining,
             Self::Stop => Phase::Stopped,
             Self::Resume | Self::Reboot | Self::Upgrade | Self::Update => Phase::Ready,
         }
@@ -329,6 +338,8 @@ async fn operate(
             NodeOperation::Reboot => reboot(node).await,
             NodeOperation::Upgrade => upgrade(node).await,
             NodeOperation::Update => Box::pin(update(node)).await,
+            NodeOperation::RebootWhenIdle => Box::pin(update::defer(node, Reason::Reboot)).await,
+            NodeOperation::UpdateWhenIdle => Box::pin(update::defer(node, Reason::Update)).await,
         },
     };
     match done {
@@ -408,6 +419,7 @@ async fn upgrade(node: &mut NodeRun<'_>) -> Result<(), Stop> {
 }
 
 async fn update(node: &mut NodeRun<'_>) -> Result<(), Stop> {
+    drain::run_hooks(node, HookKind::Update, Reason::Update).await?;
     drain::withdraw(node, Drained::Stopped, Reason::Reboot).await?;
     let installed = update::install(node).await;
     if let Err(Stop::Node(fault)) = &installed {

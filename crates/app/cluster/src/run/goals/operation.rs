@@ -52,6 +52,14 @@ impl<'a> OperationGoal<'a> {
             return Ok(Evacuation::None);
         }
 
+        if operation.is_deferred() {
+            let message = "the cluster has services, which nothing would move before a node restarts by itself";
+            return Err(Failure::usage(
+                message,
+                "omit `--when-idle`, or add `--no-drain` if they may stop with the node",
+            ));
+        }
+
         Ok(match (operation, engine.policy().batch) {
             (NodeOperation::Resume, _) => Evacuation::None,
             (NodeOperation::Drain, _) => Evacuation::AtOnce(Vec::from_iter(nodes.clone()), Absence::Drain),

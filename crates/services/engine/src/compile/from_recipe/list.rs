@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use muster_doc::{Diagnostic, Node, Span, Spanned, Tree, codes};
-use muster_recipe::{Function, Role};
+use muster_recipe::{Function, RecipeFile, Role};
 use muster_spec::{ClusterSpec, GroupSpec, RecipeRef};
 use muster_types::GroupName;
 
@@ -57,7 +57,8 @@ pub(in crate::compile) fn conflicts(selected: &[Selected<'_>], vars: &Tree) -> V
             let used = |one: &Selected<'_>| -> BTreeSet<String> {
                 one.function.parts.iter().skip(usize::from(is_same)).flat_map(|part| claims(part)).collect()
             };
-            for what in used(first).intersection(&used(second)) {
+            let equal = if is_same { equal_files(&first.function, &second.function) } else { BTreeSet::new() };
+            for what in used(first).intersection(&used(second)).filter(|what| !equal.contains(*what)) {
                 found.push(error(format!("{both} both use {what}"), "put them into different groups".to_owned()));
             }
             let theirs = second.function.vars();
@@ -71,9 +72,23 @@ pub(in crate::compile) fn conflicts(selected: &[Selected<'_>], vars: &Tree) -> V
     found
 }
 
+/// The claims of the files that two roles of one recipe write from the same source.
+fn equal_files(one: &Function<'_>, other: &Function<'_>) -> BTreeSet<String> {
+    let is_equal = |file: &&RecipeFile| {
+        other.parts.iter().flat_map(|part| &part.files).any(|theirs| {
+            theirs.path.value == file.path.value && theirs.content.span == file.content.span && theirs.mode == file.mode
+        })
+    };
+    one.parts.iter().flat_map(|part| &part.files).filter(is_equal).map(claim_of).collect()
+}
+
+fn claim_of(file: &RecipeFile) -> String {
+    format!("the file `{}`", file.path.value)
+}
+
 /// What only one recipe of a node can use, in words.
 fn claims(part: &Role) -> Vec<String> {
-    let files = part.files.iter().map(|file| format!("the file `{}`", file.path.value));
+    let files = part.files.iter().map(claim_of);
     let sections = || part.sections().map(|(_, section)| section);
     let ports = sections().flat_map(|section| &section.ports).map(|port| format!("the port {port}"));
     let reloads = sections().filter_map(|section| section.reload.as_ref()?.as_seq()).flatten();

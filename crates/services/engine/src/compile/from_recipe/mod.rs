@@ -105,6 +105,7 @@ pub(super) struct RecipeInputs<'a> {
     pub(super) groups: &'a [&'a str],
     /// Whether only the recipes use the group's variables.
     pub(super) lone: bool,
+    pub(super) has_edition_defaults: bool,
 }
 
 /// Reads the settings of the group's recipes, and checks its variables. `recipes` are those of its list that can be read.
@@ -133,8 +134,13 @@ pub(super) fn from_recipes(
         let needs = needs(function, &reference.value);
         let mut own = OfRecipe { origin: Some(origin(function.recipe, &needs)), ..OfRecipe::default() };
         own.named_values = conditions.prepare(function, out);
+        let defaults = if inputs.has_edition_defaults {
+            function.edition_defaults(reference.span)
+        } else {
+            function.defaults(reference.span)
+        };
         for vars in inputs.vars {
-            let merged = function.defaults(reference.span).merged(&vars_of(&function.recipe.name, vars));
+            let merged = defaults.merged(&vars_of(&function.recipe.name, vars));
             let (unknown, names) = (unknown.as_ref().filter(|_| at == 0), ClusterNames { groups: Some(inputs.groups) });
             out.extend(function.check_vars(&merged, unknown, reference.span, names));
             let completed = function.completed(&merged);
@@ -193,6 +199,7 @@ impl FromRecipes {
             if !self.hooks.iter().any(|(_, of, known)| *of == kind && known.command.span == hook.command.span) {
                 self.hooks.push((at, kind, hook.clone()));
             }
+            self.for_owner.surveys.extend((kind == HookKind::SurveyAsk).then(|| function.recipe.name.clone()));
             self.for_owner.has_join_hook |= kind == HookKind::Join;
             self.for_owner.has_cluster_health |= kind == HookKind::ClusterHealth;
         }

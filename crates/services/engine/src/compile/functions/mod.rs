@@ -40,10 +40,26 @@ pub(super) fn configure(environment: &mut Environment<'static>) {
     environment.add_filter("b64encode", |text: &str| base64::engine::general_purpose::STANDARD.encode(text));
     environment.add_filter("hash", |text: Cow<'_, str>, kind: Option<String>| hash(&text, kind.as_deref()));
     environment.add_filter("pick", pick);
+    environment.add_filter("from_json", |text: &str| {
+        let parsed = serde_json::from_str(text).map(from_json);
+        parsed.map_err(|error| error_with_hint(format!("the text is not JSON: {error}"), "make it with `to_json`"))
+    });
     key_filters::add(environment);
     environment.add_function("cut", |text: &str, start: usize, end: usize| -> String {
         text.chars().skip(start).take(end.saturating_sub(start)).collect()
     });
+}
+
+fn from_json(json: serde_json::Value) -> Value {
+    use serde_json::Value as Json;
+    match json {
+        Json::Null => Value::from(()),
+        Json::Bool(truth) => Value::from(truth),
+        Json::Number(number) => number.as_i64().map_or_else(|| Value::from(number.as_f64()), Value::from),
+        Json::String(text) => Value::from(text),
+        Json::Array(items) => items.into_iter().map(from_json).collect(),
+        Json::Object(entries) => Value::from_pairs(entries.into_iter().map(|(key, value)| (key, from_json(value)))),
+    }
 }
 
 /// Hashes a text; returns lower-case hex.
@@ -91,6 +107,10 @@ pub(super) fn find(name: &str, scope: &Arc<Scope>) -> Option<Value> {
         "published" => {
             let scope = Arc::clone(scope);
             Value::from_function(move |role: &str, name: &str| values::published(&scope, role, name))
+        }
+        "surveyed" => {
+            let scope = Arc::clone(scope);
+            Value::from_function(move |name: &str, of: Option<Value>| values::surveyed(&scope, name, of.as_ref()))
         }
         "getip" => Value::from_function(move |of: Value| first(&view, &of).map(|node| node.address())),
         "getprivip" => Value::from_function(move |of: Value| first(&view, &of).map(|node| node.private_address())),

@@ -368,7 +368,7 @@ pub(super) struct RecipeFolder {
 pub(super) fn recipe_folder(folder: &Path, name: &str) -> Result<Option<RecipeFolder>, Diagnostic> {
     let beside = folder.join(RECIPES).join(name);
     if !beside.is_dir() {
-        let files = built_in(name);
+        let files = with_borrowed(built_in(name));
         let found = RecipeFolder { place: None, shown: format!("built-in:{name}"), files };
         return Ok(Some(found).filter(|found| !found.files.is_empty()));
     }
@@ -377,7 +377,7 @@ pub(super) fn recipe_folder(folder: &Path, name: &str) -> Result<Option<RecipeFo
         let message = format!("the recipe `{name}` cannot be read: {reason}");
         Diagnostic::error(codes::RECIPE_LOADING, message, "check the files in the recipe's folder")
     })?;
-    Ok(Some(RecipeFolder { place: Some(beside), shown: format!("{RECIPES}/{name}"), files }))
+    Ok(Some(RecipeFolder { place: Some(beside), shown: format!("{RECIPES}/{name}"), files: with_borrowed(files) }))
 }
 
 /// The names of the recipes that a cluster file in this folder can use.
@@ -386,6 +386,18 @@ pub(super) fn recipe_names(folder: &Path) -> BTreeSet<String> {
     let beside = beside.filter(|entry| entry.path().is_dir()).filter_map(|entry| entry.file_name().into_string().ok());
     let built_in = BuiltIn::iter().filter_map(|path| path.split_once('/').map(|(name, _)| name.to_owned()));
     beside.filter(|name| !name.starts_with('.')).chain(built_in).collect()
+}
+
+/// Adds the files of built-in recipes that a recipe names, as in `source: built-in/nfs/share.sh`.
+fn with_borrowed(mut files: BTreeMap<String, String>) -> BTreeMap<String, String> {
+    let main = files.get("recipe.yaml").cloned().unwrap_or_default();
+    for word in main.split(|letter: char| letter.is_whitespace() || ",}\"'".contains(letter)) {
+        let file = word.strip_prefix("built-in/").filter(|path| !path.contains("..")).and_then(BuiltIn::get);
+        if let Some(text) = file.and_then(|file| String::from_utf8(file.data.into_owned()).ok()) {
+            files.entry(word.to_owned()).or_insert(text);
+        }
+    }
+    files
 }
 
 fn built_in(name: &str) -> BTreeMap<String, String> {

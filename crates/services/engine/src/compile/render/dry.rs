@@ -13,7 +13,7 @@ use muster_types::{GroupName, NodeName};
 
 use crate::compile::context::{ClusterView, noting};
 use crate::compile::render::NodeConfig;
-use crate::compile::{Compiled, Member, Members, NodeValues, RenderFault};
+use crate::compile::{Compiled, HookKind, Member, Members, NodeValues, RenderFault};
 
 /// Documentation addresses (RFC 5737) as placeholders for unknown ones.
 const TRIAL_ADDRESS: [u8; 3] = [192, 0, 2];
@@ -32,7 +32,9 @@ impl Compiled {
         let mut following = Vec::new();
         let view = self.view(&members);
         for (name, group) in tried {
-            for hook in self.groups.get(&group).map_or(&[][..], |group| &group.hooks) {
+            let hooks = self.groups.get(&group).map_or(&[][..], |group| &group.hooks);
+            // Only a plan has the answers of a survey.
+            for hook in hooks.iter().filter(|hook| hook.kind != HookKind::SurveyDecide) {
                 if let Err(RenderFault::Bad(mut errors)) = self.hooks(&name, hook.kind, &members) {
                     found.append(&mut errors);
                 }

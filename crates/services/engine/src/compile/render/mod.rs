@@ -10,6 +10,7 @@ mod open_ports;
 mod origins;
 mod reloads;
 mod rules;
+pub(crate) mod survey;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

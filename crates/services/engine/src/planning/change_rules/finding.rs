@@ -30,6 +30,8 @@ pub(crate) enum Verdict {
     Refused,
     Risk(Risk),
     Irreversible,
+    /// The plan shows it, and nothing else follows from it.
+    Warning,
     /// A validator refuses its file.
     Invalid,
     /// The program of a validator is missing. `has_file`: the node has a file at that path.
@@ -96,11 +98,11 @@ impl Subject {
         }
     }
 
-    pub(super) fn unknown(&self, cause: &str) -> Finding {
+    pub(crate) fn unknown(&self, cause: &str) -> Finding {
         self.finding(Verdict::Unknown, cause)
     }
 
-    fn answer(&self, line: &str) -> Finding {
+    pub(crate) fn answer(&self, line: &str) -> Finding {
         let (word, text) = line.split_once(':').unwrap_or_default();
         let verdict = match word {
             "refuse" => Verdict::Refused,
@@ -108,6 +110,7 @@ impl Subject {
             "loses_data" => Verdict::Risk(Risk::LOSES_DATA),
             "opens_access" => Verdict::Risk(Risk::OPENS_ACCESS),
             "irreversible" => Verdict::Irreversible,
+            "warning" => Verdict::Warning,
             // Such a line may be the content of a private file.
             _ => return self.unknown("it has printed a line that is not an answer"),
         };
@@ -133,7 +136,7 @@ impl Finding {
     pub(crate) fn entry(&self, node: &NodeName) -> ResourceChange {
         let Self { subject, verdict, text } = self;
         let reason = match (verdict, subject) {
-            (Verdict::Risk(_) | Verdict::Irreversible, _) => text.clone(),
+            (Verdict::Risk(_) | Verdict::Irreversible | Verdict::Warning, _) => text.clone(),
             (Verdict::Refused, Subject::WayBack(_)) => format!("its check refuses the way back: {text}"),
             (Verdict::Unknown, Subject::WayBack(_)) => format!("the risk of the way back is unknown: {text}"),
             (Verdict::Refused, _) => format!("its check refuses: {text}"),
@@ -149,6 +152,7 @@ impl Finding {
         match verdict {
             // No edit can correct the installed check, so the administrator may overrule it for each node.
             Verdict::Refused | Verdict::Unknown if self.is_about_way_back() => entry.destroying_data_of(node),
+            Verdict::Warning => entry,
             Verdict::Risk(risk) => entry.with_risk(*risk),
             Verdict::Irreversible => ResourceChange { irreversible: true, ..entry },
             Verdict::Unknown => entry.with_risk(Risk::LOSES_DATA.and(Risk::INTERRUPTS_WORK)),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use muster_api::{Origins, PREVIEW, PreviewRequest};
 use muster_cloudinit::{ended_passwords, ends_access};
 use muster_doc::{Key, Node, SourceMap, parse};
-use muster_types::Redacted;
+use muster_types::{Redacted, ResourceKind};
 
 use super::edit::{Before, Edit};
 use super::examination::{Examiner, Scope};
@@ -62,6 +62,15 @@ impl<'a> Gate<'a> {
     /// Returns the findings of validators that a part of the document may still end.
     pub(super) async fn check(&self, node: &mut NodeRun<'_>) -> Result<Vec<Finding>, Stop> {
         let findings = self.objections(node, Scope::Everything).await;
+        // A survey is not repeated, so its refusal holds also in a run that only ends access.
+        let mut own = node.run.changes.iter().filter(|change| change.node.as_ref() == Some(node.name()));
+        if findings.is_empty()
+            && let Some(change) = own.find(|change| change.is_refused && change.kind == ResourceKind::Configuration)
+        {
+            let fault = Fault::new(change.reason.clone(), "correct the file or the node, and run `muster up` again");
+            return Err(self.stop(node, fault).await);
+        }
+
         let has_stage = stages::before_files(&self.edit).or_else(|| self.before_reloads(node, &findings)).is_some();
         if findings.iter().all(|finding| has_stage && finding.is_about_file()) {
             return Ok(findings);
@@ -120,6 +129,7 @@ impl<'a> Gate<'a> {
         let access = Access::Agent(&**self.link);
         let examiner = Examiner { node: node.name(), access, redactor: &node.run.emitter.redactor };
         let mut findings = examiner.examine(&self.edit, scope).await;
+        findings.retain(|finding| finding.verdict != Verdict::Warning);
         // A first configuration is never reverted.
         findings.retain(|finding| !(self.edit.is_first && finding.verdict == Verdict::Irreversible));
         findings.retain(|finding| !finding.is_approved(node.name(), node.run.changes));

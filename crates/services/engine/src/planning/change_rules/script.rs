@@ -35,7 +35,7 @@ const END: &str = "END OF THE EXAMINATION";
 /// Succeeds if `count` checks have ended without an objection, and otherwise prints why not.
 const REVERT_VERDICT: &str = r#"
 $2 == "exit" && $3 == 0 { passed++ }
-$2 == "out" && $3 != "irreversible:" { sub(/^[0-9]+ out /, ""); objection = $0 }
+$2 == "out" && $3 != "irreversible:" && $3 != "warning:" { sub(/^[0-9]+ out /, ""); objection = $0 }
 END {
   if (objection != "") print objection
   else if (passed != count) print "the risk of a revert is unknown"

@@ -69,9 +69,22 @@ impl Resource for Checks {
         let prepared = inputs.prepared;
         let mut plan = ResourcePlan::default();
         let mut postponed: BTreeMap<String, Vec<NodeName>> = BTreeMap::new();
+        let mut warnings: BTreeMap<String, Vec<NodeName>> = BTreeMap::new();
+        let mut add = |node: &NodeName, review: &Review, finding: &Finding| {
+            // What a survey says of a node that stays as it is must not stop the others.
+            let is_changed = |action: &Action| action.node == *node && action.verb != Verb::Keep;
+            if finding.verdict != Verdict::Warning && prepared.actions().iter().any(is_changed) {
+                return Some(review.entry(node, finding, prepared.overrides.extent));
+            }
+            warnings.entry(finding.text.clone()).or_default().push(node.clone());
+            None
+        };
+        for (node, finding) in &prepared.survey_findings {
+            let is_protected = prepared.observation.records.get(node).is_some_and(holds_data);
+            plan.changes.extend(add(node, &Review { is_protected, ..Review::default() }, finding));
+        }
         for (node, review) in seen {
-            let extent = prepared.overrides.extent;
-            plan.changes.extend(review.findings.iter().map(|finding| review.entry(&node, finding, extent)));
+            plan.changes.extend(review.findings.iter().filter_map(|finding| add(&node, &review, finding)));
             for (name, reason) in review.irreversible {
                 plan.changes.push(ResourceChange { irreversible: true, ..update(name, reason).on(&node) });
             }
@@ -80,6 +93,7 @@ impl Resource for Checks {
             }
         }
 
+        plan.warnings.extend(warnings.iter().map(|(text, nodes)| format!("{}: {text}", fold(nodes))));
         for (text, nodes) in postponed {
             plan.warnings.push(format!("the check of {} has to wait for the run: {text}", fold(&nodes)));
         }
@@ -148,10 +162,11 @@ impl Candidate<'_> {
         };
 
         let has_guesses = !is_exact && self.comparison.rendered(name, 1).is_none_or(|it| it.hash != rendered.hash);
+        let repeated = if has_guesses { self.with_other_guess(before, &findings).await } else { Vec::new() };
         let may_pass_later = self.may_pass_later(&edit, &findings);
         for finding in findings {
             let entry = finding.entry(name);
-            let cause = if has_guesses && entry.is_refused {
+            let cause = if has_guesses && entry.is_refused && !repeated.contains(&finding) {
                 "with guesses for new nodes"
             } else if finding.is_about_file() && may_pass_later {
                 "without the new packages, accounts, mounts or certificates"
@@ -162,6 +177,14 @@ impl Candidate<'_> {
             review.postponed.push(format!("{cause}, the configuration {} fails: {}", entry.name, entry.reason));
         }
         review
+    }
+
+    /// The refusals of checks with other guesses. One that has the same words does not depend on them.
+    async fn with_other_guess(&self, before: Before<'_>, findings: &[Finding]) -> Vec<Finding> {
+        let is_refusal = |finding: &Finding| finding.verdict == Verdict::Refused;
+        let rendered = findings.iter().any(is_refusal).then(|| self.comparison.rendered(&self.node.name, 1)).flatten();
+        let Some(edit) = rendered.and_then(|rendered| Edit::new(before, &rendered)) else { return Vec::new() };
+        self.examine(&edit, before).await.into_iter().flatten().filter(is_refusal).collect()
     }
 
     /// `None` if the machine cannot be asked.
