@@ -31,9 +31,9 @@ vars:
   security_updates: { type: bool, default: true, help: whether they are installed each day; nothing is rebooted }
   manual_updates:
     type: list
-    default: [containerd, docker, galera, mariadb-server, munge, postgresql-, rabbitmq-server, slurm]
+    default: [containerd, cuda, docker, galera, libcuda, libnvidia, mariadb-server, munge, nvidia, postgresql-, rabbitmq-server, slurm]
     items: { type: text, pattern: "[a-z0-9+.-]+" }
-    help: "packages whose names begin like this wait for `muster node update`, since they restart services"
+    help: "packages whose names begin like this wait for `muster node update`, since they restart services or break GPUs"
 
 data:
   time:

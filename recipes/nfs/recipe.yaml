@@ -33,6 +33,10 @@ secrets:
 
 # Clients that use SFTP cannot connect with the former keys.
 together: [/etc/nfs-share/host_key, /etc/nfs-share/client_key]
+check: { source: check.sh }
+
+files:
+  /etc/nfs-share/share.sh: { source: share.sh }
 
 roles:
   server:
@@ -51,7 +55,6 @@ roles:
     disks: [/srv/nfs]
     files:
       /etc/ganesha/ganesha.conf: { template: ganesha.conf.j2 }
-      /etc/nfs-share/sshd_config: { source: sshd_config }
       /etc/nfs-share/host_key: { template: host_key.j2, mode: "0600" }
       /etc/nfs-share/authorized_keys: { template: authorized_keys.j2 }
       /etc/systemd/system/nfs-share-sftp.service: { template: sftp.service.j2 }
@@ -60,7 +63,7 @@ roles:
         files: [/etc/ganesha/ganesha.conf]
         on_change: reload
         before: test -d /srv/nfs/share || install -d -m 1777 /srv/nfs/share
-      nfs-share-sftp: { files: [/etc/nfs-share/sshd_config, /etc/nfs-share/host_key] }
+      nfs-share-sftp: { files: [/etc/nfs-share/host_key] }
     health: { ports: [2049, 2050] }
 
   client:

@@ -4,6 +4,8 @@ description: A Slurm cluster with accounting. The head schedules jobs, compute n
 systems:
   debian-12:
     values:
+      # The release of Slurm in its packages.
+      slurm: "22.05"
       common: [munge, slurm-client, iproute2]
       head: [slurmctld, slurmdbd, mariadb-server]
       backup: [slurmctld]
@@ -26,8 +28,11 @@ systems:
       mariadb: /etc/mysql/mariadb.conf.d
       # Whether units have to be enabled, and told where their options are.
       plain_units: false
-  debian-13: { values: { hides_cloud_nodes: false } }
-  ubuntu-24.04: { tested: false, values: { hides_cloud_nodes: false } }
+      # Whether the packages come from EPEL: they install a slurm.conf, and need the repository CRB.
+      from_epel: false
+  debian-13: { values: { slurm: "24.11", hides_cloud_nodes: false } }
+  ubuntu-22.04: { refused: "its Slurm 21.08 lacks cgroup v2 and settings that the recipe needs, so upgrade the host to Ubuntu 24.04" }
+  ubuntu-24.04: { tested: false, values: { slurm: "23.11", hides_cloud_nodes: false } }
   rocky-9:
     tested: false
     values:
@@ -50,14 +55,39 @@ systems:
       spool: /var/spool/slurm/d
       mariadb: /etc/my.cnf.d
       plain_units: true
+      from_epel: true
   redhat: { refused: it has the names of packages only for version 9 of Rocky Linux and its relatives }
 
 vars:
   production:
     type: bool
     default: false
-    help: "whether memory and GPUs are scheduled, jobs confined, priorities set by fair share, and nodes checked"
+    edition_default: true
+    help: "whether memory and GPUs are scheduled, jobs confined, and priorities set by fair share; on with the edition"
     irreversible: Slurm counts cores differently, and going back can abort jobs
+  homes:
+    type: text
+    default: local
+    edition_default: shared
+    choices: [local, shared]
+    help: "`shared`, the default with the edition, adds /home to the shared folders"
+  node_names:
+    type: text
+    default: cluster
+    edition_default: hosts
+    choices: [cluster, hosts]
+    help: "with `hosts`, the default with the edition, hosts that join keep their own names in Slurm, and jobs can resolve all names"
+  gpus:
+    type: list
+    default: []
+    help: "types and shards of GPUs, as in `[{group: gpu, type: a100, shards: 4}]`; the first entry that fits a GPU applies"
+    items:
+      type: mapping
+      keys:
+        group: { type: group, help: the group of compute nodes }
+        type: { type: text, default: "", pattern: "([a-z][a-z0-9_.-]*)?", help: "the name for `--gres=gpu:TYPE:1`" }
+        shards: { type: number, default: 0, min: 0, max: 1000, help: "how many jobs with `--gres=shard:1` can share each GPU" }
+        devices: { type: list, items: { type: text }, default: [], help: "the GPUs, as in `[/dev/nvidia0]`; all if empty" }
   memory_per_cpu: { type: number, default: 0, min: 0, help: "MiB for each processor of a job that asks for no memory; by default what the smallest node has" }
   partition:
     type: text
@@ -73,7 +103,7 @@ vars:
       keys:
         name: { type: text, pattern: "[A-Za-z][A-Za-z0-9_-]*", help: the value for `--partition` }
         groups: { type: list, items: { type: group }, default: [], help: groups of compute nodes; all if empty }
-        max_time: { type: text, default: infinite, help: "time limit for jobs: minutes, h:mm:ss or d-hh:mm:ss" }
+        max_time: { type: text, default: infinite, pattern: "(?i:infinite|unlimited)|[0-9:-]+", help: "time limit for jobs: minutes, h:mm:ss or d-hh:mm:ss" }
         default: { type: bool, default: false, help: whether this is the default partition }
         options: { type: text, default: "", help: "further options of the partition, as in `PriorityTier=10 OverSubscribe=FORCE:2`" }
   users:
@@ -85,10 +115,25 @@ vars:
       keys:
         name: { type: text, pattern: "[a-z_][a-z0-9_.-]{0,30}", help: the login name }
         uid: { type: number, min: 1000, max: 4294967294, help: the user id on every node }
+        gid: { type: number, default: 0, min: 0, max: 4294967294, help: "the id of the user's primary group; by default one that is free on all nodes" }
+        groups: { type: list, items: { type: text, pattern: "[a-z_][a-z0-9_.-]{0,30}" }, default: [], help: further Unix groups }
+        max_jobs: { type: number, default: -1, min: -1, help: how many of the user's jobs may run at once; -1 is any number }
+        max_cpus: { type: number, default: -1, min: -1, help: how many processors they may use together }
+        max_gpus: { type: number, default: -1, min: -1, help: how many GPUs they may use together }
+        max_time: { type: text, default: "", pattern: "[0-9:-]*", help: "time limit of each job: minutes, h:mm:ss or d-hh:mm:ss" }
         account: { type: text, default: users, pattern: "[a-z0-9][a-z0-9_-]*", help: the Slurm account to charge }
         admin: { type: bool, default: false, help: whether the user is a Slurm administrator }
         shell: { type: text, default: "", help: "the login shell; without it, a new account gets /bin/bash, and that of an existing host keeps its own" }
         ssh_authorized_keys: { type: list, items: { type: text }, default: [], help: public keys for logging in over SSH }
+  unix_groups:
+    type: list
+    default: []
+    help: "ids for the `groups` of users, as in `[{name: lab, gid: 3000}]`; by default ones that are free on all nodes"
+    items:
+      type: mapping
+      keys:
+        name: { type: text, pattern: "[a-z_][a-z0-9_.-]{0,30}", help: the group }
+        gid: { type: number, min: 1000, max: 4294967294, help: its id on every node }
   accounts:
     type: list
     default: []
@@ -130,7 +175,7 @@ vars:
           help: "`SERVER:/PATH` for NFS, or a path that all nodes have mounted, as of a volume; by default `slurm/storage` or the head serves it"
         mode: { type: text, default: "0755", pattern: "[0-7]{3,4}", help: "its permissions, if it has to be created" }
         options: { type: text, default: "", pattern: "[A-Za-z0-9_=,.:-]*", help: options for mounting it with NFS }
-  shared_protocol: { type: text, default: auto, choices: [auto, nfs, sftp], help: "how the cluster serves `shared`; auto is SFTP for sandbox nodes and containers" }
+  shared_protocol: { type: text, default: auto, choices: [auto, nfs, sftp], help: "how the cluster serves `shared`; auto is NFS, or SFTP if the server cannot run that" }
   shared_home: { type: bool, default: false, help: "whether sandbox nodes or containers get one /home from their provider; `shared` works everywhere" }
   mpi: { type: bool, default: false, help: "whether Open MPI and compilers are installed, and `srun` uses PMIx" }
   modules: { type: text, default: "", pattern: "(/[A-Za-z0-9._-]+)*", help: "the folder in which Lmod finds modules, as in /opt/software/modules" }
@@ -164,72 +209,104 @@ vars:
   epilog_slurmctld: { type: text, default: "", help: "script: after a job, on the head, as `slurm`" }
   extra_conf: { type: text, default: "", help: lines to append to slurm.conf }
 
-secrets:
-  munge_key: { bytes: 128, as: base64, help: key for authentication between the cluster's daemons }
+let:
+  # For features that every node has. The files outside of features identify nodes that version 0.2 has configured.
+  always: true
+  # The node's name in Slurm.
+  name: "{{ surveyed('name') or node.name }}"
+  roles: "{{ group.recipes | select('startingwith', 'slurm/') | map('replace', 'slurm/', '') | list }}"
+  # All daemons have to agree on the account of the head's controller.
+  slurm_user: "{{ surveyed('slurm_user') or system.user }}"
+  starts_controller: "{{ 'head' in let.roles and (vars.production or role_members('compute') | length > 0 or not role_nodes('compute')) }}"
 
-data:
-  membership: { kind: disposable, paths: [/etc/slurm/slurm.conf, /var/lib/slurm/slurmd/conf-cache, /var/spool/slurmd, /var/spool/slurm/d] }
-  directory: { kind: disposable, paths: "/etc/sssd/{{ 'sssd.conf' if vars.ldap else 'unused' }}" }
-packages: "{{ system.common + (system.mpi if vars.mpi else []) + (system.modules if vars.modules else []) + (system.ldap if vars.ldap else [])
-  + (system.sftp if vars.shared and (vars.shared_protocol == 'sftp' or vars.shared_protocol == 'auto' and provider in ['local', 'docker']) else [])
-  + (system.nfs_client if vars.shared and provider not in ['local', 'docker'] else []) }}"
-starts: "{{ ['munge'] + (['sssd'] if vars.ldap else []) }}"
-shared_folders:
-  /home: { when: shared_home }
-without_login: [{ port: 111, what: "{{ 'the list of RPC services' if vars.shared and provider not in ['local', 'docker'] }}" }]
-files:
-  /etc/munge/munge.key: { template: munge.key.j2, mode: "0400", owner: "munge:munge" }
-  /etc/slurm/srun_prolog: { template: scripts/srun_prolog.j2, mode: "0755", when: srun_prolog }
-  /etc/slurm/srun_epilog: { template: scripts/srun_epilog.j2, mode: "0755", when: srun_epilog }
-  /usr/local/sbin/slurm-check: { template: slurm-check.sh.j2, mode: "0755" }
-  /etc/slurm/settings: { template: production/settings.j2, when: production, needed_by_data: true }
-  /etc/systemd/system/slurm-upkeep.service: { source: production/upkeep.service, when: production }
-  /usr/local/sbin/slurm-node: { source: production/slurm-node.sh, mode: "0755", when: production }
-  /usr/local/sbin/slurm-logins: { source: access/slurm-logins.sh, mode: "0755", when: production }
-  /etc/slurm/shares: { template: shares/settings.j2, when: shared }
-  /etc/slurm/shares.key: { template: shares/key.j2, mode: "0600", when: shared }
-  /etc/systemd/system/slurm-shares.service: { source: shares/slurm-shares.service, when: shared }
-  /usr/local/sbin/slurm-shares: { source: shares/slurm-shares.sh, mode: "0755", when: shared }
-  /etc/slurm/keys: { template: access/keys.j2, when: shared }
-  /etc/ssh/sshd_config.d/61-slurm-keys.conf: { template: access/sshd-keys.conf.j2, when: shared }
-  /etc/ssh/sshd_config.d/60-slurm-ldap.conf: { source: access/sshd-ldap.conf, when: ldap }
-  /etc/sssd/sssd.conf: { template: access/sssd.conf.j2, mode: "0600", when: ldap, needed_by_data: false }
-  /etc/slurm/ldap-ca.crt: { template: access/ldap-ca.crt.j2, when: ldap }
-  /etc/systemd/system/sssd.service.d/slurm.conf: { source: access/sssd-condition.conf, when: ldap }
-  /etc/systemd/system/slurm-ldap.path: { source: access/ldap.path, when: ldap }
-  /etc/systemd/system/slurm-ldap.service: { source: access/ldap.service, when: ldap }
-  /etc/profile.d/slurm-modules.sh: { template: modules.sh.j2, when: modules }
-cloud_init:
-  # With shared homes, the keys are in /etc/slurm/keys.
-  users: "{{ vars.users | pick('name', 'uid', *(['shell=', 'default_shell=/bin/bash'] if provider == 'ssh' else ['shell=/bin/bash']),
-    *([] if vars.shared | selectattr('path', 'eq', '/home') | list else ['ssh_authorized_keys'])) }}"
-reload:
-  - name: munge
-    files: [/etc/munge/munge.key]
-    command: systemctl restart munge{{ " && systemctl enable munge" if system.plain_units }}
-  - name: slurm-ldap
-    files: [/etc/sssd/sssd.conf, /etc/slurm/ldap-ca.crt, /etc/systemd/system/slurm-ldap.path]
-    # sssd starts its responders itself, and their sockets would fail.
-    command: >-
-      systemctl disable --now sssd-nss.socket sssd-pam.socket sssd-pam-priv.socket sssd-ssh.socket 2>/dev/null; systemctl reset-failed 'sssd*';
-      {{ "authselect select sssd && " if system.plain_units }}systemctl daemon-reload && systemctl enable --now slurm-ldap.path
-      && systemctl enable sssd && systemctl restart sssd
-  - name: slurm-sshd
-    files: [/etc/ssh/sshd_config.d/60-slurm-ldap.conf, /etc/ssh/sshd_config.d/61-slurm-keys.conf]
-    command: "! systemctl is-active --quiet sshd || systemctl reload sshd"
-  - name: slurm-shares
-    files: [/etc/slurm/shares, /etc/slurm/shares.key, /etc/systemd/system/slurm-shares.service, /usr/local/sbin/slurm-shares]
-    command: slurm-shares start
-  - name: slurm-upkeep
-    files: [/etc/slurm/settings, /etc/systemd/system/slurm-upkeep.service, /usr/local/sbin/slurm-node, /usr/local/sbin/slurm-logins]
-    command: slurm-node configure && systemctl daemon-reload && systemctl enable slurm-upkeep && systemctl restart slurm-upkeep
+  lists_homes: "{{ vars.shared | selectattr('path', 'eq', '/home') | list | length > 0 }}"
+  adds_homes: "{{ vars.homes == 'shared' and not vars.shared_home and not let.lists_homes }}"
+  shares_homes: "{{ let.lists_homes or let.adds_homes }}"
+  folders: "{{ ([{'path': '/home', 'from': '', 'mode': '0755', 'options': ''}] if let.adds_homes else []) + vars.shared }}"
+  own_folders: "{{ let.folders | rejectattr('from') | map(attribute='path') | list }}"
+  has_kernel: "{{ provider not in ['local', 'docker'] }}"
+  protocol: "{{ vars.shared_protocol if vars.shared_protocol != 'auto' else surveyed('protocol') or ('nfs' if let.has_kernel else 'sftp') }}"
+  is_server: "{{ 'storage' in let.roles or 'head' in let.roles and not role_nodes('storage') }}"
+  serves_nfs: "{{ let.is_server and let.own_folders | length > 0 and let.protocol == 'nfs' }}"
+  check_folders: "{{ ' && slurm-shares check' if let.folders else '' }}"
+
+  further_groups: "{{ (vars.users | map(attribute='groups') | map('join', ' ') | join(' ')).split() | unique | list }}"
+  # The entries of `users` in the cloud-config, as JSON. With shared homes, the account slurm-keys holds the keys of all.
+  logins: |
+    {% set all = namespace(users=[], keys=[]) %}
+    {% for user in vars.users %}
+      {% set ids = namespace(known={}) %}
+      {% set primary = surveyed('primary.' ~ user.name) %}
+      {% for name in [primary or user.name] + user.groups %}
+        {% set id = (surveyed('gid.' ~ name) or 0) | int %}
+        {# useradd gives the user's own group the same id, up to its limit. #}
+        {% if id and (let.further_groups or name != user.name or id != user.uid or id > 60000) %}
+          {% set ids.known = dict(ids.known, **{name: id}) %}
+        {% endif %}
+      {% endfor %}
+      {% set all.users = all.users + [dict(user, groups=user.groups or '', group_ids=ids.known or '', primary_group=primary)] %}
+      {% for key in user.ssh_authorized_keys if let.shares_homes %}
+        {% set all.keys = all.keys + [key | trim ~ ' for:' ~ user.name] %}
+      {% endfor %}
+    {% endfor %}
+    {% set shell = ['shell=', 'default_shell=/bin/bash'] if provider == 'ssh' else ['shell=/bin/bash'] %}
+    {% set keys = [] if let.shares_homes else ['ssh_authorized_keys'] %}
+    {% set service = {'system': true, 'shell': '/usr/sbin/nologin'} %}
+    {% set holder = dict(service, name='slurm-keys', homedir='/var/lib/slurm-keys', expiredate='1970-01-02', ssh_authorized_keys=all.keys) %}
+    {{ (all.users | pick('name', 'uid', 'groups=', 'group_ids=', 'primary_group=', *(shell + keys))
+      + ([holder] if all.keys else [])
+      + ([dict(service, name='slurm', uid=64030)] if let.slurm_user == 'slurm' and system.user != 'slurm' else [])) | to_json }}
+
+  # The nodes of slurm.conf and gres.conf, as JSON. Those that are created on demand have the size that the file gives them.
+  compute_nodes: |
+    {% macro describe(of, devices) %}
+      [{% for device in devices %}
+        {% for kind in vars.gpus if kind.group == of and device in (kind.devices or devices) %}
+          {{ dict(kind, device=device) | to_json if loop.first }}
+        {% else %}
+          {{ {'device': device, 'type': '', 'shards': 0} | to_json }}
+        {% endfor %}{{ ',' if not loop.last }}
+      {% endfor %}]
+    {% endmacro %}
+    {% set all = namespace(nodes=[]) %}
+    {% if let.roles != ['compute'] %}
+      {% set on_demand = groups | items | map('last') | selectattr('scale.by', 'eq', 'slurm') | rejectattr('scale.has_hosts') | list %}
+      {% for member in role_members('compute') if member.group not in on_demand | map(attribute='name') %}
+        {% set facts = member.facts %}
+        {% set all.nodes = all.nodes + [{
+          'name': surveyed('name', member) or member.name, 'member': member.name, 'group': member.group,
+          'place': 'NodeAddr=' ~ member.address, 'state': 'UNKNOWN', 'cpus': facts.cpus, 'memory': facts.memory_mb,
+          'sockets': facts.sockets, 'threads': facts.threads_per_core, 'gpus': describe(member.group, facts.gpus) | from_json,
+        }] %}
+      {% endfor %}
+      {% for of in on_demand %}
+        {% set given = (vars.elastic | selectattr('group', 'eq', of.name) | list or [{'cpus': 0, 'memory_mb': 0, 'gpus': 0}])[0] %}
+        {% set devices %}{% for number in range(given.gpus) %} /dev/nvidia{{ number }}{% endfor %}{% endset %}
+        {% set gpus = describe(of.name, devices.split()) | from_json %}
+        {% for index in (range(1, of.scale.max + 1) | list + of.nodes | map(attribute='index') | list) | unique %}
+          {% set all.nodes = all.nodes + [{
+            'name': of.node_prefix ~ '-' ~ index, 'member': of.node_prefix ~ '-' ~ index, 'group': of.name,
+            'place': 'Weight=10', 'state': 'CLOUD', 'sockets': 0, 'gpus': gpus,
+            'cpus': given.cpus or of.scale.cpus | int or 1, 'memory': given.memory_mb or of.scale.memory_mb or 1024,
+          }] %}
+        {% endfor %}
+      {% endfor %}
+    {% endif %}
+    {{ all.nodes | to_json }}
+
+survey: { ask: plan/ask.sh, decide: plan/decide.j2 }
+check: { source: plan/check.sh, timeout: 2m }
 
 # The head hands its settings to all nodes at once, and jobs fail on a node that lacks what they name.
+files_first: true
 together:
   - production
+  - users
+  - gpus
   - restrict_logins
   - mpi
   - state_folder
+  - homes
   - shared
   - shared_protocol
   - prolog
@@ -240,12 +317,125 @@ together:
   - srun_epilog
   - /etc/munge/munge.key
 
+secrets:
+  munge_key: { bytes: 128, as: base64, help: key for authentication between the cluster's daemons }
+
+data:
+  membership: { kind: disposable, paths: [/etc/slurm/slurm.conf, /var/lib/slurm/slurmd/conf-cache, /var/spool/slurmd, /var/spool/slurm/d] }
+  directory: { kind: disposable, paths: "/etc/sssd/{{ 'sssd.conf' if vars.ldap else 'unused' }}" }
+packages: "{{ system.common }}"
+starts: [munge]
+shared_folders:
+  /home: { when: shared_home }
+files:
+  /etc/munge/munge.key: { template: conf/munge.key.j2, mode: "0400", owner: "munge:munge" }
+  /etc/slurm/srun_prolog: { template: scripts/srun_prolog.j2, mode: "0755", when: srun_prolog }
+  /etc/slurm/srun_epilog: { template: scripts/srun_epilog.j2, mode: "0755", when: srun_epilog }
+  /usr/local/sbin/slurm-check: { source: bin/slurm-check.sh, mode: "0755" }
+cloud_init:
+  users: "{{ let.logins | from_json }}"
+  bootcmd:
+    "{{ [\"if dnf -q repolist --disabled | grep -q '^crb '; then dnf -y install dnf-plugins-core && dnf config-manager --set-enabled crb; fi\"]
+    if system.from_epel else [] }}"
+reload:
+  - name: munge
+    files: [/etc/munge/munge.key]
+    command: systemctl restart munge{{ " && systemctl enable munge" if system.plain_units }}
+hooks:
+  update: { command: "! command -v slurm-check-update > /dev/null || slurm-check-update", timeout: 5m }
+
+features:
+  library:
+    when: always
+    files:
+      /etc/slurm/settings: { template: conf/settings.j2 }
+      /usr/local/lib/slurm/read.sh: { source: lib/read.sh }
+      /usr/local/lib/slurm/check-node.sh: { source: lib/check-node.sh }
+      /usr/local/lib/slurm/srun_prolog: { source: scripts/run.sh, mode: "0755" }
+      /usr/local/lib/slurm/srun_epilog: { source: scripts/run.sh, mode: "0755" }
+      /usr/local/sbin/slurm-check-update: { source: bin/slurm-check-update.sh, mode: "0755" }
+
+  people:
+    when: always
+    files:
+      /etc/slurm/people: { template: conf/people.j2 }
+      /usr/local/sbin/slurm-people: { source: bin/slurm-people.sh, mode: "0755" }
+    reload: [{ name: slurm-people, files: [/etc/slurm/people], command: slurm-people }]
+
+  mpi: { when: mpi, packages: "{{ system.mpi }}" }
+
+  modules:
+    when: modules
+    packages: "{{ system.modules }}"
+    files: { /etc/profile.d/slurm-modules.sh: { template: conf/modules.sh.j2 } }
+
+  ldap:
+    when: ldap
+    packages: "{{ system.ldap }}"
+    starts: [sssd]
+    files:
+      /etc/ssh/sshd_config.d/60-slurm-ldap.conf: { source: access/sshd-ldap.conf }
+      /etc/sssd/sssd.conf: { template: access/sssd.conf.j2, mode: "0600", needed_by_data: false }
+      /etc/slurm/ldap-ca.crt: { template: access/ldap-ca.crt.j2 }
+      /etc/systemd/system/sssd.service.d/slurm.conf: { source: access/sssd-condition.conf }
+      /etc/systemd/system/slurm-ldap.path: { source: access/ldap.path }
+      /etc/systemd/system/slurm-ldap.service: { source: access/ldap.service }
+    reload:
+      - name: slurm-ldap
+        files: [/etc/sssd/sssd.conf, /etc/slurm/ldap-ca.crt, /etc/systemd/system/slurm-ldap.path]
+        # sssd starts its responders itself, and their sockets would fail.
+        command: >-
+          systemctl disable --now sssd-nss.socket sssd-pam.socket sssd-pam-priv.socket sssd-ssh.socket 2>/dev/null; systemctl reset-failed 'sssd*';
+          {{ "authselect select sssd && " if system.plain_units }}systemctl daemon-reload && systemctl enable slurm-ldap.path sssd
+          && systemctl restart slurm-ldap.path sssd
+
+  sshd:
+    when: always
+    reload:
+      - name: slurm-sshd
+        files: [/etc/ssh/sshd_config.d/60-slurm-ldap.conf, /etc/ssh/sshd_config.d/61-slurm-keys.conf]
+        command: "! systemctl is-active --quiet sshd || systemctl reload sshd"
+
+  shares:
+    when: folders
+    packages:
+      "{{ (system.sftp if let.protocol == 'sftp' else []) + (system.nfs_client if let.has_kernel else [])
+      + (system.nfs_server if let.serves_nfs else []) + (['openssh-server'] if let.is_server and provider == 'docker' else []) }}"
+    without_login:
+      - { port: 111, what: "{{ 'the list of RPC services' if let.has_kernel }}" }
+      - { port: 2049, what: "{{ 'the shared folders, for the addresses of the nodes' if let.serves_nfs }}" }
+      - { what: "{{ 'the exports and locks of NFS' if let.serves_nfs }}" }
+    files:
+      /usr/local/lib/slurm/share.sh: { source: built-in/nfs/share.sh }
+      /usr/local/sbin/slurm-shares: { source: bin/slurm-shares.sh, mode: "0755" }
+      /etc/slurm/shares: { template: conf/shares.j2 }
+      /etc/slurm/shares.key: { template: conf/shares.key.j2, mode: "0600", needed_by_data: false }
+      /etc/systemd/system/slurm-shares.service: { source: units/slurm-shares.service }
+      /etc/ssh/sshd_config.d/61-slurm-keys.conf: { template: access/sshd-keys.conf.j2 }
+    reload:
+      - name: slurm-shares
+        files: [/etc/slurm/shares, /etc/slurm/shares.key, /etc/systemd/system/slurm-shares.service, /usr/local/sbin/slurm-shares]
+        command: slurm-shares start
+
+  upkeep:
+    when: always
+    files:
+      /etc/systemd/system/slurm-upkeep.service: { source: units/upkeep.service }
+      /usr/local/sbin/slurm-node: { source: bin/slurm-node.sh, mode: "0755" }
+      /usr/local/sbin/slurm-logins: { source: bin/slurm-logins.sh, mode: "0755" }
+      /usr/local/sbin/slurm-names: { source: bin/slurm-names.sh, mode: "0755" }
+    reload:
+      - name: slurm-upkeep
+        files: [/etc/slurm/settings, /etc/systemd/system/slurm-upkeep.service, /usr/local/sbin/slurm-node, /usr/local/sbin/slurm-logins]
+        command: slurm-node configure && systemctl enable slurm-upkeep && systemctl restart slurm-upkeep
+
 roles:
   head:
     description: slurmctld, and slurmdbd on MariaDB
-    check: { source: check-change.sh }
     data:
       jobs: { paths: [/var/lib/slurm/slurmctld, /var/spool/slurmctld, /var/spool/slurm/ctld] }
+      # What an existing host has in them is shared as it is.
+      shared-folders: { find: "true" }
       accounting:
         # With the settings in mariadb.cnf, a power loss may undo the last second of any database.
         find: |
@@ -258,43 +448,36 @@ roles:
           mariadb -Nse "SELECT DISTINCT CONCAT('the account ', user) FROM mysql.user WHERE user = 'slurm'" 2>/dev/null || true
     secrets:
       database_password: { bytes: 24, as: text, help: password of slurmdbd for MariaDB }
-    packages: "{{ system.head + (system.compilers if vars.mpi else [])
-      + (system.nfs_server if vars.shared | rejectattr('from') | list and not role_nodes('storage')
-      and (vars.shared_protocol == 'nfs' or vars.shared_protocol == 'auto' and provider not in ['local', 'docker']) else []) }}"
+    packages: "{{ system.head + (system.compilers if vars.mpi else []) }}"
     starts: [mariadb, slurmdbd, slurmctld]
     ports: [6817, 6819]
-    without_login:
-      - port: 2049
-        what: "{{ 'the shared folders, for the addresses of the nodes' if not role_nodes('storage') and vars.shared | rejectattr('from') | list
-          and (vars.shared_protocol == 'nfs' or vars.shared_protocol == 'auto' and provider not in ['local', 'docker']) }}"
-      - what: "{{ 'the exports and locks of NFS' if not role_nodes('storage') and vars.shared | rejectattr('from') | list
-          and (vars.shared_protocol == 'nfs' or vars.shared_protocol == 'auto' and provider not in ['local', 'docker']) }}"
     files:
-      /etc/slurm/slurm.conf: { template: slurm.conf.j2 }
-      /etc/slurm/cgroup.conf: { template: cgroup.conf.j2 }
-      /etc/slurm/gres.conf: { template: production/gres.conf.j2, when: production }
-      /etc/slurm/limits: { template: production/limits.j2, when: production }
-      /usr/local/sbin/slurm-limits: { source: production/slurm-limits.sh, mode: "0755", when: production }
-      /usr/local/sbin/slurm-power: { source: production/slurm-power.sh, mode: "0755", when: production }
-      /usr/local/sbin/slurm-await-nodes: { template: production/slurm-await-nodes.sh.j2, mode: "0755", when: production }
-      /usr/local/sbin/slurm-state: { source: production/slurm-state.sh, mode: "0755", when: production, needed_by_data: true }
-      /etc/slurm/slurmdbd.conf: { template: slurmdbd.conf.j2, mode: "0600", owner: "{{ system.user }}:{{ system.user }}" }
-      /etc/slurm/accounting.sql: { template: accounting.sql.j2, mode: "0600" }
-      /etc/slurm/accounts: { template: accounts.j2 }
-      "{{ system.mariadb }}/70-slurm.cnf": { source: mariadb.cnf }
+      /etc/slurm/slurm.conf: { template: conf/slurm.conf.j2 }
+      /etc/slurm/cgroup.conf: { template: conf/cgroup.conf.j2 }
+      /etc/slurm/gres.conf: { template: conf/gres.conf.j2, when: production }
+      /etc/slurm/nodes: { template: conf/nodes.j2 }
+      /etc/slurm/slurmdbd.conf: { template: conf/slurmdbd.conf.j2, mode: "0600", owner: "{{ system.user }}:{{ system.user }}" }
+      /etc/slurm/accounting.sql: { template: conf/accounting.sql.j2, mode: "0600" }
+      /etc/slurm/accounts: { template: conf/accounts.j2 }
+      /etc/slurm/limits: { template: conf/limits.j2 }
+      "{{ system.mariadb }}/70-slurm.cnf": { source: conf/mariadb.cnf }
       /etc/slurm/prolog_slurmctld: { template: scripts/prolog_slurmctld.j2, mode: "0755", when: prolog_slurmctld }
       /etc/slurm/epilog_slurmctld: { template: scripts/epilog_slurmctld.j2, mode: "0755", when: epilog_slurmctld }
       /etc/systemd/system/slurmdbd.service.d/muster.conf: { source: units/slurmdbd.conf }
-      /etc/systemd/system/slurmctld.service.d/muster.conf: { template: units/slurmctld.conf.j2 }
-      # With slurm-state and its settings, it keeps the controller from starting without the jobs.
-      /etc/systemd/system/slurmctld.service.d/state-folder.conf:
-        { source: units/state-folder.conf, when: state_folder, needed_by_data: true }
-      /usr/local/sbin/slurm-quickack: { source: slurm-quickack.sh, mode: "0755" }
-      /usr/local/sbin/slurm-wait: { source: slurm-wait.sh, mode: "0755" }
-      /usr/local/sbin/slurm-start: { template: slurm-start.sh.j2, mode: "0755" }
-      /usr/local/sbin/slurm-accounts: { template: slurm-accounts.sh.j2, mode: "0755" }
-      /usr/local/sbin/slurm-drain: { source: slurm-drain.sh, mode: "0755" }
-      /usr/local/sbin/slurm-resume: { source: slurm-resume.sh, mode: "0755" }
+      /etc/systemd/system/slurmctld.service.d/muster.conf: { source: units/slurmctld.conf }
+      /usr/local/lib/slurm/check-head.sh: { source: lib/check-head.sh }
+      /usr/local/lib/slurm/prolog_slurmctld: { source: scripts/run.sh, mode: "0755" }
+      /usr/local/lib/slurm/epilog_slurmctld: { source: scripts/run.sh, mode: "0755" }
+      /usr/local/sbin/slurm-accounts: { source: bin/slurm-accounts.sh, mode: "0755" }
+      /usr/local/sbin/slurm-await-nodes: { source: bin/slurm-await-nodes.sh, mode: "0755" }
+      /usr/local/sbin/slurm-drain: { source: bin/slurm-drain.sh, mode: "0755" }
+      /usr/local/sbin/slurm-limits: { source: bin/slurm-limits.sh, mode: "0755" }
+      /usr/local/sbin/slurm-power: { source: bin/slurm-power.sh, mode: "0755", when: production }
+      /usr/local/sbin/slurm-quickack: { source: bin/slurm-quickack.sh, mode: "0755" }
+      /usr/local/sbin/slurm-resume: { source: bin/slurm-resume.sh, mode: "0755" }
+      /usr/local/sbin/slurm-start: { source: bin/slurm-start.sh, mode: "0755" }
+      /usr/local/sbin/slurm-state: { source: bin/slurm-state.sh, mode: "0755" }
+      /usr/local/sbin/slurm-wait: { source: bin/slurm-wait.sh, mode: "0755" }
     reload:
       - name: units
         files:
@@ -304,26 +487,18 @@ roles:
       - name: database
         files: [/etc/slurm/accounting.sql]
         command: systemctl start mariadb && mariadb < /etc/slurm/accounting.sql
-      - name: slurmdbd
-        files: [/etc/slurm/slurmdbd.conf]
-        command: slurm-start slurmdbd
+      # A new release converts the database first.
+      - { name: slurmdbd, files: [/etc/slurm/slurmdbd.conf], command: slurm-start slurmdbd, timeout: 24h }
       - name: accounts
         files: [/etc/slurm/accounts, /usr/local/sbin/slurm-accounts, /etc/slurm/limits]
-        command: "{{ 'slurm-limits' if vars.production else 'slurm-accounts \"' ~ cluster ~ '\"' }}"
+        command: slurm-start conversion && slurm-limits
+        timeout: 24h
       # Slurm only adds nodes when its controller starts. Jobs keep running meanwhile.
       - name: slurmctld
         files: [/etc/slurm/slurm.conf, /etc/slurm/cgroup.conf, /etc/slurm/gres.conf]
-        command: >-
-          {% if vars.production or role_members("compute") or not role_nodes("compute") -%}
-          slurm-start slurmctld
-          {%- else -%}
-          echo "slurmctld starts with the first compute node"
-          {%- endif %}
+        command: "{{ 'slurm-start slurmctld' if let.starts_controller else 'echo slurmctld starts with the first compute node' }}"
     health:
-      command: >-
-        slurm-check munge mariadb slurmdbd
-        {{- " slurmctld" if vars.production or role_members("compute") or not role_nodes("compute") }}
-        {{- " && slurm-shares check" if vars.shared }}
+      command: slurm-check munge mariadb slurmdbd{{ " slurmctld" if let.starts_controller }}{{ let.check_folders }}
       timeout: 60s
 
   backup:
@@ -334,24 +509,26 @@ roles:
     starts: [slurmctld]
     ports: [6817]
     files:
-      /etc/slurm/slurm.conf: { template: slurm.conf.j2 }
-      /etc/slurm/cgroup.conf: { template: cgroup.conf.j2 }
-      /etc/slurm/gres.conf: { template: production/gres.conf.j2 }
+      /etc/slurm/slurm.conf: { template: conf/slurm.conf.j2 }
+      /etc/slurm/cgroup.conf: { template: conf/cgroup.conf.j2 }
+      /etc/slurm/gres.conf: { template: conf/gres.conf.j2 }
       /etc/slurm/prolog_slurmctld: { template: scripts/prolog_slurmctld.j2, mode: "0755", when: prolog_slurmctld }
       /etc/slurm/epilog_slurmctld: { template: scripts/epilog_slurmctld.j2, mode: "0755", when: epilog_slurmctld }
-      /etc/systemd/system/slurmctld.service.d/muster.conf: { template: units/slurmctld.conf.j2 }
-      /usr/local/sbin/slurm-wait: { source: slurm-wait.sh, mode: "0755" }
-      /usr/local/sbin/slurm-start: { template: slurm-start.sh.j2, mode: "0755" }
-      /usr/local/sbin/slurm-power: { source: production/slurm-power.sh, mode: "0755" }
-      /usr/local/sbin/slurm-await-nodes: { template: production/slurm-await-nodes.sh.j2, mode: "0755" }
-      /usr/local/sbin/slurm-state: { source: production/slurm-state.sh, mode: "0755" }
+      /etc/systemd/system/slurmctld.service.d/muster.conf: { source: units/slurmctld.conf }
+      /usr/local/lib/slurm/prolog_slurmctld: { source: scripts/run.sh, mode: "0755" }
+      /usr/local/lib/slurm/epilog_slurmctld: { source: scripts/run.sh, mode: "0755" }
+      /usr/local/sbin/slurm-await-nodes: { source: bin/slurm-await-nodes.sh, mode: "0755" }
+      /usr/local/sbin/slurm-power: { source: bin/slurm-power.sh, mode: "0755" }
+      /usr/local/sbin/slurm-start: { source: bin/slurm-start.sh, mode: "0755" }
+      /usr/local/sbin/slurm-state: { source: bin/slurm-state.sh, mode: "0755" }
+      /usr/local/sbin/slurm-wait: { source: bin/slurm-wait.sh, mode: "0755" }
     reload:
       - name: slurmctld
         files: [/etc/slurm/slurm.conf, /etc/slurm/cgroup.conf, /etc/slurm/gres.conf, /etc/systemd/system/slurmctld.service.d/muster.conf]
         # Stopped first, so that slurm-start leaves the head's partitions alone.
         command: systemctl daemon-reload && systemctl enable slurmctld && systemctl stop slurmctld && slurm-start slurmctld
     health:
-      command: slurm-check munge slurmctld && slurm-shares check
+      command: slurm-check munge slurmctld{{ let.check_folders }}
       timeout: 60s
 
   storage:
@@ -359,16 +536,8 @@ roles:
     optional: true
     data:
       folders: { find: "true" }
-    without_login:
-      - port: 2049
-        what: "{{ 'the shared folders, for the addresses of the nodes' if vars.shared | rejectattr('from') | list
-          and (vars.shared_protocol == 'nfs' or vars.shared_protocol == 'auto' and provider not in ['local', 'docker']) }}"
-      - what: "{{ 'the exports and locks of NFS' if vars.shared | rejectattr('from') | list
-          and (vars.shared_protocol == 'nfs' or vars.shared_protocol == 'auto' and provider not in ['local', 'docker']) }}"
-    packages: "{{ (system.nfs_server if vars.shared | rejectattr('from') | list and
-      (vars.shared_protocol == 'nfs' or vars.shared_protocol == 'auto' and provider not in ['local', 'docker']) else []) }}"
     health:
-      command: "{{ 'systemctl is-active slurm-shares' if vars.shared else fail('`slurm/storage` has nothing to serve; list folders under `shared`') }}"
+      command: "{{ 'systemctl is-active slurm-shares' if let.folders else fail('`slurm/storage` has nothing to serve; list folders under `shared`') }}"
 
   compute:
     description: slurmd, which gets its configuration from the head
@@ -377,25 +546,40 @@ roles:
     starts: [slurmd]
     ports: [6818]
     files:
-      /etc/default/slurmd: { template: slurmd.default.j2 }
+      /etc/default/slurmd: { template: conf/slurmd.default.j2 }
+      /etc/slurm/hardware: { template: conf/hardware.j2 }
       /etc/slurm/node_check: { template: scripts/node_check.j2, mode: "0755", when: node_check }
       /etc/slurm/prolog: { template: scripts/prolog.j2, mode: "0755", when: prolog }
       /etc/slurm/epilog: { template: scripts/epilog.j2, mode: "0755", when: epilog }
       /etc/slurm/task_prolog: { template: scripts/task_prolog.j2, mode: "0755", when: task_prolog }
       /etc/slurm/task_epilog: { template: scripts/task_epilog.j2, mode: "0755", when: task_epilog }
       /etc/systemd/system/slurmd.service.d/muster.conf: { template: units/slurmd.conf.j2 }
-      /usr/local/sbin/slurm-wait: { source: slurm-wait.sh, mode: "0755" }
-      /usr/local/sbin/slurm-start: { template: slurm-start.sh.j2, mode: "0755" }
+      /usr/local/lib/slurm/prolog: { source: scripts/run.sh, mode: "0755" }
+      /usr/local/lib/slurm/epilog: { source: scripts/run.sh, mode: "0755" }
+      /usr/local/lib/slurm/task_prolog: { source: scripts/run.sh, mode: "0755" }
+      /usr/local/lib/slurm/task_epilog: { source: scripts/run.sh, mode: "0755" }
+      /usr/local/sbin/slurm-health: { source: bin/slurm-health.sh, mode: "0755" }
+      /usr/local/sbin/slurm-start: { source: bin/slurm-start.sh, mode: "0755" }
+      /usr/local/sbin/slurm-wait: { source: bin/slurm-wait.sh, mode: "0755" }
+      /usr/local/sbin/slurm-when-idle: { source: bin/slurm-when-idle.sh, mode: "0755" }
+    cloud_init:
+      # New libraries do not work with the driver that the kernel has loaded.
+      write_files:
+        "{{ [{'path': '/etc/apt/apt.conf.d/52slurm-gpus', 'content': 'Unattended-Upgrade::Package-Blacklist { \".*nvidia\"; \".*cuda\"; \"amdgpu\"; };\\n'}]
+        if node.facts.gpus and not system.from_epel else [] }}"
+      # Slurm's commands would prefer it to the configuration of the head.
+      muster: "{{ {'absent': ['/etc/slurm/slurm.conf']} if surveyed('has_foreign_conf') else {} }}"
     reload:
-      - name: units
+      - name: "{{ 'slurmd-unit' if 'head' in let.roles else 'units' }}"
         files: [/etc/systemd/system/slurmd.service.d/muster.conf]
         command: systemctl daemon-reload{{ " && systemctl enable slurmd" if system.plain_units }}
       - { name: slurmd, files: [/etc/default/slurmd], command: slurm-start slurmd }
     hooks:
-      drain: { on: head, command: "slurm-drain {{ node.name }}", timeout: 10m }
-      resume: { on: head, command: "slurm-resume {{ node.name }}", timeout: 1m }
+      drain: { on: head, command: "slurm-drain {{ let.name }}", timeout: 10m }
+      resume: { on: head, command: "slurm-resume {{ let.name }}", timeout: 1m }
+      when_idle: { command: slurm-when-idle request, timeout: 1m }
     health:
-      command: slurm-check munge slurmd registered{{ " && slurm-shares check" if vars.shared }}
+      command: slurm-check munge slurmd registered{{ let.check_folders }}
       timeout: 60s
 
   login:
@@ -404,12 +588,59 @@ roles:
     packages: "{{ ['openssh-server'] + (system.compilers if vars.mpi else []) }}"
     ports: [22]
     files:
-      /etc/slurm/slurm.conf: { template: slurm.conf.j2 }
+      /etc/slurm/slurm.conf: { template: conf/slurm.conf.j2 }
     health:
-      command: slurm-check munge controller{{ " && slurm-shares check" if vars.shared }}
+      command: slurm-check munge controller{{ let.check_folders }}
       timeout: 60s
 
 test:
+  cluster:
+    vars: { users: [{ name: student, uid: 2001 }] }
+    groups:
+      head: { recipe: slurm/head, image: debian-12 }
+      compute: { recipe: slurm/compute, image: debian-12, count: 2..3 }
+      login: { recipe: slurm/login, image: debian-12 }
   verify: { on: head-1, command: "cd /; srun hostname | grep compute-" }
+  # One job runs, and another one waits for it.
+  work_start:
+    on: head-1
+    command: |
+      set -e; cd /tmp
+      first=$(runuser -u student -- sbatch --parsable --no-requeue --mem=50 --wrap 'trap "exit 0" USR1; while sleep 1; do :; done')
+      second=$(runuser -u student -- sbatch --parsable --mem=50 -d "afterok:$first" --wrap true)
+      echo "$first $second" > /root/jobs
+      until squeue -h -j "$first" -o %T | grep -qx RUNNING; do sleep 1; done
+  work_verify:
+    on: head-1
+    timeout: 2m
+    command: |
+      read -r first second < /root/jobs
+      scancel --batch --signal=USR1 "$first"
+      while squeue -h -j "$first,$second" -o %r | grep -qv NeverSatisfied; do sleep 1; done
+      squeue -h -t all -j "$first,$second" -o %T | xargs | grep -x 'COMPLETED COMPLETED'
+  edits:
+    - name: people
+      vars:
+        users: [{ name: student, uid: 2001, max_jobs: 3 }, { name: cleo, uid: 2002, groups: [lab], account: physics }]
+        accounts: [{ name: physics, max_cpus: 4 }]
+      verify:
+        - { on: compute-1, command: "su - cleo -c 'id -Gn' | grep -w lab && mountpoint /home/cleo" }
+        - { on: head-1, command: "sacctmgr -nP show assoc format=grpjobs,grptres | tr -d '|' | sort | xargs | grep -x '3 cpu=4'" }
+      undone:
+        - { on: login-1, command: "! su cleo -c true" }
+        - { on: head-1, command: "! sacctmgr -nP show assoc format=user,grpjobs,grptres | grep -E 'cleo|[0-9]'" }
+    - name: scheduling
+      vars:
+        partitions: [{ name: debug }, { name: short, max_time: "10" }]
+        prolog: "#!/bin/sh\ntrue\n"
+        task_prolog: "#!/bin/sh\necho export LAB=yes\n"
+        extra_conf: DebugFlags=Gres
+        shared: [{ path: /scratch, mode: "1777" }]
+      verify: { on: head-1, command: "cd /scratch && srun -p short sh -c 'printenv LAB > seen' && grep yes seen" }
+      undone: { on: head-1, command: "cd /; srun sh -c '! printenv LAB && ! mountpoint /scratch'" }
+    - { vars: { extra_conf: SchedulerType=sched/none }, refused: Slurm rejects }
+  load: { on: login-1, command: "cd /tmp && runuser -u student -- sbatch --hold --mem=50 --wrap true && sleep 3" }
+  removed: { on: head-1, command: "test -s /var/lib/slurm/slurmctld/job_state && ! pidof slurmctld" }
+  ignore: [/etc/munge/munge.key, /etc/slurm/slurmdbd.conf, /etc/slurm/accounting.sql]
   foreign_write: { on: head-1, command: "mariadb -e 'CREATE USER slurm@localhost IDENTIFIED BY \"earlier\"'" }
   foreign_verify: { on: head-1, command: "MYSQL_PWD=earlier mariadb -u slurm -e 'SELECT 1'" }

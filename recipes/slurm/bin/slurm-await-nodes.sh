@@ -6,6 +6,4 @@ end=$(($(date +%s) + 30))
 while sinfo -h -a -n "$SLURM_JOB_NODELIST" -t powering_up,powered_down -o %a | grep -qx up && [ "$(date +%s)" -lt $end ]; do
   sleep 0.5
 done
-{% if vars.prolog_slurmctld %}
-exec /etc/slurm/prolog_slurmctld
-{% endif %}
+if grep -qx prolog_slurmctld=yes /etc/slurm/settings; then exec /usr/local/lib/slurm/prolog_slurmctld; fi

@@ -1,24 +1,20 @@
 #!/bin/sh
 # slurm-check NAME…: whether daemons run, the controller answers, it counts on this node; the last line says what not.
-{# The files of a removed setting stay on the nodes. This file is always written, so they learn from it whether they still apply. #}
-{% for setting in ["production", "shared", "ldap"] if vars[setting] %}
-# In use: {{ setting }}
-{% endfor %}
 set -u
+node='' node_flags='' held_by='' reason=''
+# shellcheck source=/dev/null
+. /etc/slurm/settings
+# shellcheck source=/dev/null
+. /usr/local/lib/slurm/read.sh
+
 for name; do
   case $name in
   controller)
     said=$(scontrol ping 2>&1) || { echo "$said" | head -n 1; exit 1; }
     ;;
   registered)
-    node=$(sed -n 's/.* -N \([^ "]*\).*/\1/p' /etc/default/slurmd)
-    state=$(sinfo -h -N -n "${node:-$(hostname)}" -o '%T %E' | head -n 1)
-    case $state in
-    idle\ * | mixed\ * | allocated\ * | completing\ * | planned\ * | reserved\ * | maint\ *) ;;
-    # By slurm-drain, on request. Whatever else drains it is wrong with it.
-    drain*leaves\ the\ cluster) ;;
-    *) echo "the controller holds this node for: ${state:-not one of its nodes}"; exit 1 ;;
-    esac
+    read_node "$node" || { echo "the controller does not answer, or has no node $node"; exit 1; }
+    is_usable "$node_flags" "$held_by" || { echo "Slurm has this node as $node_flags${reason:+: $reason}"; exit 1; }
     ;;
   *)
     systemctl is-active --quiet "$name" && continue

@@ -1,11 +1,18 @@
 #!/bin/sh
 # slurm-drain NODE: gives it no more work, and ends when it has none. Jobs that wait and cannot run without it are named.
 set -eu
+held_by='' reason=''
+# shellcheck source=/dev/null
+. /usr/local/lib/slurm/read.sh
+
 if ! grep -q "^NodeName=$1 " /etc/slurm/slurm.conf; then
   echo "Slurm has no node $1"
   exit 0
 fi
-scontrol update nodename="$1" state=drain reason="leaves the cluster"
+read_node "$1"
+# The reason of an administrator stays, so that slurm-resume leaves the node drained.
+[ "$held_by" = hand ] || reason="leaves the cluster"
+scontrol update nodename="$1" state=drain reason="$reason"
 
 squeue -h -a -t PD -o '%i|%u|%D|%P|%n|%j' | while IFS='|' read -r id user count partition wanted name; do
   if [ -n "$wanted" ] && scontrol show hostnames "$wanted" | grep -qxF "$1"; then
@@ -25,9 +32,9 @@ done
 
 last=
 while :; do
-  jobs=$(squeue -h -w "$1" -o 'job %i of %u (%j): %T for %M')
+  jobs=$(squeue -h -a -w "$1" -o 'job %i of %u (%j): %T for %M')
   [ -n "$jobs" ] || break
-  ids=$(squeue -h -w "$1" -o %i)
+  ids=$(echo "$jobs" | cut -d ' ' -f 2)
   if [ "$ids" != "$last" ]; then
     echo "$jobs"
     last=$ids

@@ -1,5 +1,6 @@
 #!/bin/sh
-# slurm-limits: gives the accounts of /etc/slurm/limits their shares, their limits, and the members of their groups.
+# slurm-limits: gives accounts and users the settings of /etc/slurm/limits. Only lines that are new or gone take effect,
+# so that what was set by hand stays.
 set -eu
 cluster=''
 # shellcheck source=/dev/null
@@ -7,15 +8,16 @@ cluster=''
 members=/var/lib/slurm/members
 wanted=/var/lib/slurm/accounts.wanted
 applied=/var/lib/slurm/limits.applied
+in_force=/var/lib/slurm/limits.set
 warning=/run/muster/warnings/slurm-groups
 mkdir -p /var/lib/slurm "${warning%/*}"
 exec 9> /run/slurm-limits.lock
 flock 9
 
-touch $members
+touch $members $in_force
 : > $warning.new
-grep -v '^#' /etc/slurm/limits | while read -r account _ _ _ _ _ group; do
-  [ -n "$group" ] || continue
+grep -v '^#' /etc/slurm/limits | while read -r account _ setting group; do
+  [ "$setting" = members ] || continue
   if entry=$(getent group "$group"); then
     echo "${entry##*:}" | tr , '\n' | sed -n "s/^[A-Za-z0-9_][A-Za-z0-9_.@-]*\$/& $account None/p" | sort
   else
@@ -29,18 +31,33 @@ mv $members.new $members
 mv $warning.new $warning
 cat $members /etc/slurm/accounts > $wanted
 
+grep -v '^#' /etc/slurm/limits | awk 'NF && $3 != "members"' > $in_force.new
 # The accounting knows of GPUs only after the controller's first start.
-gpu=$(sacctmgr -nP show tres format=name | grep -x gpu) || true
-sum=$({ cat $wanted /etc/slurm/limits; echo "$gpu"; } | sha256sum)
+if grep -q gres/gpu $in_force.new; then
+  known=$(sacctmgr -nP show tres format=name)
+  echo "$known" | grep -qx gpu || sed -i '/gres\/gpu/d' $in_force.new
+fi
+sum=$(cat $wanted $in_force.new | sha256sum)
 [ "$sum" != "$(cat $applied 2> /dev/null)" ] || exit 0
 
+# apply ACCOUNT USER SETTING VALUE
+apply() {
+  if [ "$2" = - ]; then set -- "$3=$4" account where name="$1"; else set -- "$3=$4" user where name="$2" account="$1"; fi
+  change=$1
+  shift
+  said=$(sacctmgr -i modify "$@" cluster="$cluster" set "$change" 2>&1) ||
+    case $said in *"Nothing modified"*) ;; *) echo "$*: $said" >&2; exit 1 ;; esac
+}
+
 slurm-accounts "$cluster"
-grep -v '^#' /etc/slurm/limits | while read -r account share jobs cpus gpus time _; do
+while read -r account user setting _; do
+  grep -q "^$account $user $setting " $in_force.new || apply "$account" "$user" "$setting" -1
+done < $in_force
+grep -vxFf $in_force $in_force.new | while read -r account user setting value; do
   if [ -z "$(sacctmgr -nP show assoc cluster="$cluster" account="$account" format=account)" ]; then
     sacctmgr -i add account "$account" cluster="$cluster"
   fi
-  said=$(sacctmgr -i modify account where name="$account" cluster="$cluster" \
-    set fairshare="$share" grpjobs="$jobs" grptres="cpu=$cpus${gpu:+,gres/gpu=$gpus}" maxwall="$time" 2>&1) ||
-    case $said in *"Nothing modified"*) ;; *) echo "account $account: $said" >&2; exit 1 ;; esac
+  apply "$account" "$user" "$setting" "$value"
 done
+mv $in_force.new $in_force
 echo "$sum" > $applied

@@ -3,11 +3,12 @@
 # slurm-node prepare:   runs before each start of slurmd.
 # slurm-node upkeep:    runs the periodic tasks of the node's roles.
 set -u
-node='' address='' roles='' elastic='' node_check=''
+node='' address='' roles='' elastic='' production='' resolves_names='' node_flags='' reason=''
 # shellcheck source=/dev/null
 . /etc/slurm/settings
+# shellcheck source=/dev/null
+. /usr/local/lib/slurm/read.sh
 started=/run/slurmd.started
-drained_for='health check: '
 
 has_role() { case $roles in *" $1 "*) ;; *) return 1 ;; esac }
 
@@ -15,7 +16,7 @@ has_role() { case $roles in *" $1 "*) ;; *) return 1 ;; esac }
 write() {
   file=$1
   shift
-  printf '%s\n' "$@" > "$file.new" && chmod 644 "$file.new" && mv "$file.new" "$file"
+  printf '%s\n' "$@" > "$file.$$" && chmod 644 "$file.$$" && mv "$file.$$" "$file"
 }
 
 # Prints why jobs cannot be confined, if so.
@@ -32,6 +33,7 @@ obstacle() {
 }
 
 configure() {
+  [ -d /var/lib/slurm ] || install -d /var/lib/slurm
   if systemctl is-active --quiet slurmd; then touch $started; fi
   reason=$(obstacle)
   if [ -z "$reason" ]; then
@@ -44,21 +46,12 @@ configure() {
   write /etc/slurm/node.conf ProctrackType=proctrack/linuxproc TaskPlugin=task/none SlurmdParameters=config_overrides \
     JobAcctGatherParams=OverMemoryKill,UsePss
   write /etc/slurm/node-cgroup.conf CgroupPlugin=cgroup/v1
-  if has_role compute; then
+  if has_role compute && [ "$production" = yes ]; then
     mkdir -p /run/muster/warnings
     printf '%s\n' "Slurm does not confine jobs, since $reason" \
       "use machines with their own kernel and cgroup v2; until then, Slurm only ends jobs that stay above their memory" \
       > /run/muster/warnings/slurm-cgroups
   fi
-}
-
-# Sets `state` and `reason` to what Slurm's controller says of this node.
-read_state() {
-  shown=$(timeout 20 scontrol show node "$node") || return
-  state=$(echo "$shown" | sed -n 's/^ *State=\([^ ]*\).*/\1/p')
-  reason=$(echo "$shown" | sed -n 's/^ *Reason=\(.*\) \[[^[]*\]$/\1/p')
-  # Reasons outlast their states.
-  case $state in *DRAIN* | *FAIL* | DOWN*) ;; *) reason= ;; esac
 }
 
 prepare() {
@@ -78,40 +71,11 @@ prepare() {
   servers=${SLURMD_OPTIONS#--conf-server }
   export SLURM_CONF_SERVER="${servers%% *}"
   timeout 20 scontrol update nodename="$node" nodeaddr="$address" nodehostname="$node" || return 0
-  if [ $is_first = no ] || ! read_state; then return 0; fi
+  if [ $is_first = no ] || ! read_node "$node"; then return 0; fi
   # Jobs from before this boot are lost. With power saving, Slurm would notice that only after ResumeTimeout.
-  case $state in
+  case $node_flags in
   *POWER*) ;;
   ALLOCATED* | MIXED*) scontrol update nodename="$node" state=down reason="${reason:-its machine was lost}" || true ;;
-  esac
-}
-
-# Prints why the node cannot run jobs, if so.
-fault() {
-  if systemctl is-enabled --quiet slurm-shares 2> /dev/null && ! said=$(slurm-shares check 2>&1); then
-    echo "$said"
-  elif [ -n "$node_check" ] && ! said=$(timeout -k 5 60 "$node_check" 2>&1); then
-    echo "${said:-$node_check has failed}"
-  fi
-}
-
-# Drains the node or resumes it. What others have drained is left alone.
-check_health() {
-  found=$(fault | tail -n 1 | tr -d '"' | cut -c 1-200)
-  read_state || return
-  case $reason in
-  "$drained_for$found") ;;
-  "" | "$drained_for"*)
-    if [ -n "$found" ]; then
-      scontrol update nodename="$node" state=drain reason="$drained_for$found"
-    elif [ -n "$reason" ]; then
-      scontrol update nodename="$node" state=undrain
-    fi
-    ;;
-  esac
-  # Slurm has asked for this node, or has given it up, although it runs.
-  case $elastic$state in
-  yes*POWERING_UP* | yes*POWERED_DOWN*) systemctl try-restart slurmd ;;
   esac
 }
 
@@ -141,16 +105,14 @@ write_metrics() {
 
 upkeep() {
   configure
+  if [ "$resolves_names" = yes ]; then slurm-names watch & fi
   while sleep 10; do
-    # It keeps running, since `up` would start the unit again.
-    if ! grep -qx '# In use: production' /usr/local/sbin/slurm-check; then
-      slurm-logins remove
-      rm -f /run/muster/warnings/slurm-cgroups /run/muster/warnings/slurm-groups /var/lib/prometheus/node-exporter/slurm.prom
-      continue
+    if has_role compute; then
+      slurm-when-idle continue
+      slurm-health
     fi
-    if has_role compute && systemctl is-active --quiet slurmd; then check_health; fi
     if has_role head && systemctl is-active --quiet slurmdbd; then slurm-limits; fi
-    if has_role head || has_role backup; then write_metrics; fi
+    if [ "$production" = yes ] && { has_role head || has_role backup; }; then write_metrics; fi
   done
 }
 

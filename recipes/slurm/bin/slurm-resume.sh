@@ -1,11 +1,21 @@
 #!/bin/sh
 # slurm-resume NODE: gives it work again, and ends when that is written down.
 set -eu
-case $(sinfo -h -N -n "$1" -o %T | head -n 1) in
-drain*) ;;
+node_flags='' held_by='' reason=''
+# shellcheck source=/dev/null
+. /usr/local/lib/slurm/read.sh
+
+grep -q "^NodeName=$1 " /etc/slurm/slurm.conf || exit 0
+read_node "$1"
+case $held_by:$node_flags in
+hand:*)
+  echo "warning: it stays drained for \"$reason\"; \`scontrol update nodename=$1 state=resume\` ends that"
+  exit 0
+  ;;
+*DRAIN*) ;;
 *) exit 0 ;;
 esac
-state=$(scontrol show config | sed -n 's/^StateSaveLocation *= *//p')
+state=$(scontrol show config | setting StateSaveLocation)
 mark=$(mktemp)
 trap 'rm -f "$mark"' EXIT
 scontrol update nodename="$1" state=undrain

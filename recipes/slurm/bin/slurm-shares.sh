@@ -7,6 +7,10 @@
 # slurm-shares apply|watch|stop are the commands of the unit.
 set -u
 protocol='' server='' is_server='' is_head='' users='' clients='' client_key='' host_key='' folders=''
+# shellcheck source=/dev/null
+. /usr/local/lib/slurm/read.sh
+# shellcheck source=/dev/null
+. /usr/local/lib/slurm/share.sh
 run=/run/slurm-shares
 exports=/etc/exports.d/slurm.exports
 warning=/run/muster/warnings/slurm-homes
@@ -41,7 +45,15 @@ serve() {
     [ -d "$path" ] || install -d -m "$mode" "$path"
     echo "$path"
   done)
-  if [ "$protocol" = sftp ]; then serve_sftp; else serve_nfs; fi
+  # What the node no longer serves, or serves in the other way, must not stay open to former clients.
+  if [ "$protocol" = sftp ] && [ -n "$served" ]; then
+    serve_sftp
+    served=
+  elif [ -e $run/sshd.pid ]; then
+    kill "$(cat $run/sshd.pid)"
+    rm -f $run/sshd.pid
+  fi
+  serve_nfs
 }
 
 serve_nfs() {
@@ -68,9 +80,8 @@ serve_sftp() {
   done
   for client in $clients; do echo "restrict,from=\"$client\" $client_key"; done | update $run/authorized_keys
   kill -0 "$(cat $run/sshd.pid 2> /dev/null)" 2> /dev/null ||
-    /usr/sbin/sshd -f /dev/null -p 2051 -h /etc/slurm/shares.key -o PidFile=$run/sshd.pid -o AuthorizedKeysFile=$run/authorized_keys \
-      -o AuthenticationMethods=publickey -o AllowUsers=root -o DisableForwarding=yes -o ChrootDirectory=$run/export \
-      -o 'Subsystem sftp internal-sftp' -o 'ForceCommand internal-sftp -u 0' 9>&- || fail "the SFTP server does not start"
+    share_serve_sftp 2051 $run/export /etc/slurm/shares.key $run/authorized_keys -o PidFile=$run/sshd.pid 9>&- ||
+    fail "the SFTP server does not start"
 }
 
 # attach PATH SOURCE OPTIONS
@@ -91,18 +102,13 @@ attach() {
   esac
 }
 
-attach_nfs() { timeout 60 mount -t nfs -o "nosuid,nodev,retry=0,$2" "$1" "$target"; }
+attach_nfs() { share_mount_nfs "$1" "$target" "nosuid,nodev,$2"; }
 
-# sshfs creates all files as root; bindfs gives them to their users, and checks permissions.
 attach_sftp() {
   raw=$run/sftp/$(echo "$1" | tr / :)
-  if is_mounted "$raw"; then umount --lazy "$raw"; fi
-  mkdir -p "$raw"
   echo "slurm-shares $host_key" > $run/known_hosts
-  sshfs -p 2051 "root@$server:$1" "$raw" -o reconnect,dir_cache=no,attr_timeout=0,entry_timeout=0,BatchMode=yes \
-    -o IdentityFile=/etc/slurm/shares.key,UserKnownHostsFile=$run/known_hosts,HostKeyAlias=slurm-shares \
-    -o ConnectTimeout=5,ServerAliveInterval=5 9>&- > /dev/null 2>&1 || { echo "$1 cannot be mounted from $server yet" >&2; return 1; }
-  bindfs -o nosuid,nodev "$raw" "$target" 9>&-
+  share_mount_sftp "$server:$1" 2051 /etc/slurm/shares.key $run/known_hosts "$raw" "$target" 9>&- > /dev/null 2>&1 ||
+    { echo "$1 cannot be mounted from $server yet" >&2; return 1; }
 }
 
 # Programs that have files open keep them.
@@ -123,20 +129,10 @@ detach() {
   rm -f "$(record_of "$1")"
 }
 
-# Whether a local home has only what a new account gets: copies of /etc/skel, and keys from the cluster file.
+# Whether a local home has only what a new account gets. Muster itself may log in as a user of sudo, also after the cluster is gone.
 is_unused() {
   [ -d "/home/$1" ] && [ ! -L "/home/$1" ] || return 1
-  # Muster itself may log in as this user, also after the cluster is gone.
-  if sudo -nlU "$1" /bin/sh > /dev/null 2>&1; then return 1; fi
-  (cd "/home/$1" && find . -mindepth 1 ! -type d -printf '%P\n') > $run/found || return 1
-  while IFS= read -r file; do
-    if [ "$file" = .ssh/authorized_keys ] && [ -f "/home/$1/$file" ]; then
-      sed -n "s/^$1 //p" /etc/slurm/keys > $run/listed
-      if grep -qvxFf $run/listed "/home/$1/$file"; then return 1; fi
-    else
-      cmp -s "/etc/skel/$file" "/home/$1/$file" || return 1
-    fi
-  done < $run/found
+  ! may_use_sudo "$1" && ! has_own_files "$1" && ! grep -qs '^[^#]' "/home/$1/.ssh/authorized_keys"
 }
 
 # create_homes FOLDER: for the users of Slurm. A server that refuses root has to have them already.
@@ -159,8 +155,6 @@ attach_homes() {
     if [ ! -d "$home" ] || [ -L "$home" ] || [ -L "/home/$name" ]; then continue; fi
     if ! is_empty "/home/$name"; then
       case $users in *" $name "*) is_unused "$name" || continue ;; *) continue ;; esac
-      # They would be valid again whenever the home is not mounted, also after their removal from the file.
-      rm -f "/home/$name/.ssh/authorized_keys"
     fi
     if [ -e "/home/$name" ]; then : > "$run/homes/$name"; else echo created > "$run/homes/$name" && mkdir "/home/$name"; fi
     mount --bind "$home" "/home/$name" && mounted="$mounted$name "
@@ -185,14 +179,17 @@ apply() (
   flock 9
   for record in "$run"/mounted/*; do
     [ -e "$record" ] || continue
-    read -r path _ < "$record"
+    read -r path source _ < "$record"
+    used=nfs
+    if is_mounted "$run/sftp/${record##*/}"; then used=sftp; fi
     # A FUSE mount whose program has ended reports that at once.
     if ! echo "$folders" | grep -qxFf "$record" || ! is_mounted "$(target_of "$path")" ||
+      { [ "$source" = - ] && [ $used != "$protocol" ]; } ||
       timeout -s KILL 2 stat -f "$(target_of "$path")" 2>&1 | grep -q 'not connected'; then
       detach "$path"
     fi
   done
-  if [ "$is_server" = yes ]; then serve; fi
+  serve
   echo "$folders" | {
     status=0
     while read -r path source mode options machine; do
@@ -262,7 +259,7 @@ stop() {
 
 # The unit stays idle, since `up` would start it again.
 end() {
-  if grep -qx '# In use: shared' /usr/local/sbin/slurm-check; then fail "remove \`shared\` from the cluster file, and run \`muster up\` first"; fi
+  if grep -qx shared=yes /etc/slurm/settings; then fail "remove \`shared\` from the cluster file, and run \`muster up\` first"; fi
   rm -f /etc/slurm/shares
   systemctl restart slurm-shares
 }
@@ -270,7 +267,7 @@ end() {
 case ${1:-} in
 start) start ;;
 apply) apply ;;
-watch) while :; do [ ! -e /etc/slurm/shares ] || apply; sleep 10; done ;;
+watch) while :; do [ ! -e /etc/slurm/shares ] || "$0" apply; sleep 10; done ;;
 check) [ ! -e /etc/slurm/shares ] || check "${2:-}" ;;
 end) end ;;
 wait) wait_for_mounts ;;

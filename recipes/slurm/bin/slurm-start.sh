@@ -1,5 +1,20 @@
 #!/bin/sh
 # slurm-start DAEMON: starts it, or starts it anew, with what is in its files. What it says when it cannot is shown.
+# slurm-start conversion: only waits for a slurmdbd that is starting.
+production=''
+# shellcheck source=/dev/null
+. /etc/slurm/settings
+# shellcheck source=/dev/null
+. /usr/local/lib/slurm/read.sh
+
+wait_for_conversion() {
+  seconds=0
+  while [ "$(systemctl show --value --property=SubState slurmdbd)" = start-post ]; do
+    if [ $((seconds % 60)) = 5 ]; then echo "waiting for slurmdbd, which converts its database; see \`journalctl -u slurmdbd\`"; fi
+    seconds=$((seconds + 1))
+    sleep 1
+  done
+}
 
 # A new controller ends jobs that wait for a node which is not in its file any more. They may run on others.
 spare_jobs() {
@@ -19,7 +34,6 @@ spare_jobs() {
 # A controller that stops drops the launches that it has not sent yet; such jobs stay RUNNING without ever running.
 # Partitions that are down accept jobs but start none. The new controller takes their state from its file.
 # The time limit is that of the reload.
-{% if vars.production %}
 # Jobs that wait for a node to be powered on do not count: it cannot be created during this run, and they survive a restart.
 launching() {
   waiting=$(sinfo -h -a -t powering_up,powered_down -o %N | paste -sd ,)
@@ -44,13 +58,13 @@ finish_jobs_on_changed_nodes() {
   done
 }
 
-{% endif %}
 finish_launches() {
   partitions=$(sinfo -h -a -o '%R %a' | grep -E ' (up|drain)$')
-  trap 'set_partitions; exit 1' TERM
+  trap 'set_partitions; rm -f /run/slurm-start.closed; exit 1' TERM
+  touch /run/slurm-start.closed
   set_partitions down
   last=
-  while starting=$({{ "launching" if vars.production else "squeue -h -a -t CF -o %i" }} | xargs); [ -n "$starting" ] || sdiag | grep -q REQUEST_BATCH_JOB_LAUNCH; do
+  while starting=$(launching | xargs); [ -n "$starting" ] || sdiag | grep -q REQUEST_BATCH_JOB_LAUNCH; do
     if [ "$starting" != "$last" ]; then echo "waiting for starting jobs (\`scancel\` ends one that hangs): $starting"; fi
     last=$starting
     sleep 0.2
@@ -64,15 +78,17 @@ set_partitions() {
   done
 }
 
+[ "$1" = slurmd ] || wait_for_conversion
+[ "$1" != conversion ] || exit 0
+if [ "$1" = slurmdbd ]; then echo "starting slurmdbd; after an update of Slurm, it first converts its database"; fi
+
 running=$(systemctl is-active "$1")
 if [ "$1" = slurmctld ] && [ "$running" = active ]; then
   finish_launches
   spare_jobs
-{% if vars.production %}
   finish_jobs_on_changed_nodes
-  # When `production` is turned on, nodes lack the files that the new slurm.conf includes. Each fetches it once it has them.
-  scontrol show config | grep -q NO_CONF_HASH || running=outdated
-{% endif %}
+  # When `production` is turned on, nodes need other plugins. Each fetches the new slurm.conf when its slurmd restarts.
+  if [ "$production" = yes ] && ! scontrol show config | setting GresTypes | grep -qw gpu; then running=outdated; fi
 fi
 begun=$(date +@%s)
 if ! systemctl restart "$1" 2>/dev/null; then
@@ -83,7 +99,8 @@ if ! systemctl restart "$1" 2>/dev/null; then
   echo "$1 does not start: ${reason:-see journalctl -u $1}" >&2
   exit 1
 fi
+[ "$1" = slurmctld ] || exit 0
+# The check of the next change compares them, to find what was set by hand.
+scontrol --all --oneliner show partitions | partition_options > /var/lib/slurm/partitions
 # The daemons of the nodes take their files from the controller; a new one hands them out when it is told to.
-if [ "$1" = slurmctld ] && [ "$running" = active ]; then
-  scontrol reconfigure
-fi
+[ "$running" != active ] || scontrol reconfigure

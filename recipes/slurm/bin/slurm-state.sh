@@ -3,11 +3,12 @@
 # slurm-state restore < FILE:            replaces both, on a head without jobs.
 # slurm-state restore-accounting < FILE: replaces only the accounting.
 # slurm-state prepare:                   runs before each start of slurmctld.
-# slurm-state check:                     follows it, and fails if the jobs have not been moved.
 set -eu
 roles='' slurm_user='' local_state='' state=''
 # shellcheck source=/dev/null
 . /etc/slurm/settings
+# shellcheck source=/dev/null
+. /usr/local/lib/slurm/read.sh
 umask 077
 
 fail() { echo "$*" >&2; exit 1; }
@@ -37,6 +38,10 @@ restore() {
   if ! tar -C "$work" -xz || [ ! -s "$work/accounting.sql" ] || [ ! -d "$work/jobs" ]; then
     fail "the input is not a file of \`slurm-state save\`; nothing was changed"
   fi
+  installed=$(slurmctld -V | cut -d ' ' -f 2)
+  if saved=$(release_of_state "$work/jobs") && ! understands "$installed" "$saved"; then
+    fail "Slurm $installed cannot read a state of $saved; nothing was changed. See \"Upgrade Slurm\" in the manual"
+  fi
   if [ "$1" = all ]; then
     if [ -e "$work/jobs/clustername" ] && [ -e "$state/clustername" ] &&
       [ "$(cut -d '|' -f 1 "$work/jobs/clustername")" != "$(cut -d '|' -f 1 "$state/clustername")" ]; then
@@ -61,7 +66,7 @@ restore() {
   fi
   slurm-start slurmdbd
   slurm-start slurmctld
-  rm -f /var/lib/slurm/limits.applied
+  rm -f /var/lib/slurm/limits.applied /var/lib/slurm/limits.set
   slurm-limits
 }
 
@@ -70,6 +75,7 @@ record=/var/lib/slurm/state-folder
 # Moves the jobs when `state_folder` has changed. A controller that started without them would end them on the nodes.
 prepare() {
   slurm-node configure
+  rm -f /run/slurm-start.closed
   if [ "$state" != "$local_state" ]; then
     slurm-shares wait
     slurm-shares check "$state"
@@ -93,12 +99,6 @@ prepare() {
   fi
 }
 
-check() {
-  last=$(cat $record 2> /dev/null) || return 0
-  grep -qxF "StateSaveLocation=$last" /etc/slurm/slurm.conf ||
-    fail "fatal: the jobs are in $last; remove only \`state_folder\` first, and \`production\` in a later run"
-}
-
 case ${1:-} in
 save)
   [ ! -t 1 ] || fail "redirect the output to a file"
@@ -107,6 +107,7 @@ save)
 restore) restore all ;;
 restore-accounting) restore accounting ;;
 prepare) prepare ;;
-check) check ;;
+# A unit file of version 0.3 may still call it.
+check) ;;
 *) echo "usage: slurm-state save > FILE | restore < FILE | restore-accounting < FILE" >&2; exit 2 ;;
 esac

@@ -1,0 +1,40 @@
+#!/bin/sh
+# slurm-check-update: fails if an update of the packages would bring a release of Slurm that cannot work in this cluster.
+set -eu
+roles='' node=''
+# shellcheck source=/dev/null
+. /etc/slurm/settings
+# shellcheck source=/dev/null
+. /usr/local/lib/slurm/read.sh
+export LC_ALL=C
+
+fail() {
+  echo "the update brings Slurm $next, $1; hold its packages back, or see \"Upgrade Slurm\" in the manual" >&2
+  exit 1
+}
+
+[ "$roles" != " storage " ] || exit 0
+if command -v apt-get > /dev/null; then
+  installed=$(dpkg-query -W slurm-client | cut -f 2)
+  pending=$(apt-get --simulate --with-new-pkgs upgrade)
+  next=$(echo "$pending" | sed -n 's/^Inst slurm-client [^(]*(\([0-9.]*\).*/\1/p')
+else
+  installed=$(rpm -q --queryformat '%{VERSION}' slurm)
+  next=$(dnf --quiet repoquery --upgrades --latest-limit 1 --queryformat '%{version}' slurm)
+fi
+[ -n "$next" ] && [ "$(release_number "$next")" != "$(release_number "$installed")" ] || exit 0
+
+case $roles in
+*" head "*)
+  understands "$next" "$installed" || fail "which cannot read the jobs and the accounting of $installed"
+  shown=$(scontrol --oneliner show nodes)
+  for version in $(echo "$shown" | sed -n "/^NodeName=$node /d; s/.* Version=\([0-9.]*\).*/\1/p" | sort -u); do
+    understands "$next" "$version" || fail "which does not work with nodes that have $version"
+  done
+  ;;
+*)
+  shown=$(scontrol show config)
+  version=$(echo "$shown" | setting SLURM_VERSION)
+  understands "$version" "$next" || fail "which is newer than the head's $version"
+  ;;
+esac

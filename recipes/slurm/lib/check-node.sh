@@ -1,0 +1,126 @@
+# shellcheck shell=sh
+# The check of a change on every node: ids, removed users, shared folders, hardware, and the jobs of another Slurm.
+# shellcheck source=/dev/null
+. "${0%/*}/read.sh"
+old=$MUSTER_OLD/files/etc/slurm
+new=$MUSTER_NEW/files/etc/slurm
+
+field() { getent "$1" "$2" | cut -d : -f "$3"; }
+users_of() { awk '!/^#/ && NF == 4 { print $3 }' "$1"; }
+folders_of() { grep -sE '^(/|is_server)' "$1" || true; }
+
+check_ids() {
+  grep -v '^#' "$new/people" | while read -r group gid user uid; do
+    [ -n "$group" ] || continue
+    here=
+    if [ -n "$user" ]; then
+      has=$(field passwd "$user" 3)
+      owner=$(field passwd "$uid" 1)
+      if [ "${has:-$uid}" != "$uid" ]; then
+        echo "refuse: $user has the id $has here, not $uid; make it the same on all hosts with \`usermod --uid\`"
+      elif [ -z "$has" ] && [ -n "$owner" ]; then
+        echo "refuse: the id $uid of $user belongs to $owner here; choose one that is free on all hosts"
+      fi
+      here=$(field passwd "$user" 4)
+    fi
+
+    here=${here:-$(field group "$group" 3)}
+    if [ -z "$here" ]; then
+      owner=$(field group "$gid" 1)
+      [ -z "$owner" ] || echo "refuse: the id $gid of the group $group belongs to $owner here; move that one with \`groupmod --gid\`"
+    elif [ "$here" != "$gid" ] && { [ -n "$user" ] || [ "$here" -ge 1000 ]; }; then
+      # A difference that the cluster already has must not stop other edits.
+      verdict=warning
+      if [ -e "$new/shares" ] && { [ ! -e "$old/shares" ] || is_new_line "$group $gid${user:+ $user $uid}"; }; then verdict=refuse; fi
+      echo "$verdict: ${user:-$group} has the group id $here here, not $gid; shared folders need the same on all hosts, so change it with \`groupmod --gid\`"
+    fi
+  done
+}
+
+is_new_line() { [ -e "$old/people" ] && ! grep -qxF "$1" "$old/people"; }
+
+check_removed_users() {
+  [ -e "$old/people" ] || return 0
+  if [ "$MUSTER_REASON" = revert ]; then
+    users_of "$new/people" | grep -vxF "$(users_of "$old/people")" | sed 's/.*/opens_access: & could log in again/'
+    return
+  fi
+  users_of "$old/people" | grep -vxF "$(users_of "$new/people")" | while read -r user; do
+    if ! getent -s files passwd "$user" > /dev/null; then
+      echo "warning: $user can log in until the directory ends that"
+    elif may_use_sudo "$user"; then
+      echo "warning: $user can log in for as long as the account may use sudo"
+    else
+      echo "warning: the account $user expires, which ends its log-ins; its jobs and files stay"
+    fi
+  done
+}
+
+check_homes() {
+  if findmnt -rno FSTYPE -T /home | grep -qE '^(nfs|autofs|cifs|ceph|lustre|gpfs|beegfs|fuse)'; then
+    echo "refuse: /home already comes from a server; set \`homes: local\`, and do not list it under \`shared\`"
+    return
+  fi
+  [ "$1" = client ] || return 0
+  for user in $(users_of "$new/people"); do
+    if [ -d "/home/$user" ] && ! mountpoint -q "/home/$user" && { may_use_sudo "$user" || has_own_files "$user"; }; then
+      echo "warning: /home/$user is in use here, so it is not shared; copy its files to the server of the homes, and rename it"
+    fi
+  done
+}
+
+check_folders() (
+  folders='' is_server=''
+  # shellcheck source=/dev/null
+  . "$new/shares"
+  echo "$folders" | while read -r path source _; do
+    [ -n "$path" ] || continue
+    side=client
+    if [ "$is_server$source" = yes- ]; then side=server; fi
+    if [ -e "/run/slurm-shares/mounted/$(echo "$path" | tr / :)" ]; then
+      [ "$path" != /home ] || check_homes $side
+    elif [ "$path" = /home ]; then
+      check_homes $side
+    elif [ $side = client ] && [ -n "$(timeout -s KILL 5 ls -A "$path" 2> /dev/null | head -n 1)" ]; then
+      echo "refuse: $path has files on this node, which the shared folder would hide; move them to its server"
+    fi
+  done
+)
+
+check_hardware() (
+  gpus='' cpus=0 memory_gb=0
+  # shellcheck source=/dev/null
+  . "$old/hardware"
+  had_gpus=$gpus had_cpus=$cpus had_memory_gb=$memory_gb
+  # shellcheck source=/dev/null
+  . "$new/hardware"
+  lost=
+  for gpu in $had_gpus; do
+    case " $gpus " in *" $gpu "*) ;; *) [ -e "$gpu" ] || lost="$lost, the GPU $gpu" ;; esac
+  done
+  [ "$cpus" -ge "$had_cpus" ] || lost="$lost, $((had_cpus - cpus)) processors"
+  [ $((memory_gb + 1)) -ge $((had_memory_gb * 97 / 100)) ] || lost="$lost, $((had_memory_gb - memory_gb)) GiB of memory"
+  [ -z "$lost" ] || echo "interrupts_work: the node has lost ${lost#, }, and takes jobs again with what remains"
+)
+
+check_foreign_jobs() {
+  conf=/etc/slurm/slurm.conf
+  [ -e $conf ] || conf=/run/slurm/conf/slurm.conf
+  if [ ! -e $conf ] || grep -q '^# Written by Muster' $conf; then return 0; fi
+  queued=
+  if pidof -q slurmctld; then queued=$(timeout 30 squeue -h -a -o %F); fi
+  running=$(cat /proc/[0-9]*/cmdline 2> /dev/null | tr '\0' '\n' | sed -n 's/^slurmstepd: \[\([0-9]*\).*/\1/p')
+  jobs=$(printf '%s\n' "$queued" "$running" | sort -nu | xargs)
+  [ -z "$jobs" ] || echo "refuse: another Slurm has jobs here; close its partitions, and wait for these or cancel them: $jobs"
+}
+
+[ -e "$new/people" ] || exit 0
+check_removed_users
+[ "$MUSTER_REASON" != revert ] || exit 0
+
+if ! cmp -s "$old/people" "$new/people" || [ "$(folders_of "$old/shares")" != "$(folders_of "$new/shares")" ]; then
+  check_ids
+  [ ! -e "$new/shares" ] || check_folders
+fi
+if [ -e "$old/hardware" ] && [ -e "$new/hardware" ]; then check_hardware; fi
+[ "$MUSTER_REASON" != install ] || check_foreign_jobs

@@ -1,0 +1,57 @@
+#!/bin/sh
+# Prints what decide.j2 has to know of a machine, as lines of a key and a value. The recipe may not be installed yet.
+# shellcheck disable=SC2089,SC2090
+users='{{ vars.users | map(attribute="name") | join(" ") }}'
+uids='{{ vars.users | map(attribute="uid") | join(" ") }}'
+groups='{{ let.further_groups | join(" ") }}'
+export LC_ALL=C
+
+echo "host $(uname -n | cut -d . -f 1)"
+sed -n 's/^SLURMD_OPTIONS="--conf-server .* -N \([^ "]*\).*/name \1/p' /etc/default/slurmd 2> /dev/null || true
+if [ -e /usr/local/sbin/slurm-check ] && [ ! -e /usr/local/lib/slurm/read.sh ]; then echo "is_old yes"; fi
+if [ -e /etc/slurm/slurm.conf ]; then echo "has_conf yes"; fi
+if grep -qsx has_foreign_conf=yes /etc/slurm/settings; then echo "had_foreign_conf yes"; fi
+
+# The installed release, or else the one that would be installed.
+{
+  if command -v rpm > /dev/null; then rpm -q --queryformat '%{VERSION}\n' slurm || true; fi
+  if command -v sinfo > /dev/null; then
+    dpkg-query -W slurm-client | cut -f 2
+  else
+    apt-cache policy slurm-client | sed -n 's/^ *Candidate: //p'
+  fi
+} 2> /dev/null | sed -n 's/^\([0-9][0-9]\.[0-9][0-9]\).*/release \1/p'
+
+if ! systemd-detect-virt --container --quiet && { grep -qw nfsd /proc/filesystems || modprobe --dry-run --quiet nfsd; }; then
+  echo "serves_nfs yes"
+fi
+
+for user in $users; do
+  if entry=$(getent passwd "$user"); then
+    gid=$(echo "$entry" | cut -d : -f 4)
+    primary=$(getent group "$gid" | cut -d : -f 1 | grep -x '[a-z_][a-z0-9_.-]*') || primary=$user
+    printf '%s\n' "group.$user $primary" "gid.$primary $gid"
+  else
+    groups="$groups $user"
+  fi
+done
+# shellcheck disable=SC2086
+getent group root $groups | awk -F : '{ print "gid." $1, $3 }'
+# Directories answer only for ids that are named.
+# shellcheck disable=SC2046,SC2086
+echo "taken $({ cat /etc/group; getent group $uids $(seq 60600 60649); } | cut -d : -f 3 | xargs)"
+
+[ -e /etc/slurm/nodes ] && [ -e /usr/local/lib/slurm/read.sh ] || exit 0
+# shellcheck source=/dev/null
+. /usr/local/lib/slurm/read.sh
+if saved=$(release_of_state "$(setting StateSaveLocation < /etc/slurm/slurm.conf)"); then echo "state $saved"; fi
+
+systemctl is-active --quiet slurmctld || exit 0
+jobs=$(timeout 20 squeue -h -a -t R,S -o '%F %N') || exit 0
+echo "$jobs" | jobs_by_node | awk 'NR == FNR { member[$1] = "busy." $2 " " $3; next } $1 in member { $1 = member[$1]; print }' /etc/slurm/nodes -
+
+shown=$(timeout 20 scontrol --all --oneliner show partitions) || exit 0
+# slurm-start closes all partitions for a moment.
+[ ! -e /run/slurm-start.closed ] || exit 0
+echo "partitions $(echo "$shown" | partitions_made_by_hand /etc/slurm/slurm.conf | paste -sd ';')"
+echo "closed { $(echo "$shown" | partitions_closed_by_hand /etc/slurm/slurm.conf | sed 's/\(.*\) \(.*\)/"\1":"\2"/' | paste -sd ,) }"
