@@ -203,10 +203,16 @@ impl Worker {
         let step = &self.document.steps[index];
         let (id, hash) = (step.id.as_str(), step.hash.as_str());
         let (done, note) = self.shared.facts(|facts| (facts.done.get(id).cloned(), facts.notes.get(id).cloned()));
-        let holds = |done: &Done| done.hash == hash && !self.shared.has_to_be_done(step, done, self.mode);
-        if self.run.spared.contains(&step.id) || done.as_ref().is_some_and(holds) {
+        let is_spared = self.run.spared.contains(&step.id);
+        if let Some(done) = done.as_ref().filter(|done| done.hash == hash)
+            && (is_spared || !self.shared.has_to_be_done(step, done, self.mode))
+        {
             self.report_skipped(index);
             return Ok(());
+        }
+        if is_spared {
+            // Only a recorded step has its effects listed when it leaves.
+            return self.done(index, 0, false, None, StepDetails::default());
         }
         let begun = Instant::now();
         let note = note.filter(|note| note.hash == hash);
