@@ -8,6 +8,8 @@ mod elastic;
 mod jobs;
 #[path = "slurm/production.rs"]
 mod production;
+#[path = "slurm/recorded.rs"]
+mod recorded;
 
 use std::time::Duration;
 
@@ -219,14 +221,17 @@ groups:
         assert_eq!(admins.stdout, "tutor|Administrator\n");
     }
 
-    /// A node that was drained in Slurm itself is reported, even if its daemons run.
+    /// A node that was drained in Slurm itself is reported, and stays drained.
     fn tells_of_a_drained_node(sandbox: &Sandbox) {
         let update = |words: &[&str]| {
             exec(sandbox, "head-1", &[&["scontrol", "update", "nodename=compute-2"], words].concat()).success();
         };
         update(&["state=drain", "reason=broken"]);
-        let drift = sandbox.muster(&["drift"]).success().stdout;
-        assert!(drift.contains("compute-2") && drift.contains("drained broken"), "{drift}");
+        wait_for("the warning", PATIENCE, || {
+            sandbox.muster(&["status"]).to_string().contains("compute-2: it was drained in Slurm: broken").then_some(())
+        });
+        let resumed = sandbox.muster(&["node", "resume", "compute-2"]).success();
+        assert!(resumed.stderr.contains("it stays drained for \"broken\""), "{resumed}");
         update(&["state=undrain"]);
     }
 
@@ -272,9 +277,12 @@ groups:
             let state = exec(sandbox, "head-1", &["squeue", "-h", "-j", job, "-o", "%T"]).success().stdout;
             (state.trim() == "RUNNING").then_some(())
         });
-        let held = sandbox.muster(&["scale", "compute=2", "--yes", "--drain-timeout", "2s"]);
-        assert_ne!(held.code, 0, "{held}");
-        assert!(held.stderr.contains(&format!("job {job} of student (held): RUNNING")), "{held}");
+        // The time may be over before Slurm has answered, as when the removal of compute-3 restarts its controller.
+        wait_for("the job's name", PATIENCE, || {
+            let held = sandbox.muster(&["scale", "compute=2", "--yes", "--drain-timeout", "3s"]);
+            assert_ne!(held.code, 0, "{held}");
+            held.stderr.contains(&format!("job {job} of student (held): RUNNING")).then_some(())
+        });
         exec(sandbox, "compute-4", &["true"]).success();
         // A job that waits for this node by name is reported, and runs elsewhere.
         let waiting =
@@ -309,8 +317,11 @@ groups:
             (as_user(sandbox, "head-1", "student", "test -e begun").code == 0).then_some(())
         });
         sandbox.muster(&["up", "--yes"]).success();
-        let refused = as_user(sandbox, "head-1", "student", "srun true");
-        assert!(refused.code != 0 && refused.stderr.contains("accounting/QOS policy"), "{refused}");
+        exec(sandbox, "login-1", &["su", "student", "-c", "true"]).exits(1);
+        // The accounting tells the controller a moment later.
+        wait_for("the refusal", PATIENCE, || {
+            as_user(sandbox, "head-1", "student", "srun true").stderr.contains("accounting/QOS policy").then_some(())
+        });
         as_user(sandbox, "head-1", "student", "touch gate").success();
         for job in [job, pending] {
             assert_eq!(accounted(sandbox, job.trim(), 1), ["student|users|COMPLETED"]);
@@ -321,17 +332,4 @@ groups:
         let names = exec(sandbox, "head-1", &["srun", "-N", "2", "hostname"]).success().stdout;
         assert_eq!(lines(&names), ["compute-1", "compute-2"]);
     }
-}
-
-/// Its duration is measured by `cargo xtask bench slurm`.
-#[test]
-fn the_example_runs_a_job_on_all_its_nodes() {
-    require_debian_nodes();
-    let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/slurm.yaml");
-    let sandbox = new_sandbox();
-    sandbox.write("slurm.yaml", &fs_err::read_to_string(example).unwrap());
-    sandbox.start(&["up", "slurm.yaml", "--yes"]).wait_within(COLD_TIMEOUT).success();
-    let names = sandbox.muster(&["exec", "head-1", "--", "srun", "-N", "2", "hostname"]).success();
-    assert_eq!(names.stdout.lines().count(), 2, "{names}");
-    sandbox.muster(&["down", "slurm", "--yes"]).success();
 }

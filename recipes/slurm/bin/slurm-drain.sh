@@ -9,7 +9,7 @@ if ! grep -q "^NodeName=$1 " /etc/slurm/slurm.conf; then
   echo "Slurm has no node $1"
   exit 0
 fi
-read_node "$1"
+read_node "$1" || { sleep 5; read_node "$1"; }
 # The reason of an administrator stays, so that slurm-resume leaves the node drained.
 [ "$held_by" = hand ] || reason="leaves the cluster"
 scontrol update nodename="$1" state=drain reason="$reason"
@@ -32,7 +32,8 @@ done
 
 last=
 while :; do
-  jobs=$(squeue -h -a -w "$1" -o 'job %i of %u (%j): %T for %M')
+  # The removal of another node restarts the controller.
+  jobs=$(squeue -h -a -w "$1" -o 'job %i of %u (%j): %T for %M') || { sleep 1; continue; }
   [ -n "$jobs" ] || break
   ids=$(echo "$jobs" | cut -d ' ' -f 2)
   if [ "$ids" != "$last" ]; then

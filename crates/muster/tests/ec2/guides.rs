@@ -50,7 +50,8 @@ fn from_an_empty_account_to_slurm_and_back() {
     let (sandbox, machines) = (new_sandbox().with_images(), CloudMachines::new());
     machines.use_debian(&sandbox);
     let user = User::of(sandbox, machines);
-    guide::run(&user.sandbox, EC2);
+    // These machines have no kernel of their own, and no packages for shared folders.
+    guide::run(&user.sandbox, &EC2.replace("edition: 2027\n", "edition: 2027\nvars: { homes: local }\n"));
     user.assert_nothing_left();
 
     // Also on a built image, cloud-init runs the user data, and the modules that are left to it.

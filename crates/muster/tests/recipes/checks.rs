@@ -177,3 +177,34 @@ fn files_reach_all_nodes_before_any_reload_and_all_revert() {
         assert_eq!(shell(&sandbox, node, "cat /etc/app/conf"), "broken 1\n");
     }
 }
+
+#[test]
+fn a_survey_decides_for_all_nodes_and_remembers_those_that_are_off() {
+    require_nodes();
+    let recipe = RECIPE.replace("default: one", "default: one, edition_default: two");
+    let sandbox = sandbox_with(&format!("{recipe}survey: {{ ask: ask.sh, decide: decide.j2 }}"));
+    sandbox.write("recipes/app/conf.j2", "{{ vars.text }} {{ surveyed('total') }}\n");
+    sandbox.write("recipes/app/ask.sh", "echo disks $(cat /srv/disks || echo 0)\n");
+    let decide = "{% set all = namespace(total=0) %}
+        {% for one in answers %}
+          {% set disks = one.said.get('disks', surveyed('disks', one.node) or 0) | int %}
+          {% set all.total = all.total + disks %}
+          {{ one.node.name }} set disks {{ disks }}
+          {{ one.node.name ~ ' refuse: too many disks' if disks > 5 }}
+        {% endfor %}
+        * set total {{ all.total }}
+        * warning: disks are counted";
+    sandbox.write("recipes/app/decide.j2", decide);
+    assert!(sandbox.muster(&["up"]).success().stderr.contains("a-[1-2],b-1: disks are counted"));
+
+    shell(&sandbox, "b-1", "echo 9 > /srv/disks");
+    assert_up_fails(&sandbox, "too many disks");
+    shell(&sandbox, "b-1", "echo 3 > /srv/disks");
+    sandbox.muster(&["up"]).success();
+    sandbox.muster(&["node", "stop", "b-1", "--yes"]).success();
+    sandbox.muster(&["up"]).success();
+    assert_eq!(loaded(&sandbox, "a-1"), "two 0, two 3");
+
+    let refused = sandbox.muster(&["node", "reboot", "a-1", "--when-idle"]);
+    assert!(refused.code != 0 && refused.stderr.contains("the hook `when_idle`"), "{refused}");
+}

@@ -10,8 +10,7 @@ const GROUP: &str = include_str!("../../../../examples/slurm-group.yaml");
 const DIRECTORY: &str = include_str!("directory.yaml");
 const RANKS: &str = include_str!("ranks.c");
 const SETTINGS: &str = r#"vars:
-  production: true
-  shared: [{ path: /home }, { path: /scratch, mode: "1777" }]
+  shared: [{ path: /scratch, mode: "1777" }]
   accounts: [{ name: physics, share: 3, max_cpus: 2, max_gpus: 1 }]
   node_check: |
     #!/bin/sh
@@ -44,6 +43,7 @@ fn settings_that_cannot_work_are_refused() {
         ("production: true", "production: false", "needs the settings for production"),
         ("state_folder: /srv/slurm", "state_folder: /var/jobs", "has to outlast the head"),
         ("path: /opt/software", "path: /scratch/software", "overlap"),
+        ("uid: 2002", "uid: 2001", "both have the id 2001"),
         ("mpi: true", "shared_home: true", "cannot be combined"),
         ("size: { cpus: 1, memory: 1G }", "provider: ec2, size: t3.large", "has to know the size"),
     ] {
@@ -56,7 +56,8 @@ fn settings_that_cannot_work_are_refused() {
 fn a_cluster_in_use_gets_the_settings_and_keeps_its_jobs_and_homes() {
     require_debian_nodes();
     let sandbox = new_sandbox();
-    up(&sandbox, SMALL).success();
+    let without_edition = SMALL.replace("edition: 2027\n", "");
+    up(&sandbox, &without_edition).success();
     let jobs =
         "cd /tmp; sbatch -w compute-1 --wrap 'until test -e go; do sleep 0.2; done'; sbatch -d afterok:1 --wrap true";
     as_student(&sandbox, "head-1", jobs).success();
@@ -64,9 +65,9 @@ fn a_cluster_in_use_gets_the_settings_and_keeps_its_jobs_and_homes() {
     as_root(&sandbox, "compute-2", "mkdir /scratch; echo old > /scratch/result").success();
 
     let file = SMALL.replace("vars:\n", SETTINGS);
-    assert_says(&up(&sandbox, &file).exits(3), "/scratch has files on this node");
+    assert_says(&up(&sandbox, &file).exits(1), "/scratch has files on this node");
     as_root(&sandbox, "compute-2", "grep old /scratch/result; rm /scratch/result").success();
-    up(&sandbox, &file).success();
+    assert_says(&up(&sandbox, &file).success(), "compute-1: /home/student is in use here");
     as_root(&sandbox, "compute-1", "touch /tmp/go; grep text /home/student/thesis").success();
     wait_until_printed(&sandbox, "sacct -aXnP -o state | xargs", "COMPLETED COMPLETED");
     let status = sandbox.muster(&["status"]);
@@ -89,11 +90,13 @@ fn a_cluster_in_use_gets_the_settings_and_keeps_its_jobs_and_homes() {
     up(&sandbox, &file.replace("uid: 2001", &format!("uid: 2001, ssh_authorized_keys: ['{}']", key.trim()))).success();
     let log_in = format!("{SSH} -i /root/id student@localhost true");
     as_root(&sandbox, "head-1", &log_in).success();
+    for other in ["tutor", "slurm-keys"] {
+        as_root(&sandbox, "head-1", &log_in.replace("student", other)).exits(255);
+    }
     // Without the edition, the folders stay until they are ended by hand.
-    up(&sandbox, &SMALL.replace("edition: 2027\n", "")).success();
+    up(&sandbox, &without_edition).success();
     as_root(&sandbox, "head-1", &log_in).exits(255);
     sandbox.muster(&["exec", "*", "--", "slurm-shares", "end"]).success();
-    up(&sandbox, SMALL).success();
     as_root(&sandbox, "compute-2", "! mountpoint /scratch").success();
 }
 
@@ -107,9 +110,8 @@ fn research_jobs_outlast_the_removal_of_their_folder() {
         |settings: &str| plain.replace("vars:\n", &format!("vars:\n  shared: [{{ path: /srv/slurm }}]\n{settings}"));
     up(&sandbox, &with("  production: true\n  state_folder: /srv/slurm\n")).success();
     as_student(&sandbox, "head-1", "sbatch --hold --wrap true").success();
-    assert_says(&up(&sandbox, &with("")).exits(3), "the jobs are in /srv/slurm");
-    up(&sandbox, &with("  production: true\n")).success();
-    up(&sandbox, &with("")).success();
+    assert_says(&up(&sandbox, &plain).exits(1), "the jobs are in /srv/slurm");
+    up(&sandbox, &with("  production: false\n")).success();
     wait_until_printed(&sandbox, "squeue -h -o %T", "PENDING");
 
     let without_recipe: Vec<&str> = SMALL.lines().filter(|line| !line.contains("recipe:")).collect();
@@ -159,7 +161,7 @@ fn research_jobs_and_accounting_are_restored_to_a_new_head() {
     require_debian_nodes();
     let sandbox = new_sandbox();
     up(&sandbox, &SMALL.replace("vars:\n", "vars:\n  production: true\n")).success();
-    as_student(&sandbox, "head-1", "srun true && sbatch --hold --wrap true").success();
+    as_student(&sandbox, "head-1", "cd /tmp; srun true && sbatch --hold --wrap true").success();
     wait_until_printed(&sandbox, "sacct -aXnP -j 1 -o state", "COMPLETED");
     let saved = as_root(&sandbox, "head-1", "slurm-state save > /tmp/saved; base64 /tmp/saved").success().stdout;
     let restore = format!("echo '{saved}' | base64 -d | slurm-state restore");
@@ -197,4 +199,51 @@ fn research_users_of_a_directory_reach_compute_nodes_only_with_a_job() {
     up(&sandbox, &[&DIRECTORY[..start], &DIRECTORY[end..]].concat()).success();
     wait_for("the end of the log-ins", PATIENCE, || (as_ada("head-1", "true").code == 255).then_some(()));
     as_root(&sandbox, "head-1", "systemctl start sssd; ! systemctl is-active sssd").success();
+}
+
+#[test]
+#[ignore = "soak slurm"]
+fn research_jobs_run_on_one_machine_whose_accounting_starts_slowly() {
+    require_debian_nodes();
+    let sandbox = new_sandbox();
+    let file = "cluster: one
+edition: 2027
+vars: { users: [{ name: student, uid: 2001 }] }
+groups: { head: { recipe: [slurm/head, slurm/compute], image: debian-12 } }";
+    up(&sandbox, file).success();
+    assert_eq!(as_student(&sandbox, "head-1", "srun hostname").success().stdout, "head-1\n");
+
+    // slurmdbd waits for the table as it does for a conversion, and for longer than systemd's default limit.
+    let lock = "systemctl stop slurmdbd
+        systemd-run mariadb slurm_acct_db -e 'LOCK TABLES convert_version_table WRITE; SELECT SLEEP(120)'";
+    as_root(&sandbox, "head-1", lock).success();
+    let run = up(&sandbox, file).success();
+    assert!(run.elapsed.as_secs() > 100, "{run}");
+    assert_eq!(as_root(&sandbox, "head-1", "systemctl show --value -p NRestarts slurmdbd").stdout, "0\n");
+
+    let newer = file.replace("debian-12 }", "debian-12 }, newer: { recipe: slurm/compute, image: debian-13 }");
+    assert_says(&up(&sandbox, &newer).exits(1), "newer than the head's 22.05");
+}
+
+fn assert_recipe_test_passes(sandbox: &Sandbox, options: &str) {
+    require_debian_nodes();
+    let line = format!("recipe test slurm {options}");
+    sandbox.start(&line.split(' ').collect::<Vec<_>>()).wait_within(COLD_TIMEOUT * 3).success();
+}
+
+#[test]
+#[ignore = "soak slurm"]
+fn research_jobs_outlast_edits_on_debian_13() {
+    assert_recipe_test_passes(&new_sandbox(), "--only edit --image debian-13");
+}
+
+#[test]
+#[ignore = "soak slurm"]
+fn research_jobs_outlast_edits_and_the_upgrade_of_the_recipe() {
+    let sandbox = new_sandbox();
+    let mut export = std::process::Command::new("sh");
+    export.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
+    export.args(["-c", r#"git archive ad2c402 recipes/slurm | tar -xC "$0""#]).arg(sandbox.root());
+    muster_testkit::Running::start(export).wait().success();
+    assert_recipe_test_passes(&sandbox, "--only edit,remove,upgrade --from ../recipes/slurm");
 }

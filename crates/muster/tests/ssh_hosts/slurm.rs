@@ -1,5 +1,9 @@
 //! The Slurm example on hosts with systemd, which are added and removed while jobs run.
 
+mod edits;
+mod site;
+mod workflows;
+
 use std::time::Instant;
 
 use muster_testkit::{Qemu, Sandbox, figure, require_nodes, wait_for};
@@ -43,7 +47,9 @@ fn one_of_the_hosts_is_a_virtual_machine() {
 fn run_jobs(machines: &Machines) {
     let sandbox = Sandbox::new(crate::program());
     let up = |compute: &str| {
-        let file = EXAMPLE.replace("slurm/head\n", "slurm/head\n    hosts: [front-1]\n");
+        let file = EXAMPLE
+            .replace("vars:\n", "vars:\n  homes: local\n")
+            .replace("slurm/head\n", "slurm/head\n    hosts: [front-1]\n");
         let file = file.replace("count: 2..10", &format!("hosts: [{compute}]"));
         sandbox.write("cluster.yaml", &format!("{file}ssh: {{ config: {} }}\n", machines.config.display()));
         sandbox.start(&["up", "--yes"])
@@ -66,19 +72,19 @@ fn run_jobs(machines: &Machines) {
     up("box-1, rack-1").wait_within(PATIENCE).success();
     assert_eq!(student("srun -N 2 hostname | sort"), "box-1\nrack-1\n");
     assert_eq!(states("rack-1", "slurmd"), "active enabled\n");
-    for node in ["compute-1", "compute-2"] {
+    for node in ["box-1", "rack-1"] {
         student(&format!("sbatch --no-requeue -J long -w {node} --wrap 'until [ -e /tmp/go ]; do sleep 0.2; done'"));
     }
     until("squeue -h -o %T", "RUNNING\nRUNNING\n");
 
     up("rack-2, box-1, rack-1").wait_within(PATIENCE).success();
-    assert_eq!(student("srun -w compute-3 hostname"), "rack-2\n");
+    assert_eq!(student("srun -w rack-2 hostname"), "rack-2\n");
 
     let removal = up("rack-2, rack-1");
-    until("sinfo -h -n compute-1 -o %T", "draining\n");
+    until("sinfo -h -n box-1 -o %T", "draining\n");
     machines.run("box-1", "touch /tmp/go");
     assert_says(&removal.wait_within(PATIENCE).success(), &["remaining on box-1: users student tutor"]);
-    assert_eq!(student("squeue -h -n long -o '%N %T'"), "compute-2 RUNNING\n");
+    assert_eq!(student("squeue -h -n long -o '%N %T'"), "rack-1 RUNNING\n");
     machines.run("rack-1", "touch /tmp/go");
     until("sacct -nXP -S now-1hour --name long -o state", "COMPLETED\nCOMPLETED\n");
 

@@ -206,7 +206,7 @@ pub const SOAKS: &[Soak] = &[
         what: "Runs Slurm with its settings for production. On virtual machines: MPI in homes on NFS, and the \
                confinement of memory, processes and stand-ins for GPUs. On sandbox nodes: modules, LDAP, the loss of \
                the head with and without a backup controller, and elastic nodes that fail or hold data. On the test \
-               server of EC2: elastic nodes.",
+               server of EC2: elastic nodes. On existing hosts: ids, GPUs, updates, Snakemake and submitit.",
         sources: &[
             PROGRAM,
             SANDBOX,
@@ -216,11 +216,15 @@ pub const SOAKS: &[Soak] = &[
             &[
                 "crates/muster/tests/slurm",
                 "crates/muster/tests/slurm.rs",
+                "crates/muster/tests/ssh_hosts",
                 "crates/muster/tests/local",
                 "recipes/slurm",
             ],
         ],
-        work: Work::Tests(Tests::new("--workspace --test slurm --test ec2 --test local", &["::research_"]).at_once(1)),
+        work: Work::Tests(
+            Tests::new("--workspace --test slurm --test ec2 --test local --test ssh_hosts", &["::research_"])
+                .at_once(1),
+        ),
     },
     Soak {
         name: "volumes",
