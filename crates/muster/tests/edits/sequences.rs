@@ -43,6 +43,7 @@ const LASTING_EFFECTS: &[&str] = &[
     "hosts: up reload=1 runcmd.rerun=1 anna.shell=1; up reload=0 runcmd=0 anna=0; up anna=1",
     "sandbox: up anna=1; up anna.primary_group=2; hand:anna.delete; up anna=0",
     "sandbox: up edition=1 bob=1 bob.groups=1 bob.plain_text_passwd=2; hand:bob.delete; fail:command bob=0; up",
+    "sandbox: up edition=1 bob=1; hand:bob.delete; fail:boot bob=2; up",
     "sandbox: up anna=1; hand:anna.delete; up team=3 robot=1",
     "hosts: up anna=1 bob=1 line-a=1; hand:anna.delete; up; hand:line-a.comment; up",
     "sandbox: up scratch=1 absent-file=1; hand:scratch.read-only; up absent-file=0",

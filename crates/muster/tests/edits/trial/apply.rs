@@ -267,7 +267,9 @@ impl Trial<'_> {
             let wrong: BTreeSet<String> = after.differences_from(&fresh).into_iter().map(|it| it.fact).collect();
             let mut changes = after.differences_from(before);
             changes.retain(|change| wrong.contains(&change.fact));
-            let ended: Vec<Difference> = changes.iter().filter(|change| ends_access(change)).cloned().collect();
+            // A change by hand may have ended the access before the edit replaced it.
+            let ended = changes.iter().cloned().chain(after.differences_from(&fresh));
+            let ended: Vec<Difference> = ended.filter(ends_access).collect();
             changes.retain(|change| !ends_access(change) && !ended.iter().any(|old| replaces(change, old)));
             laws::not_kept(&status, true, laws::reversible(plan, changes))
         });
