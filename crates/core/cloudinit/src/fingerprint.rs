@@ -114,7 +114,8 @@ fn of_mount(mount: &Mount) -> StepHash {
         .finish()
 }
 
-/// Leaves out `default_shell` and `group_ids`, which have no effect once the step is done.
+/// Leaves out `default_shell` and `group_ids`, which have no effect once the step is done, and
+/// `expires_on_removal`, which is recorded as a grant.
 fn of_user(user: &User) -> StepHash {
     let number = |value: Option<i64>| value.map(|value| value.to_string());
     Fingerprint::new("user")

@@ -19,6 +19,8 @@ pub enum GrantKind {
     Password,
     /// The membership in this group.
     Group(String),
+    /// Every way to log in, also those that the user has added. It sorts last, since it is revoked after sudo.
+    Account,
 }
 
 impl Grant {
@@ -32,6 +34,7 @@ impl Grant {
             (user, "keys") => (user, GrantKind::Keys),
             (user, "sudo") => (user, GrantKind::Sudo),
             (user, "password") => (user, GrantKind::Password),
+            (user, "account") => (user, GrantKind::Account),
             (user, rest) => (user, GrantKind::Group(rest.strip_prefix("group ")?.to_owned())),
         };
         Some(Self { user: user.to_owned(), kind })
@@ -40,7 +43,7 @@ impl Grant {
     /// Whether one of these steps decides about it. A user who is listed without keys loses them by that step.
     pub fn is_managed_by(&self, steps: &[Step]) -> bool {
         steps.iter().any(|step| match (&self.kind, &step.kind) {
-            (GrantKind::Keys | GrantKind::Sudo, StepKind::User(user)) => user.name == self.user,
+            (GrantKind::Keys | GrantKind::Sudo | GrantKind::Account, StepKind::User(user)) => user.name == self.user,
             (GrantKind::Keys, StepKind::AuthorizedKeys(keys)) => keys.user == self.user,
             (GrantKind::Password, StepKind::Password(password)) => password.user == self.user,
             (GrantKind::Group(name), StepKind::User(user)) => user.name == self.user && user.groups.contains(name),
@@ -58,6 +61,7 @@ impl fmt::Display for GrantKind {
             Self::Keys => f.write_str("keys"),
             Self::Sudo => f.write_str("sudo"),
             Self::Password => f.write_str("password"),
+            Self::Account => f.write_str("account"),
             Self::Group(name) => write!(f, "group {name}"),
         }
     }
@@ -74,6 +78,9 @@ pub fn grants(steps: &[Step]) -> BTreeSet<Grant> {
                 }
                 if !user.sudo.is_empty() {
                     add(&user.name, GrantKind::Sudo);
+                }
+                if user.expires_on_removal {
+                    add(&user.name, GrantKind::Account);
                 }
                 for group in &user.groups {
                     add(&user.name, GrantKind::Group(group.clone()));

@@ -208,6 +208,8 @@ pub struct User {
     pub default_shell: Option<String>,
     /// The ids for groups that have to be created, by name.
     pub group_ids: BTreeMap<String, u32>,
+    /// Whether the account expires when it leaves the document, and works again when it returns.
+    pub expires_on_removal: bool,
     pub home: Option<String>,
     pub create_home: bool,
     pub system: bool,

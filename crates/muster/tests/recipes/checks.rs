@@ -208,3 +208,19 @@ fn a_survey_decides_for_all_nodes_and_remembers_those_that_are_off() {
     let refused = sandbox.muster(&["node", "reboot", "a-1", "--when-idle"]);
     assert!(refused.code != 0 && refused.stderr.contains("the hook `when_idle`"), "{refused}");
 }
+
+#[test]
+fn a_removed_account_expires_although_the_edit_is_refused_or_reverted() {
+    let recipe = RECIPE.replace("vars:\n", "vars:\n  users: { type: any, default: [] }\n");
+    let sandbox = cluster_with(&format!("{recipe}cloud_init: {{ users: \"{{{{ vars.users }}}}\" }}"));
+    let expiry = |node| shell(&sandbox, node, "grep ^dan: /etc/shadow | cut -d : -f 8");
+    for text in ["invalid", "broken"] {
+        set_vars(&sandbox, "users: [{ name: dan, expire_on_removal: true }]");
+        sandbox.muster(&["up", "--yes"]).success();
+        assert_eq!(["a-1", "a-2", "b-1"].map(expiry), ["\n"; 3]);
+
+        set_vars(&sandbox, &format!("text: {text}"));
+        assert_up_fails(&sandbox, text);
+        assert_eq!(["a-1", "a-2", "b-1"].map(expiry), ["2\n"; 3], "{text}");
+    }
+}

@@ -67,6 +67,8 @@ enum Access {
     Expiry(i64),
     /// The edit gives the account this shell, which refuses log-ins.
     Shell(String),
+    /// The edit removes an account that expires on its removal.
+    Account,
 }
 
 impl Entry {
@@ -111,6 +113,9 @@ impl Withheld {
             ended.retain(|entry| !is_export(entry));
         }
         ended.extend(&restrictions(new) - &restrictions(old));
+
+        let accounts = revoked(old, new).into_iter().filter(|grant| grant.kind == GrantKind::Account);
+        ended.extend(accounts.map(|grant| Entry::of(&grant.user, Access::Account)));
 
         let mut users = ended_passwords(old, new, prunes);
         let passwords = revoked(old, new).into_iter().filter(|grant| grant.kind == GrantKind::Password);
@@ -256,6 +261,7 @@ impl Withheld {
                 Access::Membership(ended) => user.groups.retain(|group| group != ended),
                 Access::PrimaryGroup(ended) => drop(user.primary_group.take_if(|group| group == ended)),
                 Access::Expiry(day) => user.expires_day = Some(user.expires_day.unwrap_or(*day).min(*day)),
+                Access::Account => user.expires_on_removal = false,
                 Access::Shell(shell) => user.shell = Some(shell.clone()),
                 _ => {}
             }

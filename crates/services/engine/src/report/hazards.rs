@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt as _, stream};
-use muster_cloudinit::{CloudConfig, Lock, Section, Step, StepKind, ended_passwords, ends_access, revoked};
+use muster_cloudinit::{CloudConfig, GrantKind, Lock, Section, Step, StepKind, ended_passwords, ends_access, revoked};
 use muster_plan::Verb;
 use muster_types::{NodeName, fold_names};
 
@@ -192,6 +192,15 @@ impl<'a> Comparison<'a> {
         let is_new_kind = |step: &Step| step.undo.is_some() || matches!(step.kind, StepKind::Absent(_));
         if self.prepared.previews.has_old_agent(&node.name) && (prunes || steps.iter().any(is_new_kind)) {
             return vec![("`edition`, `prune`, `absent` and `undo` need an agent of version 0.4".to_owned(), UPGRADE)];
+        }
+        let has_ids = |step: &Step| matches!(&step.kind, StepKind::User(user) if !user.group_ids.is_empty());
+        let needs_new_agent = Transition { applied: &applied, steps: &steps }.new_steps().any(has_ids)
+            || revoked(&applied, &steps).iter().any(|grant| grant.kind == GrantKind::Account);
+        if needs_new_agent && self.prepared.previews.has_old_agent(&node.name) {
+            return vec![(
+                "ids of groups and the expiry of removed users need an agent of version 0.4".to_owned(),
+                UPGRADE,
+            )];
         }
         let calls: Vec<String> = Transition { applied: &applied, steps: &steps }
             .new_steps()

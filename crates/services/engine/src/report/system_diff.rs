@@ -62,6 +62,7 @@ pub(super) fn of_revoked(Grant { user, kind }: &Grant) -> String {
         GrantKind::Keys => call(["keys", user, ""]),
         GrantKind::Sudo => call(["sudo_rules", &sudo_file(user), ""]),
         GrantKind::Password => call(["revoked_password", user]),
+        GrantKind::Account => call(["printf", "/etc/shadow\\t%s: the account expires\\n", user]),
         GrantKind::Group(group) => call(["revoked_member", user, group]),
     }
 }

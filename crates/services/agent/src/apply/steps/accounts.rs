@@ -28,6 +28,8 @@ pub(super) const SHADOW_CHANGED: usize = 2;
 pub(super) const NO_PASSWORD: &[u8] = b"*";
 pub(super) const SHADOW_INACTIVE: usize = 6;
 pub(super) const SHADOW_EXPIRES: usize = 7;
+/// The day of expiry of a removed account. Administrators lock accounts with 0 or 1.
+pub(super) const REMOVED_DAY: &str = "2";
 
 /// Ids for new users and groups, as in Debian's login.defs.
 pub(super) const NUMBERS: std::ops::RangeInclusive<u32> = 1000..=60_000;
@@ -191,6 +193,9 @@ impl Accounts {
             if let Some(value) = value {
                 self.passwd.set(name, index, value);
             }
+        }
+        if user.expires_on_removal && self.shadow.field(name, SHADOW_EXPIRES) == Some(REMOVED_DAY) {
+            self.shadow.set(name, SHADOW_EXPIRES, "");
         }
         let days = [(SHADOW_INACTIVE, user.inactive_days.map(i64::from)), (SHADOW_EXPIRES, user.expires_day)];
         for (index, value) in days {

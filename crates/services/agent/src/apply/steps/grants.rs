@@ -4,15 +4,17 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::process::Stdio;
 
 use muster_cloudinit::{AuthorizedKeys, Grant, GrantKind, Step, StepKind, grants, keys_of};
 
 use super::account_files::is_usable;
-use super::accounts::{Accounts, NO_PASSWORD, SHADOW_HASH, lock};
+use super::accounts::{Accounts, NO_PASSWORD, REMOVED_DAY, SHADOW_EXPIRES, SHADOW_HASH, lock, today};
 use super::context::Machine;
 use super::directory::{look_up_accounts, unavailable_directory};
 use super::undo::Ledger;
 use super::{StepError, files, users};
+use crate::apply::subprocess;
 
 /// The list of a node.
 pub(in crate::apply) struct Grants<'a> {
@@ -71,7 +73,7 @@ impl Grants<'_> {
             } else if !ending.contains(&grant) {
                 // Steps remove keys and sudo rules that they no longer list, but not a password.
                 kept.extend((given.contains(&grant) || grant.kind == GrantKind::Password).then_some(grant));
-            } else if let Err(error) = revoke(self.machine, &grant).await {
+            } else if let Err(error) = revoke(self.machine, &grant, &given).await {
                 let Grant { user, kind } = grant.clone();
                 failure.get_or_insert(StepError::Revoke { user, kind, reason: error.one_line() });
                 kept.insert(grant);
@@ -139,12 +141,13 @@ impl Grants<'_> {
     }
 }
 
-async fn revoke(machine: &Machine, Grant { user, kind }: &Grant) -> Result<(), StepError> {
+async fn revoke(machine: &Machine, Grant { user, kind }: &Grant, given: &BTreeSet<Grant>) -> Result<(), StepError> {
     match kind {
         GrantKind::Keys => revoke_keys(machine, user).await,
         GrantKind::Sudo if files::read(&users::sudo_file(machine, user))?.is_none() => Ok(()),
         GrantKind::Sudo => users::remove_sudo_file(machine, user),
         GrantKind::Password => revoke_password(machine, user).await,
+        GrantKind::Account => expire(machine, user, given).await,
         GrantKind::Group(group) => {
             let _lock = lock(machine).await?;
             let mut accounts = Accounts::load(machine)?;
@@ -153,6 +156,40 @@ async fn revoke(machine: &Machine, Grant { user, kind }: &Grant) -> Result<(), S
             Ledger::on(machine).forget_member(group, user)
         }
     }
+}
+
+async fn expire(machine: &Machine, user: &str, given: &BTreeSet<Grant>) -> Result<(), StepError> {
+    let Some(found) = machine.directory().user(user)? else { return Ok(()) };
+    let is_foreign = Ledger::of(machine).is_some_and(|ledger| !ledger.has_created_user(user));
+    let exemption = if !found.is_local {
+        Some("the account belongs to a directory")
+    } else if found.uid == 0 || may_use_sudo(machine, user) {
+        Some("the account may use sudo, and Muster may log in with it")
+    } else if is_foreign && given.iter().all(|grant| grant.kind != GrantKind::Account) {
+        Some("the host had the account before, and the cluster has no users there any more")
+    } else {
+        None
+    };
+    if let Some(exemption) = exemption {
+        machine.warn(format!("{user} can still log in, since {exemption}"));
+        return Ok(());
+    }
+
+    let _lock = lock(machine).await?;
+    let mut accounts = Accounts::load(machine)?;
+    let day = accounts.shadow.field(user, SHADOW_EXPIRES).and_then(|day| day.parse::<i64>().ok());
+    if day.is_none_or(|day| day < 0 || day > today()) {
+        accounts.ensure_shadow(user);
+        accounts.shadow.set(user, SHADOW_EXPIRES, REMOVED_DAY);
+    }
+    accounts.save()
+}
+
+/// Blocks until sudo has answered.
+fn may_use_sudo(machine: &Machine, user: &str) -> bool {
+    let Some(sudo) = machine.find("sudo").filter(|_| machine.is_live()) else { return false };
+    let mut command = subprocess::command(&sudo, &["-nlU", user, "/bin/sh"]);
+    command.stdout(Stdio::null()).stderr(Stdio::null()).status().ok().is_none_or(|status| status.success())
 }
 
 async fn revoke_keys(machine: &Machine, user: &str) -> Result<(), StepError> {
