@@ -244,7 +244,7 @@ let:
           {% set ids.known = dict(ids.known, **{name: id}) %}
         {% endif %}
       {% endfor %}
-      {% set all.users = all.users + [dict(user, groups=user.groups or '', group_ids=ids.known or '', primary_group=primary)] %}
+      {% set all.users = all.users + [dict(user, groups=user.groups or '', group_ids=ids.known or '', primary_group=primary, expire_on_removal=true)] %}
       {% for key in user.ssh_authorized_keys if let.shares_homes %}
         {% set all.keys = all.keys + [key | trim ~ ' for:' ~ user.name] %}
       {% endfor %}
@@ -253,7 +253,7 @@ let:
     {% set keys = [] if let.shares_homes else ['ssh_authorized_keys'] %}
     {% set service = {'system': true, 'shell': '/usr/sbin/nologin'} %}
     {% set holder = dict(service, name='slurm-keys', homedir='/var/lib/slurm-keys', expiredate='1970-01-02', ssh_authorized_keys=all.keys) %}
-    {{ (all.users | pick('name', 'uid', 'groups=', 'group_ids=', 'primary_group=', *(shell + keys))
+    {{ (all.users | pick('name', 'uid', 'expire_on_removal', 'groups=', 'group_ids=', 'primary_group=', *(shell + keys))
       + ([holder] if all.keys else [])
       + ([dict(service, name='slurm', uid=64030)] if let.slurm_user == 'slurm' and system.user != 'slurm' else [])) | to_json }}
 
@@ -331,7 +331,7 @@ files:
   /etc/munge/munge.key: { template: conf/munge.key.j2, mode: "0400", owner: "munge:munge" }
   /etc/slurm/srun_prolog: { template: scripts/srun_prolog.j2, mode: "0755", when: srun_prolog }
   /etc/slurm/srun_epilog: { template: scripts/srun_epilog.j2, mode: "0755", when: srun_epilog }
-  /usr/local/sbin/slurm-check: { source: bin/slurm-check.sh, mode: "0755" }
+  /usr/local/sbin/slurm-check: { template: bin/slurm-check.sh, mode: "0755" }
 cloud_init:
   users: "{{ let.logins | from_json }}"
   bootcmd:
@@ -349,18 +349,12 @@ features:
     when: always
     files:
       /etc/slurm/settings: { template: conf/settings.j2 }
+      /etc/slurm/people: { template: conf/people.j2 }
       /usr/local/lib/slurm/read.sh: { source: lib/read.sh }
       /usr/local/lib/slurm/check-node.sh: { source: lib/check-node.sh }
       /usr/local/lib/slurm/srun_prolog: { source: scripts/run.sh, mode: "0755" }
       /usr/local/lib/slurm/srun_epilog: { source: scripts/run.sh, mode: "0755" }
       /usr/local/sbin/slurm-check-update: { source: bin/slurm-check-update.sh, mode: "0755" }
-
-  people:
-    when: always
-    files:
-      /etc/slurm/people: { template: conf/people.j2 }
-      /usr/local/sbin/slurm-people: { source: bin/slurm-people.sh, mode: "0755" }
-    reload: [{ name: slurm-people, files: [/etc/slurm/people], command: slurm-people }]
 
   mpi: { when: mpi, packages: "{{ system.mpi }}" }
 

@@ -42,7 +42,7 @@ cp "$list" "$before.new"
 if [ -e "$before" ]; then
   grep -v '^#' "$before" | while read -r user account level; do
     if grep -q "^$user $account " "$list" || ! knows "$account|$user|"; then continue; fi
-    if [ "$level" = Administrator ] && ! grep -q "^$user " "$list"; then
+    if ! grep -q "^$user " "$list" && [ "$(sacctmgr -nP show user "$user" format=admin)" != None ]; then
       sacctmgr -i modify user where name="$user" set adminlevel=None
     fi
     # An account with jobs cannot be taken away. They go on, no more are taken, and the next run takes it away. The accounting hears

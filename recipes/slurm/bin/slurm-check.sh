@@ -24,3 +24,7 @@ for name; do
     ;;
   esac
 done
+
+# While an update from version 0.3 is under way, its sshd and SSSD admit users only if they find their line here.
+# {{ "In use: ldap" if surveyed("has_old_nodes") and vars.ldap }}
+# {{ "In use: shared" if surveyed("has_old_nodes") and let.lists_homes }}

@@ -30,7 +30,8 @@ rewrite() {
 }
 
 case ${1:-} in
-apply) case $roles in *" compute "*) rewrite "$restrict_logins" ;; *) rewrite no ;; esac ;;
+# Users submit their first job on the head or a login node.
+apply) case $roles in *" head "* | *" login "*) rewrite no ;; *" compute "*) rewrite "$restrict_logins" ;; *) rewrite no ;; esac ;;
 remove) rewrite no ;;
 restricts)
   [ "$(id -u "${PAM_USER:?}")" != 0 ] || exit 1

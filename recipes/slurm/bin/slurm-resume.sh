@@ -9,6 +9,9 @@ grep -q "^NodeName=$1 " /etc/slurm/slurm.conf || exit 0
 read_node "$1"
 case $held_by:$node_flags in
 hand:*)
+  # Without these words, slurm-when-idle drops its request.
+  reason=${reason%, restarts when idle}
+  scontrol update nodename="$1" state=drain reason="$reason"
   echo "warning: it stays drained for \"$reason\"; \`scontrol update nodename=$1 state=resume\` ends that"
   exit 0
   ;;
@@ -21,7 +24,7 @@ trap 'rm -f "$mark"' EXIT
 scontrol update nodename="$1" state=undrain
 # The controller writes its state every five seconds. One that dies before would drain the node again.
 tries=0
-until [ "$state/node_state" -nt "$mark" ] || [ $tries -eq 50 ]; do
+until [ -n "$(find "$state/node_state" -newer "$mark")" ] || [ $tries -eq 50 ]; do
   tries=$((tries + 1))
   sleep 0.2
 done

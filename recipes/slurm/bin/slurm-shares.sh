@@ -129,10 +129,10 @@ detach() {
   rm -f "$(record_of "$1")"
 }
 
-# Whether a local home has only what a new account gets. Muster itself may log in as a user of sudo, also after the cluster is gone.
+# Whether a local home has only what a new account gets.
 is_unused() {
   [ -d "/home/$1" ] && [ ! -L "/home/$1" ] || return 1
-  ! may_use_sudo "$1" && ! has_own_files "$1" && ! grep -qs '^[^#]' "/home/$1/.ssh/authorized_keys"
+  ! has_own_files "$1" && ! grep -qs '^[^#]' "/home/$1/.ssh/authorized_keys"
 }
 
 # create_homes FOLDER: for the users of Slurm. A server that refuses root has to have them already.
@@ -145,6 +145,12 @@ create_homes() {
   done
 }
 
+# The id of an account that only the server has may belong to somebody else here. The plan has compared those of the users.
+has_same_owner() {
+  owner=$(stat -c %U "$homes/$1") || return
+  case " root $1$users" in *" $owner "*) ;; *) return 1 ;; esac
+}
+
 attach_homes() {
   mkdir -p $run/homes "${warning%/*}"
   mounted=" $(mounted_homes | tr '\n' ' ')"
@@ -153,6 +159,7 @@ attach_homes() {
     case $name in lost+found | *[!A-Za-z0-9_.@-]*) continue ;; esac
     case $mounted in *" $name "*) continue ;; esac
     if [ ! -d "$home" ] || [ -L "$home" ] || [ -L "/home/$name" ]; then continue; fi
+    has_same_owner "$name" || continue
     if ! is_empty "/home/$name"; then
       case $users in *" $name "*) is_unused "$name" || continue ;; *) continue ;; esac
     fi
@@ -167,7 +174,7 @@ attach_homes() {
     local_homes="$local_homes $name"
   done
   if [ -z "$local_homes" ]; then rm -f $warning; return; fi
-  printf '%s\n' "these homes are not shared, since they have files on the node or are missing on the server:$local_homes" \
+  printf '%s\n' "these homes are not shared, since they have files on the node or are missing or have another owner on the server:$local_homes" \
     "copy the files to the home on the server, and rename the folder in /home of the node" > $warning
 }
 

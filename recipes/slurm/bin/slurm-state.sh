@@ -3,6 +3,7 @@
 # slurm-state restore < FILE:            replaces both, on a head without jobs.
 # slurm-state restore-accounting < FILE: replaces only the accounting.
 # slurm-state prepare:                   runs before each start of slurmctld.
+# slurm-state keep-partitions:           runs before each stop.
 set -eu
 roles='' slurm_user='' local_state='' state=''
 # shellcheck source=/dev/null
@@ -29,7 +30,8 @@ save() (
     if cp -a "$state/." "$work/jobs"; then break; fi
     [ $try -lt 5 ] || fail "cannot copy $state"
   done
-  tar -C "$work" -cz accounting.sql jobs
+  for list in accounts limits.set; do cat /var/lib/slurm/$list > "$work/$list" 2> /dev/null || true; done
+  tar -C "$work" -cz accounting.sql jobs accounts limits.set
 )
 
 # restore all|accounting
@@ -66,7 +68,15 @@ restore() {
   fi
   slurm-start slurmdbd
   slurm-start slurmctld
-  rm -f /var/lib/slurm/limits.applied /var/lib/slurm/limits.set
+  # All that the cluster file has set, then or now, is applied again, so that no user or right returns.
+  (
+    flock 9
+    for list in accounts limits.set; do
+      cat "$work/$list" /var/lib/slurm/$list 2> /dev/null | sed '/^#/d; / blocked$/!s/ [^ ]*$/ restored/' | sort -u > "$work/merged"
+      cp "$work/merged" /var/lib/slurm/$list
+    done
+    rm -f /var/lib/slurm/limits.applied
+  ) 9> /run/slurm-limits.lock
   slurm-limits
 }
 
@@ -99,6 +109,33 @@ prepare() {
   fi
 }
 
+# A controller that starts knows only the partitions of slurm.conf, and ends the jobs of others.
+keep_partitions() {
+  conf=/etc/slurm/slurm.conf
+  case $roles in *" head "*) ;; *) return 0 ;; esac
+  # After an edit, the file has them already. A controller that has crashed cannot be asked.
+  [ ! -e /run/slurm-start.closed ] && [ -n "${MAINPID:-}" ] || return 0
+  shown=$(timeout 20 scontrol --all --oneliner show partitions)
+
+  closed=$(echo "$shown" | partitions_closed_by_hand $conf | xargs)
+  awk -v closed="$closed" '
+    BEGIN { for (i = split(closed, words); i > 0; i -= 2) state["PartitionName=" words[i - 1]] = words[i] }
+    /# by hand$/ { next }
+    /^PartitionName=/ { sub(/ State=[A-Za-z]*/, " State=" ($1 in state ? state[$1] : "UP")) }
+    { print }' $conf > $conf.new
+  echo "$shown" | partitions_made_by_hand $conf | while read -r name nodes options; do
+    nodes=$(sed -n 's/^NodeName=\([^ ]*\).*/\1/p' $conf | grep -xF "$(echo "$nodes" | tr , '\n')" | paste -sd ,)
+    echo "PartitionName=$name Nodes=${nodes:-\"\"} $options # by hand"
+  done >> $conf.new
+
+  chmod 644 $conf.new
+  if [ "$(sort $conf)" != "$(sort $conf.new)" ] && SLURM_CONF=$conf.new scontrol show hostnames none > /dev/null; then
+    sync $conf.new
+    mv $conf.new $conf
+  fi
+  rm -f $conf.new
+}
+
 case ${1:-} in
 save)
   [ ! -t 1 ] || fail "redirect the output to a file"
@@ -107,6 +144,7 @@ save)
 restore) restore all ;;
 restore-accounting) restore accounting ;;
 prepare) prepare ;;
+keep-partitions) keep_partitions ;;
 # A unit file of version 0.3 may still call it.
 check) ;;
 *) echo "usage: slurm-state save > FILE | restore < FILE | restore-accounting < FILE" >&2; exit 2 ;;

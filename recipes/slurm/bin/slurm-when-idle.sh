@@ -13,7 +13,11 @@ own_reason='restarts when idle'
 
 request() {
   read_node "$node"
-  case $held_by in hand | muster) ;; *) reason=$own_reason ;; esac
+  case $held_by in
+  hand) reason="${reason%", $own_reason"}, $own_reason" ;;
+  muster) ;;
+  *) reason=$own_reason ;;
+  esac
   scontrol update nodename="$node" state=drain reason="$reason"
   mkdir -p $folder
   touch $same_boot
@@ -21,12 +25,17 @@ request() {
   if [ -e $folder/update ]; then echo update; else echo reboot; fi > $folder/action
 }
 
+# finish REASON: the reason of an administrator stays.
+finish() {
+  [ "$held_by" != hand ] || set -- "${reason%", $own_reason"}"
+  scontrol update nodename="$node" state=drain reason="$1"
+  rm -r $folder
+}
+
 update() {
   if ! said=$({ sh $folder/update list && slurm-check-update && sh $folder/update install; } 2>&1 9>&-); then
     echo "$said" >&2
-    [ "$held_by" = hand ] ||
-      scontrol update nodename="$node" state=drain reason="its update has failed: $(echo "$said" | tail -n 1 | tr -d '"' | cut -c 1-200)"
-    rm -r $folder
+    finish "its update has failed: $(echo "$said" | tail -n 1 | tr -d '"' | cut -c 1-200)"
     exit 1
   fi
   touch $same_boot
@@ -36,12 +45,14 @@ update() {
 
 next_step() {
   read_node "$node"
-  case $node_flags in *DRAIN*) ;; *) rm -r $folder; return ;; esac
+  case $held_by:$node_flags:$reason in
+  hand:*", $own_reason" | muster:* | slurm:*DRAIN*) ;;
+  *) rm -r $folder; return ;;
+  esac
   if [ ! -e $same_boot ] && [ ! -e $folder/update ]; then
     systemctl is-active --quiet slurmd || return 0
     # slurm-health resumes the node if its checks pass.
-    if [ "$reason" = "$own_reason" ]; then scontrol update nodename="$node" state=drain reason="health check: it has restarted"; fi
-    rm -r $folder
+    if [ "$reason" = "$own_reason" ]; then finish "health check: it has restarted"; else finish "$reason"; fi
     return
   fi
 

@@ -28,7 +28,7 @@ starts() {
   : > "$work/log"
   mkdir "$work/state"
   {
-    sed -E '/^ *(Slurmctld(Host|PidFile|LogFile|Debug|Primary)|SlurmSchedLog|SlurmUser|StateSave|Accounting|JobComp|Mpi|Priority(Type|WeightTRES))/Id
+    sed -E '/^ *(Slurmctld(Host|PidFile|LogFile|Debug|Primary)|SlurmSchedLog|SlurmUser|StateSave|Accounting|AuthAlt|JobComp|Mpi|Priority(Type|WeightTRES))/Id
       /^ *[a-z]*(Prolog|Epilog)(Slurmctld)? *=/Id
       s/ (TRESBillingWeights|(Allow|Deny)?QOS)=[^ ]*//Ig' "$work/$1"
     printf '%s\n' SlurmctldHost=localhost "SlurmctldPidFile=$work/pid" "StateSaveLocation=$work/state"
@@ -99,9 +99,10 @@ check_partitions() {
   done
   if [ -e /var/lib/slurm/partitions ]; then
     echo "$shown" | partition_options | grep -vxFf /var/lib/slurm/partitions | while read -r partition option; do
-      if echo "$declared" | grep -qxF "$partition"; then
-        echo "warning: $option of the partition $partition was set by hand, and ends unless \`partitions\` has it"
-      fi
+      echo "$declared" | grep -qxF "$partition" || continue
+      if grep -i "^PartitionName=$partition " "$work/new" | grep -qiF " $option"; then continue; fi
+      case $option in Allow* | Deny* | AllocNodes* | RootOnly* | ReqResv*) verdict=opens_access ;; *) verdict=warning ;; esac
+      echo "$verdict: $option of the partition $partition was set by hand, and ends; to keep it, add it to \`partitions\`"
     done
   fi
 }
@@ -120,7 +121,19 @@ changed_nodes() {
   }' "$work/old" "$work/new"
 }
 
+# Prints the nodes that leave Slurm, and that nothing drains: they lose their role, or their whole group leaves the file.
+undrained_nodes() {
+  [ -e "$new/nodes" ] || return 0
+  # Version 0.3 has only slurm.conf.
+  { cat "$old/nodes" 2> /dev/null || sed -n 's/^NodeName=\(\([^ ]*\)-[0-9]*\) .*/node \1 \1 \2/p' "$old/slurm.conf"; } | awk '
+    NR == FNR { has[$1 " " $2] = 1; next }
+    $1 == "node" && !has["node " $2] && (has["moved " $3] || !has["drains " $4]) { print $2 }' "$new/nodes" -
+}
+
 check_nodes() {
+  for node in $(undrained_nodes); do
+    name_jobs "interrupts_work: $node leaves Slurm without \`muster node drain\`, which ends the jobs" '' -t R,S -w "$node"
+  done
   changed_nodes | while read -r node what; do
     case $what in
     cores) name_jobs "refuse: $node gets another number of cores; drain it first, since Slurm would end its jobs" '' -t R,S -w "$node" ;;
@@ -157,6 +170,8 @@ check_folders() {
   done
 }
 
+# The installed slurm.conf may be one that Slurm cannot read, or one whose included files are not there yet.
+if [ "$MUSTER_REASON" = revert ]; then export SLURM_CONF="$work/new"; elif [ -s "$work/old" ]; then export SLURM_CONF="$work/old"; fi
 is_running=no
 if systemctl is-active --quiet slurmctld; then is_running=yes; fi
 restarts=$(grep -E '^/etc/slurm/(slurm|cgroup|gres)\.conf$' "$MUSTER_CHANGED") || true

@@ -41,19 +41,20 @@ is_new_line() { [ -e "$old/people" ] && ! grep -qxF "$1" "$old/people"; }
 
 check_removed_users() {
   [ -e "$old/people" ] || return 0
-  if [ "$MUSTER_REASON" = revert ]; then
-    users_of "$new/people" | grep -vxF "$(users_of "$old/people")" | sed 's/.*/opens_access: & could log in again/'
-    return
-  fi
   users_of "$old/people" | grep -vxF "$(users_of "$new/people")" | while read -r user; do
     if ! getent -s files passwd "$user" > /dev/null; then
       echo "warning: $user can log in until the directory ends that"
-    elif may_use_sudo "$user"; then
-      echo "warning: $user can log in for as long as the account may use sudo"
+    elif sudo -nlU "$user" /bin/sh > /dev/null 2>&1; then
+      echo "warning: $user can still log in, unless this edit also ends the right to use sudo; \`chage -E 1 $user\` locks the account"
     else
       echo "warning: the account $user expires, which ends its log-ins; its jobs and files stay"
     fi
   done
+}
+
+# The keys of the cluster file leave the home in the same run.
+has_own_keys() {
+  grep -so 'AAAA[^ ]*' "/home/$1/.ssh/authorized_keys" | grep -qvxF "$(grep -so 'AAAA[^ "]*' "$MUSTER_OLD/vars/users")"
 }
 
 check_homes() {
@@ -63,7 +64,7 @@ check_homes() {
   fi
   [ "$1" = client ] || return 0
   for user in $(users_of "$new/people"); do
-    if [ -d "/home/$user" ] && ! mountpoint -q "/home/$user" && { may_use_sudo "$user" || has_own_files "$user"; }; then
+    if [ -d "/home/$user" ] && ! mountpoint -q "/home/$user" && { has_own_keys "$user" || has_own_files "$user"; }; then
       echo "warning: /home/$user is in use here, so it is not shared; copy its files to the server of the homes, and rename it"
     fi
   done
@@ -109,14 +110,13 @@ check_foreign_jobs() {
   if [ ! -e $conf ] || grep -q '^# Written by Muster' $conf; then return 0; fi
   queued=
   if pidof -q slurmctld; then queued=$(timeout 30 squeue -h -a -o %F); fi
-  running=$(cat /proc/[0-9]*/cmdline 2> /dev/null | tr '\0' '\n' | sed -n 's/^slurmstepd: \[\([0-9]*\).*/\1/p')
-  jobs=$(printf '%s\n' "$queued" "$running" | sort -nu | xargs)
+  jobs=$(printf '%s\n' "$queued" "$(jobs_on_this_node)" | sort -nu | xargs)
   [ -z "$jobs" ] || echo "refuse: another Slurm has jobs here; close its partitions, and wait for these or cancel them: $jobs"
 }
 
 [ -e "$new/people" ] || exit 0
-check_removed_users
 [ "$MUSTER_REASON" != revert ] || exit 0
+check_removed_users
 
 if ! cmp -s "$old/people" "$new/people" || [ "$(folders_of "$old/shares")" != "$(folders_of "$new/shares")" ]; then
   check_ids

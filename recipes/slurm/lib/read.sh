@@ -93,15 +93,10 @@ partition_options() {
   awk '/^PartitionName=/ { for (i = 2; i <= NF; i++) if ($i !~ /^(State|Total.*|TRES|NodeSets)=/) print substr($1, 15), $i }'
 }
 
-# Reads `squeue -o '%F %N'`, and prints each node with its jobs.
-jobs_by_node() {
-  sort -u | while read -r job nodes; do
-    case $nodes in
-    "") ;;
-    *[,[]*) scontrol show hostnames "$nodes" | sed "s/\$/ $job/" ;;
-    *) echo "$nodes $job" ;;
-    esac
-  done | awk '{ jobs[$1] = jobs[$1] " " $2 } END { for (node in jobs) print node jobs[node] }' | sort
+# Needs no controller: each step has a process that is named after it.
+jobs_on_this_node() {
+  for process in $(pidof slurmstepd); do tr '\0' '\n' < "/proc/$process/cmdline" || true; done 2> /dev/null |
+    sed -n 's/^slurmstepd: \[\([0-9]*\).*/\1/p' | sort -nu
 }
 
 # release_number VERSION: counts releases as Slurm's protocol does. Since 2024 there are two in each year.
@@ -136,8 +131,6 @@ release_of_state() {
   *) return 1 ;;
   esac
 }
-
-may_use_sudo() { sudo -nlU "$1" /bin/sh > /dev/null 2>&1; }
 
 # has_own_files USER: whether the local home has more than copies of /etc/skel, apart from its keys.
 has_own_files() {

@@ -4,6 +4,7 @@
 users='{{ vars.users | map(attribute="name") | join(" ") }}'
 uids='{{ vars.users | map(attribute="uid") | join(" ") }}'
 groups='{{ let.further_groups | join(" ") }}'
+gids='{{ vars.users | map(attribute="gid") | select("lt", 1000) | unique | join(" ") }}'
 export LC_ALL=C
 
 echo "host $(uname -n | cut -d . -f 1)"
@@ -37,19 +38,21 @@ for user in $users; do
 done
 # shellcheck disable=SC2086
 getent group root $groups | awk -F : '{ print "gid." $1, $3 }'
+# shellcheck disable=SC2086
+getent group root $gids | awk -F : '{ print "named." $3, $1 }'
 # Directories answer only for ids that are named.
 # shellcheck disable=SC2046,SC2086
 echo "taken $({ cat /etc/group; getent group $uids $(seq 60600 60649); } | cut -d : -f 3 | xargs)"
 
-[ -e /etc/slurm/nodes ] && [ -e /usr/local/lib/slurm/read.sh ] || exit 0
+[ -e /usr/local/lib/slurm/read.sh ] || exit 0
 # shellcheck source=/dev/null
 . /usr/local/lib/slurm/read.sh
+echo "jobs $(jobs_on_this_node | xargs)"
+
+[ -e /etc/slurm/nodes ] || exit 0
 if saved=$(release_of_state "$(setting StateSaveLocation < /etc/slurm/slurm.conf)"); then echo "state $saved"; fi
 
 systemctl is-active --quiet slurmctld || exit 0
-jobs=$(timeout 20 squeue -h -a -t R,S -o '%F %N') || exit 0
-echo "$jobs" | jobs_by_node | awk 'NR == FNR { member[$1] = "busy." $2 " " $3; next } $1 in member { $1 = member[$1]; print }' /etc/slurm/nodes -
-
 shown=$(timeout 20 scontrol --all --oneliner show partitions) || exit 0
 # slurm-start closes all partitions for a moment.
 [ ! -e /run/slurm-start.closed ] || exit 0

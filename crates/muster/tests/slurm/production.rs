@@ -247,3 +247,32 @@ fn research_jobs_outlast_edits_and_the_upgrade_of_the_recipe() {
     muster_testkit::Running::start(export).wait().success();
     assert_recipe_test_passes(&sandbox, "--only edit,remove,upgrade --from ../recipes/slurm");
 }
+
+#[test]
+#[ignore = "soak slurm"]
+fn research_partitions_outlast_a_reboot_and_a_restore_returns_no_rights() {
+    require_debian_nodes();
+    let sandbox = new_sandbox();
+    let file = "cluster: one
+edition: 2027
+vars: { restrict_logins: true, users: [{ name: student, uid: 2001, gid: 100, groups: [sudo], admin: true, max_jobs: 5 }] }
+groups: { head: { recipe: [slurm/head, slurm/compute], image: debian-12 } }";
+    up(&sandbox, file).success();
+    let by_hand =
+        "test $(grep -c pam_slurm /etc/pam.d/sshd) = 0; test $(id -gn student) = users; slurm-state save > /root/saved
+        scontrol create partitionname=course nodes=head-1; scontrol update partitionname=debug state=down
+        sbatch --hold -p course --wrap true";
+    as_root(&sandbox, "head-1", by_hand).success();
+    sandbox.muster(&["node", "reboot", "head-1", "--yes"]).success();
+    wait_until_printed(&sandbox, "{ squeue -h -o %T; sinfo -h -o '%R %a'; } | xargs", "PENDING debug down course up");
+
+    as_root(&sandbox, "head-1", "scontrol update partitionname=debug allowgroups=sudo").success();
+    let run = up(&sandbox, &file.replace(", admin: true, max_jobs: 5", "")).success();
+    assert_says(&run, "AllowGroups=sudo of the partition debug was set by hand");
+    as_root(&sandbox, "head-1", "slurm-state restore-accounting < /root/saved").success();
+    wait_until_printed(
+        &sandbox,
+        "sacctmgr -nP show user student withassoc format=admin,grpjobs; squeue -h -o %P",
+        "None|\ncourse",
+    );
+}

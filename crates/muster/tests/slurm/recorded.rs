@@ -49,12 +49,11 @@ fn partitions_of_an_administrator_are_told_from_those_of_the_file() {
 }
 
 #[test]
-fn settings_jobs_and_releases_are_read() {
+fn settings_and_releases_are_read() {
     for version in VERSIONS {
         assert!(run(version, "setting SLURM_VERSION < config").starts_with(version));
         assert_eq!(run(version, "setting StateSaveLocation < config"), "/var/lib/slurm/slurmctld");
         assert_eq!(run(version, "release_of_state ."), version);
-        assert_eq!(run(version, "jobs_by_node < jobs"), "compute-1 1");
     }
 }
 

@@ -13,7 +13,7 @@ fn with_vars(file: &str, line: &str) -> String {
 #[ignore = "soak slurm"]
 fn research_users_have_the_same_ids_and_nodes_keep_their_names() {
     let site = Site::on_sandbox_nodes();
-    site.hosts.run("n-1", "useradd -m -u 1500 -g users ada");
+    site.hosts.run("n-1", "useradd -m -u 1500 -g users ada; useradd -m -u 1001 -g users alice");
     site.hosts.run("n-2", "groupadd -g 2001 imaging; useradd -u 1001 ben");
     let file = Site::file().replace("edition: 2027", "");
     let with = |users: &str| file.replace(STUDENT, &format!("{STUDENT}, {users}"));
@@ -32,7 +32,7 @@ fn research_users_have_the_same_ids_and_nodes_keep_their_names() {
     site.muster("up --yes").success();
     site.until("sinfo -hN -o %N", "compute-1 n-3");
     site.until("srun -D / -w n-3 getent hosts compute-1 | wc -l", "1");
-    site.hosts.run("n-2", "! su cleo -c true");
+    site.hosts.run("n-2", "! su cleo -c true && ! su ada -c true && mountpoint /home/student && ! test -e /home/alice");
 
     let moved = "  big: { recipe: slurm/compute, hosts: [{ address: n-2, node: compute-1 }] }";
     site.up(&format!("{}\n{moved}", Site::file().replace("[n-2]", "[n-3]"))).success();
@@ -40,6 +40,11 @@ fn research_users_have_the_same_ids_and_nodes_keep_their_names() {
     site.until("squeue -h -o '%N %T'", "compute-1 RUNNING");
     site.write(&Site::file().replace("[n-2]", "[n-3]"));
     assert_says(&site.muster("plan"), &["compute-1 leaves Slurm", "ends the jobs 1"]);
+    site.hosts.run("n-1", "systemctl stop slurmctld");
+    assert_says(&site.muster("plan"), &["compute-1 leaves Slurm", "slurmctld cannot list"]);
+
+    site.write(&format!("{}\n{moved}", Site::file().replace("[n-1]", "[n-3]").replace("  compute:", "  # compute:")));
+    assert_says(&site.muster("plan"), &["ends the running jobs 1", "the content of /home does not move"]);
 
     site.muster("down --yes").success();
     site.hosts.run("n-3", "! grep compute-1 /etc/hosts");
@@ -105,14 +110,19 @@ fn research_jobs_hold_up_a_takeover_and_an_update() {
     site.hosts.run("n-2", "scancel 1; systemctl disable --now slurmctld");
     take().success();
 
+    // The controller needs a client of its own version, so apt would hold it back.
+    site.hosts.run("n-2", "dpkg --remove slurmctld");
     offer(&site, "slurm-client", "24.11.5");
     assert_says(&site.muster("node update compute-1 --yes").exits(1), &["newer than the head's 22.05"]);
     site.student("cd /tmp; sbatch --wrap 'sleep 1000'");
     site.until("squeue -h -o %T", "RUNNING");
 
+    site.hosts.run("n-1", "scontrol update nodename=compute-1 state=drain reason=fan");
     site.muster("node reboot compute-1 --when-idle").success();
     site.muster("node resume compute-1").success();
-    site.until("srun -D / ls /var/lib/slurm | grep -c when-idle", "0");
+    site.hosts.run("n-2", "slurm-when-idle continue; test ! -e /var/lib/slurm/when-idle");
+    site.until("sinfo -hR -o %E", "fan");
+    site.hosts.run("n-1", "scontrol update nodename=compute-1 state=resume");
 
     offer(&site, "bindfs", "99");
     site.muster("node update compute-1 --when-idle --yes").success();
