@@ -44,6 +44,7 @@ const LASTING_EFFECTS: &[&str] = &[
     "sandbox: up anna=1; up anna.primary_group=2; hand:anna.delete; up anna=0",
     "sandbox: up edition=1 bob=1 bob.groups=1 bob.plain_text_passwd=2; hand:bob.delete; fail:command bob=0; up",
     "sandbox: up edition=1 bob=1; hand:bob.delete; fail:boot bob=2; up",
+    "sandbox: up anna=1 anna.expiredate=2 reload=1 watched=2; fail:check anna.expiredate=0; back; fail:check group=1",
     "sandbox: up anna=1; hand:anna.delete; up team=3 robot=1",
     "hosts: up anna=1 bob=1 line-a=1; hand:anna.delete; up; hand:line-a.comment; up",
     "sandbox: up scratch=1 absent-file=1; hand:scratch.read-only; up absent-file=0",

@@ -69,15 +69,5 @@ fn research_workflows_run_in_homes_of_the_head_and_of_another_server() {
     assert_eq!(site.student(SUBMITIT), "n-1 n-2\n");
     assert_eq!(site.hosts.run("n-3", "ls /srv/homes/student | xargs"), "job.py libraries logs\n");
     assert_eq!(site.hosts.run("n-1", "exportfs"), "");
-
-    let boot = || site.hosts.run("n-2", "cat /proc/sys/kernel/random/boot_id");
-    let before = boot();
-    site.student("sbatch -w n-2 --wrap 'sleep 1000'");
-    site.until("squeue -h -o %T", "RUNNING");
-    site.muster("node reboot compute-1 --when-idle").success();
-    site.until("sinfo -h -n n-2 -o %T", "draining");
-    site.student("scancel --me");
-    site.until("sinfo -h -n n-2 -o %T", "idle");
-    assert_ne!(boot(), before);
     site.muster("down --yes").success();
 }

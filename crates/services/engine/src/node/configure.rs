@@ -91,9 +91,15 @@ pub(crate) async fn configure(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     }
     node.tally.applied += 1;
     owner_tasks::record_survey(node);
+    let is_edit = node.record.document_hash.as_ref().is_some_and(|hash| *hash != rendered.hash);
     node.record.document = Some(Redacted::new(rendered.document.clone()));
     node.record.document_hash = Some(rendered.hash.clone());
-    become_healthy(node, &link, &rendered).await?;
+    if is_edit {
+        // The plan of an edit names the reloads that run, also if its steps find nothing to change.
+        checks::run_checks(node, &link, &rendered).await?;
+    } else {
+        become_healthy(node, &link, &rendered).await?;
+    }
     if rendered.follows {
         node.run.state.mark_applied(node.name(), version, rendered.left_out);
     }
