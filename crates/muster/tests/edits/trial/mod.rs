@@ -153,6 +153,7 @@ impl Trial<'_> {
     /// Runs a command that has no plan. A node that is not converged may fail it, or go on with its configuration.
     fn expect_no_change(&mut self, command: impl FnOnce(&mut Lab) -> Output) {
         let before = self.lab.snapshot();
+        let status = self.lab.muster("status --json").any_json();
         let output = command(&mut self.lab);
         if self.is_converged {
             if output.code != 0 {
@@ -160,6 +161,8 @@ impl Trial<'_> {
             }
             // Starting a service or mounting a file system again ends a change by hand, and loses nothing.
             let fresh = self.fresh_snapshot();
+            // Only then does a kept mount leave /etc/fstab.
+            let prunes = self.history.iter().any(|file| file.value("edition") > 0);
             self.expect_none(Law::Plan, |lab| {
                 let after = lab.snapshot();
                 let wrong: BTreeSet<String> = after.differences_from(&fresh).into_iter().map(|it| it.fact).collect();
@@ -170,7 +173,17 @@ impl Trial<'_> {
                     path_of(change).is_some_and(|path| mounts.iter().any(|mount| path.starts_with(mount)))
                 };
                 changes.retain(|change| wrong.contains(&change.fact) || !(is_transient(change) || is_mounted(change)));
-                changes
+
+                // The mounts of the features are in memory. Nothing restores what is only kept there.
+                let is_mount = |place: &str, path: &Path| before.has(place, &format!("mount {}", path.display()));
+                let (in_memory, mut others): (Vec<_>, Vec<_>) = changes.into_iter().partition(|change| {
+                    let path = path_of(change).or(change.fact.strip_prefix("mount ").map(Path::new));
+                    let is_listed = !prunes && change.fact.starts_with("mount ");
+                    let paths = path.filter(|_| !is_listed).into_iter().flat_map(Path::ancestors);
+                    paths.filter(|path| path.starts_with("/srv")).any(|path| is_mount(&change.place, path))
+                });
+                others.extend(crate::laws::not_kept(&status, false, in_memory));
+                others
             });
         }
         self.check_access(Duration::ZERO, None);

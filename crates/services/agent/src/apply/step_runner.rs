@@ -74,6 +74,9 @@ impl Worker {
     pub(super) async fn work(mut self) -> Result<(), Infallible> {
         let _unwinding = PanicGuard { shared: Arc::clone(&self.shared), run: Arc::clone(&self.run) };
         self.end_leftovers().await;
+        if self.mode == Mode::Boot {
+            self.mount_kept().await;
+        }
         let services = self.services_before().await;
         let drifted = if self.mode == Mode::Boot { self.drifted_before_boot() } else { self.run.spared.clone() };
         let phase = match self.converge().await {

@@ -6,6 +6,7 @@
 mod generated;
 mod handover;
 mod list;
+mod mounts;
 mod shared;
 mod units;
 
