@@ -231,31 +231,18 @@ let:
   check_folders: "{{ ' && slurm-shares check' if let.folders else '' }}"
 
   further_groups: "{{ (vars.users | map(attribute='groups') | map('join', ' ') | join(' ')).split() | unique | list }}"
-  # The entries of `users` in the cloud-config, as JSON. With shared homes, the account slurm-keys holds the keys of all.
-  logins: |
-    {% set all = namespace(users=[], keys=[]) %}
-    {% for user in vars.users %}
-      {% set ids = namespace(known={}) %}
-      {% set primary = surveyed('primary.' ~ user.name) %}
-      {% for name in [primary or user.name] + user.groups %}
-        {% set id = (surveyed('gid.' ~ name) or 0) | int %}
-        {# useradd gives the user's own group the same id, up to its limit. #}
-        {% if id and (let.further_groups or name != user.name or id != user.uid or id > 60000) %}
-          {% set ids.known = dict(ids.known, **{name: id}) %}
-        {% endif %}
-      {% endfor %}
-      {% set all.users = all.users + [dict(user, groups=user.groups or '', group_ids=ids.known or '', primary_group=primary, expire_on_removal=true)] %}
-      {% for key in user.ssh_authorized_keys if let.shares_homes %}
-        {% set all.keys = all.keys + [key | trim ~ ' for:' ~ user.name] %}
-      {% endfor %}
+  shell: "{{ ['shell=', 'default_shell=/bin/bash'] if provider == 'ssh' else ['shell=/bin/bash'] }}"
+  account_keys: "{{ ['name', 'uid', 'expire_on_removal=true'] + let.shell + ([] if let.shares_homes else ['ssh_authorized_keys']) }}"
+  # With shared homes, the account slurm-keys holds the keys of all users.
+  held_keys: |
+    {% for user in vars.users | selectattr('ssh_authorized_keys') if let.shares_homes %}
+    {% for key in user.ssh_authorized_keys %}
+    {{ key | trim }} for:{{ user.name }}
     {% endfor %}
-    {% set shell = ['shell=', 'default_shell=/bin/bash'] if provider == 'ssh' else ['shell=/bin/bash'] %}
-    {% set keys = [] if let.shares_homes else ['ssh_authorized_keys'] %}
-    {% set service = {'system': true, 'shell': '/usr/sbin/nologin'} %}
-    {% set holder = dict(service, name='slurm-keys', homedir='/var/lib/slurm-keys', expiredate='1970-01-02', ssh_authorized_keys=all.keys) %}
-    {{ (all.users | pick('name', 'uid', 'expire_on_removal', 'groups=', 'group_ids=', 'primary_group=', *(shell + keys))
-      + ([holder] if all.keys else [])
-      + ([dict(service, name='slurm', uid=64030)] if let.slurm_user == 'slurm' and system.user != 'slurm' else [])) | to_json }}
+    {% endfor %}
+  key_holder: { name: slurm-keys, system: true, shell: /usr/sbin/nologin, homedir: /var/lib/slurm-keys, expiredate: "1970-01-02" }
+  # As Debian's packages create it, for a node of another system.
+  controller_account: { name: slurm, system: true, shell: /usr/sbin/nologin, uid: 64030 }
 
   # The nodes of slurm.conf and gres.conf, as JSON. Those that are created on demand have the size that the file gives them.
   compute_nodes: |
@@ -333,7 +320,12 @@ files:
   /etc/slurm/srun_epilog: { template: scripts/srun_epilog.j2, mode: "0755", when: srun_epilog }
   /usr/local/sbin/slurm-check: { template: bin/slurm-check.sh, mode: "0755" }
 cloud_init:
-  users: "{{ let.logins | from_json }}"
+  # Entries for the same user are merged. Keys without a value are left out, so that a group's own `cloud_init` can set them.
+  users: "{{ vars.users | pick(*let.account_keys) + vars.users | selectattr('groups') | pick('name', 'groups')
+    + ((surveyed('group_ids') or '[]') | from_json + (surveyed('primary_groups') or '[]') | from_json)
+      | selectattr('name', 'in', vars.users | map(attribute='name') | list) | list
+    + ([dict(let.key_holder, ssh_authorized_keys=let.held_keys.splitlines())] if let.held_keys else [])
+    + ([let.controller_account] if let.slurm_user == 'slurm' and system.user != 'slurm' else []) }}"
   bootcmd:
     "{{ [\"if dnf -q repolist --disabled | grep -q '^crb '; then dnf -y install dnf-plugins-core && dnf config-manager --set-enabled crb; fi\"]
     if system.from_epel else [] }}"
