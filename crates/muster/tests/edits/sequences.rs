@@ -47,6 +47,7 @@ const LASTING_EFFECTS: &[&str] = &[
     "sandbox: up anna=1 anna.expiredate=2 reload=1 watched=2; fail:check anna.expiredate=0; back; fail:check group=1",
     "sandbox: up below-mount=1 moved-mount=1 scratch=1; up below-mount=0 moved-mount=0; reboot",
     "sandbox: up edition=1 below-mount=1 scratch=1; up scratch=0; reboot; up",
+    "sandbox: up anna=1 anna.homedir=1 bob=1; hand:anna.delete; up anna.homedir=0; back",
     "sandbox: up anna=1; hand:anna.delete; up team=3 robot=1",
     "hosts: up anna=1 bob=1 line-a=1; hand:anna.delete; up; hand:line-a.comment; up",
     "sandbox: up scratch=1 absent-file=1; hand:scratch.read-only; up absent-file=0",

@@ -46,6 +46,8 @@ pub(super) enum Change {
     Created(Account),
     /// No change: the user id and group id of the created user with the highest id.
     HighestIds([u32; 2]),
+    /// No change: the user id and group id with which this user was created.
+    UserIds(String, [u32; 2]),
     /// No change: it was found in a directory, and must not be created while that is down.
     InDirectory(Account),
     /// What cannot be undone, as text for people.
@@ -154,6 +156,7 @@ impl Change {
             Self::Deleted(path) => format!("deleted {}", path.display()),
             Self::Target { path, .. } => target_key(path),
             Self::HighestIds(_) => "highest ids".to_owned(),
+            Self::UserIds(name, _) => format!("ids of {name}"),
             Self::Unit(name) => format!("unit {name}"),
             Self::Link { path, .. } => link_key(path),
             Self::Mount(mount) => mount_key(&mount.target),

@@ -14,21 +14,26 @@ use crate::apply::steps::context::Machine;
 /// account's own group with the id that the home has.
 pub(in crate::apply::steps) async fn reclaim_ids(machine: &Machine, user: &User) -> Result<Option<u32>, StepError> {
     let mut homes = user.home.clone().into_iter().chain([format!("/home/{}", user.name)]);
-    let Some(home) = homes.find_map(|home| fs_err::symlink_metadata(machine.inside(&home)).ok()) else {
-        return Ok(None);
+    let home = homes.find_map(|home| fs_err::symlink_metadata(machine.inside(&home)).ok());
+    let recorded = Ledger::on(machine).get(&Change::UserIds(user.name.clone(), [0; 2]).key())?;
+    let [uid, gid] = match (home, recorded) {
+        (Some(home), _) => [home.uid(), home.gid()],
+        // An earlier home may still exist, and may become its home again.
+        (None, Some(Change::UserIds(_, ids))) => ids,
+        (None, _) => return Ok(None),
     };
     let _lock = lock(machine).await?;
     let mut accounts = Accounts::load(machine)?;
-    if home.uid() == 0 || accounts.passwd.numbers().contains(&home.uid()) {
+    if uid == 0 || accounts.passwd.numbers().contains(&uid) {
         return Ok(None);
     }
 
     let needs_group = user.user_group && user.primary_group.is_none() && !accounts.has_group(&user.name);
-    if needs_group && home.gid() != 0 && !accounts.group.numbers().contains(&home.gid()) {
-        accounts.add_group_with(&user.name, home.gid());
+    if needs_group && gid != 0 && !accounts.group.numbers().contains(&gid) {
+        accounts.add_group_with(&user.name, gid);
         accounts.save()?;
     }
-    Ok(Some(home.uid()))
+    Ok(Some(uid))
 }
 
 impl Ledger<'_> {
@@ -43,6 +48,7 @@ impl Ledger<'_> {
     /// After a user was created.
     pub(crate) fn record_ids(&self, name: &str) -> Result<(), StepError> {
         let user = self.machine.directory().known_user(name)?;
+        self.put(Change::UserIds(name.to_owned(), [user.uid, user.gid]))?;
         let is_highest = NUMBERS.contains(&user.uid) && self.highest_ids()?.is_none_or(|[uid, _]| uid <= user.uid);
         if is_highest { self.put(Change::HighestIds([user.uid, user.gid])) } else { Ok(()) }
     }

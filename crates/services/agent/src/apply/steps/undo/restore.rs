@@ -136,6 +136,7 @@ async fn undo(ledger: &Ledger<'_>, change: &Change, sharing: Option<SharedFiles>
         // The provider lists new users, together with those of packages.
         Change::Created(Account::User(_))
         | Change::HighestIds(_)
+        | Change::UserIds(..)
         | Change::Unit(_)
         | Change::Target { .. }
         | Change::UnitOfHost(_)
