@@ -220,7 +220,9 @@ let:
   starts_controller: "{{ 'head' in let.roles and (vars.production or role_members('compute') | length > 0 or not role_nodes('compute')) }}"
 
   lists_homes: "{{ vars.shared | selectattr('path', 'eq', '/home') | list | length > 0 }}"
-  adds_homes: "{{ vars.homes == 'shared' and not vars.shared_home and not let.lists_homes }}"
+  wants_homes: "{{ vars.homes == 'shared' and not vars.shared_home and not let.lists_homes }}"
+  # Containers cannot mount, unless they are given FUSE.
+  adds_homes: "{{ let.wants_homes and provider != 'docker' }}"
   shares_homes: "{{ let.lists_homes or let.adds_homes }}"
   folders: "{{ ([{'path': '/home', 'from': '', 'mode': '0755', 'options': ''}] if let.adds_homes else []) + vars.shared }}"
   own_folders: "{{ let.folders | rejectattr('from') | map(attribute='path') | list }}"

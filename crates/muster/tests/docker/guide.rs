@@ -16,7 +16,7 @@ const DEBIAN: &str = r#"mmdebstrap --quiet --variant=minbase --dpkgopt=force-uns
     set -e; mkdir -p "$1/srv/packages/partial"; cd "$1/srv/packages"
     APT_CONFIG=$MMDEBSTRAP_APT_CONFIG apt-get -qq --download-only -o Dir::Cache::archives="$PWD" install \
         systemd systemd-sysv libpam-systemd dbus sudo ca-certificates curl iproute2 iputils-ping netbase procps \
-        munge slurm-client slurmctld slurmdbd slurmd mariadb-server openssh-server sshfs bindfs
+        munge slurm-client slurmctld slurmdbd slurmd mariadb-server
     dpkg-scanpackages . >Packages' bookworm root
 rm -f root/etc/apt/apt.conf.d/*mmdebstrap
 echo 'deb [trusted=yes] file:/srv/packages ./' >root/etc/apt/sources.list
