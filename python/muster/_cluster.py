@@ -13,7 +13,9 @@ from muster._files import StrPath
 from muster._operation import OnEvent, confirm, run
 from muster._results import Action, Difference, ExecResult, Node, Run, Service, Version, Volume
 
-NodeAction = Literal["drain", "resume", "stop", "start", "reboot", "update", "replace", "rm"]
+NodeAction = Literal[
+    "drain", "resume", "stop", "start", "reboot", "update", "replace", "rm", "reboot_when_idle", "update_when_idle"
+]
 ServiceAction = Literal["move", "stop", "start", "restart", "begin_maintenance", "end_maintenance", "rm"]
 VolumeAction = Literal["create", "attach", "mount", "grow", "shrink", "rm"]
 

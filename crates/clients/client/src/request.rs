@@ -343,6 +343,10 @@ pub enum NodeAction {
     Update,
     Replace,
     Rm,
+    #[serde(rename = "reboot_when_idle")]
+    RebootWhenIdle,
+    #[serde(rename = "update_when_idle")]
+    UpdateWhenIdle,
 }
 
 /// Runs a command on nodes in parallel.

@@ -65,10 +65,15 @@ impl Arguments {
             AnyRequest::Extend(extend) => Self::new("extend", &extend.cluster)
                 .targets(Some(&extend.by).filter(|by| *by != "forever"))
                 .flag("forever", extend.by == "forever"),
-            AnyRequest::ChangeNodes(change) => Self::new(&format!("node {}", name_of(change.action)), &change.cluster)
-                .targets([&change.nodes])
-                .option("batch", &change.batch)
-                .apply(&change.apply),
+            AnyRequest::ChangeNodes(change) => {
+                let action = name_of(change.action);
+                let deferred = action.strip_suffix("_when_idle");
+                Self::new(&format!("node {}", deferred.unwrap_or(&action)), &change.cluster)
+                    .flag("when-idle", deferred.is_some())
+                    .targets([&change.nodes])
+                    .option("batch", &change.batch)
+                    .apply(&change.apply)
+            }
             AnyRequest::Exec(exec) => Self::of_exec(exec),
             AnyRequest::CopyFiles(copy) => Self::of_copy(copy),
             AnyRequest::AddService(service) => Self::of_new_service(service),

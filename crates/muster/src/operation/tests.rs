@@ -62,6 +62,7 @@ fn examples() -> Vec<(&'static str, Value)> {
         ("extend", json!({ "by": "4h" })),
         ("node", json!({ "action": "reboot", "nodes": "*", "batch": "1", "apply": { "drain_timeout": "1m" } })),
         ("node", json!({ "action": "reboot", "nodes": "*", "apply": at_once })),
+        ("node", json!({ "action": "reboot_when_idle", "nodes": "*" })),
         ("node", json!({ "action": "rm", "nodes": "web-1", "apply": apply })),
         ("node", json!({ "action": "rm", "nodes": "web-1", "apply": at_once })),
         (
