@@ -119,7 +119,7 @@ fn assemble(source: Source, options: &Options<'_>, counts: &Counts) -> Result<Co
         keeps_edition: false,
         content_hash: loader.content_hash(&tree),
         host_lists: inventories.lists,
-        templates,
+        templates: templates.into(),
         groups,
         last_view: LastView::default(),
         wanted_secrets,

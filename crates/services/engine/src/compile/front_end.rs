@@ -111,7 +111,7 @@ impl<'a> ClusterBuilder<'a> {
             version: None,
             counts: BTreeMap::new(),
             keeps_edition: false,
-            templates: Templates::new(functions::configure),
+            templates: Templates::new(functions::configure).into(),
             groups: self.groups,
             last_view: LastView::default(),
             wanted_secrets: BTreeMap::new(),

@@ -16,7 +16,7 @@ use muster_types::NodeName;
 
 use super::context::{Listening, Origin};
 use super::from_recipe::list::RoleNeed;
-use super::from_recipe::named_values::Conditions;
+use super::from_recipe::named_values::{Conditions, Entries};
 use super::from_recipe::{FromRecipes, OfRecipe, Piece, PieceSource, RecipeInputs, from_recipes};
 use super::functions::NAMES;
 use super::handlers::handlers;
@@ -78,7 +78,7 @@ pub(super) struct PreparedRecipe {
     pub(super) health: Option<Prepared>,
     /// The part of `health` with database logins, whose templates may use secrets.
     pub(super) logins: Option<Prepared>,
-    pub(super) named_values: Vec<(String, Prepared)>,
+    pub(super) named_values: Entries,
     /// The names of the conditions that hold, with as many entries as `vars`.
     conditions: Vec<BTreeSet<String>>,
     /// The scripts of its systemd units, each with its condition.

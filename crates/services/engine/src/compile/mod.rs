@@ -107,7 +107,7 @@ pub struct Compiled {
     pub host_lists: BTreeMap<PathBuf, String>,
     /// SHA-256 of its settings, hosts, recipes and files, as they were read. It does not depend on their folder.
     pub content_hash: String,
-    templates: Templates,
+    templates: Arc<Templates>,
     groups: BTreeMap<GroupName, group::Group>,
     last_view: context::LastView,
     /// Secrets that recipes of the file declare, as `recipe/name`.

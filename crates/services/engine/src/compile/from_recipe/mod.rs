@@ -10,14 +10,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use muster_api::RecipeRules;
-use muster_doc::template::Prepared;
 use muster_doc::{Diagnostic, Span, Spanned, Tree, codes};
 use muster_recipe::{ClusterNames, Function, HookKind, HookSpec, Recipe, Role, RoleFault, Script, StepKind};
 use muster_spec::{GroupSpec, RecipeRef};
 
 use super::context::Origin;
 use super::from_recipe::list::{RoleNeed, Selected, conflicts, declared, undeclared, vars_of};
-use super::from_recipe::named_values::Conditions;
+use super::from_recipe::named_values::{Conditions, Entries};
 use super::group::{with_key, write_file};
 use super::handlers::handlers;
 use super::load::Verbatim;
@@ -69,7 +68,7 @@ pub(super) struct OfRecipe {
     /// Empty, or one entry for each kind of node.
     pub(super) rules: Vec<RecipeRules>,
     pub(super) health: Option<Tree>,
-    pub(super) named_values: Vec<(String, Prepared)>,
+    pub(super) named_values: Entries,
     /// The names of the conditions that hold; one entry for each kind of node.
     pub(super) conditions: Vec<BTreeSet<String>>,
     /// The scripts of its systemd units, each with its condition.

@@ -1,7 +1,8 @@
 //! Computes the entries of `let` of a recipe, for templates and for conditions.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::{Arc, OnceLock};
 
 use muster_doc::template::{Enumerator, Object, Prepared, Templates, Value, error_with_hint, to_plain_value, to_value};
 use muster_doc::{Diagnostic, SourceMap, Tree, codes};
@@ -9,9 +10,23 @@ use muster_recipe::Function;
 
 use crate::compile::context::{Asked, noting};
 
+/// Values that use each other are computed by nested calls. Computing all others in advance limits their depth.
+const ON_DEMAND_MAX: usize = 32;
+
+pub(in crate::compile) type Entries = Arc<[(String, Prepared)]>;
+/// Gets a template, and the earlier values.
+type Render = dyn Fn(&Prepared, Value) -> Result<Tree, Vec<Diagnostic>> + Send + Sync;
+
 /// `let` in templates. Only a template that uses a value waits for the nodes that it mentions, or fails with it.
-#[derive(Debug, Clone, Default)]
-pub(in crate::compile) struct NamedValues(BTreeMap<String, Arc<Computed>>);
+#[derive(Clone)]
+pub(in crate::compile) struct NamedValues {
+    entries: Entries,
+    results: Arc<[OnceLock<Computed>]>,
+    /// A value sees only those before it.
+    visible: usize,
+    /// `None` if all values are computed in advance.
+    render: Option<Arc<Render>>,
+}
 
 #[derive(Debug)]
 struct Computed {
@@ -28,23 +43,60 @@ pub(in crate::compile) struct Conditions<'a> {
 }
 
 impl NamedValues {
-    /// `render` gets a template, and the earlier values.
-    pub(in crate::compile) fn compute(
-        entries: &[(String, Prepared)],
+    /// Most templates use few of the values, and some values take time in proportion to the number of nodes.
+    pub(in crate::compile) fn on_demand(entries: &Entries, render: Arc<Render>) -> Self {
+        let values = Self::with_first(entries, entries.len().saturating_sub(ON_DEMAND_MAX), &*render);
+        Self { render: Some(render), ..values }
+    }
+
+    /// Computes the first `count` values.
+    fn with_first(
+        entries: &Entries,
+        count: usize,
         render: impl Fn(&Prepared, Value) -> Result<Tree, Vec<Diagnostic>>,
     ) -> Self {
-        let mut values = Self::default();
-        for (name, template) in entries {
-            let (result, asked) = noting(|| render(template, Value::from_object(values.clone())));
-            values.0.insert(name.clone(), Arc::new(Computed { result, asked }));
+        let results = entries.iter().map(|_| OnceLock::new()).collect();
+        let values = Self { entries: Arc::clone(entries), results, visible: entries.len(), render: None };
+        for position in 0..count {
+            values.compute(position, &render);
         }
         values
+    }
+
+    fn compute(
+        &self,
+        position: usize,
+        render: impl Fn(&Prepared, Value) -> Result<Tree, Vec<Diagnostic>>,
+    ) -> &Computed {
+        self.results[position].get_or_init(|| {
+            let earlier = Value::from_object(Self { visible: position, ..self.clone() });
+            let (result, asked) = noting(|| render(&self.entries[position].1, earlier));
+            Computed { result, asked }
+        })
+    }
+
+    fn get(&self, name: &str) -> Option<&Computed> {
+        let position = self.entries[..self.visible].iter().rposition(|(other, _)| other == name)?;
+        match &self.render {
+            Some(render) => Some(self.compute(position, &**render)),
+            None => self.results[position].get(),
+        }
+    }
+
+    fn names(&self) -> BTreeSet<&str> {
+        self.entries[..self.visible].iter().map(|(name, _)| name.as_str()).collect()
+    }
+}
+
+impl fmt::Debug for NamedValues {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_tuple("NamedValues").field(&self.names()).finish()
     }
 }
 
 impl Object for NamedValues {
     fn get_value(self: &Arc<Self>, key: &Value) -> Option<Value> {
-        let computed = self.0.get(key.as_str()?)?;
+        let computed = self.get(key.as_str()?)?;
         computed.asked.repeat();
         Some(match &computed.result {
             Ok(tree) => to_value(tree),
@@ -56,12 +108,12 @@ impl Object for NamedValues {
     }
 
     fn enumerate(self: &Arc<Self>) -> Enumerator {
-        Enumerator::Values(self.0.keys().map(|name| Value::from(name.as_str())).collect())
+        Enumerator::Values(self.names().into_iter().map(Value::from).collect())
     }
 }
 
 impl Conditions<'_> {
-    pub(super) fn prepare(&mut self, function: &Function<'_>, out: &mut Vec<Diagnostic>) -> Vec<(String, Prepared)> {
+    pub(super) fn prepare(&mut self, function: &Function<'_>, out: &mut Vec<Diagnostic>) -> Entries {
         let mut entries = Vec::new();
         for (name, tree) in function.named_values() {
             match self.templates.prepare(tree, self.sources) {
@@ -69,18 +121,18 @@ impl Conditions<'_> {
                 Err(mut found) => out.append(&mut found),
             }
         }
-        entries
+        entries.into()
     }
 
     /// The names of the conditions that hold with these variables: those that are not false, empty, zero or null.
     pub(super) fn holding(
         &self,
         function: &Function<'_>,
-        entries: &[(String, Prepared)],
+        entries: &Entries,
         vars: &Tree,
         out: &mut Vec<Diagnostic>,
     ) -> BTreeSet<String> {
-        let values = NamedValues::compute(entries, |template, earlier| {
+        let values = NamedValues::with_first(entries, entries.len(), |template, earlier| {
             let scope = Value::from_pairs([
                 ("cluster", Value::from(self.cluster)),
                 ("provider", Value::from(self.provider)),
@@ -92,7 +144,7 @@ impl Conditions<'_> {
 
         let mut holding = BTreeSet::new();
         for when in function.parts.iter().flat_map(|part| part.conditions()) {
-            let value = match values.0.get(&when.value).map(|computed| &computed.result) {
+            let value = match values.get(&when.value).map(|computed| &computed.result) {
                 None => vars.get(&when.value),
                 Some(Ok(tree)) => Some(tree),
                 Some(Err(found)) => {

@@ -151,10 +151,12 @@ impl Compiled {
         };
 
         // Named values get no secrets, since checks and hooks can use them.
-        let values = NamedValues::compute(&group.recipes[recipe].named_values, |template, named_values| {
-            let scope = Scope { named_values, ..scope.clone().without_secrets() };
-            self.templates.render(template, &Value::from_object(scope), &self.sources)
-        });
+        let plain = scope.clone().without_secrets();
+        let (templates, sources) = (Arc::clone(&self.templates), self.sources.clone());
+        let render = move |template: &Prepared, named_values| {
+            templates.render(template, &Value::from_object(Scope { named_values, ..plain.clone() }), &sources)
+        };
+        let values = NamedValues::on_demand(&group.recipes[recipe].named_values, Arc::new(render));
         Scope { named_values: Value::from_object(values), ..scope }
     }
 
