@@ -10,6 +10,8 @@ mod jobs;
 mod production;
 #[path = "slurm/recorded.rs"]
 mod recorded;
+#[path = "slurm/upgrade.rs"]
+mod upgrade;
 
 use std::time::Duration;
 

@@ -16,19 +16,29 @@ const SETTINGS: &str = r#"vars:
     #!/bin/sh
     ! cat /tmp/fault 2>/dev/null
 "#;
-const SSH: &str = "ssh -o StrictHostKeyChecking=no -o BatchMode=yes -o LogLevel=error";
+pub(super) const SSH: &str = "ssh -o StrictHostKeyChecking=no -o BatchMode=yes -o LogLevel=error";
 
-fn up(sandbox: &Sandbox, file: &str) -> Output {
+pub(super) fn up(sandbox: &Sandbox, file: &str) -> Output {
     sandbox.write("cluster.yaml", file);
     sandbox.start(&["up", "--yes"]).wait_within(COLD_TIMEOUT)
 }
 
-fn as_student(sandbox: &Sandbox, node: &str, script: &str) -> Output {
+pub(super) fn as_student(sandbox: &Sandbox, node: &str, script: &str) -> Output {
     sandbox.muster(&["exec", node, "--user", "student", "--cwd", "/home/student", "--", "bash", "-lc", script])
 }
 
+/// Adds what a cluster with an LDAP server needs, and returns its file.
+pub(super) fn with_directory(sandbox: Sandbox) -> (Sandbox, String) {
+    let sandbox = sandbox.with_variable("LDAP_PASSWORD", "password-of-the-test".to_owned());
+    let request = "req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out certificate.pem -subj /CN=directory-1";
+    let made = std::process::Command::new("openssl").args(request.split(' ')).current_dir(sandbox.work()).output();
+    assert!(made.unwrap().status.success());
+    let certificate = fs_err::read_to_string(sandbox.work().join("certificate.pem")).unwrap();
+    (sandbox, DIRECTORY.replace("CERTIFICATE", &certificate.replace('\n', "\\n")))
+}
+
 #[track_caller]
-fn assert_says(output: &Output, words: &str) {
+pub(super) fn assert_says(output: &Output, words: &str) {
     let said = format!("{}{}", output.stdout, output.stderr).replace('│', "");
     assert!(said.split_whitespace().collect::<Vec<_>>().join(" ").contains(words), "expected `{words}`: {output}");
 }
@@ -175,12 +185,8 @@ fn research_jobs_and_accounting_are_restored_to_a_new_head() {
 #[ignore = "soak slurm"]
 fn research_users_of_a_directory_reach_compute_nodes_only_with_a_job() {
     require_debian_nodes();
-    let sandbox = new_sandbox().with_variable("LDAP_PASSWORD", "password-of-the-test".to_owned());
-    let request = "req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out certificate.pem -subj /CN=directory-1";
-    let made = std::process::Command::new("openssl").args(request.split(' ')).current_dir(sandbox.work()).output();
-    assert!(made.unwrap().status.success());
-    let certificate = fs_err::read_to_string(sandbox.work().join("certificate.pem")).unwrap();
-    up(&sandbox, &DIRECTORY.replace("CERTIFICATE", &certificate.replace('\n', "\\n"))).success();
+    let (sandbox, file) = with_directory(new_sandbox());
+    up(&sandbox, &file).success();
     wait_until_printed(
         &sandbox,
         "stat -c %U /home/ada; sacctmgr -nP show user ada format=defaultaccount",
@@ -223,6 +229,24 @@ groups: { head: { recipe: [slurm/head, slurm/compute], image: debian-12 } }";
 
     let newer = file.replace("debian-12 }", "debian-12 }, newer: { recipe: slurm/compute, image: debian-13 }");
     assert_says(&up(&sandbox, &newer).exits(1), "newer than the head's 22.05");
+}
+
+#[test]
+#[ignore = "soak slurm"]
+fn research_administrators_keep_their_shared_homes_and_can_use_tokens() {
+    require_debian_nodes();
+    let sandbox = new_sandbox();
+    up(&sandbox, SMALL).success();
+    as_student(&sandbox, "head-1", "echo text > thesis").success();
+    as_root(&sandbox, "compute-1", "usermod -aG sudo student").success();
+    sandbox.muster(&["node", "reboot", "compute-1", "--yes"]).success();
+    assert_eq!(as_student(&sandbox, "compute-1", "cat thesis").success().stdout, "text\n");
+
+    // The trial of the configuration has an empty state folder, and so lacks this key.
+    let key = "head -c 32 /dev/urandom | install -m 600 -o slurm /dev/stdin /var/lib/slurm/slurmctld/jwt_hs256.key";
+    as_root(&sandbox, "head-1", key).success();
+    up(&sandbox, &SMALL.replace("vars:\n", "vars:\n  extra_conf: AuthAltTypes=auth/jwt\n")).success();
+    assert_says(&as_student(&sandbox, "head-1", "scontrol token").success(), "SLURM_JWT=");
 }
 
 fn assert_recipe_test_passes(sandbox: &Sandbox, options: &str) {

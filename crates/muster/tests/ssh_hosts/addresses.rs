@@ -153,3 +153,42 @@ fn a_host_moves_to_another_group_and_back_as_the_same_node() {
     assert_eq!(claim(), first_claim);
     lab.muster("down --yes").success();
 }
+
+#[test]
+fn hosts_change_groups_as_new_nodes_in_one_run() {
+    let lab = Lab::new(3);
+    let recipe = "name: cache\ndescription: a cache\ndata: { copy: { kind: disposable, paths: [/srv/copy] } }\n\
+                  roles: { member: { description: has the cache } }\n";
+    lab.sandbox.write("recipes/cache/recipe.yaml", recipe);
+    let describe = |web: &str, batch: &str, check: &str| {
+        let config = lab.hosts.config().display().to_string();
+        let keys = format!(
+            "recipe: cache/member, files: {{ /etc/own: '{{{{ node.name }}}} {check}' }}, \
+             health: {{ command: 'grep true /etc/own', timeout: 2s }}"
+        );
+        let file = format!(
+            "cluster: lab\nedition: 2027\nssh: {{ config: {config} }}\ngroups:\n  \
+             web: {{ hosts: [{web}], {keys} }}\n  batch: {{ hosts: [{batch}], {keys} }}\n"
+        );
+        lab.sandbox.write("cluster.yaml", &file);
+    };
+    let files = || ["a1", "a2", "a3"].map(|host| lab.hosts.run(host, "cat /etc/own"));
+    describe("a1, a2", "a3", "true");
+    lab.muster("up").success();
+    lab.hosts.run("a2", "mkdir -p /srv/copy; echo cached > /srv/copy/file");
+
+    describe("a1, a3", "a2", "false");
+    let failed = lab.muster("up --yes");
+    assert_ne!(failed.code, 0);
+    assert_says(&failed, &["the creation of batch-2,web-3"]);
+    assert_eq!(files(), ["web-1 true", "web-2 true", "batch-1 true"]);
+    describe("a1, a2", "a3", "true");
+    lab.muster("up --yes").success();
+    assert_eq!(files(), ["web-1 true", "web-2 true", "batch-1 true"]);
+
+    describe("a1, a3", "a2", "true");
+    assert_says(&lab.muster("up --yes").success(), &["it takes over what web-2 leaves"]);
+    assert_eq!(files(), ["web-1 true", "batch-2 true", "web-3 true"]);
+    lab.muster("plan --detailed-exitcode").success();
+    lab.muster("down --yes").success();
+}

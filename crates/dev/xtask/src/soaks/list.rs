@@ -223,6 +223,7 @@ pub const SOAKS: &[Soak] = &[
         ],
         work: Work::Tests(
             Tests::new("--workspace --test slurm --test ec2 --test local --test ssh_hosts", &["::research_"])
+                .with_released("ad2c402")
                 .at_once(1),
         ),
     },

@@ -81,6 +81,21 @@ fn research_jobs_use_types_and_shards_of_gpus_whose_driver_works() {
     site.until("sinfo -h -o '%T %G'", "idle gpu:1");
 }
 
+#[test]
+#[ignore = "soak slurm"]
+fn research_hosts_move_to_another_group_in_one_run() {
+    let site = Site::on_sandbox_nodes();
+    site.up(&Site::file().replace("[n-2]", "[n-2, n-3]")).success();
+    site.student("echo text > thesis; sbatch -w n-2 --no-requeue --wrap 'sleep 1000'");
+
+    site.write(&format!("{}\n  big: {{ recipe: slurm/compute, hosts: [n-3] }}", Site::file()));
+    site.muster("up --yes").success();
+    site.until("sinfo -hN -o '%N %f'", "n-2 compute n-3 big");
+    assert_eq!(site.student("srun -I60 -C big cat thesis"), "text\n");
+    site.until("squeue -h -o '%N %T'", "n-2 RUNNING");
+    site.muster("plan --detailed-exitcode").success();
+}
+
 /// Makes apt offer an empty package in this version, and no others.
 fn offer(site: &Site, package: &str, version: &str) {
     let script = format!(

@@ -86,6 +86,16 @@ pub(crate) fn may_destroy(node: &NodeRun<'_>, kind: ResourceKind, name: &str) ->
     named.any(|change| (change.kind, change.name.as_str(), change.node.as_ref()) == (kind, name, Some(node.name())))
 }
 
+/// The plan names the disposable data of the host's former node without asking for consent.
+fn may_take_over(node: &NodeRun<'_>, data: &DeclaredData) -> bool {
+    let is_named = node.run.changes.iter().any(|change| {
+        (change.verb, change.kind) == (muster_plan::ResourceVerb::Update, ResourceKind::Data)
+            && change.name == data.key
+            && change.node.as_ref() == Some(node.name())
+    });
+    may_destroy(node, ResourceKind::Data, &data.key) || data.kind == DataKind::Disposable && is_named
+}
+
 /// Before the record loses its configuration. An existing host keeps its data when its node is replaced.
 pub(crate) fn keep_data_of_host(node: &mut NodeRun<'_>) {
     update_claims(node);
@@ -194,7 +204,7 @@ async fn refuse_foreign_data(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     for (data, hook) in declared_data(node).iter().zip(drain::hooks_of(node, HookKind::FindData)?) {
         let NodeData { claims, places, .. } = &node.record.data;
         let hook = unclaimed(&hook, own_claim(claims, data).is_some(), places.get(&data.key));
-        let Some(hook) = hook.filter(|_| !may_destroy(node, ResourceKind::Data, &data.key)) else { continue };
+        let Some(hook) = hook.filter(|_| !may_take_over(node, data)) else { continue };
         let (reason, hint) = match find(Access::Agent(&*link), &hook).await {
             Ok(None) => continue,
             Ok(Some(found)) => (

@@ -2,6 +2,7 @@
 
 pub(crate) mod change_rules;
 pub(crate) mod extent;
+pub(crate) mod handovers;
 pub(crate) mod moves;
 pub(crate) mod overrides;
 pub(crate) mod prepared;

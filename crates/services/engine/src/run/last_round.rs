@@ -1,12 +1,13 @@
-//! Executes a plan in two rounds, so that some nodes keep their machines until all others are ready.
+//! Executes a plan in two rounds, so that some nodes lose or get their machines only when all others are ready.
 
 use muster_plan::{Plan, Policy};
-use muster_types::{NodeName, fold_names};
+use muster_types::{NodeName, fold};
 use tokio_util::sync::CancellationToken;
 
 use crate::config::EngineConfig;
 use crate::desired_state::DesiredState;
 use crate::planning::PlanOptions;
+use crate::planning::handovers::Handovers;
 use crate::planning::prepared::Prepared;
 use crate::resources::orders::{Round, RoundOrders};
 use crate::run::RunContext;
@@ -14,16 +15,55 @@ use crate::run::outcome::NodeOutcome;
 use crate::run::results::Parts;
 use crate::{Engine, EngineError, Refused, Rounds};
 
+/// The nodes that the first round leaves out.
+pub(super) struct LastRound<'a> {
+    /// Those that the caller has named, with what prepares them.
+    named: Option<(&'a [NodeName], &'a dyn Rounds)>,
+    /// Those that wait for a host which another node leaves.
+    new: Vec<NodeName>,
+}
+
+impl<'a> LastRound<'a> {
+    /// `None` if one round is enough.
+    pub(super) fn of(
+        config: &EngineConfig,
+        prepared: &Prepared,
+        named: Option<(&'a [NodeName], &'a dyn Rounds)>,
+    ) -> Option<Self> {
+        let named = named.filter(|(nodes, _)| !nodes.is_empty());
+        let new = Handovers::of(config, prepared).waiting(prepared);
+        (named.is_some() || !new.is_empty()).then_some(Self { named, new })
+    }
+
+    fn named_nodes(&self) -> &[NodeName] {
+        self.named.map(|(nodes, _)| nodes).unwrap_or_default()
+    }
+
+    async fn prepare(&self) -> Result<(), Refused> {
+        match self.named {
+            Some((nodes, rounds)) => rounds.prepare(nodes).await,
+            None => Ok(()),
+        }
+    }
+
+    fn leftovers(&self, Refused { reason, hint }: &Refused) -> Vec<String> {
+        let kinds = [("the old machine", self.named_nodes()), ("the creation", &self.new)];
+        let present = kinds.into_iter().filter(|(_, nodes)| !nodes.is_empty());
+        present.map(|(what, nodes)| format!("{what} of {}: {reason}; {hint}", fold(nodes))).collect()
+    }
+}
+
 impl Engine {
     pub(super) async fn execute_in_rounds(
         &self,
         context: RunContext<'_>,
         desired_state: &dyn DesiredState,
-        (prepared, (last, rounds)): (Prepared, (&[NodeName], &dyn Rounds)),
+        (prepared, last_round): (Prepared, LastRound<'_>),
         token: &CancellationToken,
     ) -> Result<Parts, EngineError> {
         let Prepared { plan: approved, orders, requested, .. } = prepared;
         let policy = &self.config.policy;
+        let last = &[last_round.named_nodes(), &last_round.new].concat();
         let (replaced_last, replaced_first) = policy.replace.iter().cloned().partition(|node| last.contains(node));
         let others = approved.actions().iter().map(|action| &action.node);
         let others = others.filter(|node| policy.asks_for(node) && !last.contains(node)).cloned().collect();
@@ -41,17 +81,14 @@ impl Engine {
         }
         let is_ready = |node: &NodeOutcome| node.is_as_asked() || !config.policy.asks_for(&node.name);
         let prepared = if parts.leftovers.is_empty() && parts.nodes.iter().all(is_ready) {
-            token.run_until_cancelled(rounds.prepare(last)).await
+            token.run_until_cancelled(last_round.prepare()).await
         } else {
             let hint = "repair them; the next `muster up` continues from here".to_owned();
             Some(Err(Refused { reason: "other nodes are not ready".to_owned(), hint }))
         };
         match prepared {
             None => parts.interrupted = true,
-            Some(Err(Refused { reason, hint })) => {
-                let nodes = fold_names(last.iter().map(NodeName::as_str));
-                parts.leftovers.push(format!("the old machine of {nodes}: {reason}; {hint}"));
-            }
+            Some(Err(refused)) => parts.leftovers.extend(last_round.leftovers(&refused)),
             Some(Ok(())) => {
                 let options = PlanOptions::new(Policy { replace: replaced_last, ..policy.clone() }, &requested);
                 let rest = Box::pin(self.prepare_round(desired_state, options, &approved)).await?;

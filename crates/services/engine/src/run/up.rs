@@ -32,6 +32,7 @@ use crate::planning::overrides::Overrides;
 use crate::planning::prepared::Prepared;
 use crate::resources::expiry::term;
 use crate::resources::orders::{Execution, Round, RoundOrders, Stage};
+use crate::run::last_round::LastRound;
 use crate::run::outcome::{NodeOutcome, Outcome, StoppedRollout};
 use crate::run::results::{Parts, emit_end};
 use crate::run::rollback::Added;
@@ -96,7 +97,7 @@ impl Engine {
         let sooner_expiry = if rollout.groups.is_empty() { None } else { prepared.defer_sooner_expiry() };
         let requested = prepared.requested.clone();
         let has_cluster_health = prepared.desired.iter().any(|node| node.recipes.has_cluster_health);
-        let mut result = match last.filter(|(nodes, _)| !nodes.is_empty()) {
+        let mut result = match LastRound::of(&self.config, &prepared, last) {
             Some(last) => Box::pin(self.execute_in_rounds(context, desired_state, (prepared, last), &token)).await,
             None => {
                 let all = std::mem::take(&mut prepared.orders);

@@ -9,12 +9,13 @@ use muster_store::NodeRecord;
 use muster_types::{DataKind, NodeName, ResourceKind, fold_names};
 
 use crate::compile::{DeclaredData, DesiredNode, HookKind};
-use crate::inspect::foreign_data::{Access, find, host_of, unclaimed};
+use crate::inspect::foreign_data::{Access, find, host_of, places, unclaimed};
 use crate::inspect::held_data::{claims_of, is_lost, only_copies, own_claim, replicas};
 use crate::inspect::observe::Observation;
 use crate::inspect::protection::{is_protected, left_data, lifting, protected_without_record};
 use crate::members::vpn::INVITED;
 use crate::planning::extent::Extent;
+use crate::planning::handovers::Handovers;
 use crate::planning::prepared::Prepared;
 use crate::{DesiredState, EngineConfig, EngineError};
 
@@ -23,6 +24,25 @@ pub(in crate::resources) struct ForeignData {
     node: NodeName,
     key: String,
     found: String,
+    is_disposable: bool,
+    /// The hash of the places that depend on variables.
+    places: Option<String>,
+}
+
+impl ForeignData {
+    /// `predecessor`: the node that leaves the same host in this run. Its disposable data needs no consent.
+    fn entry(&self, predecessor: Option<&NodeRecord>) -> ResourceChange {
+        let Self { node, key, found, is_disposable, places } = self;
+        let entry = |reason| ResourceChange::new(ResourceVerb::Update, ResourceKind::Data, key, reason);
+        let has_claimed = |record: &&NodeRecord| {
+            record.data.claims.contains_key(key) && record.data.places.get(key) == places.as_ref()
+        };
+        match predecessor.filter(|_| *is_disposable).filter(has_claimed) {
+            Some(former) => entry(format!("it takes over what {} leaves on the host: {found}", former.name)).on(node),
+            None => entry(format!("the recipe may change or delete what is already there: {found}"))
+                .destroying_data_of(node),
+        }
+    }
 }
 
 pub(super) async fn observe(
@@ -72,10 +92,10 @@ pub(super) fn plan(
             _ => {}
         }
     }
-    for ForeignData { node, key, found } in foreign {
-        let reason = format!("the recipe may change or delete what is already there: {found}");
-        changes
-            .push(ResourceChange::new(ResourceVerb::Update, ResourceKind::Data, key, reason).destroying_data_of(node));
+    let handovers = Handovers::of(config, prepared);
+    for data in foreign {
+        let predecessor = handovers.predecessor(&data.node).and_then(|node| observation.records.get(node));
+        changes.push(data.entry(predecessor));
     }
     Ok(changes)
 }
@@ -172,9 +192,16 @@ async fn foreign(
     let mut all = Vec::new();
     for (data, hook) in node.recipes.data.iter().zip(&hooks) {
         let recorded = record.and_then(|record| record.data.places.get(&data.key));
+        let (places, is_disposable) = (places(hook), data.kind == DataKind::Disposable);
         let Some(hook) = unclaimed(hook, own_claim(&claims, data).is_some(), recorded) else { continue };
         let Ok(found) = find(access, &hook).await else { break };
-        all.extend(found.map(|found| ForeignData { node: node.name.clone(), key: data.key.clone(), found }));
+        all.extend(found.map(|found| ForeignData {
+            node: node.name.clone(),
+            key: data.key.clone(),
+            found,
+            is_disposable,
+            places,
+        }));
     }
     all
 }
