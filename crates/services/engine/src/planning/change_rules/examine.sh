@@ -11,10 +11,10 @@ cd / || exit
 if [ -n "${private-}" ]; then mount -n -t tmpfs -o mode=700,size=256m tmpfs "$stage" || exit; fi
 mkdir -p "$new" && : >"$stage/folders" || exit
 
-# put NAME BASE64: `printf` is built in, so no process has the content as an argument.
+# put NAME TEXT: the text has the escapes of `printf`. That is built in, so no process has the content as an argument.
 put() {
   [ -d "$stage/${1%/*}" ] || mkdir -p "$stage/${1%/*}" || exit
-  printf %s "$2" | base64 -d >"$stage/$1" || exit
+  printf %b "$2" >"$stage/$1" || exit
 }
 
 # attributes PATH MODE OWNER: the owner may not exist yet.

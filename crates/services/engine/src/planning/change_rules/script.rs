@@ -127,8 +127,15 @@ impl Script {
         self.lines.push(format!("{function} {}", words.join(" ")));
     }
 
+    /// Decoding base64 takes two processes, and a recipe may have a hundred files and variables.
     fn put(&mut self, name: &str, content: &[u8]) {
-        self.call("put", &[name, &STANDARD.encode(content)]);
+        let is_plain = |text: &&str| !text.contains(|letter: char| letter.is_control() && !"\n\t".contains(letter));
+        if let Some(text) = str::from_utf8(content).ok().filter(is_plain) {
+            self.call("put", &[name, &text.replace('\\', r"\\").replace('\n', r"\n")]);
+        } else {
+            self.call("put", &[name, ""]);
+            self.call("append", &[name, &STANDARD.encode(content)]);
+        }
     }
 
     /// Returns the number of the command.
@@ -151,8 +158,12 @@ impl Script {
         }
 
         for file in steps {
-            let function = if file.append { "append" } else { "put" };
-            self.call(function, &[&format!("new/files{path}"), &STANDARD.encode(&file.content)]);
+            let name = format!("new/files{path}");
+            if file.append {
+                self.call("append", &[&name, &STANDARD.encode(&file.content)]);
+            } else {
+                self.put(&name, &file.content);
+            }
 
             let mode = file.mode.map(|mode| format!("{mode:o}")).unwrap_or_default();
             let owner = file.owner.as_ref().map(|owner| {
@@ -227,6 +238,28 @@ impl Script {
 
         for (number, path) in numbers.iter().zip(paths) {
             self.call("validate", &[number, &VALIDATOR_TIMEOUT_S.to_string(), path]);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_arrive_unchanged() {
+        let text = format!("a\\n \\c \\0101 %s 'ä' $(id)\t\\\n{END}\n\n");
+        for content in [text.as_bytes(), b"", b"\0\xff\r\n"] {
+            let mut script = Script { lines: Vec::new(), subjects: Vec::new(), timeouts_s: 0 };
+            script.put("new/file", content);
+            let lines = script.lines.join("\n");
+
+            for shell in ["sh", "bash"] {
+                let stage = tempfile::tempdir().unwrap();
+                let command = format!("{shell} -s <<'{END}'\n{FUNCTIONS}\n{lines}\n{END}");
+                std::process::Command::new("sh").args(["-c", &command]).env("stage", stage.path()).status().unwrap();
+                assert_eq!(fs_err::read(stage.path().join("new/file")).unwrap(), content);
+            }
         }
     }
 }
