@@ -62,10 +62,11 @@ fn research_jobs_and_logins_outlast_the_upgrade_of_muster() {
         assert_says(&refused, "need an agent of version 0.4");
     }
 
+    // Sandbox nodes get their new agents by a reboot, which waits for jobs.
+    as_student(&sandbox, "head-1", "touch go").success();
+    wait_until_printed(&sandbox, "sacct -aXnP -o state | xargs", "COMPLETED COMPLETED");
     sandbox.muster(&["upgrade"]).success();
     up(&sandbox, &with("")).success();
     as_root(&sandbox, "head-1,compute-1", "! su cleo -c true").success();
     wait_for_logins(&sandbox);
-    as_student(&sandbox, "head-1", "touch go").success();
-    wait_until_printed(&sandbox, "sacct -aXnP -o state | xargs", "COMPLETED COMPLETED");
 }

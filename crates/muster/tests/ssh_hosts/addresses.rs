@@ -178,7 +178,7 @@ fn hosts_change_groups_as_new_nodes_in_one_run() {
     lab.hosts.run("a2", "mkdir -p /srv/copy; echo cached > /srv/copy/file");
 
     describe("a1, a3", "a2", "false");
-    let failed = lab.muster("up --yes");
+    let failed = lab.muster("up --yes --allow-destroy=2");
     assert_ne!(failed.code, 0);
     assert_says(&failed, &["the creation of batch-2,web-3"]);
     assert_eq!(files(), ["web-1 true", "web-2 true", "batch-1 true"]);
@@ -187,7 +187,7 @@ fn hosts_change_groups_as_new_nodes_in_one_run() {
     assert_eq!(files(), ["web-1 true", "web-2 true", "batch-1 true"]);
 
     describe("a1, a3", "a2", "true");
-    assert_says(&lab.muster("up --yes").success(), &["it takes over what web-2 leaves"]);
+    assert_says(&lab.muster("up --yes --allow-destroy=2").success(), &["it takes over what web-2 leaves"]);
     assert_eq!(files(), ["web-1 true", "batch-2 true", "web-3 true"]);
     lab.muster("plan --detailed-exitcode").success();
     lab.muster("down --yes").success();

@@ -40,6 +40,17 @@ impl Engine {
         let changed = prepared.plan.actions().iter().filter(|action| !matches!(action.verb, Verb::Keep | Verb::Remove));
         let verbs: BTreeMap<_, _> = changed.map(|action| (&action.node, action.verb)).collect();
         let nodes: Vec<_> = prepared.desired.iter().filter(|node| verbs.contains_key(&node.name)).collect();
+        // Unlike other refusals, this one also stops a plan that ends access, since that would only seem to end.
+        let outdated = nodes.iter().filter(|node| comparison.would_ignore_accounts(&node.name, verbs[&node.name]));
+        let outdated = fold_names(outdated.map(|node| node.name.as_str()));
+        if !outdated.is_empty() {
+            let message = format!(
+                "nothing was changed, since ids of groups and the expiry of removed users need an agent of version 0.4 \
+                 on {outdated}"
+            );
+            return Some(EngineError::NodesRefuse { message, hint: UPGRADE.to_owned() });
+        }
+
         let mut work = Vec::new();
         for node in &nodes {
             let verb = verbs[&node.name];
@@ -172,6 +183,17 @@ impl<'a> Comparison<'a> {
             })
     }
 
+    /// Whether the edit needs a setting of users that the node's agent does not know.
+    fn would_ignore_accounts(&self, node: &NodeName, verb: Verb) -> bool {
+        let has_ids = |step: &Step| matches!(&step.kind, StepKind::User(user) if !user.group_ids.is_empty());
+        self.prepared.previews.has_old_agent(node)
+            && self.document(node, 0).is_some_and(|CloudConfig { steps, .. }| {
+                let applied = self.applied(node, verb);
+                Transition { applied: &applied, steps: &steps }.new_steps().any(has_ids)
+                    || revoked(&applied, &steps).iter().any(|grant| grant.kind == GrantKind::Account)
+            })
+    }
+
     /// Why the node would fail, with hints. Without an agent that can tell, a script checks the accounts.
     async fn refusals(&self, node: &DesiredNode, verb: Verb) -> Vec<(String, &'a str)> {
         let own = self.prepared.plan.changes().iter().filter(|change| change.node.as_ref() == Some(&node.name));
@@ -192,15 +214,6 @@ impl<'a> Comparison<'a> {
         let is_new_kind = |step: &Step| step.undo.is_some() || matches!(step.kind, StepKind::Absent(_));
         if self.prepared.previews.has_old_agent(&node.name) && (prunes || steps.iter().any(is_new_kind)) {
             return vec![("`edition`, `prune`, `absent` and `undo` need an agent of version 0.4".to_owned(), UPGRADE)];
-        }
-        let has_ids = |step: &Step| matches!(&step.kind, StepKind::User(user) if !user.group_ids.is_empty());
-        let needs_new_agent = Transition { applied: &applied, steps: &steps }.new_steps().any(has_ids)
-            || revoked(&applied, &steps).iter().any(|grant| grant.kind == GrantKind::Account);
-        if needs_new_agent && self.prepared.previews.has_old_agent(&node.name) {
-            return vec![(
-                "ids of groups and the expiry of removed users need an agent of version 0.4".to_owned(),
-                UPGRADE,
-            )];
         }
         let calls: Vec<String> = Transition { applied: &applied, steps: &steps }
             .new_steps()

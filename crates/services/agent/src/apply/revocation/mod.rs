@@ -29,10 +29,9 @@ impl Shared {
         }
     }
 
-    /// Earlier versions kept no list, so it is taken from their last document.
+    /// Earlier versions kept no list, or no complete one, so it is taken from their last document.
     pub(super) fn import_grants(&self, text: &str) {
-        if !self.grants.exists()
-            && let Ok(document) = parse_document(text)
+        if let Ok(document) = parse_document(text)
             && let Err(error) = self.grants().import(&document.steps)
         {
             tracing::error!(error = error.one_line(), "cannot list the access that an earlier version has given");

@@ -23,8 +23,14 @@ pub(in crate::apply) struct Grants<'a> {
 }
 
 impl Grants<'_> {
-    /// Starts the list for a document that an earlier version has applied.
+    /// Starts the list for a document that an earlier version has applied. That of version 0.3 lacks only accounts.
     pub(in crate::apply) fn import(&self, steps: &[Step]) -> Result<(), StepError> {
+        if self.path.exists() {
+            let known = self.read()?;
+            let accounts: BTreeSet<Grant> =
+                grants(steps).into_iter().filter(|grant| grant.kind == GrantKind::Account).collect();
+            return if accounts.is_subset(&known) { Ok(()) } else { self.write(&(&known | &accounts)) };
+        }
         if Ledger::of(self.machine).is_some() { self.add(steps) } else { self.write(&grants(steps)) }
     }
 
