@@ -187,6 +187,9 @@ pub struct NodeRecord {
     /// In the phase `failed`: whether an update of its packages was the cause. Versions before 0.4.0 did not store it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed_in_update: Option<bool>,
+    /// The start of an update of its packages after which it has not passed its checks yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub updating_since: Option<Timestamp>,
     /// The file declares that its machine holds data: it must not be removed unless the node is named explicitly.
     #[serde(default)]
     pub keep: bool,
@@ -337,5 +340,10 @@ impl NodeRecord {
     pub fn has_failed_update(&self) -> bool {
         // Older records say it only in these words.
         self.phase == Phase::Failed && self.failed_in_update.unwrap_or_else(|| self.reason.contains("its update hook"))
+    }
+
+    /// Whether an update of its packages has failed, or was interrupted.
+    pub fn has_unfinished_update(&self) -> bool {
+        self.updating_since.is_some() || self.has_failed_update()
     }
 }

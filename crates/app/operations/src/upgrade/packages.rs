@@ -37,7 +37,9 @@ pub struct PendingUpdate {
     pub kept_back: Vec<String>,
     /// Why it needs a reboot already.
     pub reboot: Option<String>,
-    /// An interrupted run has left it drained.
+    /// Units and programs that use a file which an update has replaced.
+    pub old_code: Vec<String>,
+    /// An interrupted or failed run has left it drained or unchecked.
     pub unfinished: bool,
 }
 
@@ -90,7 +92,7 @@ async fn pending(opened: &Opened, nodes: Vec<NodeRecord>) -> Result<Vec<PendingU
     let (mut found, mut problems) = (Vec::new(), Vec::new());
     for result in results.collect::<Vec<_>>().await {
         match result {
-            Ok(update) if !update.has_work() && update.kept_back.is_empty() => {}
+            Ok(update) if !update.has_work() && update.kept_back.is_empty() && update.old_code.is_empty() => {}
             Ok(update) => found.push(update),
             Err(problem) => problems.push(OneLine(&opened.redactor().cleaned(&problem)).to_string()),
         }
@@ -110,11 +112,13 @@ async fn of_node(agents: &Arc<Agents>, node: NodeRecord) -> Result<PendingUpdate
     report.problem().map_or(Ok(()), Err)?;
     let client = agents.of(&node).await.map_err(|absence| absence.to_string())?;
     let status = client.status().await.map_err(|error| muster_stdx::chain(&error))?;
+    let marked = |mark| report.stdout.lines().filter_map(|line| line.strip_prefix(mark)).map(str::to_owned).collect();
     Ok(PendingUpdate {
-        packages: report.stdout.lines().filter(|line| !line.starts_with("kept ")).map(str::to_owned).collect(),
-        kept_back: report.stdout.lines().filter_map(|line| line.strip_prefix("kept ")).map(str::to_owned).collect(),
+        packages: report.stdout.lines().filter(|line| !line.contains(' ')).map(str::to_owned).collect(),
+        kept_back: marked("kept "),
+        old_code: marked("old "),
         reboot: status.reboot_reason().filter(|reason| !reason.is_empty()).map(str::to_owned),
-        unfinished: node.drained == Some(Drained::Stopped),
+        unfinished: node.drained == Some(Drained::Stopped) || node.has_unfinished_update(),
         node: node.name,
     })
 }

@@ -91,12 +91,13 @@ pub(super) async fn perform(args: Args, context: &Context) -> Result<RunEnd, Fai
     updates.install(args.operation(), args.draining.drain(), args.batch, context).await
 }
 
-fn describe(PendingUpdate { node, packages, kept_back, reboot, unfinished }: &PendingUpdate) -> String {
+fn describe(PendingUpdate { node, packages, kept_back, reboot, old_code, unfinished }: &PendingUpdate) -> String {
     let parts = [
         (!packages.is_empty()).then(|| format!("update {}", packages.join(", "))),
         reboot.as_ref().map(|reason| format!("reboot, since {reason}")),
         (!kept_back.is_empty()).then(|| format!("not updated, since on hold or in conflict: {}", kept_back.join(", "))),
-        unfinished.then(|| "put it back into service".to_owned()),
+        (!old_code.is_empty()).then(|| format!("old code runs in {} until you restart them", old_code.join(", "))),
+        unfinished.then(|| "check it, and put it back into service".to_owned()),
     ];
     format!("{node}: {}", parts.into_iter().flatten().collect::<Vec<_>>().join("; "))
 }

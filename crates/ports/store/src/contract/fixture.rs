@@ -67,6 +67,7 @@ pub fn node(index: u32) -> NodeRecord {
         drained: None,
         is_drain_complete: false,
         failed_in_update: None,
+        updating_since: None,
         trial: None,
         keep: false,
         data: muster_types::NodeData::default(),

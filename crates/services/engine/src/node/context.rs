@@ -218,6 +218,7 @@ impl<'a> NodeRun<'a> {
 
     pub(crate) async fn mark_ready(&mut self) -> Result<(), EngineError> {
         self.record.enrol_token = None;
+        self.record.updating_since = None;
         if let Some(trial) = &mut self.record.trial {
             trial.is_pending = false;
         }
@@ -373,6 +374,7 @@ fn blank(run: &Run<'_>, action: &Action, machine: Option<&Machine>) -> NodeRecor
         drained: None,
         is_drain_complete: false,
         failed_in_update: None,
+        updating_since: None,
         trial: None,
         keep: run.protected_without_record.contains(&action.node),
         data: muster_types::NodeData::default(),

@@ -156,6 +156,7 @@ fn recorded(cluster: &ClusterName, machine: &Machine, reply: Option<&StatusReply
         drained: None,
         is_drain_complete: false,
         failed_in_update: None,
+        updating_since: None,
         trial: None,
         keep: may_be_protected(reply),
         data: muster_types::NodeData::default(),

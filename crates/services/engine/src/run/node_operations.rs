@@ -224,15 +224,18 @@ async fn operate_all(
     let is_all = desired.iter().all(|node| nodes.contains(&node.name));
     let stop = if is_all { Reason::Shutdown } else { Reason::Stop };
     let mut parts = Parts::default();
-    let stages = match batches {
+    let mut stages = match batches {
         Some((batches, _)) => batches.iter().map(|batch| batch.iter().collect()).collect(),
         None => stages(nodes, &by_name, operation),
     };
-    for (number, stage) in stages.into_iter().enumerate() {
+    if operation == NodeOperation::Update {
+        stages = update::unfinished_first(stages, &observation.records);
+    }
+    for stage in stages {
         let mut refused = None;
-        if let Some((batches, rounds)) = batches.filter(|_| parts.nodes.iter().all(|node| node.phase != Phase::Failed))
-        {
-            refused = token.run_until_cancelled(rounds.prepare(&batches[number])).await.and_then(Result::err);
+        if let Some((_, rounds)) = batches.filter(|_| parts.nodes.iter().all(|node| node.phase != Phase::Failed)) {
+            let batch: Vec<NodeName> = stage.iter().copied().cloned().collect();
+            refused = token.run_until_cancelled(rounds.prepare(&batch)).await.and_then(Result::err);
         }
         let actions: Vec<Action> = stage.into_iter().map(|node| action(node, &observation.records)).collect();
         let runs: Vec<NodeTask<'_>> = actions
@@ -419,25 +422,43 @@ async fn upgrade(node: &mut NodeRun<'_>) -> Result<(), Stop> {
 }
 
 async fn update(node: &mut NodeRun<'_>) -> Result<(), Stop> {
+    let has_other_failure = node.record.phase == Phase::Failed && !node.record.has_failed_update();
+    let reason = if node.record.has_failed_update() { String::new() } else { node.record.reason.clone() };
     drain::run_hooks(node, HookKind::Update, Reason::Update).await?;
     drain::withdraw(node, Drained::Stopped, Reason::Reboot).await?;
-    let installed = update::install(node).await;
-    if let Err(Stop::Node(fault)) = &installed {
-        node.write_failed_update(&fault.reason).await?;
+    node.record.updating_since = Some(muster_types::Timestamp::now());
+    node.save().await?;
+
+    let result = Box::pin(install_and_check(node)).await;
+    match &result {
+        Err(Stop::Run(_)) => {}
+        Err(Stop::Node(_)) if has_other_failure => node.write_end(Phase::Failed, &reason).await?,
+        Err(Stop::Node(fault)) => node.write_failed_update(&fault.reason).await?,
+        Ok(()) => {
+            node.record.updating_since = None;
+            // An earlier update may have failed after its reboot.
+            node.intent = node.open.iter().find(|intent| intent.action == IntentAction::Reboot).cloned();
+            node.write_end(if has_other_failure { Phase::Failed } else { Phase::Ready }, &reason).await?;
+            if has_other_failure {
+                let message = format!("it is updated, but its earlier failure needs `muster up`: {reason}");
+                node.run.emitter.warn(Some(node.name()), message).await;
+            }
+        }
     }
-    let needs_reboot = installed?;
-    if node.record.has_failed_update() {
-        node.write_end(Phase::Ready, "").await?;
-    }
-    if needs_reboot {
+    result
+}
+
+async fn install_and_check(node: &mut NodeRun<'_>) -> Result<(), Stop> {
+    if update::install(node).await? {
         return reboot(node).await;
     }
+
     let (_, rendered) = configure::render(node).await?;
     let link = node.link()?;
     checks::run_checks(node, &link, &rendered).await?;
+    update::warn_of_old_code(node, &*link).await;
     node.leaving = node.record.drained == Some(Drained::Stopped);
-    drain::resume(node).await?;
-    Ok(node.save().await?)
+    drain::resume(node).await
 }
 
 async fn reboot(node: &mut NodeRun<'_>) -> Result<(), Stop> {

@@ -1,10 +1,14 @@
 //! Installs the updates of a node's packages, or leaves an update or a reboot to its recipe.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use muster_types::Phase;
+use muster_store::NodeRecord;
 use muster_types::shell::quote;
+use muster_types::{NodeName, OneLine, Phase};
 
+use crate::agents::link::AgentLink;
+use crate::agents::output::{Output, output};
 use crate::compile::{Hook, HookKind};
 use crate::node::context::NodeRun;
 use crate::node::drain::{self, Reason};
@@ -14,10 +18,38 @@ use crate::run::fault::{Fault, Stop};
 pub const UPDATE_SCRIPT: &str = include_str!("update.sh");
 
 const INSTALL_LIMIT: Duration = Duration::from_hours(2);
+const SEARCH_LIMIT: Duration = Duration::from_mins(1);
+
+/// Gives the nodes that an earlier update may have broken the first stages, so that their failure spares the others.
+pub(super) fn unfinished_first<'a>(
+    stages: Vec<Vec<&'a NodeName>>,
+    records: &BTreeMap<NodeName, NodeRecord>,
+) -> Vec<Vec<&'a NodeName>> {
+    let is_unfinished = |node: &&NodeName| records.get(*node).is_some_and(NodeRecord::has_unfinished_update);
+    let (first, later): (Vec<Vec<_>>, Vec<Vec<_>>) =
+        stages.into_iter().map(|stage| stage.into_iter().partition(is_unfinished)).unzip();
+    first.into_iter().chain(later).filter(|stage| !stage.is_empty()).collect()
+}
+
+/// Names the units and programs that still use a replaced file.
+pub(super) async fn warn_of_old_code(node: &NodeRun<'_>, link: &dyn AgentLink) {
+    let search = format!("set -- old\n{UPDATE_SCRIPT}");
+    let message = match tokio::time::timeout(SEARCH_LIMIT, output(link, &search)).await {
+        Ok(Ok(Output { code: 0, stdout, .. })) => {
+            let names: Vec<&str> = stdout.lines().filter_map(|line| line.strip_prefix("old ")).collect();
+            if names.is_empty() {
+                return;
+            }
+            format!("old code still runs in {}; restart these, or reboot the node", OneLine(&names.join(", ")))
+        }
+        _ => "it is unknown whether programs still run old code; `--dry-run` searches again".to_owned(),
+    };
+    node.run.emitter.warn(Some(node.name()), message).await;
+}
 
 /// Returns whether the node needs a reboot afterwards, or cannot tell.
 pub(super) async fn install(node: &mut NodeRun<'_>) -> Result<bool, Stop> {
-    node.enter(Phase::Configuring, "the update of its packages").await;
+    node.run.emitter.phase(node.name(), Phase::Configuring, "the update of its packages", "").await;
     let command = format!("set -- install\n{UPDATE_SCRIPT}");
     let hook = Hook { on: vec![node.name().clone()], command, timeout: INSTALL_LIMIT };
     drain::run_hook(node, "update", &hook, INSTALL_LIMIT).await?;

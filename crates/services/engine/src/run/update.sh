@@ -1,11 +1,30 @@
 # Updates the packages of a node. `$1` is `list`, which prints the name of each package with an update, or `install`.
 # `kept NAME` stands for one that is not updated. No package is removed, and changed configuration files are kept.
+# `old NAME` is a unit or program that runs code which was replaced on the disk; the argument `old` prints only those.
 set -eu
 export LC_ALL=C PATH="$PATH:/usr/sbin:/sbin"
 
 fail() {
     echo "$1" >&2
     exit 1
+}
+
+# Containers have their own files.
+old_code() {
+    grep -lsE '^[^ ]+ ..x. .* /(usr|opt|s?bin|lib[^/]*)/.* \(deleted\)$' /proc/[0-9]*/maps | while read -r maps; do
+        process=${maps%/maps}
+        [ "$(stat -Lc %d:%i "$process/root/usr")" = "$(stat -Lc %d:%i /usr)" ] || continue
+        grep -m 1 -o '[^/]*\.service$' "$process/cgroup" || cat "$process/comm" || true
+    done 2>/dev/null | sort -u | sed 's/^/old /'
+}
+
+# apt does not wait for the lock of its lists, which the daily run may have.
+fetch_lists() {
+    for _ in $(seq 300); do
+        errors=$($apt --option APT::Update::Error-Mode=any update 2>&1 >/dev/null) && return
+        case $errors in *'Could not get lock'*) sleep 2 ;; *) break ;; esac
+    done
+    fail "$errors"
 }
 
 if [ -e /etc/systemd/system/muster-state.service ]; then
@@ -15,7 +34,7 @@ elif command -v apt-get >/dev/null; then
     install="export DEBIAN_FRONTEND=noninteractive; dpkg --force-confold --configure --pending
         $apt --yes --with-new-pkgs --option Dpkg::Options::=--force-confold upgrade"
     list() {
-        $apt --option APT::Update::Error-Mode=any update >/dev/null
+        fetch_lists
         pending=$($apt --simulate --with-new-pkgs upgrade)
         echo "$pending" | awk '$1 == "Inst" || $1 == "Conf" { if (!seen[$2]++) print $2 }
             !/^ / { is_kept = /kept back:$/; next }
@@ -36,6 +55,9 @@ while [ -d /run/systemd/system ] && systemctl is-active --quiet muster-update; d
 
 if [ "$1" = list ]; then
     list
+    old_code
+elif [ "$1" = old ]; then
+    old_code
 elif [ ! -d /run/systemd/system ]; then
     sh -c "$install" </dev/null
 else
