@@ -6,6 +6,7 @@ mod crypt;
 use muster_cloudinit::{Lock, Password, Secret};
 
 use super::StepError;
+use super::account_files::is_usable;
 use super::accounts::{Accounts, SHADOW_CHANGED, SHADOW_HASH, lock, today};
 use super::undo::Ledger;
 use crate::apply::steps::context::Machine;
@@ -37,6 +38,9 @@ pub(super) async fn apply(machine: &Machine, password: &Password) -> Result<bool
             Some(crypt::hash(text.expose()).map_err(StepError::read(path))?)
         }
     };
+    if wanted.as_ref().is_some_and(|hash| is_usable(hash.as_bytes())) {
+        accounts.begin_ageing(user)?;
+    }
     if wanted.is_some() {
         let changed = if password.expire { 0 } else { today() };
         accounts.shadow.set(user, SHADOW_CHANGED, &changed.to_string());
