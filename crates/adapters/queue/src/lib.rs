@@ -28,7 +28,7 @@ pub use place::{Place, QUEUE, QUEUE_FILE, has_entries, move_queue};
 pub use queue::TaskQueue;
 pub use read::Filter;
 pub use request::{Refused, Submission};
-pub use schedules::{ScheduleEntry, stored_schedules};
+pub use schedules::{LastTask, ScheduleEntry, stored_schedules};
 
 #[cfg(test)]
 mod tests;

@@ -51,6 +51,13 @@ impl ScheduleEntry {
     }
 }
 
+/// What has become of the last task of a schedule, unless it is under way.
+#[derive(Debug, Clone, Copy)]
+pub enum LastTask {
+    NotStarted { accepted_ms: i64 },
+    Ended(TaskState),
+}
+
 #[derive(Default)]
 pub(crate) struct Schedules {
     entries: BTreeMap<String, (Schedule, ScheduleEntry)>,
@@ -69,6 +76,10 @@ struct OfCluster(String);
 #[derive(Debug, thiserror::Error)]
 #[error("`@reboot` has no meaning for a queue in PostgreSQL, which belongs to no machine")]
 struct NoMachine;
+
+#[derive(Debug, thiserror::Error)]
+#[error("this schedule is never due, since there is no such day")]
+struct NeverDue;
 
 impl Schedules {
     pub(crate) fn load(connection: &Connection) -> Result<Self, Fault> {
@@ -154,6 +165,10 @@ impl Schedules {
         };
         if schedule.is_at_boot() && connection.is_shared() {
             return Ok(Err(QueueError::Refused(NoMachine.into())));
+        }
+        // That of a cluster must still replace its former version.
+        if entry.cluster.is_none() && schedule.is_never_due() {
+            return Ok(Err(QueueError::Refused(NeverDue.into())));
         }
         if self.entries.len() >= SCHEDULES_MAX && !self.entries.contains_key(&entry.name) {
             return Ok(Err(QueueError::Refused(TooMany.into())));
@@ -247,7 +262,7 @@ fn entry_of(row: &Row) -> Result<ScheduleEntry, Fault> {
 
 /// The schedules of a queue that another process may be running. Each comes with the result of its last task, if that has ended
 /// and is still known.
-pub fn stored_schedules(place: &Place) -> Result<Vec<(ScheduleEntry, Option<TaskState>)>, QueueError> {
+pub fn stored_schedules(place: &Place) -> Result<Vec<(ScheduleEntry, Option<LastTask>)>, QueueError> {
     let connection = match place {
         Place::Server(_) => place.connect()?,
         Place::Folder(folder) if folder.join(QUEUE_FILE).try_exists().map_err(Fault::from)? => {
@@ -262,8 +277,13 @@ pub fn stored_schedules(place: &Place) -> Result<Vec<(ScheduleEntry, Option<Task
     let with_result = |entry: ScheduleEntry| -> Result<_, Fault> {
         let sql = "SELECT state FROM task WHERE id = ?1 AND state IS NOT NULL";
         let result = match connection.first(sql, params![entry.last_task.map(|task| task.0)])? {
-            Some(row) => Some(state(row.text(0)?)?),
-            None => None,
+            Some(row) => Some(LastTask::Ended(state(row.text(0)?)?)),
+            None => {
+                let sql =
+                    "SELECT accepted_ms FROM task WHERE id = ?1 AND NOT EXISTS (SELECT 1 FROM item WHERE task = ?1)";
+                let row = connection.first(sql, params![entry.last_task.map(|task| task.0)])?;
+                row.map(|row| row.get(0)).transpose()?.map(|accepted_ms| LastTask::NotStarted { accepted_ms })
+            }
         };
         Ok((entry, result))
     };

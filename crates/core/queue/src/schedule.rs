@@ -92,6 +92,13 @@ impl Schedule {
         Some(next.as_millisecond())
     }
 
+    /// Whether it names a day that does not exist, such as February 31.
+    pub fn is_never_due(&self) -> bool {
+        // A search covers four years, and the days of the week repeat after 28.
+        const YEAR_MS: i64 = 365 * 86_400_000;
+        !self.is_at_boot() && (0..30).step_by(3).all(|year| self.next_ms(year * YEAR_MS).is_none())
+    }
+
     /// Whether it is due when the machine has booted, and at no other time.
     pub fn is_at_boot(&self) -> bool {
         matches!(self.times, Times::Boot)

@@ -9,9 +9,9 @@ use muster_app::error::Failure;
 use muster_engine::compile::Compiled;
 use muster_engine::schedules::Schedules;
 use muster_plan::{ResourceChange, ResourceVerb, Risk};
-use muster_queue_sql::{ScheduleEntry, stored_schedules};
+use muster_queue_sql::{LastTask, ScheduleEntry, stored_schedules};
 use muster_task::{ScheduleRequest, TaskState};
-use muster_types::{ClusterName, ResourceKind};
+use muster_types::{ClusterName, ResourceKind, Timestamp};
 
 use super::resource::{Execution, HealthInputs, Orders, PlanInputs, RemovalInputs, Resource, ResourcePlan, Stage};
 use crate::context::Context;
@@ -19,6 +19,8 @@ use crate::controller_dir::ControllerDir;
 use crate::state::controllers::Controllers;
 
 const DOCUMENT: &str = "schedules";
+/// A task that has not started after this time gets a warning. It is less than the shortest period of a schedule.
+const START_LIMIT_MS: u64 = 30_000;
 
 pub(super) struct TaskSchedules;
 
@@ -127,9 +129,20 @@ fn observe(cluster: &ClusterName, context: &Context) -> Result<Vec<Condition>, F
             Some((ScheduleEntry { cluster: None, .. }, _)) => new(HealthState::Failed, "another schedule has its name")
                 .with_remedy(format!("rename it in the file, or run `muster task schedule rm {full}`")),
             Some((entry, result)) if entry.schedule == schedule => match (entry.last_task, result) {
-                (Some(task), Some(state @ (TaskState::Failed | TaskState::Expired))) => {
+                (Some(task), Some(LastTask::Ended(state @ (TaskState::Failed | TaskState::Expired)))) => {
                     new(HealthState::Warning, &format!("its last task, {task}, has {}", state.as_str()))
                         .with_remedy(format!("`muster task explain {task}` shows why"))
+                }
+                (Some(task), Some(LastTask::NotStarted { accepted_ms })) if is_late(&schedule, *accepted_ms) => {
+                    let queue = &schedule.task.queue;
+                    new(
+                        HealthState::Warning,
+                        &format!("its task {task} waits: no worker of the queue {queue} has started it"),
+                    )
+                    .with_remedy(format!("`muster task explain {task}` shows why"))
+                }
+                _ if entry.next_ms.is_none() && !schedule.cron.contains("@reboot") => {
+                    new(HealthState::Warning, "it is never due").with_remedy("correct its `cron`")
                 }
                 _ => new(HealthState::Healthy, &format!("it runs at {}", schedule.cron)),
             },
@@ -138,6 +151,11 @@ fn observe(cluster: &ClusterName, context: &Context) -> Result<Vec<Condition>, F
         }
     };
     Ok(wanted.into_iter().map(condition).collect())
+}
+
+fn is_late(schedule: &ScheduleRequest, accepted_ms: i64) -> bool {
+    let limit_ms = schedule.delay_ms.unwrap_or_default().saturating_add(START_LIMIT_MS);
+    accepted_ms.saturating_add_unsigned(limit_ms) < Timestamp::now().as_millisecond()
 }
 
 fn applied(cluster: &ClusterName, context: &Context) -> Result<BTreeMap<String, ScheduleRequest>, Failure> {

@@ -64,9 +64,11 @@ fn cron(map: &mut MapReader<'_>, out: &mut Findings) -> Option<String> {
     let zone: Option<String> = map.optional("zone", out);
     let Spanned { value, span } = cron?;
     let text = zone.map_or_else(|| value.clone(), |zone| format!("{value} {zone}"));
-    if let Err(error) = Schedule::new(&text, Overlap::Skip) {
-        mistake(error, "correct `cron` or `zone`", span, out);
-        return None;
+    let times = Schedule::new(&text, Overlap::Skip);
+    if times.map_err(|error| mistake(error, "correct `cron` or `zone`", span, out)).ok()?.is_never_due() {
+        // Not an error, since files that were applied with it must stay readable.
+        let message = format!("`{value}` is never due, since there is no such day");
+        out.push(Diagnostic::warning(codes::SCHEDULE, message, "correct the day or the month").at(span, "never"));
     }
     Some(text)
 }
