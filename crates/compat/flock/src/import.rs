@@ -10,7 +10,7 @@ use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_app::paths;
 use muster_console::context::CommandContext;
-use muster_doc::SourceMap;
+use muster_doc::{Diagnostic, SourceMap, Span, codes};
 use muster_inventory::{Files, Host};
 use muster_types::{ClusterName, GroupName};
 use schemars::JsonSchema;
@@ -110,6 +110,14 @@ fn bad(file: &str, cause: &str) -> Failure {
     Failure::new(format!("{file}: {cause}"), "correct the file; nothing was written", ExitStatus::BAD_FILE)
 }
 
+/// The line of a duplicate key that has the same single value both times.
+fn repeated_line<'a>(text: &'a str, found: &Diagnostic) -> Option<&'a str> {
+    let line = |span: Span| Some(text.get(span.start..)?.split(['\n', '#']).next()?.trim());
+    let (first, second) = (line(found.related.first()?.0)?, line(found.span?)?);
+    let has_value = second.ends_with(char::is_alphanumeric);
+    (found.code == codes::YAML_DUPLICATE_KEY && first == second && has_value).then_some(second)
+}
+
 struct Folder(PathBuf);
 
 impl Files for Folder {
@@ -138,12 +146,16 @@ impl Folder {
     fn networks(&self) -> Result<Networks, Failure> {
         let Some(text) = self.text("networks.yml")? else { return Ok(Networks::default()) };
         let mut sources = SourceMap::default();
-        match muster_doc::parse(&mut sources, "networks.yml", &text) {
-            (_, diagnostics) if diagnostics.iter().any(muster_doc::Diagnostic::is_error) => {
-                Err(Failure::Rejected { sources, diagnostics })
-            }
-            (tree, _) => Ok(tree.as_ref().map(Networks::of).unwrap_or_default()),
+        let (tree, mut diagnostics) = muster_doc::parse(&mut sources, "networks.yml", &text);
+        let repeated: Vec<&str> = diagnostics.iter().filter_map(|found| repeated_line(&text, found)).collect();
+        diagnostics.retain(|found| repeated_line(&text, found).is_none());
+        if diagnostics.iter().any(Diagnostic::is_error) {
+            return Err(Failure::Rejected { sources, diagnostics });
         }
+
+        let mut networks = tree.as_ref().map(Networks::of).unwrap_or_default();
+        networks.notes.extend(repeated.iter().map(|line| format!("the second `{line}` of networks.yml")));
+        Ok(networks)
     }
 
     /// A node has one group: the largest of its host's groups that not all hosts are in, or else one that is named after the host.
@@ -226,8 +238,13 @@ impl Folder {
         );
         let keys =
             self.text("keys/sysop.pub")?.map(|key| json!([{ "name": "sysop", "ssh_authorized_keys": [key.trim()] }]));
-        let operators = Some(&networks.operators).filter(|list| !list.is_empty()).map(|list| json!(list));
-        writeln!(text, "    vars: {}\n    groups:", mapping([("admins", keys), ("admin_from", operators)])).ok();
+        let list = |items: &[String]| (!items.is_empty()).then(|| json!(items));
+        let vars = [
+            ("admins", keys),
+            ("admin_from", list(&networks.operators)),
+            ("time_servers", list(&networks.time_servers)),
+        ];
+        writeln!(text, "    keep: true\n    vars: {}\n    groups:", mapping(vars)).ok();
         for group in groups.keys() {
             writeln!(text, "      {group}: {{ recipe: baseline }}").ok();
         }

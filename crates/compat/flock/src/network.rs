@@ -11,6 +11,7 @@ pub(crate) struct Networks {
     pub(crate) named: BTreeMap<String, IpNet>,
     /// The addresses of the operators' machines.
     pub(crate) operators: Vec<String>,
+    pub(crate) time_servers: Vec<String>,
     /// What has no equivalent.
     pub(crate) notes: Vec<String>,
 }
@@ -26,8 +27,12 @@ impl Networks {
                 None => found.notes.push(format!("the network `{}` lacks an address or a mask", name.text)),
             }
         }
-        let operators = tree.get("sysops").map(|list| list.as_seq().unwrap_or(std::slice::from_ref(list)));
-        for text in operators.unwrap_or_default().iter().filter_map(Tree::as_str) {
+        let texts = |key| {
+            let items = tree.get(key).map(|list| list.as_seq().unwrap_or(std::slice::from_ref(list)));
+            items.unwrap_or_default().iter().filter_map(Tree::as_str)
+        };
+        found.time_servers = texts("ntps").map(str::to_owned).collect();
+        for text in texts("sysops") {
             if text.parse::<IpAddr>().is_ok() || text.parse::<IpNet>().is_ok() {
                 found.operators.push(text.to_owned());
             } else {
@@ -35,7 +40,7 @@ impl Networks {
             }
         }
         // Templates get the others from `node.networks`.
-        let known = ["networks", "masks", "dhcp_masks", "broadcasts", "interfaces", "sysops"];
+        let known = ["networks", "masks", "dhcp_masks", "broadcasts", "interfaces", "ntps", "sysops"];
         let others = tree.as_map().unwrap_or_default().iter().filter(|(key, _)| !known.contains(&key.text.as_str()));
         found.notes.extend(others.map(|(key, _)| format!("`{}` of networks.yml is only for playbooks", key.text)));
         found

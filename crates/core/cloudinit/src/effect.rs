@@ -19,10 +19,13 @@ const REMOVAL_SCRIPTS: &str = "/etc/muster/on-remove/";
 const VOLUME_EXPORTS: &str = "/etc/exports.d/muster-";
 const UNIT_FILES: &str = "/etc/systemd/system/";
 /// The paths of files that restrict access begin with one of these.
-const RESTRICTIONS: [&str; 8] = [
+const RESTRICTIONS: [&str; 11] = [
     "/etc/firewalld/",
     "/etc/hosts.deny",
     "/etc/iptables/",
+    "/etc/muster/baseline/firewall.nft",
+    "/etc/muster/baseline/sshd.conf",
+    "/etc/muster/proxy/backend.nft",
     "/etc/nftables",
     "/etc/pam.d/",
     "/etc/security/",

@@ -152,11 +152,26 @@ impl<'r> Function<'r> {
 
     /// `vars`: the variables of a node with their defaults. `holds` decides a condition.
     pub fn ports_with(&self, vars: Option<&Tree>, holds: impl Fn(&str) -> bool) -> BTreeSet<u16> {
+        self.listed_ports(vars, holds, |section| (&section.ports, &section.port_vars))
+    }
+
+    /// Those of them that only the cluster's nodes need.
+    pub fn internal_ports_with(&self, vars: Option<&Tree>, holds: impl Fn(&str) -> bool) -> BTreeSet<u16> {
+        self.listed_ports(vars, holds, |section| (&section.internal_ports, &section.internal_port_vars))
+    }
+
+    fn listed_ports(
+        &self,
+        vars: Option<&Tree>,
+        holds: impl Fn(&str) -> bool,
+        lists: impl Fn(&Role) -> (&[u16], &[String]),
+    ) -> BTreeSet<u16> {
         let mut ports = BTreeSet::new();
         let sections = self.parts.iter().flat_map(|part| part.sections());
         for (_, section) in sections.filter(|(when, _)| when.is_none_or(|when| holds(&when.value))) {
-            ports.extend(section.ports.iter().copied());
-            ports.extend(section.port_vars.iter().filter_map(|name| vars?.get(name)?.as_str()?.parse::<u16>().ok()));
+            let (numbers, names) = lists(section);
+            ports.extend(numbers);
+            ports.extend(names.iter().filter_map(|name| vars?.get(name)?.as_str()?.parse::<u16>().ok()));
         }
         ports
     }

@@ -34,6 +34,9 @@ pub struct Role {
     /// Names of packages; a tree, since they may be templates.
     pub packages: Option<Tree>,
     pub ports: Vec<u16>,
+    /// Those of `ports` and `port_vars` that only the cluster's nodes need.
+    pub internal_ports: Vec<u16>,
+    pub internal_port_vars: Vec<String>,
     /// The variables that hold further ports.
     pub port_vars: Vec<String>,
     /// A list of `{port, what}` whose values may be templates: what other machines can use without a login.

@@ -19,6 +19,8 @@ pub fn schema(context: &SchemaContext<'_>) -> Value {
     let file = file(context);
     let mut partial = file.clone();
     partial.remove("profiles");
+    let keep = "Whether `up` refuses to run without this profile once it has had it";
+    partial.insert("keep".to_owned(), json!({"description": keep, "type": "boolean", "default": false}));
     let mut schema = json!({
         "$schema": "http://json-schema.org/draft-07/schema#",
         "title": "Muster cluster file",

@@ -17,7 +17,8 @@ use crate::nested;
 
 /// Run a playbook of Ansible on nodes, through their agents
 ///
-/// Runs your `ansible-playbook` with the groups and variables of the cluster file. Nodes need Python, but no SSH. Tasks run as root.
+/// Runs your `ansible-playbook` with the groups and variables of your inventory and of the cluster file. Nodes need Python, but no SSH.
+/// Tasks run as root, unless your settings name another user.
 /// The exit code is that of Ansible.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  muster play '*' site.yml\n  muster play @web site.yml -- --check --diff\n  \

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
+use std::path::PathBuf;
 
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
@@ -20,6 +21,8 @@ use serde_json::{Map, Value, json};
 /// The variable that lists further groups of a node.
 const MORE_GROUPS: &str = "ansible_groups";
 
+pub(super) const SSH_PORT: u16 = 22;
+
 type Variables = Map<String, Value>;
 
 /// Needs no state, so that it can be sent from a controller.
@@ -30,6 +33,9 @@ pub struct Inventory {
     /// The variables of the file's groups.
     groups: BTreeMap<String, Variables>,
     pub nodes: Vec<Host>,
+    /// The inventories that the cluster file names: each as it is written, and with its place at the last `up`.
+    #[serde(default)]
+    pub(super) sources: Vec<(String, PathBuf)>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -61,6 +67,18 @@ pub enum Connection<'a> {
     Agents,
 }
 
+impl Host {
+    pub(super) fn is_existing(&self) -> bool {
+        self.login.is_some()
+    }
+
+    /// The names and addresses at which `ssh` would reach it, each with its port. The first is that of its log-in.
+    pub(super) fn endpoints(&self) -> impl Iterator<Item = (&str, u16)> {
+        let login = self.login.as_ref().map(|login| (login.host.as_str(), login.port.unwrap_or(SSH_PORT)));
+        login.into_iter().chain(self.address.as_deref().map(|address| (address, SSH_PORT)))
+    }
+}
+
 impl Inventory {
     pub async fn read(nodes: &str, context: &Context) -> Result<Self, Failure> {
         let (opened, selected) = select(nodes, context).await?;
@@ -73,6 +91,7 @@ impl Inventory {
             vars: file.as_ref().map(|file| variables(&file.spec.vars)).unwrap_or_default(),
             groups: specs.map(|group| (group.name.to_string(), variables(&group.vars))).collect(),
             nodes: Vec::new(),
+            sources: file.as_ref().map(|file| file.inventories.clone()).unwrap_or_default(),
         };
         let listed = file.as_ref().map(listed_hosts).unwrap_or_default();
         let mut records = opened.nodes().await?;
@@ -119,7 +138,14 @@ impl Inventory {
 
     /// As Ansible reads it from a file. It is written by hand, since the order of the hosts is that of Ansible's work.
     pub fn file(&self, nodes: &[&Host], connection: Connection<'_>) -> String {
-        let groups = Self::members(nodes).into_iter().map(|(name, members)| {
+        let mut groups = Self::members(nodes);
+        if matches!(connection, Connection::Agents) {
+            // Hosts of the user's inventory join these groups in another file.
+            for name in Self::members(&Vec::from_iter(&self.nodes)).into_keys() {
+                groups.entry(name).or_default();
+            }
+        }
+        let groups = groups.into_iter().map(|(name, members)| {
             let hosts = members.iter().map(|host| {
                 let vars = if host.groups[0] == name { self.host_vars(host, connection) } else { json!({}) };
                 format!("\n    {}: {vars}", json!(host.name))
@@ -181,7 +207,7 @@ impl Inventory {
         self.groups.get(if group == "all_nodes" { "all" } else { group }).cloned().unwrap_or_default().into()
     }
 
-    fn host_vars(&self, host: &Host, connection: Connection<'_>) -> Value {
+    pub(super) fn host_vars(&self, host: &Host, connection: Connection<'_>) -> Value {
         let mut vars = vec![
             ("muster_node", json!(format!("{}:{}", self.cluster, host.name))),
             ("muster_address", json!(host.address)),

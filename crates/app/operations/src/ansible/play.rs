@@ -1,5 +1,6 @@
 //! Runs the user's `ansible-playbook` with an inventory of the cluster, and with a connection through the agents.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::os::fd::AsFd as _;
 use std::os::unix::process::ExitStatusExt as _;
@@ -7,18 +8,20 @@ use std::path::{Path, PathBuf};
 
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
+use muster_types::shell::quote;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 use tokio::process::Command;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::inventory::{Connection, Inventory};
+use super::inventory::{Connection, Inventory, SSH_PORT};
+use super::project::{Project, missing_ansible};
 
 /// The collection `muster.agent`. Ansible finds it on Python's path, so the user's own paths for plugins stay as they are.
-const PLUGINS: [(&str, &str); 2] = [
+const PLUGINS: [(&str, &str); 3] = [
+    ("ansible_collections/muster/agent/plugins/callback/hosts.py", include_str!("hosts.py")),
     ("ansible_collections/muster/agent/plugins/connection/exec.py", include_str!("connection.py")),
     ("ansible_collections/muster/agent/plugins/callback/results.py", include_str!("results.py")),
 ];
@@ -67,14 +70,12 @@ impl Play {
     /// The status is that of Ansible.
     pub async fn run(&self, inventory: &Inventory) -> Result<(ExitStatus, Vec<PlayResult>), Failure> {
         let folder = tempfile::Builder::new().prefix("muster-play-").tempdir()?;
-        let results = folder.path().join("results.json");
-        let mut command = self.command(inventory, folder.path(), &results)?;
+        let folder = folder.path();
+        self.write_plugins(inventory, folder)?;
         // Ctrl-C reaches Ansible by itself; this process stays to delete the folder.
         let (_interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
-        let mut child = command.spawn().map_err(|error| {
-            let hint = "install it with `sudo apt-get install ansible`, or with `pipx install ansible-core`";
-            Failure::new(format!("cannot run ansible-playbook: {error}"), hint, ExitStatus::FAILED)
-        })?;
+        let project = Project::read(self.ansible(folder)?, folder, &self.options, inventory).await?;
+        let mut child = self.command(inventory, &project, folder)?.spawn().map_err(|error| missing_ansible(&error))?;
         let status = loop {
             tokio::select! {
                 // Waiting can be repeated.
@@ -87,37 +88,84 @@ impl Play {
             }
         };
         let code = status.code().or_else(|| status.signal().map(|signal| 128 + signal));
-        let results = fs_err::read(results).ok().and_then(|text| serde_json::from_slice(&text).ok());
-        Ok((ExitStatus(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(1)), results.unwrap_or_default()))
+        let results =
+            fs_err::read(folder.join("results.json")).ok().and_then(|text| serde_json::from_slice(&text).ok());
+        let mut results: Vec<PlayResult> = results.unwrap_or_default();
+        for result in &mut results {
+            if let Some(node) = project.nodes.get(&result.node) {
+                result.node = node.name.to_string();
+            }
+        }
+        Ok((ExitStatus(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(1)), results))
     }
 
-    fn command(&self, inventory: &Inventory, folder: &Path, results: &Path) -> Result<Command, Failure> {
-        let all: Vec<_> = inventory.nodes.iter().collect();
-        let selected = all.iter().filter(|host| host.is_selected).map(|host| host.name.as_str());
+    /// Writes the plugins, and what they need to reach the nodes.
+    fn write_plugins(&self, inventory: &Inventory, folder: &Path) -> Result<(), Failure> {
+        let words: Vec<String> = self.program.iter().map(|word| quote(word)).collect();
+        let program = format!("#!/bin/sh\nexec {} \"$@\"\n", words.join(" "));
+        write(folder, &[("muster", &program), ("bin/ssh", include_str!("ssh.sh"))], 0o700)?;
+        write(folder, &[("addresses", &addresses(inventory)), ("hosts.yml", include_str!("hosts.yml"))], 0o600)?;
+        write(folder, &PLUGINS, 0o600)
+    }
+
+    fn ansible(&self, folder: &Path) -> Result<Command, Failure> {
+        let mut command = Command::new("ansible-playbook");
+        for (variable, first) in [("PYTHONPATH", folder.to_owned()), ("PATH", folder.join("bin"))] {
+            let theirs = std::env::var_os(variable).filter(|path| !path.is_empty());
+            let all = std::iter::once(first).chain(theirs.iter().flat_map(std::env::split_paths));
+            command.env(variable, std::env::join_paths(all).map_err(anyhow::Error::from)?);
+        }
+        command.env("MUSTER_PLAY", folder).env("MUSTER_PLAYBOOK", &self.playbook);
+        Ok(command)
+    }
+
+    fn command(&self, inventory: &Inventory, project: &Project<'_>, folder: &Path) -> Result<Command, Failure> {
+        let unlisted = project.unlisted(inventory);
+        let named = project.nodes.iter().map(|(name, node)| (name.as_str(), *node));
+        let named = named.chain(unlisted.iter().map(|node| (node.name.as_str(), *node)));
+        let selected = named.filter(|(_, node)| node.is_selected).map(|(name, _)| name);
         // Plays for `localhost` run as they do without a limit.
         let limit = selected.chain(["localhost"]).collect::<Vec<_>>().join("\n");
-        let hosts = inventory.file(&all, Connection::Agents);
-        for (name, text) in PLUGINS.into_iter().chain([("inventory.json", hosts.as_str()), ("limit", &limit)]) {
-            let path = folder.join(name);
-            muster_stdx::create_private_dir(path.parent().unwrap_or(folder))?;
-            muster_stdx::write_whole(&path, text.as_bytes(), 0o600)?;
-        }
-        let theirs = std::env::var_os("PYTHONPATH").filter(|path| !path.is_empty());
-        let python_path = std::iter::once(folder.to_owned()).chain(theirs.iter().flat_map(std::env::split_paths));
-        let settings =
-            json!({ "program": self.program, "playbook": self.playbook.to_string_lossy(), "results": results });
-        let mut command = Command::new("ansible-playbook");
-        command.env("PYTHONPATH", std::env::join_paths(python_path).map_err(anyhow::Error::from)?);
-        command.env("MUSTER_PLAY", settings.to_string());
+        let nodes = inventory.file(&unlisted, Connection::Agents);
+        let additions = project.additions(inventory).to_string();
+        write(folder, &[("nodes.json", &nodes), ("additions.json", &additions), ("limit", &limit)], 0o600)?;
+
+        let mut command = self.ansible(folder)?;
         // As an option, the connection is only a default: `connection: local` in a playbook still applies.
-        command
-            .args(["--connection=muster.agent.exec", "--user=root", "--inventory"])
-            .arg(folder.join("inventory.json"));
-        command.args(&self.options).arg(format!("--limit=@{}", folder.join("limit").display())).arg(&self.playbook);
+        command.args(["--connection=muster.agent.exec", "--inventory"]).arg(folder.join("nodes.json"));
+        command.args(project.sources().iter().map(|source| format!("--inventory={source}"))).args(&self.options);
+        if !project.nodes.is_empty() {
+            command.arg("--inventory").arg(folder.join("additions.json"));
+        }
+        command.arg(format!("--limit=@{}", folder.join("limit").display())).arg(&self.playbook);
         if self.collects_results {
             command.env("ANSIBLE_STDOUT_CALLBACK", "muster.agent.results");
             command.stdout(std::io::stderr().as_fd().try_clone_to_owned()?);
         }
         Ok(command)
     }
+}
+
+/// Lines of an address, a port, and its node. An address that several nodes have is left out.
+fn addresses(inventory: &Inventory) -> String {
+    let mut nodes: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+    for node in &inventory.nodes {
+        for endpoint in node.endpoints().chain([(node.name.as_str(), SSH_PORT)]) {
+            nodes.entry(endpoint).or_default().insert(&node.name);
+        }
+    }
+    let lines = nodes.iter().filter(|(_, names)| names.len() == 1).filter_map(|((address, port), names)| {
+        Some(format!("{address} {port} {}:{}\n", inventory.cluster, names.first()?))
+    });
+    lines.collect()
+}
+
+/// `files`: names with their content.
+fn write(folder: &Path, files: &[(&str, &str)], mode: u32) -> Result<(), Failure> {
+    for (name, text) in files {
+        let path = folder.join(name);
+        muster_stdx::create_private_dir(path.parent().unwrap_or(folder))?;
+        muster_stdx::write_whole(&path, text.as_bytes(), mode)?;
+    }
+    Ok(())
 }

@@ -31,5 +31,5 @@ class CallbackModule(CallbackBase):  # type: ignore[misc]
             counts = stats.summarize(host)
             error = self.errors.get(host) if counts["failures"] or counts["unreachable"] else None
             results.append({"node": host, **counts, "error": error})
-        with open(json.loads(os.environ["MUSTER_PLAY"])["results"], "w", encoding="utf-8") as file:
+        with open(os.path.join(os.environ["MUSTER_PLAY"], "results.json"), "w", encoding="utf-8") as file:
             json.dump(results, file)

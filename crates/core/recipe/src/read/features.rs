@@ -38,11 +38,15 @@ pub(super) fn add(owner: &str, role: &mut Role, map: &mut MapReader<'_>, texts: 
 pub(super) fn switchable(owner: &str, map: &mut MapReader<'_>, texts: &mut Texts<'_>, out: &mut Findings) -> Role {
     let mut files = files(map, texts, out);
     files.extend(removal_script(owner, map, texts, out));
+    let internal_ports: Vec<u16> = map.list("internal_ports", true, out);
+    let internal_port_vars = port_vars(map.get("internal_ports"));
     Role {
         description: map.optional("description", out).unwrap_or_default(),
         packages: map.get("packages").filter(|tree| !tree.is_null()).cloned(),
-        ports: map.list("ports", true, out),
-        port_vars: port_vars(map.get("ports")),
+        ports: [map.list("ports", true, out), internal_ports.clone()].concat(),
+        port_vars: [port_vars(map.get("ports")), internal_port_vars.clone()].concat(),
+        internal_ports,
+        internal_port_vars,
         without_login: map.get("without_login").filter(|tree| !tree.is_null()).cloned(),
         closes: map.get("closes").filter(|tree| !tree.is_null()).cloned(),
         starts: map.get("starts").filter(|tree| !tree.is_null()).cloned(),

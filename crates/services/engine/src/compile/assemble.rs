@@ -59,6 +59,7 @@ fn assemble(source: Source, options: &Options<'_>, counts: &Counts) -> Result<Co
     let (tree, mut diagnostics) = muster_doc::parse_bytes(&mut sources, &source.path, &source.text);
     let Some(tree) = tree else { return Err(Rejected { sources, diagnostics }) };
     let (tree, folders) = layers::with_includes(tree, &source, &mut sources, &mut diagnostics);
+    let kept_profiles = layers::kept_profiles(&tree, &mut diagnostics);
     let tree = layers::with_profiles(tree, options.profiles, &mut diagnostics);
     let mut templates = Templates::new(functions::configure);
     let tree =
@@ -119,6 +120,8 @@ fn assemble(source: Source, options: &Options<'_>, counts: &Counts) -> Result<Co
         keeps_edition: false,
         content_hash: loader.content_hash(&tree),
         host_lists: inventories.lists,
+        inventories: inventories.files,
+        kept_profiles,
         templates: templates.into(),
         groups,
         last_view: LastView::default(),
@@ -199,14 +202,15 @@ pub(super) fn finish(mut compiled: Compiled, mut diagnostics: Vec<Diagnostic>) -
     Ok(compiled)
 }
 
-/// Warns of variables at the top level that no recipe declares, if only recipes use variables.
+/// Warns of variables at the top level that seem meant for a recipe, but that none declares. Others may be for playbooks.
 fn unused_vars(spec: &ClusterSpec, groups: &BTreeMap<GroupName, Group>) -> Vec<Diagnostic> {
     let known: Option<Vec<_>> = groups.values().map(|group| group.known_vars.as_ref()).collect();
     let known: BTreeSet<&str> = known.into_iter().flatten().flatten().map(String::as_str).collect();
     let entries = spec.vars.as_map().unwrap_or_default().iter();
     let unused = entries.filter(|(key, _)| !known.is_empty() && !known.contains(key.text.as_str()));
     let names: Vec<&str> = known.iter().copied().filter(|name| !name.contains('/')).collect();
-    let found = unused.map(|(key, _)| {
+    let is_for_recipe = |name: &str| name.contains('/') || suggest::closest(name, names.iter().copied()).is_some();
+    let found = unused.filter(|(key, _)| is_for_recipe(&key.text)).map(|(key, _)| {
         let message = format!("no recipe of the file declares the variable `{}`", key.text);
         let hint = suggest::hint(&key.text, &names, "variable");
         Diagnostic::warning(codes::RECIPE_VAR_UNKNOWN, message, hint).at(key.span, "unused")

@@ -261,6 +261,8 @@ impl Object for FactsValue {
 pub(super) struct Listening {
     /// Of the group, its recipes and its services, which name no protocol.
     pub(super) declared: BTreeSet<u16>,
+    /// Those of them that only the cluster's nodes need.
+    pub(super) internal: BTreeSet<u16>,
     /// Muster's own, apart from that of the agent.
     pub(super) own: BTreeSet<(&'static str, u16)>,
 }
@@ -270,6 +272,7 @@ impl Listening {
         let own = |wanted| self.own.iter().filter(|(protocol, _)| *protocol == wanted).map(|(_, port)| *port).collect();
         Value::from_pairs([
             ("declared", self.declared.iter().copied().collect()),
+            ("internal", self.internal.iter().copied().collect()),
             ("agent", Value::from(AGENT_PORT)),
             ("tcp", own("tcp")),
             ("udp", own("udp")),

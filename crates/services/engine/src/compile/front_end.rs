@@ -117,6 +117,8 @@ impl<'a> ClusterBuilder<'a> {
             wanted_secrets: BTreeMap::new(),
             secrets: Secrets::default(),
             host_lists: BTreeMap::new(),
+            inventories: Vec::new(),
+            kept_profiles: Vec::new(),
             reading: Reading { definitions: self.definitions, ..reading(self.options) },
             folders: Folders::default(),
             earlier: BTreeMap::new(),

@@ -31,6 +31,8 @@ pub(super) struct Group {
     pub(super) choices: Vec<Placement>,
     pub(super) provider: Value,
     pub(super) ports: Arc<[u16]>,
+    /// Those of them that are also meant for machines outside the cluster.
+    pub(super) public_ports: Vec<u16>,
     pub(super) listening: Arc<Listening>,
     /// Its recipes; one without an origin if it has none. Empty if its configuration is rendered elsewhere.
     pub(super) recipes: Vec<PreparedRecipe>,
@@ -116,6 +118,7 @@ impl Group {
             provider: Value::from(choices[0].provider.as_str()),
             choices,
             ports: Arc::new([]),
+            public_ports: Vec::new(),
             listening: Arc::default(),
             recipes: Vec::new(),
             parts: Vec::new(),
@@ -279,6 +282,7 @@ impl GroupBuilder<'_, '_> {
             parts: self.parts(pieces),
             provider: Value::from(choice.provider.as_str()),
             ports: ports.into(),
+            public_ports: [spec.ports.clone(), given.public_ports].concat(),
             listening: Arc::default(),
             recipes: given.each.into_iter().map(|recipe| self.recipe(recipe)).collect(),
             packages: BTreeSet::new(),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use muster_doc::read::{Field, Findings};
+use muster_doc::read::{Field, Findings, MapReader};
 use muster_doc::{Diagnostic, Node, SourceId, SourceMap, Span, Tree, codes, suggest};
 
 use super::Source;
@@ -15,6 +15,7 @@ const FILES_MAX: usize = 64;
 
 const INCLUDE: &str = "include";
 const PROFILES: &str = "profiles";
+const KEEP: &str = "keep";
 
 /// The folder of each file, to which paths in that file are relative.
 #[derive(Debug, Clone, Default)]
@@ -130,6 +131,21 @@ fn take(tree: &mut Tree, key: &str) -> Option<Tree> {
     Some(entries.remove(at).1)
 }
 
+/// The names of the profiles with `keep: true`.
+pub(super) fn kept_profiles(tree: &Tree, out: &mut Vec<Diagnostic>) -> Vec<String> {
+    let mut found = Findings::default();
+    let profiles = tree.get(PROFILES).and_then(Tree::as_map).unwrap_or_default();
+    let mut keep_of = |profile| MapReader::new(profile, "a profile", &mut found)?.optional(KEEP, &mut found);
+    let mut names = Vec::new();
+    for (name, profile) in profiles.iter().filter(|(_, profile)| profile.get(KEEP).is_some()) {
+        if keep_of(profile) == Some(true) {
+            names.push(name.text.clone());
+        }
+    }
+    out.append(&mut found.diagnostics);
+    names
+}
+
 /// Merges the selected profiles into the file, in the order of their selection.
 pub(super) fn with_profiles(mut tree: Tree, chosen: &[String], out: &mut Vec<Diagnostic>) -> Tree {
     let profiles = take(&mut tree, PROFILES);
@@ -151,7 +167,11 @@ pub(super) fn with_profiles(mut tree: Tree, chosen: &[String], out: &mut Vec<Dia
     }
     for name in chosen {
         match entries.iter().find(|(key, _)| key.text == *name) {
-            Some((_, profile)) if profile.as_map().is_some() => tree = tree.merged(profile),
+            Some((_, profile)) if profile.as_map().is_some() => {
+                let mut settings = profile.clone();
+                take(&mut settings, KEEP);
+                tree = tree.merged(&settings);
+            }
             Some(_) => {}
             None => {
                 let names: Vec<&str> = entries.iter().map(|(key, _)| key.text.as_str()).collect();

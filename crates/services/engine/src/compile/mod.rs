@@ -105,6 +105,10 @@ pub struct Compiled {
     pub keeps_edition: bool,
     /// The hosts of its inventories, as files that go with copies of `files`.
     pub host_lists: BTreeMap<PathBuf, String>,
+    /// Its inventories of Ansible: each as it is written, and with its original place.
+    pub inventories: Vec<(String, PathBuf)>,
+    /// The profiles that `up` must be given once it has had them.
+    pub kept_profiles: Vec<String>,
     /// SHA-256 of its settings, hosts, recipes and files, as they were read. It does not depend on their folder.
     pub content_hash: String,
     templates: Arc<Templates>,

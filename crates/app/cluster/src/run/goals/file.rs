@@ -114,7 +114,7 @@ impl<'a> FileGoal<'a> {
         let lifetime = Some(WantedExpiry { file: compiled.spec.lifetime, given: None, only_extends });
         let mut overrides = Overrides { lifetime, extent, ..sizes };
         if let Some(record) = &record {
-            warn_of_dropped_profiles(record, compiled, context);
+            check_dropped_profiles(record, compiled, context)?;
             if has_unrecorded_expires(record, applied.as_ref(), compiled) {
                 overrides.extent = Extent::Edits;
             }
@@ -292,16 +292,24 @@ async fn hazard_of_record(
 }
 
 /// In the entries of a plan, a forgotten `--profile` looks like an edit of the file.
-fn warn_of_dropped_profiles(record: &ClusterRecord, compiled: &Compiled, context: &Context) {
+fn check_dropped_profiles(record: &ClusterRecord, compiled: &Compiled, context: &Context) -> Result<(), Failure> {
     let dropped = record.reading.profiles.iter().filter(|profile| !compiled.reading.profiles.contains(profile));
+    let is_kept = compiled.version.is_none() && dropped.clone().any(|profile| compiled.kept_profiles.contains(profile));
     let options: Vec<String> = dropped.map(|profile| format!("--profile {profile}")).collect();
     if !options.is_empty() {
         let options = options.join(" ");
         let message = format!("the last `up` of {} had `{options}`, and this plan does not", record.name);
+        if is_kept {
+            return Err(Failure::usage(
+                message,
+                format!("add `{options}`, or take `keep` out of the profile to drop it"),
+            ));
+        }
         context
             .reporter
             .problem(&message, &format!("add `{options}` to keep the nodes and settings that come from it"));
     }
+    Ok(())
 }
 
 /// Commit 9ac127e did not record `--expires`. An end that neither file has asked for comes from that option, and stays.

@@ -22,7 +22,8 @@ pub(in crate::compile) fn add(
 ) {
     let vpn = spec.section::<VpnSection>().0.map(|(settings, _)| settings);
     let gossip = spec.section::<GossipSettings>();
-    let of_services = of_services(spec);
+    let of_programs = of_services(spec, ports_of);
+    let of_balancers = of_services(spec, port_of_balancer);
     for group in &spec.groups {
         let mut own = BTreeSet::from([("tcp", gossip.port), ("udp", gossip.port), ("tcp", muster_failover::PORT)]);
         if let Some(vpn) = &vpn {
@@ -32,15 +33,17 @@ pub(in crate::compile) fn add(
         let served = servers.iter().filter(|(_, server)| server.value == group.name);
         own.extend(served.filter_map(|(client, _)| groups.get(client)).flat_map(|client| client.server_ports.clone()));
         let Some(prepared) = groups.get_mut(&group.name) else { continue };
-        let mut declared: BTreeSet<u16> = prepared.ports.iter().copied().chain(gossip.metrics_port).collect();
-        declared.extend(group.publish.iter().map(|published| published.target));
-        declared.extend(of_services.iter().filter(|(name, _)| *name == group.name.as_str()).map(|(_, port)| port));
-        prepared.listening = Arc::new(Listening { declared, own });
+        let of_group = |(name, port): &(String, u16)| (name == group.name.as_str()).then_some(*port);
+        let mut public: BTreeSet<u16> = prepared.public_ports.iter().copied().chain(gossip.metrics_port).collect();
+        public.extend(group.publish.iter().map(|published| published.target));
+        public.extend(of_balancers.iter().filter_map(of_group));
+        let others = prepared.ports.iter().copied().chain(of_programs.iter().filter_map(of_group)).collect();
+        prepared.listening = Arc::new(Listening { declared: &public | &others, internal: &others - &public, own });
     }
 }
 
 /// Each port with a group that may have it.
-fn of_services(spec: &ClusterSpec) -> BTreeSet<(String, u16)> {
+fn of_services(spec: &ClusterSpec, ports_of: fn(&Definition) -> Vec<(&str, u16)>) -> BTreeSet<(String, u16)> {
     let services = spec.section::<Definitions>().0;
     let numbered = |group: &GroupSpec| {
         let name = group.name.clone();
@@ -69,8 +72,11 @@ fn ports_of(service: &Definition) -> Vec<(&str, u16)> {
     };
     let balancer = service.balancer.as_ref();
     let own = [checked, service.metrics_port, balancer.map(|balancer| balancer.port)].into_iter().flatten();
-    let of_balancers = balancer.map(|balancer| (balancer.nodes.as_str(), balancer.listen));
-    own.map(|port| (service.rules.nodes.as_str(), port)).chain(of_balancers).collect()
+    own.map(|port| (service.rules.nodes.as_str(), port)).collect()
+}
+
+fn port_of_balancer(service: &Definition) -> Vec<(&str, u16)> {
+    service.balancer.iter().map(|balancer| (balancer.nodes.as_str(), balancer.listen)).collect()
 }
 
 fn port_of_url(url: &str) -> Option<u16> {

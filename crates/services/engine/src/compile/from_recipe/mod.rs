@@ -82,6 +82,8 @@ pub(super) struct FromRecipes {
     pub(super) each: Vec<OfRecipe>,
     pub(super) pieces: Vec<Piece>,
     pub(super) ports: Vec<u16>,
+    /// Those of them that are not internal.
+    pub(super) public_ports: Vec<u16>,
     pub(super) shared_folders: Vec<(usize, PathBuf, Option<String>)>,
     pub(super) hooks: Vec<(usize, HookKind, HookSpec)>,
     pub(super) certificates: Vec<(usize, Tree)>,
@@ -209,7 +211,10 @@ impl FromRecipes {
         let folders = function.shared_folders().into_iter();
         self.shared_folders.extend(folders.map(|folder| (at, folder.path.clone(), when(folder.when.as_ref()))));
         for (vars, holding) in own.vars.iter().zip(&own.conditions) {
-            self.ports.extend(function.ports_with(Some(vars), |name| holding.contains(name)));
+            let holds = |name: &str| holding.contains(name);
+            let ports = function.ports_with(Some(vars), holds);
+            self.public_ports.extend(ports.difference(&function.internal_ports_with(Some(vars), holds)));
+            self.ports.extend(ports);
         }
         self.for_owner.access.extend(function.access().cloned());
         self.keep |= function.keep();

@@ -12,7 +12,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::ansible::UserMachine;
 use super::tables::Tables;
-use super::{REACH, Unreadable, list_folder, read_bounded, read_limited};
+use super::{REACH, Unreadable, list_folder, original_place, read_bounded, read_limited};
 use crate::compile::layers::Folders;
 
 /// The pattern for all hosts of an inventory.
@@ -40,6 +40,8 @@ pub(super) struct Reference {
 #[derive(Default)]
 pub(in crate::compile) struct Inventories {
     pub(in crate::compile) lists: HostLists,
+    /// See `Compiled::inventories`.
+    pub(in crate::compile) files: Vec<(String, PathBuf)>,
     tables: Tables,
     findings: Findings,
     /// The places of the hosts that stand in for unreadable inventories.
@@ -115,6 +117,10 @@ impl Inventories {
         let (hosts, hint) = if muster_inventory::is_table(&reference.file) {
             (self.tables.select(&reference, folders.of(span)), "correct the table, and save it as CSV".to_owned())
         } else {
+            let file = (reference.file.clone(), original_place(folders.of(span).join(&reference.file)));
+            if !self.files.contains(&file) {
+                self.files.push(file);
+            }
             let hint = format!("`ansible-inventory -i {} --list` shows how Ansible reads it", reference.file);
             (reference.read(folders.of(span), &mut self.lists, out), hint)
         };

@@ -1,0 +1,13 @@
+# Gives hosts.py the addresses of the user's inventory, with their templates evaluated. It connects to no host.
+- hosts: all
+  gather_facts: false
+  tags: [always]
+  tasks:
+    - ansible.builtin.debug:
+        msg:
+          sources: "{{ ansible_inventory_sources }}"
+          groups: "{{ groups | list }}"
+          address: "{{ ansible_ssh_host | default(ansible_host) | default(inventory_hostname) }}"
+          port: "{{ ansible_ssh_port | default(ansible_port) | default(22, true) }}"
+          has_connection: "{{ hostvars[inventory_hostname].ansible_connection is defined }}"
+      no_log: false
