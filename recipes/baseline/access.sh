@@ -8,6 +8,7 @@
 #   restore   brings the confirmed ones into force, or those of a trial
 #   verify    succeeds if they are in force
 #   ports     admits the ports that sshd has now
+#   bridges   admits the networks of Docker as they come and go
 #   remove    opens the firewall, and returns sshd to its other settings
 set -eu
 PATH=$PATH:/usr/sbin:/sbin
@@ -19,8 +20,7 @@ trial=/run/muster-baseline-trial
 drop_in=/etc/ssh/sshd_config.d/00-muster-baseline.conf
 table='inet muster_baseline'
 timer=muster-baseline-undo
-# The rules as nftables has listed them after they were loaded.
-loaded=/run/muster-baseline-rules
+warning=/run/muster/warnings/baseline
 
 fail() {
     echo "$1" >&2
@@ -46,21 +46,22 @@ elements() { # SET ELEMENTS
     [ -z "$2" ] || echo "add element $table $1 { $2 }"
 }
 
-# One transaction replaces the table, and leaves the rules of other programs alone.
+# The host's own bridges may also begin with `br-`.
+docker_bridges() { ip -brief link show type bridge | sed -n 's/^\(br-[0-9a-f]\{12\}\) .*/"\1"/p'; }
+
+firewall() { $wanted/rules "$1" inet muster_baseline "${2-}"; }
+
 rules() { # FOLDER
-    echo "table $table"
-    echo "delete table $table"
     [ -s "$1/firewall.nft" ] || return 0
     cat "$1/firewall.nft"
     elements ssh_ports "$(ssh_ports)"
+    ! grep -q 'set bridges' "$1/firewall.nft" || elements bridges "$(docker_bridges | paste -sd ,)"
     elements nodes4 "$(grep -v : $wanted/nodes | grep . | sort -u | paste -sd ,)"
     elements nodes6 "$(grep : $wanted/nodes | sort -u | paste -sd ,)"
 }
 
-list_rules() { nft --stateless --terse list table "$table" 2>/dev/null || true; }
-
 load_rules() { # FOLDER
-    rules "$1" | nft -f - && list_rules >$loaded
+    if [ -s "$1/firewall.nft" ]; then rules "$1" | firewall load; else firewall unload; fi
 }
 
 # Copies settings of sshd. Those after the line `# Limits` must not undo stricter ones of the host.
@@ -115,6 +116,22 @@ undo() {
     bring_into_force $confirmed
 }
 
+# Fails if sshd ignores the setting for passwords, and warns of other ones that it ignores.
+verify_sshd() { # FOLDER
+    rm -f $warning
+    has_sshd || return 0
+    settings=$(sshd_settings) || return
+    keys=$(awk 'tolower($1) == "match" { exit } /^[A-Za-z]/ { print "^" tolower($1) " " }' "$1/drop-in.conf")
+    [ -n "$keys" ] || return 0
+    ignored=$(sshd_settings -f "$1/drop-in.conf" | grep "$keys" | grep -vxF "$settings" | cut -d ' ' -f 1 | sort -u | xargs)
+    advice="begin /etc/ssh/sshd_config with 'Include /etc/ssh/sshd_config.d/*.conf'"
+    case $ignored in
+        '') ;;
+        *passwordauthentication*) echo "sshd ignores $drop_in, also for passwords: $advice" >&2; return 1 ;;
+        *) mkdir -p "${warning%/*}"; printf '%s\n' "sshd ignores these settings: $ignored" "$advice" >$warning ;;
+    esac
+}
+
 try_sshd() {
     cp $trial/sshd.conf $trial/drop-in.conf
     has_sshd || { put_sshd_settings $trial; return; }
@@ -123,17 +140,12 @@ try_sshd() {
     settings=$(sshd_settings) || return
     adapt_limits "$settings" <$trial/sshd.conf >$trial/drop-in.conf
     put_sshd_settings $trial || return
-    settings=$(sshd_settings) || return
-    expected=$(grep -im 1 '^PasswordAuthentication ' $trial/sshd.conf | tr '[:upper:]' '[:lower:]')
-    if [ -n "$expected" ] && ! echo "$settings" | grep -qx "$expected"; then
-        echo "sshd ignores $drop_in: begin /etc/ssh/sshd_config with 'Include /etc/ssh/sshd_config.d/*.conf'" >&2
-        return 1
-    fi
+    verify_sshd $trial || return
     restart_sshd
 }
 
 try() {
-    rules $wanted | nft --check -f - || fail "nftables refuses the rules; nothing was changed"
+    rules $wanted | firewall check || fail "nftables refuses the rules; nothing was changed"
     end_trial
     mkdir $trial
     cp $wanted/firewall.nft $wanted/sshd.conf $trial
@@ -174,14 +186,21 @@ check() {
 
 verify() {
     has_sshd_settings "$1" || fail "$drop_in was changed"
-    [ ! -s "$1/firewall.nft" ] || list_rules | cmp -s - $loaded || fail "the rules of the firewall were changed or removed"
+    [ ! -s "$1/firewall.nft" ] || firewall verify
+    # Other settings may be the repair, and are tried only on a healthy node.
+    if [ -s "$1/drop-in.conf" ] && cmp -s $wanted/sshd.conf "$1/sshd.conf"; then verify_sshd "$1"; fi
 }
 
-# sshd's unit runs this, also while a trial has the lock.
-if [ "${1:-}" = ports ]; then
-    [ -z "$(list_rules)" ] || { echo "flush set $table ssh_ports"; elements ssh_ports "$(ssh_ports)"; } | nft -f -
-    exit
-fi
+# Units run these, also while a trial has the lock.
+case ${1:-} in
+    ports) ssh_ports | firewall fill ssh_ports; exit ;;
+    bridges)
+        { echo br-; ip -oneline monitor link; } | while read -r event; do
+            case $event in *br-*) docker_bridges | firewall fill bridges ;; esac
+        done
+        exit
+        ;;
+esac
 exec 9>/run/muster-baseline.lock
 flock 9
 current=$confirmed
@@ -196,7 +215,7 @@ case ${1:-} in
     remove)
         end_trial --no-block
         bring_into_force /nonexistent
-        rm -f $loaded /run/muster-baseline.lock
+        rm -f $warning /run/muster-baseline.lock
         ;;
-    *) fail "usage: muster-baseline check|try|confirm|undo|restore|verify|ports|remove" ;;
+    *) fail "usage: muster-baseline check|try|confirm|undo|restore|verify|ports|bridges|remove" ;;
 esac

@@ -22,6 +22,16 @@ vars:
   firewall: { type: bool, default: true, help: whether all ports are closed that the file does not declare }
   admin_from: { type: list, default: [], items: &network { type: text, pattern: "[0-9a-fA-F:.]+(/[0-9]+)?" }, help: the networks that may reach sshd and the agent; by default all }
   ports_from: { type: list, default: [], items: *network, help: the networks that may reach the declared ports; by default all }
+  port_sources:
+    type: list
+    default: []
+    help: "the networks that may reach single declared ports, in place of `ports_from`, as in `[{port: 9090, from: [192.0.2.0/24]}]`"
+    items:
+      type: mapping
+      keys:
+        port: { type: number, min: 1, max: 65535 }
+        from: { type: list, items: *network, help: "if it is empty, only the nodes and `trusted_networks`" }
+  close_internal_ports: { type: bool, default: false, edition_default: true, help: whether only the nodes reach the ports that recipes and services use among themselves }
   trusted_networks: { type: list, default: [], items: *network, help: "networks that may reach every port, as the nodes of the cluster do" }
   firewall_rules: { type: list, default: [], items: { type: text }, help: rules of nftables that come before the recipe's }
   time: { type: bool, default: true, help: whether chrony keeps the time }
@@ -35,6 +45,14 @@ vars:
     items: { type: text, pattern: "[a-z0-9+.-]+" }
     help: "packages whose names begin like this wait for `muster node update`, since they restart services or break GPUs"
 
+let:
+  own_sources: "{{ vars.port_sources | selectattr('port', 'in', group.listening.declared) | list }}"
+  closed_ports: "{{ group.listening.internal if vars.close_internal_ports else [] }}"
+  public_ports: "{{ group.listening.declared | reject('in', let.closed_ports + let.own_sources | map(attribute='port') | list) | list }}"
+  uses_ptp: "{{ vars.time and vars.ptp }}"
+
+check: { source: check.sh, timeout: 5m }
+
 data:
   time:
     kind: disposable
@@ -43,21 +61,35 @@ data:
         ! dpkg-query --show --showformat='${Status}' $name 2>/dev/null | grep -q 'ok installed' || echo "$name, which chrony replaces"
       done
 
-packages: "{{ ['nftables', 'iproute2', 'sudo'] + (['chrony'] if vars.time else []) + (['linuxptp'] if vars.time and vars.ptp else [])
-  + (['unattended-upgrades'] if vars.security_updates else []) }}"
+packages: [nftables, iproute2, sudo]
 cloud_init:
   users: "{{ vars.admins | pick('name', 'ssh_authorized_keys', 'default_shell=/bin/bash', 'sudo=ALL=(ALL) NOPASSWD:ALL') }}"
 files:
+  /etc/muster/baseline/rules: { source: rules.sh, mode: "0755" }
+  /etc/systemd/system/nftables.service.d/muster-baseline.conf: { source: nftables.conf }
+  /etc/systemd/system/muster-baseline-bridges.service: { source: bridges.service }
   /usr/local/sbin/muster-baseline: { source: access.sh, mode: "0755" }
   /etc/systemd/system/muster-baseline.service: { source: access.service }
   /etc/systemd/system/ssh.service.d/muster-baseline.conf: { source: ssh.conf }
-  /etc/muster/baseline/firewall.nft: { template: firewall.nft.j2 }
-  /etc/muster/baseline/sshd.conf: { template: sshd.conf.j2 }
+  /etc/muster/baseline/firewall.nft: { template: firewall.nft.j2, validate: 'nft --check --file "$MUSTER_FILE"' }
+  /etc/muster/baseline/sshd.conf:
+    template: sshd.conf.j2
+    # Other errors may come from what the host's own settings provide, such as its keys.
+    validate: '! sshd -t -f "$MUSTER_FILE" 2>&1 | grep " line [0-9]" | grep -viE "(deprecated|unsupported) option [a-z0-9]"'
+  /etc/muster/baseline/settings: { template: settings.j2 }
   /etc/muster/baseline/nodes: { template: nodes.j2 }
   /etc/muster/baseline/time: { template: time.sh.j2, mode: "0755" }
   /etc/chrony/conf.d/muster.conf: { template: chrony.conf.j2 }
-  /etc/systemd/system/muster-ptp.service: { template: ptp.service.j2, when: ptp }
   /etc/apt/apt.conf.d/52muster-updates: { template: updates.conf.j2 }
+features:
+  time: { when: time, packages: [chrony] }
+  updates: { when: security_updates, packages: [unattended-upgrades] }
+  ptp:
+    when: uses_ptp
+    packages: [linuxptp]
+    files: { /etc/systemd/system/muster-ptp.service: { template: ptp.service.j2 } }
+# If the recipe returns, it tries its settings anew.
+on_remove: rm -rf /var/lib/muster/access
 access:
   program: /usr/local/sbin/muster-baseline
   files: [/etc/muster/baseline/firewall.nft, /etc/muster/baseline/sshd.conf]
@@ -68,6 +100,11 @@ reload:
   - name: baseline-nodes
     files: [/etc/muster/baseline/nodes, /usr/local/sbin/muster-baseline]
     command: /usr/local/sbin/muster-baseline restore
+  - name: baseline-units
+    files: [/etc/systemd/system/nftables.service.d/muster-baseline.conf, /etc/systemd/system/muster-baseline-bridges.service]
+    command: >-
+      systemctl daemon-reload && systemctl enable --quiet muster-baseline-bridges 2>/dev/null &&
+      if systemctl is-active --quiet docker; then systemctl restart muster-baseline-bridges; fi
   - name: baseline-time
     files: [/etc/muster/baseline/time, /etc/chrony/conf.d/muster.conf, /etc/systemd/system/muster-ptp.service]
     command: /etc/muster/baseline/time start
@@ -81,6 +118,13 @@ test:
     - { on: "@web", command: "muster-baseline check && sshd -T | grep -x 'passwordauthentication no'" }
     - on: web-1
       command: for node in $MUSTER_NODES; do nft list table inet muster_baseline | grep -w "$(getent hosts $node | cut -d ' ' -f 1)"; done
+  edits:
+    - vars: { sshd: { Port: [22, 2222], Ciphers: [aes256-ctr, aes128-ctr] }, trusted_networks: [192.0.2.0/24], security_updates: false }
+      verify: { on: "@web", command: "sshd -T | grep -x 'ciphers aes256-ctr,aes128-ctr' && nft list ruleset | grep -c '2222\\|192.0.2.0' | grep -x 2" }
+      undone: { on: "@web", command: "! nft list ruleset | grep '2222\\|192.0.2.0'" }
+    - { vars: { sshd: { NoSuchSetting: 1 } }, refused: Bad configuration option }
+    - { vars: { firewall_rules: [no such rule] }, refused: no such rule }
+  removed: { on: "@web", command: "! nft list table inet muster_baseline && ! test -e /etc/ssh/sshd_config.d/00-muster-baseline.conf" }
   foreign_write:
     on: web-1
     command: |

@@ -36,7 +36,8 @@ roles:
           redis-cli info keyspace 2>/dev/null | sed -n 's/^\(db[0-9]*\):.*/the database \1 of Redis/p; s/^NOAUTH.*/a Redis with a password/p'
     starts: [epmd.socket, epmd, rabbitmq-server, redis-server]
     packages: [rabbitmq-server, redis-server]
-    ports: ["{{ vars.port }}", 5672, 6379]
+    ports: ["{{ vars.port }}"]
+    internal_ports: [5672, 6379]
     without_login:
       - { port: "{{ vars.port }}", what: "running programs on all workers, and reading their results" }
       - { port: 4369, what: the names and ports of Erlang's nodes }

@@ -56,7 +56,8 @@ roles:
       '{{ ["python-is-python3", "git", "bzip2", system.libmagic, "netbase", "openssh-server"] + (["postgresql"] if vars.postgresql else []) }}'
     pip: &pip
       /opt/galaxy: ["galaxy=={{ vars.version }}{{ '\npsycopg[binary]' if vars.postgresql }}"]
-    ports: [2051, 7377, 8080]
+    ports: [8080]
+    internal_ports: [2051, 7377]
     files:
       /etc/galaxy/galaxy.yml: { template: galaxy.yml.j2, mode: "0640", owner: "root:galaxy" }
       /etc/galaxy/admin.json: { template: admin.json.j2, mode: "0600" }

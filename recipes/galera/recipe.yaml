@@ -28,7 +28,8 @@ data:
 
 one_at_a_time: true
 packages: [mariadb-server, galera-4, rsync, stunnel4]
-ports: [3306, 4444, 4567, 4568]
+ports: [3306]
+internal_ports: [4444, 4567, 4568]
 without_login: [{ port: 4444, what: "the data of a node, while it receives its first copy" }]
 
 files:

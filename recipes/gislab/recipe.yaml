@@ -38,7 +38,7 @@ reload:
       - /etc/gislab/serf-agent.service
       - /etc/gislab/bin/gislab-agent
     command: /etc/gislab/bin/gislab-agent restart
-ports: ["{{ vars.port }}"]
+internal_ports: ["{{ vars.port }}"]
 health:
   command: /etc/gislab/bin/gislab-agent check
   timeout: 60s

@@ -25,8 +25,19 @@ answers() { timeout 2 bash -c ": < /dev/tcp/$1/24007" 2>/dev/null; }
 # Whether the process that serves this server's copy runs.
 check() {
   kill -0 "$(cat /run/gluster/vols/$volume/*brick.pid 2>/dev/null)" 2>/dev/null && return
-  echo "this server has no running copy; see \`journalctl --unit gluster-pool\` on the first server"
+  echo "this server has no running copy; its log is in /var/log/glusterfs/bricks, and \`muster up\` starts it"
   return 1
+}
+
+# Starts the process of this server's copy if it has ended. A glusterd that has just started does that by itself.
+revive() {
+  local info
+  for _ in 1 2 3 4 5; do
+    info=$(gluster volume info $volume 2>/dev/null) || return 0
+    [[ $info == *'Status: Started'*": $node:$brick"* ]] && ! check >/dev/null || return 0
+    sleep 1
+  done
+  retry gluster volume start $volume force
 }
 
 copies() {
@@ -156,6 +167,6 @@ fill() {
 }
 
 case ${1-} in
-  check | copies | fill | forget | found | prepare | spare | watch) "$@" ;;
+  check | copies | fill | forget | found | prepare | revive | spare | watch) "$@" ;;
   *) sed -n 's/^#   //p' "$0" >&2; exit 64 ;;
 esac

@@ -8,6 +8,7 @@ systems:
 
 vars:
   mount_point: { type: text, default: /shared, pattern: "(/[A-Za-z0-9._-]+)+", help: where servers and clients see the folder }
+  acl: { type: bool, default: false, edition_default: true, help: whether files can have POSIX ACLs }
 
 secrets:
   ca: { as: ca, help: servers and clients authenticate each other with its certificates }
@@ -19,12 +20,21 @@ packages: [glusterfs-client, fuse3]
 files:
   /usr/lib/ssl/glusterfs.ca: { template: ca.crt.j2 }
   /usr/lib/ssl/glusterfs.pem: { template: node.crt.j2 }
-  /usr/lib/ssl/glusterfs.key: { template: node.key.j2, mode: "0600" }
+  /usr/lib/ssl/glusterfs.key: { template: node.key.j2, mode: "0600", needed_by_data: false }
   /var/lib/glusterd/secure-access: { source: secure-access }
   /etc/glusterfs/settings: { template: settings.j2 }
   /etc/systemd/system/gluster-mount.service: { template: mount.service.j2 }
   /usr/local/sbin/gluster-follow: { source: follow.sh, mode: "0755" }
+  /etc/glusterfs/mount-point: { source: built-in/nfs/mount-point.sh, mode: "0755" }
+check: { source: check.sh }
+on_remove: |
+  systemctl stop gluster-follow gluster-mount 2>/dev/null || true
+  chattr -i {{ vars.mount_point }} 2>/dev/null || true
+  rm -f /var/lib/muster/gluster-mount-point
 reload:
+  - name: gluster-mount-point
+    files: [/etc/systemd/system/gluster-mount.service, /etc/glusterfs/mount-point]
+    command: /etc/glusterfs/mount-point gluster {{ vars.mount_point }}
   # In the background, since the pool may forget a removed server only later.
   - name: gluster-follow
     files: [/etc/glusterfs/settings]
@@ -43,12 +53,17 @@ roles:
       files: { kind: replicated, paths: [/srv/gluster/brick, /var/lib/glusterd/vols, /var/lib/glusterd/peers] }
     one_at_a_time: true
     packages: [glusterfs-server]
-    ports: [24007]
+    internal_ports: [24007]
     without_login: [{ port: 111, what: "the list of RPC services; its packages bring rpcbind" }]
     disks: [/srv/gluster]
     files:
       /usr/local/sbin/gluster-pool: { source: pool.sh, mode: "0755" }
       /etc/systemd/system/gluster-pool.service: { source: pool.service }
+      /etc/systemd/system/gluster-copy.service: { source: copy.service }
+    reload:
+      - name: gluster-copy
+        files: [/etc/systemd/system/gluster-copy.service]
+        command: systemctl daemon-reload && systemctl enable --quiet --now gluster-copy && /usr/local/sbin/gluster-pool revive
     units:
       glusterd: { files: [/usr/lib/ssl/glusterfs.pem], before: /usr/local/sbin/gluster-pool prepare }
       gluster-pool: { files: [/etc/glusterfs/settings, /usr/local/sbin/gluster-pool], before: /usr/local/sbin/gluster-pool found }
@@ -83,10 +98,16 @@ test:
       client: { recipe: gluster/client, image: debian-12 }
   write: { on: client-1, command: "mkdir -p /shared/a/b && seq 100000 > /shared/a/b/kept && sync /shared/a/b/kept" }
   verify:
-    - { on: "@client,@store", command: seq 100000 | cmp - /shared/a/b/kept }
+    - { on: "@client,@store", command: "seq 100000 | cmp - $(findmnt -nt fuse.glusterfs -o target)/a/b/kept" }
     # Each server has its own copy, also of what was written while it was down.
     - { on: "@store", command: "seq 100000 | cmp - /srv/gluster/brick/a/b/kept && test $(gluster-pool copies | grep -c ' online 0$') = $(gluster-pool copies | wc -l)", timeout: 3m }
-  load: { on: client-1, command: date >> /shared/load }
+  load: { on: client-1, command: cd /shared/a && date >> load }
+  edits:
+    - vars: { mount_point: /srv/other }
+      interrupts: true
+      verify: { on: "@client,@store", command: "! mountpoint /shared && touch /shared/free && rm /shared/free" }
+  upgrade_interrupts: true # the folder is mounted again, with ACLs
+  removed: { on: "@store", command: "seq 100000 | cmp - /srv/gluster/brick/a/b/kept && ! pidof glusterfsd glusterfs" }
   foreign_write:
     - { on: store-1, command: "install -D /etc/os-release /srv/gluster/brick/report" }
     - { on: client-1, command: "install -D /etc/os-release /shared/report" }

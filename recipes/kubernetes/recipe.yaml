@@ -36,7 +36,7 @@ data:
     paths: [/etc/kubernetes/pki, /etc/kubernetes/kubelet.conf, /var/lib/kubelet/pods, /var/lib/rancher]
     find: sed -n 's|^root *= *"\(.*\)"|the folder of containerd, \1|p' /etc/containerd/config.toml 2>/dev/null | grep -v ' /var/lib/containerd$' || true
 packages: "{{ ['containerd', 'containernetworking-plugins', 'iptables', 'conntrack', 'kmod', 'busybox', 'catatonit'] + (['haproxy'] if vars.replicated else []) }}"
-ports: [8472, 10250]
+internal_ports: [8472, 10250]
 without_login:
   - { port: 8472, what: "the network of the pods, by VXLAN" }
   - { port: 10256, what: the health of kube-proxy }
@@ -89,7 +89,8 @@ roles:
     one_at_a_time: true
     packages: [openssl]
     starts: "{{ ['kubernetes-member'] if vars.replicated else ['kubernetes-etcd'] if vars.folder else [] }}"
-    ports: [2379, 2380, 6443]
+    ports: [6443]
+    internal_ports: [2379, 2380]
     files:
       # The pod that kubeadm defines for etcd needs one version of it. A service runs the version of the folder.
       /etc/systemd/system/kubernetes-etcd.service: { template: etcd.service.j2, when: folder }

@@ -22,7 +22,7 @@ roles:
     data:
       items: { kind: disposable, find: "! pidof -q memcached || echo a running memcached" }
     packages: [memcached]
-    ports: ["{{ vars.port }}"]
+    internal_ports: ["{{ vars.port }}"]
     without_login: [{ port: "{{ vars.port }}", what: reading and changing all cached items }]
     files:
       /etc/memcached.conf: { template: memcached.conf.j2 }

@@ -19,7 +19,7 @@ secrets:
 files:
   /etc/prometheus/tls/ca.crt: { template: ca.crt.j2 }
   /etc/prometheus/tls/node.crt: { template: node.crt.j2 }
-  /etc/prometheus/tls/node.key: { template: node.key.j2, mode: "0640", owner: "root:prometheus" }
+  /etc/prometheus/tls/node.key: { template: node.key.j2, mode: "0640", owner: "root:prometheus", needed_by_data: false }
 
 # Nodes with different CAs refuse each other.
 together: [/etc/prometheus/tls/ca.crt]
@@ -42,29 +42,37 @@ roles:
     without_login: [{ port: 9090, what: all measurements and alerts of Prometheus }]
     files:
       /etc/default/prometheus: { template: prometheus.default.j2 }
-      /etc/prometheus/prometheus.yml: { template: prometheus.yml.j2 }
+      /etc/prometheus/prometheus.yml: { template: prometheus.yml.j2, validate: 'promtool check config --syntax-only "$MUSTER_FILE"' }
       /etc/prometheus/nodes.yml: { template: nodes.yml.j2 }
       /etc/prometheus/rules/cluster.yml: { template: alerts.yml.j2 }
       /etc/prometheus/consoles/cluster.html: { source: cluster.html }
+      /usr/local/sbin/prometheus-rules: { source: rules.sh, mode: "0755" }
+      /etc/systemd/system/prometheus-rules.path: { source: rules.path }
+      /etc/systemd/system/prometheus-rules.service: { source: rules.service }
+    check: { source: check.sh }
     units:
       prometheus: { files: [/etc/default/prometheus, /etc/prometheus/prometheus.yml] }
     reload:
       # Prometheus notices changes of nodes.yml by itself.
       - name: prometheus-alerts
-        files: [/etc/prometheus/rules/cluster.yml]
-        command: curl -fs --retry 120 --retry-delay 1 --retry-all-errors localhost:9090/-/ready && systemctl reload prometheus
+        files: [/etc/systemd/system/prometheus-rules.path]
+        command: systemctl daemon-reload && systemctl enable --quiet --now prometheus-rules.path && systemctl start prometheus-rules
       # Debian installs it along with Prometheus, and starts it without TLS.
       - name: prometheus-unrequested-exporter
         files: [/etc/default/prometheus]
         command: >-
           [ -e /etc/prometheus/exporter.yml ] || [ -z "$(apt-mark showauto prometheus-node-exporter 2>/dev/null)" ] ||
           systemctl disable --now prometheus-node-exporter
-    health: { urls: ["http://localhost:9090/-/ready"], timeout: 2m }
+    health:
+      urls: ["http://localhost:9090/-/ready"]
+      # A node that version 0.3 has configured lacks the script.
+      command: test ! -e /usr/local/sbin/prometheus-rules || /usr/local/sbin/prometheus-rules verify
+      timeout: 2m
 
   node:
     description: exports the metrics of its node to Prometheus only
     packages: "{{ system.exporter }}"
-    ports: [9100]
+    internal_ports: [9100]
     files:
       /etc/default/prometheus-node-exporter: { source: exporter.default }
       /etc/prometheus/exporter.yml: { source: exporter.yml }
@@ -77,6 +85,7 @@ roles:
     optional: true
     vars:
       webhooks: { type: list, items: { type: text }, default: [], help: "URLs, or names of secrets of the cluster file that contain one" }
+      slack: { type: list, items: { type: text }, default: [], help: "the same for incoming webhooks of Slack, and of chats that accept its format" }
       mail:
         type: mapping
         default: {}
@@ -99,20 +108,35 @@ roles:
             sum=$(md5sum < /etc/prometheus/alertmanager.yml | cut -d ' ' -f 1)
             echo "$packaged" | grep -q "$sum" || echo the receivers in /etc/prometheus/alertmanager.yml
           fi
-    packages: [prometheus-alertmanager]
-    ports: [9093]
+    packages: [prometheus-alertmanager, curl]
+    internal_ports: [9093]
     without_login:
       - port: 9093
         what: "{{ 'reading, sending and silencing alerts' if role_nodes('server') | rejectattr('name', 'eq', node.name) | list }}"
     files:
       /etc/default/prometheus-alertmanager: { template: alertmanager.default.j2 }
-      /etc/prometheus/alertmanager.yml: { template: alertmanager.yml.j2, mode: "0640", owner: "root:prometheus" }
+      /etc/prometheus/alertmanager.yml:
+        { template: alertmanager.yml.j2, mode: "0640", owner: "root:prometheus", needed_by_data: false, validate: 'amtool check-config "$MUSTER_FILE"' }
+      # Outside the feature, so that a removed URL also leaves a node without the edition.
+      /etc/prometheus/webhooks: { template: webhooks.j2, mode: "0640", owner: "root:prometheus", needed_by_data: false }
+    features:
+      webhooks:
+        when: webhooks
+        files:
+          /usr/local/sbin/prometheus-webhook: { source: webhook.sh, mode: "0755" }
+          /etc/systemd/system/prometheus-webhook.socket: { source: webhook.socket }
+          /etc/systemd/system/prometheus-webhook@.service: { source: webhook.service }
+        reload:
+          - name: prometheus-webhook
+            files: [/etc/systemd/system/prometheus-webhook.socket, /etc/systemd/system/prometheus-webhook@.service]
+            command: systemctl daemon-reload && systemctl enable --quiet --now prometheus-webhook.socket
     units:
       prometheus-alertmanager: { files: [/etc/default/prometheus-alertmanager, /etc/prometheus/alertmanager.yml] }
     health:
       urls: ["http://127.0.0.1:9093/-/ready"]
       # The alert about failed messages takes the same way as they do.
       command: |
+        if grep -q :9193/ /etc/prometheus/alertmanager.yml; then systemctl is-active prometheus-webhook.socket || exit; fi
         mkdir -p /run/muster/warnings
         curl --silent --noproxy '*' --max-time 5 http://127.0.0.1:9093/metrics | awk '
           /^alertmanager_notifications_failed_total/ { failed += $NF }
@@ -201,5 +225,12 @@ test:
     - { on: monitor-1, command: "curl -fsS localhost:9090/api/v1/alertmanagers | grep 127.0.0.1:9093 && python3 /root/receive.py" }
     - { on: monitor-1, command: "promtool query instant http://localhost:9090 'muster_usage_errors == 0' | grep web-2" }
   load: { on: monitor-1, command: "promtool query instant http://localhost:9090 up" }
+  edits:
+    - vars: { retention: 2y, monitoring/interval: 4s, slack: ["http://127.0.0.1:8066/"] }
+      interrupts: true # Prometheus restarts
+      verify:
+        - { on: monitor-1, command: "curl -fsS localhost:9090/api/v1/status/flags | grep 'retention.time\":\"2y'" }
+        - { on: monitor-1, command: "curl -fsS localhost:9093/api/v2/status | grep slack_configs | grep -v ':806[56]'" }
+  removed: { on: monitor-1, command: test -d /var/lib/prometheus/metrics2/wal }
   foreign_write: { on: monitor-1, command: "promtool query instant http://localhost:9090 up | grep '=> 1'" }
   foreign_verify: { on: monitor-1, command: "promtool query instant http://localhost:9090 up | grep 'job=\"prometheus\"'" }

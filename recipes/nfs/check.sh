@@ -1,5 +1,11 @@
 #!/bin/sh
-# A client of version 0.3 gets another script for its mount, and so mounts the folder again.
-if [ "$MUSTER_REASON" = change ] && [ ! -e /etc/nfs-share/share.sh ] && grep -q ' /run/nfs-share/sftp ' /proc/self/mountinfo; then
+# Says if a client mounts the folder again.
+[ "$MUSTER_REASON" = change ] && systemctl is-active --quiet nfs-share || exit 0
+
+settings() { sed -n 's/^server=.* folder=//p' "$1/files/etc/nfs-share/mount" 2>/dev/null; }
+# A client of version 0.3 gets another script for its mount.
+is_upgraded() { [ ! -e /etc/nfs-share/share.sh ] && grep -q ' /run/nfs-share/sftp ' /proc/self/mountinfo; }
+
+if [ "$(settings "$MUSTER_OLD")" != "$(settings "$MUSTER_NEW")" ] || is_upgraded; then
   echo "interrupts_work: mounts the shared folder again, which closes its open files"
 fi

@@ -47,7 +47,7 @@ roles:
         kind: disposable
         find: grep -lsE '^\s*(EXPORT\b|%include|/)' /etc/ganesha/ganesha.conf /etc/exports /etc/exports.d/*.exports | sed 's/^/the exports in /'
     packages: "{{ system.server }}"
-    ports: [2049, 2050]
+    internal_ports: [2049, 2050]
     without_login:
       - { port: 2049, what: "all files, for the addresses of the clients" }
       - { port: 111, what: the list of RPC services }
@@ -55,7 +55,7 @@ roles:
     disks: [/srv/nfs]
     files:
       /etc/ganesha/ganesha.conf: { template: ganesha.conf.j2 }
-      /etc/nfs-share/host_key: { template: host_key.j2, mode: "0600" }
+      /etc/nfs-share/host_key: { template: host_key.j2, mode: "0600", needed_by_data: false }
       /etc/nfs-share/authorized_keys: { template: authorized_keys.j2 }
       /etc/systemd/system/nfs-share-sftp.service: { template: sftp.service.j2 }
     units:
@@ -75,9 +75,13 @@ roles:
     packages: "{{ system.client }}"
     files:
       /etc/nfs-share/mount: { template: mount.sh.j2, mode: "0755" }
-      /etc/nfs-share/client_key: { template: client_key.j2, mode: "0600" }
+      /etc/nfs-share/client_key: { template: client_key.j2, mode: "0600", needed_by_data: false }
       /etc/nfs-share/known_hosts: { template: known_hosts.j2 }
       /etc/systemd/system/nfs-share.service: { template: mount.service.j2 }
+      /etc/nfs-share/mount-point: { source: mount-point.sh, mode: "0755" }
+    reload:
+      - { name: nfs-mount-point, files: [/etc/nfs-share/mount, /etc/nfs-share/mount-point], command: "/etc/nfs-share/mount-point nfs {{ vars.mount_point }}" }
+    on_remove: rm -f /var/lib/muster/nfs-mount-point
     units:
       nfs-share: { files: [/etc/nfs-share/mount, /etc/nfs-share/client_key, /etc/nfs-share/known_hosts] }
     health:
@@ -91,10 +95,17 @@ test:
       client: { recipe: nfs/client, image: debian-12, count: 2..3, cloud_init: { packages: [libnfs-utils] } }
   write: { on: client-1, command: echo stored > /shared/kept }
   verify:
-    - { on: "@client", command: grep -x stored /shared/kept }
+    - { on: "@client", command: cat /shared/kept /srv/other/kept | grep -x stored }
     # The protocol NFS, whatever the kernel of the nodes supports.
     - { on: "@client", command: "nfs-cat 'nfs://files-1/share/kept?version=4' | grep -x stored" }
-  load: { on: client-1, command: date > /shared/load }
+  load: { on: client-1, command: cd /shared && test -e kept && date > load }
+  edits:
+    - vars: { mount_point: /srv/other, protocol: sftp }
+      interrupts: true
+      verify: { on: "@client", command: "mountpoint /srv/other && ! mountpoint /shared" }
+      undone: { on: "@client", command: "! mountpoint /srv/other" }
+  upgrade_interrupts: true # clients mount the folder again
+  removed: [{ on: files-1, command: grep -x stored /srv/nfs/share/kept }, { on: "@client", command: "! mountpoint /shared" }]
   loses_data: [files]
   foreign_write:
     - { on: files-1, command: "install -D /etc/os-release /srv/nfs/share/report" }

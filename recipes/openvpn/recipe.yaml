@@ -39,12 +39,19 @@ files:
   /etc/openvpn/muster/server.conf: { template: server.conf.j2, mode: "0600" }
   /etc/openvpn/muster/client.settings: { template: client.settings.j2, mode: "0600" }
   /etc/openvpn/muster/clients/DEFAULT: { template: routes.j2 }
-  /etc/openvpn/muster/rules.nft: { template: rules.nft.j2 }
+  /etc/openvpn/muster/rules.nft: { template: rules.nft.j2, validate: 'nft --check --file "$MUSTER_FILE"' }
+  /etc/openvpn/muster/rules: { source: built-in/baseline/rules.sh, mode: "0755" }
+  /etc/systemd/system/nftables.service.d/muster-openvpn.conf: { source: built-in/baseline/nftables.conf }
   /etc/systemd/system/muster-openvpn.service: { source: openvpn.service }
 units:
   muster-openvpn: { files: [/etc/openvpn/muster/server.conf] }
 reload:
-  - { name: openvpn-rules, files: [/etc/openvpn/muster/rules.nft], command: nft -f /etc/openvpn/muster/rules.nft }
+  - name: openvpn-rules
+    files: [/etc/openvpn/muster/rules.nft]
+    command: /etc/openvpn/muster/rules load ip muster_openvpn < /etc/openvpn/muster/rules.nft
+check: { source: check.sh }
+# A node that version 0.3 has configured lacks the script.
+health: { command: test ! -e /etc/openvpn/muster/rules || /etc/openvpn/muster/rules verify ip muster_openvpn }
 
 test:
   cluster:
@@ -52,3 +59,10 @@ test:
     groups:
       gate: { recipe: openvpn, image: debian-12, count: 1..2 }
   verify: { on: "@gate", command: "ss -Hltn sport = :443 | grep . && ip link show ovpn-muster && nft list table ip muster_openvpn" }
+  edits:
+    - vars: { routes: [192.0.2.0/24], network: 10.214.0.0/24 }
+      verify:
+        on: "@gate"
+        command: systemctl start nftables; systemctl stop nftables; nft list ruleset | grep 192.0.2.0/24 && ip address | grep 10.214.0.1
+      undone: { on: "@gate", command: "! nft list ruleset | grep 192.0.2.0/24" }
+  removed: { on: "@gate", command: "! nft list table ip muster_openvpn" }

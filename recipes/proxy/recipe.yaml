@@ -73,6 +73,14 @@ roles:
       /etc/caddy/Caddyfile: { template: Caddyfile.j2 }
       /etc/caddy/admin-password: { template: password.j2, mode: "0600" }
       /etc/caddy/write-logins: { template: logins.sh.j2, mode: "0700" }
+      /etc/caddy/routes: { template: routes.j2 }
+      /etc/caddy/watch-routes: { source: watch-routes.sh, mode: "0755" }
+      /etc/systemd/system/proxy-routes.service: { source: routes.service }
+    check: { source: check-server.sh }
+    reload:
+      - name: proxy-routes
+        files: [/etc/caddy/watch-routes, /etc/systemd/system/proxy-routes.service]
+        command: systemctl daemon-reload && systemctl enable --quiet proxy-routes && systemctl restart proxy-routes
     units:
       caddy: { files: [/etc/caddy/Caddyfile, /etc/caddy/write-logins], before: /etc/caddy/write-logins, on_change: reload }
     health:
@@ -92,18 +100,34 @@ roles:
     vars:
       close: { type: list, items: { type: number, min: 1, max: 65535 }, default: [], help: further ports to close for TCP and UDP }
       admit: { type: list, items: { type: group }, default: [], help: groups that may reach the closed ports directly }
+    let:
+      own_routes: "{{ vars.routes | selectattr('group', 'eq', group.name) | list }}"
+      closed_ports: "{{ let.own_routes | rejectattr('direct') | map(attribute='port') | list + vars.close }}"
+      # The proxy follows a service by itself.
+      balanced_ports: "{{ let.own_routes | rejectattr('service') | map(attribute='port') | unique | list }}"
+      # A node that version 0.3 has configured lacks the script.
+      script: test ! -e /etc/muster/proxy/backend || /etc/muster/proxy/backend
     packages: [nftables]
-    closes: '{{ vars.routes | selectattr("group", "eq", group.name) | rejectattr("direct") | map(attribute="port") | list + vars.close }}'
+    closes: "{{ let.closed_ports }}"
+    check: { source: check-backend.sh }
     files:
       /etc/muster/proxy/backend.nft: { template: backend.nft.j2 }
+      /etc/muster/proxy/drained.nft: { template: drained.nft.j2 }
+      /etc/muster/proxy/rules: { source: built-in/baseline/rules.sh, mode: "0755" }
+      /etc/muster/proxy/backend: { source: backend.sh, mode: "0755" }
       /etc/systemd/system/proxy-backend.service: { source: backend.service }
-      /etc/systemd/system/nftables.service.d/proxy-backend.conf: { source: nftables.conf }
+      /etc/systemd/system/nftables.service.d/proxy-backend.conf: { source: built-in/baseline/nftables.conf }
     units:
-      proxy-backend:
+      # A restart would open the ports for a moment.
+      proxy-backend: { on_change: reload }
     reload:
-      - { name: proxy-backend, files: [/etc/muster/proxy/backend.nft], command: nft --file /etc/muster/proxy/backend.nft }
+      - { name: proxy-backend, files: [/etc/muster/proxy/backend.nft, /etc/muster/proxy/drained.nft], command: /etc/muster/proxy/backend load }
       - { name: proxy-nftables, files: [/etc/systemd/system/nftables.service.d/proxy-backend.conf], command: systemctl daemon-reload }
-    health: { command: nft list table inet muster_proxy }
+    hooks:
+      drain: { command: "{{ let.script ~ ' drain' if let.balanced_ports }}" }
+      resume: { command: "{{ let.script }} resume" }
+    on_remove: rm -f /var/lib/muster/proxy-drained
+    health: { command: "nft list table inet muster_proxy >/dev/null && { {{ let.script }} verify; }" }
 
 test:
   cluster:
@@ -134,5 +158,21 @@ test:
     - { on: web-2, command: "for verb in start reload stop; do systemctl $verb nftables && nft list table inet muster_proxy || exit; done" }
     - { on: web-1, command: "curl -fsS web-1:8000/hostname; curl -sS web-2:8000/hostname 2>&1 | grep 'Failed to connect'" }
   load: { on: front-1, command: "curl -fsS --cacert /etc/caddy/tls/ca.pem https://front-1/public/hostname" }
+  edits:
+    - vars:
+        routes:
+          - { host: front-1, group: web, port: 8000, check: /hostname }
+          - { host: front-1, path: /public, strip: true, group: web, port: 8000, login: false }
+          - { host: front-1, path: /public/admin, group: web, port: 8001 }
+        close: [8002]
+      verify:
+        - { on: front-1, command: "grep front-1/public/admin /run/muster/warnings/proxy-routes" }
+        - on: front-1
+          command: for path in 'admin;x' ';x/admin' 'a/..;/admin'; do curl -ksi "https://front-1/public/$path" | grep '^HTTP/2 400' || exit; done
+        - { on: "@web", command: "nft list table inet muster_proxy | grep 8002" }
+      undone:
+        - { on: front-1, command: "! test -s /run/muster/warnings/proxy-routes" }
+        - { on: "@web", command: "! nft list table inet muster_proxy | grep 8002" }
+  removed: { on: "@web", command: "! nft list table inet muster_proxy" }
   foreign_write: { on: front-1, command: "echo ':8081' >> /etc/caddy/Caddyfile" }
   foreign_verify: { on: front-1, command: "grep -x :8081 /etc/caddy/Caddyfile" }

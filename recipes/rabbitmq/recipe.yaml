@@ -25,7 +25,8 @@ roles:
     one_at_a_time: true
     starts: [epmd.socket, epmd, rabbitmq-server]
     packages: [rabbitmq-server]
-    ports: [4369, 5672, 15672, 25672]
+    ports: [5672, 15672]
+    internal_ports: [4369, 25672]
     without_login: [{ port: 4369, what: the names and ports of Erlang's nodes }]
     files:
       /etc/rabbitmq/rabbitmq.conf: { template: rabbitmq.conf.j2, mode: "0640", owner: "root:rabbitmq" }

@@ -438,7 +438,7 @@ roles:
       database_password: { bytes: 24, as: text, help: password of slurmdbd for MariaDB }
     packages: "{{ system.head + (system.compilers if vars.mpi else []) }}"
     starts: [mariadb, slurmdbd, slurmctld]
-    ports: [6817, 6819]
+    internal_ports: [6817, 6819]
     files:
       /etc/slurm/slurm.conf: { template: conf/slurm.conf.j2 }
       /etc/slurm/cgroup.conf: { template: conf/cgroup.conf.j2 }
@@ -495,7 +495,7 @@ roles:
     needs: [head]
     packages: "{{ system.backup }}"
     starts: [slurmctld]
-    ports: [6817]
+    internal_ports: [6817]
     files:
       /etc/slurm/slurm.conf: { template: conf/slurm.conf.j2 }
       /etc/slurm/cgroup.conf: { template: conf/cgroup.conf.j2 }
@@ -532,7 +532,7 @@ roles:
     needs: [head]
     packages: "{{ system.compute + (system.pam if vars.restrict_logins else []) }}"
     starts: [slurmd]
-    ports: [6818]
+    internal_ports: [6818]
     files:
       /etc/default/slurmd: { template: conf/slurmd.default.j2 }
       /etc/slurm/hardware: { template: conf/hardware.j2 }

@@ -31,7 +31,7 @@ together: [version, /etc/spark/spark-defaults.conf]
 roles:
   master:
     description: assigns the workers to applications
-    ports: [7077, 8080]
+    internal_ports: [7077, 8080]
     without_login: [{ port: 8080, what: "the page of the master, which can end applications" }]
     files:
       /etc/systemd/system/spark-master.service: { template: master.service.j2 }
@@ -48,7 +48,7 @@ roles:
   worker:
     description: runs executors on all processors of its node
     needs: [master]
-    ports: [8081]
+    internal_ports: [8081]
     without_login: [{ port: 8081, what: "the page of the worker, with the logs of executors" }]
     files:
       /etc/systemd/system/spark-worker.service: { template: worker.service.j2 }

@@ -24,7 +24,7 @@ data:
     find: "[ ! -e /run/docker.pid ] || docker ps --quiet | sed 's/^/the running container /'"
 starts: [containerd, docker.socket, docker]
 packages: "{{ system.docker }}"
-ports: [7946]
+internal_ports: [7946]
 without_login: [{ port: 4789, what: "overlay networks, by VXLAN" }]
 disks: [/var/lib/docker]
 files:
@@ -44,7 +44,7 @@ roles:
       subnets: { type: text, default: 172.30.0.0/16, pattern: "[0-9.]+/[0-9]+", help: addresses of overlay networks }
       backups: { type: number, default: 0, min: 0, help: how many daily backups of the swarm each manager keeps }
     packages: "{{ ['socat'] if vars.replicated else [] }}"
-    ports: [2377]
+    internal_ports: [2377]
     files:
       /etc/docker/swarm-init: { template: init.sh.j2, mode: "0755" }
       /etc/docker/swarm-ca.crt: { template: ca.crt.j2, when: replicated }
