@@ -36,5 +36,8 @@ test:
     groups:
       front: { recipe: balancer, image: debian-12 }
   verify: { on: front-1, command: "systemctl is-active haproxy && systemctl is-active service-names" }
+  edits:
+    - vars: { dns_port: 5353 }
+      verify: { on: front-1, command: "ss -Hlnu sport = :5353 | grep ." }
   foreign_write: { on: front-1, command: "{ echo listen shop; echo bind :8080; } >> /etc/haproxy/haproxy.cfg" }
   foreign_verify: { on: front-1, command: "! test -e /etc/systemd/system/haproxy.service.d/services.conf" }

@@ -125,6 +125,7 @@ test:
     - { vars: { sshd: { NoSuchSetting: 1 } }, refused: Bad configuration option }
     - { vars: { firewall_rules: [no such rule] }, refused: no such rule }
   removed: { on: "@web", command: "! nft list table inet muster_baseline && ! test -e /etc/ssh/sshd_config.d/00-muster-baseline.conf" }
+  ignore: [chrony.service, unattended-upgrades.service] # they stay, with the settings of the distribution
   foreign_write:
     on: web-1
     command: |

@@ -80,5 +80,16 @@ roles:
       timeout: 2m
 
 test:
+  write:
+    on: master-1
+    command: |
+      curl -fsS -d '{"type": "local", "cmd": ["echo", "stored"]}' localhost:8080/task | grep -o 'task_[^"]*' > /root/task
+  verify: { on: master-1, command: 'curl -fs "localhost:808[0-1]/task/$(cat /root/task)/result" | grep stored' }
+  loses_data: [master]
+  edits:
+    - vars: { port: 8081, retries: 2 }
+      verify: { on: master-1, command: curl -fsS localhost:8081/metrics }
+  removed: { on: master-1, command: grep -rq task_ /var/lib/redis }
+  ignore: [apparmor.service, logrotate.timer, /etc/rabbitmq/definitions.json, /etc/rabbitmq/rabbitmq.conf, /etc/redis/redis.conf]
   foreign_write: { on: master-1, command: "redis-cli set visits 7" }
   foreign_verify: { on: master-1, command: "redis-cli get visits | grep -x 7" }

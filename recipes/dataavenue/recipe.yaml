@@ -45,5 +45,17 @@ roles:
       timeout: 2m
 
 test:
+  write:
+    on: server-1
+    command: |
+      ask() { curl -fsS -H @/etc/dataavenue/headers -H "X-URI: s3://storage-1:80/kept/$2" --data-binary "$3" localhost:8080/dataavenue/rest/$1; }
+      ask directory '' '' || true
+      ask file note stored
+  verify:
+    on: server-1
+    command: |
+      curl -fsS -H @/etc/dataavenue/headers -H 'X-URI: s3://storage-1:80/kept/note' localhost:8080/dataavenue/rest/file | grep stored
+  loses_data: [storage]
+  removed: { on: storage-1, command: grep -rx stored /srv/objects }
   foreign_write: { on: storage-1, command: "install -D /etc/os-release /srv/objects/disk/objects/1.data" }
   foreign_verify: { on: storage-1, command: "cmp /etc/os-release /srv/objects/disk/objects/1.data" }

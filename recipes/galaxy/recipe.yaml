@@ -21,6 +21,7 @@ cloud_init:
 
 # Jobs fail on a worker that disagrees with the server about these.
 together: [containers, /etc/galaxy/host_key, /etc/galaxy/authorized_keys]
+check: { source: check.sh }
 
 roles:
   server:
@@ -34,6 +35,7 @@ roles:
         pattern: "[0-9][0-9a-z.]*"
         help: version of Galaxy
         irreversible: another version of Galaxy may migrate the database
+      migrate: &migrate { type: bool, default: false, help: whether another release of Galaxy may convert the database }
       admin: &admin { type: text, default: admin@example.org, pattern: "[A-Za-z0-9._+-]+@[A-Za-z0-9.-]+", help: the administrator's login }
       postgresql: &postgresql
         type: bool
@@ -64,9 +66,6 @@ roles:
       /etc/galaxy/tool_conf.xml: { source: tool_conf.xml }
       /etc/galaxy/count_lines.xml: { source: count_lines.xml }
       /etc/galaxy/python/muster_runner.py: { source: runner.py }
-      /etc/galaxy/python/muster_limits.py: { source: limits.py, when: containers }
-      /etc/galaxy/prepare-database: { source: database.sh, mode: "0755", when: postgresql, needed_by_data: true }
-      /etc/systemd/system/galaxy.service.d/database.conf: { source: database.conf, when: postgresql, needed_by_data: true }
       /etc/galaxy/create-admin: { source: create_admin.py, mode: "0755" }
       /etc/galaxy/sshd_config: { source: sshd_config }
       /etc/galaxy/host_key: { template: host_key.j2, mode: "0600" }
@@ -76,12 +75,29 @@ roles:
       /etc/systemd/system/galaxy.service: { template: galaxy.service.j2 }
       /etc/systemd/system/galaxy-queue.service: { template: queue.service.j2 }
       /etc/systemd/system/galaxy-sftp.service: { source: sftp.service }
+    features:
+      containers:
+        when: containers
+        files:
+          /etc/galaxy/python/muster_limits.py: { source: limits.py }
+      postgresql:
+        when: postgresql
+        files:
+          /etc/galaxy/prepare-database: { source: database.sh, mode: "0755", needed_by_data: true }
+          /etc/systemd/system/galaxy.service.d/database.conf: { source: database.conf, needed_by_data: true }
     units:
       galaxy-queue:
       galaxy-sftp: { files: [/etc/galaxy/sshd_config, /etc/galaxy/host_key] }
       galaxy:
         files: [/etc/galaxy/galaxy.yml, /etc/galaxy/tool_conf.xml, /etc/galaxy/python/muster_runner.py]
         before: install -d -o galaxy -g galaxy /srv/galaxy/shared /srv/galaxy/shared/tools
+    reload:
+      # `once` creates the first one.
+      - name: galaxy-admin
+        files: [/etc/galaxy/admin.json]
+        command: |
+          [ -e /etc/galaxy/curl.conf ] || exit 0
+          curl --fail --silent --retry 500 --retry-delay 1 --retry-all-errors localhost:8080/api/version && /etc/galaxy/create-admin
     once:
       admin: { command: /etc/galaxy/create-admin }
     publish:
@@ -144,6 +160,7 @@ roles:
       workflows: { paths: [/var/lib/galaxy, /srv/galaxy, /etc/galaxy/galaxy.yml] }
     vars:
       version: *version
+      migrate: *migrate
       admin: *admin
       postgresql: *postgresql
       prefix: { type: text, default: /galaxy, pattern: "(/[A-Za-z0-9_-]+)*", help: the path of its route in the proxy }
@@ -158,12 +175,16 @@ roles:
       /etc/galaxy/tool_conf.xml: { source: tool_conf.xml }
       /etc/galaxy/count_lines.xml: { source: count_lines.xml }
       /etc/galaxy/python/muster_editor.py: { source: editor.py }
-      /etc/galaxy/prepare-database: { source: database.sh, mode: "0755", when: postgresql, needed_by_data: true }
-      /etc/systemd/system/galaxy.service.d/database.conf: { source: database.conf, when: postgresql, needed_by_data: true }
       /etc/galaxy/client_key: { template: client_key.j2, mode: "0600" }
       /etc/galaxy/known_hosts: { template: known_hosts.j2 }
       /etc/systemd/system/galaxy-data.service: { template: data.service.j2 }
       /etc/systemd/system/galaxy.service: { template: galaxy.service.j2 }
+    features:
+      postgresql:
+        when: postgresql
+        files:
+          /etc/galaxy/prepare-database: { source: database.sh, mode: "0755", needed_by_data: true }
+          /etc/systemd/system/galaxy.service.d/database.conf: { source: database.conf, needed_by_data: true }
     units:
       galaxy-data: { files: [/etc/galaxy/client_key, /etc/galaxy/known_hosts] }
       galaxy: { files: [/etc/galaxy/galaxy.yml, /etc/galaxy/tool_conf.xml, /etc/galaxy/python/muster_editor.py] }
@@ -191,6 +212,13 @@ test:
     - { on: galaxy-1, command: "galaxy-run count_lines $(cat /root/uploaded) | grep '^3 lines, counted on worker-'", timeout: 5m }
     - { on: galaxy-1, command: "test $(galaxy-queue task workers | grep -c ' worker-') = $(($(echo $MUSTER_NODES | wc -w) - 1))", timeout: 2m }
   load: { on: galaxy-1, command: "galaxy-run count_lines $(cat /root/uploaded) | grep '^3 lines'", timeout: 5m }
+  edits:
+    - vars: { admin: second@example.org }
+      interrupts: true # Galaxy restarts
+      verify: { on: galaxy-1, command: "curl -K /etc/galaxy/curl.conf localhost:8080/api/users/current | grep second@ | grep 'is_admin.:true'" }
+    - { vars: { postgresql: false }, refused: are not converted }
+    - { vars: { version: 26.2.0 }, refused: "set `migrate: true`" }
+  removed: { on: galaxy-1, command: find /srv/galaxy/shared/datasets -type f | grep . }
   loses_data: [galaxy]
   foreign_write: { on: galaxy-1, command: "install -D /etc/os-release /srv/galaxy/shared/datasets/dataset_1.dat" }
   foreign_verify: { on: galaxy-1, command: "cmp /etc/os-release /srv/galaxy/shared/datasets/dataset_1.dat" }

@@ -27,6 +27,7 @@ data:
       mariadb -Nse "SELECT DISTINCT CONCAT('the account ', user) FROM mysql.user WHERE user NOT IN ('', 'root', 'mysql', 'mariadb.sys', 'PUBLIC', 'debian-sys-maint')" 2>/dev/null || true
 
 one_at_a_time: true
+check: { source: check.sh }
 packages: [mariadb-server, galera-4, rsync, stunnel4]
 ports: [3306]
 internal_ports: [4444, 4567, 4568]
@@ -86,5 +87,9 @@ test:
       export MYSQL_PWD=$(sed -n "s/^ALTER.* BY '\(.*\)';/\1/p" /etc/mysql/database.sql)
       for host in db-1 db-2; do mariadb -h $host -u app app -e 'INSERT INTO t (v) VALUES ("load")' && exit; done
       exit 1
+  edits:
+    - vars: { database: shop }
+      verify: { on: "@db", command: "mariadb shop -e 'SELECT 1'" }
+  removed: { on: "@db", command: test -s /var/lib/mysql/app/t.ibd }
   foreign_write: { on: db-1, command: "mariadb -e 'CREATE DATABASE shop; CREATE TABLE shop.orders SELECT 7 AS id'" }
   foreign_verify: { on: db-1, command: "mariadb -Nse 'SELECT id FROM shop.orders' | grep -x 7" }

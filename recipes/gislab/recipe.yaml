@@ -30,6 +30,7 @@ cloud_init:
   # Without systemd, nothing else starts the agent after a reboot.
   bootcmd: ["test ! -x /etc/gislab/bin/gislab-agent || /etc/gislab/bin/gislab-agent boot"]
 starts: [serf-agent]
+on_remove: { source: remove.sh }
 reload:
   - name: serf-agent
     files:
@@ -79,5 +80,10 @@ roles:
         command: test ! -d /run/systemd/system || { systemctl daemon-reload && systemctl enable --quiet --now gislab-sessions.path && systemctl start gislab-sessions; }
 
 test:
+  verify: { on: server-1, command: /etc/gislab/bin/serf members -status=alive | grep role=client }
+  edits:
+    - vars: { port: 7947, handlers: [{ on: "query:word", run: echo answered }] }
+      verify: { on: server-1, command: /etc/gislab/bin/serf query word | grep answered }
+      undone: { on: server-1, command: "! /etc/gislab/bin/serf query word | grep answered" }
   foreign_write: { on: server-1, command: "mkdir -p /etc/haproxy; echo listen shop > /etc/haproxy/haproxy.cfg" }
   foreign_verify: { on: server-1, command: "grep -x 'listen shop' /etc/haproxy/haproxy.cfg" }

@@ -101,13 +101,14 @@ test:
     - { on: "@client,@store", command: "seq 100000 | cmp - $(findmnt -nt fuse.glusterfs -o target)/a/b/kept" }
     # Each server has its own copy, also of what was written while it was down.
     - { on: "@store", command: "seq 100000 | cmp - /srv/gluster/brick/a/b/kept && test $(gluster-pool copies | grep -c ' online 0$') = $(gluster-pool copies | wc -l)", timeout: 3m }
-  load: { on: client-1, command: cd /shared/a && date >> load }
+  load: { on: client-1, command: date >> $(findmnt -nt fuse.glusterfs -o target)/a/load }
   edits:
     - vars: { mount_point: /srv/other }
       interrupts: true
       verify: { on: "@client,@store", command: "! mountpoint /shared && touch /shared/free && rm /shared/free" }
   upgrade_interrupts: true # the folder is mounted again, with ACLs
   removed: { on: "@store", command: "seq 100000 | cmp - /srv/gluster/brick/a/b/kept && ! pidof glusterfsd glusterfs" }
+  ignore: [rpc-statd-notify.service, rpcbind.service, rpcbind.socket, tcp/111, udp/111] # other software may use them
   foreign_write:
     - { on: store-1, command: "install -D /etc/os-release /srv/gluster/brick/report" }
     - { on: client-1, command: "install -D /etc/os-release /shared/report" }

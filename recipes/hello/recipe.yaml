@@ -11,3 +11,9 @@ health:
   command: >-
     grep -qF "from {{ node.name }} of {{ cluster }}" /etc/hello &&
     test "$(wc -l < /etc/hello)" -gt {{ nodes | length }}
+test:
+  cluster: { groups: { hello: { recipe: hello } } }
+  edits:
+    - vars: { greeting: welcome }
+      verify: { on: hello-1, command: grep ^welcome /etc/hello }
+  removed: { on: hello-1, command: test ! -e /etc/hello }

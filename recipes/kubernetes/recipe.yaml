@@ -35,7 +35,7 @@ data:
     kind: disposable
     paths: [/etc/kubernetes/pki, /etc/kubernetes/kubelet.conf, /var/lib/kubelet/pods, /var/lib/rancher]
     find: sed -n 's|^root *= *"\(.*\)"|the folder of containerd, \1|p' /etc/containerd/config.toml 2>/dev/null | grep -v ' /var/lib/containerd$' || true
-packages: "{{ ['containerd', 'containernetworking-plugins', 'iptables', 'conntrack', 'kmod', 'busybox', 'catatonit'] + (['haproxy'] if vars.replicated else []) }}"
+packages: [containerd, containernetworking-plugins, iptables, conntrack, kmod, busybox, catatonit]
 internal_ports: [8472, 10250]
 without_login:
   - { port: 8472, what: "the network of the pods, by VXLAN" }
@@ -51,8 +51,13 @@ files:
   /etc/systemd/system/kubernetes-network.service: { source: network.service }
   /etc/systemd/system/kubelet.service: { source: kubelet.service }
   /etc/systemd/system/kubelet.service.d/10-kubeadm.conf: { source: kubeadm.conf }
-  /etc/kubernetes/api-proxy.cfg: { template: api-proxy.cfg.j2, when: replicated }
-  /etc/systemd/system/kubernetes-api-proxy.service: { source: api-proxy.service, when: replicated }
+features:
+  api_proxy:
+    when: replicated
+    packages: [haproxy]
+    files:
+      /etc/kubernetes/api-proxy.cfg: { template: api-proxy.cfg.j2 }
+      /etc/systemd/system/kubernetes-api-proxy.service: { source: api-proxy.service }
 starts: "{{ (['haproxy'] if vars.replicated else []) + ['kubelet'] }}"
 units:
   containerd:
@@ -88,34 +93,48 @@ roles:
       objects: { kind: replicated, paths: /var/lib/etcd }
     one_at_a_time: true
     packages: [openssl]
+    check: { source: check.sh }
     starts: "{{ ['kubernetes-member'] if vars.replicated else ['kubernetes-etcd'] if vars.folder else [] }}"
     ports: [6443]
     internal_ports: [2379, 2380]
     files:
-      # The pod that kubeadm defines for etcd needs one version of it. A service runs the version of the folder.
-      /etc/systemd/system/kubernetes-etcd.service: { template: etcd.service.j2, when: folder }
-      /etc/kubernetes/etcd/ca.crt: { template: etcd-ca.crt.j2, when: folder }
-      /etc/kubernetes/etcd/node.crt: { template: etcd.crt.j2, when: folder }
-      /etc/kubernetes/etcd/node.key: { template: etcd.key.j2, mode: "0600", when: folder }
       /etc/kubernetes/init.yaml: { template: init.yaml.j2, mode: "0600" }
-      /etc/kubernetes/Corefile: { source: Corefile, when: folder }
       /usr/local/lib/kubernetes/init: { source: init.sh, mode: "0755" }
-      /etc/kubernetes/member/settings: { template: member-settings.j2, when: replicated }
-      /etc/kubernetes/member/etcd.env: { template: member.env.j2, when: replicated }
-      /etc/kubernetes/member/ca.crt: { template: etcd-ca.crt.j2, when: replicated }
-      /etc/kubernetes/member/node.crt: { template: member.crt.j2, when: replicated }
-      /etc/kubernetes/member/node.key: { template: member.key.j2, mode: "0600", when: replicated }
-      /etc/systemd/system/kubernetes-member.service: { source: member.service, when: replicated }
-      /usr/local/lib/kubernetes/member-etcd: { source: etcd-tool.sh, mode: "0755", when: replicated }
-      /usr/local/sbin/kubernetes-member: { source: member.sh, mode: "0755", when: replicated }
-      /etc/kubernetes/backup-settings: { template: backup-settings.j2, when: backups }
-      /etc/systemd/system/kubernetes-backup.service: { source: backup.service, when: backups }
-      /etc/systemd/system/kubernetes-backup.timer: { source: backup.timer, when: backups }
-      /etc/systemd/system/kubernetes-restored.service: { source: restored.service, when: backups }
-      /usr/local/lib/kubernetes/backup-etcd: { source: etcd-tool.sh, mode: "0755", when: backups }
-      /usr/local/sbin/kubernetes-backup: { source: backup.sh, mode: "0755", when: backups }
-      /etc/kubernetes/charts: { template: charts.j2, mode: "0600", when: charts }
-      /usr/local/lib/kubernetes/charts: { source: charts.sh, mode: "0755", when: charts }
+    features:
+      own_programs:
+        when: folder
+        files:
+          # The pod that kubeadm defines for etcd needs one version of it. A service runs the version of the folder.
+          /etc/systemd/system/kubernetes-etcd.service: { template: etcd.service.j2 }
+          /etc/kubernetes/etcd/ca.crt: { template: etcd-ca.crt.j2 }
+          /etc/kubernetes/etcd/node.crt: { template: etcd.crt.j2 }
+          /etc/kubernetes/etcd/node.key: { template: etcd.key.j2, mode: "0600" }
+          /etc/kubernetes/Corefile: { source: Corefile }
+      member:
+        when: replicated
+        files:
+          /etc/kubernetes/member/settings: { template: member-settings.j2 }
+          /etc/kubernetes/member/etcd.env: { template: member.env.j2 }
+          /etc/kubernetes/member/ca.crt: { template: etcd-ca.crt.j2 }
+          /etc/kubernetes/member/node.crt: { template: member.crt.j2 }
+          /etc/kubernetes/member/node.key: { template: member.key.j2, mode: "0600" }
+          /etc/systemd/system/kubernetes-member.service: { source: member.service }
+          /usr/local/lib/kubernetes/member-etcd: { source: etcd-tool.sh, mode: "0755" }
+          /usr/local/sbin/kubernetes-member: { source: member.sh, mode: "0755" }
+      backups:
+        when: backups
+        files:
+          /etc/kubernetes/backup-settings: { template: backup-settings.j2 }
+          /etc/systemd/system/kubernetes-backup.service: { source: backup.service }
+          /etc/systemd/system/kubernetes-backup.timer: { source: backup.timer }
+          /etc/systemd/system/kubernetes-restored.service: { source: restored.service }
+          /usr/local/lib/kubernetes/backup-etcd: { source: etcd-tool.sh, mode: "0755" }
+          /usr/local/sbin/kubernetes-backup: { source: backup.sh, mode: "0755" }
+      charts:
+        when: charts
+        files:
+          /etc/kubernetes/charts: { template: charts.j2, mode: "0600" }
+          /usr/local/lib/kubernetes/charts: { source: charts.sh, mode: "0755" }
     reload:
       - name: kubernetes-init
         files: [/etc/kubernetes/init.yaml]
@@ -247,6 +266,12 @@ test:
   load:
     on: control-1
     command: curl -fsS -m 5 $(kubectl get pods -l app=web --field-selector spec.nodeName=worker-1 -o jsonpath='{.items[0].status.podIP}')/hostname
+  edits:
+    - vars: { backups: 3 }
+      verify: { on: "@control", command: grep =3 /etc/kubernetes/backup-settings }
+    - vars: { charts: [{ name: greeting, chart: /opt/charts/greeting, namespace: other }] }
+      refused: would stay in the namespace default
+  removed: { on: "@control", command: test -d /var/lib/etcd/member }
   foreign_write:
     - { on: control-1, command: "systemd-run /opt/kubernetes/etcd --data-dir /var/lib/etcd" }
     - { on: control-1, command: "/opt/kubernetes/etcdctl put visits 7" }

@@ -226,7 +226,7 @@ test:
     - { on: monitor-1, command: "promtool query instant http://localhost:9090 'muster_usage_errors == 0' | grep web-2" }
   load: { on: monitor-1, command: "promtool query instant http://localhost:9090 up" }
   edits:
-    - vars: { retention: 2y, monitoring/interval: 4s, slack: ["http://127.0.0.1:8066/"] }
+    - vars: { retention: 2y, interval: 4s, slack: ["http://127.0.0.1:8066/"] }
       interrupts: true # Prometheus restarts
       verify:
         - { on: monitor-1, command: "curl -fsS localhost:9090/api/v1/status/flags | grep 'retention.time\":\"2y'" }

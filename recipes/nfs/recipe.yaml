@@ -52,6 +52,7 @@ roles:
       - { port: 2049, what: "all files, for the addresses of the clients" }
       - { port: 111, what: the list of RPC services }
       - { what: the status of NFS locks }
+    starts: [nfs-ganesha-lock]
     disks: [/srv/nfs]
     files:
       /etc/ganesha/ganesha.conf: { template: ganesha.conf.j2 }
@@ -98,7 +99,7 @@ test:
     - { on: "@client", command: cat /shared/kept /srv/other/kept | grep -x stored }
     # The protocol NFS, whatever the kernel of the nodes supports.
     - { on: "@client", command: "nfs-cat 'nfs://files-1/share/kept?version=4' | grep -x stored" }
-  load: { on: client-1, command: cd /shared && test -e kept && date > load }
+  load: { on: client-1, command: kept=$(ls /shared/kept /srv/other/kept | grep .) && date > $kept.load }
   edits:
     - vars: { mount_point: /srv/other, protocol: sftp }
       interrupts: true
@@ -106,6 +107,7 @@ test:
       undone: { on: "@client", command: "! mountpoint /srv/other" }
   upgrade_interrupts: true # clients mount the folder again
   removed: [{ on: files-1, command: grep -x stored /srv/nfs/share/kept }, { on: "@client", command: "! mountpoint /shared" }]
+  ignore: [rpc-statd-notify.service, rpcbind.service, rpcbind.socket, tcp/111, udp/111] # other software may use them
   loses_data: [files]
   foreign_write:
     - { on: files-1, command: "install -D /etc/os-release /srv/nfs/share/report" }

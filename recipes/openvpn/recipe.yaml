@@ -66,3 +66,4 @@ test:
         command: systemctl start nftables; systemctl stop nftables; nft list ruleset | grep 192.0.2.0/24 && ip address | grep 10.214.0.1
       undone: { on: "@gate", command: "! nft list ruleset | grep 192.0.2.0/24" }
   removed: { on: "@gate", command: "! nft list table ip muster_openvpn" }
+  ignore: [openvpn.service, pcscd.socket] # of the packages

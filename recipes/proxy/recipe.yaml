@@ -73,10 +73,13 @@ roles:
       /etc/caddy/Caddyfile: { template: Caddyfile.j2 }
       /etc/caddy/admin-password: { template: password.j2, mode: "0600" }
       /etc/caddy/write-logins: { template: logins.sh.j2, mode: "0700" }
+      /etc/caddy/rotation: { source: rotation.sh, mode: "0755" }
+      /etc/systemd/system/caddy.service.d/drained.conf: { source: drained.conf }
       /etc/caddy/routes: { template: routes.j2 }
       /etc/caddy/watch-routes: { source: watch-routes.sh, mode: "0755" }
       /etc/systemd/system/proxy-routes.service: { source: routes.service }
     check: { source: check-server.sh }
+    on_remove: rm -f /run/proxy-drained*
     reload:
       - name: proxy-routes
         files: [/etc/caddy/watch-routes, /etc/systemd/system/proxy-routes.service]
@@ -103,31 +106,32 @@ roles:
     let:
       own_routes: "{{ vars.routes | selectattr('group', 'eq', group.name) | list }}"
       closed_ports: "{{ let.own_routes | rejectattr('direct') | map(attribute='port') | list + vars.close }}"
-      # The proxy follows a service by itself.
-      balanced_ports: "{{ let.own_routes | rejectattr('service') | map(attribute='port') | unique | list }}"
-      # A node that version 0.3 has configured lacks the script.
-      script: test ! -e /etc/muster/proxy/backend || /etc/muster/proxy/backend
+      # A node that version 0.3 has configured lacks the scripts.
+      rotation: test ! -e /etc/caddy/rotation || /etc/caddy/rotation
     packages: [nftables]
     closes: "{{ let.closed_ports }}"
     check: { source: check-backend.sh }
     files:
       /etc/muster/proxy/backend.nft: { template: backend.nft.j2 }
-      /etc/muster/proxy/drained.nft: { template: drained.nft.j2 }
       /etc/muster/proxy/rules: { source: built-in/baseline/rules.sh, mode: "0755" }
-      /etc/muster/proxy/backend: { source: backend.sh, mode: "0755" }
       /etc/systemd/system/proxy-backend.service: { source: backend.service }
       /etc/systemd/system/nftables.service.d/proxy-backend.conf: { source: built-in/baseline/nftables.conf }
     units:
       # A restart would open the ports for a moment.
       proxy-backend: { on_change: reload }
     reload:
-      - { name: proxy-backend, files: [/etc/muster/proxy/backend.nft, /etc/muster/proxy/drained.nft], command: /etc/muster/proxy/backend load }
+      - name: proxy-backend
+        files: [/etc/muster/proxy/backend.nft]
+        command: /etc/muster/proxy/rules load inet muster_proxy < /etc/muster/proxy/backend.nft
       - { name: proxy-nftables, files: [/etc/systemd/system/nftables.service.d/proxy-backend.conf], command: systemctl daemon-reload }
     hooks:
-      drain: { command: "{{ let.script ~ ' drain' if let.balanced_ports }}" }
-      resume: { command: "{{ let.script }} resume" }
-    on_remove: rm -f /var/lib/muster/proxy-drained
-    health: { command: "nft list table inet muster_proxy >/dev/null && { {{ let.script }} verify; }" }
+      drain: { on: server, each: true, command: "{{ let.rotation }} out {{ node.name }}" }
+      resume: &back { on: server, each: true, command: "{{ let.rotation }} in {{ node.name }}" }
+      left: *back
+    health:
+      command: |
+        nft list table inet muster_proxy >/dev/null || exit
+        test ! -e /etc/muster/proxy/rules || /etc/muster/proxy/rules verify inet muster_proxy
 
 test:
   cluster:

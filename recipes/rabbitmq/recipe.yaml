@@ -23,6 +23,7 @@ roles:
           base=$(sed -n 's/^\(RABBITMQ_\)\?MNESIA_\(BASE\|DIR\)=//p' /etc/rabbitmq/rabbitmq-env.conf 2>/dev/null | tr -d "\"'")
           for path in /var/lib/rabbitmq/mnesia $base; do [ -z "$(ls -A "$path" 2>/dev/null)" ] || echo "the queues and accounts in $path"; done
     one_at_a_time: true
+    check: { source: check.sh }
     starts: [epmd.socket, epmd, rabbitmq-server]
     packages: [rabbitmq-server]
     ports: [5672, 15672]
@@ -82,5 +83,8 @@ test:
     command: |
       curl -K /etc/rabbitmq/curl.conf --max-time 60 localhost:15672/api/exchanges/%2F/amq.default/publish \
         -d '{"routing_key": "load", "payload": "load", "payload_encoding": "string", "properties": {}}' | grep '"routed":true'
+  edits:
+    - { vars: { user: shop }, refused: create it first }
+  removed: { on: "@mq", command: grep -rq stored /var/lib/rabbitmq/mnesia }
   foreign_write: { on: mq-1, command: "systemctl start rabbitmq-server; rabbitmqctl add_vhost shop", timeout: 5m }
   foreign_verify: { on: mq-1, command: "rabbitmqctl list_vhosts | grep -x shop" }

@@ -27,6 +27,7 @@ files:
 
 # Master, workers and drivers need the same version and key.
 together: [version, /etc/spark/spark-defaults.conf]
+check: { source: check.sh }
 
 roles:
   master:
@@ -91,12 +92,16 @@ test:
     - on: lab-1
       timeout: 10m
       command: |
-        echo "Authorization: token $(cat /etc/jupyter/token)" | curl -fsS -H @- lab-1:8888/api/kernelspecs | grep -q python3
+        echo "Authorization: token $(cat /etc/jupyter/token)" | curl -fsS -H @- 'lab-1:8888{/,/books/}api/kernelspecs' | grep -q python3
         cd "$(mktemp -d)"
         cat > sum.ipynb <<'END'
         { "nbformat": 4, "nbformat_minor": 4, "metadata": {}, "cells": [{ "cell_type": "code", "metadata": {}, "outputs": [], "execution_count": null,
           "source": "import pyspark, socket\nfound = pyspark.SparkContext().parallelize(range(100), 4).map(lambda n: (socket.gethostname()[:6], n)).collect()\nassert sum(n for host, n in found if host == 'worker') == 4950" }] }
         END
         set -a; . /etc/spark/environment; /opt/jupyter/bin/jupyter execute sum.ipynb
+  edits:
+    - vars: { prefix: /books }
+      verify: { on: lab-1, command: curl -fsS lab-1:8888/books/api }
+  removed: { on: lab-1, command: test -d /var/lib/jupyter }
   foreign_write: { on: lab-1, command: "install -D /etc/os-release /var/lib/jupyter/results.ipynb" }
   foreign_verify: { on: lab-1, command: "cmp /etc/os-release /var/lib/jupyter/results.ipynb" }

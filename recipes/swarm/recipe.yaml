@@ -29,8 +29,12 @@ without_login: [{ port: 4789, what: "overlay networks, by VXLAN" }]
 disks: [/var/lib/docker]
 files:
   /etc/docker/daemon.json: { source: daemon.json }
-  /etc/docker/swarm-settings: { template: member-settings.j2, when: replicated }
-  /usr/local/sbin/swarm-member: { source: member.sh, mode: "0755", when: replicated }
+features:
+  replicated:
+    when: replicated
+    files:
+      /etc/docker/swarm-settings: { template: member-settings.j2 }
+      /usr/local/sbin/swarm-member: { source: member.sh, mode: "0755" }
 units:
   docker: { files: [/etc/docker/daemon.json] }
 
@@ -43,17 +47,25 @@ roles:
     vars:
       subnets: { type: text, default: 172.30.0.0/16, pattern: "[0-9.]+/[0-9]+", help: addresses of overlay networks }
       backups: { type: number, default: 0, min: 0, help: how many daily backups of the swarm each manager keeps }
-    packages: "{{ ['socat'] if vars.replicated else [] }}"
+    check: { source: check.sh }
     internal_ports: [2377]
     files:
       /etc/docker/swarm-init: { template: init.sh.j2, mode: "0755" }
-      /etc/docker/swarm-ca.crt: { template: ca.crt.j2, when: replicated }
-      /etc/docker/swarm-node.pem: { template: node.pem.j2, mode: "0600", when: replicated }
-      /etc/systemd/system/swarm-token.service: { template: token.service.j2, when: replicated }
-      /etc/docker/swarm-backup-settings: { template: backup-settings.j2, when: backups }
-      /etc/systemd/system/swarm-backup.service: { source: backup.service, when: backups }
-      /etc/systemd/system/swarm-backup.timer: { source: backup.timer, when: backups }
-      /usr/local/sbin/swarm-backup: { source: backup.sh, mode: "0755", when: backups }
+    features:
+      tokens:
+        when: replicated
+        packages: [socat]
+        files:
+          /etc/docker/swarm-ca.crt: { template: ca.crt.j2 }
+          /etc/docker/swarm-node.pem: { template: node.pem.j2, mode: "0600" }
+          /etc/systemd/system/swarm-token.service: { template: token.service.j2 }
+      backups:
+        when: backups
+        files:
+          /etc/docker/swarm-backup-settings: { template: backup-settings.j2 }
+          /etc/systemd/system/swarm-backup.service: { source: backup.service }
+          /etc/systemd/system/swarm-backup.timer: { source: backup.timer }
+          /usr/local/sbin/swarm-backup: { source: backup.sh, mode: "0755" }
     reload:
       - name: swarm-token
         files: [/etc/systemd/system/swarm-token.service, /etc/docker/swarm-ca.crt, /etc/docker/swarm-node.pem]
@@ -138,6 +150,11 @@ test:
       command: for node in $MUSTER_NODES; do case $node in worker-*) curl -fsS -m 5 $node:8080/hostname;; esac; done
     - { on: "@manager", command: "docker service inspect web && test $(docker node ls | grep -cE 'Leader|Reachable') = 3 && ! docker node ls | grep -w Down" }
   load: { on: manager-1, command: "curl -fsS -m 5 worker-1:8080/hostname" }
+  edits:
+    - vars: { backups: 2 }
+      verify: { on: "@manager", command: systemctl is-active swarm-backup.timer }
+    - { vars: { subnets: 172.29.0.0/16 }, refused: keeps the addresses }
+  removed: { on: "@manager", command: test -d /var/lib/docker/swarm/raft }
   loses_data: [registry]
   foreign_write:
     - { on: manager-1, command: "docker swarm init --advertise-addr lo; echo 7 | docker config create visits -" }

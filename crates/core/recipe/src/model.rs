@@ -313,6 +313,8 @@ impl HookKind {
 pub struct HookSpec {
     /// The role whose nodes run it; `None`: the node itself.
     pub on: Option<Spanned<String>>,
+    /// Whether all nodes of that role run it, as far as they answer.
+    pub each: bool,
     /// A shell command; a scalar that may be a template.
     pub command: Tree,
     pub timeout: Duration,

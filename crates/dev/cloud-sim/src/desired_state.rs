@@ -162,7 +162,12 @@ impl DesiredState for TestDesiredState {
         };
         let on: Vec<NodeName> =
             members.0.iter().filter(|(_, of)| of.group.as_str() == by).map(|(n, _)| n.clone()).collect();
-        Ok(vec![Hook { on, command: format!("{} {node}", kind.as_str()), timeout: Duration::from_secs(20) }])
+        Ok(vec![Hook {
+            on,
+            each: false,
+            command: format!("{} {node}", kind.as_str()),
+            timeout: Duration::from_secs(20),
+        }])
     }
 
     fn render(&self, node: &NodeName, members: &Members) -> Result<Rendered, RenderFault> {

@@ -6,6 +6,7 @@ mod cloud_machines;
 pub mod ec2;
 pub mod guide;
 mod http_mock;
+pub mod kubernetes;
 mod machine;
 mod network;
 mod python;

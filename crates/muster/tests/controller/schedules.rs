@@ -105,3 +105,26 @@ fn the_interface_of_cqueue_repeats_failed_tasks_on_request() {
     drop(worker);
     serving.end().success();
 }
+
+#[test]
+fn schedules_without_a_worker_or_without_a_day_get_warnings() {
+    require_nodes();
+    let sandbox = new_sandbox();
+    let serving = Serving::start(&sandbox, &[]);
+    let refused = sandbox.muster(&["task", "schedule", "add", "never", "0 0 31 2 *", "--", "true"]).exits(64);
+    assert!(refused.stderr.contains("never due"), "{refused}");
+    sandbox.muster(&["task", "schedule", "add", "rare", "0 0 29 2 *", "--", "true"]).success();
+
+    let schedules =
+        "{ backup: { cron: '* * * * *', command: ls, queue: nightly }, odd: { cron: 0 0 31 4 *, command: ls } }";
+    sandbox.write("cluster.yaml", &format!("cluster: lab\ngroups: {{ web: }}\nschedules: {schedules}"));
+    let run = sandbox.muster(&["up"]).success();
+    assert!(run.stderr.contains("never due"), "{run}");
+    wait_for("the warnings", PATIENCE, || {
+        // The first task is late after up to 90 seconds, and asking is not free.
+        std::thread::sleep(std::time::Duration::from_secs(5));
+        let status = sandbox.muster(&["status", "--json"]).stdout;
+        (status.contains("no worker of the queue nightly") && status.contains("never due")).then_some(())
+    });
+    serving.end().success();
+}

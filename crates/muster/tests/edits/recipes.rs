@@ -9,32 +9,39 @@ use muster_testkit::{Running, Sandbox, require_nodes};
 use crate::known::{self, KNOWN};
 use crate::laws::{Violation, items};
 
-#[test]
-#[ignore = "soak recipe-edits"]
-fn memcached() {
-    assert_fails_only_as_known("memcached", "ad2c402");
+macro_rules! since {
+    ($release:literal: $($recipe:ident)*) => {
+        $(#[test]
+        #[ignore = "soak recipe-edits"]
+        fn $recipe() {
+            assert_fails_only_as_known(stringify!($recipe), $release);
+        })*
+    };
 }
 
-#[test]
-#[ignore = "soak recipe-edits"]
-fn registry() {
-    assert_fails_only_as_known("registry", "9ac127e");
+since! { "9ac127e": registry }
+since! {
+    "ad2c402": balancer baseline cqueue dataavenue galaxy galera gislab gluster hello kubernetes logs memcached
+    monitoring nfs openvpn proxy rabbitmq spark swarm
 }
 
 /// `release` is the commit from whose version of the recipe the upgrade starts.
 fn assert_fails_only_as_known(recipe: &str, release: &str) {
     require_nodes();
     let sandbox = Sandbox::new(crate::program()).with_images();
+    let sandbox = if recipe == "kubernetes" { muster_testkit::kubernetes::with_programs(sandbox) } else { sandbox };
     let mut export = Command::new("bash");
     export.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
     export.args(["-o", "pipefail", "-c", r#"git archive "$0" "recipes/$1" | tar -xC "$2""#, release, recipe]);
     export.arg(sandbox.root());
     Running::start(export).wait().success();
 
-    let line = format!("recipe test {recipe} --only edit,remove,upgrade --from ../recipes/{recipe} --json");
-    let output = sandbox.start(&line.split(' ').collect::<Vec<_>>()).wait_within(Duration::from_mins(20));
+    // That recipe has no variables to edit.
+    let scenarios = if recipe == "dataavenue" { "remove,upgrade" } else { "edit,remove,upgrade" };
+    let line = format!("recipe test {recipe} --only {scenarios} --from ../recipes/{recipe} --json");
+    let output = sandbox.start(&line.split(' ').collect::<Vec<_>>()).wait_within(Duration::from_mins(45));
     let report = output.json();
-    assert_eq!(items(&report["scenarios"]).count(), 4, "{output}");
+    assert_eq!(items(&report["scenarios"]).count(), 1 + scenarios.split(',').count(), "{output}");
 
     let mut violations = Vec::new();
     for scenario in items(&report["scenarios"]) {

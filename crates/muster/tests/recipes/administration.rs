@@ -139,6 +139,32 @@ fn nodes_are_updated_one_after_the_other_until_one_fails() {
 }
 
 #[test]
+fn an_update_without_a_reboot_reports_old_code_and_stays_at_the_node_that_it_has_broken() {
+    let health = "health: { command: 'test ! -e /root/fragile || dpkg -s demo | grep -x Version:.1', timeout: 3s }";
+    let sandbox = running(&format!("cluster: demo\ngroups: {{ n: {{ image: debian-12, count: 2, {health} }} }}"));
+    let package = PUBLISH.replace("touch /run/reboot-required", "install /bin/sleep /usr/bin/demo");
+    on(
+        &sandbox,
+        "*",
+        &format!("set -- 1\n{package}\ndpkg -i demo.deb; systemd-run --service-type=exec -u server demo 1d"),
+    );
+    on(&sandbox, "*", &format!("set -- 2\n{package}"));
+    on(&sandbox, "n-2", "touch /root/fragile");
+
+    assert_ne!(shell(&sandbox, "muster node update n-2 --yes").code, 0);
+    assert_says(&shell(&sandbox, "muster node update '*' --batch 2 --yes"), "0 of 2 updated");
+    on(&sandbox, "n-1", "dpkg -s demo | grep -x Version:.1");
+
+    let daily_run = "systemd-run apt-get update -o 'APT::Update::Pre-Invoke::=touch /run/locked; sleep 5'";
+    on(&sandbox, "n-2", &format!("rm /root/fragile; {daily_run}; until test -e /run/locked; do sleep 0.1; done"));
+    assert_says(&shell(&sandbox, "muster node update '*' --yes").success(), "old code still runs in server.service");
+    shell(&sandbox, "muster status; muster plan --detailed-exitcode").success();
+    on(&sandbox, "n-1", "systemctl restart server");
+    let pending = shell(&sandbox, "muster node update '*' --dry-run").success();
+    assert_eq!(pending.stdout, "n-2: old code runs in server.service until you restart them\n");
+}
+
+#[test]
 #[ignore = "soak recipes"]
 fn gislab_reports_all_sessions_of_logind() {
     let sandbox = running(

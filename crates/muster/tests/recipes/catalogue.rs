@@ -1,10 +1,12 @@
 //! The built-in recipes do their real jobs: by their guides, and in the soak `recipes` with `muster recipe test`.
 
-use std::process::Command;
 use std::time::Duration;
 
+use muster_testkit::kubernetes::{require_micromamba, with_programs};
 use muster_testkit::storage::unpacked;
-use muster_testkit::{Sandbox, figure, guide, require_nodes, skipped};
+use muster_testkit::{Sandbox, figure, guide, require_nodes};
+
+use crate::site::run_script;
 
 const LIMIT: Duration = Duration::from_hours(1);
 
@@ -61,20 +63,8 @@ fn measure(sandbox: &Sandbox, recipe: &str, cluster: &str) {
     figure(&format!("start-of-{recipe}-s"), report["scenarios"][0]["duration_ms"].as_u64().unwrap().div_ceil(1000));
 }
 
-fn require_micromamba() {
-    if Command::new("micromamba").arg("--version").output().is_err() {
-        skipped("micromamba is not installed");
-    }
-}
-
-/// For the test of the recipe `kubernetes`, which needs the programs of its guide.
 fn with_kubernetes() -> Sandbox {
-    require_micromamba();
-    let sandbox = new_sandbox();
-    let programs = "micromamba create --yes --quiet --prefix ./programs --channel conda-forge kubernetes-server=1.34 \
-                    kubernetes-client=1.34 kubernetes-helm etcd coredns; mkdir recipes; mv programs/bin recipes/kubernetes-programs";
-    guide::shell(&sandbox, programs).wait_within(LIMIT).success();
-    sandbox
+    with_programs(new_sandbox())
 }
 
 /// The user has the command `docker`.
@@ -120,6 +110,13 @@ fn a_shared_folder_a_registry_and_monitoring_work_together() {
     follow("shared-services");
 }
 
+/// They share a node, so that one image is enough.
+#[test]
+fn the_quick_recipes_that_no_other_test_uses_start() {
+    require_nodes();
+    run_script(&new_sandbox(), "starts");
+}
+
 macro_rules! soak {
     ($($name:ident: $($call:expr),+;)*) => {
         $(#[test]
@@ -139,6 +136,8 @@ soak! {
     rabbitmq: survives_failures("rabbitmq"), follow("rabbitmq");
     swarm: survives_failures("swarm");
     guide_of_swarm: follow_in(&with_docker(), "swarm");
+    recovery_of_swarm: run_script(&new_sandbox(), "recover");
+    recovery_of_kubernetes: run_script(&with_kubernetes(), "recover");
     gluster: survives_failures("gluster");
     guide_of_gluster: follow("gluster");
     memcached: survives_failures("memcached");

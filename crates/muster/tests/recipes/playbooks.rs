@@ -34,8 +34,8 @@ const PLAYBOOK: &str = r#"
 const TEMPLATE: &str = "{{ inventory_hostname }} {{ port + 1 }} {{ ansible_facts.distribution }} {{ groups.core | join(',') }} {{ motto }}\n";
 
 /// Returns the command that puts Ansible on the path.
-fn with_ansible(sandbox: &Sandbox) -> String {
-    let python = muster_testkit::python(env!("CARGO_TARGET_TMPDIR"), "ansible-1", &["ansible-core==2.19.15"]);
+pub(crate) fn with_ansible(sandbox: &Sandbox, environment: &str, libraries: &[&str]) -> String {
+    let python = muster_testkit::python(env!("CARGO_TARGET_TMPDIR"), environment, libraries);
     for name in ["playbook", "inventory"] {
         let script = format!("#!/bin/sh\nLC_ALL=C.UTF-8 exec {} -m ansible {name} \"$@\"\n", python.display());
         let path = sandbox.write(&format!("bin/ansible-{name}"), &script);
@@ -51,7 +51,7 @@ fn a_playbook_runs_through_the_agents_and_changes_nothing_the_second_time() {
     sandbox.write("app.j2", TEMPLATE);
     let missing = shell(&sandbox, "program=$(command -v muster); PATH=/none $program play '*' site.yml").exits(1);
     assert_says(&missing, "pipx install ansible-core");
-    let path = with_ansible(&sandbox);
+    let path = with_ansible(&sandbox, "ansible-1", &["ansible-core==2.19.15"]);
     let run = |line: &str| shell(&sandbox, &format!("{path}; {line}"));
 
     assert_says(&run("muster play core-2 site.yml").success(), "PLAY RECAP");
@@ -97,7 +97,7 @@ fn a_playbook_runs_through_the_agents_and_changes_nothing_the_second_time() {
 fn the_files_of_flock_become_a_valid_cluster_file() {
     let sandbox = Sandbox::new(env!("CARGO_BIN_EXE_muster"));
     let hosts = "gate ansible_ssh_host=10.1.1.9\n[core]\ncore-01 ansible_ssh_host=10.1.1.1\ncore-02 ansible_ssh_host=10.1.1.2\n[db]\ncore-02\n";
-    let networks = "networks: { bmc: 10.0.0.0, system: 10.1.0.0, compute: 10.1.1.0 }\nmasks: { system: 16 }\n\
+    let networks = "networks: { bmc: 10.0.0.0, system: 10.1.0.0, compute: 10.1.1.0 }\nmasks:\n  system: 16\n  system: 16\nntps: [10.1.1.253]\n\
                     dhcp_masks: { compute: 255.255.255.0 }\nsysops:\n  - 10.1.1.254\nmaster: core-01\n";
     let boot =
         "# For jockey\nboot_server=10.1.1.254\ndhcp_range=\"10.1.1.1,10.1.1.128,255.255.255.0,6h\"\ninterface=eth1\n";
@@ -111,7 +111,8 @@ fn the_files_of_flock_become_a_valid_cluster_file() {
     };
     let converted = convert(&str::to_owned);
     assert_eq!(converted["nodes"], json!({ "core-01": "core-1", "core-02": "core-2", "gate": "gate-1" }));
-    assert_eq!(converted["notes"].as_array().unwrap().len(), 2, "{converted}");
+    assert_eq!(converted["notes"].as_array().unwrap().len(), 3, "{converted}");
+    assert!(converted["text"].as_str().unwrap().contains("time_servers: [\"10.1.1.253\"]"), "{converted}");
     for part in
         ["compute: \"10.1.1.0/24\"", "subnet: \"10.1.1.0/24\"", "[\"core-02\",\"db\"]", "admin_from: [\"10.1.1.254\"]"]
     {
@@ -127,4 +128,20 @@ fn the_files_of_flock_become_a_valid_cluster_file() {
     assert!(shifted["notes"][0].as_str().unwrap().contains("mysql_id"), "{shifted}");
     sandbox.write("flock/space/hosts", "boot_server=soon");
     assert_says(&sandbox.muster(&["import", "flock", "flock", "-o", "-"]).exits(65), "space/hosts: `boot_server`");
+    sandbox.write("flock/networks.yml", "masks:\n  system: 16\n  system: 24\n");
+    assert_says(&sandbox.muster(&["import", "flock", "flock", "-o", "-"]).exits(65), "duplicate key");
+}
+
+#[test]
+fn a_kept_profile_cannot_be_forgotten_and_variables_for_playbooks_get_no_warning() {
+    let file = "cluster: lab\nvars: { app_version: 2 }\ngroups: { n: { recipe: hello } }\n\
+                profiles: { polite: { keep: true, vars: { greeting: welcome } } }";
+    let sandbox = running(file);
+    let applied = shell(&sandbox, "muster up --profile polite").success();
+    assert!(!applied.stderr.contains("M0503"), "{applied}");
+    assert_says(&shell(&sandbox, "muster up --yes").exits(64), "add `--profile polite`");
+    shell(&sandbox, "muster exec n-1 -- grep welcome /etc/hello").success();
+
+    sandbox.write("cluster.yaml", &file.replace("keep: true, ", ""));
+    shell(&sandbox, "muster up; muster exec n-1 -- grep ^hello /etc/hello").success();
 }

@@ -24,7 +24,7 @@ fn project_file(path: &str) -> String {
 }
 
 /// Runs a script of the folder `site`, after the functions that they share.
-fn run_script(sandbox: &Sandbox, name: &str) {
+pub(crate) fn run_script(sandbox: &Sandbox, name: &str) {
     let [functions, script] =
         ["functions", name].map(|name| project_file(&format!("crates/muster/tests/recipes/site/{name}.sh")));
     shell(sandbox, &(functions + &script)).success();
@@ -131,6 +131,25 @@ fn the_site_is_operated_from_outside() {
 #[ignore = "soak site"]
 fn routes_follow_paths_logins_and_healthy_nodes() {
     run_script(&new_sandbox(), "routes");
+}
+
+#[test]
+fn the_plan_says_who_gains_and_loses_access_through_the_baseline() {
+    run_script(&new_sandbox(), "access");
+}
+
+#[test]
+#[ignore = "soak site"]
+fn health_shows_the_effects_of_rules_journals_and_copies() {
+    run_script(&new_sandbox(), "effects");
+}
+
+#[test]
+#[ignore = "soak site"]
+fn playbooks_give_the_same_results_as_over_ssh() {
+    let sandbox = new_sandbox();
+    crate::playbooks::with_ansible(&sandbox, "ansible-collections-1", &["ansible==12.*"]);
+    run_script(&sandbox, "play");
 }
 
 #[test]

@@ -130,7 +130,7 @@ fn losses_are_listed_a_lockout_is_undone_and_down_restores_the_host() {
     assert!(is_open(2222));
     site.machines.run("n-1", &format!("rm {other_port}; systemctl restart ssh"));
     site.describe("ports_from: [192.0.2.0/24]");
-    assert_says(&site.muster("plan").success(), &["socat outside ports_from (8081/tcp)"]);
+    assert_says(&site.muster("plan").success(), &["everybody loses access to port 8081"]);
     site.describe("sshd: { NoSuchSetting: 1 }");
     assert_says(&site.muster("up --yes"), &["Bad configuration option: NoSuchSetting"]);
     site.describe("");

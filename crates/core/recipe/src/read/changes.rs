@@ -25,7 +25,8 @@ pub(super) fn survey(map: &mut MapReader<'_>, texts: &mut Texts<'_>, out: &mut F
     for kind in [HookKind::SurveyAsk, HookKind::SurveyDecide] {
         let name = map.required(kind.as_str(), "name a template in the recipe's folder", out);
         let command = name.and_then(|name| texts.scalar(&name, out));
-        hooks.extend(command.map(|command| (kind, HookSpec { on: None, command, timeout: CHECK_TIMEOUT })));
+        hooks
+            .extend(command.map(|command| (kind, HookSpec { on: None, each: false, command, timeout: CHECK_TIMEOUT })));
     }
     map.finish(out);
     hooks

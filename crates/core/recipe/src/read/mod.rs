@@ -187,7 +187,7 @@ fn access(
     }
     let find = map.optional::<Spanned<String>>("find", out).and_then(|name| texts.scalar(&name, out));
     map.finish(out);
-    let find = find.map(|command| HookSpec { on: None, command, timeout: Duration::from_mins(1) });
+    let find = find.map(|command| HookSpec { on: None, each: false, command, timeout: Duration::from_mins(1) });
     Some((AccessSpec { program: program?, files }, find))
 }
 

@@ -130,6 +130,7 @@ fn hook(field: &Field<'_>, what: &str, timeout: Duration, out: &mut Findings) ->
     const HINT: &str = "write a shell command, as in `command: drain-node {{ node.name }}`";
     let mut map = MapReader::new(field.tree, what, out)?;
     let on = map.optional("on", out);
+    let each = map.optional("each", out).unwrap_or(false);
     let command = map.required::<Tree>("command", HINT, out);
     let timeout = map.optional::<Duration>("timeout", out).unwrap_or(timeout);
     map.finish(out);
@@ -138,7 +139,7 @@ fn hook(field: &Field<'_>, what: &str, timeout: Duration, out: &mut Findings) ->
         Field::new("command", &command).wrong("a command", HINT, out);
         return None;
     }
-    Some(HookSpec { on, command, timeout })
+    Some(HookSpec { on, each, command, timeout })
 }
 
 pub(super) fn needs(map: &mut MapReader<'_>, out: &mut Findings) -> Vec<Spanned<String>> {

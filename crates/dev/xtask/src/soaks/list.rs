@@ -94,17 +94,10 @@ pub const SOAKS: &[Soak] = &[
     },
     Soak {
         name: "recipe-edits",
-        what: "Runs the scenarios `edit`, `remove` and `upgrade` of `muster recipe test` on `memcached` and \
-               `registry`, the sequences of edits of all known failures, and sequences that set, change and remove \
+        what: "Runs the scenarios `edit`, `remove` and `upgrade` of `muster recipe test` on all recipes but \
+               `slurm`, the sequences of edits of all known failures, and sequences that set, change and remove \
                every setting. It passes if all violations are known failures.",
-        sources: &[
-            PROGRAM,
-            SANDBOX,
-            HOSTS,
-            CONTROLLER,
-            EDITS,
-            &["crates/app/authoring", "recipes/memcached", "recipes/registry"],
-        ],
+        sources: &[PROGRAM, SANDBOX, HOSTS, CONTROLLER, EDITS, &["crates/app/authoring", "recipes"]],
         work: Work::Tests(Tests::new("--workspace --test edits", &["recipes::", "sequences::"]).at_once(1)),
     },
     Soak {

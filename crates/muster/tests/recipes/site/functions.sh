@@ -21,3 +21,10 @@ eventually() {
 
 # expect_closed FROM NODE PORT
 expect_closed() { expect 'Connection refused' on "$1" "true </dev/tcp/$2/$3"; }
+
+# refused PATTERN COMMAND...: the command must fail with matching output.
+refused() {
+    local output
+    if output=$("${@:2}" 2>&1); then echo "expected a failure of ${*:2}, but got: $output" >&2; return 1; fi
+    expect "$1" echo "$output"
+}

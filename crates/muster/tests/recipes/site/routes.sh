@@ -21,6 +21,7 @@ groups:
     count: 3
     files:
       /srv/healthy: "yes"
+      /srv/cgi-bin/crash: { mode: "0755", content: "#!/bin/sh\necho once >> /tmp/crashes; kill $PPID" }
       /srv/cgi-bin/who:
         mode: "0755"
         content: |
@@ -54,6 +55,19 @@ expect 'HTTP/2 404' get -H 'Host: other.example' https://front-1/
 expect '^web-.$' served -u max:second -b /root/cookies -c /root/cookies https://front-1/sticky/cgi-bin/who
 expect_closed web-1 web-2 8000
 
+muster node drain web-1
+expect '^web-2 web-3$' served -u max:second -d posted $who
+muster node resume web-1
+eventually '^web-1 web-2 web-3$' served -u max:second $who
+
+# A request that ends its server's process is not repeated.
+expect 'HTTP/2 502' get -u max:second https://front-1/cgi-bin/crash
+[ "$(for node in web-1 web-2 web-3; do on $node 'cat /tmp/crashes || true'; done 2>/dev/null)" = once ]
+
+sed '/public.eva/d; /tiles.example/d' cluster.yaml > fewer.yaml
+refused 'everybody can use front-1/public/eva/ without a login' muster up fewer.yaml
+expect 'can reach port 8001 without the proxy' muster plan fewer.yaml
+
 for node in web-2 web-3; do
     muster service move tiles $node
     eventually "^$node\$" served -u max:second https://tiles.example/cgi-bin/who
@@ -71,6 +85,8 @@ muster ca revoke proxy tiles.example --yes
 [ "$(serial)" != "$before" ]
 
 on web-3 'nft delete table inet muster_proxy'
+sed -i 's/^vars:/&\n  https_port: 8443/' cluster.yaml
 muster up
 expect_closed web-1 web-3 8000
+expect 'Location: https://front-1:8443/healthy' get http://front-1/healthy
 muster down --yes

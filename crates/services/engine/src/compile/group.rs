@@ -106,6 +106,7 @@ pub(super) struct PreparedHook {
     pub(super) kind: HookKind,
     /// The role whose nodes run it.
     pub(super) on: Option<String>,
+    pub(super) each: bool,
     pub(super) command: Prepared,
     pub(super) timeout: Duration,
 }
@@ -365,7 +366,14 @@ impl GroupBuilder<'_, '_> {
 
     fn hook(&mut self, recipe: usize, kind: HookKind, hook: HookSpec) -> Option<PreparedHook> {
         let on = hook.on.map(|role| role.value);
-        Some(PreparedHook { recipe, kind, on, command: self.prepare(&hook.command)?, timeout: hook.timeout })
+        Some(PreparedHook {
+            recipe,
+            kind,
+            on,
+            each: hook.each,
+            command: self.prepare(&hook.command)?,
+            timeout: hook.timeout,
+        })
     }
 
     fn prepare(&mut self, tree: &Tree) -> Option<Prepared> {

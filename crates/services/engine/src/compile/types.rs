@@ -130,6 +130,8 @@ pub struct OwnerTask {
 pub struct Hook {
     /// The nodes that can run it; the first one that answers does. The node itself, unless the recipe names a role.
     pub on: Vec<NodeName>,
+    /// Whether all of them that answer run it instead.
+    pub each: bool,
     /// A shell command. Its last lines of output should explain why it has not finished.
     pub command: String,
     pub timeout: Duration,

@@ -19,6 +19,6 @@ const STAY: &str = "rm -f /run/muster/worker.off";
 
 /// They run after the hooks of the node's recipes.
 pub(super) fn hooks(span: Span) -> [(HookKind, HookSpec); 2] {
-    let hook = |command, timeout| HookSpec { on: None, command: Tree::text(command, span), timeout };
+    let hook = |command, timeout| HookSpec { on: None, each: false, command: Tree::text(command, span), timeout };
     [(HookKind::Drain, hook(LEAVE, DRAIN)), (HookKind::Resume, hook(STAY, RESUME))]
 }

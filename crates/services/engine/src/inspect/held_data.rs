@@ -1,12 +1,13 @@
 //! Determines from the records which data the nodes hold; see `docs/decisions/0085-declared-data.md`. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use muster_plan::{Plan, Verb};
 use muster_provider::MachineState;
 use muster_store::NodeRecord;
-use muster_types::{DataClaim, DataKind, DataStage};
+use muster_types::{DataClaim, DataKind, DataStage, GroupName, ResourceKind};
 
-use crate::compile::DeclaredData;
+use crate::compile::{DeclaredData, DesiredNode};
 use crate::inspect::observe::Observation;
 
 /// The recorded claims, and those that follow from the node's configuration.
@@ -23,6 +24,35 @@ pub(crate) fn claims_of(record: &NodeRecord, declared: &[DeclaredData]) -> BTree
 pub(crate) fn own_claim(claims: &BTreeMap<String, DataClaim>, data: &DeclaredData) -> Option<DataClaim> {
     let may_differ = |claim: &DataClaim| claim.kind != DataKind::Replicated && data.kind == DataKind::Replicated;
     claims.get(&data.key).copied().filter(|claim| !may_differ(claim))
+}
+
+/// The groups to which a recipe returns while each node still has its copy of the replicated data. They start together,
+/// as after a stop: the first node may have the oldest copy, and has no quorum alone.
+pub(crate) fn resuming_groups(desired: &[DesiredNode], observation: &Observation, plan: &Plan) -> BTreeSet<GroupName> {
+    let has_copy = |node: &DesiredNode, data: &DeclaredData| {
+        let Some(record) = observation.records.get(&node.name) else { return false };
+        let Some(claim) = record.data.claims.get(&data.key) else { return false };
+        let is_found = || {
+            let mut changes = plan.changes().iter().filter(|change| change.node.as_ref() == Some(&node.name));
+            changes.any(|change| change.kind == ResourceKind::Data && change.name == data.key)
+        };
+        // An interrupted run has claimed it already.
+        claim.stage == DataStage::Complete
+            && !is_configured_with(record, data)
+            && (claim.kind == DataKind::Replicated || is_found())
+    };
+
+    let mut groups: BTreeSet<GroupName> = desired.iter().map(|node| node.group.clone()).collect();
+    for node in desired {
+        let replicated: Vec<_> = node.recipes.data.iter().filter(|data| data.kind == DataKind::Replicated).collect();
+        if replicated.is_empty() || !replicated.iter().all(|data| has_copy(node, data)) {
+            groups.remove(&node.group);
+        }
+    }
+    for action in plan.actions().iter().filter(|action| matches!(action.verb, Verb::Create | Verb::Replace)) {
+        groups.remove(&action.group);
+    }
+    groups
 }
 
 /// A recipe gains files over time, and shares single ones with other recipes, so the majority decides.

@@ -151,8 +151,11 @@ pub(crate) async fn claim_data(node: &mut NodeRun<'_>) -> Result<(), Stop> {
             let has_data = |other: &NodeRecord| {
                 own_claim(&claims_of(other, declared), data).is_some_and(|claim| claim.stage != DataStage::Pending)
             };
-            let founds = data.kind == DataKind::Replicated && !peers.iter().any(has_data);
-            let stage = if founds { DataStage::Founding } else { DataStage::Pending };
+            let stage = match data.kind {
+                DataKind::Replicated if run.resuming.contains(&node.record.group) => DataStage::Complete,
+                DataKind::Replicated if !peers.iter().any(has_data) => DataStage::Founding,
+                _ => DataStage::Pending,
+            };
             node.record.data.claims.insert(data.key.clone(), DataClaim { kind: data.kind, stage });
         }
         node.save().await?;

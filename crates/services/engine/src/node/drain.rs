@@ -172,9 +172,37 @@ pub(crate) async fn run_hook(node: &mut NodeRun<'_>, step: &str, hook: &Hook, li
     let deadline = Instant::now() + limit;
     let mut running = Running { step, hook, limit, deadline, log: VecDeque::new() };
     emit_hook(node, step, StepOutcome::Running).await;
-    let result = run_hook_somewhere(node, &mut running).await;
+    let result = if hook.each {
+        Box::pin(run_hook_everywhere(node, &mut running)).await
+    } else {
+        run_hook_somewhere(node, &mut running).await
+    };
     emit_hook(node, step, if result.is_ok() { StepOutcome::Done } else { StepOutcome::Failed }).await;
     result
+}
+
+/// A node that was running at the start, but does not answer, gets a warning.
+async fn run_hook_everywhere(node: &NodeRun<'_>, running: &mut Running<'_>) -> Result<(), Stop> {
+    let run = node.run;
+    for runner in &running.hook.on {
+        run.hold.check()?;
+        let Some(address) = run.state.address_of(runner) else { continue };
+        let link = run.config.links.node(runner, address);
+        let answers = matches!(tokio::time::timeout(run.config.limits.ask, link.status()).await, Ok(Ok(_)));
+        if answers {
+            match tokio::time::timeout_at(running.deadline, run_hook_on(node, &*link, running)).await {
+                Ok(Ok(0)) => continue,
+                Ok(Ok(code)) => return Err(running.failed(runner, code).into()),
+                Err(_) => return Err(running.out_of_time(runner).into()),
+                Ok(Err(_)) => {}
+            }
+        }
+        if run.replies.contains_key(runner) {
+            let message = format!("{runner} does not answer, and has missed its {} hook", running.step);
+            run.emitter.warn(Some(node.name()), message).await;
+        }
+    }
+    Ok(())
 }
 
 async fn run_hook_somewhere(node: &mut NodeRun<'_>, running: &mut Running<'_>) -> Result<(), Stop> {

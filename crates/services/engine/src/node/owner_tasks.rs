@@ -40,7 +40,8 @@ pub(crate) async fn run_owner_tasks(node: &mut NodeRun<'_>) -> Result<(), Stop> 
         let _only_one = run.once.lock().await;
         // Every node keeps the record, so that the command runs again only if all their machines are lost.
         if !run.state.any_has(&task.key) {
-            let hook = Hook { on: vec![node.name().clone()], command: task.path.clone(), timeout: task.timeout };
+            let hook =
+                Hook { on: vec![node.name().clone()], each: false, command: task.path.clone(), timeout: task.timeout };
             drain::run_hook(node, &task.key, &hook, task.timeout).await?;
         }
         set_value(node, &task.key, String::new());

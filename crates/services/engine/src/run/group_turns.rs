@@ -28,8 +28,8 @@ struct Turns {
 pub(crate) type GroupTurn<'a> = Option<MutexGuard<'a, ()>>;
 
 impl GroupTurns {
-    pub(crate) fn new(desired: &[DesiredNode], policy: &Policy) -> Self {
-        let nodes = desired.iter().filter(|node| node.recipes.one_at_a_time);
+    pub(crate) fn new<'a>(desired: impl Iterator<Item = &'a DesiredNode>, policy: &Policy) -> Self {
+        let nodes = desired.filter(|node| node.recipes.one_at_a_time);
         let groups = nodes.map(|node| (node.group.clone(), Turns::default())).collect();
         Self { groups, has_batches: policy.batch.is_some() }
     }

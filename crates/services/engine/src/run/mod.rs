@@ -28,7 +28,7 @@ use std::time::Duration;
 use muster_plan::{Plan, ResourceChange, Verb};
 use muster_provider::{ProviderError, Status};
 use muster_stdx::Backoff;
-use muster_types::{Generation, NodeName};
+use muster_types::{Generation, GroupName, NodeName};
 use tokio::sync::Semaphore;
 
 use crate::agents::link::Replies;
@@ -36,6 +36,7 @@ use crate::compile::DesiredNode;
 use crate::config::EngineConfig;
 use crate::desired_state::DesiredState;
 use crate::events::Emitter;
+use crate::inspect::held_data::resuming_groups;
 use crate::inspect::observe::Observation;
 use crate::inspect::ownership::tagged_generation;
 use crate::inspect::protection::protected_without_record;
@@ -107,6 +108,8 @@ pub(crate) struct Run<'a> {
     pub(crate) batches: Batches,
     pub(crate) rolling: Rolling,
     pub(crate) turns: GroupTurns,
+    /// See `resuming_groups`.
+    pub(crate) resuming: BTreeSet<GroupName>,
     pub(crate) access: AccessTrials,
     /// Held while a node runs commands that only one node of the cluster may run.
     pub(crate) once: tokio::sync::Mutex<()>,
@@ -128,6 +131,7 @@ impl<'a> Run<'a> {
         emitter.redactor.learn(&known.members);
         // Later batches move to a new port only after the first one has joined.
         let seed_port = desired.first().filter(|_| !rollout.groups.is_empty()).map(|node| node.place.port);
+        let resuming = plan.map(|plan| resuming_groups(desired, observation, plan)).unwrap_or_default();
         Self {
             config,
             hold,
@@ -146,7 +150,8 @@ impl<'a> Run<'a> {
             rollout,
             batches: plan.map(|plan| Batches::new(rollout, plan)).unwrap_or_default(),
             rolling: Rolling::new(&config.policy, desired.len()),
-            turns: GroupTurns::new(desired, &config.policy),
+            turns: GroupTurns::new(desired.iter().filter(|node| !resuming.contains(&node.group)), &config.policy),
+            resuming,
             access: AccessTrials::default(),
             once: tokio::sync::Mutex::default(),
             joint_changes: Vec::new(),

@@ -51,7 +51,7 @@ pub(super) async fn warn_of_old_code(node: &NodeRun<'_>, link: &dyn AgentLink) {
 pub(super) async fn install(node: &mut NodeRun<'_>) -> Result<bool, Stop> {
     node.run.emitter.phase(node.name(), Phase::Configuring, "the update of its packages", "").await;
     let command = format!("set -- install\n{UPDATE_SCRIPT}");
-    let hook = Hook { on: vec![node.name().clone()], command, timeout: INSTALL_LIMIT };
+    let hook = Hook { on: vec![node.name().clone()], each: false, command, timeout: INSTALL_LIMIT };
     drain::run_hook(node, "update", &hook, INSTALL_LIMIT).await?;
     let link = node.link()?;
     let status = tokio::time::timeout(node.run.config.limits.ask, link.status()).await.ok().and_then(Result::ok);

@@ -179,6 +179,7 @@ fn hooks_are_rendered_for_one_node() {
     let mut members = members(&compiled);
     let hook = |on: &[&str], command: &str, minutes| Hook {
         on: on.iter().map(|node| name(node)).collect(),
+        each: false,
         command: command.to_owned(),
         timeout: Duration::from_mins(minutes),
     };

@@ -5,7 +5,7 @@
 use std::time::{Duration, Instant};
 
 use muster_doc::Tree;
-use muster_types::NodeName;
+use muster_types::{DataKind, NodeName};
 use serde::Deserialize;
 
 use super::finding::{Code, Finding};
@@ -97,6 +97,10 @@ impl<'a> Changes<'a> {
         self.ensure_fresh_cluster().await?;
         let original = trial.snapshot().await?;
         let records = trial.nodes().await?;
+        // Their copies may differ after the removal, so the return of the recipe has to ask.
+        let replicas =
+            records.iter().filter(|node| node.data.claims.values().any(|claim| claim.kind == DataKind::Replicated));
+        let replicas: Vec<NodeName> = replicas.map(|node| node.name.clone()).collect();
         let protected: Vec<NodeName> = records.into_iter().filter(|node| node.keep).map(|node| node.name).collect();
         // Machines without data may be replaced, since that is how a command is taken back.
         let lost_data = |now: &Snapshot, before: &Snapshot| {
@@ -117,7 +121,8 @@ impl<'a> Changes<'a> {
         trial.write_file(&trial.plan.cluster)?;
         let refused = self.plan().await?.consent.allow_destroy;
         let message = "the recipe takes its own data for foreign, and needs `--allow-destroy`";
-        self.record(refused.iter().map(|node| Finding::new(Code::ReturnRefused, message).on(node)));
+        let unexpected = refused.iter().filter(|node| !replicas.contains(node));
+        self.record(unexpected.map(|node| Finding::new(Code::ReturnRefused, message).on(node)));
         self.up(&refused).await?;
         if protected.is_empty() {
             trial.eventually(&trial.plan.write).await?;

@@ -232,7 +232,7 @@ impl FromRecipes {
             let declared = DeclaredData { key, kind: data.kind, files };
             if !self.for_owner.data.contains(&declared) {
                 self.for_owner.data.push(declared);
-                let hook = HookSpec { on: None, command: data.script.clone(), timeout: FIND_TIMEOUT };
+                let hook = HookSpec { on: None, each: false, command: data.script.clone(), timeout: FIND_TIMEOUT };
                 self.hooks.push((at, HookKind::FindData, hook));
             }
         }

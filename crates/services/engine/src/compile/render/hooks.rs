@@ -35,7 +35,12 @@ impl Compiled {
                 }
                 _ => vec![name.clone()],
             };
-            Ok(Hook { on, command: command.as_str().unwrap_or_default().to_owned(), timeout: hook.timeout })
+            Ok(Hook {
+                on,
+                each: hook.each,
+                command: command.as_str().unwrap_or_default().to_owned(),
+                timeout: hook.timeout,
+            })
         };
         let hooks = group.hooks.iter().filter(|hook| hook.kind == kind).map(render);
         // A template switches its hook off by rendering to nothing.

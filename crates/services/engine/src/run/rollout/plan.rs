@@ -17,6 +17,7 @@ use super::{notices, vpn};
 use crate::compile::{Compiled, DesiredNode, Members, Rendered};
 use crate::inspect::facts::{Reports, agents};
 use crate::inspect::health_checks::{CheckInputs, FOR_DECISIONS, diagnose, should_pass};
+use crate::inspect::held_data::resuming_groups;
 use crate::inspect::protection::{is_protected, left_data};
 use crate::planning::change_rules::revert_script;
 use crate::planning::recorded_nodes;
@@ -115,6 +116,7 @@ impl<'a> Planner<'a> {
     async fn plan(&self) -> Rollout {
         let mut rollout = Rollout { former: self.former(), order: self.order(), ..Rollout::default() };
         let failing = self.failing_before(&rollout.former).await;
+        let resuming = resuming_groups(&self.prepared.desired, &self.prepared.observation, &self.prepared.plan);
 
         for action in self.prepared.actions() {
             let name = &action.node;
@@ -131,7 +133,10 @@ impl<'a> Planner<'a> {
                 continue;
             }
 
-            let role = self.role(action, record, failing.contains(name));
+            let role = match self.role(action, record, failing.contains(name)) {
+                Role::Batched if resuming.contains(&action.group) => Role::Together,
+                role => role,
+            };
             match self.edit(node, record, role) {
                 Some(edit) => drop(rollout.edits.insert(name.clone(), edit)),
                 None => drop(rollout.unguarded.insert(name.clone())),

@@ -194,6 +194,20 @@ async fn users_are_made_by_the_tools_of_an_image_that_has_them() {
 }
 
 #[tokio::test]
+async fn an_account_ages_only_while_it_has_a_password() {
+    let node = Node::new();
+    if !(node.borrow("useradd") && node.borrow("groupadd")) {
+        muster_testkit::skipped("this machine has no useradd");
+    }
+    node.write("etc/login.defs", "PASS_MAX_DAYS\t90\n");
+    for (user, days) in [("eva", ""), ("{ name: eva, hashed_passwd: $6$salt$hash, lock_passwd: false }", "90")] {
+        node.apply(&format!("users: [{user}]")).await.unwrap();
+        let shadow = node.read("etc/shadow");
+        assert_eq!(shadow.lines().find(|line| line.starts_with("eva:")).unwrap().split(':').nth(4), Some(days));
+    }
+}
+
+#[tokio::test]
 async fn a_name_is_never_an_option_of_a_tool() {
     let node = Node::new();
     node.script("groupadd", "echo \"$@\" > \"${0%/*}/calls\"\n");

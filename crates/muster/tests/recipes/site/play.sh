@@ -1,0 +1,54 @@
+#!/bin/bash
+# A project with its own inventory and settings gets the same results over SSH and through the agents.
+export LC_ALL=C.UTF-8 PATH=$PWD/bin:$PATH
+echo '{ cluster: hosts, groups: { n: { image: debian-12, count: 2, cloud_init: { packages: [python3, rsync] } } } }' > hosts.yaml
+muster up hosts.yaml
+ssh-keygen -qt ed25519 -N '' -f key
+on 'hosts:*' "useradd -m -G sudo deploy; echo deploy:of-the-test | chpasswd; systemctl start ssh
+    for home in /root /home/deploy; do mkdir -p \$home/.ssh; echo $(cat key.pub) > \$home/.ssh/authorized_keys; done"
+# The nodes become plain hosts, which only their switch reaches.
+switch=$(grep -o '"pid": *[0-9]*' "$XDG_STATE_HOME/muster/clusters/hosts/local/shepherd.json" | grep -om 1 '[0-9]*')
+{
+    for node in n-1 n-2; do printf 'Host %s\nHostName %s\n' $node "$(on hosts:$node 'hostname -I' | cut -d ' ' -f 1)"; done
+    printf '%s\n' 'Host *' 'User root' "IdentityFile $PWD/key" "UserKnownHostsFile $PWD/known" 'StrictHostKeyChecking accept-new'
+} > ssh.config
+inside() { nsenter --net --target "$switch" "$@"; }
+muster() { inside muster "$@"; }
+for host in n-1 n-2; do
+    inside ssh -F ssh.config $host "systemctl stop muster-agent; find /run/systemd /etc/systemd -name 'muster-*' -delete
+        systemctl daemon-reload; rm -rf /var/lib/muster*"
+done
+echo "{ cluster: lab, ssh: { config: $PWD/ssh.config }, vars: { role: unused }, groups: { db: { hosts: [n-1, n-2] } } }" > cluster.yaml
+muster up --yes
+
+mkdir -p production/host_vars production/group_vars 'site/a folder'
+echo page > 'site/a folder/index'
+printf '%s\n' '[db]' 'zeta role=primary' '[backup]' zeta 'alpha ansible_host=n-1' '[all:vars]' role=replica > production/hosts
+printf '%s\n' 'ansible_host: "n-{{ number }}"' 'number: 2' > production/host_vars/zeta.yml
+echo 'ansible_become_password: of-the-test' > production/group_vars/all.yml
+printf '%s\n' '[defaults]' inventory=production/hosts remote_user=deploy '[ssh_connection]' "ssh_args=-F $PWD/ssh.config" > ansible.cfg
+cat > site.yml <<'END'
+- hosts: backup
+  gather_facts: false
+  tasks:
+    - ansible.posix.synchronize: { src: site/, dest: copy, use_ssh_args: true }
+    - ansible.posix.synchronize: { mode: pull, src: /etc/hostname, dest: "pulled-{{ inventory_hostname }}", use_ssh_args: true }
+    - { shell: "id -un; pwd; stat -c %U copy/*/index; rm -r copy", register: plain }
+    - { command: id -un, become: true, register: raised }
+    - { shell: "hostname; id -un", delegate_to: n-1, register: delegated }
+    - debug:
+        msg: >-
+          got {{ inventory_hostname }} {{ role }} {{ groups.db }} {{ groups.all }} {{ inventory_dir | basename }} {{ plain.stdout_lines }}
+          {{ raised.stdout }} {{ delegated.stdout_lines }} {{ lookup('file', 'pulled-' ~ inventory_hostname) }}
+END
+results() { "$@" </dev/null 2>&1 | tee -a /dev/stderr | grep -o '"got .*' | sort; rm pulled-*; }
+
+results inside ansible-playbook site.yml > over-ssh
+expect 'got zeta primary .*deploy.* root .* n-2' cat over-ssh
+on '*' 'rm /home/deploy/.ssh/authorized_keys'
+results muster play '*' site.yml | diff over-ssh -
+results muster play db-2 site.yml -- -i production/hosts | diff <(grep 'got zeta' over-ssh) -
+refused '"db-1".*password for sudo is incorrect' inside bash -o pipefail -c \
+    'muster play db-1 site.yml --json -- -e ansible_become_password=wrong | tr -d "\n"'
+muster down lab --yes
+command muster down hosts --yes
