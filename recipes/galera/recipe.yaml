@@ -39,7 +39,7 @@ files:
   /etc/mysql/mariadb.conf.d/71-members.cnf: { template: members.cnf.j2 }
   /etc/mysql/tls/ca.crt: { template: ca.crt.j2 }
   /etc/mysql/tls/node.crt: { template: node.crt.j2 }
-  /etc/mysql/tls/node.key: { template: node.key.j2, mode: "0640", owner: "root:mysql" }
+  /etc/mysql/tls/node.key: { template: node.key.j2, mode: "0640", owner: "root:mysql", needed_by_data: false }
   /etc/mysql/database.sql: { template: database.sql.j2, mode: "0600" }
   /etc/mysql/galera-bootstrap: { template: bootstrap.sh.j2, mode: "0755" }
   /etc/systemd/system/mariadb.service.d/galera.conf: { source: unit.conf }
@@ -91,5 +91,6 @@ test:
     - vars: { database: shop }
       verify: { on: "@db", command: "mariadb shop -e 'SELECT 1'" }
   removed: { on: "@db", command: test -s /var/lib/mysql/app/t.ibd }
+  ignore: [/etc/mysql/database.sql] # it has the password for the kept data
   foreign_write: { on: db-1, command: "mariadb -e 'CREATE DATABASE shop; CREATE TABLE shop.orders SELECT 7 AS id'" }
   foreign_verify: { on: db-1, command: "mariadb -Nse 'SELECT id FROM shop.orders' | grep -x 7" }

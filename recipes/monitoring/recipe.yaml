@@ -232,5 +232,16 @@ test:
         - { on: monitor-1, command: "curl -fsS localhost:9090/api/v1/status/flags | grep 'retention.time\":\"2y'" }
         - { on: monitor-1, command: "curl -fsS localhost:9093/api/v2/status | grep slack_configs | grep -v ':806[56]'" }
   removed: { on: monitor-1, command: test -d /var/lib/prometheus/metrics2/wal }
+  # Packages that Debian recommends enable them.
+  ignore:
+    - nvmefc-boot-connections.service
+    - nvmf-autoconnect.service
+    - prometheus-node-exporter-apt.timer
+    - prometheus-node-exporter-ipmitool-sensor.timer
+    - prometheus-node-exporter-mellanox-hca-temp.timer
+    - prometheus-node-exporter-nvme.timer
+    - prometheus-node-exporter-smartmon.timer
+    - smartmontools.service
+    - uuidd.socket
   foreign_write: { on: monitor-1, command: "promtool query instant http://localhost:9090 up | grep '=> 1'" }
   foreign_verify: { on: monitor-1, command: "promtool query instant http://localhost:9090 up | grep 'job=\"prometheus\"'" }

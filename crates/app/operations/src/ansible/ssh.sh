@@ -15,14 +15,14 @@ run_on_node() {
     shift $((OPTIND - 1))
     case "$*" in *rsync*' --server '*) ;; *) return ;; esac
 
-    while read -r address own_port node; do
+    while read -r address own_port node <&3; do
         [ "$address $own_port" = "$1 $port" ] || continue
         shift
-        # rsync passes a socket that does not block.
-        python3 -c 'import os; os.set_blocking(0, True); os.set_blocking(1, True)'
+        # The output is a socket that does not block.
+        python3 -c 'import os; os.set_blocking(1, True)'
         # shellcheck disable=SC2093 # The search ends here.
         exec "$MUSTER_PLAY/muster" exec "$node" --user "$user" -- sh -c "cd 2>/dev/null; $*"
-    done <"$MUSTER_PLAY/addresses"
+    done 3<"$MUSTER_PLAY/addresses"
 }
 
 run_on_node "$@"

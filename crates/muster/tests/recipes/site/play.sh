@@ -33,6 +33,7 @@ cat > site.yml <<'END'
   tasks:
     - ansible.posix.synchronize: { src: site/, dest: copy, use_ssh_args: true }
     - ansible.posix.synchronize: { mode: pull, src: /etc/hostname, dest: "pulled-{{ inventory_hostname }}", use_ssh_args: true }
+    - ansible.posix.synchronize: { mode: pull, src: /usr/bin/perl, dest: pulled-large, use_ssh_args: true }
     - { shell: "id -un; pwd; stat -c %U copy/*/index; rm -r copy", register: plain }
     - { command: id -un, become: true, register: raised }
     - { shell: "hostname; id -un", delegate_to: n-1, register: delegated }
