@@ -88,6 +88,8 @@ has_key() {
     home=$(getent passwd "$1" | cut -d : -f 6)
     for file in $(values authorizedkeysfile | sed "s|%h|$home|g; s|%u|$1|g"); do
         case $file in /*) ;; *) file=$home/$file ;; esac
+        # This run may bring the key.
+        if [ "$file" = "$home/.ssh/authorized_keys" ] && matches "$1" "$admins"; then return; fi
         if timeout 5 grep -qs '^[[:space:]]*[^#[:space:]]' "$file"; then return; fi
     done
     [ "$(values authorizedkeyscommand) $(values trustedusercakeys)" != 'none none' ]
@@ -107,13 +109,14 @@ logins() {
         [ "$user" != root ] || limit=$(values permitrootlogin)
         case $limit in no | forced-commands-only) continue ;; esac
 
-        if [ "$(values pubkeyauthentication)" = yes ] && { matches "$user" "$admins" || has_key "$user"; }; then echo "key $user"; fi
+        if [ "$(values pubkeyauthentication)" = yes ] && has_key "$user"; then echo "key $user"; fi
         if [ "$limit" = yes ] && values '\(password\|kbdinteractive\)authentication' | grep -qx yes &&
             getent shadow "$user" | grep -q '^[^:]*:[^!*]'; then echo "password $user"; fi
     done
 }
 
 accepts_passwords() { sshd -T -f "$1" | grep -qE '^(password|kbdinteractive)authentication yes'; }
+limits_by_address() { sshd -T -f "$1" | grep -E '^(allow|deny)users .*@' | sort | paste -sd , -; }
 
 # report TEXT METHOD LOGINS OTHERS: names the users who have this method only among the first log-ins.
 report() {
@@ -133,7 +136,7 @@ check_sshd() {
 
     admitted=$(logins "$work/config" $admins)
     for admin in $admins; do
-        echo "$admitted" | grep -qxF "key $admin" || echo "warning: sshd does not admit the administrator $admin; see its AllowUsers and AllowGroups"
+        echo "$admitted" | grep -qxF "key $admin" || echo "warning: sshd does not admit the administrator $admin; see its AllowUsers, AllowGroups and AuthorizedKeysFile"
     done
     ! cmp -s "$old/sshd.conf" "$new/sshd.conf" || return 0
 
@@ -146,6 +149,9 @@ check_sshd() {
     report "$loss: no more log-in" key "$work/old" "$work/new"
     report "$gain: new log-in" key "$work/new" "$work/old"
     report "$gain: new log-in" password "$work/new" "$work/old"
+    before=$(limits_by_address /etc/ssh/sshd_config)
+    after=$(limits_by_address "$work/config")
+    [ "$before" = "$after" ] || echo "$loss: the limits by address change from ${before:-none} to ${after:-none}"
     # If passwords end altogether, losses.sh.j2 names those who need them.
     if accepts_passwords "$work/config"; then
         report "$loss: no more log-in" password "$work/old" "$work/new"

@@ -2,8 +2,8 @@
 # Refuses what an existing cluster cannot follow, and names the releases and backups that a change deletes.
 [ "$MUSTER_REASON" = change ] || exit 0
 
-old() { cat "$MUSTER_OLD/vars/$1"; }
-new() { cat "$MUSTER_NEW/vars/$1"; }
+programs() { grep -E '^(repository|folder)=' "$1/files/etc/kubernetes/settings"; }
+is_replicated() { if [ -e "$1/files/etc/kubernetes/member/settings" ]; then echo yes; fi; }
 # releases SIDE: lines of `install` or `uninstall`, a name, and its namespace.
 releases() { grep -sE '^(un)?install ' "$1/files/etc/kubernetes/charts" | cut -d ' ' -f 1-3; }
 
@@ -16,13 +16,15 @@ releases "$MUSTER_OLD" | grep ^install | while read -r _ name namespace; do
   esac
 done
 
-[ -d "$MUSTER_OLD/vars" ] && [ -d /var/lib/etcd/member ] || exit 0
-if [ "$(old replicated)" != "$(new replicated)" ]; then
+[ -d /var/lib/etcd/member ] || exit 0
+if [ "$(is_replicated "$MUSTER_OLD")" != "$(is_replicated "$MUSTER_NEW")" ]; then
   echo "refuse: \`replicated\` cannot change; create another cluster, and restore a backup there"
 fi
-if [ "$(old repository) $(old folder)" != "$(new repository) $(new folder)" ]; then
+if [ "$(programs "$MUSTER_OLD")" != "$(programs "$MUSTER_NEW")" ]; then
   echo "interrupts_work: only new machines get the other version of Kubernetes; upgrade the existing ones with kubeadm first"
 fi
-if [ "$(new backups)" -gt 0 ] && [ "$(new backups)" -lt "$(old backups)" ]; then
-  echo "loses_data: the next backup deletes all but the newest $(new backups)"
+
+backups() { sed -n 's/^keep=//p' "$1/files/etc/kubernetes/backup-settings" 2>/dev/null; }
+if old=$(backups "$MUSTER_OLD") && new=$(backups "$MUSTER_NEW") && [ "$new" -lt "$old" ]; then
+  echo "loses_data: the next backup deletes all but the newest $new"
 fi

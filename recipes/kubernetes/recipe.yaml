@@ -267,8 +267,9 @@ test:
     on: control-1
     command: curl -fsS -m 5 $(kubectl get pods -l app=web --field-selector spec.nodeName=worker-1 -o jsonpath='{.items[0].status.podIP}')/hostname
   edits:
-    - vars: { backups: 3 }
-      verify: { on: "@control", command: grep =3 /etc/kubernetes/backup-settings }
+    - vars: { backups: 0 }
+      verify: { on: "@control", command: "! systemctl is-active kubernetes-backup.timer" }
+    - { vars: { backups: 1 }, refused: all but the newest 1 }
     - vars: { charts: [{ name: greeting, chart: /opt/charts/greeting, namespace: other }] }
       refused: would stay in the namespace default
   removed: { on: "@control", command: test -d /var/lib/etcd/member }

@@ -1,6 +1,6 @@
 #!/bin/sh
 # rotation out|in NODE: takes a node out of all routes of this proxy, or puts it back.
-# The list ends with a reboot, since a proxy that is off misses the return of a node.
+# The list ends with a reboot, since a proxy that is off misses the return of a node. Muster then repeats the drains.
 set -eu
 list=/run/proxy-drained
 line="DRAINED_$(echo "$2" | tr - _)='#'"

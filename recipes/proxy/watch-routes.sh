@@ -1,5 +1,5 @@
 #!/bin/bash
-# Keeps a warning for `muster status` while a route has no node that answers.
+# Keeps a warning for `muster status` while a route has no node that answers, and another while nodes are drained.
 set -fu
 warning=/run/muster/warnings/proxy-routes
 
@@ -16,7 +16,7 @@ answers() {
 }
 
 dead_routes() {
-    while read -r route _ check urls; do
+    while read -r route check urls; do
         for url in $urls; do
             if answers "${route%%/*}" "$check" "$url"; then continue 2; fi
         done
@@ -31,5 +31,9 @@ while true; do
         printf '%s\n' "these routes have no node that answers and passes their check: $dead" \
             "start the application, or correct \`port\` or \`check\` of the route"
     fi >$warning
+    drained=$(sed 's/^DRAINED_//; s/=.*//; y/_/-/' /run/proxy-drained 2>/dev/null | xargs)
+    if [ -n "$drained" ]; then
+        printf '%s\n' "the proxy sends no requests to $drained" "\`muster node resume\` puts a drained node back"
+    fi >"${warning%/*}/proxy-drained"
     sleep 10
 done

@@ -86,5 +86,6 @@ test:
   edits:
     - { vars: { user: shop }, refused: create it first }
   removed: { on: "@mq", command: grep -rq stored /var/lib/rabbitmq/mnesia }
+  ignore: [logrotate.timer, /etc/rabbitmq/curl.conf, /etc/rabbitmq/rabbitmq.conf, /var/lib/rabbitmq/.erlang.cookie]
   foreign_write: { on: mq-1, command: "systemctl start rabbitmq-server; rabbitmqctl add_vhost shop", timeout: 5m }
   foreign_verify: { on: mq-1, command: "rabbitmqctl list_vhosts | grep -x shop" }

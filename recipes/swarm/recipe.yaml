@@ -57,7 +57,7 @@ roles:
         packages: [socat]
         files:
           /etc/docker/swarm-ca.crt: { template: ca.crt.j2 }
-          /etc/docker/swarm-node.pem: { template: node.pem.j2, mode: "0600" }
+          /etc/docker/swarm-node.pem: { template: node.pem.j2, mode: "0600", needed_by_data: false }
           /etc/systemd/system/swarm-token.service: { template: token.service.j2 }
       backups:
         when: backups
@@ -156,6 +156,7 @@ test:
     - { vars: { subnets: 172.29.0.0/16 }, refused: keeps the addresses }
   removed: { on: "@manager", command: test -d /var/lib/docker/swarm/raft }
   loses_data: [registry]
+  ignore: [apparmor.service]
   foreign_write:
     - { on: manager-1, command: "docker swarm init --advertise-addr lo; echo 7 | docker config create visits -" }
     - { on: worker-1, command: "docker swarm init --advertise-addr lo; echo 7 | docker config create visits -" }

@@ -218,6 +218,7 @@ fn hand_in(address: &str, folder: &str, wanted: u64, accepted: &AtomicU64) -> Ve
 }
 
 #[test]
+#[ignore = "soak broker"]
 fn killed_servers_lose_no_task_and_run_none_twice_at_once() {
     let (mut rabbit, mut redis) = (Server::rabbitmq(None), Server::redis(None));
     let tasks: u64 = count(100, 4000);

@@ -145,6 +145,7 @@ groups:
     }
 
     #[test]
+    #[ignore = "soak slurm"]
     fn a_cluster_that_breaks_is_repaired_works_grows_and_shrinks_under_its_jobs() {
         require_debian_nodes();
         let sandbox = new_sandbox();

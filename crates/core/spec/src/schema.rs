@@ -19,8 +19,6 @@ pub fn schema(context: &SchemaContext<'_>) -> Value {
     let file = file(context);
     let mut partial = file.clone();
     partial.remove("profiles");
-    let keep = "Whether `up` refuses to run without this profile once it has had it";
-    partial.insert("keep".to_owned(), json!({"description": keep, "type": "boolean", "default": false}));
     let mut schema = json!({
         "$schema": "http://json-schema.org/draft-07/schema#",
         "title": "Muster cluster file",
@@ -30,7 +28,12 @@ pub fn schema(context: &SchemaContext<'_>) -> Value {
         "anyOf": [{"required": ["cluster", "groups"]}, {"required": ["include"]}],
         "definitions": {
             "template": {"type": "string", "pattern": r"\{\{|\{%"},
-            "partial": {"type": "object", "properties": partial, "additionalProperties": false},
+            "partial": {
+                "type": "object",
+                "properties": partial,
+                "patternProperties": {"^keep$": {"type": "boolean"}},
+                "additionalProperties": false,
+            },
             "group": object("A group of similar nodes; every setting has a default", group(context)),
             "health": object("Checks that must pass before a node is ready; they run on the node itself", health(true))
                 .example(json!({"ports": [80], "timeout": "2m"})),
@@ -333,7 +336,7 @@ fn file(context: &SchemaContext<'_>) -> Entries {
         (
             "profiles",
             json!({
-                "description": "Settings that override the others if `--profile NAME` is given; each profile may have all keys of a file",
+                "description": "Settings that override the others if `--profile NAME` is given; each profile may have all keys of a file, and `keep: true`, with which `up` refuses to drop it",
                 "type": ["object", "null"],
                 "additionalProperties": reference("partial"),
             })

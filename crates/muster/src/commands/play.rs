@@ -58,7 +58,8 @@ async fn run(Args { nodes, playbook, options }: Args, context: &CommandContext) 
     let collects_results = !context.printer.is_text();
     let play = Play { playbook, options, program: nested::program(context)?.words, collects_results };
     play.check()?;
-    let (status, mut nodes) = play.run(&super::inventory::read(&nodes, context).await?).await?;
+    let inventory = super::inventory::read(&nodes, context).await?;
+    let (status, mut nodes) = play.run(&inventory, |text| context.reporter.warning(text)).await?;
     if collects_results {
         nodes.sort_by(|a, b| muster_types::natural_order(&a.node, &b.node));
         context.printer.json(&PlayResults { version: VERSION, exit: status.0, nodes })?;

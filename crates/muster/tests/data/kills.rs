@@ -47,6 +47,7 @@ fn check(lab: &Lab, to: &StorageServer, round: usize, are_all: bool) {
 }
 
 #[test]
+#[ignore = "soak data"]
 fn transfers_complete_or_report_what_is_missing_and_leave_nothing_incomplete() {
     let (lab, mut from, mut to) = (nodes::cluster(3), StorageServer::s3(), StorageServer::s3());
     for (name, bytes) in [("large", BYTES), ("small", 70_000), ("empty", 0)] {

@@ -132,6 +132,7 @@ fn names_that_a_node_takes_for_one_are_refused() {
 }
 
 #[test]
+#[ignore = "soak data"]
 fn many_files_are_copied() {
     let (lab, server, files) = (cluster(2), StorageServer::s3(), count(1200, 100_000));
     for number in 0..files {

@@ -24,6 +24,7 @@ groups:
 }
 
 #[test]
+#[ignore = "soak slurm"]
 fn nodes_come_for_jobs_and_leave_although_the_controller_is_killed() {
     jobs::twenty_jobs_complete_and_leave_no_node(&cluster("count: 0..3"));
 }

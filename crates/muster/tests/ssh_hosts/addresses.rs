@@ -180,7 +180,7 @@ fn hosts_change_groups_as_new_nodes_in_one_run() {
     describe("a1, a3", "a2", "false");
     let failed = lab.muster("up --yes --allow-destroy=2");
     assert_ne!(failed.code, 0);
-    assert_says(&failed, &["the creation of batch-2,web-3"]);
+    assert_says(&failed, &["not created: other nodes are not ready"]);
     assert_eq!(files(), ["web-1 true", "web-2 true", "batch-1 true"]);
     describe("a1, a2", "a3", "true");
     lab.muster("up --yes").success();

@@ -13,6 +13,7 @@ const RULES: &str = "ufw show added; firewall-offline-cmd --list-all-zones | gre
     firewall-cmd --list-all-zones | grep 'rule ' | sort; true";
 
 #[test]
+#[ignore = "soak hosts"]
 fn ports_are_named_or_opened_and_only_our_rules_are_removed() {
     require_nodes();
     open_and_close(&Machines::new(&GROUPS.replace("PROVIDER", "local").replace("IMAGE", "debian-12"), None));

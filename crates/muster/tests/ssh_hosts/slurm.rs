@@ -28,6 +28,7 @@ const GROUPS: &str = "
 ";
 
 #[test]
+#[ignore = "soak slurm"]
 fn hosts_are_added_and_removed_while_jobs_run() {
     require_nodes();
     run_jobs(&Machines::new(&GROUPS.replace("PROVIDER", "local"), None));

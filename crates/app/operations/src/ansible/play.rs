@@ -68,13 +68,20 @@ impl Play {
     }
 
     /// The status is that of Ansible.
-    pub async fn run(&self, inventory: &Inventory) -> Result<(ExitStatus, Vec<PlayResult>), Failure> {
+    pub async fn run(
+        &self,
+        inventory: &Inventory,
+        warn: impl Fn(&str),
+    ) -> Result<(ExitStatus, Vec<PlayResult>), Failure> {
         let folder = tempfile::Builder::new().prefix("muster-play-").tempdir()?;
         let folder = folder.path();
         self.write_plugins(inventory, folder)?;
         // Ctrl-C reaches Ansible by itself; this process stays to delete the folder.
         let (_interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
         let project = Project::read(self.ansible(folder)?, folder, &self.options, inventory).await?;
+        if project.is_unrelated {
+            warn("no host of your inventory has the address and port of a node, so the nodes have their own names");
+        }
         let mut child = self.command(inventory, &project, folder)?.spawn().map_err(|error| missing_ansible(&error))?;
         let status = loop {
             tokio::select! {
@@ -104,7 +111,16 @@ impl Play {
         let words: Vec<String> = self.program.iter().map(|word| quote(word)).collect();
         let program = format!("#!/bin/sh\nexec {} \"$@\"\n", words.join(" "));
         write(folder, &[("muster", &program), ("bin/ssh", include_str!("ssh.sh"))], 0o700)?;
-        write(folder, &[("addresses", &addresses(inventory)), ("hosts.yml", include_str!("hosts.yml"))], 0o600)?;
+        write(
+            folder,
+            &[("addresses", &addresses(inventory)), ("listing/hosts.yml", include_str!("hosts.yml"))],
+            0o600,
+        )?;
+        // The variables next to the playbook may have the addresses of hosts.
+        for name in ["group_vars", "host_vars"] {
+            let original = std::path::absolute(self.playbook.with_file_name(name))?;
+            fs_err::os::unix::fs::symlink(original, folder.join("listing").join(name))?;
+        }
         write(folder, &PLUGINS, 0o600)
     }
 
@@ -124,8 +140,9 @@ impl Play {
         let named = project.nodes.iter().map(|(name, node)| (name.as_str(), *node));
         let named = named.chain(unlisted.iter().map(|node| (node.name.as_str(), *node)));
         let selected = named.filter(|(_, node)| node.is_selected).map(|(name, _)| name);
-        // Plays for `localhost` run as they do without a limit.
-        let limit = selected.chain(["localhost"]).collect::<Vec<_>>().join("\n");
+        // Plays for `localhost` run as they do without a limit, unless it would then also be among all hosts.
+        let is_listed = ["localhost", "127.0.0.1", "::1"].iter().any(|name| project.has_host(name));
+        let limit = selected.chain((!is_listed).then_some("localhost")).collect::<Vec<_>>().join("\n");
         let nodes = inventory.file(&unlisted, Connection::Agents);
         let additions = project.additions(inventory).to_string();
         write(folder, &[("nodes.json", &nodes), ("additions.json", &additions), ("limit", &limit)], 0o600)?;

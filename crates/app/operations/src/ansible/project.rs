@@ -40,6 +40,8 @@ pub(super) struct Project<'a> {
     listing: Listing,
     /// The nodes, by their names in that inventory.
     pub(super) nodes: BTreeMap<String, &'a Host>,
+    /// Whether there is an inventory, but only of other hosts.
+    pub(super) is_unrelated: bool,
 }
 
 impl<'a> Project<'a> {
@@ -87,9 +89,9 @@ impl<'a> Project<'a> {
         let logins: BTreeMap<_, _> = logins.map(|((host, port), node)| ((host.to_lowercase(), port), node)).collect();
         let node_of = |host: &ListedHost| logins.get(&(host.address.to_lowercase(), host.port.parse().ok()?)).copied();
         let nodes = listing.hosts.iter().filter_map(|host| Some((host.name.clone(), node_of(host)?))).collect();
-        let project = Self { listing, nodes };
+        let project = Self { listing, nodes, is_unrelated: false };
         if project.nodes.is_empty() {
-            return Ok(Self::default());
+            return Ok(Self { is_unrelated: !project.listing.hosts.is_empty(), ..Self::default() });
         }
 
         if let Some(node) = project.unlisted(inventory).iter().find(|node| project.has_host(node.name.as_str())) {
@@ -99,7 +101,7 @@ impl<'a> Project<'a> {
         Ok(project)
     }
 
-    fn has_host(&self, name: &str) -> bool {
+    pub(super) fn has_host(&self, name: &str) -> bool {
         self.listing.hosts.iter().any(|host| host.name == name)
     }
 
@@ -138,7 +140,7 @@ pub(super) fn missing_ansible(error: &std::io::Error) -> Failure {
 }
 
 async fn list(mut ansible: Command, folder: &Path) -> Result<Listing, Failure> {
-    ansible.arg(folder.join("hosts.yml")).envs([
+    ansible.arg(folder.join("listing/hosts.yml")).envs([
         ("ANSIBLE_STDOUT_CALLBACK", "muster.agent.hosts"),
         // The user's callbacks would report this as a run.
         ("ANSIBLE_CALLBACKS_ENABLED", "muster.agent.hosts"),

@@ -215,9 +215,12 @@ pub const SOAKS: &[Soak] = &[
             ],
         ],
         work: Work::Tests(
-            Tests::new("--workspace --test slurm --test ec2 --test local --test ssh_hosts", &["::research_"])
-                .with_released("ad2c402")
-                .at_once(1),
+            Tests::new(
+                "--workspace --test slurm --test ec2 --test local --test ssh_hosts",
+                &["::research_", "story::a_cluster", "elastic::nodes_come", "slurm::hosts_are_added"],
+            )
+            .with_released("ad2c402")
+            .at_once(1),
         ),
     },
     Soak {
@@ -318,7 +321,7 @@ pub const SOAKS: &[Soak] = &[
         sources: &[PROGRAM, HOSTS, CONTROLLER, &["recipes/slurm"]],
         work: Work::Tests(Tests::new(
             "--workspace --test ssh_hosts",
-            &["catch_up::", "kills::", "spares::", "virtual_machine"],
+            &["catch_up::", "firewall::ports", "kills::", "spares::", "virtual_machine"],
         )),
     },
     Soak {

@@ -36,11 +36,18 @@ plan=$(muster plan 2>&1)
 for words in 7000/tcp 'IP protocol 112' 'does not admit the administrator eva'; do expect "$words" echo "$plan"; done
 muster up --yes
 expect '^8080$' reached
-expect 'Password expires.*never' on n-1 'rm /etc/ssh/sshd_config.d/own.conf; systemctl restart nftables; chage -l eva'
+expect 'Password expires.*, 2[1-9]..' on n-1 'rm /etc/ssh/sshd_config.d/own.conf; systemctl restart nftables; chage -l eva'
 expect '^8080$' reached
 
 describe 'app, baseline' 'sshd: { AllowGroups: root }'
 refused 'no more log-in with a key: eva' muster up
+describe 'app, baseline' 'sshd: { AuthorizedKeysFile: /etc/ssh/keys/%u, AllowUsers: [root, eva@192.0.2.9] }'
+refused 'no more log-in with a key: eva' muster up
+expect 'limits by address change from none' muster plan
+describe 'app, baseline' 'port_sources: [{ port: 22, from: [] }]'
+refused 'would still reach port 22' muster validate
+describe 'app, baseline' 'port_sources: [{ port: 8008, from: [] }]'
+refused 'no group has the port 8008' muster validate
 describe 'app, baseline' 'harden_sshd: false, firewall: false'
 refused 'everybody gains access to all ports' muster up
 expect 'sshd accepts passwords' muster plan

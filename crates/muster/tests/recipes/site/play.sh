@@ -21,10 +21,10 @@ done
 echo "{ cluster: lab, ssh: { config: $PWD/ssh.config }, vars: { role: unused }, groups: { db: { hosts: [n-1, n-2] } } }" > cluster.yaml
 muster up --yes
 
-mkdir -p production/host_vars production/group_vars 'site/a folder'
+mkdir -p host_vars production/group_vars 'site/a folder'
 echo page > 'site/a folder/index'
 printf '%s\n' '[db]' 'zeta role=primary' '[backup]' zeta 'alpha ansible_host=n-1' '[all:vars]' role=replica > production/hosts
-printf '%s\n' 'ansible_host: "n-{{ number }}"' 'number: 2' > production/host_vars/zeta.yml
+printf '%s\n' 'ansible_host: "n-{{ number }}"' 'number: 2' > host_vars/zeta.yml
 echo 'ansible_become_password: of-the-test' > production/group_vars/all.yml
 printf '%s\n' '[defaults]' inventory=production/hosts remote_user=deploy '[ssh_connection]' "ssh_args=-F $PWD/ssh.config" > ansible.cfg
 cat > site.yml <<'END'
@@ -32,8 +32,8 @@ cat > site.yml <<'END'
   gather_facts: false
   tasks:
     - ansible.posix.synchronize: { src: site/, dest: copy, use_ssh_args: true }
-    - ansible.posix.synchronize: { mode: pull, src: /etc/hostname, dest: "pulled-{{ inventory_hostname }}", use_ssh_args: true }
-    - ansible.posix.synchronize: { mode: pull, src: /usr/bin/perl, dest: pulled-large, use_ssh_args: true }
+    - ansible.posix.synchronize: { mode: pull, delay_updates: false, src: /etc/hostname, dest: "pulled-{{ inventory_hostname }}", use_ssh_args: true }
+    - ansible.posix.synchronize: { mode: pull, delay_updates: false, src: /usr/bin/perl, dest: "pulled-large-{{ inventory_hostname }}", use_ssh_args: true }
     - { shell: "id -un; pwd; stat -c %U copy/*/index; rm -r copy", register: plain }
     - { command: id -un, become: true, register: raised }
     - { shell: "hostname; id -un", delegate_to: n-1, register: delegated }
@@ -51,5 +51,8 @@ results muster play '*' site.yml | diff over-ssh -
 results muster play db-2 site.yml -- -i production/hosts | diff <(grep 'got zeta' over-ssh) -
 refused '"db-1".*password for sudo is incorrect' inside bash -o pipefail -c \
     'muster play db-1 site.yml --json -- -e ansible_become_password=wrong | tr -d "\n"'
+sed -i '1i localhost ansible_connection=local' production/hosts
+echo '[{ hosts: all, gather_facts: false, tasks: [debug: { msg: "played {{ ansible_play_hosts | join }}." }] }]' > all.yml
+expect 'played zeta[.]' muster play db-2 all.yml
 muster down lab --yes
 command muster down hosts --yes

@@ -57,7 +57,13 @@ expect_closed web-1 web-2 8000
 
 muster node drain web-1
 expect '^web-2 web-3$' served -u max:second -d posted $who
-muster node resume web-1
+muster node reboot front-1 --yes
+expect '^web-2 web-3$' served -u max:second $who
+eventually 'sends no requests to web-1' muster status
+on front-1 'systemd-run sh -c "sleep 1; systemctl kill -s STOP muster-agent; sleep 25; systemctl kill -s CONT muster-agent"'
+sleep 2
+refused 'has missed its resume hook' muster node resume web-1
+eventually '1 of 1 back in service' muster node resume web-1
 eventually '^web-1 web-2 web-3$' served -u max:second $who
 
 # A request that ends its server's process is not repeated.
@@ -78,6 +84,11 @@ on web-1 'rm /srv/healthy'
 eventually '^web-2 web-3$' served -u max:second $who
 on web-2 'systemctl stop web'
 expect '^web-3$' served -u max:second $who
+
+# Requests wait while the only node restarts its application.
+on web-3 'systemctl stop web; systemd-run sh -c "sleep 3; exec busybox httpd -f -p 8000 -h /srv"'
+on web-1 'systemctl stop web'
+expect '^4$' on front-1 'for _ in 1 2 3 4; do curl -sk https://front-1/public/cgi-bin/who & sleep 0.5; done | grep -c ^web-3'
 
 serial() { on front-1 'openssl s_client -connect 127.0.0.1:443 </dev/null 2>/dev/null | openssl x509 -noout -serial'; }
 before=$(serial)

@@ -98,6 +98,22 @@ pub(crate) async fn withdraw(node: &mut NodeRun<'_>, why: Drained, reason: Reaso
     Ok(true)
 }
 
+/// Gives a node that has just started the drains of others that it may have missed or forgotten.
+pub(crate) async fn repeat_drains(node: &mut NodeRun<'_>) -> Result<(), Stop> {
+    let run = node.run;
+    for other in run.drained.iter().filter(|other| run.state.group_of.contains_key(**other)) {
+        let hooks = run.state.with_members(|members| run.desired_state.hooks(other, HookKind::Drain, members));
+        for hook in hooks.unwrap_or_default() {
+            if hook.each && hook.on.contains(node.name()) {
+                let command = format!("export MUSTER_REASON=drain\n{}", hook.command);
+                let own = Hook { on: vec![node.name().clone()], each: false, command, ..hook };
+                run_hook(node, HookKind::Drain.as_str(), &own, own.timeout).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Runs the hook `left` if the node's last machine has been a member. A failure is only a warning: the machine is gone.
 pub(crate) async fn run_left_hook(node: &mut NodeRun<'_>, reason: Reason) -> Result<(), Stop> {
     if node.record.facts.is_none() {
@@ -181,7 +197,7 @@ pub(crate) async fn run_hook(node: &mut NodeRun<'_>, step: &str, hook: &Hook, li
     result
 }
 
-/// A node that was running at the start, but does not answer, gets a warning.
+/// A node that was running at the start, but does not answer, gets a warning; a drained node then stays drained.
 async fn run_hook_everywhere(node: &NodeRun<'_>, running: &mut Running<'_>) -> Result<(), Stop> {
     let run = node.run;
     for runner in &running.hook.on {
@@ -199,6 +215,9 @@ async fn run_hook_everywhere(node: &NodeRun<'_>, running: &mut Running<'_>) -> R
         }
         if run.replies.contains_key(runner) {
             let message = format!("{runner} does not answer, and has missed its {} hook", running.step);
+            if running.step == HookKind::Resume.as_str() {
+                return Err(Fault::new(message, "run the command again when it answers, or stop it").into());
+            }
             run.emitter.warn(Some(node.name()), message).await;
         }
     }

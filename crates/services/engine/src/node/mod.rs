@@ -260,6 +260,7 @@ pub(crate) async fn attempt(node: &mut NodeRun<'_>, verb: Verb) -> Result<(), St
     Box::pin(access::bring_into_force(node)).await?;
     Box::pin(rollout::confirm(node)).await?;
     Box::pin(owner_tasks::run_owner_tasks(node)).await?;
+    Box::pin(drain::repeat_drains(node)).await?;
     drain::resume(node).await
 }
 

@@ -1,7 +1,7 @@
 //! Executes a plan in two rounds, so that some nodes lose or get their machines only when all others are ready.
 
-use muster_plan::{Plan, Policy};
-use muster_types::{NodeName, fold};
+use muster_plan::{Plan, Policy, Verb};
+use muster_types::{NodeName, Phase, fold};
 use tokio_util::sync::CancellationToken;
 
 use crate::config::EngineConfig;
@@ -46,10 +46,16 @@ impl<'a> LastRound<'a> {
         }
     }
 
-    fn leftovers(&self, Refused { reason, hint }: &Refused) -> Vec<String> {
-        let kinds = [("the old machine", self.named_nodes()), ("the creation", &self.new)];
-        let present = kinds.into_iter().filter(|(_, nodes)| !nodes.is_empty());
-        present.map(|(what, nodes)| format!("{what} of {}: {reason}; {hint}", fold(nodes))).collect()
+    /// Adds the results of a round that does not take place.
+    fn report(&self, Refused { reason, hint }: &Refused, parts: &mut Parts) {
+        if let Some((nodes, _)) = self.named {
+            parts.leftovers.push(format!("the old machine of {}: {reason}; {hint}", fold(nodes)));
+        }
+        for node in parts.nodes.iter_mut().filter(|node| self.new.contains(&node.name)) {
+            (node.verb, node.phase) = (Verb::Create, Phase::Planned);
+            node.reason = format!("not created: {reason}");
+            node.hint.clone_from(hint);
+        }
     }
 }
 
@@ -88,7 +94,7 @@ impl Engine {
         };
         match prepared {
             None => parts.interrupted = true,
-            Some(Err(refused)) => parts.leftovers.extend(last_round.leftovers(&refused)),
+            Some(Err(refused)) => last_round.report(&refused, &mut parts),
             Some(Ok(())) => {
                 let options = PlanOptions::new(Policy { replace: replaced_last, ..policy.clone() }, &requested);
                 let rest = Box::pin(self.prepare_round(desired_state, options, &approved)).await?;

@@ -28,6 +28,7 @@ use std::time::Duration;
 use muster_plan::{Plan, ResourceChange, Verb};
 use muster_provider::{ProviderError, Status};
 use muster_stdx::Backoff;
+use muster_store::Drained;
 use muster_types::{Generation, GroupName, NodeName};
 use tokio::sync::Semaphore;
 
@@ -108,6 +109,8 @@ pub(crate) struct Run<'a> {
     pub(crate) batches: Batches,
     pub(crate) rolling: Rolling,
     pub(crate) turns: GroupTurns,
+    /// The nodes that an operator has drained before the run.
+    pub(crate) drained: Vec<&'a NodeName>,
     /// See `resuming_groups`.
     pub(crate) resuming: BTreeSet<GroupName>,
     pub(crate) access: AccessTrials,
@@ -131,6 +134,7 @@ impl<'a> Run<'a> {
         emitter.redactor.learn(&known.members);
         // Later batches move to a new port only after the first one has joined.
         let seed_port = desired.first().filter(|_| !rollout.groups.is_empty()).map(|node| node.place.port);
+        let drained = observation.records.values().filter(|record| record.drained == Some(Drained::Asked));
         let resuming = plan.map(|plan| resuming_groups(desired, observation, plan)).unwrap_or_default();
         Self {
             config,
@@ -152,6 +156,7 @@ impl<'a> Run<'a> {
             rolling: Rolling::new(&config.policy, desired.len()),
             turns: GroupTurns::new(desired.iter().filter(|node| !resuming.contains(&node.group)), &config.policy),
             resuming,
+            drained: drained.map(|record| &record.name).collect(),
             access: AccessTrials::default(),
             once: tokio::sync::Mutex::default(),
             joint_changes: Vec::new(),

@@ -490,6 +490,7 @@ async fn reboot(node: &mut NodeRun<'_>) -> Result<(), Stop> {
         let link = node.link()?;
         checks::run_checks(node, &link, &rendered).await?;
     }
+    Box::pin(drain::repeat_drains(node)).await?;
     node.leaving = node.record.drained == Some(Drained::Stopped);
     drain::resume(node).await?;
     Ok(finish_as(node, &intent, if before == Phase::Failed { before } else { Phase::Ready }).await?)

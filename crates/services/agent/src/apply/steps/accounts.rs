@@ -29,6 +29,8 @@ pub(super) const NO_PASSWORD: &[u8] = b"*";
 const SHADOW_AGE_MAX: usize = 4;
 /// The shadow tools show this maximum age and all larger ones as "never".
 const AGELESS_DAYS: u32 = 10_000;
+/// A day of the last change from which no password ages. Some versions of PAM take an empty field for 1969.
+const DISTANT_DAY: &[u8] = b"80000";
 pub(super) const SHADOW_INACTIVE: usize = 6;
 pub(super) const SHADOW_EXPIRES: usize = 7;
 /// The day of expiry of a removed account. Administrators lock accounts with 0 or 1.
@@ -219,34 +221,17 @@ impl Accounts {
         self.end_ageing(name);
     }
 
-    /// After the maximum age, sshd would demand the current password, also of an account that has none.
-    fn end_ageing(&mut self, name: &str) {
-        let ages = self.shadow.field(name, SHADOW_AGE_MAX).is_some_and(is_limited_age);
-        if ages && self.lacks_password(name) && self.is_own(name) {
-            self.shadow.replace(name, SHADOW_AGE_MAX, b"");
+    /// After the maximum age, sshd would demand the current password, also of an account that has none. The maximum
+    /// stays, so that it applies as soon as anybody sets a password.
+    pub(super) fn end_ageing(&mut self, name: &str) {
+        let days_max = self.shadow.field(name, SHADOW_AGE_MAX).and_then(|days| days.parse::<u32>().ok());
+        if days_max.is_some_and(|days| days < AGELESS_DAYS)
+            && matches!(self.shadow.field(name, SHADOW_HASH), Some("!" | "!!" | "*" | "!*"))
+            && self.shadow.field(name, SHADOW_CHANGED) != Some("0")
+            && Ledger::of(&self.machine).is_none_or(|ledger| ledger.has_created_user(name))
+        {
+            self.shadow.replace(name, SHADOW_CHANGED, DISTANT_DAY);
         }
-    }
-
-    /// Before an account gets its first password: gives it the maximum age that the machine has for new accounts.
-    pub(super) fn begin_ageing(&mut self, name: &str) -> Result<(), StepError> {
-        if self.shadow.field(name, SHADOW_AGE_MAX) == Some("") && self.lacks_password(name) && self.is_own(name) {
-            let settings = super::files::read(&self.machine.inside("/etc/login.defs"))?.unwrap_or_default();
-            let settings = String::from_utf8_lossy(&settings);
-            let days = settings.lines().rev().find_map(|line| line.trim().strip_prefix("PASS_MAX_DAYS")).map(str::trim);
-            if let Some(days) = days.filter(|days| is_limited_age(days)) {
-                self.shadow.replace(name, SHADOW_AGE_MAX, days.as_bytes());
-            }
-        }
-        Ok(())
-    }
-
-    /// A locked password counts as one.
-    fn lacks_password(&self, name: &str) -> bool {
-        matches!(self.shadow.field(name, SHADOW_HASH), Some("!" | "!!" | "*" | "!*"))
-    }
-
-    fn is_own(&self, name: &str) -> bool {
-        Ledger::of(&self.machine).is_none_or(|ledger| ledger.has_created_user(name))
     }
 
     pub(super) fn ensure_shadow(&mut self, name: &str) {
@@ -267,10 +252,6 @@ impl Accounts {
         let first = differences.into_iter().find(|(_, differs)| *differs);
         first.map_or(Ok(()), |(what, _)| Err(StepError::Directory { name: user.name.clone(), what }))
     }
-}
-
-fn is_limited_age(days: &str) -> bool {
-    days.parse().is_ok_and(|days: u32| days < AGELESS_DAYS)
 }
 
 /// Days since 1970-01-01, the format in shadow.

@@ -6,7 +6,6 @@ mod crypt;
 use muster_cloudinit::{Lock, Password, Secret};
 
 use super::StepError;
-use super::account_files::is_usable;
 use super::accounts::{Accounts, SHADOW_CHANGED, SHADOW_HASH, lock, today};
 use super::undo::Ledger;
 use crate::apply::steps::context::Machine;
@@ -38,9 +37,6 @@ pub(super) async fn apply(machine: &Machine, password: &Password) -> Result<bool
             Some(crypt::hash(text.expose()).map_err(StepError::read(path))?)
         }
     };
-    if wanted.as_ref().is_some_and(|hash| is_usable(hash.as_bytes())) {
-        accounts.begin_ageing(user)?;
-    }
     if wanted.is_some() {
         let changed = if password.expire { 0 } else { today() };
         accounts.shadow.set(user, SHADOW_CHANGED, &changed.to_string());
@@ -48,6 +44,7 @@ pub(super) async fn apply(machine: &Machine, password: &Password) -> Result<bool
     let lock = if keeps_lock && !found.starts_with(['!', '*']) { Lock::AsIs } else { password.lock };
     let hash = locked(wanted.as_deref().unwrap_or(&found), lock);
     accounts.shadow.set(user, SHADOW_HASH, &hash);
+    accounts.end_ageing(user);
     let changed = accounts.changed();
     accounts.save()?;
     Ok(changed)

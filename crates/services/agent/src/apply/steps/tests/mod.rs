@@ -200,10 +200,13 @@ async fn an_account_ages_only_while_it_has_a_password() {
         muster_testkit::skipped("this machine has no useradd");
     }
     node.write("etc/login.defs", "PASS_MAX_DAYS\t90\n");
-    for (user, days) in [("eva", ""), ("{ name: eva, hashed_passwd: $6$salt$hash, lock_passwd: false }", "90")] {
+    let with_password = "{ name: eva, hashed_passwd: $6$salt$hash, lock_passwd: false }";
+    for (user, ages) in [("eva", false), (with_password, true)] {
         node.apply(&format!("users: [{user}]")).await.unwrap();
         let shadow = node.read("etc/shadow");
-        assert_eq!(shadow.lines().find(|line| line.starts_with("eva:")).unwrap().split(':').nth(4), Some(days));
+        let fields: Vec<&str> = shadow.lines().find(|line| line.starts_with("eva:")).unwrap().split(':').collect();
+        assert_eq!(fields[2].parse::<i64>().unwrap() <= super::accounts::today(), ages);
+        assert_eq!(fields[4], "90");
     }
 }
 
