@@ -1,6 +1,7 @@
 //! Starts Debian's servers for tests: unpacked by `cargo xtask setup`, run for one test on loopback, in separate namespaces that
 //! end with it. The machine's own files and servers are not affected.
 
+pub mod kubernetes;
 pub(crate) mod postgres;
 
 use std::io::{Read as _, Write as _};

@@ -2,7 +2,7 @@
 # A project with its own inventory and settings gets the same results over SSH and through the agents.
 export LC_ALL=C.UTF-8 PATH=$PWD/bin:$PATH
 echo '{ cluster: hosts, groups: { n: { image: debian-12, count: 2, cloud_init: { packages: [python3, rsync] } } } }' > hosts.yaml
-muster up hosts.yaml
+env muster up hosts.yaml
 ssh-keygen -qt ed25519 -N '' -f key
 on 'hosts:*' "useradd -m -G sudo deploy; echo deploy:of-the-test | chpasswd; systemctl start ssh
     for home in /root /home/deploy; do mkdir -p \$home/.ssh; echo $(cat key.pub) > \$home/.ssh/authorized_keys; done"
@@ -55,4 +55,4 @@ sed -i '1i localhost ansible_connection=local' production/hosts
 echo '[{ hosts: all, gather_facts: false, tasks: [debug: { msg: "played {{ ansible_play_hosts | join }}." }] }]' > all.yml
 expect 'played zeta[.]' muster play db-2 all.yml
 muster down lab --yes
-command muster down hosts --yes
+env muster down hosts --yes
