@@ -17,6 +17,23 @@ pub fn stripped(built: impl AsRef<Path>, temporary: impl AsRef<Path>) -> PathBuf
     folder.join("muster")
 }
 
+/// Installs the released program that a soak has built into `folder`, and returns its path.
+pub fn install_released(folder: &Path) -> PathBuf {
+    let Some(released) = std::env::var_os("MUSTER_TEST_RELEASED") else {
+        crate::skipped("`cargo xtask soak` builds the released program")
+    };
+    let program = folder.join("muster");
+    replace_program(&stripped(released, folder), &program);
+    program
+}
+
+/// Replaces a program that may be running, as a package manager does.
+pub fn replace_program(from: &Path, program: &Path) {
+    let new = program.with_extension("new");
+    crate::copy_program(from, &new);
+    fs_err::rename(new, program).expect("the folder can be written");
+}
+
 /// For a program from `stripped`: a `PATH` whose `gzip` has compressed it already.
 pub(crate) fn search_path(program: &Path) -> Option<String> {
     let folder = program.with_file_name("cached-gzip");

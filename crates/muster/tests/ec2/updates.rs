@@ -1,9 +1,7 @@
 //! Warnings of plans, encrypted volumes, and settings that change without new machines.
 
-use std::path::Path;
-
 use muster_testkit::ec2::Resource;
-use muster_testkit::{CloudMachines, Sandbox, copy_program, skipped, stripped};
+use muster_testkit::{CloudMachines, Sandbox, install_released, replace_program};
 
 use crate::{User, assert_says, new_sandbox};
 
@@ -120,16 +118,8 @@ fn security_groups_have_a_condition_and_are_in_the_preview_of_down() {
 #[test]
 #[ignore = "soak ec2"]
 fn tagged_machines_of_the_released_version_are_kept() {
-    let Some(released) = std::env::var_os("MUSTER_TEST_RELEASED") else {
-        skipped("`cargo xtask soak ec2` builds the released program")
-    };
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-    let program = folder.path().join("muster");
-    let install = |from: &Path| {
-        copy_program(from, &program.with_extension("new"));
-        fs_err::rename(program.with_extension("new"), &program).unwrap();
-    };
-    install(&stripped(released, folder.path()));
+    let program = install_released(folder.path());
     let user = User::of(Sandbox::new(&program), CloudMachines::new());
     user.cloud.add_image_with_agent(&program);
     let file = |all: &str, own: &str| {
@@ -140,7 +130,7 @@ fn tagged_machines_of_the_released_version_are_kept() {
     user.muster("up --yes").success();
     let first = ids();
 
-    install(new_sandbox().program());
+    replace_program(new_sandbox().program(), &program);
     assert_says(&user.muster("plan --detailed-exitcode").success(), "Nothing to do:");
     // The second change finds the machines with today's hashes.
     for team in ["b", "c"] {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use muster_testkit::{Output, PATIENCE, Qemu, Sandbox, guide, require_nodes, wait_for};
 
-const LIMIT: Duration = Duration::from_mins(30);
+const LIMIT: Duration = Duration::from_mins(45);
 
 pub(crate) fn running(file: &str) -> Sandbox {
     require_nodes();

@@ -1,8 +1,6 @@
 //! A cluster of the released program gets today's recipe while it still has the released agents.
 
-use std::path::Path;
-
-use muster_testkit::{PATIENCE, Sandbox, copy_program, skipped, stripped, wait_for};
+use muster_testkit::{PATIENCE, Sandbox, install_released, replace_program, stripped, wait_for};
 
 use crate::jobs::{as_root, wait_until_printed};
 use crate::production::{SSH, as_student, assert_says, up, with_directory};
@@ -22,16 +20,8 @@ fn wait_for_logins(sandbox: &Sandbox) {
 #[ignore = "soak slurm"]
 fn research_jobs_and_logins_outlast_the_upgrade_of_muster() {
     require_debian_nodes();
-    let Some(released) = std::env::var_os("MUSTER_TEST_RELEASED") else {
-        skipped("`cargo xtask soak slurm` builds the released program")
-    };
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-    let program = folder.path().join("muster");
-    let install = |from: &Path| {
-        copy_program(from, &program.with_extension("new"));
-        fs_err::rename(program.with_extension("new"), &program).unwrap();
-    };
-    install(&stripped(released, folder.path()));
+    let program = install_released(folder.path());
 
     let (sandbox, directory) = with_directory(Sandbox::new(&program).with_images());
     up(&sandbox, &directory).success();
@@ -45,7 +35,7 @@ fn research_jobs_and_logins_outlast_the_upgrade_of_muster() {
     as_student(&sandbox, "head-1", jobs).success();
     wait_until_printed(&sandbox, "squeue -h -j 1 -o %T", "RUNNING");
 
-    install(&stripped(env!("CARGO_BIN_EXE_muster"), env!("CARGO_TARGET_TMPDIR")));
+    replace_program(&stripped(env!("CARGO_BIN_EXE_muster"), env!("CARGO_TARGET_TMPDIR")), &program);
     as_root(&sandbox, "head-1", &format!("for path in {LOGIN_FILES}; do mount -o bind,ro $path $path; done")).success();
     assert_ne!(up(&sandbox, &file).code, 0);
     as_root(&sandbox, "head-1", "grep read.sh /usr/local/sbin/slurm-check && systemctl restart sssd").success();

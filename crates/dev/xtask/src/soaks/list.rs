@@ -98,7 +98,7 @@ pub const SOAKS: &[Soak] = &[
                `slurm`, the sequences of edits of all known failures, and sequences that set, change and remove \
                every setting. It passes if all violations are known failures.",
         sources: &[PROGRAM, SANDBOX, HOSTS, CONTROLLER, EDITS, &["crates/app/authoring", "recipes"]],
-        work: Work::Tests(Tests::new("--workspace --test edits", &["recipes::", "sequences::"]).at_once(1)),
+        work: Work::Tests(Tests::new("--workspace --test edits", &["recipes::", "sequences::"]).at_once(2)),
     },
     Soak {
         name: "healing",
@@ -118,7 +118,8 @@ pub const SOAKS: &[Soak] = &[
         name: "recipes",
         what: "Runs `muster recipe test` for the built-in recipes with a guide, and the commands of these guides: \
                scaling under load, power failures, replaced machines, a restart of the cluster, and a killed `up`. \
-               Also builds an image with software from PyPI, an archive and another apt repository.",
+               Also builds an image with software from PyPI, an archive and another apt repository, and recovers \
+               Swarm and Kubernetes from the loss of their majority.",
         sources: &[PROGRAM, SANDBOX, RECIPES],
         work: Work::Tests(
             Tests::new(
@@ -133,7 +134,8 @@ pub const SOAKS: &[Soak] = &[
         what: "Operates `examples/site.yaml` from outside, over TLS: pushes an image, runs it from Galaxy, adds and \
                removes nodes, and receives alerts. Compares the open ports of all nodes with the plan, and runs the \
                queries of Grafana's dashboards. Tests the routes of the proxy, other applications behind it, ACME \
-               with pebble, and limits and usage of containers in a virtual machine.",
+               with pebble, health checks of effects, and playbooks against Ansible over SSH. In virtual machines: \
+               limits and usage of containers, and Galaxy on a volume that outlasts its machine.",
         sources: &[PROGRAM, SANDBOX, RECIPES, &["examples/site.yaml", "docs/guides/site.md"]],
         work: Work::Tests(
             Tests::new("--workspace --test recipes", &["site::"]).at_once(1).with_packages(&["skopeo", "jq"]),
@@ -199,7 +201,8 @@ pub const SOAKS: &[Soak] = &[
         what: "Runs Slurm with its settings for production. On virtual machines: MPI in homes on NFS, and the \
                confinement of memory, processes and stand-ins for GPUs. On sandbox nodes: modules, LDAP, the loss of \
                the head with and without a backup controller, and elastic nodes that fail or hold data. On the test \
-               server of EC2: elastic nodes. On existing hosts: ids, GPUs, updates, Snakemake and submitit.",
+               server of EC2: elastic nodes. On existing hosts: ids, GPUs, updates, Snakemake and submitit. \
+               Also adds and removes nodes and hosts while jobs run, and upgrades a cluster of the released program.",
         sources: &[
             PROGRAM,
             SANDBOX,
@@ -317,7 +320,7 @@ pub const SOAKS: &[Soak] = &[
                repeats them: the host must have one agent, and afterwards its old files. A controller moves the node \
                of an offline host to a spare, and reboots a host whose agent hangs. A QEMU machine with Debian \
                becomes a node, is rebooted, and is restored. Another one runs jobs of Slurm, and is removed \
-               meanwhile.",
+               meanwhile. Hosts with ufw and firewalld get rules, and afterwards have only their own again.",
         sources: &[PROGRAM, HOSTS, CONTROLLER, &["recipes/slurm"]],
         work: Work::Tests(Tests::new(
             "--workspace --test ssh_hosts",

@@ -10,9 +10,9 @@ expect() {
     grep -Eq -- "$1" <<<"$output" || { echo "expected '$1' from ${*:2}, but got: $output" >&2; return 1; }
 }
 
-# Like `expect`, for up to five minutes.
+# Like `expect`, for up to five minutes, or $PATIENCE seconds.
 eventually() {
-    local end=$((SECONDS + 300))
+    local end=$((SECONDS + ${PATIENCE:-300}))
     until expect "$@" 2>/dev/null; do
         [ $SECONDS -lt $end ] || { expect "$@"; return; }
         sleep 2
