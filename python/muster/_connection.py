@@ -17,6 +17,9 @@ from muster._errors import Error, Unreachable, of_response
 
 # Longer than the controller lets any request wait.
 TIMEOUT_SECONDS = 120
+YEAR_SECONDS = 365 * 24 * 3600
+# A flag of OpenSSL, for which the module `ssl` has no name.
+NO_CHECK_TIME = 0x200000
 # Until the next of several addresses is tried.
 CONNECT_SECONDS = 5
 # For requests that can be repeated: longer than a restart of the controller.
@@ -146,7 +149,7 @@ class TlsConnection(Connection):
     def _trusting_context(self) -> ssl.SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname = False
-        context.load_verify_locations(cadata=self._fetch_ca())
+        context.load_verify_locations(cadata=self._renewed(self._fetch_ca()))
         if self._certificate is not None:
             # The module `ssl` reads keys only from files.
             with tempfile.TemporaryDirectory() as private:
@@ -155,6 +158,20 @@ class TlsConnection(Connection):
                 path.write_text(self._certificate)
                 context.load_cert_chain(path)
         return context
+
+    def _renewed(self, first: bytes) -> bytes:
+        """The latest certificate for the key of the CA. The fingerprint is that of its first one, which may have expired."""
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.check_hostname = False
+        context.load_verify_locations(cadata=first)
+        if all(ssl.cert_time_to_seconds(str(ca["notAfter"])) > time.time() + YEAR_SECONDS for ca in context.get_ca_certs()):
+            return first
+        context.verify_flags |= NO_CHECK_TIME
+        _, answer = _exchange(self._connect(context), "GET", "/api/v1/ca/renewed", None, {})
+        try:
+            return ssl.PEM_cert_to_DER_cert(answer.decode().strip())
+        except ValueError:
+            return first
 
     def _fetch_ca(self) -> bytes:
         """Without credentials, since the server is not verified yet."""

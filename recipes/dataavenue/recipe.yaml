@@ -56,6 +56,7 @@ test:
     command: |
       curl -fsS -H @/etc/dataavenue/headers -H 'X-URI: s3://storage-1:80/kept/note' localhost:8080/dataavenue/rest/file | grep stored
   loses_data: [storage]
+  ignore: [/etc/object-storage/proxy.conf, /etc/object-storage/secret_key] # they have the key for the kept data
   removed: { on: storage-1, command: grep -rx stored /srv/objects }
   foreign_write: { on: storage-1, command: "install -D /etc/os-release /srv/objects/disk/objects/1.data" }
   foreign_verify: { on: storage-1, command: "cmp /etc/os-release /srv/objects/disk/objects/1.data" }

@@ -8,7 +8,7 @@ systems:
 
 vars:
   ca: { type: text, default: vpn, help: the CA of `muster ca` whose certificates may connect }
-  address: { type: text, default: "", pattern: "[A-Za-z0-9.:-]*", help: the name or address to which clients connect; by default those of the nodes }
+  address: { type: text, default: "", pattern: "[A-Za-z0-9.:-]*", help: the name or address to which clients connect; by default the public ones of the nodes }
   port: { type: number, default: 443, min: 1, max: 65535, help: port of the server }
   protocol: { type: text, default: tcp, choices: [tcp, udp], help: udp is faster where it is not blocked }
   network: { type: text, default: 10.213.0.0/24, pattern: "([0-9]{1,3}\\.){3}0/24", help: the addresses of clients }

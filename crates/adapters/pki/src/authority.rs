@@ -1,5 +1,7 @@
 //! A cluster's certificate authority (CA), stored in its owner's state.
 
+pub(crate) mod rotation;
+
 use std::collections::BTreeSet;
 
 use aws_lc_rs::hmac;
@@ -24,6 +26,10 @@ use crate::{PkiError, Validity, certificate_validity, issued_nodes, keyring};
 
 const CA_KEY: &str = "ca.key";
 const CA_CERTIFICATE: &str = "ca.crt";
+/// A later certificate for the same key and name. The first one stays: machines and clients know the CA by its hash, and
+/// agents do not check its validity.
+const CA_RENEWAL: &str = "ca.renewed.crt";
+const CA_RENEWED_BEFORE: SignedDuration = SignedDuration::from_hours(24 * 2 * 365);
 /// A stored certificate is renewed when it is valid for less than this.
 const RENEWED_BEFORE: SignedDuration = SignedDuration::from_hours(24 * 30);
 /// Largest certificate request; one with a P-256 key takes a few hundred bytes.
@@ -35,6 +41,9 @@ pub struct Authority {
     cluster: ClusterName,
     ca_pem: String,
     ca_der: CertificateDer<'static>,
+    renewed_pem: String,
+    rotation: rotation::Stored,
+    trusted_pem: String,
     not_after: Timestamp,
     issuer: Issuer,
     digest_key: hmac::Key,
@@ -84,12 +93,48 @@ impl Authority {
             if let Some(found) = found {
                 return Ok((Vec::new(), (String::from_utf8_lossy(&found.content).into_owned(), pair)));
             }
-            let subject = Subject::organization(cluster.as_str()).named("muster CA");
-            let template = Template::new(Profile::Authority, subject, Validity::days(Timestamp::now(), CA_DAYS))?;
-            let pem = template.self_signed(&pair)?;
+            let pem = self_signed(cluster, "muster CA", &pair)?;
             Ok((vec![Write::put(CA_KEY, pair.serialize_pem()), Write::put(CA_CERTIFICATE, pem.clone())], (pem, pair)))
         })?;
-        Self::assemble(documents, cluster, ca_pem, pair)
+        let mut authority = match Self::assemble(documents, cluster, ca_pem.clone(), pair) {
+            // A rotation has come between the two reads.
+            Err(_) if documents.text(CA_CERTIFICATE)?.is_some_and(|now| now != ca_pem) => {
+                return Self::open_or_create(documents, cluster);
+            }
+            result => result?,
+        };
+        authority.renew_if_due(Timestamp::now())?;
+        Ok(authority)
+    }
+
+    /// Gives the CA a later certificate for the same key if it is about to end, or has ended.
+    pub fn renew_if_due(&mut self, now: Timestamp) -> Result<(), PkiError> {
+        let is_due = |end: Timestamp| end.duration_since(now) < CA_RENEWED_BEFORE;
+        if !is_due(self.not_after) {
+            return Ok(());
+        }
+        let own = |pem: String| {
+            let der = one_certificate(&pem).filter(|der| crate::is_trusted(der, &self.ca_pem))?;
+            Some((certificate_validity(&der)?.1, pem))
+        };
+        if let Some(stored) = self.documents.text(CA_RENEWAL)?.and_then(own).filter(|(end, _)| !is_due(*end)) {
+            (self.not_after, self.renewed_pem) = stored;
+            return Ok(());
+        }
+
+        // With the same beginning, it is also valid if this machine's clock is ahead.
+        let not_before = certificate_validity(&self.ca_der).map_or(now, |(start, _)| start);
+        let validity = Validity { not_before, ..Validity::days(now, CA_DAYS) };
+        (self.not_after, self.renewed_pem) = (validity.not_after, self.issuer.renewed(validity)?);
+        if self.is_current()? {
+            self.documents.put(CA_RENEWAL, self.renewed_pem.clone())?;
+        }
+        Ok(())
+    }
+
+    /// False for a CA that a rotation has replaced.
+    pub fn is_current(&self) -> Result<bool, PkiError> {
+        Ok(self.documents.text(CA_CERTIFICATE)?.as_ref() == Some(&self.ca_pem))
     }
 
     fn assemble(documents: &Documents, cluster: &ClusterName, ca_pem: String, pair: KeyPair) -> Result<Self, PkiError> {
@@ -109,14 +154,15 @@ impl Authority {
             return Err(PkiError::OtherCluster { path, expected: cluster.clone(), found: found.to_owned() });
         }
         let (_, not_after) = certificate_validity(&ca_der).ok_or_else(|| damaged("its validity period is invalid"))?;
-        if not_after <= Timestamp::now() {
-            return Err(PkiError::CaExpired { path });
-        }
+        let rotation = rotation::Stored::read(documents)?;
         let digest_key = hmac::Key::new(hmac::HMAC_SHA256, pair.serialized_der());
         let issuer = Issuer::new(&parsed, pair);
         Ok(Self {
             documents: documents.clone(),
             cluster: cluster.clone(),
+            renewed_pem: ca_pem.clone(),
+            trusted_pem: rotation.trusted_with(&ca_pem),
+            rotation,
             ca_pem,
             ca_der,
             not_after,
@@ -130,7 +176,26 @@ impl Authority {
         hex::encode(hmac::sign(&self.digest_key, content))
     }
 
-    /// The certificate that nodes trust, PEM: it is part of the bootstrap document.
+    /// The certificates that nodes trust, PEM: two during a rotation.
+    pub fn trusted_pem(&self) -> &str {
+        &self.trusted_pem
+    }
+
+    /// The latest certificate of its key, for programs that check its validity.
+    pub fn renewed_pem(&self) -> &str {
+        &self.renewed_pem
+    }
+
+    pub fn not_after(&self) -> Timestamp {
+        self.not_after
+    }
+
+    /// Those beside its keys.
+    pub fn documents(&self) -> &Documents {
+        &self.documents
+    }
+
+    /// The first certificate of its key, PEM.
     pub fn ca_pem(&self) -> &str {
         &self.ca_pem
     }
@@ -217,6 +282,7 @@ impl Authority {
             let certificate = self.issuer.sign(&make(Validity::days(now, OPERATOR_DAYS))?, &pair)?;
             let key = pair.serialize_pem();
             let writes = vec![Write::put(&key_name, key.clone()), Write::put(&certificate_name, certificate.clone())];
+            let writes = if self.is_current()? { writes } else { Vec::new() };
             Ok((writes, Identity { certificate_pem: certificate, key_pem: Redacted::new(key) }))
         })
     }
@@ -298,6 +364,11 @@ impl Authority {
             && parsed.public_key().raw == pair.subject_public_key_info()
             && parsed.verify_signature(Some(ca.public_key())).is_ok()
     }
+}
+
+fn self_signed(cluster: &ClusterName, name: &str, pair: &KeyPair) -> Result<String, PkiError> {
+    let subject = Subject::organization(cluster.as_str()).named(name);
+    Template::new(Profile::Authority, subject, Validity::days(Timestamp::now(), CA_DAYS))?.self_signed(pair)
 }
 
 /// Compares the numbers from RFC 5480, since the representation in libraries changes between versions.

@@ -19,8 +19,6 @@ pub enum PkiError {
     KeyMismatch { path: String },
     #[error("the CA in {path} belongs to the cluster {found}, not {expected}")]
     OtherCluster { path: String, expected: ClusterName, found: String },
-    #[error("the CA in {path} has expired")]
-    CaExpired { path: String },
     #[error("cannot create a key")]
     Generate { source: rcgen::Error },
     #[error("the operating system provided no random bytes")]
@@ -55,7 +53,6 @@ impl PkiError {
                  the cluster again"
             }
             Self::OtherCluster { .. } => "the keys were moved or copied: every cluster has its own CA",
-            Self::CaExpired { .. } => "check the clock of this machine; if it is right, create the cluster again",
             Self::Request { .. } | Self::Certificate { .. } | Self::NodeKey { .. } => {
                 "the node may be damaged or not genuine: replace it"
             }

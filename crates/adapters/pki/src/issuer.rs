@@ -147,6 +147,11 @@ impl Issuer {
         Self { key, subject, key_id: stated.unwrap_or(KeyIdMethod::Sha256) }
     }
 
+    /// Another certificate of this CA for itself, PEM.
+    pub(crate) fn renewed(&self, validity: Validity) -> Result<String, PkiError> {
+        Template::new(Profile::Authority, self.subject.clone(), validity)?.self_signed(&self.key)
+    }
+
     pub(crate) fn subject(&self) -> &Subject {
         &self.subject
     }

@@ -21,12 +21,13 @@ mod signed_command;
 mod subject;
 mod token;
 
+pub use authority::rotation::{Rotation, RotationStage};
 pub use authority::{Authority, Identity};
 pub use certificate::{OPERATOR_DAYS, Validity, certificate_serial};
 pub use der::pem_blocks;
 pub use error::PkiError;
 pub use issued_nodes::revoked_of_nodes;
-pub use node::NodeKey;
+pub use node::{NodeKey, is_trusted};
 pub use peer::{Peer, certificate_validity, peer_identity};
 pub use secret_keys::{RecipeAuthority, derived_ssh_key, ssh_public_key};
 pub use secrets::{SecretForm, SecretShape, Secrets};

@@ -49,7 +49,7 @@ impl NodeKey {
         Template::new(Profile::Unenrolled, subject, validity)?.self_signed(&self.pair)
     }
 
-    /// Checks that a certificate is for this key and this node, and signed by this CA. Its validity period is not checked: the
+    /// Checks that a certificate is for this key and this node, and signed by one of these CAs. Its validity period is not checked: the
     /// clock of a machine that has just booted may be wrong, and the node's peers check it.
     pub fn check_certificate(
         &self,
@@ -60,11 +60,9 @@ impl NodeKey {
     ) -> Result<Validity, PkiError> {
         let refused = |detail: &str| PkiError::Certificate { node: node.clone(), detail: detail.to_owned() };
         let der = one_certificate(certificate_pem).ok_or_else(|| refused("not a single certificate in PEM format"))?;
-        let ca_der =
-            one_certificate(ca_pem).ok_or_else(|| refused("the CA is not a single certificate in PEM format"))?;
+
         let (_, found) = X509Certificate::from_der(&der).map_err(|_| refused("it is invalid"))?;
-        let (_, ca) = X509Certificate::from_der(&ca_der).map_err(|_| refused("the CA certificate is invalid"))?;
-        if found.issuer().as_raw() != ca.subject().as_raw() || found.verify_signature(Some(ca.public_key())).is_err() {
+        if !is_trusted(&der, ca_pem) {
             return Err(refused("it was not signed by the cluster's CA"));
         }
         if found.public_key().raw != self.pair.subject_public_key_info() {
@@ -79,6 +77,16 @@ impl NodeKey {
             certificate_validity(&der).ok_or_else(|| refused("its validity period is invalid"))?;
         Ok(Validity { not_before, not_after })
     }
+}
+
+/// Whether one of the CAs in a PEM text has signed a certificate.
+pub fn is_trusted(certificate_der: &[u8], ca_pem: &str) -> bool {
+    let Ok((_, found)) = X509Certificate::from_der(certificate_der) else { return false };
+    CertificateDer::pem_slice_iter(ca_pem.as_bytes()).flatten().any(|der| {
+        X509Certificate::from_der(&der).is_ok_and(|(_, ca)| {
+            found.issuer().as_raw() == ca.subject().as_raw() && found.verify_signature(Some(ca.public_key())).is_ok()
+        })
+    })
 }
 
 /// The certificate in a PEM text that contains exactly one.

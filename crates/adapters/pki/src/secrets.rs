@@ -181,6 +181,10 @@ impl Secrets {
         self.current.get(name)
     }
 
+    pub fn names(&self) -> impl Iterator<Item = &String> {
+        self.current.keys()
+    }
+
     /// The values that must not appear in output: the current and the previous ones.
     pub fn values(&self) -> impl Iterator<Item = &Redacted<String>> {
         self.current.values().chain(self.previous.values().flatten())

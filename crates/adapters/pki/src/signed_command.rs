@@ -17,7 +17,7 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer as _;
 
 use crate::authority::Identity;
-use crate::node::one_certificate;
+use crate::node::{is_trusted, one_certificate};
 use crate::peer::{Peer, identity_of};
 use crate::{PkiError, certificate_validity};
 
@@ -150,10 +150,7 @@ fn verify<'a>(
 ) -> Result<Verified<'a>, SignedCommandError> {
     let (certificate_der, signature, body) = parts(signed).ok_or(SignedCommandError::Unsigned)?;
     let (_, certificate) = X509Certificate::from_der(certificate_der).map_err(|_| SignedCommandError::Unsigned)?;
-    let ca_der = one_certificate(ca_pem).ok_or(SignedCommandError::Stranger)?;
-    let (_, ca) = X509Certificate::from_der(&ca_der).map_err(|_| SignedCommandError::Stranger)?;
-    let by_ca = certificate.issuer().as_raw() == ca.subject().as_raw()
-        && certificate.verify_signature(Some(ca.public_key())).is_ok();
+    let by_ca = is_trusted(certificate_der, ca_pem);
     let operator = match identity_of(&certificate) {
         Some(Peer::Operator { cluster: of, name }) if by_ca && !certificate.is_ca() && of == *cluster => name,
         _ => return Err(SignedCommandError::Stranger),

@@ -1,9 +1,11 @@
 //! The settings of one node's tunnel, as the owner sends them. They contain no secret.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use muster_types::Timestamp;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
 use crate::{PublicKey, Range};
@@ -20,6 +22,9 @@ pub struct Config {
     pub peers: Vec<Peer>,
     /// Only hubs have any.
     pub invitations: Vec<OpenInvitation>,
+    /// When the hub drops these people by itself. Agents before version 0.4 ignore this, which their digest shows.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub expiries: BTreeMap<PublicKey, Timestamp>,
 }
 
 /// What cannot change without a restart of the tunnel.
@@ -66,7 +71,10 @@ pub struct OpenInvitation {
 impl Config {
     /// Equal for settings that differ only in their serial number.
     pub fn digest(&self) -> String {
-        let content = serde_json::json!([self.interface, self.peers, self.invitations]);
+        let mut content = json!([self.interface, self.peers, self.invitations]);
+        if !self.expiries.is_empty() {
+            content = json!([content, self.expiries]);
+        }
         hex::encode(&Sha256::digest(content.to_string())[..16])
     }
 

@@ -62,6 +62,15 @@ impl Folder {
         self.write("config.json", config)
     }
 
+    /// Whether the node has returned to the address at its site.
+    pub fn has_left(&self) -> bool {
+        matches!(self.read("left.json"), Ok(Some(true)))
+    }
+
+    pub fn set_left(&self, has_left: bool) -> io::Result<()> {
+        if has_left == self.has_left() { Ok(()) } else { self.write("left.json", &has_left) }
+    }
+
     pub(crate) fn has_config(&self) -> bool {
         self.0.join("config.json").exists()
     }

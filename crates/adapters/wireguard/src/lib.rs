@@ -10,6 +10,7 @@ mod message;
 mod paths;
 mod profile;
 mod range;
+mod sources;
 mod status;
 mod tunnel;
 
@@ -20,5 +21,5 @@ pub use invitation::Token;
 pub use keys::{KeyError, PrivateKey, PublicKey};
 pub use profile::{Profile, qr_code};
 pub use range::{NETWORKS_SCRIPT, Range, RangeError, networks_in};
-pub use status::{CONFIGURE, Driver, KEY, PART, PROGRAM_HASH, PeerStatus, REMOVE, REPORT, Report, Status};
+pub use status::{CONFIGURE, Driver, KEY, LEAVE, PART, PROGRAM_HASH, PeerStatus, REMOVE, REPORT, Report, Status};
 pub use tunnel::run;

@@ -16,6 +16,8 @@ const HUB_PROBE_EVERY: u64 = 1_000;
 const HUB_SILENCE_MAX: u64 = 3_500;
 /// A hub that has restarted needs a new handshake, for which WireGuard by itself waits 15 s.
 const HUB_RETRY_AFTER: u64 = 5_000;
+/// A hub then forgets the time of a node's last handshake. It would ignore a node that returns with an earlier clock.
+const NODE_RESET_AFTER: u64 = 15_000;
 const NEIGHBOUR_PROBE_EVERY: u64 = 2_000;
 /// In large sites, neighbours are probed less often.
 const PROBE_SPACING: u64 = 20;
@@ -144,7 +146,13 @@ impl Paths {
                     link.follow_neighbour(now, handshakes.contains(&link.peer.key), neighbour_every);
                     matches!(link.direct, Direct::Used { .. }).then_some(neighbour_every)
                 }
-                Role::Node | Role::Person => None,
+                Role::Node => {
+                    if link.heard_at.take_if(|heard| now > *heard + NODE_RESET_AFTER).is_some() {
+                        link.since = now;
+                    }
+                    None
+                }
+                Role::Person => None,
             };
             // Each tick until the first reply.
             let is_due = |every| link.heard_at.is_none() || link.probed_at.is_none_or(|probed| now >= probed + every);

@@ -16,6 +16,8 @@ pub const PART: &str = "vpn";
 pub const KEY: AgentRoute<(), (PublicKey, Vec<InterfaceAddress>)> = AgentRoute::post("its key", "/v1/vpn/key");
 /// Answers when the tunnel has these settings, or newer ones.
 pub const CONFIGURE: AgentRoute<Config, Status> = AgentRoute::post("its tunnel", "/v1/vpn/config");
+/// The node returns to the address at its site, while its tunnel still runs. Agents before version 0.4 lack this route.
+pub const LEAVE: AgentRoute<(), ()> = AgentRoute::post("its return to its site", "/v1/vpn/leave");
 pub const REMOVE: AgentRoute<(), ()> = AgentRoute::post("the removal of its tunnel", "/v1/vpn/remove");
 pub const REPORT: AgentRoute<(), Report> = AgentRoute::get("its tunnel", "/v1/vpn");
 /// The SHA-256 of the program that a hub offers to invited machines.
@@ -63,6 +65,9 @@ pub struct PeerStatus {
     /// Where its last packet came from, or where it is tried.
     pub endpoint: Option<SocketAddr>,
     pub handshake_age_ms: Option<u64>,
+    /// The addresses from which its packets come in turn, if two machines have its key.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rivals: Vec<SocketAddr>,
 }
 
 impl Report {

@@ -18,6 +18,7 @@ use crate::device::{Device, remove_own};
 use crate::folder::{RELOAD, Registrations, STOP};
 use crate::message::Message;
 use crate::paths::Paths;
+use crate::sources::Sources;
 use crate::{Config, Folder, PROBE_PORT, Peer, PeerStatus, PrivateKey, PublicKey, Role, Status, TunnelError};
 
 const TICK: Duration = Duration::from_millis(500);
@@ -55,6 +56,7 @@ pub(crate) struct Tunnel {
     ticks: Interval,
     lookups: FuturesUnordered<BoxFuture<'static, (String, Vec<SocketAddr>)>>,
     resolve_at: u64,
+    sources: BTreeMap<PublicKey, Sources>,
     registrations: Registrations,
     /// When temporary keys were used, if that was in this process.
     used_at: BTreeMap<PublicKey, u64>,
@@ -94,6 +96,7 @@ impl Tunnel {
             ticks,
             lookups: FuturesUnordered::new(),
             resolve_at: 0,
+            sources: BTreeMap::new(),
             registrations,
             used_at: BTreeMap::new(),
             registers: None,
@@ -203,8 +206,12 @@ impl Tunnel {
                 }));
             }
         }
-        let peers = self.device.peers().await?.into_iter();
-        let handshakes = peers.filter_map(|(key, state)| state.handshake_age.map(|_| key)).collect();
+        let peers = self.device.peers().await?;
+        self.sources.retain(|key, _| peers.contains_key(key));
+        for (key, state) in &peers {
+            self.sources.entry(*key).or_default().see(state.endpoint, now);
+        }
+        let handshakes = peers.into_iter().filter_map(|(key, state)| state.handshake_age.map(|_| key)).collect();
         let probes = self.paths.tick(now, &handshakes);
         self.device.apply(self.paths.settings(now)).await?;
         for (to, probe) in probes {
@@ -221,6 +228,7 @@ impl Tunnel {
     /// Those of the settings, and those of invitations.
     fn peers(&self, now: u64) -> Vec<Peer> {
         let mut peers = self.config.peers.clone();
+        peers.retain(|peer| self.config.expiries.get(&peer.key).is_none_or(|end| Timestamp::now() < *end));
         for invitation in &self.config.invitations {
             let is_open = match self.registrations.get(&invitation.key) {
                 Some(&key) => {
@@ -269,7 +277,13 @@ impl Tunnel {
         let peers = self.paths.peers(now).map(|(peer, is_connected)| {
             let state = states.get(&peer.key).copied().unwrap_or_default();
             let handshake_age_ms = state.handshake_age.and_then(|age| age.as_millis().try_into().ok());
-            PeerStatus { address: peer.address, is_connected, endpoint: state.endpoint, handshake_age_ms }
+            let rivals = self
+                .sources
+                .get(&peer.key)
+                .filter(|_| peer.role == Role::Node)
+                .map(Sources::alternating)
+                .unwrap_or_default();
+            PeerStatus { address: peer.address, is_connected, endpoint: state.endpoint, handshake_age_ms, rivals }
         });
         Ok(Status {
             version: env!("CARGO_PKG_VERSION").to_owned(),

@@ -18,6 +18,7 @@ pub mod open;
 pub mod registry;
 pub mod remove;
 pub mod resources;
+pub mod rotation;
 pub mod run;
 pub mod select;
 pub mod state;

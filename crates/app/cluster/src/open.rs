@@ -303,13 +303,14 @@ impl Opened {
     pub fn engine(&self, command: &str, orders: EngineOptions) -> Result<Ready, Failure> {
         let (sender, events) = mpsc::channel(EVENTS_MAX);
         let (ca_pem, links): (String, Arc<dyn AgentLinks>) = match &self.authority {
-            Some(authority) => (authority.ca_pem().to_owned(), Arc::new(self.links()?)),
+            Some(authority) => (authority.trusted_pem().to_owned(), Arc::new(self.links()?)),
             None => (String::new(), Arc::new(NoAgents)),
         };
         let engine = Engine::new(EngineConfig {
             store: Arc::clone(&self.store),
             providers: self.providers.clone(),
             ca_pem,
+            first_ca_pem: self.authority.as_ref().map(|it| it.first_pem().to_owned()).unwrap_or_default(),
             links,
             holder: holder(&format!("muster {command}"))?,
             concurrency_max: orders.parallel,

@@ -7,13 +7,18 @@ use std::time::Duration;
 use axum::Router;
 use axum::routing::get;
 use muster_app::error::Failure;
+use muster_cluster::controller_dir::ControllerDir;
 use muster_pki::Authority;
 use muster_server::{Controller, Description};
 use muster_transport::{ServerCertificate, ServerTls, fingerprint};
+use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::Endpoint;
 
 const RENEWAL_INTERVAL: Duration = Duration::from_mins(10);
+/// Another process rotates the CA.
+const ROTATION_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) struct Identity {
     pub(super) tls: ServerTls,
@@ -22,38 +27,70 @@ pub(super) struct Identity {
 }
 
 pub(super) fn open(authority: &Authority, endpoint: &Endpoint) -> Result<Identity, Failure> {
+    // Certificates of former keys count only if the list of operators has their fingerprints.
     let tls =
-        ServerTls::open_to_all(authority.ca_pem(), certificate(authority, endpoint)?).map_err(anyhow::Error::from)?;
+        ServerTls::open_to_all(&authority.all_pem(), certificate(authority, endpoint)?).map_err(anyhow::Error::from)?;
     Ok(Identity { tls, fingerprint: fingerprint(authority.ca_der()) })
 }
 
 /// For clients whose TLS library needs the certificate of the CA, but that know only its fingerprint.
-pub(super) fn publish(controller: &mut Controller, authority: &Authority) {
-    let pem = authority.ca_pem().to_owned();
-    controller.public_routes(Router::new().route("/api/v1/ca", get(move || std::future::ready(pem.clone()))));
+fn publish(controller: &mut Controller, authority: &watch::Sender<Authority>) {
+    let route = |pem: fn(&Authority) -> &str| {
+        let authority = authority.subscribe();
+        get(move || std::future::ready(pem(&authority.borrow()).to_owned()))
+    };
+    let routes = Router::new().route("/api/v1/ca", route(Authority::ca_pem));
+    controller.public_routes(routes.route("/api/v1/ca/renewed", route(Authority::renewed_pem)));
 }
 
 pub(super) fn describe(api: &mut Description) {
     api.add("GET /api/v1/ca", "caCertificate", "The certificate of the controller's CA, in PEM")
         .note("Trust it only if the SHA-256 of its DER is the fingerprint that `muster serve` prints.")
         .returns_as::<String>(200, "text/plain");
+    api.add("GET /api/v1/ca/renewed", "renewedCaCertificate", "The latest certificate for the same key, in PEM")
+        .note("For clients that check the validity of the CA. Fetch it over a connection that the first one verifies.")
+        .returns_as::<String>(200, "text/plain");
 }
 
-/// Renews the certificate while the controller runs. Open connections are not affected.
-pub(super) fn keep_renewed(controller: &mut Controller, authority: Authority, endpoint: &Endpoint, tls: ServerTls) {
-    let endpoint = endpoint.clone();
+/// Renews the certificates while the controller runs, and follows a rotation. Open connections are not affected.
+pub(super) fn keep_renewed(
+    controller: &mut Controller,
+    dir: &ControllerDir,
+    endpoint: &Endpoint,
+    tls: ServerTls,
+) -> Result<(), Failure> {
+    let (authority, dir, endpoint) = (watch::Sender::new(dir.authority()?), dir.clone(), endpoint.clone());
+    publish(controller, &authority);
     controller.service("renewal of the certificate", |token| async move {
-        token.run_until_cancelled(renew(&authority, &endpoint, &tls)).await;
+        token.run_until_cancelled(renew(&authority, || dir.authority(), &endpoint, &tls)).await;
         Ok::<(), Infallible>(())
     });
+    Ok(())
 }
 
-async fn renew(authority: &Authority, endpoint: &Endpoint, tls: &ServerTls) -> Infallible {
+async fn renew(
+    authority: &watch::Sender<Authority>,
+    open: impl Fn() -> Result<Authority, Failure>,
+    endpoint: &Endpoint,
+    tls: &ServerTls,
+) -> Infallible {
+    let mut renewed_at = Instant::now();
     loop {
-        tokio::time::sleep(RENEWAL_INTERVAL).await;
-        match certificate(authority, endpoint) {
-            Ok(certificate) => tls.show(certificate),
-            Err(failure) => tracing::warn!("cannot renew the certificate of the controller: {}", failure.message()),
+        tokio::time::sleep(ROTATION_INTERVAL).await;
+        // The database may be slow, or away.
+        let known = authority.subscribe();
+        let is_current = tokio::task::spawn_blocking(move || known.borrow().is_current()).await;
+        if renewed_at.elapsed() < RENEWAL_INTERVAL && !matches!(is_current, Ok(Ok(false))) {
+            continue;
+        }
+        renewed_at = Instant::now();
+        let renewed = open().and_then(|current| {
+            tls.trust(&current.all_pem()).map_err(anyhow::Error::from)?;
+            tls.show(certificate(&current, endpoint)?);
+            Ok(authority.send_replace(current))
+        });
+        if let Err(failure) = renewed {
+            tracing::warn!("cannot renew the certificate of the controller: {}", failure.message());
         }
     }
 }
@@ -95,7 +132,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_running_controller_replaces_an_expired_certificate() {
-        let authority = Authority::open_or_create(&Documents::in_memory(), &"controller".parse().unwrap()).unwrap();
+        let documents = Documents::in_memory();
+        let open = || Ok::<_, Failure>(Authority::open_or_create(&documents, &"controller".parse().unwrap())?);
+        let authority = open().unwrap();
         let old = authority.operator_at("old", Timestamp::now() - Duration::from_hours(400 * 24)).unwrap();
         let old = ServerCertificate::new(&old.certificate_pem, &old.key_pem).unwrap();
         let tls = ServerTls::open_to_all(authority.ca_pem(), old).unwrap();
@@ -103,7 +142,9 @@ mod tests {
         assert!(!is_valid());
         let endpoint =
             Endpoint { listen: ([127, 0, 0, 1], 0).into(), names: Vec::new(), advertised: None, group: None };
-        tokio::time::timeout(RENEWAL_INTERVAL * 2, renew(&authority, &endpoint, &tls)).await.unwrap_err();
+        tokio::time::timeout(RENEWAL_INTERVAL * 2, renew(&watch::Sender::new(authority), open, &endpoint, &tls))
+            .await
+            .unwrap_err();
         assert!(is_valid());
     }
 }

@@ -181,8 +181,7 @@ async fn serve_actively(
         .unzip();
     let nodes = add_parts(&mut controller, context, &options, program).await?;
     let identity = identity::open(&dir.authority()?, &options.endpoint)?;
-    identity::publish(&mut controller, &dir.authority()?);
-    identity::keep_renewed(&mut controller, dir.authority()?, &options.endpoint, identity.tls.clone());
+    identity::keep_renewed(&mut controller, &dir, &options.endpoint, identity.tls.clone())?;
     let failed = |error: muster_server::ListenError| {
         let hint = "choose another address with `--listen`, or stop the program that uses it";
         Failure::new(muster_stdx::chain(&error), hint, ExitStatus::FAILED)

@@ -29,6 +29,23 @@ pub async fn add(contexts: &mut Contexts, name: &str, access: RemoteAccess) -> R
     Ok(health)
 }
 
+/// Stores another fingerprint for a known controller, if that answers with it. The selection stays.
+pub async fn trust(contexts: &mut Contexts, name: &str, new: &str) -> Result<(), Failure> {
+    let Some(mut access @ RemoteAccess::Https { .. }) = contexts.known.remove(name) else {
+        return Err(Failure::usage(
+            format!("there is no context `{name}` with a fingerprint"),
+            "see `muster context ls`",
+        ));
+    };
+    if let RemoteAccess::Https { fingerprint, .. } = &mut access {
+        *fingerprint = parse_fingerprint(new)?;
+    }
+    let selected = contexts.current.clone();
+    add(contexts, name, access).await?;
+    contexts.current = selected;
+    contexts.write()
+}
+
 /// `https://host:port`, `host:port`, `host`, `[::1]:port`.
 pub fn parse_address(server: &str) -> Result<(String, u16), Failure> {
     let wrong = || {

@@ -24,7 +24,8 @@ pub use natural::natural_order;
 pub use network::{InterfaceAddress, NetworkError, NetworkSelector, is_announceable, parse_network};
 pub use node_data::{DataClaim, DataKind, DataStage, NodeData, VolumeIdentity};
 pub use nodeset::{
-    Candidate, NODE_SET_NAMES_MAX, NodeSet, NodeSetError, Unknown, fold, fold_names, quoted, split_cluster,
+    Candidate, NODE_SET_NAMES_MAX, NodeSet, NodeSetError, Unknown, fold, fold_names, matches_wildcards, quoted,
+    split_cluster,
 };
 pub use phase::Phase;
 pub use printable::{Lines, OneLine, is_obeyed_by_terminals};

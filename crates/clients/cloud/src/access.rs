@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
-use muster_provider::{Dialer, Finding, Machine, MachineRequest, MachineState, ProviderError, Tags};
+use muster_provider::{Dialer, Finding, LoginKey, Machine, MachineRequest, MachineState, ProviderError, Tags};
 use muster_ssh::install::{self, Programs};
 use muster_ssh::{Problem, Session};
 use muster_types::MachineId;
@@ -52,6 +52,10 @@ pub trait Access: Send + Sync {
     async fn diagnose(&self) -> Finding;
 
     fn dialer(self: Arc<Self>) -> Arc<dyn Dialer>;
+
+    fn login_key(&self) -> Option<&dyn LoginKey> {
+        None
+    }
 }
 
 pub struct AccessSettings {
@@ -166,5 +170,9 @@ impl Access for SshAccess {
 
     fn dialer(self: Arc<Self>) -> Arc<dyn Dialer> {
         Arc::clone(&self.0.routes) as Arc<dyn Dialer>
+    }
+
+    fn login_key(&self) -> Option<&dyn LoginKey> {
+        Some(&self.0.routes.logins)
     }
 }

@@ -78,7 +78,7 @@ impl Boots {
             if let Some(found) = self.routes.listing.known(id) {
                 if self.attempt(&found, &mut progress).await? {
                     self.scope.documents().remove(&pending(&found.machine.token))?;
-                    return Ok(Machine { state: MachineState::Running, ..found.machine });
+                    return Ok(Machine { state: MachineState::Running, ..found.into_listed() });
                 }
                 let is_running = found.machine.state == MachineState::Running;
                 if is_running && running_since.get_or_insert_with(Instant::now).elapsed() > BOOT_TIMEOUT {

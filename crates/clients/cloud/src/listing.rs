@@ -28,6 +28,16 @@ pub struct CloudMachine {
     pub is_stopping: bool,
 }
 
+impl CloudMachine {
+    /// With its public address as a tag.
+    pub(crate) fn into_listed(self) -> Machine {
+        let Self { mut machine, public, .. } = self;
+        let public = public.filter(|address| !machine.addresses.contains(address));
+        machine.tags.extend(public.map(|address| (PUBLIC_ADDRESS_TAG.to_owned(), address.to_string())));
+        machine
+    }
+}
+
 #[async_trait]
 pub trait Source: Send + Sync {
     /// All machines of the scope, without deleted ones.
@@ -176,11 +186,7 @@ impl Listing {
     }
 
     pub(crate) async fn with_tags(&self, tags: &Tags) -> Result<Vec<Machine>> {
-        let machines = self.fresh().await?.into_iter().map(|CloudMachine { mut machine, public, .. }| {
-            let public = public.filter(|address| !machine.addresses.contains(address));
-            machine.tags.extend(public.map(|address| (PUBLIC_ADDRESS_TAG.to_owned(), address.to_string())));
-            machine
-        });
+        let machines = self.fresh().await?.into_iter().map(CloudMachine::into_listed);
         Ok(machines.filter(|machine| tags.iter().all(|(key, value)| machine.tags.get(key) == Some(value))).collect())
     }
 

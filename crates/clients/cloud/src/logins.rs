@@ -5,11 +5,13 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::process::Stdio;
 
-use muster_provider::ProviderError;
+use async_trait::async_trait;
+use muster_provider::{LoginKey, ProviderError};
 use muster_ssh::{Client, Problem, Session, Settings, SshError, Target};
 use muster_stdx::{create_private_dir, percent_encode, write_whole};
 use muster_store::{Documents, Write};
 use muster_types::MachineId;
+use muster_types::shell::quote;
 use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio::sync::OnceCell;
@@ -20,6 +22,10 @@ use crate::user_data::ACCOUNT;
 
 const KEY: &str = "key";
 const PUBLIC_KEY: &str = "key.pub";
+/// The keys before the last rotations, the oldest first, and the name of the last rotation.
+const FORMER_KEYS: &str = "former-keys";
+const ROTATION: &str = "key-rotation";
+const REPLACE_KEY: &str = include_str!("replace_key.sh");
 /// A copy of the key in the folder, since `ssh` reads it from a file.
 const KEY_FILE: &str = ".key";
 
@@ -67,6 +73,11 @@ impl Logins {
         if let Some(key) = self.documents.text(PUBLIC_KEY)? {
             return Ok(key);
         }
+        self.create_key(vec![Write::Expect { name: PUBLIC_KEY.to_owned(), revision: 0 }]).await
+    }
+
+    /// Stores a new key pair together with these writes, and returns its public key.
+    async fn create_key(&self, mut writes: Vec<Write>) -> Result<String> {
         create_private_dir(&self.folder).map_err(on_disk)?;
         let new = tempfile::tempdir_in(&self.folder).map_err(on_disk)?;
         let mut command = tokio::process::Command::new("ssh-keygen");
@@ -80,8 +91,8 @@ impl Logins {
         }
         let read = |name| fs_err::read_to_string(new.path().join(name)).map_err(on_disk);
         let public = read(PUBLIC_KEY)?;
-        let is_first = Write::Expect { name: PUBLIC_KEY.to_owned(), revision: 0 };
-        self.documents.commit(vec![is_first, Write::put(KEY, read(KEY)?), Write::put(PUBLIC_KEY, public.clone())])?;
+        writes.extend([Write::put(KEY, read(KEY)?), Write::put(PUBLIC_KEY, public.clone())]);
+        self.documents.commit(writes)?;
         Ok(public)
     }
 
@@ -164,9 +175,37 @@ impl Logins {
         for host in host.into_iter().chain(host.and_then(|host| hosts.get(host.jump.as_ref()?))) {
             self.restore_host_key(&host.id)?;
         }
-        let sections: String = hosts.values().map(|host| host.section.as_str()).collect();
+        // sshd allows six attempts. Most machines have the last of these, and those that were off an early one.
+        let mut former: Vec<String> = self.documents.json(FORMER_KEYS)?.unwrap_or_default();
+        former = former.pop().into_iter().chain(former).collect();
+        let mut lines = Vec::new();
+        for (number, key) in former.iter().enumerate() {
+            let file = folder.path().join(format!("key-{number}"));
+            write_whole(&file, key.as_bytes(), 0o600)?;
+            lines.push(format!("IdentityFile \"{}\"\n", file.display().to_string().replace('%', "%%")));
+        }
+        let lines = lines.concat();
+        let sections: String = hosts.values().flat_map(|host| [host.section.as_str(), &lines]).collect();
         let text = format!("{sections}Host *\n{own}Include /etc/ssh/ssh_config\n");
         write_whole(&folder.path().join("config"), text.as_bytes(), 0o600)?;
         Ok(client)
+    }
+}
+
+#[async_trait]
+impl LoginKey for Logins {
+    async fn replace_key(&self, rotation: &str, ends_sessions: bool) -> Result<String> {
+        let Some(old) = self.documents.text(KEY)? else { return Ok(String::new()) };
+        if self.documents.text(ROTATION)?.as_deref() != Some(rotation) {
+            let mut former: Vec<String> = self.documents.json(FORMER_KEYS)?.unwrap_or_default();
+            former.push(old);
+            self.create_key(vec![Write::json(FORMER_KEYS, &former)?, Write::put(ROTATION, rotation)]).await?;
+        }
+        let key = quote(self.public_key().await?.trim());
+        Ok(format!("set -- {ACCOUNT} {key} {ends_sessions}\n{REPLACE_KEY}"))
+    }
+
+    fn forget_former_keys(&self) -> Result<()> {
+        Ok(self.documents.remove(FORMER_KEYS)?)
     }
 }

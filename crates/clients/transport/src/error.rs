@@ -112,7 +112,7 @@ impl TransportError {
             Self::Handshake { source, .. } => match source {
                 HandshakeFailure::Io(_) => "the agent may still be starting: try again",
                 HandshakeFailure::Certificate(_) => {
-                    "another machine may have this address now, or the node belongs to another cluster"
+                    "another machine may have this address now, the node belongs to another cluster, or `muster access rotate` has not reached it or this state"
                 }
                 HandshakeFailure::Rejected(_) => {
                     "the node belongs to a cluster with another CA, or its clock is wrong: compare both"

@@ -38,6 +38,12 @@ pub struct PeerTls {
     acceptor: TlsAcceptor,
 }
 
+impl std::fmt::Debug for PeerTls {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("PeerTls").finish_non_exhaustive()
+    }
+}
+
 impl PeerTls {
     pub fn new(ca_pem: &str, certificate_pem: &str, key_pem: &Redacted<String>) -> Result<Self, TlsError> {
         let (roots, provider) = (Arc::new(roots(ca_pem)?), Arc::new(aws_lc_rs::default_provider()));

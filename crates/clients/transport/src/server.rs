@@ -18,7 +18,8 @@ use crate::tls::{certificates, private_key, roots};
 #[derive(Debug, Clone)]
 pub struct ServerTls {
     shown: Arc<Shown>,
-    config: Arc<ServerConfig>,
+    config: Arc<RwLock<Arc<ServerConfig>>>,
+    strangers: AnonymousClients,
 }
 
 /// A certificate and its matching key.
@@ -72,22 +73,34 @@ impl ServerTls {
     }
 
     fn with(ca_pem: &str, certificate: ServerCertificate, strangers: AnonymousClients) -> Result<Self, TlsError> {
+        let shown = Arc::new(Shown { current: RwLock::new(certificate.0) });
+        let config = Arc::new(RwLock::new(Self::config(ca_pem, &shown, strangers)?));
+        Ok(Self { shown, config, strangers })
+    }
+
+    /// Accepts the clients of these CAs from the next handshake on.
+    pub fn trust(&self, ca_pem: &str) -> Result<(), TlsError> {
+        *self.config.write() = Self::config(ca_pem, &self.shown, self.strangers)?;
+        Ok(())
+    }
+
+    fn config(ca_pem: &str, shown: &Arc<Shown>, strangers: AnonymousClients) -> Result<Arc<ServerConfig>, TlsError> {
         let provider = Arc::new(aws_lc_rs::default_provider());
         let mut verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots(ca_pem)?), Arc::clone(&provider));
         if strangers == AnonymousClients::Welcome {
             verifier = verifier.allow_unauthenticated();
         }
         let verifier = verifier.build().map_err(|source| TlsError::Verifier { source })?;
-        let shown = Arc::new(Shown { current: RwLock::new(certificate.0) });
+
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&version::TLS13])
             .map_err(|source| TlsError::Tls { what: "TLS 1.3", source })?
             .with_client_cert_verifier(verifier)
-            .with_cert_resolver(Arc::<Shown>::clone(&shown));
+            .with_cert_resolver(Arc::<Shown>::clone(shown));
         // No resumption: every connection sends its certificate, and no state outlives it.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
-        Ok(Self { shown, config: Arc::new(config) })
+        Ok(Arc::new(config))
     }
 
     /// Uses another certificate from the next handshake on. Cannot fail, so that a certificate that was already stored
@@ -97,7 +110,7 @@ impl ServerTls {
     }
 
     pub fn acceptor(&self) -> TlsAcceptor {
-        TlsAcceptor::from(Arc::clone(&self.config))
+        TlsAcceptor::from(Arc::clone(&self.config.read()))
     }
 
     /// The current certificate, DER.

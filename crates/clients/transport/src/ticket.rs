@@ -28,7 +28,7 @@ const LIFETIME: SignedDuration = SignedDuration::from_hours(24);
 /// The node's side. It stores no tickets: their keys are derived from their ids and a secret that the agent creates at startup.
 #[derive(Debug)]
 pub struct TicketIssuer {
-    secret: hmac::Key,
+    secret: Mutex<hmac::Key>,
 }
 
 /// The beginning of a connection.
@@ -49,7 +49,13 @@ pub struct Question {
 impl TicketIssuer {
     pub fn new() -> io::Result<Self> {
         let secret = hmac::Key::generate(hmac::HMAC_SHA256, &rand::SystemRandom::new());
-        Ok(Self { secret: secret.map_err(io::Error::other)? })
+        Ok(Self { secret: Mutex::new(secret.map_err(io::Error::other)?) })
+    }
+
+    /// Ends all tickets that were issued so far.
+    pub fn revoke_all(&self) -> io::Result<()> {
+        *self.secret.lock() = Self::new()?.secret.into_inner();
+        Ok(())
     }
 
     /// Issues a ticket to an operator. `until` is when the first of both certificates expires.
@@ -64,7 +70,7 @@ impl TicketIssuer {
 
     fn key(&self, id: &[u8]) -> Redacted<[u8; 32]> {
         let mut key = [0; 32];
-        key.copy_from_slice(hmac::sign(&self.secret, id).as_ref());
+        key.copy_from_slice(hmac::sign(&self.secret.lock(), id).as_ref());
         Redacted::new(key)
     }
 

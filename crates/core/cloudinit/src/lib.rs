@@ -31,4 +31,4 @@ pub use step::{
     Packages, Password, PowerMode, PowerState, Reload, Secret, Section, Step, StepHash, StepId, StepKind, User,
 };
 pub use userdata::{Part, PartKind, PartsError, user_data_parts};
-pub use withheld::Withheld;
+pub use withheld::{Barred, Withheld};

@@ -17,12 +17,14 @@ pub struct Defaults {
     pub confirm_undo: bool,
     /// Whether the variables of recipes have their `edition_default`.
     pub recipe_vars: bool,
+    /// `fixed_address` of `vpn`.
+    pub fixed_hub_address: bool,
 }
 
 pub(crate) fn read(map: &mut MapReader<'_>, out: &mut Findings) -> Defaults {
     let Some(field) = map.field("edition") else { return Defaults::default() };
     if field.tree.as_str().and_then(|text| text.trim().parse().ok()) == Some(LATEST) {
-        return Defaults { prune: true, rollout: true, confirm_undo: true, recipe_vars: true };
+        return Defaults { prune: true, rollout: true, confirm_undo: true, recipe_vars: true, fixed_hub_address: true };
     }
     let hint = format!("write `edition: {LATEST}`; a later edition needs a newer version of Muster");
     field.wrong("a known edition", &hint, out);

@@ -41,6 +41,7 @@ impl Owner {
             store: Arc::new(SimStore { disk, life: life.clone(), dice, wall: Arc::new(move || clock.now()) }),
             providers: Providers::new("fake", provider),
             ca_pem: "a certificate".to_owned(),
+            first_ca_pem: "a certificate".to_owned(),
             links: Arc::new(self.agents.clone()),
             holder: LeaseHolder { host, boot_id, pid: life.pid, start_ticks: 0, command },
             concurrency_max: 32,

@@ -191,6 +191,18 @@ impl CloudMachines {
         shell(&self.router, &format!("ip route replace {address} dev {link}"));
     }
 
+    /// The same, and its former public address stops working.
+    pub fn replace_public(&self, id: &str, address: Ipv4Addr) {
+        self.set_public(id, address);
+        let running = self.running.lock();
+        let Some(Running { process, .. }) = running.get(id) else { return };
+        let script = format!(
+            "ip route replace 10.91.0.0/16 via 10.92.0.1 dev eth0 onlink src {address}
+             ip -o addr | grep -o '10.91.[0-9.]*/32' | grep -vxF {address}/32 | xargs -rn1 ip addr del dev eth0"
+        );
+        shell(&Network::of(process.id()), &script);
+    }
+
     /// False also after it has run `poweroff`.
     pub fn is_running(&self, id: &str) -> bool {
         self.running.lock().get_mut(id).is_some_and(|running| matches!(running.process.try_wait(), Ok(None)))

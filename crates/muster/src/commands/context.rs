@@ -9,7 +9,7 @@ use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_console::context::CommandContext;
 use muster_console::output::table::table;
-use muster_remote::connect::{add, ask_fingerprint, parse_address, parse_fingerprint, read_key};
+use muster_remote::connect::{add, ask_fingerprint, parse_address, parse_fingerprint, read_key, trust};
 use muster_remote::contexts::{Contexts, Key, LOCAL, RemoteAccess};
 use muster_types::Redacted;
 use schemars::JsonSchema;
@@ -41,6 +41,14 @@ enum Command {
     Use {
         /// The context
         name: String,
+    },
+    /// Accept the new key of a controller, after `muster access rotate --controller` on its machine
+    Trust {
+        /// The context
+        name: String,
+        /// The fingerprint that the rotation has printed
+        #[arg(value_name = "SHA256")]
+        fingerprint: String,
     },
     /// List the controllers
     Ls,
@@ -122,6 +130,10 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
                  {LOCAL}`",
                 health.caller, health.role
             ));
+        }
+        Command::Trust { name, fingerprint } => {
+            trust(&mut contexts, &name, &fingerprint).await?;
+            printer.note(&format!("{name} answers with the new key."));
         }
         Command::Use { name } => {
             contexts.select(&name)?;

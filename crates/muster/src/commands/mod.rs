@@ -1,5 +1,6 @@
 //! The commands, one file each: arguments, declaration and implementation. `commands!` lists them.
 
+pub(crate) mod access;
 pub(crate) mod adopt;
 pub(crate) mod audit;
 pub(crate) mod backup;
@@ -210,6 +211,7 @@ commands! {
     Serve(serve),
     Open(open),
     Operator(operator),
+    Access(access),
     Context(context),
     Ca(ca),
     Worker(worker),

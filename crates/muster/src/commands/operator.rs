@@ -12,11 +12,13 @@ use muster_cluster::controller_dir::operators::{Credentials, failed, invite};
 use muster_cluster::health::deadlines;
 use muster_console::context::CommandContext;
 use muster_console::output::table::table;
+use muster_server::OperatorTerms;
 use muster_types::Timestamp;
 use nix::sys::stat::{Mode, SFlag, fchmod, fstat};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::access::terms::{Terms, until};
 use crate::declaration::{Declaration, Execution, Route, Run, Section};
 
 /// Manage access to this controller from other machines
@@ -44,6 +46,8 @@ enum Command {
         /// Create a certificate with its key instead of a token
         #[arg(long)]
         certificate: bool,
+        #[command(flatten)]
+        terms: Terms,
     },
     /// List the operators
     Ls,
@@ -78,6 +82,9 @@ struct InvitedOperator<'a> {
     created_at: Timestamp,
     /// How the operator authenticates: `token` or `certificate`.
     shows: &'a str,
+    /// To whom it belongs, if that was given.
+    person: Option<&'a str>,
+    expires_at: Option<Timestamp>,
 }
 
 /// A new operator with the secret for authentication, which is not stored here.
@@ -126,7 +133,7 @@ async fn run(args: Args, context: &CommandContext) -> Result<ExitStatus, Failure
 fn carry_out(command: Command, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let operators = ControllerDir::of(&context.paths).operators();
     match command {
-        Command::Add { name, role, certificate } => add(&name, role, certificate, context)?,
+        Command::Add { name, role, certificate, terms } => add(&name, role, terms, certificate, context)?,
         Command::Set { name, role } => {
             operators.set_role(&name, role).map_err(failed)?;
             context
@@ -137,7 +144,7 @@ fn carry_out(command: Command, context: &CommandContext) -> Result<ExitStatus, F
             operators.remove(&name).map_err(failed)?;
             context
                 .printer
-                .note(&format!("{name} has no access any more; open connections are closed within a second"));
+                .note(&format!("The operator {name} is removed; open connections are closed within a second. `muster access show PERSON` lists other access."));
         }
         Command::Ls => {
             let all = operators.all().map_err(failed)?;
@@ -147,6 +154,8 @@ fn carry_out(command: Command, context: &CommandContext) -> Result<ExitStatus, F
                     role: operator.role,
                     created_at: operator.created_at,
                     shows: operator.shows(),
+                    person: operator.terms.person.as_deref(),
+                    expires_at: operator.terms.expires_at,
                 });
                 context.printer.json(&OperatorList { version: VERSION, operators: operators.collect() })?;
             } else if all.is_empty() {
@@ -154,9 +163,9 @@ fn carry_out(command: Command, context: &CommandContext) -> Result<ExitStatus, F
             } else {
                 let rows = all.iter().map(|operator| {
                     let (shows, age) = (operator.shows().to_owned(), age(operator.created_at));
-                    vec![operator.name.clone(), operator.role.to_string(), shows, age]
+                    vec![operator.name.clone(), operator.role.to_string(), shows, age, until(operator.terms.expires_at)]
                 });
-                context.printer.line(&table(&context.printer, &["OPERATOR", "ROLE", "AUTH", "AGE"], rows));
+                context.printer.line(&table(&context.printer, &["OPERATOR", "ROLE", "AUTH", "AGE", "EXPIRES"], rows));
                 let certificates = all.iter().filter_map(|operator| deadlines::of_operator(operator, Timestamp::now()));
                 for ending in certificates.filter(Condition::needs_attention) {
                     context.printer.note(&format!("{ending}; {}", ending.remedy));
@@ -167,10 +176,11 @@ fn carry_out(command: Command, context: &CommandContext) -> Result<ExitStatus, F
     Ok(ExitStatus::DONE)
 }
 
-fn add(name: &str, role: Role, certificate: bool, context: &CommandContext) -> Result<(), Failure> {
+fn add(name: &str, role: Role, terms: Terms, certificate: bool, context: &CommandContext) -> Result<(), Failure> {
     let printer = &context.printer;
     let place = ControllerDir::of(&context.paths);
-    let Credentials { key, fingerprint } = invite(&place, name, role, certificate)?;
+    let terms = OperatorTerms { expires_at: terms.expires_at(), person: terms.person };
+    let Credentials { key, fingerprint } = invite(&place, name, role, terms, certificate)?;
     let shown = key.expose().clone();
     if !printer.is_text() {
         close_output()?;

@@ -173,7 +173,7 @@ fn containers_have_their_limits_and_metrics_in_a_virtual_machine() {
 
 #[test]
 #[ignore = "soak site"]
-fn volume_of_galaxy_keeps_its_datasets_when_the_machine_is_lost() {
+fn volume_of_galaxy_keeps_its_datasets_when_the_database_is_lost() {
     let qemu = Qemu::unpacked();
     run_script(&new_sandbox().with_variable("PATH", qemu.path()), "volume");
 }

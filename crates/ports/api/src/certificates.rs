@@ -1,5 +1,7 @@
 //! Requests and responses for the certificates that a node holds from named CAs.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -11,6 +13,10 @@ pub const CERTIFICATE_REQUEST: AgentRoute<CertificateDefinition, String> =
     AgentRoute::post("a certificate request", "/v1/certificates/request");
 pub const INSTALL_CERTIFICATES: AgentRoute<InstallCertificates, InstalledCertificates> =
     AgentRoute::post("the installation of certificates", "/v1/certificates");
+
+/// By the names of the entries. Agents before version 0.4 do not have this route.
+pub const INSTALLED_TRUST: AgentRoute<(), BTreeMap<String, Trust>> =
+    AgentRoute::get("the revocation lists", "/v1/certificates/trust");
 
 /// The type of a new key.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]

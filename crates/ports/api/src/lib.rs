@@ -1,5 +1,6 @@
 //! Types of the agent's API, the bootstrap document and the program's JSON output. Versioned, and without other code.
 
+pub mod access;
 mod agent;
 mod bootstrap;
 pub mod certificates;
@@ -14,6 +15,7 @@ mod membership;
 mod mounts;
 mod preview;
 mod revocation;
+pub mod rotation;
 mod route;
 pub mod sentences;
 mod status;

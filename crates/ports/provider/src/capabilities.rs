@@ -1,11 +1,11 @@
 //! The optional interfaces of a provider. It can do something exactly if it hands out the interface for it.
 
 use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use muster_types::{ClientToken, MachineId, Timestamp};
+use muster_types::{ClientToken, MachineId, NodeName, Timestamp};
 
 use crate::{
     Account, CloudResources, Disks, ExistingHosts, ImageBuilder, NetworkBoot, ProviderError, Publication, Size,
@@ -35,6 +35,9 @@ pub struct Capabilities<'a> {
     pub network_boot: Option<&'a dyn NetworkBoot>,
     pub account: Option<&'a dyn Account>,
     pub cloud_resources: Option<&'a dyn CloudResources>,
+    /// Without it, a machine keeps its public address, or cannot get a fixed one.
+    pub fixed_addresses: Option<&'a dyn FixedAddresses>,
+    pub login_key: Option<&'a dyn LoginKey>,
     pub faults: Option<&'a dyn Faults>,
     pub throttle: Option<&'a dyn Throttle>,
 }
@@ -117,6 +120,38 @@ pub trait PortForwarding: Send + Sync {
 
     /// The ports of this host that are forwarded now. Changes nothing.
     async fn published(&self) -> Result<Vec<u16>, ProviderError>;
+}
+
+/// A public address that belongs to a node, and outlasts its machines.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FixedAddress {
+    pub id: String,
+    pub node: NodeName,
+    pub address: IpAddr,
+    pub machine: Option<MachineId>,
+}
+
+/// Both changes can be repeated, and return when the machine is listed with its new address.
+#[async_trait]
+pub trait FixedAddresses: Send + Sync {
+    /// Makes no request for a scope that never had one.
+    async fn fixed_addresses(&self) -> Result<Vec<FixedAddress>, ProviderError>;
+
+    /// Allocates the node's address if it has none. Leaves a fixed address alone that the user has attached.
+    async fn attach_address(&self, node: &NodeName, machine: &MachineId) -> Result<(), ProviderError>;
+
+    async fn release_address(&self, address: &FixedAddress) -> Result<(), ProviderError>;
+}
+
+/// For providers that log in to their machines with a key in the state.
+#[async_trait]
+pub trait LoginKey: Send + Sync {
+    /// Creates a key, once for each `rotation`, and still offers the former ones. Returns a script for root that makes a
+    /// machine accept only the new one. With `ends_sessions`, its first run may close the caller's own connection.
+    async fn replace_key(&self, rotation: &str, ends_sessions: bool) -> Result<String, ProviderError>;
+
+    /// When all machines have run that script.
+    fn forget_former_keys(&self) -> Result<(), ProviderError>;
 }
 
 /// Fault injection, for tests of clusters.

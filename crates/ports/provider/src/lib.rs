@@ -27,8 +27,8 @@ mod types;
 pub use account::{Account, Resource};
 pub use agent::AgentStart;
 pub use capabilities::{
-    AddressReservation, AgentUpdate, BulkRemoval, Capabilities, Changes, Faults, Interruptions, MachineExpiry,
-    PortForwarding, PowerOff, Progress, Resize, Throttle,
+    AddressReservation, AgentUpdate, BulkRemoval, Capabilities, Changes, Faults, FixedAddress, FixedAddresses,
+    Interruptions, LoginKey, MachineExpiry, PortForwarding, PowerOff, Progress, Resize, Throttle,
 };
 pub use cloud::{
     Abandoned, AbandonedPurpose, CloudLocation, CloudResources, EditedSettings, FirewallRule, MachineChoice,

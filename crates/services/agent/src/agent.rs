@@ -71,7 +71,7 @@ impl Agent {
         let node = Node {
             cluster: bootstrap.cluster.clone(),
             name: bootstrap.node.clone(),
-            ca: bootstrap.ca.clone(),
+
             address: assigned.address,
             tunnel_address: parking_lot::Mutex::default(),
             boot,

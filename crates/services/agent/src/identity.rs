@@ -12,13 +12,15 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use muster_api::rotation::TrustOrder;
 use muster_api::{Bootstrap, EnrolOffer, EnrolRequest, RenewOffer, RenewRequest};
-use muster_pki::{NodeKey, PkiError, certificate_validity, proof, token_matches};
+use muster_pki::{NodeKey, Peer, PkiError, certificate_validity, is_trusted, peer_identity, proof, token_matches};
 use muster_stdx::{create_private_dir, write_atomic};
-use muster_transport::{ServerCertificate, ServerTls, TlsError};
+use muster_transport::{PeerTls, ServerCertificate, ServerTls, TlsError};
 use muster_types::{ClusterName, NodeName, Redacted, Timestamp};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
 
 use crate::AgentError;
 
@@ -35,6 +37,8 @@ pub(crate) enum IdentityError {
     Enrolled,
     #[error("there is no pending renewal for this certificate")]
     RenewalUnknown,
+    #[error("the node or its caller has no certificate of these CAs")]
+    Lockout,
     #[error("the certificate is not acceptable")]
     Certificate(#[source] PkiError),
     #[error("cannot use the certificate for TLS")]
@@ -61,6 +65,9 @@ pub(crate) struct Identity {
     tls: ServerTls,
     state: Mutex<State>,
     summary: RwLock<Summary>,
+    trust: watch::Sender<TrustOrder>,
+    /// Built at its first use after a change.
+    peer_tls: Mutex<Option<PeerTls>>,
 }
 
 #[derive(Debug)]
@@ -80,6 +87,9 @@ struct Record {
     /// The certificate for which the token was used; renewals do not change it.
     enrolled_with: String,
     token_reuses: u32,
+    /// After a rotation, these CAs take the place of that in the bootstrap document, which most providers cannot change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    trusted: Option<String>,
 }
 
 impl Identity {
@@ -87,6 +97,7 @@ impl Identity {
         create_private_dir(state_dir).map_err(|source| AgentError::StateDir { path: state_dir.to_owned(), source })?;
         let path = state_dir.join("identity.json");
         let record = read(&path)?.filter(|record| record.holds(&bootstrap));
+        let authorities = record.as_ref().map_or(&bootstrap.ca, |record| record.trusted(&bootstrap)).clone();
         let (state, certificate, key) = if let Some(record) = record {
             let (certificate, key) = (record.certificate.clone(), record.key.clone());
             (State::Enrolled { record, pending: None }, certificate, key)
@@ -97,9 +108,18 @@ impl Identity {
             (State::Fresh(key), certificate.map_err(|source| AgentError::Key { source })?, pem)
         };
         let tls = ServerCertificate::new(&certificate, &key)
-            .and_then(|certificate| ServerTls::new(&bootstrap.ca, certificate))
+            .and_then(|certificate| ServerTls::new(&authorities, certificate))
             .map_err(|source| AgentError::Tls { source })?;
-        let identity = Self { bootstrap, path, tls, state: Mutex::new(state), summary: RwLock::default() };
+        let trust = watch::Sender::new(TrustOrder { authorities, closes_connections: false });
+        let identity = Self {
+            bootstrap,
+            path,
+            tls,
+            trust,
+            peer_tls: Mutex::default(),
+            state: Mutex::new(state),
+            summary: RwLock::default(),
+        };
         identity.summarise(&identity.lock());
         Ok(identity)
     }
@@ -108,10 +128,49 @@ impl Identity {
         &self.tls
     }
 
-    /// The certificate and its key, once the node is enrolled.
-    pub(crate) fn credentials(&self) -> Option<(String, Redacted<String>)> {
-        let State::Enrolled { record, .. } = &*self.lock() else { return None };
-        Some((record.certificate.clone(), record.key.clone()))
+    /// For connections between nodes, with the current certificate and CAs.
+    pub(crate) fn peer_tls(&self) -> io::Result<PeerTls> {
+        if let Some(tls) = self.peer_tls.lock().clone() {
+            return Ok(tls);
+        }
+        let state = self.lock();
+        let State::Enrolled { record, .. } = &*state else { return Err(io::Error::other("the node is not enrolled")) };
+        let tls = PeerTls::new(&self.trusted(), &record.certificate, &record.key).map_err(io::Error::other)?;
+        Ok(self.peer_tls.lock().insert(tls).clone())
+    }
+
+    /// The CAs of the cluster, PEM.
+    pub(crate) fn trusted(&self) -> String {
+        self.trust.borrow().authorities.clone()
+    }
+
+    /// To be called before a handshake, so that no change is missed.
+    pub(crate) fn watch_trust(&self) -> TrustWatch {
+        TrustWatch(self.trust.subscribe())
+    }
+
+    /// `caller`: the certificate of the operator.
+    pub(crate) fn trust(&self, order: TrustOrder, caller: &[u8]) -> Result<(), IdentityError> {
+        let mut state = self.lock();
+        let State::Enrolled { record, .. } = &mut *state else { return Err(IdentityError::Lockout) };
+        let authorities = &order.authorities;
+        // The caller's connection may be older than the last change.
+        if !is_trusted(caller, &self.trusted())
+            || !is_trusted(caller, authorities)
+            || !is_trusted(&self.tls.certificate_der(), authorities)
+        {
+            return Err(IdentityError::Lockout);
+        }
+        // The agent could not start with a text that it cannot use.
+        PeerTls::new(authorities, &record.certificate, &record.key).map_err(IdentityError::Tls)?;
+
+        let changed = Record { trusted: Some(authorities.clone()), ..record.clone() };
+        self.store(&changed).map_err(IdentityError::Store)?;
+        *record = changed;
+        self.tls.trust(authorities).map_err(IdentityError::Tls)?;
+        self.summarise(&state);
+        self.trust.send_replace(order);
+        Ok(())
     }
 
     pub(crate) fn summary(&self) -> Summary {
@@ -152,6 +211,7 @@ impl Identity {
             certificate: request.certificate.clone(),
             enrolled_with: request.certificate.clone(),
             token_reuses: 0,
+            trusted: None,
         };
         self.store(&record).map_err(IdentityError::Store)?;
         *state = State::Enrolled { record, pending: None };
@@ -191,8 +251,8 @@ impl Identity {
 
     /// Checks everything that can be wrong with a certificate before anything is written.
     fn checked(&self, key: &NodeKey, certificate: &str) -> Result<ServerCertificate, IdentityError> {
-        let Bootstrap { ca, cluster, node, .. } = &self.bootstrap;
-        key.check_certificate(certificate, ca, cluster, node).map_err(IdentityError::Certificate)?;
+        let Bootstrap { cluster, node, .. } = &self.bootstrap;
+        key.check_certificate(certificate, &self.trusted(), cluster, node).map_err(IdentityError::Certificate)?;
         ServerCertificate::new(certificate, &key.pem()).map_err(IdentityError::Tls)
     }
 
@@ -225,10 +285,31 @@ impl Identity {
             },
         };
         *self.summary.write() = summary;
+        *self.peer_tls.lock() = None;
+    }
+}
+
+/// The changes of the trusted CAs since a connection was opened.
+pub(crate) struct TrustWatch(watch::Receiver<TrustOrder>);
+
+impl TrustWatch {
+    /// Returns when the connection of the holder of this certificate has to be closed.
+    pub(crate) async fn ended(mut self, certificate: Vec<u8>) {
+        while self.0.changed().await.is_ok() {
+            let order = self.0.borrow_and_update().clone();
+            let is_node = matches!(peer_identity(&certificate), Some(Peer::Node { .. }));
+            if (is_node || order.closes_connections) && !is_trusted(&certificate, &order.authorities) {
+                return;
+            }
+        }
     }
 }
 
 impl Record {
+    fn trusted<'a>(&'a self, bootstrap: &'a Bootstrap) -> &'a String {
+        self.trusted.as_ref().unwrap_or(&bootstrap.ca)
+    }
+
     /// Whether the record belongs to the node in the bootstrap document. The document takes precedence: the disk may have
     /// been copied from another node, or the owner may have restarted the node with another token or another CA.
     fn holds(&self, bootstrap: &Bootstrap) -> bool {
@@ -238,7 +319,7 @@ impl Record {
             && self.token_sha256 == bootstrap.token_sha256;
         let key = NodeKey::from_pem(&self.key);
         let checked = key.and_then(|key| {
-            key.check_certificate(&self.certificate, &bootstrap.ca, &bootstrap.cluster, &bootstrap.node)
+            key.check_certificate(&self.certificate, self.trusted(bootstrap), &bootstrap.cluster, &bootstrap.node)
         });
         let holds = same && checked.is_ok();
         if !holds {

@@ -15,6 +15,7 @@ mod parts;
 pub mod relay;
 mod reply;
 mod resources;
+mod revocable;
 mod routes;
 mod serve;
 mod services;

@@ -19,8 +19,7 @@ pub(crate) struct Node {
     pub(crate) address: Option<std::net::IpAddr>,
     /// Takes the place of `address` while the node is in a VPN.
     pub(crate) tunnel_address: parking_lot::Mutex<Option<std::net::IpAddr>>,
-    /// The CA certificate of the cluster.
-    pub(crate) ca: String,
+
     pub(crate) boot: Boot,
     /// Whether this boot was requested from within the machine.
     pub(crate) rebooted_from_inside: bool,

@@ -24,6 +24,7 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 
 use crate::node::Node;
+use crate::revocable::{Revocable, own_certificate};
 use crate::status::Status;
 
 /// Headers are small, and bodies are read in parts.
@@ -37,6 +38,7 @@ pub(crate) struct Caller {
     pub(crate) peer: Option<Peer>,
     /// When the certificate expires; the connection may last longer.
     pub(crate) not_after: Option<Timestamp>,
+    pub(crate) certificate: Arc<[u8]>,
     pub(crate) local: SocketAddr,
 }
 
@@ -129,6 +131,7 @@ async fn connection(
     let local = tcp.local_addr().map_err(ConnectionError::Socket)?;
     let assigned = service.node.tunnel_address.lock().or(service.node.address);
     let local = SocketAddr::new(assigned.unwrap_or(local.ip()), local.port());
+    let trust = service.node.identity.watch_trust();
     // Frees the place however the handshake ends.
     let place = handshake.clone().drop_guard();
     let tls = tokio::select! {
@@ -141,6 +144,7 @@ async fn connection(
     drop(place);
     let Some(tls) = tls else { return Ok(()) };
     let caller = identify(&tls, local);
+    let tls = Revocable::new(tls, caller.certificate.to_vec(), trust);
     let is_operator = matches!(caller.peer, Some(Peer::Operator { .. }));
     let places = if is_operator { &listening.operators } else { &listening.strangers };
     let _place = Arc::clone(places).try_acquire_owned().map_err(|_| ConnectionError::Full)?;
@@ -177,10 +181,11 @@ async fn greet(service: &Service, tcp: TcpStream) -> Result<Option<TlsStream<Tcp
 
 /// The chain was verified against the cluster's CA in the handshake; this reads the identity from the certificate.
 fn identify(tls: &TlsStream<TcpStream>, local: SocketAddr) -> Caller {
-    let certificate = tls.get_ref().1.peer_certificates().and_then(<[_]>::first);
+    let certificate = own_certificate(tls.get_ref().1.peer_certificates());
     Caller {
-        peer: certificate.and_then(|certificate| peer_identity(certificate)),
-        not_after: certificate.and_then(|der| certificate_validity(der)).map(|(_, not_after)| not_after),
+        peer: peer_identity(&certificate),
+        not_after: certificate_validity(&certificate).map(|(_, not_after)| not_after),
+        certificate: certificate.into(),
         local,
     }
 }

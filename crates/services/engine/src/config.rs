@@ -22,6 +22,8 @@ pub struct EngineConfig {
     pub providers: Providers,
     /// The cluster's CA certificate, which is installed on new machines.
     pub ca_pem: String,
+    /// The CA with which the cluster was created; it identifies the cluster across rotations.
+    pub first_ca_pem: String,
     pub links: Arc<dyn AgentLinks>,
     pub holder: LeaseHolder,
     /// How many machines are created, started or removed at once; the limit of each provider applies, too.

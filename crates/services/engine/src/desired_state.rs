@@ -9,6 +9,7 @@ use muster_provider::Publication;
 use muster_store::Reading;
 use muster_types::{ClusterName, GroupName, NodeName};
 
+use crate::compile::OtherAddresses;
 use crate::compile::{Compiled, DesiredNode, Hook, HookKind, Members, RenderFault, Rendered, Survey};
 use crate::members::vpn::{self, VpnSection};
 
@@ -68,6 +69,7 @@ pub trait DesiredState: Send + Sync {
         &self,
         _node: &NodeName,
         _addresses: &[IpAddr],
+        _other: OtherAddresses,
     ) -> Result<Vec<CertificateDefinition>, Vec<Diagnostic>> {
         Ok(Vec::new())
     }
@@ -123,7 +125,9 @@ impl DesiredState for Compiled {
         let (settings, _) = self.spec.section::<VpnSection>().0?;
         // The network knows its hubs by their names, so it stays the same when their group is renamed.
         let hub = self.spec.group(&settings.hub).map_or(&settings.hub, |group| group.prefix()).clone();
-        Some(vpn::Settings { hub, ..settings })
+        let fixed_address =
+            settings.fixed_address.or(Some(self.spec.defaults.fixed_hub_address && settings.endpoints.is_empty()));
+        Some(vpn::Settings { hub, fixed_address, ..settings })
     }
 
     fn render(&self, node: &NodeName, members: &Members) -> Result<Rendered, RenderFault> {
@@ -138,8 +142,9 @@ impl DesiredState for Compiled {
         &self,
         node: &NodeName,
         addresses: &[IpAddr],
+        other: OtherAddresses,
     ) -> Result<Vec<CertificateDefinition>, Vec<Diagnostic>> {
-        Compiled::certificates(self, node, addresses)
+        Compiled::certificates(self, node, addresses, other)
     }
 
     fn survey<'a>(&'a self, recipe: &'a str) -> Option<Survey<'a>> {

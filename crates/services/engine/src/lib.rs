@@ -45,7 +45,7 @@ pub use planning::overrides::Overrides;
 pub use planning::prepared::Prepared;
 pub use planning::removal::PreparedRemoval;
 pub use providers::{Providers, SelectedProvider, WeakProviders};
-pub use recovery::{Recovered, missed, recover_values};
+pub use recovery::{Recovered, endings, missed, recover_values};
 pub use redact::Redactor;
 pub use report::drift::{DRIFT_VERSION, DriftReport, Finding, Level};
 pub use report::explain::{EXPLANATION_VERSION, Explanation};

@@ -28,7 +28,7 @@ pub use errors::Problem;
 pub use gateway::Gateway;
 pub use listen::{ConnectionSender, Duplex, ListenError, Listening, Origin};
 pub use openapi::{Described, Description};
-pub use operators::{Operator, OperatorError, Operators};
+pub use operators::{Operator, OperatorError, OperatorTerms, Operators};
 pub use reconcile::{Next, Pass, Reconciler};
 pub use request_audit::OrderLog;
 pub use sessions::Session;

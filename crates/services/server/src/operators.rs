@@ -37,7 +37,17 @@ pub struct Operator {
     pub name: String,
     pub role: Role,
     pub created_at: Timestamp,
+    #[serde(flatten)]
+    pub terms: OperatorTerms,
     shows: Shown,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct OperatorTerms {
+    /// To whom the access belongs, if its name does not say so.
+    pub person: Option<String>,
+    pub expires_at: Option<Timestamp>,
 }
 
 /// How an operator is authenticated. Neither tokens nor certificates are stored, only their hashes.
@@ -57,6 +67,10 @@ impl Operator {
             Shown::Token(_) => "token",
             Shown::Certificate(_) => "certificate",
         }
+    }
+
+    pub fn has_expired(&self) -> bool {
+        self.terms.expires_at.is_some_and(|end| end <= Timestamp::now())
     }
 
     pub(crate) fn has_token(&self, token: &str) -> bool {
@@ -91,23 +105,29 @@ impl Operators {
     }
 
     /// Adds an operator and returns the token, which is not available later.
-    pub fn add(&self, name: &str, role: Role) -> Result<Redacted<String>, OperatorError> {
+    pub fn add(&self, name: &str, role: Role, terms: OperatorTerms) -> Result<Redacted<String>, OperatorError> {
         let token = new_token().map_err(OperatorError::Token)?;
-        self.put(name, role, Shown::Token(token_hash(token.expose())))?;
+        self.put(name, role, terms, Shown::Token(token_hash(token.expose())))?;
         Ok(token)
     }
 
     /// Adds an operator who uses the certificate with this fingerprint.
-    pub fn add_certified(&self, name: &str, role: Role, fingerprint: String) -> Result<(), OperatorError> {
-        self.put(name, role, Shown::Certificate(fingerprint))
+    pub fn add_certified(
+        &self,
+        name: &str,
+        role: Role,
+        terms: OperatorTerms,
+        fingerprint: String,
+    ) -> Result<(), OperatorError> {
+        self.put(name, role, terms, Shown::Certificate(fingerprint))
     }
 
-    fn put(&self, name: &str, role: Role, shows: Shown) -> Result<(), OperatorError> {
+    fn put(&self, name: &str, role: Role, terms: OperatorTerms, shows: Shown) -> Result<(), OperatorError> {
         let is_name = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
         if name.is_empty() || name.len() > NAME_CHARS_MAX || name.starts_with('.') || !name.chars().all(is_name) {
             return Err(OperatorError::Name(name.to_owned()));
         }
-        let operator = Operator { name: name.to_owned(), role, created_at: Timestamp::now(), shows };
+        let operator = Operator { name: name.to_owned(), role, created_at: Timestamp::now(), terms, shows };
         self.change(|operators| {
             if operators.iter().any(|operator| operator.name == name) {
                 return Err(OperatorError::Known(name.to_owned()));
@@ -163,9 +183,12 @@ mod tests {
         let operators = Operators::new(Documents::in_memory());
         let by_token = |token: &str| operators.all().unwrap().into_iter().find(|operator| operator.has_token(token));
         assert_eq!(by_token("x"), None);
-        let token = operators.add("laptop", Role::Operate).unwrap();
-        operators.add("prometheus", Role::Read).unwrap();
-        assert!(matches!(operators.add("laptop", Role::Admin), Err(OperatorError::Known(_))));
+        let token = operators.add("laptop", Role::Operate, crate::OperatorTerms::default()).unwrap();
+        operators.add("prometheus", Role::Read, crate::OperatorTerms::default()).unwrap();
+        assert!(matches!(
+            operators.add("laptop", Role::Admin, crate::OperatorTerms::default()),
+            Err(OperatorError::Known(_))
+        ));
         let found = by_token(token.expose()).unwrap();
         assert_eq!((found.name.as_str(), found.role), ("laptop", Role::Operate));
         let text = operators.documents.text(NAME).unwrap().unwrap();
@@ -182,9 +205,12 @@ mod tests {
     fn names_and_damage_are_refused() {
         let operators = Operators::new(Documents::in_memory());
         for name in ["", "a b", "a/b", "..", "é", &"x".repeat(65)] {
-            assert!(matches!(operators.add(name, Role::Read), Err(OperatorError::Name(_))), "{name}");
+            assert!(
+                matches!(operators.add(name, Role::Read, crate::OperatorTerms::default()), Err(OperatorError::Name(_))),
+                "{name}"
+            );
         }
         operators.documents.put(NAME, "{}").unwrap();
-        assert!(matches!(operators.add("a", Role::Read), Err(OperatorError::Damaged)));
+        assert!(matches!(operators.add("a", Role::Read, crate::OperatorTerms::default()), Err(OperatorError::Damaged)));
     }
 }

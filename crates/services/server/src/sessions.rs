@@ -74,7 +74,7 @@ impl Invitations {
             Err(OperatorError::Store(StoreError::Unavailable { .. })) if self.known.borrow().iter().any(&is_shown) => {}
             result => result?,
         }
-        let found = self.known.borrow().iter().find(|operator| is_shown(operator)).cloned();
+        let found = self.known.borrow().iter().find(|operator| is_shown(operator) && !operator.has_expired()).cloned();
         Ok(found.map(|operator| {
             (operator.clone(), Session { invited: Some((operator, self.known.subscribe())), browser: None })
         }))
@@ -82,7 +82,8 @@ impl Invitations {
 
     fn look(&self) -> Result<(), OperatorError> {
         let _reading = self.reading.lock();
-        let now = self.operators.all()?;
+        let mut now = self.operators.all()?;
+        now.retain(|operator| !operator.has_expired());
         self.known.send_if_modified(|known| {
             let is_news = *known != now;
             *known = now;
@@ -112,7 +113,8 @@ mod tests {
     #[tokio::test]
     async fn a_session_ends_with_its_invitation_and_with_its_role() {
         let operators = Operators::new(muster_store::Documents::in_memory());
-        let tokens = ["gone", "changed", "stays"].map(|name| operators.add(name, Role::Operate).unwrap());
+        let tokens = ["gone", "changed", "stays"]
+            .map(|name| operators.add(name, Role::Operate, crate::OperatorTerms::default()).unwrap());
         let invitations = Invitations::new(operators.clone());
         let open = |index: usize| {
             let found = invitations.find(|operator| operator.has_token(tokens[index].expose())).unwrap();

@@ -31,7 +31,21 @@ pub struct NamedCa {
 pub(super) struct Stored {
     version: u32,
     /// The oldest first. The last one is never retired.
-    keys: Vec<CaKey>,
+    pub(super) keys: Vec<CaKey>,
+    #[serde(default)]
+    pub(super) completeness: Completeness,
+}
+
+/// Whether this copy of a CA has all of its keys.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Completeness {
+    #[default]
+    Complete,
+    /// It is from a backup, so nodes may know of later keys.
+    Restored,
+    /// A node trusts a key that it lacks. Its own keys may have been retired.
+    Superseded,
 }
 
 /// A new certificate.
@@ -44,7 +58,7 @@ pub struct Issued {
 
 impl Stored {
     pub(super) fn new(key: CaKey) -> Self {
-        Self { version: VERSION, keys: vec![key] }
+        Self { version: VERSION, keys: vec![key], completeness: Completeness::Complete }
     }
 
     /// `None` if the other is not the same CA.
@@ -106,7 +120,11 @@ impl NamedCa {
     pub fn trust(&self) -> Trust {
         Trust {
             authorities: self.trusted().flat_map(CaKey::certificates).collect(),
-            revocations: self.trusted().map(|key| key.list.as_str()).collect(),
+            revocations: self
+                .trusted()
+                .flat_map(|key| [&key.list].into_iter().chain(&key.lists_above))
+                .map(String::as_str)
+                .collect(),
         }
     }
 
@@ -149,6 +167,7 @@ impl NamedCa {
     }
 
     fn sign(&self, request: &Request, key: &PublicKey, now: Timestamp) -> Result<Issued, CaError> {
+        self.require_newest()?;
         let signer = self.signer(now);
         if signer.not_after <= now {
             return Err(CaError::Expired { name: self.name.clone() });
@@ -234,20 +253,63 @@ impl NamedCa {
     /// whether a key was added.
     pub fn rotate(&mut self, key: Option<KeyType>, overlap: SignedDuration, now: Timestamp) -> Result<bool, CaError> {
         self.change(|ca| {
+            ca.require_newest()?;
             let old = ca.newest().clone();
             let signs_from = now.saturating_add(overlap).unwrap_or(now).min(old.not_after);
             let is_rotating = ca.trusted().any(|key| key.id != old.id && key.not_after > now);
             if !is_rotating {
-                // Verifiers find CAs by name, so each key has its own.
-                let subject = old.subject()?.namespace().named(&format!("{} CA {}", ca.name, ca.stored.keys.len() + 1));
-                let new = CaKey::generate(subject, key.unwrap_or(old.key_type()?), Validity::days(now, CA_DAYS))?;
-                ca.stored.keys.iter_mut().for_each(|key| key.is_retired |= key.not_after <= now);
-                ca.stored.keys.push(new);
+                ca.add_key(key, now)?;
             }
             if let Some(new) = ca.stored.keys.last_mut() {
                 new.signs_from = if is_rotating { new.signs_from.min(signs_from) } else { signs_from };
             }
             Ok((vec![Write::json(CA, &ca.stored)?], !is_rotating))
+        })
+    }
+
+    /// Adds a key that signs at once, also during a rotation. The caller retires all others when the nodes trust it.
+    pub fn replace_keys(&mut self, key: Option<KeyType>, now: Timestamp) -> Result<(), CaError> {
+        self.change(|ca| {
+            // Nodes must not trust them again, even for a moment.
+            let were_superseded = std::mem::take(&mut ca.stored.completeness) == Completeness::Superseded;
+            ca.add_key(key, now)?;
+            ca.stored.keys.iter_mut().rev().skip(1).for_each(|key| key.is_retired |= were_superseded);
+            Ok((vec![Write::json(CA, &ca.stored)?], ()))
+        })
+    }
+
+    fn add_key(&mut self, key: Option<KeyType>, now: Timestamp) -> Result<(), CaError> {
+        let old = self.newest();
+        // Verifiers find CAs by name, so each key has its own.
+        let subject = old.subject()?.namespace().named(&format!("{} CA {}", self.name, self.stored.keys.len() + 1));
+        let new = CaKey::generate(subject, key.unwrap_or(old.key_type()?), Validity::days(now, CA_DAYS))?;
+        self.stored.keys.iter_mut().for_each(|key| key.is_retired |= key.not_after <= now);
+        self.stored.keys.push(new);
+        Ok(())
+    }
+
+    /// Fails if the CA has got a key since the backup from which this copy was restored.
+    pub fn require_newest(&self) -> Result<(), CaError> {
+        let is_superseded = self.stored.completeness == Completeness::Superseded;
+        if is_superseded { Err(CaError::Superseded { name: self.name.clone() }) } else { Ok(()) }
+    }
+
+    /// Gives an imported CA a renewed certificate, its chain, or newer revocation lists.
+    pub fn update_import(&mut self, chain: Option<&[u8]>, lists: Option<&[u8]>, now: Timestamp) -> Result<(), CaError> {
+        self.change(|ca| {
+            let key = ca.stored.keys.iter_mut().find(|key| key.is_imported && !key.is_retired);
+            let key = key.ok_or_else(|| CaError::Exists { name: ca.name.clone() })?;
+            if let Some(file) = chain {
+                key.update_chain(file)?;
+                let given = der::from_file(file, &["CERTIFICATE"]);
+                if !given.iter().any(|given| key.certificates().any(|own| own == der::to_pem("CERTIFICATE", given))) {
+                    let hint = "give a certificate for its key and subject, or that of a CA above it";
+                    return Err(CaError::invalid("the certificate does not belong to this CA", hint));
+                }
+            }
+            lists.into_iter().try_for_each(|file| import::add_lists(file, key))?;
+            key.sign_list(now)?;
+            Ok((vec![Write::json(CA, &ca.stored)?], ()))
         })
     }
 
@@ -260,7 +322,10 @@ impl NamedCa {
         })
     }
 
-    fn change<R>(&mut self, decide: impl Fn(&mut Self) -> Result<(Vec<Write>, R), CaError>) -> Result<R, CaError> {
+    pub(super) fn change<R>(
+        &mut self,
+        decide: impl Fn(&mut Self) -> Result<(Vec<Write>, R), CaError>,
+    ) -> Result<R, CaError> {
         let (changed, result) = self.documents.update(CA, |found| {
             let mut ca = Self::read(&self.name, &self.documents, found.as_ref())?;
             decide(&mut ca).map(|(writes, result)| (writes, (ca, result)))

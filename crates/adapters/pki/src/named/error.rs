@@ -18,6 +18,8 @@ pub enum CaError {
     Damaged { detail: &'static str },
     #[error("the CA `{name}` has expired")]
     Expired { name: String },
+    #[error("the CA `{name}` has got a key after its backup, so the restored keys may have been retired")]
+    Superseded { name: String },
     /// A name, a file or another input of the user.
     #[error("{message}")]
     Invalid { message: String, hint: String },
@@ -47,6 +49,9 @@ impl CaError {
             Self::Expired { name } => {
                 format!("check the clock of this machine; if it is right, run `muster ca rotate {name}`")
             }
+            Self::Superseded { name } => format!(
+                "restore a later backup with `--ca {name}`, or replace all its keys: `muster ca rotate {name} --replace`"
+            ),
             Self::Invalid { hint, .. } => hint.clone(),
             Self::PasswordNeeded => "give its password with `--password-file FILE`".to_owned(),
             Self::Pki(_) | Self::Pkcs12(_) => String::new(),

@@ -1,7 +1,9 @@
 //! Lists the files by which other programs trust a named CA: those of a hashed folder of OpenSSL and Globus, and those of OpenSSH.
 
+use super::key::parsed;
 use super::{CaError, CaKey, NamedCa, ssh};
 use crate::der;
+use crate::subject::Subject;
 
 #[derive(Debug)]
 pub struct ExportedFile {
@@ -14,7 +16,8 @@ pub struct ExportedFile {
 
 impl NamedCa {
     /// Each file comes after the one that identifies it, and is removed before it.
-    pub fn exported_files(&self) -> Result<Vec<ExportedFile>, CaError> {
+    /// `read` returns a file that the folder has already.
+    pub fn exported_files(&self, read: impl Fn(&str) -> Option<Vec<u8>>) -> Result<Vec<ExportedFile>, CaError> {
         let (trust, ssh_keys) = (self.trust(), ssh::public_keys(self)?);
         let known_hosts: Vec<String> = ssh_keys.lines().map(|key| format!("@cert-authority * {key}\n")).collect();
         let named = [
@@ -30,17 +33,36 @@ impl NamedCa {
             identified_by: format!("{}.pem", self.name()),
         }));
         for key in self.keys() {
-            let policy = signing_policy(key)?;
-            let mut hashed = [("0", &key.certificate), ("r0", &key.list), ("signing_policy", &policy)];
-            if key.is_retired {
-                hashed.reverse();
-            }
-            for hash in key.subject()?.hashes() {
-                files.extend(hashed.map(|(ending, text)| ExportedFile {
-                    name: format!("{hash}.{ending}"),
-                    content: (!key.is_retired).then(|| text.clone().into_bytes()),
-                    identified_by: format!("{hash}.0"),
-                }));
+            // Other CAs in the folder may need those above a retired key.
+            let above = key.chain.iter().filter(|_| !key.is_retired).map(|ca| (ca, key.list_of(ca)));
+            for (certificate, list) in [(&key.certificate, Some(&key.list))].into_iter().chain(above) {
+                let Some(subject) = parsed(certificate, |ca| Subject(ca.subject().as_raw().to_vec())) else { continue };
+                let policy = signing_policy(&subject, key);
+                for hash in subject.hashes() {
+                    // OpenSSL tries the numbers in turn if CAs have the same name.
+                    let is_taken = |number: &u32| {
+                        let name = format!("{hash}.{number}");
+                        files.iter().any(|file| file.name == name) || read(&name).is_some_and(|it| !self.owns(&it))
+                    };
+                    let number = (0..u32::MAX).find(|number| !is_taken(number)).unwrap_or_default();
+                    let is_followed = read(&format!("{hash}.{}", number + 1)).is_some();
+                    let mut hashed = vec![(number.to_string(), certificate)];
+                    hashed.extend(list.map(|list| (format!("r{number}"), list)));
+                    hashed.extend((number == 0).then(|| ("signing_policy".to_owned(), &policy)));
+                    if key.is_retired {
+                        hashed.reverse();
+                    }
+                    for (ending, text) in hashed {
+                        let content = match () {
+                            () if !key.is_retired => Some(text.clone().into_bytes()),
+                            // It stops at the first missing number, so the next CA fills the gap.
+                            () if is_followed && ending == "signing_policy" => continue,
+                            () => read(&format!("{hash}.{}{}", ending.trim_end_matches(char::is_numeric), number + 1)),
+                        };
+                        let identified_by = format!("{hash}.{number}");
+                        files.push(ExportedFile { name: format!("{hash}.{ending}"), content, identified_by });
+                    }
+                }
             }
         }
         Ok(files)
@@ -48,22 +70,23 @@ impl NamedCa {
 
     /// Whether a file has certificates, and only those of this CA.
     pub fn owns(&self, file: &[u8]) -> bool {
-        let own = der::from_pem(&self.keys().iter().flat_map(CaKey::certificates).collect::<String>(), "CERTIFICATE");
+        // By their keys, since certificates can be renewed.
+        let key_of = |pem: &str| parsed(pem, |ca| ca.public_key().raw.to_vec());
+        let own: Vec<_> = self.keys().iter().flat_map(CaKey::certificates).map(key_of).collect();
         let found = der::from_file(file, &["CERTIFICATE"]);
-        !found.is_empty() && found.iter().all(|certificate| own.contains(certificate))
+        !found.is_empty() && found.iter().all(|found| own.contains(&key_of(&der::to_pem("CERTIFICATE", found))))
     }
 }
 
-fn signing_policy(key: &CaKey) -> Result<String, CaError> {
+fn signing_policy(subject: &Subject, key: &CaKey) -> String {
     // Globus compares names as OpenSSL prints them.
     let printed = |line: String| -> String {
         line.bytes()
             .map(|byte| if byte.is_ascii() { char::from(byte).to_string() } else { format!("\\x{byte:02X}") })
             .collect()
     };
-    let subject = key.subject()?;
     // An imported CA may have signed other names.
     let namespace = if key.is_imported { String::new() } else { printed(subject.namespace().one_line()) };
     let name = printed(subject.one_line());
-    Ok(format!("access_id_CA X509 '{name}'\npos_rights globus CA:sign\ncond_subjects globus '\"{namespace}/*\"'\n"))
+    format!("access_id_CA X509 '{name}'\npos_rights globus CA:sign\ncond_subjects globus '\"{namespace}/*\"'\n")
 }

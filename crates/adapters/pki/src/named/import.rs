@@ -8,9 +8,10 @@ use muster_types::Redacted;
 use rcgen::{KeyPair, PublicKeyData as _};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer as _;
-use x509_parser::revocation_list::CertificateRevocationList;
 
-use super::{CaError, CaKey, Kind, Reason, Record, Revocation};
+use super::chain::LIST;
+use super::signature::is_issued_by;
+use super::{CaError, CaKey, Kind, Reason, Record, Revocation, legacy_key};
 use crate::certificate::{self, serial_text};
 use crate::certificate_validity;
 use crate::der::{self, OCTET_STRING, Value};
@@ -25,6 +26,8 @@ pub struct ExistingCa {
     pub password: Option<Redacted<String>>,
     /// `index.txt`.
     pub index: Option<Vec<u8>>,
+    /// The certificate of the CA in whose folder the index is.
+    pub owner_of_index: Option<Vec<u8>>,
     /// `crlnumber`.
     pub list_number: Option<Vec<u8>>,
     pub revocation_lists: Vec<Vec<u8>>,
@@ -51,9 +54,13 @@ impl ExistingCa {
         let own = certificates.remove(certificates.iter().position(has_key).ok_or_else(mismatch)?);
         let (_, ca) = X509Certificate::from_der(&own).map_err(|_| mismatch())?;
         check(&ca)?;
+        if self.owner_of_index.as_ref().is_some_and(|file| !der::from_file(file, &["CERTIFICATE"]).iter().any(has_key))
+        {
+            return Err(index_of_another_ca());
+        }
         let mut key = CaKey::new(der::to_pem("CERTIFICATE", &own), &pair)?;
         key.is_imported = true;
-        key.chain = certificates.iter().map(|der| der::to_pem("CERTIFICATE", der)).collect();
+        key.update_chain(&self.certificate)?;
         let issued = self.issued.iter().flat_map(|file| der::from_file(file, &["CERTIFICATE"]));
         let records = issued.filter(|der| *der != own).filter_map(|der| record(&der, &ca, &key.id));
         let mut records: BTreeMap<String, Record> = records.map(|record| (record.serial.clone(), record)).collect();
@@ -65,11 +72,17 @@ impl ExistingCa {
             let hint = "correct it: a revocation in it would be lost";
             let (record, revocation) = index_entry(line, &key)
                 .ok_or_else(|| CaError::invalid(format!("line {number} of index.txt is invalid"), hint))?;
+            if key.is_intermediate()
+                && record.serial == serial_text(ca.raw_serial())
+                && Some(&record.name) == key.subject()?.common_name().as_ref()
+            {
+                return Err(index_of_another_ca());
+            }
             key.revoked.extend(revocation.map(|revocation| (record.serial.clone(), revocation)));
             records.entry(record.serial.clone()).or_insert(record);
         }
         for list in &self.revocation_lists {
-            add_revocations(list, &ca, &mut key)?;
+            add_lists(list, &mut key)?;
         }
         let number =
             self.list_number.as_deref().and_then(|file| u128::from_str_radix(der::text_of(file).trim(), 16).ok());
@@ -81,8 +94,12 @@ impl ExistingCa {
     fn pair(&self) -> Result<KeyPair, CaError> {
         let convert = "convert it with `openssl pkey -in OLD -aes256 -out NEW`, and import that with `--key NEW`";
         let text = der::text_of(&self.key);
-        if text.contains("Proc-Type: 4,ENCRYPTED") {
-            return Err(CaError::invalid("the key is encrypted in the format of OpenSSL 0.9", convert));
+        if text.contains(legacy_key::HEADER) {
+            let password = self.password.as_ref().ok_or(CaError::PasswordNeeded)?;
+            let pair = legacy_key::decrypt(&text, password.expose()).and_then(|key| KeyPair::try_from(key).ok());
+            return pair.ok_or_else(|| {
+                CaError::invalid("the password of the key is wrong, or its cipher is unknown", convert)
+            });
         }
         let Some(encrypted) = der::from_pem(&text, "ENCRYPTED PRIVATE KEY").into_iter().next() else {
             let keys = der::from_file(&self.key, &["PRIVATE KEY", "RSA PRIVATE KEY", "EC PRIVATE KEY"]);
@@ -116,7 +133,7 @@ fn check(ca: &X509Certificate<'_>) -> Result<(), CaError> {
 
 pub(super) fn record(der: &[u8], ca: &X509Certificate<'_>, key_id: &str) -> Option<Record> {
     let (_, found) = X509Certificate::from_der(der).ok()?;
-    found.verify_signature(Some(ca.public_key())).ok()?;
+    is_issued_by(&found, ca).then_some(())?;
     let (issued_at, not_after) = certificate_validity(der)?;
     let names: Vec<String> = certificate::names(&found).into_iter().collect();
     let serves = found.extended_key_usage().ok().flatten().map_or(!names.is_empty(), |usage| usage.value.server_auth);
@@ -193,21 +210,18 @@ fn index_time(text: &str) -> Option<Timestamp> {
     TimeZone::UTC.to_timestamp(time).ok()
 }
 
-fn add_revocations(file: &[u8], ca: &X509Certificate<'_>, key: &mut CaKey) -> Result<(), CaError> {
-    let lists = der::from_file(file, &["X509 CRL"]);
-    let lists = lists.iter().filter_map(|der| CertificateRevocationList::from_der(der).ok()).map(|(_, list)| list);
-    let lists: Vec<_> = lists.filter(|list| list.verify_signature(ca.public_key()).is_ok()).collect();
+/// Adds the revocation lists of a file: those of the key, and those of the CAs above it.
+pub(super) fn add_lists(file: &[u8], key: &mut CaKey) -> Result<(), CaError> {
+    let mut lists = der::from_file(file, &[LIST]);
+    lists.retain(|list| key.add_revocations(list) || key.add_list_from_above(list));
     if lists.is_empty() {
-        return Err(CaError::invalid("the revocation list is not one of this CA", "remove or replace that file"));
-    }
-    for list in lists {
-        let number = list.crl_number().and_then(|number| number.to_string().parse().ok());
-        key.list_number = key.list_number.max(number.unwrap_or(0));
-        for entry in list.iter_revoked_certificates() {
-            let at = Timestamp::from_second(entry.revocation_date.timestamp()).unwrap_or_default();
-            let revocation = Revocation { at, reason: Reason::Unspecified, not_after: None, is_ssh: false };
-            key.revoked.entry(serial_text(entry.raw_serial())).or_insert(revocation);
-        }
+        let hint = "name its own with `--crl`; for that of a CA above it, `--cert` needs the whole chain";
+        return Err(CaError::invalid("the revocation list is not one of this CA", hint));
     }
     Ok(())
+}
+
+fn index_of_another_ca() -> CaError {
+    let hint = "name the folder of the CA to which the key belongs, or its revocations would be lost";
+    CaError::invalid("index.txt belongs to another CA than the key", hint)
 }

@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::public_key::PublicKey;
 
-use super::{CaError, Revocation};
+use super::signature::is_signed_with;
+use super::{CaError, Reason, Revocation};
 use crate::issuer::{Issuer, Profile, Revoked, Template};
 use crate::subject::Subject;
 use crate::{PkiError, Validity, certificate, certificate_validity, der};
@@ -27,6 +28,9 @@ pub struct CaKey {
     pub certificate: String,
     /// The certificates of the CAs above it, PEM.
     pub(super) chain: Vec<String>,
+    /// Their revocation lists, PEM.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) lists_above: Vec<String>,
     key: Redacted<String>,
     /// The seed of its Ed25519 key for OpenSSH, whose certificates have nothing in common with X.509.
     ssh_seed: Redacted<[u8; 32]>,
@@ -61,6 +65,7 @@ impl CaKey {
             id: hex::encode(&digest::digest(&digest::SHA256, pair.der_bytes()).as_ref()[..8]),
             certificate,
             chain: Vec::new(),
+            lists_above: Vec::new(),
             key: Redacted::new(pair.serialize_pem()),
             ssh_seed: Redacted::new(ssh_seed),
             signs_from,
@@ -126,6 +131,20 @@ impl CaKey {
     pub(super) fn ssh_key(&self) -> Result<Ed25519KeyPair, CaError> {
         let pair = Ed25519KeyPair::from_seed_unchecked(self.ssh_seed.expose());
         pair.map_err(|_| CaError::Damaged { detail: "its key for SSH is invalid" })
+    }
+
+    /// Adds the entries of a revocation list in DER. Returns false if this key has not signed it.
+    pub(super) fn add_revocations(&mut self, list: &[u8]) -> bool {
+        let is_own = self.parsed(|ca| is_signed_with(list, ca.public_key())).unwrap_or(false);
+        let Some((_, list)) = x509_parser::parse_x509_crl(list).ok().filter(|_| is_own) else { return false };
+        let number = list.crl_number().and_then(|number| number.to_string().parse().ok());
+        self.list_number = self.list_number.max(number.unwrap_or(0));
+        for entry in list.iter_revoked_certificates() {
+            let at = Timestamp::from_second(entry.revocation_date.timestamp()).unwrap_or_default();
+            let revocation = Revocation { at, reason: Reason::Unspecified, not_after: None, is_ssh: false };
+            self.revoked.entry(certificate::serial_text(entry.raw_serial())).or_insert(revocation);
+        }
+        true
     }
 
     /// The list lasts as long as the CA, because servers refuse every client once it has expired.

@@ -4,13 +4,17 @@
 //! the first document, so commands may run at the same time, and may be killed.
 
 mod ca;
+mod chain;
 mod error;
 mod export;
 mod import;
 mod key;
+mod legacy_key;
 mod pkcs12;
 mod public_key;
 mod record;
+mod recovery;
+mod signature;
 mod ssh;
 mod verify;
 
@@ -19,6 +23,7 @@ use muster_api::certificates::KeyType;
 use muster_store::{Documents, StoredDocument, Write};
 
 pub use ca::{Issued, NamedCa, trust_digest};
+pub use chain::ChainProblem;
 pub use error::CaError;
 pub use export::ExportedFile;
 pub use import::{ExistingCa, Imported};
@@ -26,12 +31,13 @@ pub use key::CaKey;
 pub use pkcs12::{Pkcs12Cipher, pkcs12};
 pub use public_key::{PrivateKey, PublicKey};
 pub use record::{HOST_LIFETIME_MAX, Holder, Kind, NAMES_MAX, Reason, Record, Request, Revocation, host_name};
+pub use ssh::joined_revocation_lists;
 pub use verify::Verdict;
 
 use crate::Validity;
 use crate::certificate::CA_DAYS;
 use crate::subject::Subject;
-use ca::{CA, ISSUED, Stored};
+use ca::{CA, Completeness, ISSUED, Stored};
 
 /// The prefix of the documents of all named CAs.
 pub const AUTHORITIES: &str = "authorities";
@@ -148,7 +154,8 @@ impl Authorities {
                     (NamedCa::read(name, &documents, found.as_ref())?.stored.merged(&saved.stored)?, Restored::Merged)
                 }
             };
-            let Some(stored) = stored else { return Ok((Vec::new(), Restored::Skipped)) };
+            let Some(mut stored) = stored else { return Ok((Vec::new(), Restored::Skipped)) };
+            stored.completeness = Completeness::Restored;
             let records = backup.iter().filter(|(name, _)| *name != CA);
             let mut writes: Vec<Write> = records.map(|(name, content)| Write::put(*name, *content)).collect();
             writes.push(Write::json(CA, &stored)?);

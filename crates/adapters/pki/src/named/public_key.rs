@@ -8,6 +8,7 @@ use x509_parser::extensions::ParsedExtension;
 use x509_parser::prelude::FromDer as _;
 
 use super::CaError;
+use super::signature::is_signed_with;
 use crate::subject::Subject;
 use crate::{PkiError, certificate, der};
 
@@ -53,7 +54,7 @@ impl PublicKey {
     /// extensions are ignored.
     pub fn read(file: &[u8]) -> Result<(Self, Vec<String>), CaError> {
         let requests = der::from_file(file, &["CERTIFICATE REQUEST", "NEW CERTIFICATE REQUEST"]);
-        let Some(request) = requests.first() else {
+        let Some(signed) = requests.first() else {
             let text = der::text_of(file);
             let key = ssh_key::PublicKey::from_openssh(text.trim()).ok().and_then(|key| key.to_bytes().ok());
             let hint = if text.contains("PRIVATE KEY") {
@@ -70,7 +71,7 @@ impl PublicKey {
             let hint = "create it with `openssl req -new -newkey rsa:2048`, or for a key on P-256";
             CaError::invalid(format!("the certificate request is refused: {detail}"), hint)
         };
-        let (_, request) = X509CertificationRequest::from_der(request).map_err(|_| refused("it is invalid"))?;
+        let (_, request) = X509CertificationRequest::from_der(signed).map_err(|_| refused("it is invalid"))?;
         let info = &request.certification_request_info;
         if matches!(info.subject_pki.parsed(), Ok(x509_parser::public_key::PublicKey::RSA(key)) if key.key_size() < RSA_BITS_MIN)
         {
@@ -78,7 +79,9 @@ impl PublicKey {
         }
         let key =
             SubjectPublicKeyInfo::from_der(info.subject_pki.raw).map_err(|_| refused("its key type is unknown"))?;
-        request.verify_signature().map_err(|_| refused("its signature is wrong, or of an unknown type"))?;
+        if !is_signed_with(signed, &info.subject_pki) {
+            return Err(refused("its signature is wrong, or of an unknown type"));
+        }
         let alternatives =
             request.requested_extensions().into_iter().flatten().filter_map(|extension| match extension {
                 ParsedExtension::SubjectAlternativeName(names) => Some(&names.general_names),

@@ -17,6 +17,8 @@ const PERMISSIONS: [&str; 5] =
     ["permit-X11-forwarding", "permit-agent-forwarding", "permit-port-forwarding", "permit-pty", "permit-user-rc"];
 const LIST_START: &[u8] = b"SSHKRL\n\0\0\0\0\x01";
 const CERTIFICATES_SECTION: u8 = 1;
+const KEYS_SECTION: u8 = 2;
+const SIGNATURE_SECTION: u8 = 4;
 const SERIALS_SECTION: u8 = 0x20;
 
 pub(super) fn public_key(key: &CaKey) -> Result<Vec<u8>, CaError> {
@@ -69,4 +71,49 @@ pub(super) fn revocation_list(ca: &NamedCa) -> Result<Vec<u8>, CaError> {
         }
     }
     Ok(list)
+}
+
+/// The serial numbers in a list that `revocation_list` has written, for one key of the CA.
+pub(super) fn revoked_serials(list: &[u8], ca_key: &[u8]) -> Vec<String> {
+    let start = [strings(&[ca_key, b""]), vec![SERIALS_SECTION]].concat();
+    let own = sections(list).filter_map(|(_, section)| first_string(section.strip_prefix(start.as_slice())?));
+    own.flat_map(|serials| serials.chunks(8)).map(crate::certificate::serial_text).collect()
+}
+
+/// Adds to a binary list the entries of another file for `RevokedKeys`, which is such a list, or has a key on each line.
+pub fn joined_revocation_lists(mut list: Vec<u8>, other: &[u8]) -> Vec<u8> {
+    let mut add = |kind: u8, section: &[u8]| {
+        list.push(kind);
+        list.extend(strings(&[section]));
+    };
+    if other.starts_with(LIST_START) {
+        // A signature would not match the result, and sshd does not need it.
+        sections(other).take_while(|(kind, _)| *kind != SIGNATURE_SECTION).for_each(|(kind, it)| add(kind, it));
+        return list;
+    }
+    for line in String::from_utf8_lossy(other).lines() {
+        let line = line.split_whitespace().take(2).collect::<Vec<_>>().join(" ");
+        // sshd compares only the key of a certificate in such a file.
+        let certified = ssh_key::Certificate::from_openssh(&line).ok();
+        let certified = certified.and_then(|it| ssh_key::PublicKey::from(it.public_key().clone()).to_bytes().ok());
+        if let Some(key) = certified.or_else(|| STANDARD.decode(line.split_once(' ')?.1).ok())
+            && !line.starts_with('#')
+        {
+            add(KEYS_SECTION, &strings(&[&key]));
+        }
+    }
+    list
+}
+
+fn sections(list: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
+    fn after_string(bytes: &[u8]) -> Option<&[u8]> {
+        bytes.get(4 + first_string(bytes)?.len()..)
+    }
+
+    let mut rest = list.get(LIST_START.len() + 24..).and_then(after_string).and_then(after_string);
+    std::iter::from_fn(move || {
+        let (kind, section) = rest?.split_first()?;
+        rest = after_string(section);
+        Some((*kind, first_string(section)?))
+    })
 }

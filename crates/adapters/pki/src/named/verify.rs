@@ -1,7 +1,9 @@
 //! Checks whether a certificate in a file is one of a named CA, and still valid.
 
 use jiff::Timestamp;
+use x509_parser::certificate::X509Certificate;
 
+use super::signature::is_issued_by;
 use super::{CaError, CaKey, NamedCa, host_name};
 use crate::certificate::{self, serial_text};
 use crate::subject::Subject;
@@ -22,17 +24,19 @@ struct Found<'c> {
     hosts: Vec<String>,
     validity: (Timestamp, Timestamp),
     signer: Option<&'c CaKey>,
+    /// Why clients refuse it, although its CA has signed it.
+    flaw: Option<String>,
 }
 
 impl NamedCa {
     /// `file`: PEM, DER, or a certificate of OpenSSH. `host`: a name for which it must be valid.
     pub fn verify(&self, file: &[u8], host: Option<&str>, now: Timestamp) -> Result<Verdict, CaError> {
         let found = match der::from_file(file, &["CERTIFICATE"]).first() {
-            Some(der) => self.read_x509(der),
+            Some(der) => self.read_x509(der, now),
             None => self.read_ssh(&der::text_of(file))?,
         };
         let hint = "give a file in PEM or DER, or a certificate of OpenSSH";
-        let Found { serial, name, hosts, validity: (not_before, not_after), signer } =
+        let Found { serial, name, hosts, validity: (not_before, not_after), signer, flaw } =
             found.ok_or_else(|| CaError::invalid("it contains no certificate", hint))?;
         let day = |time: Timestamp| time.strftime("%Y-%m-%d %H:%M UTC").to_string();
         let host = host.map(host_name).transpose()?;
@@ -43,22 +47,30 @@ impl NamedCa {
             Some(_) if not_after <= now => Some(format!("it expired on {}", day(not_after))),
             Some(_) if not_before > now => Some(format!("it is not valid before {}", day(not_before))),
             Some(key) if key.not_after <= now => Some(format!("the CA expired on {}", day(key.not_after))),
+            Some(_) if flaw.is_some() => flaw,
             Some(_) => host.filter(|host| !covers(&hosts, host)).map(|host| format!("it is not valid for {host}")),
         };
         Ok(Verdict { serial, name, not_after, problem })
     }
 
-    fn read_x509(&self, der: &[u8]) -> Option<Found<'_>> {
+    fn read_x509(&self, der: &[u8], now: Timestamp) -> Option<Found<'_>> {
         let (_, found) = x509_parser::parse_x509_certificate(der).ok()?;
-        let has_signed =
-            |key: &&CaKey| key.parsed(|ca| found.verify_signature(Some(ca.public_key())).is_ok()).unwrap_or(false);
+        let has_signed = |key: &&CaKey| key.parsed(|ca| is_issued_by(&found, ca)).unwrap_or(false);
         let subject = Subject(found.subject().as_raw().to_vec());
+        let signer = self.keys().iter().find(has_signed);
+        let mut hosts: Vec<String> = certificate::names(&found).into_iter().collect();
+        let is_address = |name: &String| name.parse::<std::net::IpAddr>().is_ok();
+        if hosts.iter().all(is_address) {
+            // As in OpenSSL; browsers ignore the common name.
+            hosts.extend(subject.common_name().filter(|name| !is_address(name)));
+        }
         Some(Found {
             serial: serial_text(found.raw_serial()),
             name: subject.common_name().unwrap_or_else(|| subject.one_line()),
-            hosts: certificate::names(&found).into_iter().collect(),
+            hosts,
             validity: certificate_validity(der)?,
-            signer: self.keys().iter().find(has_signed),
+            signer,
+            flaw: signer.and_then(|key| flaw(&found, key, now)),
         })
     }
 
@@ -77,8 +89,19 @@ impl NamedCa {
             hosts: if found.cert_type().is_host() { found.valid_principals().to_vec() } else { Vec::new() },
             validity: (time(found.valid_after()), time(found.valid_before())),
             signer: record.and_then(|record| self.key_of(&record)),
+            flaw: None,
         }))
     }
+}
+
+fn flaw(certificate: &X509Certificate<'_>, key: &CaKey, now: Timestamp) -> Option<String> {
+    if certificate.iter_extensions().any(|extension| extension.critical && extension.parsed_extension().unsupported()) {
+        return Some("it has an unknown critical extension".to_owned());
+    }
+    if !key.permits_names_of(certificate) {
+        return Some("the name constraints of its CA exclude one of its names".to_owned());
+    }
+    key.chain_problem(now).filter(|problem| !problem.is_about_lists).map(|problem| problem.cause)
 }
 
 fn covers(names: &[String], host: &str) -> bool {

@@ -84,6 +84,8 @@ impl Provider for Ec2Provider {
             power_off: Some(self),
             agent_update: Some(self),
             progress: Some(self),
+            login_key: self.access.login_key(),
+            fixed_addresses: Some(self),
             interruptions: Some(self),
             expiry: Some(self),
             cloud_resources: Some(self),

@@ -236,6 +236,7 @@ impl Provider for OpenStack {
             power_off: Some(self),
             agent_update: Some(self),
             progress: Some(self),
+            login_key: self.access.login_key(),
             cloud_resources: Some(self),
             account: Some(self),
             disks: Some(&*self.project),

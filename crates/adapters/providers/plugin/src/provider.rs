@@ -222,6 +222,7 @@ impl Provider for PluginProvider {
             power_off: self.machines.client.has("stop").then_some(self as &dyn PowerOff),
             agent_update: Some(self),
             progress: Some(self),
+            login_key: self.access.login_key(),
             account: Some(&*self.machines),
             ..Capabilities::default()
         }

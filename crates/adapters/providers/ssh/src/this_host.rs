@@ -28,7 +28,7 @@ impl ThisHost {
     pub fn for_node(bootstrap: &Bootstrap) -> Result<Self, ProviderError> {
         // The same for each invitation of the node, so that the host can join again.
         let digest = Sha256::digest(format!("{}\n{}", bootstrap.ca, bootstrap.node));
-        let claim = Claim {
+        let mut claim = Claim {
             owner: "the author of an invitation".to_owned(),
             cluster: bootstrap.cluster.to_string(),
             node: bootstrap.node.clone(),
@@ -39,6 +39,12 @@ impl ThisHost {
             previous: Vec::new(),
         };
         let found = inspect(":")?;
+        // The cluster may have another CA by now, after a rotation or a takeover.
+        if let Some(old) = &found.claim
+            && (&old.owner, &old.cluster, &old.node) == (&claim.owner, &claim.cluster, &claim.node)
+        {
+            claim.token = old.token.clone();
+        }
         if found.claim.is_some() || found.is_installed {
             require_own(found, &claim).map_err(|refusal| refused(&refusal))?;
         }

@@ -1,10 +1,11 @@
 //! Creates, configures and removes the interface, by rtnetlink.
 
 use std::io;
+use std::net::Ipv4Addr;
 use std::path::Path;
 
 use futures_util::TryStreamExt as _;
-use nix::net::if_::if_nametoindex;
+use nix::net::if_::{InterfaceFlags, if_nametoindex};
 use rtnetlink::packet_route::link::{InfoKind, LinkAttribute, LinkInfo};
 use rtnetlink::{Handle, LinkUnspec, LinkWireguard};
 
@@ -12,6 +13,16 @@ use crate::{INTERFACE, Interface, TunnelError};
 
 pub(super) fn index() -> Option<u32> {
     if_nametoindex(INTERFACE).ok()
+}
+
+/// Whether the interface is up and has this address. Others may have changed either.
+pub(super) fn is_usable(address: Ipv4Addr) -> bool {
+    let Ok(mut all) = nix::ifaddrs::getifaddrs() else { return true };
+    all.any(|found| {
+        found.interface_name == INTERFACE
+            && found.flags.contains(InterfaceFlags::IFF_UP)
+            && found.address.is_some_and(|own| own.as_sockaddr_in().is_some_and(|own| own.ip() == address))
+    })
 }
 
 async fn request<T>(send: impl AsyncFnOnce(Handle) -> Result<T, rtnetlink::Error>) -> io::Result<T> {

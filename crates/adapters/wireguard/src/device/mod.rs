@@ -5,7 +5,7 @@ mod link;
 mod userspace;
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -19,6 +19,7 @@ const KEEPALIVE_SECONDS: u16 = 25;
 pub(crate) struct Device {
     backend: Backend,
     index: u32,
+    address: Ipv4Addr,
     /// The file which says that the interface is ours.
     marker: PathBuf,
     applied: BTreeMap<PublicKey, PeerSetting>,
@@ -57,7 +58,7 @@ impl Device {
             Backend::Userspace(userspace::Userspace::open(interface, key).await?)
         };
         let index = link::configure(interface).await?;
-        Ok(Self { backend, index, marker: marker.to_owned(), applied: BTreeMap::new() })
+        Ok(Self { backend, index, address: interface.address, marker: marker.to_owned(), applied: BTreeMap::new() })
     }
 
     pub(crate) fn driver(&self) -> Driver {
@@ -68,7 +69,7 @@ impl Device {
     }
 
     pub(crate) async fn apply(&mut self, wanted: BTreeMap<PublicKey, PeerSetting>) -> Result<(), TunnelError> {
-        if link::index() != Some(self.index) {
+        if link::index() != Some(self.index) || !link::is_usable(self.address) {
             return Err(TunnelError::Removed);
         }
         let is_same = |old: &PeerSetting, new: &PeerSetting| (old.epoch, old.endpoint) == (new.epoch, new.endpoint);

@@ -1,5 +1,6 @@
 //! Rebuilds the state of a cluster from its machines. Existing hosts are taken over even if the keys are lost.
 
+mod revocations;
 mod survey;
 mod takeover;
 
@@ -60,6 +61,7 @@ pub async fn without_file(opened: &Opened, command: &str, context: &Context) -> 
     outdated::set(&pki, if adopted.has_changed_nodes { Some(Outdated::Certainly) } else { unchecked })?;
     outdated::warn(&pki, context)?;
     Box::pin(recover_gossip_keys(opened, context)).await?;
+    Box::pin(revocations::learn(opened, &adopted.silent, context)).await?;
     Ok(Adoption {
         adopted: with_unrecorded(adopted, opened).await?,
         has_new_keys: false,
@@ -105,6 +107,7 @@ pub async fn with_file(compiled: &mut Compiled, new_secrets: bool, context: &Con
             number_as_recorded(compiled, &providers)?;
         }
         keep_drained(&opened, &adopted.nodes, context).await?;
+        Box::pin(revocations::learn(&opened, &adopted.silent, context)).await?;
         let lost_secrets = recover(&permit, &engine, compiled, &applied, context).await?;
         permit.recall(&engine, compiled).await?;
         backlog::mark_restored(&context.pki(&opened.name))?;
@@ -165,7 +168,7 @@ async fn recover_gossip_keys(opened: &Opened, context: &Context) -> Result<(), F
 /// The tag of the machines that accept the keys of this state; `None` without keys.
 async fn own_tag(opened: &Opened) -> Result<Option<String>, Failure> {
     let recorded = opened.store.cluster(&opened.name).await?.map(|record| record.owner_tag);
-    Ok(opened.authority.as_ref().map(|own| recorded.unwrap_or_else(|| owner_tag(&opened.name, own.ca_pem()))))
+    Ok(opened.authority.as_ref().map(|own| recorded.unwrap_or_else(|| owner_tag(&opened.name, own.first_pem()))))
 }
 
 async fn survey(opened: &Opened, compiled: &Compiled, context: &Context) -> Result<Survey, Failure> {

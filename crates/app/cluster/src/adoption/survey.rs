@@ -18,6 +18,7 @@ pub(super) const IDENTITY: &str = "identity.json";
 pub(super) const GOSSIP: &str = "gossip.json";
 pub(super) const CATALOG: &str = "services/catalog";
 pub(super) const SERVICE_SECRETS: &str = "services/secrets.json";
+pub(super) const TUNNEL: &str = "vpn/config.json";
 const JOURNAL: &str = "apply/journal";
 
 #[derive(Default)]
@@ -41,7 +42,7 @@ struct JournalHead {
 impl Survey {
     pub(super) async fn take(compiled: &Compiled, hosts: &dyn ExistingHosts) -> Self {
         let listed = compiled.hosts();
-        let files = [BOOTSTRAP, GOSSIP, CATALOG, SERVICE_SECRETS, JOURNAL];
+        let files = [BOOTSTRAP, IDENTITY, TUNNEL, GOSSIP, CATALOG, SERVICE_SECRETS, JOURNAL];
         let claims = join_all(listed.iter().map(|host| hosts.inspect(&host.machine, &files))).await;
         let mut survey = Self::default();
         for (listed, claim) in listed.into_iter().zip(claims) {

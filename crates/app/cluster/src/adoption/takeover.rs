@@ -7,15 +7,17 @@ use muster_api::Bootstrap;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_engine::compile::Compiled;
+use muster_engine::vpn::INVITED;
 use muster_engine::{CLUSTER_TAG, owner_tag};
 use muster_failover::Catalog;
-use muster_pki::{Authority, NodeKey, Secrets, new_token, open_catalog, sign_catalog, token_hash};
+use muster_pki::{Authority, NodeKey, Secrets, new_token, open_catalog, pem_blocks, sign_catalog, token_hash};
 use muster_provider::{ExistingHosts, Handover};
 use muster_store::ClusterRecord;
 use muster_types::{MachineId, Redacted, fold_names};
+use muster_wireguard::Config;
 use serde_json::{Value, json};
 
-use super::survey::{BOOTSTRAP, CATALOG, GOSSIP, Host, IDENTITY, SERVICE_SECRETS, Survey};
+use super::survey::{BOOTSTRAP, CATALOG, GOSSIP, Host, IDENTITY, SERVICE_SECRETS, Survey, TUNNEL};
 use crate::context::Context;
 use crate::file::secrets;
 use crate::lease;
@@ -57,20 +59,36 @@ impl Takeover<'_> {
         let authority = Authority::open_or_create(&pki, &opened.name)?;
         self.forget_old_owner(&authority).await?;
         let take = async |host: &&Host| -> Result<(), Failure> {
-            Ok(permit.take_over(hosts, &host.listed.machine, &handover(host, &authority, catalog.as_ref())?).await?)
+            let mut handover = handover(host, &authority, catalog.as_ref())?;
+            // First, because the other files make the host count as taken over.
+            handover.files.splice(..0, self.restricted_tunnel(host)?);
+            Ok(permit.take_over(hosts, &host.listed.machine, &handover).await?)
         };
         let results = join_all(self.foreign.iter().map(take)).await;
         engine.release().await?;
         results.into_iter().collect::<Result<(), _>>().map(|()| authority)
     }
 
+    /// The settings of a tunnel without the profiles, invitations and machines that the previous owner keeps.
+    fn restricted_tunnel(&self, host: &Host) -> Result<Option<(&'static str, Redacted<String>)>, Failure> {
+        let Some(mut config) = host.json::<Config>(TUNNEL)? else { return Ok(None) };
+        let tunnels = self.survey.claimed.iter().filter_map(|host| host.json::<Config>(TUNNEL).ok()?);
+        let addresses: BTreeSet<_> = tunnels.map(|tunnel| tunnel.interface.address).collect();
+        config.peers.retain(|peer| addresses.contains(&peer.address));
+        config.invitations.clear();
+        Ok(Some((TUNNEL, Redacted::new(json!(config).to_string()))))
+    }
+
     fn check(&self) -> Result<(), Failure> {
         let refuse = |why: &str, hint: &str| {
             Err(Failure::new(format!("no host was taken over: {why}"), hint, ExitStatus::FAILED))
         };
-        if self.opened.providers.are_several() {
+        if self.opened.providers.each().any(|it| it.name() != INVITED && it.capabilities().existing_hosts.is_none()) {
             let why = "the cluster also has machines of another provider, which need the old keys";
-            return refuse(why, "use `muster state restore BACKUP`, or remove those groups from the file");
+            return refuse(
+                why,
+                "use `muster state restore BACKUP` and `muster access rotate --stolen`, or remove those groups from the file",
+            );
         }
         let owners: BTreeMap<_, _> =
             self.foreign.iter().filter_map(|host| Some((host.owner_tag()?, host.listed.place.as_str()))).collect();
@@ -90,6 +108,13 @@ impl Takeover<'_> {
         for (name, _) in catalog.iter().flat_map(|catalog| &catalog.services).filter(|(_, service)| !service.stopped) {
             reporter.notice(&format!("restart service {name}, as after a failure of its node"));
         }
+        if self.foreign.iter().any(|host| host.claim.files.contains_key(TUNNEL)) {
+            reporter.notice("end all profiles and invitations of the VPN");
+        }
+        if self.opened.providers.are_several() {
+            reporter
+                .notice("cut off the invited machines, which keep their data; after `muster up`, invite them again");
+        }
         if self.context.confirm("Restart their agents with new keys, and refuse the previous owner from now on?")? {
             return Ok(());
         }
@@ -106,6 +131,11 @@ impl Takeover<'_> {
             let ca = host.json::<Bootstrap>(BOOTSTRAP)?.map(|bootstrap| bootstrap.ca);
             trusted.extend(ca.filter(|ca| host.owner_tag() == Some(&owner_tag(name, ca))));
         }
+        // After a rotation, the tag is that of the first CA, and the current one is that which most hosts name.
+        let named: Vec<String> = self.foreign.iter().filter(|_| is_first).filter_map(|host| trusted_by(host)).collect();
+        let is_common = |ca: &&str| 2 * named.iter().filter(|other| other.contains(ca)).count() > named.len();
+        trusted
+            .extend(named.iter().flat_map(|all| pem_blocks(all, "CERTIFICATE")).filter(is_common).map(str::to_owned));
         let mut catalogs: Vec<Catalog> = self.context.pki(name).json(STORED)?.into_iter().collect();
         for host in &self.survey.claimed {
             let Some(signed) = host.claim.files.get(CATALOG) else { continue };
@@ -139,9 +169,14 @@ impl Takeover<'_> {
             }
             store.remove_node(name, node, under).await?;
         }
-        let record = ClusterRecord { owner_tag: owner_tag(name, authority.ca_pem()), removing: false, ..record };
+        let record = ClusterRecord { owner_tag: owner_tag(name, authority.first_pem()), removing: false, ..record };
         Ok(store.put_cluster(&record, under).await.map(drop)?)
     }
+}
+
+fn trusted_by(host: &Host) -> Option<String> {
+    let rotated = host.json::<Value>(IDENTITY).ok().flatten().and_then(|it| Some(it["trusted"].as_str()?.to_owned()));
+    rotated.or_else(|| Some(host.json::<Bootstrap>(BOOTSTRAP).ok()??.ca))
 }
 
 /// The files with which the agent starts as an enrolled node of the new owner.
@@ -175,7 +210,7 @@ fn handover(host: &Host, authority: &Authority, catalog: Option<&Catalog>) -> Re
     let voter = catalog.and_then(|catalog| catalog.voters.members.iter().find(|voter| voter.name == node.as_str()));
     Ok(Handover {
         id: voter.filter(|voter| !voter.machine.contains('/')).map(|voter| MachineId::new(voter.machine.clone())),
-        tags: [(CLUSTER_TAG.to_owned(), owner_tag(authority.cluster(), authority.ca_pem()))].into(),
+        tags: [(CLUSTER_TAG.to_owned(), owner_tag(authority.cluster(), authority.first_pem()))].into(),
         files: files.into_iter().map(|(path, text)| (path, Redacted::new(text))).collect(),
     })
 }

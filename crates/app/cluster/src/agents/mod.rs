@@ -8,10 +8,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::{StreamExt as _, stream};
 use muster_api::{AGENT_PORT, ExecRequest};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_engine::TransportLinks;
+use muster_engine::{AgentLink, AgentLinks as _, LinkError, TransportLinks};
 use muster_provider::{MachineState, Tags};
 use muster_store::{IntentAction, NodeRecord, Store};
 use muster_transport::{AgentClient, AgentEndpoint, ExecStream, TransportError};
@@ -21,6 +22,7 @@ use crate::open::Opened;
 
 /// Limit for store and provider to report the state of a node that does not answer.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(3);
+const AT_ONCE: usize = 32;
 
 /// Connects to the agents of one cluster.
 pub struct Agents {
@@ -160,6 +162,28 @@ impl Agents {
             },
         }
     }
+}
+
+/// Runs a call for each node that has a machine, several at once.
+pub async fn on_each<'a, T, F>(
+    links: &TransportLinks,
+    records: &'a [NodeRecord],
+    call: impl Fn(&'a NodeRecord, Arc<dyn AgentLink>) -> F,
+) -> Vec<(&'a NodeRecord, Result<T, LinkError>)>
+where
+    F: Future<Output = Result<T, LinkError>>,
+{
+    let mut calls = Vec::new();
+    for record in records.iter().filter(|record| record.machine.is_some()) {
+        let call = record.addresses.first().map(|address| Box::pin(call(record, links.node(&record.name, *address))));
+        calls.push(async move {
+            match call {
+                Some(call) => (record, call.await),
+                None => (record, Err(LinkError::Unreachable { reason: "it has no address".to_owned() })),
+            }
+        });
+    }
+    stream::iter(calls).buffered(AT_ONCE).collect().await
 }
 
 /// Whether an error means that the node's agent did not answer: no connection, or the agent is not enrolled yet.

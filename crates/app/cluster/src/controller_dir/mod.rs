@@ -22,6 +22,9 @@ pub const HOLDER: &str = "muster serve";
 /// Stands in place of the cluster name in certificates of the controller's CA.
 const AUTHORITY: &str = "controller";
 
+/// Exists while the keys of a stolen state are being replaced.
+const THEFT: &str = "theft";
+
 /// A file that a remote client uploaded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sent {
@@ -58,6 +61,14 @@ impl ControllerDir {
         Operators::new(self.documents.clone())
     }
 
+    pub fn is_theft_open(&self) -> Result<bool, Failure> {
+        Ok(self.documents.contains(THEFT)?)
+    }
+
+    pub fn set_theft_open(&self, is_open: bool) -> Result<(), Failure> {
+        Ok(if is_open { self.documents.put(THEFT, []) } else { self.documents.remove(THEFT) }?)
+    }
+
     /// The folder of uploaded files. It has a subfolder for each caller, and in that one for each command, which is deleted
     /// with the command.
     pub fn files(&self) -> PathBuf {
@@ -92,9 +103,9 @@ impl ControllerDir {
         let authority = Authority::open_or_create(&self.documents.at("pki"), &name)?;
         // Browsers and `curl` need the certificate as a file.
         let exported = self.folder.join("pki/ca.crt");
-        if !fs_err::read_to_string(&exported).is_ok_and(|found| found == authority.ca_pem()) {
+        if !fs_err::read_to_string(&exported).is_ok_and(|found| found == authority.renewed_pem()) {
             muster_stdx::create_private_dir(&self.folder.join("pki"))?;
-            muster_stdx::write_atomic(&exported, authority.ca_pem().as_bytes(), 0o600)?;
+            muster_stdx::write_atomic(&exported, authority.renewed_pem().as_bytes(), 0o600)?;
         }
         Ok(authority)
     }

@@ -3,7 +3,7 @@
 use muster_api::Role;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
-use muster_server::OperatorError;
+use muster_server::{OperatorError, OperatorTerms};
 use muster_types::Redacted;
 
 use super::ControllerDir;
@@ -16,15 +16,21 @@ pub struct Credentials {
     pub fingerprint: String,
 }
 
-pub fn invite(place: &ControllerDir, name: &str, role: Role, certificate: bool) -> Result<Credentials, Failure> {
+pub fn invite(
+    place: &ControllerDir,
+    name: &str,
+    role: Role,
+    terms: OperatorTerms,
+    certificate: bool,
+) -> Result<Credentials, Failure> {
     let authority = place.authority()?;
     let shown = if certificate {
         let identity = authority.invite(name)?;
         let shown = muster_transport::fingerprint_of_pem(&identity.certificate_pem).map_err(anyhow::Error::from)?;
-        place.operators().add_certified(name, role, shown).map_err(failed)?;
+        place.operators().add_certified(name, role, terms, shown).map_err(failed)?;
         format!("{}{}", identity.certificate_pem, identity.key_pem.expose())
     } else {
-        place.operators().add(name, role).map_err(failed)?.expose().clone()
+        place.operators().add(name, role, terms).map_err(failed)?.expose().clone()
     };
     let fingerprint = muster_transport::fingerprint(authority.ca_der());
     Ok(Credentials { key: Redacted::new(shown), fingerprint })

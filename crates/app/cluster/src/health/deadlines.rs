@@ -1,8 +1,8 @@
-//! Announces the ends that Muster cannot postpone by itself: of CAs, of the certificates of operators, and of the cluster.
+//! Announces the ends of CAs, of the certificates of operators and of the cluster, and unfinished rotations.
 
 use muster_api::{Condition, HealthState};
 use muster_app::error::Failure;
-use muster_pki::{Authority, OPERATOR_DAYS, certificate_validity};
+use muster_pki::{Authority, OPERATOR_DAYS};
 use muster_server::Operator;
 use muster_store::{ClusterRecord, Expiry};
 use muster_types::{ResourceKind, SignedDuration, Timestamp};
@@ -17,8 +17,14 @@ const OPERATOR_NOTICE: SignedDuration = SignedDuration::from_hours(30 * 24);
 const EXPIRY_NOTICE_DIVISOR: i32 = 10;
 
 pub(crate) fn of_cluster_ca(authority: Option<&Authority>, now: Timestamp) -> Condition {
-    match authority.and_then(|authority| of_ca("ca", authority, now)) {
-        Some(condition) => condition.with_remedy("a CA is not renewed: move the work to a new cluster before that day"),
+    match authority {
+        Some(authority) if let Some(rotation) = authority.rotation() => {
+            let cause = "the rotation of the cluster's keys is not finished, so the old ones may still work";
+            let option = if rotation.is_after_theft { " --stolen" } else { "" };
+            Condition::new(ResourceKind::Certificate, "ca", HealthState::Warning, cause)
+                .with_remedy(format!("run `muster access rotate{option}`"))
+        }
+        Some(authority) => certificate("ca", authority.not_after(), CA_NOTICE, now),
         None => {
             Condition::new(ResourceKind::Certificate, "ca", HealthState::Failed, "the keys of the cluster are missing")
                 .with_remedy("restore them with `muster state restore BACKUP`")
@@ -26,27 +32,25 @@ pub(crate) fn of_cluster_ca(authority: Option<&Authority>, now: Timestamp) -> Co
     }
 }
 
-fn of_ca(name: &str, authority: &Authority, now: Timestamp) -> Option<Condition> {
-    certificate_validity(authority.ca_der()).map(|(_, end)| certificate(name, end, CA_NOTICE, now))
-}
-
 /// The certificates of the controller that need attention. They concern each of its clusters.
 pub(crate) fn of_controller(context: &Context, now: Timestamp) -> Vec<Condition> {
     let read = || -> Result<Vec<Condition>, Failure> {
         let place = ControllerDir::of(&context.paths);
-        let Some(authority) = place.existing_authority()? else { return Ok(Vec::new()) };
-        let remedy = "a CA is not renewed: set up a new controller before that day";
-        let ca = of_ca("controller-ca", &authority, now).map(|ca| ca.with_remedy(remedy));
+        let unfinished = place.is_theft_open()?.then(|| {
+            let cause = "the procedure after a theft is not finished";
+            Condition::new(ResourceKind::Certificate, "theft", HealthState::Warning, cause)
+                .with_remedy("run `muster access rotate --stolen`")
+        });
         let operators = place.operators().all().map_err(anyhow::Error::from)?;
         let operators = operators.iter().filter_map(|operator| of_operator(operator, now));
-        Ok(ca.into_iter().chain(operators).filter(Condition::needs_attention).collect())
+        Ok(unfinished.into_iter().chain(operators).filter(Condition::needs_attention).collect())
     };
     read().unwrap_or_else(|failure| {
         vec![Condition::new(ResourceKind::Certificate, "controller-ca", HealthState::Warning, failure.message())]
     })
 }
 
-/// `None` for an operator with a token, which is valid until it is revoked.
+/// `None` for an operator with a token, whose end is the one that the user has chosen.
 pub fn of_operator(operator: &Operator, now: Timestamp) -> Option<Condition> {
     let Operator { name, role, created_at, .. } = operator;
     (operator.shows() == "certificate").then(|| {

@@ -5,11 +5,13 @@
 pub mod certificates;
 mod expiry;
 mod hosts;
+pub mod people;
 mod ports;
 pub(crate) mod resource;
 pub mod schedules;
 pub mod services;
 mod state;
+mod tunnels;
 mod workers;
 
 use muster_api::StatusDocument;
@@ -39,6 +41,8 @@ fn implementation(kind: Kind) -> Option<&'static dyn AnyResource> {
         Kind::Ports => Some(&ports::Ports),
         Kind::Workers => Some(&workers::Workers),
         Kind::Services => Some(&services::Services),
+        Kind::People => Some(&people::People),
+        Kind::Tunnels => Some(&tunnels::Tunnels),
     }
 }
 

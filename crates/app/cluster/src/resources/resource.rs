@@ -7,7 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use muster_api::StatusDocument;
 use muster_app::error::Failure;
-use muster_engine::compile::Compiled;
+use muster_engine::compile::{Compiled, OtherAddresses};
 use muster_engine::{Engine, Extent};
 use muster_plan::{Plan, ResourceChange, ResourceVerb, Risk};
 use muster_store::ClusterRecord;
@@ -86,6 +86,7 @@ pub(crate) struct PlanInputs<'a, 'p> {
     pub(crate) nodes: &'p Plan,
     /// The addresses that existing nodes get in the run.
     pub(crate) moved: BTreeMap<NodeName, Vec<IpAddr>>,
+    pub(crate) other_addresses: BTreeMap<NodeName, OtherAddresses>,
     /// The file of the last `up`; `None` for a new cluster.
     pub(crate) applied: Option<&'p Compiled>,
 }

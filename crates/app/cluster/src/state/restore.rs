@@ -171,7 +171,9 @@ impl Backup {
                 }
                 named::Restored::Merged => context.reporter.detail(&format!("CA {name}: what it lacked was restored")),
                 named::Restored::Created => {
-                    context.reporter.detail(&format!("CA {name} restored; repeat the revocations since the backup"));
+                    context.reporter.detail(&format!(
+                        "CA {name} restored; it learns later revocations only from nodes that trust it"
+                    ));
                 }
             }
             restored.push(name.to_owned());

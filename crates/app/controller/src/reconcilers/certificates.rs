@@ -1,11 +1,13 @@
-//! Renews the certificates that groups declare, and brings revocation lists to nodes that were offline.
+//! Renews the certificates that groups declare, and brings revocation lists and the end of people's access to nodes that were offline.
 
 use std::time::Duration;
 
 use async_trait::async_trait;
 use muster_app::error::Failure;
 use muster_cluster::resources::certificates::renewal;
+use muster_cluster::resources::people;
 use muster_engine::certificates::Occasion;
+use muster_engine::endings;
 use muster_server::Next;
 use muster_types::Timestamp;
 
@@ -33,10 +35,13 @@ impl ClusterReconciler for Certificates {
 
     async fn pass(&self, cluster: &ClusterPass<'_>) -> Result<Next, Failure> {
         let (context, name) = (&cluster.clusters.context, &cluster.record.name);
-        if cluster.clusters.dry_run || context.certificates(name).all()?.is_empty() {
+        let is_needed =
+            !context.certificates(name).all()?.is_empty() || !endings::read(&context.pki(name))?.0.is_empty();
+        if cluster.clusters.dry_run || !is_needed {
             return Ok(Next::Again);
         }
         let opened = context.open(Some(name.as_str())).await?;
+        cluster.token.run_until_cancelled(Box::pin(people::catch_up(&opened, context))).await.transpose()?;
         let updating = Box::pin(renewal::update(&opened, Occasion::Controller, context));
         let Some(updates) = cluster.token.run_until_cancelled(updating).await.transpose()? else {
             return Ok(Next::Again);

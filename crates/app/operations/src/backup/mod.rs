@@ -9,6 +9,7 @@ use muster_app::document::{Document, VERSION, Version};
 use muster_app::error::Failure;
 use muster_cluster::adoption;
 use muster_cluster::context::Context;
+use muster_cluster::controller_dir::ControllerDir;
 use muster_cluster::state;
 use muster_cluster::state::backup::{self, Written};
 use muster_cluster::state::restore::{Queue, Restored};
@@ -45,6 +46,8 @@ pub struct RestoreResult {
     pub queue: Queue,
     /// The named CAs.
     pub authorities: Vec<String>,
+    /// Operators whose tokens work again, although they may have been removed since the backup.
+    pub unverified_operators: Vec<String>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -94,6 +97,8 @@ pub async fn restore(
     cas: &[String],
     context: &Context,
 ) -> Result<RestoreResult, Failure> {
+    let operators = ControllerDir::of(&context.paths).operators();
+    let before = operators.all().unwrap_or_default();
     let Restored { clusters: chosen, queue, authorities } =
         state::restore::restore(file, key, only, cas, context).await?;
     match queue {
@@ -109,7 +114,17 @@ pub async fn restore(
     for record in &chosen {
         clusters.push(take_over(record, context).await?);
     }
-    Ok(RestoreResult { version: VERSION, clusters, queue, authorities })
+    let restored =
+        operators.all().unwrap_or_default().into_iter().filter(|it| !before.contains(it) && !it.has_expired());
+    let unverified_operators: Vec<String> = restored.map(|operator| operator.name).collect();
+    if !unverified_operators.is_empty() {
+        let names = unverified_operators.join(", ");
+        context.reporter.warning(&format!(
+            "these operators have access again, even if they were removed since the backup: {names}"
+        ));
+        context.reporter.hint("check them before `muster serve`; `muster operator rm NAME` removes one");
+    }
+    Ok(RestoreResult { version: VERSION, clusters, queue, authorities, unverified_operators })
 }
 
 /// Takes control of the nodes that are still running.

@@ -59,10 +59,55 @@ pub async fn rotate(
     overlap: SignedDuration,
     context: &Context,
 ) -> Result<Vec<OutdatedNode>, Failure> {
-    if !ca.rotate(key, overlap, Timestamp::now())? {
-        context.reporter.notice("No key was added, because the last rotation is not finished.");
+    let now = Timestamp::now();
+    let is_overlap_over = ca.signer(now).id == ca.newest().id;
+    warn_of_new_root(ca, context);
+    let is_added = ca.rotate(key, overlap, now)?;
+    let outdated = distribute(ca, &[Occasion::TrustOnly, Occasion::Command], context).await?;
+    if is_added {
+        return Ok(outdated);
     }
-    distribute(ca, &[Occasion::TrustOnly, Occasion::Command], context).await
+    let hint = format!("after a theft, `muster ca rotate {} --replace` ends all existing keys", ca.name());
+    if is_overlap_over && overlap.is_zero() && outdated.is_empty() {
+        let message = "no key was added: the last rotation is not finished, and its key signs already";
+        return Err(Failure::new(message, hint, ExitStatus::FAILED));
+    }
+    context.reporter.notice("No key was added, because the last rotation is not finished.");
+    context.reporter.hint(&hint);
+    Ok(outdated)
+}
+
+/// Gives the CA a new key and retires all others, after a question.
+pub async fn replace(ca: &mut NamedCa, key: Option<KeyType>, context: &Context) -> Result<Vec<OutdatedNode>, Failure> {
+    agree(&format!("The CA {} gets a new key: {}. Continue?", ca.name(), effect_of_replacement(ca)?), context)?;
+    replace_keys(ca, key, context).await
+}
+
+pub(crate) fn effect_of_replacement(ca: &NamedCa) -> Result<String, Failure> {
+    let now = Timestamp::now();
+    let issued = ca.records()?.into_iter().filter(|record| record.holder.is_none() && ca.is_valid(record, now));
+    let names: Vec<String> = issued.map(|record| record.name).collect();
+    let names = if names.is_empty() { String::new() } else { format!(", such as those of {}", some(&names)) };
+    Ok(format!("nodes get new certificates, and all others stop working{names}"))
+}
+
+pub(crate) async fn replace_keys(
+    ca: &mut NamedCa,
+    key: Option<KeyType>,
+    context: &Context,
+) -> Result<Vec<OutdatedNode>, Failure> {
+    warn_of_new_root(ca, context);
+    ca.replace_keys(key, Timestamp::now())?;
+    distribute(ca, &[Occasion::TrustOnly, Occasion::Command], context).await?;
+    ca.retire_before(&ca.newest().id.clone())?;
+    distribute(ca, &[Occasion::Command], context).await
+}
+
+fn warn_of_new_root(ca: &NamedCa, context: &Context) {
+    if ca.newest().is_intermediate() {
+        let name = ca.name();
+        context.reporter.warning(&format!("the new key of {name} is a root, and is not signed by the CA above it"));
+    }
 }
 
 /// Replaces the certificates of nodes, and stops trusting the old key. Asks if something may still depend on it.
@@ -121,7 +166,11 @@ fn some(names: &[String]) -> String {
 }
 
 /// Makes one round over all clusters for each occasion, and returns what the last one has left.
-async fn distribute(ca: &NamedCa, rounds: &[Occasion], context: &Context) -> Result<Vec<OutdatedNode>, Failure> {
+pub(crate) async fn distribute(
+    ca: &NamedCa,
+    rounds: &[Occasion],
+    context: &Context,
+) -> Result<Vec<OutdatedNode>, Failure> {
     let (clusters, mut outdated) = (clusters_using(ca.name(), context).await?, Vec::new());
     for occasion in rounds {
         outdated.clear();

@@ -70,7 +70,7 @@ fn exists(path: &Path) -> Failure {
 
 /// Writes or updates the files by which programs trust a CA. The folder may contain other CAs.
 pub fn export(ca: &NamedCa, folder: &Path) -> Result<Vec<PathBuf>, Failure> {
-    let files = ca.exported_files()?;
+    let files = ca.exported_files(|name| fs_err::read(folder.join(name)).ok())?;
     let is_own =
         |file: &&ExportedFile| fs_err::read(folder.join(&file.identified_by)).is_ok_and(|found| ca.owns(&found));
     let own: BTreeSet<&String> = files.iter().filter(is_own).map(|file| &file.name).collect();

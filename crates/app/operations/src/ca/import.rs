@@ -5,9 +5,12 @@ use std::path::{Path, PathBuf};
 
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
+use muster_cluster::resources::certificates::conditions::chain_problem;
+use muster_engine::certificates::Occasion;
 use muster_pki::named::{CaError, ExistingCa, NamedCa, check_name};
 use muster_types::Timestamp;
 
+use super::changes::{OutdatedNode, distribute};
 use super::{authorities, in_file, password, read};
 
 /// As named by easy-rsa 3 and 2, by `CA.pl` and Globus' simple CA, and by common instructions for OpenSSL.
@@ -57,6 +60,7 @@ pub fn import(name: &str, request: &ImportRequest, context: &Context) -> Result<
         key: read(&key, context)?,
         password: request.password_file.as_deref().map(password).transpose()?,
         index: find(&["index.txt"]).map(fs_err::read).transpose()?,
+        owner_of_index: optional(find(&["index.txt"]).and(find(&CERTIFICATES)))?,
         list_number: optional(find(&["crlnumber"]))?,
         revocation_lists: optional(request.revocation_list.clone().or_else(|| find(&LISTS)))?.into_iter().collect(),
         issued: folder.as_deref().map(issued).transpose()?.unwrap_or_default(),
@@ -71,7 +75,35 @@ pub fn import(name: &str, request: &ImportRequest, context: &Context) -> Result<
     if existing.index.is_none() && existing.revocation_lists.is_empty() {
         context.reporter.warning("there is no index.txt and no revocation list, so earlier revocations are not known");
     }
+    warn_of_chain(&ca, context);
     Ok(ca)
+}
+
+impl ImportRequest {
+    /// Whether it only adds files to a CA that was imported before.
+    pub fn is_update(&self) -> bool {
+        self.folder.is_none() && self.key.is_none() && (self.certificate.is_some() || self.revocation_list.is_some())
+    }
+}
+
+/// Gives an imported CA a renewed certificate, its chain or newer lists, and sends them to the nodes.
+pub async fn update(
+    ca: &mut NamedCa,
+    request: &ImportRequest,
+    context: &Context,
+) -> Result<Vec<OutdatedNode>, Failure> {
+    let optional = |path: &Option<PathBuf>| path.as_ref().map(|path| read(path, context)).transpose();
+    let (chain, lists) = (optional(&request.certificate)?, optional(&request.revocation_list)?);
+    ca.update_import(chain.as_deref(), lists.as_deref(), Timestamp::now())?;
+    warn_of_chain(ca, context);
+    distribute(ca, &[Occasion::Command], context).await
+}
+
+pub fn warn_of_chain(ca: &NamedCa, context: &Context) {
+    if let Some((cause, remedy)) = chain_problem(ca, Timestamp::now()) {
+        context.reporter.warning(&cause);
+        context.reporter.hint(&remedy);
+    }
 }
 
 fn issued(folder: &Path) -> io::Result<Vec<Vec<u8>>> {

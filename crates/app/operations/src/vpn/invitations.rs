@@ -76,7 +76,7 @@ pub async fn invite(node: &NodeName, valid_for: Duration, context: &Context) -> 
         version: BOOTSTRAP_VERSION,
         cluster: open.opened.name.clone(),
         node: node.clone(),
-        ca: open.opened.authority()?.ca_pem().to_owned(),
+        ca: open.opened.authority()?.trusted_pem().to_owned(),
         token_sha256: muster_pki::token_hash(enrol_token.expose()),
         port: AGENT_PORT,
     };

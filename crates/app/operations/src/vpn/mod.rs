@@ -76,7 +76,7 @@ impl OpenVpn {
 pub fn no_vpn() -> Failure {
     Failure::new(
         "the cluster has no VPN",
-        "add `vpn: { hub: GROUP }` to its file, and run `muster up`",
+        "`muster up` sets it up if the file has `vpn: { hub: GROUP }`, also after a takeover",
         ExitStatus::FAILED,
     )
 }

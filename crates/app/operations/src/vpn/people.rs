@@ -1,10 +1,12 @@
 //! Adds, lists and removes the profiles with which people connect to a hub.
 
+use muster_api::rotation::TRUSTED;
 use muster_app::document::{VERSION, Version};
 use muster_app::documents;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use muster_cluster::context::Context;
+use muster_engine::AgentLinks as _;
 use muster_engine::vpn::{Network, Person};
 use muster_types::{NodeName, Timestamp, fold_names};
 use muster_wireguard::{PrivateKey, Profile, PublicKey};
@@ -22,6 +24,8 @@ pub struct AddRequest {
     pub hub: Option<NodeName>,
     /// `None`: a key is generated, and appears only in the profile.
     pub key: Option<PublicKey>,
+    pub owner: Option<String>,
+    pub expires_at: Option<Timestamp>,
 }
 
 /// A profile that was just created.
@@ -48,6 +52,9 @@ pub struct ListedPerson {
     pub hub: NodeName,
     pub public_key: String,
     pub added_at: Timestamp,
+    /// To whom it belongs, if that was given.
+    pub person: Option<String>,
+    pub expires_at: Option<Timestamp>,
     pub handshake_age_ms: Option<u64>,
     pub public_address: Option<String>,
     pub problem: Option<String>,
@@ -70,7 +77,7 @@ pub fn check_name(text: &str) -> Result<String, String> {
 }
 
 pub async fn add(request: AddRequest, context: &Context) -> Result<NewProfile, Failure> {
-    let AddRequest { name, hub, key } = request;
+    let AddRequest { name, hub, key, owner, expires_at } = request;
     let open = OpenVpn::open(context).await?;
     let permit = open.admission(context).await?;
     let mut hubs = open.network.hubs().filter(|(name, _)| hub.as_ref().is_none_or(|hub| hub == *name));
@@ -81,6 +88,17 @@ pub async fn add(request: AddRequest, context: &Context) -> Result<NewProfile, F
         let hint = if hubs.is_empty() { "run `muster up`".to_owned() } else { format!("the hubs are {hubs}") };
         return Err(Failure::usage("there is no such hub", hint));
     };
+    if expires_at.is_some() {
+        let link = open.links.node(hub, open.network.members[hub].address.into());
+        // Both have come with the same version.
+        if link.ask(&TRUSTED, &()).await.is_err_and(|error| error.is_refused("not_found")) {
+            return Err(Failure::new(
+                format!("the agent of {hub} is too old for profiles that expire"),
+                "run `muster upgrade`",
+                ExitStatus::FAILED,
+            ));
+        }
+    }
     let private = PrivateKey::generate();
     let (private, key) = key.map_or_else(|| (Some(private.clone()), private.public()), |key| (None, key));
     let address = open.update(&permit, |network| {
@@ -94,6 +112,8 @@ pub async fn add(request: AddRequest, context: &Context) -> Result<NewProfile, F
             added_at,
             is_removed: false,
             is_admitted: false,
+            owner: owner.clone(),
+            expires_at,
         };
         network.people.insert(name.clone(), person);
         Ok(address)
@@ -136,6 +156,7 @@ pub(super) fn listed(network: &Network, reports: &Reports<'_>) -> Vec<ListedPers
         let hub_key = network.members.get(&person.hub).and_then(|hub| Some(hub.tunnel.as_ref()?.key));
         let problem = match () {
             () if person.is_removed => Some("its hub has not confirmed the removal"),
+            () if person.expires_at.is_some_and(|end| end <= Timestamp::now()) => Some("it has expired"),
             () if hub_key != Some(person.hub_key) || !network.is_hub(&person.hub) => {
                 Some("its hub was replaced; it needs a new profile")
             }
@@ -151,6 +172,8 @@ pub(super) fn listed(network: &Network, reports: &Reports<'_>) -> Vec<ListedPers
             hub: person.hub.clone(),
             public_key: person.key.to_string(),
             added_at: person.added_at,
+            person: person.owner.clone(),
+            expires_at: person.expires_at,
             handshake_age_ms: seen.and_then(|seen| seen.handshake_age_ms),
             public_address: seen.and_then(|seen| Some(seen.endpoint?.to_string())),
             problem: problem.map(str::to_owned),

@@ -21,6 +21,11 @@ impl Glob {
     }
 }
 
+/// Whether a pattern with `*` and `?` matches a whole text.
+pub fn matches_wildcards(pattern: &str, text: &str) -> bool {
+    fits(pattern.as_bytes(), text)
+}
+
 fn fits(pattern: &[u8], text: &str) -> bool {
     // The length in bytes of the character at a position.
     let letter = |position: usize| text[position..].chars().next().map_or(1, char::len_utf8);

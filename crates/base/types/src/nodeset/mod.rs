@@ -12,6 +12,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::iter;
 
 pub use fold::{fold, fold_names};
+pub use glob::matches_wildcards;
 pub use parse::split_cluster;
 pub use quote::quoted;
 

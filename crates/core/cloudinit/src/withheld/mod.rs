@@ -2,6 +2,7 @@
 //!
 //! Nodes store these types, so later versions must be able to read them.
 
+mod barred;
 mod files;
 mod replacements;
 
@@ -9,6 +10,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::barred::Barred;
 use self::files::{add_line, is_required, lines_of};
 use self::replacements::Replacements;
 use crate::document::CloudConfig;

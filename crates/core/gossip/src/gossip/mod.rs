@@ -371,6 +371,11 @@ impl Gossip {
         self.keyring.as_ref()
     }
 
+    /// Changes only this member.
+    pub fn keyring_mut(&mut self) -> Option<&mut Keyring> {
+        self.keyring.as_mut()
+    }
+
     pub fn coordinate(&self, name: &str) -> Option<&Coordinate> {
         if name == &*self.own { Some(self.coordinates.own()) } else { self.coordinates.of(name) }
     }

@@ -81,14 +81,17 @@ impl Ec2 {
     /// Carries out `StartInstances`, `StopInstances`, `RebootInstances` or `TerminateInstances`.
     pub fn change(&mut self, action: &str, id: &str) -> Answer {
         let request = self.find(id)?.request.clone();
-        let (now, public) = (self.now, self.public_address(&request));
+        let fixed = self.fixed_address_of(id);
+        let (now, public) = (self.now, fixed.clone().unwrap_or_else(|| self.public_address(&request)));
         let instance = self.find(id)?;
         match (action.trim_end_matches("Instances"), instance.state()) {
             ("Start", "pending" | "running")
             | ("Stop", "stopping" | "stopped")
             | ("Terminate", "shutting-down" | "terminated") => {}
             ("Start", "stopped") => instance.set(STATE, "pending").set("ipAddress", &public).changed = now,
-            ("Stop", "running") => instance.set(STATE, "stopping").set("ipAddress", "").changed = now,
+            ("Stop", "running") => {
+                instance.set(STATE, "stopping").set("ipAddress", &fixed.unwrap_or_default()).changed = now;
+            }
             ("Terminate", _) => {
                 instance
                     .set(STATE, "shutting-down")
@@ -114,6 +117,10 @@ impl Ec2 {
                 _ => {}
             }
         }
+        let addresses = self.resources.iter_mut().filter(|found| found.kind == "address");
+        for address in addresses.filter(|found| ended.iter().any(|id| id == found.get("instanceId"))) {
+            address.set("instanceId", "").set("associationId", "");
+        }
         self.resources
             .retain(|found| found.kind == "instance" || !ended.iter().any(|id| id == found.get("instanceId")));
         for volume in self.resources.iter_mut().filter(|found| ended.iter().any(|id| id == found.get("attachedTo"))) {
@@ -130,7 +137,7 @@ impl Ec2 {
     }
 
     /// In the networks of `CloudMachines`.
-    fn address(&mut self, network: u8) -> String {
+    pub(super) fn address(&mut self, network: u8) -> String {
         self.ids += 1;
         Ipv4Addr::from(u32::from(Ipv4Addr::new(10, network, 1, 0)) + self.ids).to_string()
     }

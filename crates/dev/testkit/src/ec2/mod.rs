@@ -1,5 +1,6 @@
 //! A model of EC2 with its delays, limits and faults. It takes the time as an argument, so it also runs in simulated time.
 
+mod addresses;
 mod instances;
 mod orders;
 mod resource;

@@ -9,6 +9,9 @@ impl Ec2 {
         match request.get("Action") {
             action if action.ends_with("Instances") => return self.change(action, request.get("InstanceId.1")),
             "GetConsoleOutput" => return Ok(element("output", self.find(instance)?.get("console"))),
+            "AllocateAddress" => return Ok(self.allocate_address(request)),
+            "AssociateAddress" => return self.associate_address(request),
+            "DisassociateAddress" => return self.disassociate_address(request),
             "CreateVolume" => return self.create_volume(request),
             "AttachVolume" => return self.attach_volume(request),
             "DetachVolume" => return self.detach_volume(request),

@@ -119,6 +119,12 @@ impl Shared {
             );
         };
         self.run_machines(&mut model);
+        let asked = model.requests.last().filter(|last| last.get("Action").ends_with("ssociateAddress"));
+        for instance in model.instances().filter(|_| asked.is_some()) {
+            if let Ok(address) = instance.get("ipAddress").parse() {
+                self.machines.replace_public(&instance.id, address);
+            }
+        }
         (status, text.into_bytes())
     }
 

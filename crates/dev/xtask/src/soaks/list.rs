@@ -135,7 +135,7 @@ pub const SOAKS: &[Soak] = &[
                removes nodes, and receives alerts. Compares the open ports of all nodes with the plan, and runs the \
                queries of Grafana's dashboards. Tests the routes of the proxy, other applications behind it, ACME \
                with pebble, health checks of effects, and playbooks against Ansible over SSH. In virtual machines: \
-               limits and usage of containers, and Galaxy on a volume that outlasts its machine.",
+               limits and usage of containers, and Galaxy on a volume that outlasts its database.",
         sources: &[PROGRAM, SANDBOX, RECIPES, &["examples/site.yaml", "docs/guides/site.md"]],
         work: Work::Tests(
             Tests::new("--workspace --test recipes", &["site::"]).at_once(1).with_packages(&["skopeo", "jq"]),

@@ -41,6 +41,7 @@ pub(super) struct Create {
 /// Take over a CA of easy-rsa or OpenSSL, with its certificates and revocations
 ///
 /// Its files are only read. Stop using them afterwards: each copy would lack the revocations of the other.
+/// For a CA that was imported before, --cert or --crl alone add a renewed certificate, its chain, or newer lists.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  muster ca import lab ~/easy-rsa/pki\n  muster ca import lab --cert ca.crt --key ca.key"
@@ -56,7 +57,7 @@ pub(super) struct Import {
     /// Its key
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
-    /// Its revocation list
+    /// Its revocation list, with those of the CAs above it
     #[arg(long, value_name = "FILE")]
     crl: Option<PathBuf>,
     /// Take the password of the key from the first line of this file, instead of asking
@@ -103,6 +104,9 @@ pub(super) struct Rotate {
     /// Stop trusting the old key
     #[arg(long, conflicts_with_all = ["overlap", "key"])]
     finish: bool,
+    /// After a theft: add a key, and stop trusting all others at once
+    #[arg(long, conflicts_with_all = ["overlap", "finish"])]
+    replace: bool,
 }
 
 /// Delete a CA with its keys
@@ -117,9 +121,15 @@ pub(super) fn create(args: Create, context: &CommandContext) -> Result<ExitStatu
     report_key(&authorities(context).create(&args.ca, &new)?, Vec::new(), context)
 }
 
-pub(super) fn import(args: Import, context: &CommandContext) -> Result<ExitStatus, Failure> {
+pub(super) async fn import(args: Import, context: &CommandContext) -> Result<ExitStatus, Failure> {
     let Import { ca, folder, cert: certificate, key, crl: revocation_list, password_file } = args;
     let request = ImportRequest { folder, certificate, key, revocation_list, password_file };
+    if request.is_update()
+        && let Ok(mut ca) = authorities(context).open(&ca)
+    {
+        let outdated = muster_operations::ca::import::update(&mut ca, &request, context).await?;
+        return report_key(&ca, outdated, context);
+    }
     let ca = muster_operations::ca::import::import(&ca, &request, context)?;
     let (CaSummary { valid, revoked, .. }, _) = describe(&ca)?;
     context.reporter.detail(&format!("Imported certificates: {valid} valid, {revoked} revoked."));
@@ -158,6 +168,8 @@ pub(super) async fn rotate(args: Rotate, context: &CommandContext) -> Result<Exi
     let mut ca = authorities(context).open(&args.ca)?;
     let outdated = if args.finish {
         changes::finish_rotation(&mut ca, context).await?
+    } else if args.replace {
+        changes::replace(&mut ca, args.key, context).await?
     } else {
         changes::rotate(&mut ca, args.key, args.overlap, context).await?
     };

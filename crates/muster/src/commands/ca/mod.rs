@@ -94,7 +94,7 @@ pub(crate) async fn perform(args: Args, context: &Context) -> Result<ChangedCa, 
 async fn carry_out(action: Action, context: &CommandContext) -> Result<ExitStatus, Failure> {
     match action {
         Action::Create(args) => change::create(args, context),
-        Action::Import(args) => change::import(args, context),
+        Action::Import(args) => change::import(args, context).await,
         Action::Ls => show::list(context),
         Action::Show(args) => show::show(&args, context),
         Action::Issue(args) => issue::issue(args, context).await,
@@ -115,7 +115,7 @@ fn one_of<T: Copy + Send + Sync + 'static>(choices: &'static [(&'static str, T)]
 }
 
 /// Other tools count days, and the usual parser would take a bare number as seconds.
-fn duration(text: &str) -> Result<SignedDuration, String> {
+pub(super) fn duration(text: &str) -> Result<SignedDuration, String> {
     if text.trim().parse::<u64>().is_ok_and(|number| number > 0) {
         return Err(format!("add a unit, as in {}d", text.trim()));
     }

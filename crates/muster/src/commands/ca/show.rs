@@ -212,6 +212,9 @@ pub(super) fn verify(args: &Verify, context: &CommandContext) -> Result<ExitStat
     let verdict =
         ca.verify(&file, args.host.as_deref(), Timestamp::now()).map_err(|error| in_file(&args.file, error))?;
     let Verdict { serial, name, not_after, problem } = verdict;
+    if problem.is_none() {
+        muster_operations::ca::import::warn_of_chain(&ca, context);
+    }
     let status = if problem.is_none() { ExitStatus::DONE } else { ExitStatus::FAILED };
     if context.printer.is_text() {
         let result = problem.unwrap_or_else(|| format!("it is valid until {}", day(not_after)));

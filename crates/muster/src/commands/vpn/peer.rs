@@ -9,6 +9,7 @@ use muster_types::NodeName;
 use muster_wireguard::{PublicKey, qr_code};
 
 use super::age;
+use crate::commands::access::terms::{Terms, until};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
@@ -26,6 +27,8 @@ pub(super) enum Command {
         /// Use a key that the person has created, as `wg pubkey` prints it
         #[arg(long, value_name = "KEY", conflicts_with = "qr")]
         public_key: Option<PublicKey>,
+        #[command(flatten)]
+        terms: Terms,
     },
     /// List the profiles, with their last handshakes
     Ls,
@@ -51,8 +54,12 @@ impl Command {
 pub(super) async fn run(command: Command, context: &CommandContext) -> Result<(), Failure> {
     let printer = &context.printer;
     let (people, note) = match command {
-        Command::Add { name, qr, hub, public_key } => {
-            let added = people::add(AddRequest { name, hub, key: public_key }, context).await?;
+        Command::Add { name, qr, hub, public_key, terms } => {
+            let added = people::add(
+                AddRequest { name, hub, key: public_key, expires_at: terms.expires_at(), owner: terms.person },
+                context,
+            )
+            .await?;
             if !printer.is_text() {
                 return printer.json(&added);
             }
@@ -65,7 +72,10 @@ pub(super) async fn run(command: Command, context: &CommandContext) -> Result<()
             return Ok(());
         }
         Command::Ls => (people::list(context).await?, None),
-        Command::Rm { name } => (people::remove(&name, context).await?, Some(format!("{name} no longer has access."))),
+        Command::Rm { name } => (
+            people::remove(&name, context).await?,
+            Some(format!("The profile {name} no longer works. `muster access show PERSON` lists other access.")),
+        ),
     };
     match note {
         _ if !printer.is_text() => printer.json(&people)?,
@@ -85,8 +95,13 @@ pub(super) fn listing(printer: &Printer, people: &[ListedPerson]) -> String {
             age(person.handshake_age_ms),
             public,
             person.hub.to_string(),
+            until(person.expires_at),
             problem,
         ]
     };
-    table(printer, &["PEER", "ADDRESS", "HANDSHAKE", "PUBLIC ADDRESS", "HUB", "PROBLEM"], people.iter().map(row))
+    table(
+        printer,
+        &["PEER", "ADDRESS", "HANDSHAKE", "PUBLIC ADDRESS", "HUB", "EXPIRES", "PROBLEM"],
+        people.iter().map(row),
+    )
 }

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Galaxy keeps its datasets on a volume, and does not overwrite them after the loss of its machine and database.
+# Galaxy keeps its datasets on a volume, and does not overwrite them after the loss of its database.
 # shellcheck disable=SC2016 # The nodes expand these.
 cat > cluster.yaml <<'END'
 cluster: volume
@@ -21,8 +21,11 @@ PATIENCE=900 eventually '"state": ?"ok"' api "datasets/$dataset"
 expect '^/srv/galaxy$' on galaxy-1 'stat --format %m $(grep -rl "the only copy" /srv/galaxy/shared/datasets)'
 on galaxy-1 'systemctl stop galaxy; sync; cd /; tar -c var/lib/galaxy/galaxy.sqlite* etc/galaxy/curl.conf' > backup.tar
 
-refused 'would overwrite' muster up --replace galaxy-1 --allow-destroy galaxy-1 --yes
-muster exec galaxy-1 -- tar -C / -x < backup.tar
+# QEMU deletes all disks with their machine, so this empties the folder that a new root disk would lack.
+on galaxy-1 'find /var/lib/galaxy -name "galaxy.sqlite*" -delete; ! systemctl start galaxy'
+eventually 'would overwrite' on galaxy-1 'journalctl --unit galaxy --lines 20'
+muster exec galaxy-1 -- sh -ec 'systemctl stop galaxy; tar -C / -x; systemctl reset-failed; systemctl start galaxy' < backup.tar
+PATIENCE=900 eventually version_major api version
 muster up --yes
 expect '^the only copy' api "datasets/$dataset/display"
 muster down --yes

@@ -113,6 +113,8 @@ struct Shared {
     supervisor: Supervisor,
     /// Held while a new document is being accepted, so that this happens one at a time.
     orders: tokio::sync::Mutex<()>,
+    /// Held while the access of people ends, which must not wait for a document.
+    ending_access: tokio::sync::Mutex<()>,
     trial: TrialStore,
     state: Mutex<State>,
 }
@@ -205,6 +207,7 @@ impl Applier {
             memory_kills: config.memory_kills,
             supervisor,
             orders: tokio::sync::Mutex::new(()),
+            ending_access: tokio::sync::Mutex::new(()),
             trial: TrialStore::open(&folder),
             state: Mutex::new(State {
                 journal,
@@ -215,6 +218,7 @@ impl Applier {
                 restricted: Vec::new(),
             }),
         });
+        shared.read_barred();
         if let Err(error) = steps::undo::import(&shared.machine, text.as_deref()) {
             tracing::error!(error = error.one_line(), "cannot convert the backups of an earlier version");
         }

@@ -9,6 +9,7 @@ use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use axum::{Extension, Json};
+use muster_api::access::{Credentials, END_ACCESS, ENDED_ACCESS, EndAccess, FIND_ACCESS, FoundAccess, NodeEndings};
 use muster_api::{
     ApplyRequest, CHANGE_KEPT, DOCUMENT_BYTES_MAX, KEPT_PART, Kept, KeptRequest, PREVIEW, Preview, PreviewRequest,
     REVOKE, REVOKED_PART, RevokeRequest, Revoked, SETTLE_SHARED, SharedRequest, StatusReply, TRIAL, TrialRequest,
@@ -48,6 +49,9 @@ pub(crate) fn add(parts: &mut Parts) -> Result<Applier, AgentError> {
         .post(CHANGE_KEPT.path, change_kept)
         .post(SETTLE_SHARED.path, settle_shared)
         .post(REVOKE.path, revoke)
+        .post(FIND_ACCESS.path, find_access)
+        .get(ENDED_ACCESS.path, ended_access)
+        .post(END_ACCESS.path, end_access)
         .post(TRIAL.path, order_trial)
         .get("/v1/logs", logs);
     Ok(applier)
@@ -114,6 +118,24 @@ async fn revoke(
     Payload(request): Payload<RevokeRequest, CONFIG_BYTES_MAX>,
 ) -> Result<Json<Revoked>, Refusal> {
     applier.revoke(request).await.map(Json).map_err(|refused| Refusal::from(&refused))
+}
+
+async fn find_access(
+    State(applier): State<Applier>,
+    Payload(person): Payload<Credentials, DOCUMENT_BYTES_MAX>,
+) -> Result<Json<FoundAccess>, Refusal> {
+    applier.find_access(person).await.map(Json).map_err(|refused| Refusal::from(&refused))
+}
+
+async fn ended_access(State(applier): State<Applier>) -> Json<NodeEndings> {
+    Json(applier.endings())
+}
+
+async fn end_access(
+    State(applier): State<Applier>,
+    Payload(order): Payload<EndAccess, DOCUMENT_BYTES_MAX>,
+) -> Result<Json<NodeEndings>, Refusal> {
+    applier.end_access(order).await.map(Json).map_err(|refused| Refusal::from(&refused))
 }
 
 async fn order_trial(

@@ -2,6 +2,7 @@
 
 mod files;
 mod host_key;
+mod host_trust;
 mod sshd;
 mod store;
 
@@ -16,8 +17,8 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use muster_api::certificates::{
-    CERTIFICATE_REQUEST, CERTIFICATES, CertificateDefinition, INSTALL_CERTIFICATES, InstallCertificates,
-    InstalledCertificates,
+    CERTIFICATE_REQUEST, CERTIFICATES, CertificateDefinition, INSTALL_CERTIFICATES, INSTALLED_TRUST,
+    InstallCertificates, InstalledCertificates, Trust,
 };
 use muster_stdx::{OnError, Supervisor, chain};
 use tokio::sync::oneshot;
@@ -35,6 +36,9 @@ const ORDER_BYTES_MAX: usize = 16 << 20;
 /// For all reloads of one order; the owner waits 20 seconds for the answer.
 const RELOAD_LIMIT: Duration = Duration::from_secs(15);
 
+/// Others edit the host's own CAs and revoked keys, and tell nobody.
+const HOST_TRUST_INTERVAL: Duration = Duration::from_secs(2);
+
 #[derive(Clone)]
 struct Certificates {
     store: Arc<CertificateStore>,
@@ -49,9 +53,11 @@ pub(crate) fn add(parts: &mut Parts, applier: &Applier) {
     let restoring = Arc::clone(&store);
     // After a crash, or a reboot that has emptied /run. Reloads that are due run with the next order.
     parts.start(async move { restoring.place_all() });
+    supervisor.spawn("trust of the host", OnError::Log, follow_host(Arc::clone(&store)));
     parts
         .routes(When::Enrolled, Certificates { store, applier: applier.clone(), supervisor, turn: Arc::default() })
         .get(CERTIFICATES.path, list)
+        .get(INSTALLED_TRUST.path, trust)
         .post(CERTIFICATE_REQUEST.path, request)
         .post(INSTALL_CERTIFICATES.path, install);
 }
@@ -69,6 +75,20 @@ async fn list(State(certificates): State<Certificates>) -> Result<Json<Installed
     // Half of an installation would look like a problem.
     let _turn = certificates.turn.lock().await;
     certificates.blocking(CertificateStore::installed).await.map(Json)
+}
+
+async fn trust(State(certificates): State<Certificates>) -> Result<Json<BTreeMap<String, Trust>>, Refusal> {
+    certificates.blocking(CertificateStore::trust).await.map(Json)
+}
+
+async fn follow_host(store: Arc<CertificateStore>) -> Result<(), tokio::task::JoinError> {
+    let mut has_ssh = store.has_ssh.subscribe();
+    while has_ssh.wait_for(|has_ssh| *has_ssh).await.is_ok() {
+        tokio::time::sleep(HOST_TRUST_INTERVAL).await;
+        let store = Arc::clone(&store);
+        tokio::task::spawn_blocking(move || store.follow_host()).await?;
+    }
+    Ok(())
 }
 
 async fn request(

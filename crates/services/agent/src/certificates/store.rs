@@ -12,7 +12,7 @@ use muster_api::certificates::{
     InstalledCertificates, KeyType, Trust,
 };
 use muster_pki::PkiError;
-use muster_pki::named::{PrivateKey, trust_digest};
+use muster_pki::named::{PrivateKey, joined_revocation_lists, trust_digest};
 use muster_stdx::{chain, write_atomic};
 use muster_sys::accounts::Database;
 use muster_types::Redacted;
@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::files::{self, File};
+use super::host_trust::{self, HostTrust};
 use super::{host_key, sshd};
 
 #[derive(Debug, thiserror::Error)]
@@ -40,6 +41,9 @@ pub(crate) struct CertificateStore {
     /// Keys that wait for their certificates, by name. The lock also covers the file and the folders.
     pending: Mutex<BTreeMap<String, Pending>>,
     lacks_owner: AtomicBool,
+    /// What the files for sshd contain besides our own entries.
+    host_trust: Mutex<HostTrust>,
+    pub(super) has_ssh: tokio::sync::watch::Sender<bool>,
 }
 
 #[derive(Debug)]
@@ -71,6 +75,9 @@ struct Entry {
     reload_error: Option<String>,
     #[serde(default)]
     write_error: Option<String>,
+    /// The settings of sshd did not name its folder yet at its last reload.
+    #[serde(default)]
+    awaits_sshd: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -84,7 +91,14 @@ struct Issued {
 impl CertificateStore {
     pub(crate) fn new(state_dir: &Path, root: &Path) -> Self {
         let (file, root) = (state_dir.join("certificates.json"), root.to_owned());
-        Self { file, root, pending: Mutex::default(), lacks_owner: AtomicBool::new(false) }
+        Self {
+            file,
+            root,
+            pending: Mutex::default(),
+            lacks_owner: AtomicBool::new(false),
+            host_trust: Mutex::default(),
+            has_ssh: tokio::sync::watch::Sender::new(false),
+        }
     }
 
     /// Called between the steps of a configuration: a package may have created the owner of a key.
@@ -100,6 +114,16 @@ impl CertificateStore {
         if let Err(error) = placed {
             tracing::error!(error = chain(&error), "cannot write the files of certificates");
         }
+    }
+
+    pub(super) fn follow_host(&self) {
+        if HostTrust::read(&self.root).is_ok_and(|found| found != *self.host_trust.lock()) {
+            self.place_all();
+        }
+    }
+
+    pub(super) fn trust(&self) -> Result<BTreeMap<String, Trust>, StoreError> {
+        Ok(self.read()?.entries.into_iter().map(|(name, entry)| (name, entry.trust)).collect())
     }
 
     pub(super) fn installed(&self) -> Result<InstalledCertificates, StoreError> {
@@ -171,7 +195,11 @@ impl CertificateStore {
             stored.entries.retain(|_, other| other.definition.path != definition.path);
             stored.folders.insert(definition.path.clone());
             let is_reload_due = is_reload_due && definition.reload.is_some();
-            let entry = Entry { definition, issued, trust, is_reload_due, reload_error: None, write_error: None };
+            let awaits_sshd = definition.usage == CertificateUse::Ssh
+                && definition.reload.is_some()
+                && !host_trust::is_in_use(&self.root, &definition.path);
+            let entry =
+                Entry { definition, issued, trust, is_reload_due, awaits_sshd, reload_error: None, write_error: None };
             stored.entries.insert(entry.definition.name.clone(), entry);
         }
         self.write(&stored)?;
@@ -230,11 +258,17 @@ impl CertificateStore {
 
     /// Brings the folders in line with the entries, and records what has failed.
     fn place(&self, stored: &mut Stored) -> io::Result<()> {
+        let has_ssh = stored.entries.values().any(|entry| entry.definition.usage == CertificateUse::Ssh);
+        self.has_ssh.send_replace(has_ssh);
+        if has_ssh {
+            *self.host_trust.lock() = HostTrust::read(&self.root)?;
+        }
         let mut lacks_owner = false;
         for entry in stored.entries.values_mut() {
             let owner = self.owner(&entry.definition);
             lacks_owner |= owner.is_err();
-            let written = self.write_folder(&entry.definition, &entry.files(owner.ok().flatten()));
+            let written =
+                self.write_folder(&entry.definition, &entry.files(owner.ok().flatten(), &self.host_trust.lock()));
             entry.write_error = written.err().map(|error| error.to_string());
         }
         self.lacks_owner.store(lacks_owner, Ordering::Relaxed);
@@ -258,14 +292,18 @@ impl CertificateStore {
                 .as_ref()
                 .map_or("its reload has not run".to_owned(), |error| format!("its reload {error}"))
         };
-        self.file_problem(entry).or_else(|| entry.is_reload_due.then(reload))
+        let CertificateDefinition { path, usage, .. } = &entry.definition;
+        let is_reload_due = entry.is_reload_due || entry.awaits_sshd && host_trust::is_in_use(&self.root, path);
+        self.file_problem(entry)
+            .or_else(|| is_reload_due.then(reload))
+            .or_else(|| (*usage == CertificateUse::Ssh).then(|| host_trust::overridden(&self.root, path))?)
     }
 
     fn file_problem(&self, entry: &Entry) -> Option<String> {
         let path = &entry.definition.path;
         match self.owner(&entry.definition) {
             Err(problem) => Some(problem),
-            Ok(owner) if files::are_current(&self.inside(path), &entry.files(owner)) => None,
+            Ok(owner) if files::are_current(&self.inside(path), &entry.files(owner, &self.host_trust.lock())) => None,
             Ok(_) => Some(entry.write_error.clone().unwrap_or_else(|| format!("the files in {path} were changed"))),
         }
     }
@@ -318,7 +356,7 @@ impl Entry {
         self.definition.reload.filter(|_| self.definition.usage == CertificateUse::Ssh)
     }
 
-    fn files(&self, owner: Option<(u32, Option<u32>)>) -> Vec<File> {
+    fn files(&self, owner: Option<(u32, Option<u32>)>, host: &HostTrust) -> Vec<File> {
         let public = |name, content: Vec<u8>| File { name, content, mode: 0o644, user: None, group: None };
         let Trust { authorities, revocations } = &self.trust;
         if self.definition.usage == CertificateUse::Ssh {
@@ -332,9 +370,12 @@ impl Entry {
             // The settings come last, since they name the others.
             return vec![
                 public("host-cert.pub", certificate.into()),
-                public("user_ca.pub", authorities.clone().into()),
+                public("user_ca.pub", [authorities.as_bytes(), &host.authorities].concat()),
                 public("known_hosts", known_hosts.concat().into()),
-                public(sshd::REVOKED_KEYS, STANDARD.decode(revocations).unwrap_or_default()),
+                public(
+                    sshd::REVOKED_KEYS,
+                    joined_revocation_lists(STANDARD.decode(revocations).unwrap_or_default(), &host.revocations),
+                ),
                 public("sshd.conf", settings.into()),
             ];
         }

@@ -106,7 +106,7 @@ impl Watch {
     fn take(&mut self, signed: &[u8], kind: &'static str, name: &str) -> Result<SignedCommand, Refused> {
         let inner = &self.membership.0;
         let now = Timestamp::now();
-        let (order, operator) = SignedCommand::open(signed, &inner.node.ca, &inner.node.cluster, now)?;
+        let (order, operator) = SignedCommand::open(signed, &inner.node.identity.trusted(), &inner.node.cluster, now)?;
         let taker = CommandRecipient { node: inner.node.name.as_str(), newest: inner.applier.generation(), now };
         self.ledger.take(&order, kind, name, &taker)?;
         tracing::info!(operator, kind, name, "order");

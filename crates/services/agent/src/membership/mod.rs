@@ -5,6 +5,7 @@
 
 mod answers;
 mod events;
+mod keyring;
 mod member;
 mod metrics;
 mod monitor;

@@ -10,6 +10,7 @@ use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use muster_api::rotation::{GOSSIP_KEY, GossipKeyOrder};
 use muster_api::{
     FORGET_NODES, InfoReply, JoinRequest, KeysReply, KeysRequest, MembersReply, OrderRequest, StatusReply, TagsRequest,
 };
@@ -40,6 +41,7 @@ pub(crate) fn add(parts: &mut Parts, applier: &Applier) {
         .get("/v1/info", info)
         .post("/v1/tags", tags)
         .post("/v1/keys", keys)
+        .post(GOSSIP_KEY.path, set_key)
         .post("/v1/events", event)
         .post("/v1/queries", query)
         .post("/v1/reachability", reachability)
@@ -104,6 +106,13 @@ async fn keys(
     Payload(request): Payload<KeysRequest, REQUEST_BYTES_MAX>,
 ) -> Result<Json<KeysReply>, Refusal> {
     Ok(Json(member(&membership)?.keys(request).await?))
+}
+
+async fn set_key(
+    State(membership): State<Membership>,
+    Payload(order): Payload<GossipKeyOrder, REQUEST_BYTES_MAX>,
+) -> Result<Json<()>, Refusal> {
+    Ok(Json(membership.set_key(order).await?))
 }
 
 /// Sends the command to all members; each one decides whether to accept it.

@@ -9,4 +9,5 @@ pub(crate) mod load;
 pub(crate) mod memory_kills;
 pub(crate) mod mounts;
 pub(crate) mod reboot;
+pub(crate) mod sshd_settings;
 pub(crate) mod warnings;

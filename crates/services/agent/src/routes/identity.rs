@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
+use muster_api::rotation::{TRUST, TRUSTED, TrustOrder};
 use muster_api::{EnrolOffer, EnrolRequest, RenewOffer, RenewRequest, Ticket};
 use muster_stdx::chain;
 use muster_transport::TicketIssuer;
@@ -23,7 +24,11 @@ pub(crate) fn add(parts: &mut Parts, tickets: &Arc<TicketIssuer>) {
     let node = Arc::clone(&parts.node);
     parts.routes(When::Always, Arc::clone(&node)).get("/v1/enrol", offer).post("/v1/enrol", enrol);
     parts.routes(When::Enrolled, node).get("/v1/renew", renewal_offer).post("/v1/renew", renew);
-    parts.routes(When::Enrolled, Arc::clone(tickets)).get("/v1/ticket", ticket);
+    parts
+        .routes(When::Enrolled, Arc::clone(tickets))
+        .get("/v1/ticket", ticket)
+        .get(TRUSTED.path, trusted)
+        .post(TRUST.path, trust);
 }
 
 async fn offer(State(node): State<Arc<Node>>) -> Result<Json<EnrolOffer>, Refusal> {
@@ -46,6 +51,24 @@ async fn renew(
     Payload(request): Payload<RenewRequest, REQUEST_BYTES_MAX>,
 ) -> Result<StatusCode, Refusal> {
     blocking(node, move |identity| identity.renew(&request)).await.map(|()| StatusCode::NO_CONTENT)
+}
+
+async fn trusted(Extension(node): Extension<Arc<Node>>) -> Json<String> {
+    Json(node.identity.trusted())
+}
+
+/// Generations do not count here: a thief can raise them.
+async fn trust(
+    State(tickets): State<Arc<TicketIssuer>>,
+    Extension(node): Extension<Arc<Node>>,
+    Extension(caller): Extension<Caller>,
+    Payload(order): Payload<TrustOrder, REQUEST_BYTES_MAX>,
+) -> Result<Json<()>, Refusal> {
+    let change = move |identity: &Identity| {
+        identity.trust(order, &caller.certificate)?;
+        tickets.revoke_all().map_err(IdentityError::Store)
+    };
+    blocking(node, change).await.map(Json)
 }
 
 /// The ticket is valid until the first of the two certificates on this connection expires.
@@ -81,6 +104,7 @@ fn refusal(error: &IdentityError) -> Refusal {
         IdentityError::TokenUsed => {
             (StatusCode::CONFLICT, "token_used", "if you did not enrol this node, someone else did: replace it")
         }
+        IdentityError::Lockout => (StatusCode::CONFLICT, "lockout", "run `muster access rotate` again"),
         IdentityError::Enrolled => (StatusCode::CONFLICT, "enrolled", "request its status instead"),
         IdentityError::RenewalUnknown => {
             (StatusCode::CONFLICT, "renewal_unknown", "request a new certificate request first")

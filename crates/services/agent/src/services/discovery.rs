@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
@@ -23,6 +23,7 @@ use super::{Services, blocking};
 use crate::apply::Generated;
 use crate::exec::{Account, Process, exit_code};
 use crate::node::Node;
+use crate::resources::addresses::interfaces;
 
 const HOSTS: Section<'_> = Section { begin: "# muster-services: begin", end: "# muster-services: end" };
 const HEADER: &str = "# Written by muster.\n";
@@ -36,6 +37,8 @@ pub(super) struct Known {
     pub(super) table: Arc<Table>,
     /// False once the last service has left the catalog, and has stopped.
     pub(super) is_needed: bool,
+    /// Floating addresses at other sites of a VPN, to which this node has no route.
+    pub(super) distant: BTreeSet<Ipv4Addr>,
 }
 
 /// The result of writing the configurations of load balancers, by service.
@@ -51,7 +54,8 @@ pub(super) async fn follow(mut context: Context) -> Result<(), RecvError> {
     let mut failed = BTreeSet::new();
     let mut unused = Vec::new();
     loop {
-        let known = context.known.borrow_and_update().clone();
+        let mut known = context.known.borrow_and_update().clone();
+        known.distant = distant_addresses(&context.services.node, &known.catalog).await;
         let services = Arc::clone(&context.services);
         // After a restart, the files stay as they are until the voters have answered.
         if known.table.version != (0, 0) || known.catalog.services.is_empty() {
@@ -77,6 +81,28 @@ pub(super) async fn follow(mut context: Context) -> Result<(), RecvError> {
         }
         timeout(INTERVAL, context.known.changed()).await.unwrap_or(Ok(()))?;
     }
+}
+
+/// Sites may have equal subnets, so a near address also needs a direct path to one of the service's nodes.
+async fn distant_addresses(node: &Node, catalog: &Catalog) -> BTreeSet<Ipv4Addr> {
+    let elsewhere = catalog.services.values().filter(|service| !service.allowed.contains(node.name.as_str()));
+    let mut floating: Vec<_> = elsewhere.filter_map(|it| Some((it.definition.program.address?, it))).collect();
+    floating.retain(|(address, _)| address.is_private());
+    if floating.is_empty() || node.tunnel_address.lock().is_none() {
+        return BTreeSet::new();
+    }
+
+    let tunnel = muster_wireguard::Folder::of_agent(&node.state_dir).status().await.ok();
+    let is_direct = |other: &String| match (&tunnel, catalog.nodes.get(other).map(|entry| entry.address)) {
+        (Some(tunnel), Some(IpAddr::V4(address))) => tunnel.is_connected_to(address),
+        _ => true,
+    };
+    let interfaces = interfaces();
+    floating.retain(|(address, service)| {
+        !interfaces.iter().any(|own| own.subnet().contains(&IpAddr::V4(*address)))
+            || !service.allowed.iter().any(is_direct)
+    });
+    floating.into_iter().map(|(address, _)| address).collect()
 }
 
 /// Treats the files that these load balancers no longer use like files that have left the node's document. Returns those
@@ -112,7 +138,14 @@ async fn release_files(services: &Services, catalog: &Catalog, mut unused: Vec<B
 impl Known {
     /// The floating address of a service, or that of the node on which it is ready.
     fn address(&self, service: &str) -> Option<IpAddr> {
-        let floating = self.catalog.services.get(service)?.definition.program.address;
+        let floating = self
+            .catalog
+            .services
+            .get(service)?
+            .definition
+            .program
+            .address
+            .filter(|address| !self.distant.contains(address));
         let assignment = self.table.assigned.get(service).filter(|assignment| assignment.ready);
         floating.map(IpAddr::from).or_else(|| Some(self.catalog.nodes.get(&assignment?.node)?.address))
     }

@@ -1,6 +1,6 @@
 //! Runs the state machine of services on a thread of its own, so that other work of the agent cannot delay leases.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use muster_failover::{Action, Catalog, Event, Identity, Member, NodeStatus, Stored, TICK_MS, base_name};
 use muster_stdx::{OnError, Supervisor};
-use muster_transport::PeerTls;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
@@ -62,15 +61,18 @@ struct Driver {
 
 pub(super) fn start(services: &Arc<Services>, catalog: Arc<Catalog>) -> io::Result<mpsc::Sender<Input>> {
     let node = &services.node;
-    let (certificate, key) = node.identity.credentials().ok_or_else(|| io::Error::other("the node is not enrolled"))?;
-    let tls = PeerTls::new(&node.ca, &certificate, &key).map_err(io::Error::other)?;
+    node.identity.peer_tls()?;
     // A voter has two connections with each node.
     muster_sys::limits::raise_open_files()?;
     let (disk, stored) = services.store.votes()?;
     let (name, restarted_at) = (node.name.to_string(), services.restarted_at);
     let identity = Identity { name, disk, incarnation: rand::random(), restarted_at };
-    let (known, watching) =
-        watch::channel(Known { catalog: Arc::clone(&catalog), table: Arc::default(), is_needed: true });
+    let (known, watching) = watch::channel(Known {
+        catalog: Arc::clone(&catalog),
+        table: Arc::default(),
+        is_needed: true,
+        distant: BTreeSet::new(),
+    });
     let ((inputs, received), (writes, to_write)) = (mpsc::channel(INPUTS_MAX), mpsc::channel(WRITES_MAX));
     let context =
         Context { services: Arc::clone(services), tasks: Supervisor::new(), known: watching, inputs: inputs.clone() };
@@ -81,7 +83,7 @@ pub(super) fn start(services: &Arc<Services>, catalog: Arc<Catalog>) -> io::Resu
         context.tasks.spawn("store the catalog", OnError::Log, store_catalog(context.clone()));
         context.tasks.spawn("measure memory", OnError::Log, measure_memory(context.clone()));
         context.tasks.spawn("publish services", OnError::Log, discovery::follow(context.clone()));
-        let (peers, stop) = (Peers::start(&context, tls), context.services.node.supervisor.token());
+        let (peers, stop) = (Peers::start(&context), context.services.node.supervisor.token());
         let driver = Driver { context, member, peers, slots: BTreeMap::new(), known, writes };
         stop.run_until_cancelled(driver.run(received)).await;
     };

@@ -160,7 +160,8 @@ impl Services {
 
     fn accept_blocking(self: &Arc<Self>, publication: &Publication) -> Result<(), ServicesError> {
         let signed = &publication.catalog;
-        let catalog: Arc<Catalog> = serde_json::from_slice(&open_catalog(signed, &self.node.ca, &self.node.cluster)?)?;
+        let catalog: Arc<Catalog> =
+            serde_json::from_slice(&open_catalog(signed, &self.node.identity.trusted(), &self.node.cluster)?)?;
         let _changing = self.changing.lock();
         let Current { catalog: known, driver } = self.current.lock().clone();
         let serial = known.as_ref().map(|(known, _)| known.serial);

@@ -11,10 +11,8 @@ use std::time::Duration;
 use muster_failover::{Catalog, Event, Message, Publication};
 use muster_pki::{Peer, certificate_serial, peer_identity};
 use muster_stdx::{OnError, chain};
-use muster_transport::PeerTls;
 use muster_types::NodeName;
 use parking_lot::Mutex;
-use rustls_pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -25,6 +23,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::driver::{Context, RETRY_PAUSE};
 use super::{MESSAGE_BYTES_MAX, Problem};
+use crate::revocable::{Revocable, own_certificate};
 
 const QUEUE_MAX: usize = 64;
 /// For handshakes with slow nodes, and for writes.
@@ -45,7 +44,6 @@ pub(super) enum Frame {
 
 pub(super) struct Peers {
     context: Context,
-    tls: PeerTls,
     queues: BTreeMap<String, (SocketAddr, mpsc::Sender<Frame>)>,
 }
 
@@ -69,14 +67,10 @@ fn check_certificate(context: &Context, node: &NodeName, serial: Option<&String>
     Err(io::Error::other("the certificate of the node is revoked"))
 }
 
-fn serial_of(shown: Option<&[CertificateDer<'_>]>) -> Option<String> {
-    certificate_serial(shown?.first()?)
-}
-
 impl Peers {
-    pub(super) fn start(context: &Context, tls: PeerTls) -> Self {
-        context.tasks.spawn("listen for nodes", OnError::Log, listen(context.clone(), tls.clone()));
-        Self { context: context.clone(), tls, queues: BTreeMap::new() }
+    pub(super) fn start(context: &Context) -> Self {
+        context.tasks.spawn("listen for nodes", OnError::Log, listen(context.clone()));
+        Self { context: context.clone(), queues: BTreeMap::new() }
     }
 
     /// Closes connections to addresses that are no longer in the catalog.
@@ -88,7 +82,7 @@ impl Peers {
         let (Some(address), Ok(node)) = (address_of(catalog, to), NodeName::new(to)) else { return };
         let (_, queue) = self.queues.entry(to.to_owned()).or_insert_with(|| {
             let (queue, frames) = mpsc::channel(QUEUE_MAX);
-            let sending = Box::pin(send_all(self.context.clone(), self.tls.clone(), node, address, frames));
+            let sending = Box::pin(send_all(self.context.clone(), node, address, frames));
             self.context.tasks.spawn("send to a node", OnError::Log, sending);
             (address, queue)
         });
@@ -98,17 +92,21 @@ impl Peers {
 
 async fn send_all(
     context: Context,
-    tls: PeerTls,
     node: NodeName,
     address: SocketAddr,
     mut frames: mpsc::Receiver<Frame>,
 ) -> Result<(), Infallible> {
     while let Some(first) = frames.recv().await {
-        let Ok(Ok(mut stream)) = timeout(WAIT_MAX, tls.connect(&node, address)).await else {
+        let identity = &context.services.node.identity;
+        let trust = identity.watch_trust();
+        let connecting = async { identity.peer_tls()?.connect(&node, address).await };
+        let Ok(Ok(stream)) = timeout(WAIT_MAX, connecting).await else {
             while frames.try_recv().is_ok() {}
             continue;
         };
-        let serial = serial_of(stream.get_ref().1.peer_certificates());
+        let certificate = own_certificate(stream.get_ref().1.peer_certificates());
+        let serial = certificate_serial(&certificate);
+        let mut stream = Revocable::new(stream, certificate, trust);
         let own = address_of(&context.known.borrow().catalog, context.services.node.name.as_str());
         let (mut next, mut first) = (Some(Frame::Hello(own)), Some(first));
         while let Some(frame) = next {
@@ -137,7 +135,7 @@ async fn send_all(
 }
 
 /// Listens on the port of the current catalog, while there are services.
-async fn listen(mut context: Context, tls: PeerTls) -> Result<(), RecvError> {
+async fn listen(mut context: Context) -> Result<(), RecvError> {
     let (accepting, connections) = (context.clone(), Connections::default());
     loop {
         let catalog = Arc::clone(&context.known.wait_for(|known| known.is_needed).await?.catalog);
@@ -156,13 +154,13 @@ async fn listen(mut context: Context, tls: PeerTls) -> Result<(), RecvError> {
         context.services.report(Problem::Port, None);
         tokio::select! {
             // Accepted connections have tasks of their own.
-            () = accept_all(&accepting, &listener, &tls, &connections) => {}
+            () = accept_all(&accepting, &listener, &connections) => {}
             changed = context.known.wait_for(|known| known.catalog.port != catalog.port || !known.is_needed) => drop(changed?),
         }
     }
 }
 
-async fn accept_all(context: &Context, listener: &TcpListener, tls: &PeerTls, connections: &Connections) {
+async fn accept_all(context: &Context, listener: &TcpListener, connections: &Connections) {
     let mut handshakes = std::collections::VecDeque::new();
     loop {
         let Ok((tcp, _)) = listener.accept().await else {
@@ -172,7 +170,7 @@ async fn accept_all(context: &Context, listener: &TcpListener, tls: &PeerTls, co
         let crowded = CancellationToken::new();
         handshakes.truncate(HANDSHAKES_MAX);
         handshakes.push_front(crowded.clone().drop_guard());
-        let receiving = receive(context.clone(), tls.clone(), tcp, crowded, Arc::clone(connections));
+        let receiving = receive(context.clone(), tcp, crowded, Arc::clone(connections));
         context.tasks.spawn("receive from a node", OnError::Log, Box::pin(receiving));
     }
 }
@@ -180,19 +178,21 @@ async fn accept_all(context: &Context, listener: &TcpListener, tls: &PeerTls, co
 /// `crowded` ends the handshake.
 async fn receive(
     context: Context,
-    tls: PeerTls,
     tcp: TcpStream,
     crowded: CancellationToken,
     connections: Connections,
 ) -> io::Result<()> {
+    let identity = &context.services.node.identity;
+    let (trust, tls) = (identity.watch_trust(), identity.peer_tls()?);
     let Some(stream) = crowded.run_until_cancelled(timeout(WAIT_MAX, tls.accept(tcp))).await else { return Ok(()) };
-    let mut stream = stream??;
-    let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-    let node = match shown.and_then(|certificate| peer_identity(certificate)) {
+    let stream = stream??;
+    let certificate = own_certificate(stream.get_ref().1.peer_certificates());
+    let node = match peer_identity(&certificate) {
         Some(Peer::Node { cluster, name }) if cluster == context.services.node.cluster => name,
         _ => return Err(io::Error::other("the client is not a node of this cluster")),
     };
-    let serial = serial_of(stream.get_ref().1.peer_certificates());
+    let serial = certificate_serial(&certificate);
+    let mut stream = Revocable::new(stream, certificate, trust);
     check_certificate(&context, &node, serial.as_ref())?;
     let Frame::Hello(stated) = timeout(WAIT_MAX, read(&mut stream)).await?? else {
         return Err(io::Error::other("the connection does not begin with the sender's address"));

@@ -18,7 +18,7 @@ use muster_api::StatusReply;
 use muster_stdx::{Backoff, OnError, chain};
 use muster_types::InterfaceAddress;
 use muster_wireguard::{
-    CONFIGURE, Config, Folder, KEY, PART, PROGRAM_HASH, PublicKey, REMOVE, REPORT, Report, Status, TunnelError,
+    CONFIGURE, Config, Folder, KEY, LEAVE, PART, PROGRAM_HASH, PublicKey, REMOVE, REPORT, Report, Status, TunnelError,
 };
 use parking_lot::Mutex;
 use tokio::process::Command;
@@ -71,6 +71,7 @@ pub(crate) fn add(parts: &mut Parts, applier: &Applier) {
         .routes(When::Enrolled, vpn)
         .post(KEY.path, key)
         .post(CONFIGURE.path, configure)
+        .post(LEAVE.path, leave)
         .post(REMOVE.path, remove)
         .get(REPORT.path, report)
         .get(PROGRAM_HASH.path, download::program_hash)
@@ -100,6 +101,7 @@ async fn configure(
     Payload(config): Payload<Config, CONFIG_BYTES_MAX>,
 ) -> Result<Json<Status>, Refusal> {
     let _changing = vpn.begin(&headers).await?;
+    vpn.set_left(false)?;
     let known = vpn.config.borrow().clone();
     if known.as_ref().is_none_or(|known| known.serial <= config.serial && *known != config) {
         let (interface, range) = (known.map(|known| known.interface), config.interface.range);
@@ -115,6 +117,15 @@ async fn configure(
         vpn.set(Some(config));
     }
     vpn.run().await.map(Json).map_err(refusal)
+}
+
+async fn leave(
+    State(vpn): State<Arc<Vpn>>,
+    headers: HeaderMap,
+    Payload(()): Payload<(), 16>,
+) -> Result<Json<()>, Refusal> {
+    let _changing = vpn.begin(&headers).await?;
+    vpn.set_left(true).map(Json)
 }
 
 async fn remove(
@@ -154,8 +165,18 @@ impl Vpn {
         Ok(self.changing.lock().await)
     }
 
+    fn set_left(&self, has_left: bool) -> Result<(), Refusal> {
+        let config = self.config.borrow().clone();
+        if config.is_some() && has_left != self.folder.has_left() {
+            self.folder.set_left(has_left).map_err(failed)?;
+            self.set(config);
+        }
+        Ok(())
+    }
+
     fn set(&self, config: Option<Config>) {
-        *self.node.tunnel_address.lock() = config.as_ref().map(|config| config.interface.address.into());
+        *self.node.tunnel_address.lock() =
+            config.as_ref().filter(|_| !self.folder.has_left()).map(|config| config.interface.address.into());
         self.config.send_replace(config);
     }
 

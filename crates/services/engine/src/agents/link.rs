@@ -8,7 +8,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures_util::Stream;
+use muster_api::access::Endings;
 use muster_api::{AgentRoute, ApplyEvent, ApplyRequest, Check, CheckEvent, GossipConfig, LogStream, StatusReply};
+use muster_store::StoreError;
 use muster_transport::Renewals;
 use muster_types::{Generation, NodeName, Redacted};
 use serde::Serialize;
@@ -149,6 +151,11 @@ pub trait AgentLinks: Send + Sync {
     /// The certificates of named CAs, if the state has access to these.
     fn certificates(&self) -> Option<NodeCertificates> {
         None
+    }
+
+    /// The people whose access has ended.
+    fn endings(&self) -> Result<Endings, StoreError> {
+        Ok(Endings::default())
     }
 
     /// The certificates that these links have renewed by themselves, or failed to.

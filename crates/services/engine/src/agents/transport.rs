@@ -8,13 +8,15 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures_util::{TryStreamExt as _, stream};
+use muster_api::access::Endings;
 use muster_api::{
     AGENT_PORT, AgentRoute, ApplyEvent, ApplyRequest, Check, CheckEvent, ExecExit, ExecRequest, FRAME_BYTES_MAX, Frame,
     FrameKind, JoinRequest, LogStream, StatusReply,
 };
-use muster_pki::{Authority, certificate_validity};
+use muster_pki::Authority;
 use muster_provider::Dialer;
 use muster_stdx::chain;
+use muster_store::StoreError;
 use muster_transport::{
     AgentClient, AgentClients, AgentEndpoint, Credentials, EventStream, ExecStream, Issuer, Renewals, TransportError,
 };
@@ -47,7 +49,7 @@ impl TransportLinks {
     ) -> Result<Self, EngineError> {
         let identity = authority.operator().map_err(|source| EngineError::Identity { source: Box::new(source) })?;
         let credentials = Credentials {
-            ca_pem: authority.ca_pem().to_owned(),
+            ca_pem: authority.trusted_pem().to_owned(),
             certificate_pem: identity.certificate_pem,
             key_pem: identity.key_pem,
             tickets,
@@ -95,6 +97,10 @@ impl AgentLinks for TransportLinks {
         self.certificates.clone()
     }
 
+    fn endings(&self) -> Result<Endings, StoreError> {
+        crate::endings::read(self.authority.documents())
+    }
+
     fn renewals(&self) -> Renewals {
         self.clients.renewals()
     }
@@ -105,8 +111,7 @@ struct NodeIssuer(Arc<Authority>);
 impl Issuer for NodeIssuer {
     fn is_due(&self, not_after: Timestamp) -> bool {
         // No certificate outlasts its CA.
-        not_after < Timestamp::now() + Limits::default().renew_before
-            && certificate_validity(self.0.ca_der()).is_some_and(|(_, end)| not_after < end)
+        not_after < Timestamp::now() + Limits::default().renew_before && not_after < self.0.not_after()
     }
 
     fn sign(&self, node: &NodeName, request_pem: &str) -> Result<String, String> {

@@ -4,6 +4,7 @@
 //! an older revocation list never replaces a newer one.
 
 mod declared;
+mod learning;
 mod need;
 pub(crate) mod provide;
 
@@ -94,6 +95,7 @@ impl NodeCertificates {
         occasion: Occasion,
     ) -> Result<Vec<Observed>, CertificateError> {
         let installed: InstalledCertificates = link.ask(&CERTIFICATES, &()).await?;
+        self.learn_from(link, &installed).await?;
         let Some(Declared { machine, definitions, removed }) = self.of(node)? else { return Ok(Vec::new()) };
         let observed = self.compare(&definitions, &installed)?;
         let mut orders = Vec::new();
@@ -103,6 +105,7 @@ impl NodeCertificates {
                 continue;
             }
             let mut ca = self.authorities.open(&definition.ca)?;
+            ca.require_newest()?;
             let mut signed = None;
             if need.needs_certificate() && definition.usage != CertificateUse::Trust && occasion != Occasion::TrustOnly
             {

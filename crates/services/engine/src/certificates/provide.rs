@@ -4,6 +4,7 @@ use muster_stdx::chain;
 use muster_types::Phase;
 
 use super::{CertificateError, Occasion};
+use crate::compile::NodeValues;
 use crate::node::context::NodeRun;
 use crate::run::fault::{Fault, Stop};
 
@@ -12,10 +13,12 @@ use crate::run::fault::{Fault, Stop};
 #[expect(clippy::disallowed_methods, reason = "a step of an approved run")]
 pub(crate) async fn provide(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     let Some(certificates) = node.run.config.links.certificates() else { return Ok(()) };
-    let mut wanted = node.run.desired_state.certificates(node.name(), &node.record.addresses).map_err(|found| {
-        let messages: Vec<&str> = found.iter().map(|found| found.message.as_str()).collect();
-        Fault::new(format!("its certificates cannot be rendered: {}", messages.join("; ")), "correct the file")
-    })?;
+    let other = NodeValues::of(node.record.values.clone()).addresses;
+    let mut wanted =
+        node.run.desired_state.certificates(node.name(), &node.record.addresses, other).map_err(|found| {
+            let messages: Vec<&str> = found.iter().map(|found| found.message.as_str()).collect();
+            Fault::new(format!("its certificates cannot be rendered: {}", messages.join("; ")), "correct the file")
+        })?;
     if wanted.is_empty() {
         return Ok(());
     }

@@ -114,6 +114,20 @@ impl NodeValue {
         self.pick(self.addresses.last())
     }
 
+    fn other_address(&self, key: &str) -> Option<Value> {
+        let Some(&own) = self.addresses.first() else { return Some(self.address()) };
+        let mut other = self.values.addresses;
+        // No provider knows the site of an invited machine.
+        if other.site == Some(own) {
+            if self.facts.is_none() {
+                note_missing(&self.name);
+            }
+            let mut reported = self.facts.iter().flat_map(|facts| &facts.interfaces).map(|found| found.address);
+            other.site = reported.find(|address| *address != own && address.is_ipv4()).or(other.site);
+        }
+        other.named(own).into_iter().find(|(name, _)| *name == key).map(|(_, address)| Value::from(address))
+    }
+
     fn pick(&self, address: Option<&IpAddr>) -> Value {
         match address {
             Some(address) => Value::from(address.to_string()),
@@ -147,6 +161,7 @@ impl Object for NodeValue {
             "addresses" => Some(self.all()),
             // Not among the keys, so that templates that print whole nodes do not depend on them.
             "url_host" => Some(self.addresses.first().map_or_else(|| self.address(), |address| url_host(*address))),
+            "site_address" | "public_address" | "tunnel_address" => self.other_address(key),
             "networks" => Some(Value::from_object(NetworksValue(Arc::clone(self)))),
             "machine" => {
                 if self.facts.is_none() {

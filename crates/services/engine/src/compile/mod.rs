@@ -51,6 +51,7 @@ pub use load::{Reach, files_of, local_commands, read_bounded, sources_hash, with
 pub use merge::merge as merge_cloud_configs;
 pub use muster_recipe::HookKind;
 pub use render::NodeConfig;
+pub use render::addresses::OtherAddresses;
 pub use render::survey::{Survey, SurveyedNode};
 pub(crate) use render::written;
 pub use types::{

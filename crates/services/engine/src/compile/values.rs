@@ -8,8 +8,8 @@ use muster_doc::template::{TemplateError, Value, error_with_hint};
 use muster_recipe::StepKind;
 use muster_types::Redacted;
 
-use super::RecipeSettings;
 use super::context::{NodeValue, Scope, note_missing};
+use super::{OtherAddresses, RecipeSettings};
 
 /// What the owner has recorded about the machine of a node. A new machine starts without any.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -18,6 +18,7 @@ pub struct NodeValues {
     /// What templates get for an unknown value, in renderings that are not applied. Without it, they wait.
     pub placeholder: Option<String>,
     pub surveyed: Arc<Surveyed>,
+    pub addresses: OtherAddresses,
 }
 
 /// What the surveys of recipes have decided for a node, keyed by `RECIPE/NAME`.
@@ -32,11 +33,19 @@ impl NodeValues {
     pub(crate) const VARS: &str = "vars";
     /// `surveyed`, as JSON.
     pub(crate) const SURVEYED: &str = "surveyed";
+    /// `addresses`, as JSON.
+    pub(crate) const ADDRESSES: &str = "addresses";
 
     pub fn of(mut known: BTreeMap<String, Redacted<String>>) -> Self {
         known.remove(Self::VARS);
         let surveyed = known.remove(Self::SURVEYED).and_then(|text| serde_json::from_str(text.expose()).ok());
-        Self { known, placeholder: None, surveyed: Arc::new(surveyed.unwrap_or_default()) }
+        let addresses = known.remove(Self::ADDRESSES).and_then(|text| serde_json::from_str(text.expose()).ok());
+        Self {
+            known,
+            placeholder: None,
+            addresses: addresses.unwrap_or_default(),
+            surveyed: Arc::new(surveyed.unwrap_or_default()),
+        }
     }
 
     pub fn placeholders(text: &str) -> Self {

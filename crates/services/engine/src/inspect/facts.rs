@@ -21,6 +21,7 @@ use crate::inspect::observe::Observation;
 use crate::members::rings::{separated, views};
 use crate::members::seeds::is_missing;
 use crate::members::state::InitialState;
+use crate::members::vpn::other_addresses;
 use crate::node::config_diff::between;
 use crate::node::earlier_rules::{Rendering, cause_of_difference};
 
@@ -108,11 +109,13 @@ fn member(node: &NodeName, group: &GroupName, Reports { observation, replies }: 
         _ => observation.records.get(node).and_then(|record| record.facts.clone()),
     };
     let record = observation.records.get(node).filter(|_| machine.is_some());
+    let mut values = NodeValues::of(record.map(|record| record.values.clone()).unwrap_or_default());
+    values.addresses = machine.map(|machine| other_addresses(machine, values.addresses)).unwrap_or_default();
     Member {
         group: group.clone(),
         addresses: machine.map(|machine| machine.addresses.clone()).unwrap_or_default(),
         facts: said.filter(|_| machine.is_some()),
-        values: NodeValues::of(record.map(|record| record.values.clone()).unwrap_or_default()),
+        values,
     }
 }
 

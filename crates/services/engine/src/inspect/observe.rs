@@ -73,7 +73,7 @@ pub(crate) async fn observe_available(config: &EngineConfig, name: &ClusterName)
     if let Some(record) = &cluster {
         check_open(record, &config.providers)?;
     }
-    let owner_tag = cluster.as_ref().map_or_else(|| owner_tag(name, &config.ca_pem), |c| c.owner_tag.clone());
+    let owner_tag = cluster.as_ref().map_or_else(|| owner_tag(name, &config.first_ca_pem), |c| c.owner_tag.clone());
     let expected = expected(&nodes, &intents);
     let lists = config.providers.each().map(async |provider: SelectedProvider| {
         let listed = list_with(config, &provider, &owner_tag, &expected).await;

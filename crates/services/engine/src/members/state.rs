@@ -11,6 +11,7 @@ use muster_types::{GroupName, MachineId, NodeName, Phase};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use crate::compile::OtherAddresses;
 use crate::compile::{DesiredNode, Member, Members, NodeValues};
 use crate::members::versions::{Follower, MemberVersions};
 
@@ -179,14 +180,15 @@ impl RunState {
         standings.get(node).cloned().unwrap_or_default()
     }
 
-    pub(crate) fn set_address(&self, node: &NodeName, found: &[IpAddr]) {
+    pub(crate) fn set_address(&self, node: &NodeName, found: &[IpAddr], other: OtherAddresses) {
         let mut members = self.members.lock();
         let Some(member) = members.0.get_mut(node) else { return };
-        let is_other = member.addresses != found;
+        let is_other = member.addresses != found || member.values.addresses != other;
         if is_other && !member.addresses.is_empty() {
             self.moved.store(true, Ordering::Relaxed);
         }
         member.addresses = found.to_vec();
+        member.values.addresses = other;
         let state = address_of(Some(member));
         drop(members);
         if let Some(address) = self.addresses.get(node) {
@@ -218,6 +220,7 @@ impl RunState {
         // What the plan has decided holds for the whole run.
         values.surveyed =
             members.0.get(node).map(|member| std::sync::Arc::clone(&member.values.surveyed)).unwrap_or_default();
+        values.addresses = members.0.get(node).map(|member| member.values.addresses).unwrap_or_default();
         // Changing the members copies them, and most nodes have no values.
         let Some(before) = members.0.get(node).map(|member| &member.values).filter(|before| **before != values) else {
             return;

@@ -9,8 +9,10 @@ use muster_store::{Intent, IntentAction};
 use muster_types::{MachineId, Phase, Redacted, Timestamp};
 
 use crate::EngineError;
+use crate::compile::{NodeValues, OtherAddresses};
 use crate::inspect::observe::{CLUSTER_TAG, GROUP_TAG, MADE_FROM_TAG, NODE_TAG};
 use crate::inspect::ownership::GENERATION_TAG;
+use crate::members::vpn::other_addresses;
 use crate::node::context::{NodeRun, new_token};
 use crate::node::{data, removal, resize};
 use crate::providers::SelectedProvider;
@@ -280,8 +282,15 @@ fn check_address(node: &NodeRun<'_>) -> Result<(), Stop> {
 }
 
 /// Records the machine, and publishes its address to the other nodes of the run.
-async fn record_running(node: &mut NodeRun<'_>, machine: Machine) -> Result<(), Stop> {
+pub(crate) async fn record_running(node: &mut NodeRun<'_>, machine: Machine) -> Result<(), Stop> {
     let failed = machine.state != MachineState::Running;
+    let other = other_addresses(&machine, OtherAddresses::default());
+    node.record.values.remove(NodeValues::ADDRESSES);
+    if other != OtherAddresses::default() {
+        node.record
+            .values
+            .insert(NodeValues::ADDRESSES.to_owned(), Redacted::new(serde_json::json!(other).to_string()));
+    }
     node.record.addresses.clone_from(&machine.addresses);
     node.run.state.update_node(node.name(), |standing| {
         standing.machine = Some(machine.id.clone());
@@ -305,6 +314,6 @@ async fn record_running(node: &mut NodeRun<'_>, machine: Machine) -> Result<(), 
         return Err(Fault::new(format!("its machine {id} runs but has no address"), hint).into());
     }
     check_address(node)?;
-    node.run.state.set_address(node.name(), &node.record.addresses);
+    node.run.state.set_address(node.name(), &node.record.addresses, other);
     Ok(())
 }

@@ -251,6 +251,7 @@ pub(crate) async fn attempt(node: &mut NodeRun<'_>, verb: Verb) -> Result<(), St
         Verb::Configure | Verb::Keep | Verb::Remove => machine::use_existing(node).await?,
     }
     join::join(node).await?;
+    Box::pin(crate::endings::provide(node)).await?;
     Box::pin(volumes::provide_volumes(node)).await?;
     reconfigure::wait_until_listed(node).await?;
     Box::pin(data::claim_data(node)).await?;

@@ -11,6 +11,7 @@ use muster_types::{Generation, NodeName};
 
 use crate::agents::link::Replies;
 use crate::compile::DesiredNode;
+use crate::compile::OtherAddresses;
 use crate::inspect::observe::Observation;
 use crate::inspect::previews::Previews;
 use crate::members::state::InitialState;
@@ -60,6 +61,11 @@ impl Prepared {
     pub fn moved_addresses(&self) -> BTreeMap<NodeName, Vec<IpAddr>> {
         let moving = self.observation.records.keys().filter(|node| self.vpn.moves(&self.observation, node));
         moving.filter_map(|node| Some((node.clone(), self.observation.machine(node)?.addresses.clone()))).collect()
+    }
+
+    /// As the providers report them now; records have those of the last run that has changed the node.
+    pub fn other_addresses(&self) -> BTreeMap<NodeName, OtherAddresses> {
+        self.known.members.0.iter().map(|(node, member)| (node.clone(), member.values.addresses)).collect()
     }
 
     /// What the user should know about the plan.

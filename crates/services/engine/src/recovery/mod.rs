@@ -2,6 +2,7 @@
 //! commands of recipes have run.
 
 mod alignment;
+pub mod endings;
 pub mod missed;
 
 use std::collections::{BTreeMap, BTreeSet};

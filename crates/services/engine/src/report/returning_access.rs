@@ -7,6 +7,7 @@ use muster_cloudinit::{AccountField, Item, Step, StepKind, Withheld, ended_passw
 use muster_types::NodeName;
 
 use super::file_changes::Comparison;
+use crate::compile::OtherAddresses;
 use crate::compile::{Compiled, DesiredNode};
 use crate::{Engine, Prepared};
 
@@ -39,7 +40,8 @@ impl Engine {
             let mut access = of_files(node, &old, &new);
             access.extend(accounts(&old, &new).into_iter().map(ReturningAccess::Account));
 
-            let [old, new] = [earlier, later].map(|file| file.certificates(&node.name, &[]).unwrap_or_default());
+            let [old, new] = [earlier, later]
+                .map(|file| file.certificates(&node.name, &[], OtherAddresses::default()).unwrap_or_default());
             let ended = old.into_iter().filter(|old| new.iter().all(|new| new.name != old.name));
             access.extend(ended.map(|certificate| ReturningAccess::Certificate(certificate.name)));
             found.extend(access.into_iter().map(|access| (node.name.clone(), access)));

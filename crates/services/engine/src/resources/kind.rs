@@ -41,6 +41,10 @@ kinds! {
     Schedules,
     Ports,
     Workers,
-    /// They must come last, because their update releases the cluster's lease.
+    /// The access that `muster access end` has ended.
+    People,
+    /// Their update releases the cluster's lease, so only kinds that need none may follow.
     Services,
+    /// The tunnels of a VPN that ends, which voters need until they have their new addresses.
+    Tunnels,
 }

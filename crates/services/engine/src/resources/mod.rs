@@ -50,6 +50,8 @@ fn implementation(kind: Kind) -> Option<&'static dyn AnyResource> {
         | Kind::Schedules
         | Kind::Ports
         | Kind::Workers
+        | Kind::People
+        | Kind::Tunnels
         | Kind::Services => None,
     }
 }

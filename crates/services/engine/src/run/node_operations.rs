@@ -481,6 +481,7 @@ async fn reboot(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     }
     if is_diskless {
         Box::pin(join::join(node)).await?;
+        Box::pin(crate::endings::provide(node)).await?;
         Box::pin(configure::restore(node)).await?;
         Box::pin(access::bring_into_force(node)).await?;
         node.record.enrol_token = None;

@@ -1,5 +1,6 @@
 //! Reports the account, the instance types and the security groups for plans, and makes the changes that a plan lists.
 
+mod addresses;
 mod updates;
 mod warnings;
 

@@ -17,6 +17,10 @@ use crate::open::Opened;
 
 /// The end of a CA is announced this long before, or after two thirds of a short life.
 const CA_NOTICE: SignedDuration = SignedDuration::from_hours(366 * 24);
+/// For the end of a certificate or list of a CA above.
+const CHAIN_NOTICE: SignedDuration = SignedDuration::from_hours(7 * 24);
+/// How long a rotation may stay open after the new key has begun to sign.
+const ROTATION_MAX: SignedDuration = SignedDuration::from_hours(30 * 24);
 const REMEDY: &str = "run `muster up`; `muster serve` keeps certificates current by itself";
 
 /// The conditions are named `NAME@NODE`, and `authority-NAME`.
@@ -83,14 +87,41 @@ fn of_certificate(node: &NodeName, Observed { definition, record, need }: &Obser
 
 pub fn of_ca(ca: &NamedCa, now: Timestamp) -> Condition {
     let key = ca.newest();
+    let name = format!("authority-{}", ca.name());
+    if let Err(error) = ca.require_newest() {
+        return Condition::new(ResourceKind::Certificate, name, HealthState::Failed, error.to_string())
+            .with_remedy(error.hint());
+    }
+    let is_unfinished = ca.trusted().count() > 1 && now.duration_since(key.signs_from) > ROTATION_MAX;
+    let unfinished = is_unfinished.then(|| {
+        (
+            "its old key is still trusted".to_owned(),
+            format!("finish the rotation: `muster ca rotate {} --finish`", ca.name()),
+        )
+    });
+    if let Some((cause, remedy)) = chain_problem(ca, now + CHAIN_NOTICE).or(unfinished).filter(|_| key.not_after > now)
+    {
+        return Condition::new(ResourceKind::Certificate, name, HealthState::Warning, cause)
+            .with_remedy(remedy)
+            .with_deadline(Some(key.not_after));
+    }
+
     let state = match key.not_after.duration_since(now) {
         left if left <= SignedDuration::ZERO => HealthState::Failed,
         left if left < CA_NOTICE.min(key.not_after.duration_since(key.signs_from) / 3) => HealthState::Warning,
         _ => HealthState::Healthy,
     };
-    Condition::new(ResourceKind::Certificate, format!("authority-{}", ca.name()), state, ending(key.not_after, now))
+    Condition::new(ResourceKind::Certificate, name, state, ending(key.not_after, now))
         .with_remedy(format!("give it a new key: `muster ca rotate {}`", ca.name()))
         .with_deadline(Some(key.not_after))
+}
+
+/// Why clients refuse the certificates of an intermediate CA at this time, and the remedy.
+pub fn chain_problem(ca: &NamedCa, time: Timestamp) -> Option<(String, String)> {
+    let problem = ca.trusted().find_map(|key| key.chain_problem(time))?;
+    let who = if problem.is_about_lists { "servers that check all lists, such as nginx," } else { "clients" };
+    let cause = format!("{}; {who} then refuse all certificates of {}", problem.cause, ca.name());
+    Some((cause, format!("add the current file: `muster ca import {} {} FILE`", ca.name(), problem.option)))
 }
 
 fn ending(end: Timestamp, now: Timestamp) -> String {

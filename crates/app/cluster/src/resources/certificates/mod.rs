@@ -5,7 +5,7 @@ mod plan;
 pub mod renewal;
 
 use async_trait::async_trait;
-use muster_api::StatusDocument;
+use muster_api::{Condition, HealthState, StatusDocument};
 use muster_app::error::Failure;
 use muster_types::{ResourceKind, Timestamp};
 
@@ -26,9 +26,9 @@ impl Resource for Certificates {
     }
 
     fn plan<'a>(&self, inputs: &PlanInputs<'a, '_>, seen: Self::Seen<'a>) -> Result<ResourcePlan<'a>, Failure> {
-        let PlanInputs { cluster, context, nodes, .. } = *inputs;
+        let PlanInputs { cluster, context, .. } = *inputs;
         let Some(seen) = seen else { return Ok(ResourcePlan::default()) };
-        let plan = CertificatePlan::new(seen, nodes);
+        let plan = CertificatePlan::new(seen, inputs);
         Ok(ResourcePlan::of(plan.changes.clone()).with_orders(Installation { plan, cluster, context }))
     }
 
@@ -48,6 +48,14 @@ impl Resource for Certificates {
         let now = Timestamp::now();
         status.conditions.push(deadlines::of_cluster_ca(opened.authority.as_deref(), now));
         status.conditions.extend(deadlines::of_controller(context, now));
+        let Some(authority) = opened.authority.as_ref().filter(|it| it.first_pem() != it.ca_pem()) else {
+            return Ok(());
+        };
+        for record in opened.nodes().await?.iter().filter(|it| authority.has_missed_rotation(&it.name, &it.token)) {
+            let (node, cause) = (&record.name, "it still accepts the stolen keys, so its peers refuse it");
+            let condition = Condition::new(ResourceKind::Certificate, format!("ca@{node}"), HealthState::Failed, cause);
+            status.conditions.push(condition.with_remedy(format!("replace it, or run `muster access enrol {node}`")));
+        }
         Ok(())
     }
 }

@@ -8,9 +8,9 @@ use muster_api::certificates::{CertificateDefinition, CertificateUse};
 use muster_app::error::Failure;
 use muster_engine::AgentLinks as _;
 use muster_engine::certificates::{Declared, Need, Observed, Occasion};
-use muster_engine::compile::Compiled;
+use muster_engine::compile::{Compiled, NodeValues, OtherAddresses};
 use muster_pki::named::Authorities;
-use muster_plan::{Plan, ResourceChange, ResourceVerb, Risk, Verb};
+use muster_plan::{ResourceChange, ResourceVerb, Risk, Verb};
 use muster_store::NodeRecord;
 use muster_types::{NodeName, Phase, ResourceKind, fold};
 
@@ -24,6 +24,8 @@ pub(super) struct CertificatePlan {
     pub(super) changes: Vec<ResourceChange>,
     /// The nodes that get the certificates of the file; others keep theirs.
     nodes: BTreeSet<NodeName>,
+    /// Of the nodes whose records the run does not write.
+    addresses: BTreeMap<NodeName, OtherAddresses>,
 }
 
 /// A change on one node.
@@ -59,7 +61,9 @@ impl CertificateObservation {
         for action in actions.filter(|action| action.verb != Verb::Remove) {
             let record = records.get(&action.node).filter(|_| !matches!(action.verb, Verb::Create | Verb::Replace));
             let addresses = record.map(|record| inputs.moved.get(&record.name).unwrap_or(&record.addresses).as_slice());
-            let definitions = definitions(compiled, &action.node, addresses.unwrap_or_default())?;
+            let other =
+                inputs.other_addresses.get(&action.node).copied().filter(|_| record.is_some()).unwrap_or_default();
+            let definitions = definitions(compiled, &action.node, addresses.unwrap_or_default(), other)?;
             wanted.insert(action.node.clone(), (record.cloned(), definitions));
         }
         let cas: BTreeSet<&String> = wanted.values().flat_map(|(_, all)| all).map(|it| &it.ca).collect();
@@ -72,8 +76,9 @@ impl CertificateObservation {
 impl CertificatePlan {
     pub(super) fn new(
         CertificateObservation { declared, wanted, observed }: CertificateObservation,
-        plan: &Plan,
+        inputs: &PlanInputs<'_, '_>,
     ) -> Self {
+        let plan = inputs.nodes;
         let mut entries: Vec<(&NodeName, Entry)> = Vec::new();
         for (node, (record, definitions)) in &wanted {
             let found = match record {
@@ -91,7 +96,9 @@ impl CertificatePlan {
             entries.extend(names.map(|name| (&action.node, removal(name, "it is revoked with its node", Risk::NONE))));
         }
         let changes = folded(entries, &wanted.iter().map(|(node, (_, all))| (node, all)).collect::<BTreeMap<_, _>>());
-        Self { changes, nodes: wanted.into_keys().collect() }
+        let kept = plan.actions().iter().filter(|action| action.verb == Verb::Keep || action.follows);
+        let addresses = kept.filter_map(|it| Some((it.node.clone(), *inputs.other_addresses.get(&it.node)?))).collect();
+        Self { changes, addresses, nodes: wanted.into_keys().collect() }
     }
 
     #[expect(clippy::disallowed_methods, reason = "a step of an approved run")]
@@ -107,7 +114,12 @@ impl CertificatePlan {
         let is_configured =
             |record: &&NodeRecord| matches!(record.phase, Phase::Ready | Phase::Draining | Phase::Stopped);
         for record in records.iter().filter(is_configured).filter(|record| self.nodes.contains(&record.name)) {
-            let mut wanted = definitions(compiled, &record.name, &record.addresses)?;
+            let other = self
+                .addresses
+                .get(&record.name)
+                .copied()
+                .unwrap_or_else(|| NodeValues::of(record.values.clone()).addresses);
+            let mut wanted = definitions(compiled, &record.name, &record.addresses, other)?;
             if only_removes {
                 let known = declared.get(&record.name).filter(|known| known.machine == record.token);
                 let mut staying = known.map(|known| known.definitions.clone()).unwrap_or_default();
@@ -152,9 +164,10 @@ fn definitions(
     compiled: &Compiled,
     node: &NodeName,
     addresses: &[IpAddr],
+    other: OtherAddresses,
 ) -> Result<Vec<CertificateDefinition>, Failure> {
     compiled
-        .certificates(node, addresses)
+        .certificates(node, addresses, other)
         .map_err(|diagnostics| Failure::Rejected { sources: compiled.sources.clone(), diagnostics })
 }
 

@@ -136,6 +136,7 @@ impl<'a> FileGoal<'a> {
             engine,
             nodes: prepared.plan(),
             moved: prepared.moved_addresses(),
+            other_addresses: prepared.other_addresses(),
             applied: applied.as_ref(),
         };
         let mut resources = resources::plan(&inputs).await?;

@@ -116,7 +116,7 @@ impl<'a> ServiceClient<'a> {
     }
 
     /// The same where there may be new machines, which get their first catalog only from an operator.
-    pub(super) async fn change_all(opened: &'a Opened, context: &'a Context) -> Result<Self, Failure> {
+    pub(crate) async fn change_all(opened: &'a Opened, context: &'a Context) -> Result<Self, Failure> {
         Self { is_patient: true, ..Self::new(opened, context).await? }.locked().await
     }
 
@@ -164,7 +164,8 @@ impl<'a> ServiceClient<'a> {
         let requests = self.agents.iter().map(|(node, agent)| request(node, agent, &STATUS, query.clone())).collect();
         self.answers = self.gather_statuses(requests).await;
         for signed in self.answers.values().filter_map(|answer| answer.catalog.as_ref()) {
-            let text = open_catalog(signed, self.opened.authority()?.ca_pem(), &self.opened.name).unwrap_or_default();
+            let text =
+                open_catalog(signed, self.opened.authority()?.trusted_pem(), &self.opened.name).unwrap_or_default();
             if let Some(found) =
                 serde_json::from_slice::<Catalog>(&text).ok().filter(|found| found.serial > self.serial())
             {

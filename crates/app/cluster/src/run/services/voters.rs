@@ -104,12 +104,9 @@ impl ServiceClient<'_> {
         let entry = |record: &NodeRecord| {
             let (name, address) = (record.name.to_string(), *record.addresses.first()?);
             let known = self.catalog.as_ref().and_then(|catalog| catalog.nodes.get(&name));
-            let revoked = recorded
-                .get(&name)
-                .filter(|it| !it.is_empty())
-                .or(known.map(|it| &it.revoked))
-                .cloned()
-                .unwrap_or_default();
+            // A restored state lacks the later ones.
+            let revoked =
+                recorded.get(&name).into_iter().chain(known.map(|it| &it.revoked)).flatten().cloned().collect();
             let off = known.is_some_and(|it| it.off) && !self.answers.contains_key(&name);
             Some((name, NodeEntry { address, drained: record.drained == Some(Drained::Asked), off, revoked }))
         };

@@ -1,7 +1,9 @@
 //! Ends the access of users that a document no longer mentions, and reports that as a step.
 
 mod early;
+mod people;
 mod reserve;
+mod sessions;
 
 use std::collections::BTreeSet;
 use std::time::Instant;

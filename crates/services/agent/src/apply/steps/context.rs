@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use muster_cloudinit::Barred;
 use muster_sys::SEARCH_PATH;
 use muster_types::NodeName;
 use parking_lot::Mutex;
@@ -21,18 +22,27 @@ pub(in crate::apply) struct Machine {
     answers: Arc<Answers>,
     /// The number of the newest record in the ledger, once that has been read.
     pub(super) last_order: Arc<Mutex<Option<usize>>>,
+    /// No step gives these accounts and keys access.
+    pub(in crate::apply) barred: Arc<Mutex<Barred>>,
     /// Of the step that is running.
     warnings: Arc<Mutex<Vec<String>>>,
 }
 
 impl Machine {
     pub(in crate::apply) fn new(root: PathBuf, node: NodeName) -> Self {
-        Self { root, node, answers: Arc::default(), last_order: Arc::default(), warnings: Arc::default() }
+        Self {
+            root,
+            node,
+            answers: Arc::default(),
+            last_order: Arc::default(),
+            barred: Arc::default(),
+            warnings: Arc::default(),
+        }
     }
 
     /// The same machine, which asks directories again.
     pub(in crate::apply) fn without_cache(&self) -> Self {
-        Self::new(self.root.clone(), self.node.clone())
+        Self { barred: Arc::clone(&self.barred), ..Self::new(self.root.clone(), self.node.clone()) }
     }
 
     pub(in crate::apply) fn directory(&self) -> Directory<'_> {

@@ -192,7 +192,7 @@ async fn expire(machine: &Machine, user: &str, given: &BTreeSet<Grant>) -> Resul
 }
 
 /// Blocks until sudo has answered.
-fn may_use_sudo(machine: &Machine, user: &str) -> bool {
+pub(super) fn may_use_sudo(machine: &Machine, user: &str) -> bool {
     let Some(sudo) = machine.find("sudo").filter(|_| machine.is_live()) else { return false };
     let mut command = subprocess::command(&sudo, &["-nlU", user, "/bin/sh"]);
     command.stdout(Stdio::null()).stderr(Stdio::null()).status().ok().is_none_or(|status| status.success())

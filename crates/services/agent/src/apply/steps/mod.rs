@@ -14,6 +14,7 @@ mod mounts;
 mod names;
 mod packages;
 mod passwords;
+pub(super) mod people;
 mod power;
 mod refusals;
 mod reload;
@@ -72,7 +73,8 @@ fn warn_of_unread_settings(machine: &Machine, kind: &StepKind) {
 
 async fn apply_kind(step: &Step, context: &mut Context<'_>) -> Result<Applied, StepError> {
     let machine = context.machine;
-    match &step.kind {
+    let kind = machine.barred.lock().restrict(&step.kind);
+    match &*kind {
         StepKind::Command(_) => unreachable!("commands are run by a shell"),
         StepKind::File(file) if file.append => append::apply(file, context),
         StepKind::File(file) => files::apply(machine, file).map(Applied::changed),
@@ -99,7 +101,8 @@ async fn apply_kind(step: &Step, context: &mut Context<'_>) -> Result<Applied, S
 
 /// Whether the result of a step still exists. Changes nothing, and starts no programs after `look_up_accounts`.
 pub(super) fn holds(machine: &Machine, kind: &StepKind, memo: &StepDetails) -> bool {
-    let holds = match kind {
+    let kind = machine.barred.lock().restrict(kind);
+    let holds = match &*kind {
         StepKind::File(file) if file.append => append::holds(machine, file, memo),
         StepKind::File(file) => files::holds(machine, file),
         StepKind::Absent(path) => undo::is_present(&machine.inside(path)).map(|is_present| !is_present),

@@ -8,12 +8,12 @@ use std::process::{Command, Stdio};
 
 use muster_cloudinit::{AuthorizedKeys, Group, User};
 
-use super::StepError;
 use super::accounts::{Accounts, lock};
 use super::blocks::{Block, with_block};
 use super::directory::unavailable_directory;
 use super::files::{self, Access, Ids, make_folders, read, write};
 use super::undo::{Account, Edit, FileUser, Ledger, has_entries, reclaim_ids};
+use super::{StepError, people};
 use crate::apply::steps::context::{Applied, Context, Machine};
 use crate::apply::steps::safe_path::{Folder, SafePath, set_owner_and_mode};
 use crate::apply::subprocess;
@@ -133,6 +133,7 @@ pub(super) async fn user(user: &User, context: &mut Context<'_>) -> Result<bool,
         let _lock = lock(machine).await?;
         let mut accounts = Accounts::load(machine)?;
         accounts.converge(user)?;
+        people::expire_if_barred(machine, &mut accounts, &user.name);
         changed |= accounts.changed();
         accounts.save()?;
     }
@@ -148,6 +149,7 @@ pub(super) async fn user(user: &User, context: &mut Context<'_>) -> Result<bool,
 pub(super) fn user_holds(machine: &Machine, user: &User) -> Result<bool, StepError> {
     let mut accounts = Accounts::load(machine)?;
     accounts.converge(user)?;
+    people::expire_if_barred(machine, &mut accounts, &user.name);
     let place = UserHome::of(machine, &user.name)?;
     let home = !place.needs_home(machine, user) || place.has_home();
     Ok(!accounts.changed()
@@ -326,6 +328,28 @@ pub(super) fn restrict_keys(
     Ok(())
 }
 
+/// Reads a file with keys of this user, and writes what `change` returns. Nothing is recorded, so no removal undoes it.
+pub(super) fn edit_keys(
+    machine: &Machine,
+    user: &str,
+    path: &Path,
+    change: impl FnOnce(&[u8]) -> Option<Vec<u8>>,
+) -> Result<(), StepError> {
+    let place = UserHome::of(machine, user)?;
+    let _user = FileUser::if_root_is_denied(path, place.ids.group);
+    if path
+        .symlink_metadata()
+        .is_err_and(|error| matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory))
+    {
+        return Ok(());
+    }
+    let path = place.resolved(machine, path)?;
+    let Some(changed) = read(&path)?.and_then(|text| change(&text)) else { return Ok(()) };
+    let found = fs_err::symlink_metadata(&path).map_err(StepError::read(&path))?;
+    let ids = Ids { user: Some(found.uid()), group: Some(found.gid()) };
+    write(machine, &path, &changed, (found.mode() & 0o777, ids)).map(drop)
+}
+
 /// Removes the sudo rules that the step lacks, and adds none.
 pub(super) fn restrict_sudo(machine: &Machine, user: &User) -> Result<(), StepError> {
     let path = sudo_file(machine, &user.name);
@@ -403,11 +427,14 @@ impl UserHome {
         FileUser::if_root_is_denied(&self.home.join(KEYS_FILE), self.ids.group)
     }
 
-    /// Follows links that only root can have created, and others if they lead to something that this user owns and can reach.
     fn keys_file(&self, machine: &Machine) -> Result<PathBuf, StepError> {
-        let path = self.home.join(KEYS_FILE);
-        match files::resolve_path(machine, path.clone()) {
-            Err(error @ StepError::Link { .. }) => self.own_target(&path).ok_or(error),
+        self.resolved(machine, &self.home.join(KEYS_FILE))
+    }
+
+    /// Follows links that only root can have created, and others if they lead to something that this user owns and can reach.
+    fn resolved(&self, machine: &Machine, path: &Path) -> Result<PathBuf, StepError> {
+        match files::resolve_path(machine, path.to_owned()) {
+            Err(error @ StepError::Link { .. }) => self.own_target(path).ok_or(error),
             resolved => resolved,
         }
     }

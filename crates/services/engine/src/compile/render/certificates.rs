@@ -11,7 +11,7 @@ use muster_doc::{Diagnostic, Key, Span, Spanned, Tree, codes};
 use muster_pki::named::{CaError, HOST_LIFETIME_MAX, NAMES_MAX, check_name, host_name};
 use muster_types::{GroupName, NodeName};
 
-use crate::compile::Compiled;
+use crate::compile::{Compiled, OtherAddresses};
 
 const USES: [(&str, CertificateUse); 3] =
     [("tls", CertificateUse::Tls), ("ssh", CertificateUse::Ssh), ("trust", CertificateUse::Trust)];
@@ -30,7 +30,11 @@ impl Compiled {
             return BTreeSet::new();
         }
         let nodes = self.desired(&BTreeMap::new(), &BTreeMap::new());
-        nodes.iter().flat_map(|node| self.certificates(&node.name, &[]).unwrap_or_default()).map(|it| it.ca).collect()
+        nodes
+            .iter()
+            .flat_map(|node| self.certificates(&node.name, &[], OtherAddresses::default()).unwrap_or_default())
+            .map(|it| it.ca)
+            .collect()
     }
 
     /// Templates see `cluster`, `vars`, `group.name` and the node, but no other nodes: a certificate never waits for one. An
@@ -39,20 +43,26 @@ impl Compiled {
         &self,
         node: &NodeName,
         addresses: &[IpAddr],
+        other: OtherAddresses,
     ) -> Result<Vec<CertificateDefinition>, Vec<Diagnostic>> {
         let Some(group_name) = self.spec.group_of(node).map(|group| &group.name) else { return Ok(Vec::new()) };
         let Some(group) = self.groups.get(group_name) else { return Ok(Vec::new()) };
         let addresses = if addresses.is_empty() { &[TRIAL_ADDRESS] } else { addresses };
+        let named = other.named(addresses[0]).map(|(key, address)| (key, Value::from(address)));
         let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
         let (mut out, mut all) = (Findings::default(), Vec::<CertificateDefinition>::new());
         for (recipe, prepared) in &group.certificates {
-            let of_node = Value::from_pairs([
-                ("name", Value::from(node.as_str())),
-                ("group", Value::from(group_name.as_str())),
-                ("index", Value::from(node.index().unwrap_or(1))),
-                ("address", Value::from(addresses[0].as_str())),
-                ("addresses", addresses.iter().map(|address| Value::from(address.as_str())).collect()),
-            ]);
+            let of_node = Value::from_pairs(
+                [
+                    ("name", Value::from(node.as_str())),
+                    ("group", Value::from(group_name.as_str())),
+                    ("index", Value::from(node.index().unwrap_or(1))),
+                    ("address", Value::from(addresses[0].as_str())),
+                    ("addresses", addresses.iter().map(|address| Value::from(address.as_str())).collect()),
+                ]
+                .into_iter()
+                .chain(named.clone()),
+            );
             let context = Value::from_pairs([
                 ("cluster", Value::from(self.spec.name.value.as_str())),
                 ("vars", group.vars(*recipe, group.index_of(node))),
@@ -61,7 +71,7 @@ impl Compiled {
             ]);
             let tree = self.templates.render(prepared, &context, &self.sources)?;
             for (key, tree) in MapReader::new(&tree, "`certificates`", &mut out).map_or(&[][..], |map| map.entries()) {
-                let Some(definition) = entry(key, tree, (node, &addresses), &mut out) else { continue };
+                let Some(definition) = entry(key, tree, (node, &addresses, other), &mut out) else { continue };
                 all.retain(|known| known.name != definition.name);
                 if let Some(other) = all.iter().find(|known| known.path == definition.path) {
                     let message = format!("the certificates `{}` and `{}` have the same `path`", other.name, key.text);
@@ -77,7 +87,12 @@ impl Compiled {
     }
 }
 
-fn entry(key: &Key, tree: &Tree, node: (&NodeName, &[String]), out: &mut Findings) -> Option<CertificateDefinition> {
+fn entry(
+    key: &Key,
+    tree: &Tree,
+    node: (&NodeName, &[String], OtherAddresses),
+    out: &mut Findings,
+) -> Option<CertificateDefinition> {
     let what = format!("the certificate `{}`", key.text);
     let mut map = MapReader::new(tree, &what, out)?;
     let ca: Option<Spanned<String>> = map.required("ca", "name a CA of `muster ca ls`, as in `ca: lab`", out);
@@ -111,7 +126,7 @@ fn entry(key: &Key, tree: &Tree, node: (&NodeName, &[String]), out: &mut Finding
 fn names(
     map: &mut MapReader<'_>,
     usage: CertificateUse,
-    (node, addresses): (&NodeName, &[String]),
+    (node, addresses, other): (&NodeName, &[String], OtherAddresses),
     out: &mut Findings,
 ) -> Vec<String> {
     let given: Vec<Spanned<String>> = map.list("names", true, out);
@@ -120,6 +135,7 @@ fn names(
     if usage == CertificateUse::Ssh || given.is_empty() && usage == CertificateUse::Tls {
         names.push(node.as_str().to_ascii_lowercase());
         names.extend_from_slice(addresses);
+        names.extend([other.site, other.public].iter().flatten().map(ToString::to_string));
     }
     let mut seen = BTreeSet::new();
     names.retain(|name| seen.insert(name.clone()));

@@ -11,6 +11,7 @@ use muster_provider::{ImageContent, SetupScript};
 use muster_recipe::{HOLD_FILE, SETUP_FOLDER};
 use muster_types::{GroupName, NodeName};
 
+use crate::compile::OtherAddresses;
 use crate::compile::context::{ClusterView, noting};
 use crate::compile::render::NodeConfig;
 use crate::compile::{Compiled, HookKind, Member, Members, NodeValues, RenderFault};
@@ -39,7 +40,7 @@ impl Compiled {
                     found.append(&mut errors);
                 }
             }
-            found.extend(self.certificates(&name, &[]).err().unwrap_or_default());
+            found.extend(self.certificates(&name, &[], OtherAddresses::default()).err().unwrap_or_default());
             let (document, asked) = noting(|| self.try_node(&name, &view));
             match document {
                 Ok(document) => {

@@ -1,5 +1,6 @@
 //! Renders the configuration of one node when the addresses that its templates use are known.
 
+pub(super) mod addresses;
 mod certificates;
 pub(crate) mod dry;
 pub(crate) mod earlier_rules;

@@ -4,6 +4,7 @@
 //! `docs/decisions/0093-private-network.md`.
 
 pub(crate) mod dialer;
+pub(crate) mod fixed_addresses;
 mod network;
 pub(crate) mod plan;
 pub(crate) mod run;
@@ -14,7 +15,7 @@ pub use network::{Invitation, Member, Network, Person, TunnelEnd};
 pub use settings::Settings;
 pub(crate) use settings::VpnSection;
 pub use state::Vpn;
-pub(crate) use state::site_address;
+pub(crate) use state::{other_addresses, site_address};
 
 /// The provider of machines that join by an invitation, and are reached only through the hubs.
 pub const INVITED: &str = "invited";

@@ -18,6 +18,9 @@ pub struct Network {
     pub is_ending: bool,
     pub members: BTreeMap<NodeName, Member>,
     pub people: BTreeMap<String, Person>,
+    /// The hubs that are to have a fixed public address.
+    #[serde(default)]
+    pub fixed: BTreeSet<NodeName>,
 }
 
 /// A node keeps its address when its machine is replaced.
@@ -41,6 +44,12 @@ pub struct TunnelEnd {
     pub site: String,
     /// Where a hub is reached from other sites, the most likely first.
     pub endpoints: Vec<String>,
+    /// It is a hub whose public address stays the same.
+    #[serde(default)]
+    pub is_fixed: bool,
+    /// It has missed the rotation after a theft, so its peers refuse it.
+    #[serde(default)]
+    pub is_excluded: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,6 +71,11 @@ pub struct Person {
     /// The hub has confirmed the addition.
     #[serde(default)]
     pub is_admitted: bool,
+    /// To whom the device belongs, if the name of the profile does not say so.
+    #[serde(default)]
+    pub owner: Option<String>,
+    #[serde(default)]
+    pub expires_at: Option<Timestamp>,
 }
 
 impl Person {
@@ -80,7 +94,14 @@ impl TunnelEnd {
 
 impl Network {
     pub fn new(settings: Settings) -> Self {
-        Self { serial: 0, settings, is_ending: false, members: BTreeMap::new(), people: BTreeMap::new() }
+        Self {
+            serial: 0,
+            settings,
+            is_ending: false,
+            members: BTreeMap::new(),
+            people: BTreeMap::new(),
+            fixed: BTreeSet::new(),
+        }
     }
 
     pub fn is_hub(&self, node: &NodeName) -> bool {
@@ -107,7 +128,7 @@ impl Network {
     /// Takes over the settings, and gives each of these nodes an address: its own, or else the preferred one if that is free.
     /// Returns false if the range is too small.
     pub(super) fn admit(&mut self, settings: &Settings, nodes: &[Candidate]) -> bool {
-        self.settings.clone_from(settings);
+        self.settings = Settings { fixed_address: None, ..settings.clone() };
         self.is_ending = false;
         let range = settings.range;
         self.people.retain(|_, person| range.contains(person.address));
@@ -128,7 +149,8 @@ impl Network {
         let (own, is_hub) = (self.members.get(node)?, self.is_hub(node));
         let Settings { range, port, mtu, .. } = self.settings;
         let others = self.members.iter().filter(|(name, _)| *name != node).filter_map(|(name, member)| {
-            let tunnel = member.tunnel.as_ref()?;
+            // An invited node that dropped its hub could never be reached again.
+            let tunnel = member.tunnel.as_ref().filter(|it| !it.is_excluded || own.is_invited && self.is_hub(name))?;
             let is_near = own.tunnel.as_ref().is_some_and(|own| own.may_share_site_with(tunnel));
             let endpoint = SocketAddr::new(tunnel.local.address, port);
             let role = match () {
@@ -147,12 +169,14 @@ impl Network {
             Some(Peer { key: tunnel.key, address: member.address, role })
         });
         let people = self.people.values().filter(|person| is_hub && person.hub == *node && !person.is_removed);
+        let expiries = people.clone().filter_map(|person| Some((person.key, person.expires_at?))).collect();
         let people = people.map(|person| Peer { key: person.key, address: person.address, role: Role::Person });
         let invitations = self.members.values().filter_map(|member| member.invitation.as_ref().filter(|_| is_hub));
         Some(Config {
             serial: self.serial,
             interface: Interface { range, address: own.address, port, mtu, is_hub },
             peers: others.chain(people).collect(),
+            expiries,
             invitations: invitations.map(|invitation| invitation.open.clone()).collect(),
         })
     }

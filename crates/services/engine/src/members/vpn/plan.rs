@@ -7,10 +7,11 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use muster_doc::SourceMap;
 use muster_plan::{ResourceChange, ResourceVerb, Risk, Verb};
+use muster_provider::PUBLIC_ADDRESS_TAG;
 use muster_types::{NodeName, ResourceKind, fold_names, parse_network};
-use muster_wireguard::{INTERFACE, NETWORKS_SCRIPT, Report, Status, networks_in};
+use muster_wireguard::{INTERFACE, NETWORKS_SCRIPT, Report, Status, networks_in, with_port};
 
-use super::network::Candidate;
+use super::network::{Candidate, TunnelEnd};
 use super::{INVITED, Network, Settings, site_address};
 use crate::agents::link::{Agents, Replies};
 use crate::compile::DesiredNode;
@@ -18,7 +19,7 @@ use crate::inspect::facts::{agents, query_agents};
 use crate::inspect::foreign_data::host_of;
 use crate::inspect::observe::Observation;
 use crate::planning::prepared::Prepared;
-use crate::{DesiredState, EngineConfig, EngineError};
+use crate::{DesiredState, EngineConfig, EngineError, SelectedProvider};
 
 /// The VPN before and after a run.
 #[derive(Default)]
@@ -27,6 +28,8 @@ pub(crate) struct VpnPlan {
     pub(crate) wanted: Option<Network>,
     /// With their planned addresses.
     pub(super) nodes: Vec<Candidate>,
+    /// The hubs that are to have a fixed address, which their provider does not give by itself.
+    pub(crate) fixed: BTreeSet<NodeName>,
 }
 
 fn refused(message: String, hint: &str) -> EngineError {
@@ -71,6 +74,13 @@ impl VpnPlan {
                 return Err(too_small(settings));
             }
             plan.nodes.iter_mut().for_each(|node| node.preferred = Some(wanted.members[&node.name].address));
+            let needs_address = |node: &&DesiredNode| {
+                let has_others = |provider: SelectedProvider| provider.capabilities().fixed_addresses.is_some();
+                settings.fixed_address == Some(true)
+                    && wanted.is_hub(&node.name)
+                    && config.providers.named(&node.provider).is_ok_and(has_others)
+            };
+            plan.fixed = desired.iter().filter(needs_address).map(|node| node.name.clone()).collect();
             plan.wanted = Some(wanted);
             config.providers.existing_hosts().inspect(|hosts| hosts.allow_equal_addresses());
         }
@@ -119,6 +129,15 @@ impl VpnPlan {
             && wanted.members.get(node).is_some_and(|member| member.tunnel.is_some())
     }
 
+    /// A cloud may give a hub another address whenever it is started.
+    fn has_other_endpoint(&self, observation: &Observation, node: &NodeName, tunnel: &TunnelEnd) -> bool {
+        let Some(wanted) = self.wanted.as_ref().filter(|wanted| wanted.is_hub(node)) else { return false };
+        let public = observation.machine(node).and_then(|machine| machine.tags.get(PUBLIC_ADDRESS_TAG));
+        let public = public.filter(|_| wanted.settings.endpoints.is_empty());
+        tunnel.is_fixed != self.fixed.contains(node)
+            || public.is_some_and(|public| !tunnel.endpoints.contains(&with_port(public, wanted.settings.port)))
+    }
+
     /// Nodes whose tunnel is missing or has to go are configured, for these reasons.
     pub(crate) fn reasons(&self, observation: &Observation, replies: &Replies) -> BTreeMap<NodeName, &'static str> {
         let mut reasons = BTreeMap::new();
@@ -133,6 +152,11 @@ impl VpnPlan {
                     if running.is_none() || running != member.tunnel.as_ref().map(|it| (it.key, member.address)) =>
                 {
                     "its tunnel is not set up"
+                }
+                Some(member)
+                    if member.tunnel.as_ref().is_some_and(|it| self.has_other_endpoint(observation, node, it)) =>
+                {
+                    "it gets another public address in the VPN"
                 }
                 None if report.is_some() || self.moves(observation, node) => "it leaves the VPN",
                 _ => continue,
@@ -166,6 +190,22 @@ pub(crate) fn changes(
     let place = |network: &Network| (network.settings.range, network.settings.hub.clone(), network.settings.port);
     if stored.map(place) != wanted.as_ref().map(place) {
         require_all_nodes(config, stored)?;
+    }
+    let changes_address = |(node, hub): (&NodeName, &super::Member)| {
+        hub.tunnel.as_ref().is_some_and(|tunnel| tunnel.is_fixed != prepared.vpn.fixed.contains(node))
+    };
+    if wanted.is_some()
+        && let Some(stored) = stored.filter(|stored| stored.hubs().any(changes_address))
+    {
+        require_all_nodes(config, Some(stored)).map_err(|error| match error {
+            EngineError::Unsupported { message, hint } => {
+                refused(message, &format!("keep `fixed_address` as it was, or {hint}"))
+            }
+            error => error,
+        })?;
+        warnings.push(
+            "the hubs get other public addresses: tunnels pause, and profiles need the new `Endpoint`".to_owned(),
+        );
     }
     let Some(wanted) = wanted else {
         let reason = "nodes return to the addresses of their sites, and profiles stop working".to_owned();

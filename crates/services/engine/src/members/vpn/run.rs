@@ -10,12 +10,12 @@ use futures_util::future::join_all;
 use muster_provider::{Machine, PUBLIC_ADDRESS_TAG};
 use muster_stdx::Backoff;
 use muster_types::{InterfaceAddress, NodeName, Phase, Timestamp, fold_names, is_announceable};
-use muster_wireguard::{INTERFACE, KEY, PublicKey, REMOVE, with_port};
+use muster_wireguard::{INTERFACE, KEY, LEAVE, PublicKey, REMOVE, with_port};
 use tokio::time::{Instant, timeout};
 
 use super::network::TunnelEnd;
 use super::plan::{VpnPlan, too_small, tunnel_of};
-use super::{INVITED, Network, Vpn, site_address};
+use super::{INVITED, Network, Vpn, fixed_addresses, site_address};
 use crate::agents::link::{LinkError, Replies};
 use crate::compile::DesiredNode;
 use crate::inspect::facts::Reports;
@@ -60,6 +60,7 @@ pub(crate) async fn begin(
     let fits = vpn.replace(|stored| {
         let mut network = stored.clone().unwrap_or_else(|| Network::new(wanted.settings.clone()));
         let fits = network.admit(&wanted.settings, &plan.nodes);
+        network.fixed.clone_from(&plan.fixed);
         // Also for hubs that do not answer.
         for node in desired.iter().filter(|node| plan.redirects(&node.name)) {
             if let Some(machine) = reports.observation.machine(&node.name) {
@@ -84,7 +85,15 @@ pub(crate) async fn begin(
     let needs_hub = !hubs.is_empty();
     for (nodes, needs_hub) in [(hubs, false), (others, needs_hub)] {
         let tests = nodes.into_iter().map(async |node| test_tunnel(config, vpn, node, needs_hub).await);
-        join_all(tests).await.into_iter().collect::<Result<(), _>>()?;
+        let tested = join_all(tests).await.into_iter().collect::<Result<(), _>>();
+        if tested.is_err() && plan.stored.as_ref().is_none_or(|stored| stored.is_ending) {
+            // No node has moved, so all keep the addresses of their sites.
+            let links =
+                keys.iter().map(|(node, ..)| config.links.node(&node.name, wanted.members[&node.name].address.into()));
+            join_all(links.map(async |link| link.ask(&LEAVE, &()).await)).await;
+            vpn.update(|network| network.is_ending = true).map_err(EngineError::store(RECORD))?;
+        }
+        tested?;
     }
     Ok(())
 }
@@ -147,8 +156,16 @@ fn register(network: &mut Network, node: &DesiredNode, machine: &Machine, (key, 
     };
     if let Some(member) = network.members.get_mut(&node.name) {
         let earlier = member.tunnel.take().filter(|tunnel| tunnel.machine == machine.id);
-        let endpoints = earlier.map(|tunnel| tunnel.endpoints).unwrap_or_default();
-        member.tunnel = Some(TunnelEnd { machine: machine.id.clone(), key: *key, local, site, endpoints });
+        let (endpoints, is_fixed) = earlier.map(|tunnel| (tunnel.endpoints, tunnel.is_fixed)).unwrap_or_default();
+        member.tunnel = Some(TunnelEnd {
+            machine: machine.id.clone(),
+            key: *key,
+            local,
+            site,
+            endpoints,
+            is_fixed,
+            is_excluded: false,
+        });
         member.invitation = None;
     }
     set_endpoints(network, node, machine);
@@ -193,11 +210,18 @@ fn endpoints(network: &Network, node: &DesiredNode, machine: &Machine, own: IpAd
 
 /// Whether the node's tunnel has to be set up or removed. Waits for the first hub.
 pub(crate) async fn prepare(node: &mut NodeRun<'_>) -> Result<bool, Stop> {
-    let (run, name) = (node.run, node.name());
+    let (run, name) = (node.run, &node.name().clone());
     let Some((vpn, network)) = run.config.providers.vpn().and_then(|vpn| Some((vpn, vpn.known()?))) else {
         return Ok(false);
     };
-    if network.is_ending || network.is_hub(name) {
+    if network.is_ending {
+        return Ok(true);
+    }
+    if network.is_hub(name) {
+        let tunnel = network.members.get(name).and_then(|member| member.tunnel.as_ref());
+        if network.fixed.contains(name) || tunnel.is_some_and(|tunnel| tunnel.is_fixed) {
+            Box::pin(fixed_addresses::set(node, network.fixed.contains(name))).await?;
+        }
         return Ok(true);
     }
     if network.hubs().count() == 0 {
@@ -227,13 +251,17 @@ pub(crate) async fn prepare(node: &mut NodeRun<'_>) -> Result<bool, Stop> {
     Ok(true)
 }
 
-/// Returns when the enrolled node reaches a hub, or has no tunnel any more.
+/// Returns when the enrolled node reaches a hub, or uses the address at its site again.
 pub(crate) async fn connect(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     let (config, name) = (node.run.config, node.name());
     let Some((vpn, network)) = config.providers.vpn().and_then(|vpn| Some((vpn, vpn.known()?))) else { return Ok(()) };
     node.run.hold.check()?;
     if network.is_ending {
-        let removed = node.link()?.ask(&REMOVE, &()).await;
+        // The tunnel stays until the services use the other addresses.
+        let removed = match node.link()?.ask(&LEAVE, &()).await {
+            Err(error) if error.is_refused("not_found") => node.link()?.ask(&REMOVE, &()).await,
+            result => result,
+        };
         return removed.or_else(|error| if error.is_refused("not_found") { Ok(()) } else { Err(fault(&error).into()) });
     }
     let (Some(desired), Some(machine)) = (node.desired, &node.machine) else { return Ok(()) };
@@ -241,6 +269,9 @@ pub(crate) async fn connect(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     let changed = vpn.update(|network| {
         let before = network.members.get(name).cloned();
         register(network, desired, machine, &key);
+        if let Some(tunnel) = network.members.get_mut(name).and_then(|member| member.tunnel.as_mut()) {
+            tunnel.is_fixed = network.fixed.contains(name);
+        }
         before.as_ref() != network.members.get(name)
     });
     let is_changed = changed.map_err(EngineError::store(RECORD))?.unwrap_or_default();
@@ -309,9 +340,6 @@ pub(crate) async fn finish(context: RunContext<'_>, plan: &VpnPlan, replies: &Re
         let Some(network) = stored else { return };
         let is_ending = network.is_ending;
         network.members.retain(|node, member| match records.iter().find(|record| record.name == *node) {
-            Some(record) if is_ending => {
-                record.phase != Phase::Ready || record.addresses.contains(&member.address.into())
-            }
             Some(_) => true,
             None => !is_ending && member.invitation.as_ref().is_some_and(|it| Timestamp::now() < it.open.expires_at),
         });

@@ -29,6 +29,10 @@ pub struct Settings {
     pub mtu: u16,
     /// Where the hubs are reached from outside, in the order of their nodes.
     pub endpoints: Vec<String>,
+    /// Whether hubs in a cloud get public addresses that outlast a stop; `None`: as the edition says. Not stored, since each
+    /// hub has its own record.
+    #[serde(skip)]
+    pub fixed_address: Option<bool>,
 }
 
 /// The settings, with the place of `hub`.
@@ -52,10 +56,11 @@ impl Section for VpnSection {
         let mtu = map.field("mtu").and_then(|field| int(&field, MTU_MIN.into(), MTU_MAX.into(), out));
         let endpoints = map.field("endpoint").map(|field| field.items(true, out)).unwrap_or_default();
         let endpoints = endpoints.iter().filter_map(|field| endpoint(field, port, out)).collect();
+        let fixed_address = map.optional("fixed_address", out);
         map.finish(out);
         let range = range.unwrap_or_else(|| RANGE.parse().expect("the default is a range"));
         let mtu = mtu.and_then(|mtu| mtu.try_into().ok()).unwrap_or(MTU);
-        Self(hub.map(|(hub, span)| (Settings { hub, range, port, mtu, endpoints }, span)))
+        Self(hub.map(|(hub, span)| (Settings { hub, range, port, mtu, endpoints, fixed_address }, span)))
     }
 
     fn schema() -> Value {
@@ -85,6 +90,11 @@ impl Section for VpnSection {
                     "description": "The largest packet in the tunnels; the paths between sites must carry 80 bytes more",
                     "default": MTU,
                     "examples": [1420],
+                },
+                "fixed_address": {
+                    "type": "boolean",
+                    "description": "Whether hubs on EC2 get an Elastic IP address, which outlasts a stop; default: true with `edition: 2027`, unless `endpoint` is set",
+                    "examples": [true],
                 },
                 "endpoint": {
                     "type": ["string", "array"],

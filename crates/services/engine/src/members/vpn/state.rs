@@ -6,16 +6,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use muster_pki::{Authority, PkiError};
-use muster_provider::Machine;
+use muster_provider::{Machine, MachineState, PUBLIC_ADDRESS_TAG};
 use muster_store::{Documents, Revision, StoreError, Write};
 use muster_types::{ClusterName, MachineId, NodeName, Timestamp};
-use muster_wireguard::{CONFIGURE, REPORT, Status};
+use muster_wireguard::{CONFIGURE, REMOVE, REPORT, Status};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::Network;
-use crate::agents::link::{AgentLinks, LinkError};
+use crate::agents::link::{AgentLink, AgentLinks, LinkError};
+use crate::compile::OtherAddresses;
 use crate::providers::node_tag::node_of;
 
 const DOCUMENT: &str = "vpn.json";
@@ -49,6 +50,13 @@ pub(super) struct Route {
 /// The address that the provider has reported.
 pub(crate) fn site_address(machine: &Machine) -> Option<IpAddr> {
     machine.tags.get(SITE_ADDRESS_TAG).and_then(|text| text.parse().ok()).or(machine.addresses.first().copied())
+}
+
+/// The addresses of a machine besides that of its node. A stopped one may lack its public address, and keeps the `known` one.
+pub(crate) fn other_addresses(machine: &Machine, known: OtherAddresses) -> OtherAddresses {
+    let tagged = |tag| machine.tags.get(tag).and_then(|text| text.parse().ok());
+    let earlier = known.public.filter(|_| machine.state != MachineState::Running);
+    OtherAddresses { site: tagged(SITE_ADDRESS_TAG), public: tagged(PUBLIC_ADDRESS_TAG).or(earlier) }
 }
 
 fn unusable(reason: String) -> LinkError {
@@ -138,6 +146,21 @@ impl Vpn {
         people.retain(|person| person.is_dropped_by(&report));
         let forgotten = self.update(|network| network.people.retain(|_, person| !people.contains(&&*person)));
         forgotten.map(drop).map_err(|error| unusable(error.to_string()))
+    }
+
+    /// Removes the tunnel of a node that has left a VPN which ends, and with the last one the record.
+    pub async fn remove_tunnel(&self, link: &(dyn AgentLink + 'static), node: &NodeName) -> Result<(), LinkError> {
+        match timeout(SEND_TIMEOUT, link.ask(&REMOVE, &())).await.map_err(|_| late())? {
+            Err(error) if error.is_refused("not_found") => {}
+            result => result?,
+        }
+        let forgotten = self.replace(|stored| {
+            if let Some(network) = stored.as_mut().filter(|network| network.is_ending) {
+                network.members.remove(node);
+                stored.take_if(|network| network.members.is_empty());
+            }
+        });
+        forgotten.map_err(|error| unusable(error.to_string()))
     }
 
     /// Returns when a hub has a key.

@@ -10,6 +10,7 @@ use muster_types::{NodeName, ResourceKind, fold};
 
 use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};
 use crate::compile::DesiredNode;
+use crate::compile::OtherAddresses;
 use crate::inspect::foreign_data::{Access, host_of};
 use crate::inspect::protection::{holds_data, is_protected};
 use crate::planning::change_rules::edit::{Before, Edit};
@@ -216,7 +217,7 @@ impl Candidate<'_> {
 
     fn gets_certificate(&self) -> bool {
         let name = &self.node.name;
-        let wanted = self.inputs.desired_state.certificates(name, &[]).unwrap_or_default();
+        let wanted = self.inputs.desired_state.certificates(name, &[], OtherAddresses::default()).unwrap_or_default();
         let store = self.inputs.engine.config.links.certificates().filter(|_| !wanted.is_empty());
         let installed = store.and_then(|store| Some(store.of(name).ok()??.definitions)).unwrap_or_default();
         wanted.iter().any(|new| installed.iter().all(|old| old.path != new.path))

@@ -16,12 +16,22 @@ const UDP: &str = "check that the hubs run and admit UDP; `muster vpn status` sh
 pub(super) fn condition(network: &Network, replies: &Replies) -> Condition {
     let mut problems: BTreeMap<(HealthState, String, &str), Vec<&str>> = BTreeMap::new();
     let mut answers = 0;
+    let hubs = network.hubs().filter_map(|(hub, _)| Report::of(replies.get(hub)?.as_ref().ok()?)?.tunnel);
+    for peer in hubs.flat_map(|tunnel| tunnel.peers) {
+        if let ([one, other], Some((node, _))) = (&peer.rivals[..], network.node_at(peer.address.into())) {
+            let cause = format!("{node}: two machines use its key, from {one} and {other}");
+            return Condition::new(ResourceKind::Network, "vpn", HealthState::Failed, cause)
+                .with_remedy("switch off the copy, or remove /var/lib/muster from it");
+        }
+    }
     for (node, _) in network.members.iter().filter(|(_, member)| member.tunnel.is_some()) {
         let Some(Ok(status)) = replies.get(node) else { continue };
         answers += 1;
         let Report { tunnel, problem, .. } = Report::of(status).unwrap_or_default();
         let found = match tunnel {
-            _ if network.is_ending => (HealthState::Warning, "the VPN is not removed yet".to_owned(), UP),
+            _ if network.is_ending => {
+                (HealthState::Warning, "it has a tunnel, but the VPN is not in use".to_owned(), UP)
+            }
             None => (HealthState::Failed, problem.unwrap_or_else(|| "the tunnel does not run".to_owned()), UP),
             Some(tunnel) if tunnel.hub.is_none() && !network.is_hub(node) => {
                 (HealthState::Failed, "no hub answers".to_owned(), UDP)

@@ -9,23 +9,29 @@ use muster_types::ResourceKind;
 
 use super::resource::{HealthInputs, PlanInputs, RemovalInputs, Resource, ResourcePlan};
 use crate::EngineError;
+use crate::members::vpn::fixed_addresses::{self, Allocated};
 use crate::members::vpn::{Vpn, plan, run};
-use crate::resources::orders::{Execution, Orders, Stage};
+use crate::resources::orders::{Execution, Orders, Round, Stage};
 
 pub(super) struct PrivateNetwork;
 
 #[async_trait]
 impl Resource for PrivateNetwork {
-    type Seen = plan::SiteNetworks;
+    type Seen = (plan::SiteNetworks, Allocated);
 
     async fn observe(&self, inputs: PlanInputs<'_>) -> Result<Self::Seen, EngineError> {
-        Ok(plan::site_networks(&inputs.engine.config, inputs.desired_state, inputs.prepared).await)
+        let config = &inputs.engine.config;
+        let sites = plan::site_networks(config, inputs.desired_state, inputs.prepared).await;
+        Ok((sites, fixed_addresses::observe(config).await?))
     }
 
-    fn plan(&self, inputs: PlanInputs<'_>, seen: Self::Seen) -> Result<ResourcePlan, EngineError> {
+    fn plan(&self, inputs: PlanInputs<'_>, (sites, addresses): Self::Seen) -> Result<ResourcePlan, EngineError> {
         let mut warnings = Vec::new();
-        let changes = plan::changes(&inputs.engine.config, inputs.prepared, &seen, &mut warnings)?;
-        Ok(ResourcePlan { warnings, orders: Some(Box::new(Self)), ..ResourcePlan::of(changes) })
+        let mut changes = plan::changes(&inputs.engine.config, inputs.prepared, &sites, &mut warnings)?;
+        changes.extend(fixed_addresses::additions(&addresses, inputs.prepared));
+        let unused = fixed_addresses::unused(addresses, &inputs.prepared.vpn);
+        changes.extend(unused.iter().map(fixed_addresses::removal));
+        Ok(ResourcePlan { warnings, orders: Some(Box::new(VpnOrders { unused })), ..ResourcePlan::of(changes) })
     }
 
     async fn plan_removal(&self, inputs: RemovalInputs<'_>) -> Vec<ResourceChange> {
@@ -37,10 +43,14 @@ impl Resource for PrivateNetwork {
         } else {
             format!("its tunnels end, and the profiles of {} stop working", people.join(", "))
         };
-        vec![
+        let mut changes = vec![
             ResourceChange::new(ResourceVerb::Remove, ResourceKind::Network, "vpn", reason)
                 .with_risk(Risk::INTERRUPTS_WORK),
-        ]
+        ];
+        // The provider releases them with everything else, even if they cannot be listed now.
+        let addresses = fixed_addresses::observe(inputs.config).await.unwrap_or_default();
+        changes.extend(addresses.iter().map(fixed_addresses::removal));
+        changes
     }
 
     async fn conditions(&self, inputs: HealthInputs<'_>) -> Vec<Condition> {
@@ -49,13 +59,23 @@ impl Resource for PrivateNetwork {
     }
 }
 
+struct VpnOrders {
+    unused: Allocated,
+}
+
 #[async_trait]
-impl Orders for PrivateNetwork {
+impl Orders for VpnOrders {
     async fn apply(&self, stage: Stage, execution: &Execution<'_>) -> Result<(), EngineError> {
         let Execution { context, vpn, desired, reports, .. } = *execution;
+        let is_ending = context.config.providers.vpn().and_then(Vpn::known).is_some_and(|network| network.is_ending);
         match stage {
             Stage::Begin => run::begin(context, vpn, desired, reports).await,
             Stage::AfterNodes => run::finish(context, vpn, reports.replies).await,
+            // While the VPN ends, tunnels may still need the address; see `Kind::Tunnels`.
+            Stage::End if !is_ending && matches!(execution.orders.round, Round::Only | Round::Last(_)) => {
+                context.hold.check()?;
+                fixed_addresses::release(&self.unused).await
+            }
             Stage::BeforeNodes | Stage::End => Ok(()),
         }
     }

@@ -71,6 +71,7 @@ impl SimWorld {
             store: Arc::new(store.clone()),
             providers: Providers::new("fake", Arc::new(wire)),
             ca_pem: "the certificate of a CA".to_owned(),
+            first_ca_pem: "the certificate of a CA".to_owned(),
             links: Arc::new(Links { inner: self.agents.clone(), dice, life: life.clone() }),
             holder: LeaseHolder {
                 host: "here".to_owned(),

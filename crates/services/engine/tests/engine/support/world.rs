@@ -93,6 +93,7 @@ impl World {
             store: Arc::new(Mortal { inner: self.store.clone(), life: life.clone() }),
             providers: self.providers(life),
             ca_pem: "the certificate of a CA".to_owned(),
+            first_ca_pem: "the certificate of a CA".to_owned(),
             links: Arc::new(Mortal { inner: Arc::new(self.agents.clone()), life: life.clone() }),
             holder: dead_holder(),
             concurrency_max: 32,

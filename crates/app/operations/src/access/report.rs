@@ -1,0 +1,102 @@
+//! The plan and the result of a change of access.
+
+use muster_app::document::{VERSION, Version};
+use muster_app::documents;
+use muster_app::error::Failure;
+use muster_app::exit::{ExitStatus, HasStatus};
+use muster_types::{ClusterName, NodeName, OneLine, fold};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::ca::changes::OutdatedNode;
+
+/// What gives access, and what a command does with it.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct AccessReport {
+    version: Version,
+    /// False for a plan.
+    pub is_applied: bool,
+    pub items: Vec<AccessItem>,
+    /// What Muster does not end, and the user has to.
+    pub remaining: Vec<AccessItem>,
+    /// The nodes that could not be examined, or that do not have the change.
+    pub unreached: Vec<OutdatedNode>,
+    /// That of the controller's new CA.
+    pub fingerprint: Option<String>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct AccessItem {
+    /// `operator`, `certificate`, `profile`, `invitation`, `account`, `key`, `login`, `session`, `processes`, `line`, `ca` or `secret`.
+    pub kind: &'static str,
+    pub name: String,
+    /// Null for what belongs to no cluster.
+    pub cluster: Option<ClusterName>,
+    pub nodes: Vec<NodeName>,
+    pub detail: String,
+}
+
+documents! {
+    pub const DOCUMENTS:
+    "access-allow" | "access-end" | "access-enrol" | "access-rotate" | "access-show" => AccessReport,
+}
+
+impl Default for AccessReport {
+    fn default() -> Self {
+        let (items, remaining, unreached) = Default::default();
+        Self { version: VERSION, is_applied: false, items, remaining, unreached, fingerprint: None }
+    }
+}
+
+impl AccessReport {
+    /// Adds the nodes of a cluster with their reasons, or the failure that concerns all of them.
+    pub(super) fn add_unreached(
+        &mut self,
+        cluster: &ClusterName,
+        nodes: Result<impl IntoIterator<Item = (NodeName, String)>, Failure>,
+    ) {
+        let entry =
+            |node, reason: &str| OutdatedNode { cluster: cluster.clone(), node, reason: OneLine(reason).to_string() };
+        match nodes {
+            Ok(nodes) => self.unreached.extend(nodes.into_iter().map(|(node, reason)| entry(Some(node), &reason))),
+            Err(failure) if failure.hint().is_empty() => self.unreached.push(entry(None, &failure.message())),
+            Err(failure) => self.unreached.push(entry(None, &format!("{}; {}", failure.message(), failure.hint()))),
+        }
+    }
+}
+
+impl HasStatus for AccessReport {
+    fn status(&self) -> ExitStatus {
+        if self.unreached.is_empty() { ExitStatus::DONE } else { ExitStatus::PARTLY }
+    }
+}
+
+impl AccessItem {
+    pub(super) fn new(kind: &'static str, name: &str, detail: &str) -> Self {
+        let [name, detail] = [name, detail].map(|text| OneLine(text).to_string());
+        Self { kind, name, cluster: None, nodes: Vec::new(), detail }
+    }
+
+    pub(super) fn of(self, cluster: &ClusterName) -> Self {
+        Self { cluster: Some(cluster.clone()), ..self }
+    }
+
+    /// Adds it for a node; equal items of several nodes become one.
+    pub(super) fn add_to(self, items: &mut Vec<Self>, node: &NodeName) {
+        let key = (self.kind, &self.name, &self.cluster, &self.detail);
+        match items.iter_mut().find(|it| (it.kind, &it.name, &it.cluster, &it.detail) == key) {
+            Some(same) if same.nodes.last() == Some(node) => {}
+            Some(same) => same.nodes.push(node.clone()),
+            None => items.push(Self { nodes: vec![node.clone()], ..self }),
+        }
+    }
+
+    /// `CLUSTER:NODES`.
+    pub fn place(&self) -> String {
+        match &self.cluster {
+            None => "-".to_owned(),
+            Some(cluster) if self.nodes.is_empty() => cluster.to_string(),
+            Some(cluster) => format!("{cluster}:{}", fold(&self.nodes)),
+        }
+    }
+}

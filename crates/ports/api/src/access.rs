@@ -1,0 +1,125 @@
+//! The requests that find and end the access of a person on a node. Agents before version 0.4 do not have these routes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use muster_types::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::{AgentRoute, OwnerLogin};
+
+/// Changes nothing.
+pub const FIND_ACCESS: AgentRoute<Credentials, FoundAccess> =
+    AgentRoute::post("the access of a person", "/v1/access/find");
+pub const ENDED_ACCESS: AgentRoute<(), NodeEndings> = AgentRoute::get("the access that has ended", "/v1/access/ended");
+/// Can be repeated.
+pub const END_ACCESS: AgentRoute<EndAccess, NodeEndings> = AgentRoute::post("the end of access", "/v1/access/ended");
+
+/// What a person logs in with.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Credentials {
+    pub person: String,
+    /// `None` if the account with the person's name is somebody else's.
+    pub account: Option<String>,
+    /// Public keys of SSH, in base64.
+    pub keys: BTreeSet<String>,
+    /// The names in the person's certificates for SSH.
+    pub certificates: BTreeSet<String>,
+    /// The names of the person's tokens. Nodes only keep them, for a state that is restored.
+    pub operators: BTreeSet<String>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct FoundAccess {
+    pub account: Option<AccountState>,
+    pub keys: Vec<FoundKey>,
+    /// Files of the configuration with a login for a web server.
+    pub logins: Vec<String>,
+    pub sessions: Vec<Session>,
+    /// The number of the account's processes.
+    pub processes: usize,
+    /// What could not be examined.
+    pub problems: Vec<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum AccountState {
+    Open,
+    Expired,
+    /// Only its directory can end it.
+    Directory,
+    /// It is root's, or that of a program.
+    System,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct FoundKey {
+    /// The account to which it logs in.
+    pub account: String,
+    /// In base64.
+    pub key: String,
+    /// As `ssh-keygen -l` prints it.
+    pub fingerprint: String,
+    pub comment: String,
+}
+
+/// A connection to sshd.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Session {
+    pub account: String,
+    pub process: i32,
+    /// False if no log says who has opened it.
+    pub is_attributed: bool,
+}
+
+/// The last decision about each person, by name.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Endings(pub BTreeMap<String, Ending>);
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ending {
+    pub credentials: Credentials,
+    pub at: Timestamp,
+    /// The person may get access again.
+    pub is_lifted: bool,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct EndAccess {
+    pub endings: Endings,
+    /// It is left alone.
+    pub login: OwnerLogin,
+    /// The processes of sessions that are closed although they are not attributed.
+    pub sessions: Vec<i32>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct NodeEndings {
+    pub endings: Endings,
+    /// Why some of that access has not ended.
+    pub problems: Vec<String>,
+}
+
+impl Endings {
+    /// Keeps the later decision about each person. Returns whether one was new.
+    pub fn merge(&mut self, other: &Self) -> bool {
+        let later: Vec<_> = other.later_than(self).map(|(name, ending)| (name.clone(), ending.clone())).collect();
+        let is_changed = !later.is_empty();
+        self.0.extend(later);
+        is_changed
+    }
+
+    pub fn later_than<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = (&'a String, &'a Ending)> {
+        self.0.iter().filter(|(name, ending)| other.0.get(*name).is_none_or(|known| known.at < ending.at))
+    }
+
+    pub fn in_force(&self) -> impl Iterator<Item = &Credentials> {
+        self.0.values().filter(|ending| !ending.is_lifted).map(|ending| &ending.credentials)
+    }
+}
+
+/// Whether a name is that of a person, or of a device or address of theirs: `alice`, `Alice-phone`, `alice@laptop`.
+pub fn is_name_of(person: &str, name: &str) -> bool {
+    let name = name.to_lowercase();
+    name.strip_prefix(&person.to_lowercase()).is_some_and(|rest| rest.is_empty() || rest.starts_with(['-', '@']))
+}

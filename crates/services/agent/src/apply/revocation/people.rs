@@ -1,0 +1,125 @@
+//! Keeps the list of people whose access has ended, and carries it out; see `docs/decisions/0117-ended-access.md`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+
+use muster_api::access::{Credentials, EndAccess, FoundAccess, NodeEndings};
+use muster_cloudinit::{Barred, StepKind};
+use serde::{Deserialize, Serialize};
+
+use super::reserve;
+use super::sessions::Processes;
+use crate::apply::request::blocking;
+use crate::apply::steps::people;
+use crate::apply::{Applier, ApplyRefusal, Shared};
+
+const FILE: &str = "ended.json";
+const INTERRUPTED: &str = "the node has not finished ending it";
+
+#[derive(Default, Serialize, Deserialize)]
+struct Stored {
+    state: NodeEndings,
+    barred: Barred,
+    /// The days of expiry that the accounts had before.
+    expiries: BTreeMap<String, String>,
+}
+
+impl Applier {
+    pub(in crate::apply) fn endings(&self) -> NodeEndings {
+        self.shared.ended().state
+    }
+
+    pub(in crate::apply) async fn find_access(&self, person: Credentials) -> Result<FoundAccess, ApplyRefusal> {
+        let shared = Arc::clone(&self.shared);
+        blocking(move || shared.find_access(&person)).await
+    }
+
+    /// Runs to its end even if it closes the caller's own connection.
+    pub(in crate::apply) async fn end_access(&self, order: EndAccess) -> Result<NodeEndings, ApplyRefusal> {
+        let (shared, runtime) = (Arc::clone(&self.shared), tokio::runtime::Handle::current());
+        blocking(move || runtime.block_on(shared.end_access(&order))).await?.map_err(ApplyRefusal::Journal)
+    }
+}
+
+impl Shared {
+    /// Before any step runs.
+    pub(in crate::apply) fn read_barred(&self) {
+        *self.machine.barred.lock() = self.ended().barred;
+    }
+
+    /// The owner sends a lost list again.
+    fn ended(&self) -> Stored {
+        let text = fs_err::read(self.folder.join(FILE)).unwrap_or_default();
+        serde_json::from_slice(&text).unwrap_or_default()
+    }
+
+    fn store_ended(&self, stored: &Stored) -> io::Result<()> {
+        muster_stdx::write_atomic(&self.folder.join(FILE), &serde_json::to_vec(stored)?, 0o600)
+    }
+
+    /// Those that may belong to a directory, and have keys here.
+    fn known_users(&self, others: &BTreeSet<String>) -> BTreeSet<String> {
+        &self.grants().holders().unwrap_or_default() | others
+    }
+
+    fn find_access(&self, person: &Credentials) -> FoundAccess {
+        let (machine, mut found) = (self.machine.without_cache(), FoundAccess::default());
+        let barred = Barred { accounts: person.account.iter().cloned().collect(), keys: BTreeSet::new() };
+        let processes = Processes::list();
+        if let Some(account) = &person.account {
+            let state = people::account_state(&machine, account);
+            found.account = state.map_err(|error| found.problems.push(error.one_line())).unwrap_or_default();
+            found.processes =
+                machine.directory().user(account).ok().flatten().map_or(0, |it| processes.count_of(it.uid));
+        }
+        found.keys = people::find_keys(&machine, person, &self.known_users(&barred.accounts), &mut found.problems);
+        found.sessions = processes.sessions(person);
+
+        let run = self.lock().run.clone();
+        for step in run.iter().flat_map(|run| run.steps()) {
+            if let StepKind::File(file) = &*machine.barred.lock().restrict(&step.kind) {
+                found.logins.extend(barred.restrict_file(file).map(|file| file.path));
+            }
+        }
+        found
+    }
+
+    async fn end_access(&self, order: &EndAccess) -> io::Result<NodeEndings> {
+        let _turn = self.ending_access.lock().await;
+        let _space = reserve::release(&self.folder);
+        let (machine, mut stored, mut problems) = (&self.machine, self.ended(), Vec::new());
+        stored.state.endings.merge(&order.endings);
+        stored.barred = people::to_bar(machine, &stored.state.endings, (&order.login, &stored.barred), &mut problems);
+        let noted = people::note_expiries(machine, &stored.barred, &mut stored.expiries);
+        stored.state.problems = vec![INTERRUPTED.to_owned()];
+        // Access ends even if that cannot be recorded; the second write reports the failure.
+        self.store_ended(&stored).ok();
+        machine.barred.lock().clone_from(&stored.barred);
+
+        let expired = people::set_expiries(machine, &stored.expiries).await;
+        problems.extend(noted.and(expired).err().map(|error| error.one_line()));
+        let run = self.lock().run.clone();
+        let steps = run.as_ref().map(|run| run.steps()).unwrap_or_default();
+        people::remove_rights(machine, steps, &self.known_users(&stored.barred.accounts), &mut problems);
+
+        if machine.is_live() {
+            close_sessions(&stored, &order.sessions);
+        }
+        stored.state.problems = problems;
+        self.store_ended(&stored).map(|()| stored.state)
+    }
+}
+
+fn close_sessions(Stored { state, barred, .. }: &Stored, chosen: &[i32]) {
+    let processes = Processes::list();
+    for person in state.endings.in_force() {
+        let account = person.account.clone().filter(|account| barred.accounts.contains(account));
+        let person = Credentials { account, keys: &person.keys & &barred.keys, ..person.clone() };
+        for session in processes.sessions(&person) {
+            if session.is_attributed || chosen.contains(&session.process) {
+                processes.close(session.process);
+            }
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! Stores whose access to a cluster has ended, and tells a node before it is configured.
+
+use muster_api::access::{END_ACCESS, ENDED_ACCESS, EndAccess, Endings};
+use muster_store::{Documents, StoreError};
+
+use super::missed::revocation::login_to;
+use crate::inspect::foreign_data::host_of;
+use crate::node::context::NodeRun;
+use crate::run::fault::{Fault, Stop};
+use crate::{AgentLink, EngineError, LinkError};
+
+/// Next to the keys.
+const NAME: &str = "ended-access";
+
+pub fn read(pki: &Documents) -> Result<Endings, StoreError> {
+    Ok(pki.json(NAME)?.unwrap_or_default())
+}
+
+/// Never replaces a later decision.
+pub fn add(pki: &Documents, endings: &Endings) -> Result<(), StoreError> {
+    pki.update_json(NAME, |stored: &mut Endings| stored.merge(endings)).map(drop)
+}
+
+/// What a node lacks of these endings, if anything.
+pub async fn missing(link: &(dyn AgentLink + 'static), endings: &Endings) -> Result<Option<String>, LinkError> {
+    let found = match link.ask(&ENDED_ACCESS, &()).await {
+        Err(error) if error.is_refused("not_found") && endings.in_force().next().is_none() => return Ok(None),
+        found => found?,
+    };
+    let later = endings.later_than(&found.endings).map(|(name, ending)| {
+        format!("the access of {name} {}", if ending.is_lifted { "is still barred" } else { "has not ended" })
+    });
+    let reasons: Vec<String> = later.chain(found.problems.clone()).collect();
+    Ok((!reasons.is_empty()).then(|| reasons.join("; ")))
+}
+
+/// Says why a node has not taken a request that came with version 0.4.
+pub fn explain(error: &LinkError) -> String {
+    if error.is_refused("not_found") {
+        "its agent is too old; run `muster upgrade`".to_owned()
+    } else {
+        error.to_string()
+    }
+}
+
+/// The configuration may still name these people. What remains of their access is reported at the end of the run.
+pub(crate) async fn provide(node: &mut NodeRun<'_>) -> Result<(), Stop> {
+    let config = node.run.config;
+    let endings = config.links.endings().map_err(EngineError::store("read whose access has ended"))?;
+    if endings.0.is_empty() {
+        return Ok(());
+    }
+    let link = node.link()?;
+    let sending = async {
+        if missing(&*link, &endings).await?.is_some() {
+            let login = login_to(config, &node.record, node.desired.and_then(host_of)).await;
+            link.ask(&END_ACCESS, &EndAccess { endings: endings.clone(), login, sessions: Vec::new() }).await?;
+        }
+        Ok::<(), LinkError>(())
+    };
+    match sending.await {
+        // Only a configuration can end access on an old agent.
+        Err(error) if !error.is_refused("not_found") => {
+            Err(Fault::new(format!("it cannot be told whose access has ended: {error}"), "run `muster up` again")
+                .into())
+        }
+        _ => Ok(()),
+    }
+}
