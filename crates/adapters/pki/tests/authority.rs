@@ -267,3 +267,23 @@ fn a_ca_and_a_self_signed_certificate_identify_no_peer() {
     assert_eq!(peer_identity(&der(&own)), None);
     assert_eq!(peer_identity(b"nonsense"), None);
 }
+
+#[test]
+fn a_renewed_ca_outlasts_its_first_certificate_and_accepts_what_a_backup_signs() {
+    let documents = Documents::in_memory();
+    let (backup, mut authority) = (open(&documents).unwrap(), open(&documents).unwrap());
+    let in_years = |years: i64| Timestamp::now() + SignedDuration::from_hours(years * 365 * 24);
+    authority.renew_if_due(in_years(7)).unwrap();
+    assert_eq!(authority.renewed_pem(), backup.ca_pem());
+    authority.renew_if_due(in_years(9)).unwrap();
+    assert!(authority.not_after() > in_years(18));
+    assert_eq!(open(&documents).unwrap().ca_pem(), backup.ca_pem());
+
+    let operator = backup.operator_at("owner", in_years(12)).unwrap();
+    let is_accepted_with = |ca: &str| {
+        let script = r#"openssl verify -attime "$0" -CAfile <(echo "$1") <(echo "$2")"#;
+        let arguments = ["-c", script, &in_years(12).as_second().to_string(), ca, &operator.certificate_pem];
+        std::process::Command::new("bash").args(arguments).output().unwrap().status.success()
+    };
+    assert!(is_accepted_with(authority.renewed_pem()) && !is_accepted_with(backup.ca_pem()));
+}

@@ -179,6 +179,19 @@ pub fn shell(sandbox: &Sandbox, commands: &str) -> Running {
     Running::start(bash)
 }
 
+/// The text of scripts among the tests of the program, which are named without `.sh`.
+pub fn scripts(names: &[&str]) -> String {
+    let read = |name| fs_err::read_to_string(format!("{}/../../muster/tests/{name}.sh", env!("CARGO_MANIFEST_DIR")));
+    names.iter().map(|name| read(name).expect("the script exists")).collect()
+}
+
+/// Runs a long script, which must succeed.
+#[track_caller]
+pub fn run_script(sandbox: &Sandbox, script: &str) {
+    let traced = format!("set -E; trap 'echo \"failed: $BASH_COMMAND, in ${{FUNCNAME[*]:-}}\" >&2' ERR\n{script}");
+    shell(sandbox, &traced).wait_within(std::time::Duration::from_mins(40)).success();
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

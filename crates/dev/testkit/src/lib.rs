@@ -38,7 +38,7 @@ pub use scale::{count, figure, skipped};
 pub use servers::kubernetes;
 pub use servers::postgres::Postgres;
 pub use servers::{Certificate, Server};
-pub use ssh_hosts::SshHosts;
+pub use ssh_hosts::{SshHosts, TOOLS};
 pub use stripped::{install_released, replace_program, stripped};
 pub use traces::Traces;
 pub use wait::{PATIENCE, wait_for};

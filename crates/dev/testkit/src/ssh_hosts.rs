@@ -9,7 +9,7 @@ use crate::PATIENCE;
 use crate::network::Network;
 use crate::{Inside, require_networks, skipped, wait_for};
 
-pub(crate) const TOOLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../target/tools");
+pub const TOOLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../target/tools");
 const SCRIPT: &str = include_str!("ssh_hosts.sh");
 /// What the account `asked` has to say to `sudo`.
 const PASSWORD: &str = "open sesame";

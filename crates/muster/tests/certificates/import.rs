@@ -66,3 +66,10 @@ fn an_intermediate_ca_sends_its_chain() {
         fails 65 'not that of a CA' muster ca import leaf --cert a/cert.pem --key a/key.pem",
     );
 }
+
+#[test]
+fn verify_agrees_with_openssl_on_algorithms_and_chains() {
+    let lab = Lab::new();
+    lab.0.write("ca.cnf", SETTINGS);
+    lab.run(&muster_testkit::guide::scripts(&["certificates/import"]));
+}

@@ -4,6 +4,7 @@ mod checkers;
 mod commands;
 mod import;
 mod nodes;
+mod rotation;
 mod servers;
 
 use std::time::Duration;

@@ -1,9 +1,6 @@
 //! Runs the commands of the guides against the test server.
 
-use std::net::Ipv4Addr;
-use std::process::Command;
-
-use muster_testkit::{Boot, CloudMachines, PATIENCE, guide, wait_for};
+use muster_testkit::{CloudMachines, PATIENCE, guide, wait_for};
 
 use crate::{User, assert_says, new_sandbox};
 
@@ -65,29 +62,7 @@ fn from_an_empty_account_to_slurm_and_back() {
 fn workers_join_a_head_on_another_provider_while_tasks_are_queued() {
     let user = User::with_image();
     assert!(HYBRID.contains(include_str!("../../../../examples/hybrid.yaml")));
-    let work = user.sandbox.work();
-    assert!(
-        Command::new("ssh-keygen")
-            .args(["-qt", "ed25519", "-N", "", "-f"])
-            .arg(work.join("key"))
-            .status()
-            .unwrap()
-            .success()
-    );
-    let key = fs_err::read_to_string(work.join("key.pub")).unwrap();
-    let script =
-        format!("mkdir -p /root/.ssh; : >/root/.bashrc; echo '{key}' >/root/.ssh/authorized_keys; echo prepared");
-    let (private, public) = (Ipv4Addr::new(10, 92, 0, 9), Some(Ipv4Addr::new(10, 91, 0, 9)));
-    let machines = user.cloud.machines();
-    machines.boot(&Boot { id: "head", private, public, user_data: script.as_bytes(), image: Some("ami-agent") });
-    wait_for("the head", PATIENCE, || {
-        ["prepared", "listening"].iter().all(|word| machines.console("head").contains(word)).then_some(())
-    });
-    let config = format!(
-        "Host head.example.org\nHostName 10.91.0.9\nUser root\nIdentityFile {0}/key\nUserKnownHostsFile {0}/known\nStrictHostKeyChecking accept-new\n",
-        work.display()
-    );
-    let config = user.sandbox.write("../home/.ssh/config", &config);
+    let config = user.add_hosts(&[("head.example.org", 9)]);
     let page = HYBRID
         .replace("subnet-0a1b2c3d", "subnet-a\n  jump: head.example.org\n  public_ip: false")
         .replace("\ngroups:", &format!("\nssh: {{ config: {} }}\ngroups:", config.display()));

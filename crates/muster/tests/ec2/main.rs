@@ -2,11 +2,13 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+mod access;
 mod clusters;
 mod controllers;
 mod credentials;
 mod expiry;
 mod guides;
+mod hosts;
 #[path = "../slurm/jobs.rs"]
 mod jobs;
 mod occopus;

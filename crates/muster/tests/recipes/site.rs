@@ -25,9 +25,7 @@ fn project_file(path: &str) -> String {
 
 /// Runs a script of the folder `site`, after the functions that they share.
 pub(crate) fn run_script(sandbox: &Sandbox, name: &str) {
-    let [functions, script] =
-        ["functions", name].map(|name| project_file(&format!("crates/muster/tests/recipes/site/{name}.sh")));
-    shell(sandbox, &(functions + &script)).success();
+    shell(sandbox, &guide::scripts(&["recipes/site/functions", &format!("recipes/site/{name}")])).success();
 }
 
 #[test]

@@ -96,6 +96,12 @@ fn a_virtual_machine_uses_the_wireguard_of_its_kernel() {
     // The interface outlasts its process, and the next one takes it over.
     let index = "cat /sys/class/net/muster0/ifindex 2>/dev/null || :";
     let first = sh("vm-1", index);
+    // It returns with an earlier clock, and as after a change of its NAT, the hub's own handshakes do not arrive.
+    sh(
+        "gate-1",
+        "nft 'table ip test { chain out { type filter hook output priority 0; udp sport 7380 udp length 156 drop; }; }'",
+    );
+    sh("vm-1", "date -s @$(($(date +%s) - 600))");
     sh("vm-1", "kill -KILL $(ps | awk '/[v]pn-tunnel/ { print $1 }')");
     wait_for("a new interface", PATIENCE, || {
         (![first.as_str(), ""].contains(&sh("vm-1", index).as_str())).then_some(())

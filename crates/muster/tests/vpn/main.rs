@@ -6,6 +6,7 @@ mod access;
 mod changes;
 mod faults;
 mod local;
+mod scripts;
 mod sites;
 
 use std::path::PathBuf;

@@ -27,5 +27,6 @@ class CallbackModule(CallbackBase):  # type: ignore[misc]
         self._display.warning(f"cannot tell whether {result._host.get_name()} is a node: {result._result.get('msg')}")
 
     def v2_playbook_on_stats(self, stats: Any) -> None:
+        self.listing["hosts"].sort(key=lambda host: int(host["position"]))
         with open(os.path.join(os.environ["MUSTER_PLAY"], "hosts.json"), "w", encoding="utf-8") as file:
             json.dump(self.listing, file)

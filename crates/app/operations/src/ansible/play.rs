@@ -144,7 +144,7 @@ impl Play {
         let is_listed = ["localhost", "127.0.0.1", "::1"].iter().any(|name| project.has_host(name));
         let limit = selected.chain((!is_listed).then_some("localhost")).collect::<Vec<_>>().join("\n");
         let nodes = inventory.file(&unlisted, Connection::Agents);
-        let additions = project.additions(inventory).to_string();
+        let additions = project.additions(inventory);
         write(folder, &[("nodes.json", &nodes), ("additions.json", &additions), ("limit", &limit)], 0o600)?;
 
         let mut command = self.ansible(folder)?;

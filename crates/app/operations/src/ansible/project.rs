@@ -8,7 +8,7 @@ use std::path::Path;
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::process::Command;
 
 use super::inventory::{Connection, Host, Inventory};
@@ -117,20 +117,24 @@ impl<'a> Project<'a> {
     }
 
     /// An inventory that follows the user's. It says how the hosts are reached, and changes none of the user's groups.
-    pub(super) fn additions(&self, inventory: &Inventory) -> Value {
-        let mut all = json!({ "hosts": {}, "children": {} });
+    /// The hosts are written by hand, since their order here becomes that of the group `all`.
+    pub(super) fn additions(&self, inventory: &Inventory) -> String {
+        let (mut hosts, mut children) = (Vec::new(), json!({}));
         for ListedHost { name, has_connection, .. } in &self.listing.hosts {
-            if let Some(node) = self.nodes.get(name) {
-                all["hosts"][name] = inventory.host_vars(node, Connection::Agents);
+            let vars = if let Some(node) = self.nodes.get(name) {
                 let groups = node.groups.iter().map(String::as_str).chain([node.name.as_str()]);
                 for group in groups.filter(|group| !self.listing.groups.contains(*group) && !self.has_host(group)) {
-                    all["children"][group]["hosts"][name] = json!({});
+                    children[group]["hosts"][name] = json!({});
                 }
-            } else if !has_connection {
-                all["hosts"][name] = json!({ "ansible_connection": "ssh" });
-            }
+                inventory.host_vars(node, Connection::Agents)
+            } else if *has_connection {
+                json!({})
+            } else {
+                json!({ "ansible_connection": "ssh" })
+            };
+            hosts.push(format!("{}: {vars}", json!(name)));
         }
-        json!({ "all": all })
+        format!(r#"{{"all": {{"hosts": {{{}}}, "children": {children}}}}}"#, hosts.join(", "))
     }
 }
 

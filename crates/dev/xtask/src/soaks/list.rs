@@ -335,7 +335,26 @@ pub const SOAKS: &[Soak] = &[
                name of its hub, and joins again. A virtual machine uses the WireGuard of its kernel. No interface, \
                route or rule may remain.",
         sources: &[PROGRAM, SANDBOX, HOSTS, &["crates/muster/tests/vpn", "crates/adapters/wireguard"]],
-        work: Work::Tests(Tests::new("--workspace --test vpn", &[]).at_once(1)),
+        work: Work::Tests(
+            Tests::new("--workspace --test vpn", &["faults::", "local::", "sites::", "changes::"]).at_once(1),
+        ),
+    },
+    Soak {
+        name: "access",
+        what: "Replaces the keys of a cluster of hosts, an invited machine and EC2 after a theft, with a kill at each \
+               stage and one node off; a copy of the state must then fail by agent, SSH and VPN, while a service \
+               keeps its process. Ends all access of a person, also over a restore. Lets tokens and profiles expire, \
+               takes a cluster over, stops and starts a hub in a cloud, and removes a VPN while a voter is off.",
+        sources: &[
+            PROGRAM,
+            HOSTS,
+            &["crates/muster/tests/vpn", "crates/muster/tests/ec2", "crates/adapters/wireguard"],
+        ],
+        work: Work::Tests(
+            Tests::new("--workspace --test vpn --test ec2", &["access::", "scripts::"])
+                .at_once(2)
+                .with_packages(&["jq"]),
+        ),
     },
     Soak {
         name: "store",
