@@ -68,7 +68,7 @@ roles:
       /etc/galaxy/python/muster_runner.py: { source: runner.py }
       /etc/galaxy/create-admin: { source: create_admin.py, mode: "0755" }
       /etc/galaxy/sshd_config: { source: sshd_config }
-      /etc/galaxy/host_key: { template: host_key.j2, mode: "0600" }
+      /etc/galaxy/host_key: { template: host_key.j2, mode: "0600", needed_by_data: false }
       /etc/galaxy/authorized_keys: { template: authorized_keys.j2 }
       /usr/local/bin/galaxy-run: { source: run.py, mode: "0755" }
       /usr/local/bin/galaxy-queue: { source: queue.sh, mode: "0755" }
@@ -219,6 +219,19 @@ test:
     - { vars: { postgresql: false }, refused: are not converted }
     - { vars: { version: 26.2.0 }, refused: "set `migrate: true`" }
   removed: { on: galaxy-1, command: find /srv/galaxy/shared/datasets -type f | grep . }
+  ignore:
+    # Of packages that other software may use.
+    - apparmor.service
+    - logrotate.timer
+    - sysstat-collect.timer
+    - sysstat-summary.timer
+    - sysstat.service
+    - uuidd.service
+    # The kept data needs them.
+    - /etc/galaxy/admin.json
+    - /etc/galaxy/galaxy.yml
+    - /etc/galaxy/prepare-database
+    - /etc/systemd/system/galaxy.service.d/database.conf
   loses_data: [galaxy]
   foreign_write: { on: galaxy-1, command: "install -D /etc/os-release /srv/galaxy/shared/datasets/dataset_1.dat" }
   foreign_verify: { on: galaxy-1, command: "cmp /etc/os-release /srv/galaxy/shared/datasets/dataset_1.dat" }

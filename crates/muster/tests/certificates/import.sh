@@ -43,7 +43,7 @@ ec -pkeyopt ec_paramgen_curve:P-384,-sha256
 ec -pkeyopt ec_paramgen_curve:P-521,-sha512
 ed25519,
 rsa:2048,-sha1
-rsa:2048,-sha384 -sigopt rsa_padding_mode:pss
+rsa:2048,-sha384 -sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:digest
 END
 
 new root "$P256"

@@ -43,7 +43,7 @@ fn a_replacement_also_ends_the_key_of_an_open_rotation() {
         muster ca issue lab --user first --out first
         muster ca rotate lab --overlap 0s
         muster ca issue lab --user second --out second
-        fails 64 --replace muster ca rotate lab --overlap 0s
+        fails 1 --replace muster ca rotate lab --overlap 0s
         muster ca rotate lab --replace --yes
         muster ca issue lab --user third --out third
         for name in first second; do fails 2 issuer openssl verify -CAfile third/ca.pem $name/cert.pem; done
