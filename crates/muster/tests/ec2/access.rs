@@ -18,6 +18,8 @@ fn a_stolen_state_can_do_nothing_after_a_rotation_that_was_killed_at_each_stage(
     let documents = user.sandbox.documents().list().unwrap();
     let key = documents.iter().find(|it| it.name.contains("ec2") && it.content.starts_with(b"-----BEGIN OPENSSH"));
     user.sandbox.write("cloud-key", &String::from_utf8_lossy(&key.unwrap().content));
+    let operator = documents.iter().filter(|it| it.name.contains("demo") && it.name.contains("/operator"));
+    user.sandbox.write("operator", &operator.map(|it| String::from_utf8_lossy(&it.content)).collect::<String>());
     run(&user, "copy_state");
 
     user.cloud.machines().power_off("two");

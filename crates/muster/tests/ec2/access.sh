@@ -12,6 +12,11 @@ endpoint_in() { sed -n 's/^Endpoint = \(.*\):7380/\1/p' "$1"; }
 with_copy() { XDG_STATE_HOME=$PWD/copy XDG_RUNTIME_DIR=$PWD/copy/run timeout 120 muster "$@"; }
 service_process() { at one "pgrep -xf 'sleep 86400'"; }
 
+address_of() { muster vpn status --json | jq -r ".nodes[] | select(.name == \"$1\").address"; }
+
+# From within the VPN, and with a client that accepts any agent.
+ask_with_stolen_key() { at one "cat >/run/stolen; curl -ksSm 20 -o /dev/null -w '%{http_code}' --cert /run/stolen https://$(address_of "$1"):7374/v1/access/ended" <operator; }
+
 log_in() { # KEY ACCOUNT@HOST
     ssh -nF /dev/null -i "$1" -o BatchMode=yes -o IdentitiesOnly=yes -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null "$2" true
 }
@@ -45,6 +50,7 @@ copy_state() {
     cp -a "$XDG_STATE_HOME" copy
     mkdir -m 700 copy/run
     with_copy exec '*' -- true
+    for node in ${REACHED//,/ }; do expect 200 ask_with_stolen_key "$node"; done
     ssh-keygen -qt ed25519 -N '' -f signed
     with_copy ca sign lab signed.pub --user stranger --account root >signed-cert.pub
     log_in signed root@10.91.0.5
@@ -66,7 +72,8 @@ kill_rotation_at() { # NOTICE SECONDS
 
 rotate_with_kills() {
     refused 'site-2 cannot get the new keys' muster access rotate --yes
-    XDG_STATE_HOME=$PWD/copy XDG_RUNTIME_DIR=$PWD/copy/run muster forward site-1 --stdio 22 < <(sleep 3600) >open-connection 2>&1 &
+    mkfifo input
+    XDG_STATE_HOME=$PWD/copy XDG_RUNTIME_DIR=$PWD/copy/run muster forward site-1 --stdio 22 <>input >open-connection 2>&1 &
     local connection=$!
     eventually SSH-2 cat open-connection
 
@@ -90,6 +97,7 @@ rotate_with_kills() {
     refused 'No such process' kill -0 $connection
     for node in ${REACHED//,/ }; do
         refused "$node" with_copy exec "$node" -- touch /srv/stolen
+        expect 'alert|reset|pipe|^40[13]' ask_with_stolen_key "$node"
     done
     muster exec $REACHED -- test ! -e /srv/stolen
     refused 'Permission denied' log_in signed root@10.91.0.5
@@ -99,6 +107,12 @@ rotate_with_kills() {
     at laptop 'wg-quick down /run/lab.conf'
     refused 'no hub has accepted' at laptop '/usr/local/lib/muster/muster vpn join' <invitation
     test "$(muster operator ls --json | jq '.operators | length')" = 0
+
+    # The admission for an enrolment that is killed ends by itself.
+    muster access enrol site-2 --yes 2>notices &
+    eventually 'waiting for its agent' cat notices
+    kill -KILL $!
+    sleep 120
 }
 
 enrol_late_node() {
@@ -106,7 +120,7 @@ enrol_late_node() {
     with_copy exec site-2 -- true
     sleep 20
     for node in ${REACHED//,/ }; do
-        refused ' 0 received' ping_from two "$(muster vpn status --json | jq -r ".nodes[] | select(.name == \"$node\").address")"
+        refused ' 0 received' ping_from two "$(address_of "$node")"
     done
     expect 'site-2 .*(failed|left)' muster members
     expect 'access enrol site-2' muster status
@@ -122,7 +136,7 @@ enrol_late_node() {
     service_process | diff process -
 
     # Agents that start again, and new machines, have the new keys.
-    echo '  more: { provider: ec2 }' >>cluster.yaml
+    sed -i '/^  field/a\  more: { provider: ec2 }' cluster.yaml
     muster up --yes
     muster node stop more-1 --yes
     muster node start more-1
@@ -141,8 +155,9 @@ restart_hub() {
 }
 
 stop_and_start_hub() {
-    describe 'vpn: { hub: gate }' 'groups:' '  site: { hosts: [one] }' \
-        '  gate: { provider: ec2, files: { /srv/at: "{{ node.site_address }} {{ node.public_address }} {{ node.tunnel_address }} {{ node.address }}" } }'
+    describe 'vpn: { hub: gate }' 'groups:' \
+        '  gate: { provider: ec2, files: { /srv/at: "{{ node.site_address }} {{ node.public_address }} {{ node.tunnel_address }} {{ node.address }}" } }' \
+        '  site: { hosts: [one] }'
     muster up --yes
     muster vpn peer add early >profile
     expect "^10.92[0-9.]* $(endpoint_in profile) $HUB $HUB$" on gate-1 'cat /srv/at'

@@ -49,3 +49,15 @@ fn services_follow_the_addresses_and_tunnels_are_repaired_and_removed_last() {
 fn a_copy_of_a_node_is_named() {
     run("clone", &["hub1", "a1", "b3"]);
 }
+
+#[test]
+#[ignore = "soak access"]
+fn unusual_names_keys_and_restores_neither_lock_out_nor_leave_access() {
+    run("unusual", &["hub1"]);
+}
+
+#[test]
+#[ignore = "soak access"]
+fn a_theft_ends_sessions_and_excludes_a_node_that_is_lost_on_the_way() {
+    run("theft", &["hub1", "hub2"]);
+}

@@ -14,12 +14,18 @@ pub const ENDED_ACCESS: AgentRoute<(), NodeEndings> = AgentRoute::get("the acces
 /// Can be repeated.
 pub const END_ACCESS: AgentRoute<EndAccess, NodeEndings> = AgentRoute::post("the end of access", "/v1/access/ended");
 
+/// Closes the sessions that are attributed to these credentials, and returns those that may be.
+pub const CLOSE_SESSIONS: AgentRoute<Credentials, Vec<Session>> =
+    AgentRoute::post("the end of sessions", "/v1/access/close");
+
 /// What a person logs in with.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Credentials {
     pub person: String,
     /// `None` if the account with the person's name is somebody else's.
     pub account: Option<String>,
+    /// Whether the logins of web servers with that name are somebody else's.
+    pub spares_logins: bool,
     /// Public keys of SSH, in base64.
     pub keys: BTreeSet<String>,
     /// The names in the person's certificates for SSH.
@@ -32,6 +38,8 @@ pub struct Credentials {
 pub struct FoundAccess {
     pub account: Option<AccountState>,
     pub keys: Vec<FoundKey>,
+    /// Keys in the person's account whose comments name other people.
+    pub keys_of_others: Vec<FoundKey>,
     /// Files of the configuration with a login for a web server.
     pub logins: Vec<String>,
     pub sessions: Vec<Session>,
@@ -87,7 +95,7 @@ pub struct Ending {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct EndAccess {
     pub endings: Endings,
-    /// It is left alone.
+    /// It is left alone. If its key is not certain, that has a line for each possible one.
     pub login: OwnerLogin,
     /// The processes of sessions that are closed although they are not attributed.
     pub sessions: Vec<i32>,

@@ -75,6 +75,9 @@ pub trait ExistingHosts: Send + Sync {
     /// That key, or else the first one that a log-in offers.
     async fn login_key(&self, host: &Tree) -> Option<String>;
 
+    /// All keys that a log-in may offer; `None` if it fails.
+    async fn offered_keys(&self, host: &Tree) -> Option<Vec<String>>;
+
     /// Runs a shell script as root, and returns its output.
     async fn run(&self, host: &Tree, script: &str) -> Result<String, ProviderError>;
 

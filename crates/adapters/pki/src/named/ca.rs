@@ -288,6 +288,21 @@ impl NamedCa {
         Ok(())
     }
 
+    /// Whether it may have issued certificates that this copy does not know.
+    pub fn is_restored(&self) -> bool {
+        self.stored.completeness != Completeness::Complete
+    }
+
+    /// In base64.
+    pub fn retired_ssh_keys(&self) -> Result<Vec<String>, CaError> {
+        self.stored
+            .keys
+            .iter()
+            .filter(|key| key.is_retired)
+            .map(|key| Ok(STANDARD.encode(ssh::public_key(key)?)))
+            .collect()
+    }
+
     /// Fails if the CA has got a key since the backup from which this copy was restored.
     pub fn require_newest(&self) -> Result<(), CaError> {
         let is_superseded = self.stored.completeness == Completeness::Superseded;

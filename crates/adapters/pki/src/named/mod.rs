@@ -31,7 +31,7 @@ pub use key::CaKey;
 pub use pkcs12::{Pkcs12Cipher, pkcs12};
 pub use public_key::{PrivateKey, PublicKey};
 pub use record::{HOST_LIFETIME_MAX, Holder, Kind, NAMES_MAX, Reason, Record, Request, Revocation, host_name};
-pub use ssh::joined_revocation_lists;
+pub use ssh::{joined_revocation_lists, ssh_fingerprint};
 pub use verify::Verdict;
 
 use crate::Validity;

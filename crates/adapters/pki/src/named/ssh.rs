@@ -25,6 +25,12 @@ pub(super) fn public_key(key: &CaKey) -> Result<Vec<u8>, CaError> {
     Ok(strings(&[SSH_TYPE, key.ssh_key()?.public_key().as_ref()]))
 }
 
+/// As `ssh-keygen -l` prints it, of a key in base64.
+pub fn ssh_fingerprint(key: &str) -> Option<String> {
+    let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, &STANDARD.decode(key).ok()?);
+    Some(format!("SHA256:{}", STANDARD.encode(digest).trim_end_matches('=')))
+}
+
 /// A line for each trusted key.
 pub(super) fn public_keys(ca: &NamedCa) -> Result<String, CaError> {
     ca.trusted().map(|key| Ok(format!("ssh-ed25519 {} {}\n", STANDARD.encode(public_key(key)?), ca.name()))).collect()

@@ -176,6 +176,11 @@ impl ExistingHosts for SshProvider {
         Some(session.public_key().await.ok()?.line)
     }
 
+    async fn offered_keys(&self, host: &Tree) -> Option<Vec<String>> {
+        let session = Box::pin(self.logins.client.connect(&self.target(Some(host)).ok()?)).await.ok()?;
+        Some(session.usable_keys().await.into_iter().map(|key| key.line).collect())
+    }
+
     async fn run(&self, host: &Tree, script: &str) -> Result<String, ProviderError> {
         let target = self.target(Some(host))?;
         let text = async { self.logins.root(&target).await?.run(script).await?.text() };

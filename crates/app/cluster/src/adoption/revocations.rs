@@ -2,10 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use muster_api::access::{ENDED_ACCESS, Endings};
 use muster_app::error::Failure;
 use muster_engine::certificates::CertificateError;
-use muster_engine::endings;
 use muster_pki::named::Authorities;
 use muster_stdx::chain;
 use muster_store::NodeRecord;
@@ -14,8 +12,8 @@ use muster_wireguard::REPORT;
 
 use crate::agents::on_each;
 use crate::context::Context;
-use crate::controller_dir::{ControllerDir, operators};
 use crate::open::Opened;
+use crate::resources::learning::{UNASKED, learn_endings};
 use crate::run::{Consent, DirectProposal};
 
 /// `silent` nodes are not asked. What they know stays in force on them, and their lists are read before they are replaced.
@@ -25,26 +23,9 @@ pub(super) async fn learn(opened: &Opened, silent: &[(NodeName, String)], contex
     learn_certificates(opened, &records, context).await?;
     learn_invitations(opened, &records, context).await?;
 
-    let mut reported = Endings::default();
-    for (_, answer) in
-        on_each(&opened.links()?, &records, |_, link| async move { link.ask(&ENDED_ACCESS, &()).await }).await
-    {
-        reported.merge(&answer.unwrap_or_default().endings);
-    }
-    let pki = context.pki(&opened.name);
-    let known = endings::read(&pki)?;
-    // No node may give access back.
-    reported.0.retain(|_, ending| !ending.is_lifted);
-    let all = ControllerDir::of(&context.paths).operators();
-    for (person, ending) in reported.later_than(&known) {
-        context.reporter.notice(&format!("{}: the access of {} stays ended", opened.name, OneLine(person)));
-        for operator in all.all().map_err(operators::failed)?.iter().filter(|it| it.created_at < ending.at) {
-            if ending.credentials.operators.contains(&operator.name) {
-                all.remove(&operator.name).map_err(operators::failed)?;
-            }
-        }
-    }
-    Ok(endings::add(&pki, &reported)?)
+    let all: BTreeSet<NodeName> = opened.nodes().await?.into_iter().map(|record| record.name).collect();
+    context.pki(&opened.name).update_json(UNASKED, |unasked: &mut BTreeSet<NodeName>| unasked.clone_from(&all))?;
+    learn_endings(opened, |node| records.iter().any(|record| record.name == *node), context).await
 }
 
 async fn learn_certificates(opened: &Opened, records: &[NodeRecord], context: &Context) -> Result<(), Failure> {

@@ -92,6 +92,11 @@ fn gone(record: &ClusterRecord, context: &Context) -> Failure {
     Failure::usage(message, "give its file with `--file FILE`")
 }
 
+/// The file of which this one is the saved copy, or else this one.
+pub(crate) fn original(file: &str) -> &str {
+    file.rsplit_once(&format!("/{FOLDER}/{FILES}")).map_or(file, |(_, original)| original)
+}
+
 /// The path of a cluster's file as shown to users.
 pub fn shown(file: &str, context: &Context) -> String {
     ControllerDir::of(&context.paths).sent(Path::new(file)).map_or_else(|| file.to_owned(), |sent| sent.to_string())

@@ -5,6 +5,7 @@
 pub mod certificates;
 mod expiry;
 mod hosts;
+pub mod learning;
 pub mod people;
 mod ports;
 pub(crate) mod resource;

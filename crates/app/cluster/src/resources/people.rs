@@ -12,6 +12,7 @@ use muster_plan::{ResourceChange, ResourceVerb};
 use muster_store::NodeRecord;
 use muster_types::{NodeName, OneLine, Phase, ResourceKind};
 
+use super::learning::learn_endings;
 use super::resource::{Execution, HealthInputs, Orders, PlanInputs, RemovalInputs, Resource, ResourcePlan, Stage};
 use crate::agents::on_each;
 use crate::context::Context;
@@ -29,6 +30,7 @@ impl Resource for People {
 
     async fn observe<'a>(&self, inputs: &PlanInputs<'a, '_>) -> Result<Lacking, Failure> {
         let ClusterFile { compiled, opened } = inputs.cluster;
+        Box::pin(learn_endings(opened, |_| true, inputs.context)).await?;
         let endings = endings::read(&inputs.context.pki(&opened.name))?;
         for credentials in endings.in_force().filter(|_| inputs.applies_edits()) {
             let (person, lines) = (&credentials.person, granting_lines(compiled, credentials).join(", "));
@@ -108,6 +110,7 @@ async fn lacking(opened: &Opened, endings: &Endings, is_asked: impl Fn(&NodeName
 
 /// Tells the nodes that answer and lack something. Needs no lease. Returns why some access has not ended.
 pub async fn catch_up(opened: &Opened, context: &Context) -> Result<Vec<(NodeName, String)>, Failure> {
+    Box::pin(learn_endings(opened, |_| true, context)).await?;
     let lacking = lacking(opened, &endings::read(&context.pki(&opened.name))?, |_| true).await?;
     let records: Vec<NodeRecord> = lacking.into_iter().map(|(record, _)| record).collect();
     Box::pin(send(opened, &records, &BTreeMap::new(), context)).await
@@ -128,7 +131,7 @@ pub async fn send(
     let file = &saved_files::look(&cluster, context).await;
 
     let results = on_each(&opened.links()?, records, |record, link| async move {
-        let login = engine.owner_login(record, file.as_ref()).await;
+        let login = engine.login_to_keep(record, file.as_ref()).await;
         let sessions = sessions.get(&record.name).cloned().unwrap_or_default();
         let order = EndAccess { endings: endings.clone(), login, sessions };
         match link.ask(&END_ACCESS, &order).await {
@@ -157,7 +160,7 @@ pub fn granting_lines(file: &Compiled, credentials: &Credentials) -> Vec<String>
     let mut found = Vec::new();
     for (name, text) in file.sources.iter() {
         for (number, _) in (1..).zip(text.lines()).filter(|(_, line)| grants(line)) {
-            let place = format!("{name}:{number}");
+            let place = format!("{}:{number}", saved_files::original(name));
             if !found.contains(&place) {
                 found.push(place);
             }

@@ -10,7 +10,7 @@ use muster_engine::certificates::Occasion;
 use muster_engine::{AgentLink, AgentLinks as _, LinkError, TransportLinks, endings};
 use muster_pki::Authority;
 use muster_store::NodeRecord;
-use muster_types::NodeName;
+use muster_types::{NodeName, SignedDuration, Timestamp};
 
 use super::steps::{self, LoginScripts, patiently};
 use super::vpn;
@@ -20,6 +20,9 @@ use crate::open::{EngineOptions, Opened};
 use crate::resources::certificates::renewal;
 use crate::resources::people;
 use crate::run::DirectGoal;
+
+/// How long the VPN admits a node that is being enrolled.
+const ADMISSION: SignedDuration = SignedDuration::from_mins(2);
 
 /// Returns the nodes that lack something afterwards. Can be repeated.
 pub async fn enrol(
@@ -39,15 +42,15 @@ pub async fn enrol(
                 ExitStatus::FAILED,
             ));
         }
-        // The hubs may be the only way to it.
-        vpn::set_excluded(opened, node, false, Some(node), context).await?;
+        // The hubs may be the only way to it. If this command is killed, they refuse it again by themselves.
+        let has_missed = authority.has_missed_rotation(node, &record.token);
+        vpn::set_excluded(opened, node, has_missed.then(|| Timestamp::now() + ADMISSION), Some(node), context).await?;
         if let Err(failure) = Box::pin(replace_keys(opened, record, context)).await {
-            vpn::set_excluded(opened, node, authority.has_missed_rotation(node, &record.token), Some(node), context)
-                .await?;
+            vpn::set_excluded(opened, node, has_missed.then_some(vpn::ALWAYS), Some(node), context).await?;
             return Err(failure);
         }
 
-        let mut problems = vpn::set_excluded(opened, node, false, None, context).await?;
+        let mut problems = vpn::set_excluded(opened, node, None, None, context).await?;
         let mut updates = renewal::update(opened, Occasion::Command, context).await?;
         updates.retain(|other, _| other == node);
         problems.extend(renewal::problems(&updates, opened));

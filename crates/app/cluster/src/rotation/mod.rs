@@ -99,7 +99,14 @@ pub async fn rotate(
         if is_after_theft && run.opened.authority()?.rotation().is_some() {
             Box::pin(run.rotate()).await?;
         }
-        let mut problems = Box::pin(run.rotate()).await?;
+        let mut problems = loop {
+            let missed_before = run.missed.len();
+            let problems = Box::pin(run.rotate()).await?;
+            // A node that was lost on the way has the new keys, and still obeys the stolen ones.
+            if !is_after_theft || run.missed.len() == missed_before {
+                break problems;
+            }
+        };
         problems.extend(run.missed);
         Ok(problems)
     };
@@ -129,6 +136,9 @@ impl Run<'_> {
             self.missed.insert(record.name.clone(), "it has missed an earlier rotation".to_owned());
         }
         authority.begin_rotation(is_after_theft)?;
+        if is_after_theft {
+            vpn::forget_guests(&self.opened)?;
+        }
         self.reopen().await?;
 
         let authority = &Arc::clone(self.opened.authority()?);
@@ -169,7 +179,7 @@ impl Run<'_> {
     async fn finish(&mut self) -> Result<Reasons, Failure> {
         self.engine.lease(&self.opened.name).await?;
         let missed: BTreeSet<&NodeName> = self.missed.keys().collect();
-        let problems = vpn::end_old_access(&self.opened, &missed, self.is_after_theft, self.context).await?;
+        let problems = vpn::end_old_access(&self.opened, &missed, self.context).await?;
         if missed.is_empty() {
             steps::forget_login_keys(&self.opened)?;
         }

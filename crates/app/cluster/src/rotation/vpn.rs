@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use muster_app::error::Failure;
 use muster_engine::vpn::Network;
-use muster_types::NodeName;
+use muster_types::{NodeName, Timestamp};
 
 use super::steps::patiently;
 use crate::agents::on_each;
@@ -12,18 +12,31 @@ use crate::context::Context;
 use crate::open::Opened;
 use crate::run::{Consent, DirectProposal};
 
+/// An exclusion that does not depend on any clock.
+pub(super) const ALWAYS: Timestamp = Timestamp::UNIX_EPOCH;
+
+/// Only in the state, so that no later command gives the profiles and invitations to a hub.
+pub(super) fn forget_guests(opened: &Opened) -> Result<(), Failure> {
+    let Some(vpn) = opened.providers.vpn() else { return Ok(()) };
+    DirectProposal::revocation(&opened.name).approve(&Consent::default())?.update_vpn(vpn, |network| {
+        network.people.clear();
+        network.members.values_mut().for_each(|member| member.invitation = None);
+    })?;
+    Ok(())
+}
+
 /// Invitations always end, because they contain the old CA.
 pub(super) async fn end_old_access(
     opened: &Opened,
     missed: &BTreeSet<&NodeName>,
-    ends_profiles: bool,
     context: &Context,
 ) -> Result<BTreeMap<NodeName, String>, Failure> {
     let end = |network: &mut Network| {
-        network.people.retain(|_, _| !ends_profiles);
         for (node, member) in &mut network.members {
             member.invitation = None;
-            member.tunnel.iter_mut().for_each(|tunnel| tunnel.is_excluded = missed.contains(node));
+            if let Some(tunnel) = &mut member.tunnel {
+                tunnel.excluded_from = missed.contains(node).then_some(ALWAYS);
+            }
         }
     };
     change(opened, end, None, context).await
@@ -33,13 +46,13 @@ pub(super) async fn end_old_access(
 pub(super) async fn set_excluded(
     opened: &Opened,
     node: &NodeName,
-    is_excluded: bool,
+    from: Option<Timestamp>,
     skipped: Option<&NodeName>,
     context: &Context,
 ) -> Result<BTreeMap<NodeName, String>, Failure> {
     let set = |network: &mut Network| {
         if let Some(tunnel) = network.members.get_mut(node).and_then(|member| member.tunnel.as_mut()) {
-            tunnel.is_excluded = is_excluded;
+            tunnel.excluded_from = from;
         }
     };
     change(opened, set, skipped, context).await
@@ -59,7 +72,7 @@ async fn change(
     let mut records = opened.nodes().await?;
     records.retain(|record| {
         let tunnel = network.members.get(&record.name).and_then(|member| member.tunnel.as_ref());
-        tunnel.is_some_and(|tunnel| !tunnel.is_excluded) && Some(&record.name) != skipped
+        tunnel.is_some_and(|tunnel| tunnel.excluded_from.is_none()) && Some(&record.name) != skipped
     });
     if network.is_ending {
         let reason = "it has the tunnel of a removed VPN; run `muster up`";

@@ -5,6 +5,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use muster_app::error::Failure;
 use muster_cluster::resources::certificates::renewal;
+use muster_cluster::resources::learning;
 use muster_cluster::resources::people;
 use muster_engine::certificates::Occasion;
 use muster_engine::endings;
@@ -35,8 +36,9 @@ impl ClusterReconciler for Certificates {
 
     async fn pass(&self, cluster: &ClusterPass<'_>) -> Result<Next, Failure> {
         let (context, name) = (&cluster.clusters.context, &cluster.record.name);
-        let is_needed =
-            !context.certificates(name).all()?.is_empty() || !endings::read(&context.pki(name))?.0.is_empty();
+        let is_needed = !context.certificates(name).all()?.is_empty()
+            || !endings::read(&context.pki(name))?.0.is_empty()
+            || !learning::unasked(name, context)?.is_empty();
         if cluster.clusters.dry_run || !is_needed {
             return Ok(Next::Again);
         }

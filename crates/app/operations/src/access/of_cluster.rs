@@ -9,7 +9,7 @@ use muster_cluster::agents::on_each;
 use muster_cluster::context::Context;
 use muster_cluster::file::saved_files;
 use muster_cluster::open::{EngineOptions, Opened};
-use muster_cluster::resources::people;
+use muster_cluster::resources::{learning, people};
 use muster_engine::compile::Compiled;
 use muster_engine::endings;
 use muster_store::{ClusterRecord, NodeRecord};
@@ -33,6 +33,7 @@ impl ClusterAccess {
     pub(super) async fn open(record: &ClusterRecord, context: &Context) -> Result<Self, Failure> {
         let opened = context.open(Some(record.name.as_str())).await?;
         opened.authority()?;
+        learning::learn_endings(&opened, |_| true, context).await?;
         let (file, records) = (saved_files::look(record, context).await, opened.nodes().await?);
         let (found, silent, profiles, sessions) = Default::default();
         Ok(Self { opened, file, records, found, silent, profiles, sessions })
@@ -57,6 +58,10 @@ impl ClusterAccess {
         self.found.values().flat_map(|found| &found.keys)
     }
 
+    pub(super) fn has_account(&self) -> bool {
+        self.found.values().any(|found| found.account.is_some())
+    }
+
     pub(super) fn has_system_account(&self) -> bool {
         self.found.values().any(|found| found.account == Some(AccountState::System))
     }
@@ -64,7 +69,7 @@ impl ClusterAccess {
     /// How the owner logs in to the existing hosts.
     pub(super) async fn logins(&self) -> Result<Vec<(NodeName, OwnerLogin)>, Failure> {
         let engine = &self.opened.engine("access", EngineOptions::default())?.engine;
-        let login = |record, _| async move { Ok(engine.owner_login(record, self.file.as_ref()).await) };
+        let login = |record, _| async move { Ok(engine.login_to_keep(record, self.file.as_ref()).await) };
         let logins = on_each(&self.opened.links()?, &self.records, login).await;
         Ok(logins.into_iter().filter_map(|(record, login)| Some((record.name.clone(), login.ok()?))).collect())
     }
@@ -106,6 +111,11 @@ impl ClusterAccess {
             let keys: Vec<&FoundKey> = found.keys.iter().filter(|key| person.keys.contains(&key.key)).collect();
             for FoundKey { account, fingerprint, comment, .. } in &keys {
                 ending.push(item("key", fingerprint, format!("{comment} logs in as {account}").trim()));
+            }
+            for FoundKey { fingerprint, comment, .. } in &found.keys_of_others {
+                let detail =
+                    format!("{comment} names somebody else; if it is a key of {name}, remove it from other accounts");
+                remaining.push(item("key", fingerprint, &detail));
             }
             ending.extend(found.logins.iter().map(|path| item("login", name, &format!("in {path}"))));
             for session in &found.sessions {

@@ -7,10 +7,10 @@ use muster_api::access::{Credentials, Ending, Endings, is_name_of};
 use muster_app::error::Failure;
 use muster_cluster::context::Context;
 use muster_cluster::controller_dir::{ControllerDir, operators};
-use muster_cluster::resources::people;
+use muster_cluster::resources::{learning, people};
 use muster_engine::certificates::Occasion;
 use muster_engine::endings;
-use muster_pki::named::{Kind, NamedCa, Reason, Record};
+use muster_pki::named::{Kind, NamedCa, Reason, Record, ssh_fingerprint};
 use muster_types::{ClusterName, SignedDuration, Timestamp};
 
 use super::of_cluster::ClusterAccess;
@@ -20,7 +20,7 @@ use crate::ca::changes::distribute;
 
 pub struct PersonRequest {
     pub person: String,
-    /// Names and fingerprints of items that are somebody else's, and `account`.
+    /// Names and fingerprints of items that are somebody else's, `account` and `login`.
     pub except: Vec<String>,
     /// Also sessions of which no log says whose they are.
     pub all_sessions: bool,
@@ -51,25 +51,34 @@ impl PersonRequest {
 pub async fn find(request: &PersonRequest, context: &Context) -> Result<PersonAccess, Failure> {
     let person = request.person.to_lowercase();
     let account = (!request.excepts("account")).then(|| request.person.clone());
-    let credentials = Credentials { person, account, ..Credentials::default() };
+    let credentials =
+        Credentials { person, account, spares_logins: request.excepts("login"), ..Credentials::default() };
     let (report, certificates, clusters, names) = Default::default();
     let mut access = PersonAccess { report, credentials, certificates, clusters, names };
     access.find_operators(request, context)?;
     let shared = access.find_certificates(request, context)?;
 
     for record in context.store()?.clusters().await? {
+        let opened = Box::pin(ClusterAccess::open(&record, context)).await;
         let earlier = endings::read(&context.pki(&record.name))?;
         for earlier in earlier.in_force().filter(|earlier| earlier.person == request.person.to_lowercase()) {
-            access.credentials.keys.extend(earlier.keys.clone());
+            let is_meant = |key: &&String| !ssh_fingerprint(key).is_some_and(|it| request.excepts(&it));
+            access.credentials.keys.extend(earlier.keys.iter().filter(is_meant).cloned());
             access.credentials.certificates.extend(earlier.certificates.clone());
         }
-        match Box::pin(ClusterAccess::open(&record, context)).await {
+        match opened {
             Ok(cluster) => access.clusters.push(cluster),
             Err(failure) => access.report.add_unreached(&record.name, Err::<Vec<_>, _>(failure)),
         }
         access.names.push(record.name);
     }
     access.find_keys(request).await?;
+    if access.credentials.account.as_ref().is_some_and(|account| *account != access.credentials.person)
+        && !access.clusters.iter().any(ClusterAccess::has_account)
+    {
+        access.credentials.account = Some(access.credentials.person.clone());
+        access.find_keys(request).await?;
+    }
     for cluster in &mut access.clusters {
         // A key from one node may be in a shared account of another.
         cluster.ask(&access.credentials).await?;
@@ -95,6 +104,13 @@ impl PersonAccess {
     fn find_certificates(&mut self, request: &PersonRequest, context: &Context) -> Result<BTreeSet<String>, Failure> {
         let mut accounts = BTreeSet::new();
         for ca in authorities(context).all()? {
+            if ca.is_restored() {
+                let detail = format!(
+                    "certificates issued after its backup are unknown; `muster ca rotate {} --replace` ends them",
+                    ca.name()
+                );
+                self.report.remaining.push(AccessItem::new("ca", ca.name(), &detail));
+            }
             let mut records = ca.records()?;
             records.retain(|record| {
                 let addresses = record.names.iter().filter(|_| record.kind == Kind::User);
@@ -188,6 +204,10 @@ impl PersonAccess {
 pub async fn allow(person: &str, context: &Context) -> Result<AccessReport, Failure> {
     let (person, mut report) = (person.to_lowercase(), AccessReport::default());
     for cluster in context.store()?.clusters().await? {
+        if !learning::unasked(&cluster.name, context)?.is_empty() {
+            Box::pin(learning::learn_endings(&context.open(Some(cluster.name.as_str())).await?, |_| true, context))
+                .await?;
+        }
         let Some(ending) = endings::read(&context.pki(&cluster.name))?.0.remove(&person) else { continue };
         record(&cluster.name, &ending.credentials, true, context)?;
         let detail = "open again; `muster up` gives it what the file says";
@@ -216,7 +236,8 @@ fn record(cluster: &ClusterName, credentials: &Credentials, is_lifted: bool, con
         ending.at = ending.at.max(earlier.at + SignedDuration::from_millis(1));
         ending.credentials.operators.extend(earlier.credentials.operators);
         let closed = earlier.credentials.account.filter(|_| !earlier.is_lifted);
-        ending.credentials.account = closed.or(ending.credentials.account);
+        // A name keeps its capitals only if there is such an account, and then sorts first.
+        ending.credentials.account = closed.into_iter().chain(ending.credentials.account).min();
     }
     Ok(endings::add(&pki, &Endings([(credentials.person.clone(), ending)].into()))?)
 }

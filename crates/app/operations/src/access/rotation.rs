@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use muster_api::access::{CLOSE_SESSIONS, Credentials, Session};
 use muster_app::error::Failure;
 use muster_app::exit::ExitStatus;
+use muster_cluster::agents::on_each;
 use muster_cluster::context::Context;
 use muster_cluster::controller_dir::{ControllerDir, operators};
 use muster_cluster::open::Opened;
@@ -12,7 +14,7 @@ use muster_cluster::select::select;
 use muster_engine::vpn::Vpn;
 use muster_pki::Secrets;
 use muster_pki::named::NamedCa;
-use muster_types::fold_names;
+use muster_types::{ClusterName, fold_names};
 
 use super::report::{AccessItem, AccessReport};
 use crate::ca::{authorities, changes};
@@ -48,6 +50,11 @@ pub async fn plan(scope: Scope, context: &Context) -> Result<RotationPlan, Failu
             plan.named = authorities(context).all()?;
             for ca in &plan.named {
                 plan.report.items.push(AccessItem::new("ca", ca.name(), &changes::effect_of_replacement(ca)?));
+                plan.report.items.push(AccessItem::new(
+                    "session",
+                    ca.name(),
+                    "those with its SSH certificates are closed",
+                ));
             }
             let detail =
                 "replace the SSH keys, keys of backups, and credentials of clouds and databases on the stolen computer";
@@ -129,8 +136,8 @@ impl RotationPlan {
             authority.finish_rotation(&BTreeMap::new())?;
             self.report.fingerprint = Some(muster_transport::fingerprint(place.authority()?.ca_der()));
         }
-        for (opened, missed) in self.clusters {
-            let rotated = Box::pin(rotation::rotate(&opened, is_theft, missed, context)).await;
+        for (opened, missed) in &self.clusters {
+            let rotated = Box::pin(rotation::rotate(opened, is_theft, missed.clone(), context)).await;
             self.report.add_unreached(&opened.name, if is_theft { rotated } else { Ok(rotated?) });
         }
         for ca in &mut self.named {
@@ -139,12 +146,51 @@ impl RotationPlan {
             outdated.retain(|node| self.report.unreached.iter().all(|known| known.name() != node.name()));
             self.report.unreached.extend(outdated);
         }
+        for (opened, _) in self.clusters.iter().filter(|_| is_theft) {
+            let closed = Box::pin(close_sessions(&opened.name, &self.named, &mut self.report, context)).await;
+            self.report.add_unreached(&opened.name, closed);
+        }
         if is_theft && self.report.unreached.iter().all(|unreached| unreached.node.is_some()) {
             place.set_theft_open(false)?;
         }
         self.report.is_applied = true;
         Ok(self.report)
     }
+}
+
+/// A session outlasts the trust in its certificate. Returns the further nodes that have not answered.
+async fn close_sessions(
+    cluster: &ClusterName,
+    cas: &[NamedCa],
+    report: &mut AccessReport,
+    context: &Context,
+) -> Result<Reasons, Failure> {
+    let keys = cas.iter().map(NamedCa::retired_ssh_keys).collect::<Result<Vec<_>, _>>()?;
+    let stolen = &Credentials { keys: keys.into_iter().flatten().collect(), ..Credentials::default() };
+    let opened = context.open(Some(cluster.as_str())).await?;
+    let mut records = opened.nodes().await?;
+    for unreached in report.unreached.iter().filter(|unreached| unreached.cluster == *cluster) {
+        records.retain(|record| unreached.node.as_ref().is_some_and(|node| *node != record.name));
+    }
+
+    let mut silent = Reasons::new();
+    for (record, answer) in
+        on_each(&opened.links()?, &records, |_, link| async move { link.ask(&CLOSE_SESSIONS, stolen).await }).await
+    {
+        let sessions =
+            answer.map_err(|error| silent.insert(record.name.clone(), format!("its sessions may be open: {error}")));
+        for Session { account, process, is_attributed } in sessions.unwrap_or_default() {
+            let (list, result) = if is_attributed {
+                (&mut report.items, "is closed")
+            } else {
+                (&mut report.remaining, "may be the thief's; no log says whose it is")
+            };
+            AccessItem::new("session", &account, &format!("process {process} of sshd {result}"))
+                .of(cluster)
+                .add_to(list, &record.name);
+        }
+    }
+    Ok(silent)
 }
 
 /// Gives nodes that have missed a rotation the current keys, after a question.

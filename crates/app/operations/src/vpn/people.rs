@@ -109,6 +109,7 @@ pub async fn add(request: AddRequest, context: &Context) -> Result<NewProfile, F
             key,
             hub: hub.clone(),
             hub_key: tunnel.key,
+            endpoint: Some(endpoint.clone()),
             added_at,
             is_removed: false,
             is_admitted: false,
@@ -153,11 +154,16 @@ pub async fn list(context: &Context) -> Result<People, Failure> {
 pub(super) fn listed(network: &Network, reports: &Reports<'_>) -> Vec<ListedPerson> {
     let listed = network.people.iter().map(|(name, person)| {
         let seen = seen_by_hubs(network, reports, person.address);
-        let hub_key = network.members.get(&person.hub).and_then(|hub| Some(hub.tunnel.as_ref()?.key));
+        let hub = network.members.get(&person.hub).and_then(|hub| hub.tunnel.as_ref());
+        let endpoint = hub.and_then(|hub| hub.endpoints.first());
+        let moved = endpoint.filter(|new| {
+            person.endpoint.as_ref().is_some_and(|old| old != *new)
+                && seen.is_none_or(|it| it.handshake_age_ms.is_none())
+        });
         let problem = match () {
             () if person.is_removed => Some("its hub has not confirmed the removal"),
             () if person.expires_at.is_some_and(|end| end <= Timestamp::now()) => Some("it has expired"),
-            () if hub_key != Some(person.hub_key) || !network.is_hub(&person.hub) => {
+            () if hub.map(|hub| hub.key) != Some(person.hub_key) || !network.is_hub(&person.hub) => {
                 Some("its hub was replaced; it needs a new profile")
             }
             () if matches!(reports.get(&person.hub), Some(Ok(report)) if person.is_dropped_by(report)) => {
@@ -176,7 +182,9 @@ pub(super) fn listed(network: &Network, reports: &Reports<'_>) -> Vec<ListedPers
             expires_at: person.expires_at,
             handshake_age_ms: seen.and_then(|seen| seen.handshake_age_ms),
             public_address: seen.and_then(|seen| Some(seen.endpoint?.to_string())),
-            problem: problem.map(str::to_owned),
+            problem: problem
+                .map(str::to_owned)
+                .or_else(|| moved.map(|new| format!("its hub has moved; it needs `Endpoint = {new}`"))),
         }
     });
     listed.collect()

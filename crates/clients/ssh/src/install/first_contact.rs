@@ -52,7 +52,7 @@ impl Session {
         first.ok_or_else(|| SshError::new(self.target(), Problem::NoKey, "one with a passphrase needs `ssh-add`"))
     }
 
-    pub(crate) async fn usable_keys(&self) -> Vec<PublicKey> {
+    pub async fn usable_keys(&self) -> Vec<PublicKey> {
         let mut keys = Vec::new();
         let loaded = output(Command::new("ssh-add").arg("-L")).await;
         let key =

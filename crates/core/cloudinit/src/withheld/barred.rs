@@ -12,6 +12,8 @@ use crate::step::{FileStep, StepKind};
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Barred {
     pub accounts: BTreeSet<String>,
+    /// Of web servers, in lower case.
+    pub logins: BTreeSet<String>,
     /// Public keys of SSH, in base64.
     pub keys: BTreeSet<String>,
 }
@@ -26,7 +28,7 @@ impl Barred {
             keys.iter().filter(|line| !self.accounts.contains(user) && !self.has_key_of(line)).cloned().collect()
         };
         Cow::Owned(match kind {
-            _ if self.accounts.is_empty() && self.keys.is_empty() => return Cow::Borrowed(kind),
+            _ if *self == Self::default() => return Cow::Borrowed(kind),
             StepKind::User(user) => {
                 let mut user = user.clone();
                 user.ssh_authorized_keys = staying(&user.name, &user.ssh_authorized_keys);
@@ -51,7 +53,7 @@ impl Barred {
     pub fn restrict_file(&self, file: &FileStep) -> Option<FileStep> {
         let is_barred = |Entry { user, access }: &Entry| match access {
             Access::KeyInFile { line, .. } => self.has_key_of(line),
-            Access::Login { .. } => user.as_ref().is_some_and(|user| self.accounts.contains(user)),
+            Access::Login { .. } => user.as_ref().is_some_and(|user| self.logins.contains(&user.to_lowercase())),
             _ => false,
         };
         let (ended, kept): (Vec<_>, Vec<_>) =

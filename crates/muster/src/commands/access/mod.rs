@@ -16,6 +16,7 @@ use crate::declaration::{Declaration, Execution, Route, Run, Section};
 
 const CATCH_UP: &str =
     "these get the change from `muster up` or a controller; run this command again to search them for other keys";
+const REPEAT: &str = "when that is solved, run this command again, before you issue new tokens and certificates";
 const ENROL: &str =
     "a node that keeps the old keys is refused by its peers; replace it, or run `muster access enrol NODE`";
 
@@ -56,7 +57,7 @@ struct Person {
     /// The name of the person's account; names such as alice-phone and alice@laptop count, too
     #[arg(value_name = "PERSON", value_parser = person_name)]
     name: String,
-    /// Leave out the item with this name or fingerprint, or with `account` the account; can be repeated
+    /// Leave out the item with this name or fingerprint, or the `account` or `login`; can be repeated
     #[arg(long, value_name = "NAME")]
     except: Vec<String>,
     /// Include the SSH sessions of which no log says whose they are
@@ -128,7 +129,11 @@ async fn carry_out(action: Action, context: &CommandContext) -> Result<ExitStatu
         Action::Show(person) => (listed(person::find(&person.into(), context).await?.report), ""),
         Action::End(person) => (end(&person.into(), context).await?, CATCH_UP),
         Action::Allow { person } => (listed(person::allow(&person, context).await?), ""),
-        Action::Rotate(args) => (rotate(&args, context).await?, ENROL),
+        Action::Rotate(args) => {
+            let report = rotate(&args, context).await?;
+            let hint = if report.unreached.iter().any(|it| it.node.is_none()) { REPEAT } else { ENROL };
+            (report, hint)
+        }
         Action::Enrol { nodes } => (listed(rotation::enrol(&nodes, context).await?), ""),
     };
     if !context.printer.is_text() {

@@ -27,6 +27,13 @@ usual_sshd() { # HOST [SETTING...]
         kill $(cat /run/sshd.pid); sleep 1; /usr/sbin/sshd -E /run/sshd/log'
 }
 
+# This sshd has no syslog, which would add the process to each line.
+log_session() { # HOST CERTIFICATE: of the newest session of root
+    local line
+    line=$(at "$1" "grep 'Accepted.* ID $2' /run/sshd/log | tail -n 1")
+    echo "Jan  1 00:00:00 $1 sshd[$(at "$1" 'pgrep -nf "^sshd: root@notty"')]: $line" | at "$1" 'cat >/var/log/auth.log'
+}
+
 # Starts a controller until the script ends, and sets `url`.
 serve() {
     muster serve --jsonl --listen 127.0.0.1:7443 >controller.log 2>&1 &

@@ -27,12 +27,11 @@ log_in alice alice hub1 'sleep 901' & own=$!
 log_in signed root hub1 'sleep 902' & shared=$!
 log_in bob bob hub1 'sleep 903' & foreign=$!
 eventually '^3$' at hub1 "pgrep -cxf 'sleep 90.'"
-# This sshd has no syslog, which would add the process to each line.
-at hub1 'echo "Jan  1 00:00:00 hub1 sshd[$(pgrep -nf "^sshd: root@notty")]: $(grep "Accepted.* ID alice" /run/sshd/log | tr -d "\r")" >/var/log/auth.log'
+log_session hub1 alice
 
 muster access show alice --json >report
 expect '^account certificate key operator profile session$' jq -r '[.items[].kind] | unique | join(" ")' report
-expect 'cluster.yaml:5' jq '.remaining[] | select(.kind == "line")' report
+expect "\"$PWD/cluster.yaml:5" jq '.remaining[] | select(.kind == "line")' report
 refused --yes muster access end alice
 refused 'account of the system' muster access end root --yes
 log_in alice alice hub1

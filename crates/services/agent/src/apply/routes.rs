@@ -9,7 +9,9 @@ use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use axum::{Extension, Json};
-use muster_api::access::{Credentials, END_ACCESS, ENDED_ACCESS, EndAccess, FIND_ACCESS, FoundAccess, NodeEndings};
+use muster_api::access::{
+    CLOSE_SESSIONS, Credentials, END_ACCESS, ENDED_ACCESS, EndAccess, FIND_ACCESS, FoundAccess, NodeEndings, Session,
+};
 use muster_api::{
     ApplyRequest, CHANGE_KEPT, DOCUMENT_BYTES_MAX, KEPT_PART, Kept, KeptRequest, PREVIEW, Preview, PreviewRequest,
     REVOKE, REVOKED_PART, RevokeRequest, Revoked, SETTLE_SHARED, SharedRequest, StatusReply, TRIAL, TrialRequest,
@@ -50,6 +52,7 @@ pub(crate) fn add(parts: &mut Parts) -> Result<Applier, AgentError> {
         .post(SETTLE_SHARED.path, settle_shared)
         .post(REVOKE.path, revoke)
         .post(FIND_ACCESS.path, find_access)
+        .post(CLOSE_SESSIONS.path, close_sessions)
         .get(ENDED_ACCESS.path, ended_access)
         .post(END_ACCESS.path, end_access)
         .post(TRIAL.path, order_trial)
@@ -125,6 +128,13 @@ async fn find_access(
     Payload(person): Payload<Credentials, DOCUMENT_BYTES_MAX>,
 ) -> Result<Json<FoundAccess>, Refusal> {
     applier.find_access(person).await.map(Json).map_err(|refused| Refusal::from(&refused))
+}
+
+async fn close_sessions(
+    State(applier): State<Applier>,
+    Payload(person): Payload<Credentials, DOCUMENT_BYTES_MAX>,
+) -> Result<Json<Vec<Session>>, Refusal> {
+    applier.close_sessions(person).await.map(Json).map_err(|refused| Refusal::from(&refused))
 }
 
 async fn ended_access(State(applier): State<Applier>) -> Json<NodeEndings> {

@@ -2,10 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use base64::Engine as _;
-use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use muster_types::matches_wildcards;
-use sha2::{Digest as _, Sha256};
 
 const FOLDER: &str = "etc/ssh";
 /// That of sshd.
@@ -63,9 +60,4 @@ fn expand(root: &Path, pattern: &str) -> Vec<PathBuf> {
     }
     paths.sort();
     paths
-}
-
-/// Of a public key in base64, as sshd logs it and `ssh-keygen -l` prints it.
-pub(crate) fn fingerprint(key: &str) -> Option<String> {
-    Some(format!("SHA256:{}", STANDARD_NO_PAD.encode(Sha256::digest(STANDARD.decode(key).ok()?))))
 }

@@ -2,12 +2,10 @@
 
 use std::path::Path;
 
-use crate::resources::sshd_settings;
-
 /// That of the key which `ssh` prefers, as `ssh-keygen -l` prints it.
 pub(super) fn fingerprint(root: &Path) -> Option<String> {
     ["ed25519", "ecdsa", "rsa"].iter().find_map(|kind| {
         let line = fs_err::read_to_string(root.join(format!("etc/ssh/ssh_host_{kind}_key.pub"))).ok()?;
-        sshd_settings::fingerprint(line.split_whitespace().nth(1)?)
+        muster_pki::named::ssh_fingerprint(line.split_whitespace().nth(1)?)
     })
 }

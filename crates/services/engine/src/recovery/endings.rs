@@ -1,13 +1,16 @@
 //! Stores whose access to a cluster has ended, and tells a node before it is configured.
 
+use muster_api::OwnerLogin;
 use muster_api::access::{END_ACCESS, ENDED_ACCESS, EndAccess, Endings};
-use muster_store::{Documents, StoreError};
+use muster_doc::Tree;
+use muster_store::{Documents, NodeRecord, StoreError};
 
-use super::missed::revocation::login_to;
+use super::missed::revocation::{entry_of, login_to};
+use crate::compile::Compiled;
 use crate::inspect::foreign_data::host_of;
 use crate::node::context::NodeRun;
 use crate::run::fault::{Fault, Stop};
-use crate::{AgentLink, EngineError, LinkError};
+use crate::{AgentLink, Engine, EngineConfig, EngineError, LinkError};
 
 /// Next to the keys.
 const NAME: &str = "ended-access";
@@ -43,6 +46,24 @@ pub fn explain(error: &LinkError) -> String {
     }
 }
 
+impl Engine {
+    /// The owner's log-in, with all keys that it may be using.
+    pub async fn login_to_keep(&self, record: &NodeRecord, file: Option<&Compiled>) -> OwnerLogin {
+        login_to_keep(&self.config, record, entry_of(record, file).as_ref()).await
+    }
+}
+
+async fn login_to_keep(config: &EngineConfig, record: &NodeRecord, host: Option<&Tree>) -> OwnerLogin {
+    let login = login_to(config, record, host).await;
+    let OwnerLogin::Account { name, key: None } = login else { return login };
+    let offered = async {
+        let provider = config.providers.of(record.machine.as_ref()?);
+        let hosts = provider.capabilities().existing_hosts?;
+        hosts.offered_keys(host?).await
+    };
+    offered.await.map_or(OwnerLogin::Unknown, |keys| OwnerLogin::Account { name, key: Some(keys.join("\n")) })
+}
+
 /// The configuration may still name these people. What remains of their access is reported at the end of the run.
 pub(crate) async fn provide(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     let config = node.run.config;
@@ -53,7 +74,7 @@ pub(crate) async fn provide(node: &mut NodeRun<'_>) -> Result<(), Stop> {
     let link = node.link()?;
     let sending = async {
         if missing(&*link, &endings).await?.is_some() {
-            let login = login_to(config, &node.record, node.desired.and_then(host_of)).await;
+            let login = login_to_keep(config, &node.record, node.desired.and_then(host_of)).await;
             link.ask(&END_ACCESS, &EndAccess { endings: endings.clone(), login, sessions: Vec::new() }).await?;
         }
         Ok::<(), LinkError>(())

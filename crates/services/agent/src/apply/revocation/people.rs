@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
-use muster_api::access::{Credentials, EndAccess, FoundAccess, NodeEndings};
+use muster_api::access::{Credentials, EndAccess, FoundAccess, NodeEndings, Session};
 use muster_cloudinit::{Barred, StepKind};
 use serde::{Deserialize, Serialize};
 
@@ -33,6 +33,19 @@ impl Applier {
     pub(in crate::apply) async fn find_access(&self, person: Credentials) -> Result<FoundAccess, ApplyRefusal> {
         let shared = Arc::clone(&self.shared);
         blocking(move || shared.find_access(&person)).await
+    }
+
+    pub(in crate::apply) async fn close_sessions(&self, of: Credentials) -> Result<Vec<Session>, ApplyRefusal> {
+        let is_live = self.shared.machine.is_live();
+        blocking(move || {
+            let processes = Processes::list();
+            let sessions = if is_live { processes.sessions(&of) } else { Vec::new() };
+            for session in sessions.iter().filter(|session| session.is_attributed) {
+                processes.close(session.process);
+            }
+            sessions
+        })
+        .await
     }
 
     /// Runs to its end even if it closes the caller's own connection.
@@ -65,7 +78,8 @@ impl Shared {
 
     fn find_access(&self, person: &Credentials) -> FoundAccess {
         let (machine, mut found) = (self.machine.without_cache(), FoundAccess::default());
-        let barred = Barred { accounts: person.account.iter().cloned().collect(), keys: BTreeSet::new() };
+        let logins = (!person.spares_logins).then(|| person.person.clone()).into_iter().collect();
+        let barred = Barred { accounts: person.account.iter().cloned().collect(), logins, keys: BTreeSet::new() };
         let processes = Processes::list();
         if let Some(account) = &person.account {
             let state = people::account_state(&machine, account);
@@ -73,7 +87,9 @@ impl Shared {
             found.processes =
                 machine.directory().user(account).ok().flatten().map_or(0, |it| processes.count_of(it.uid));
         }
-        found.keys = people::find_keys(&machine, person, &self.known_users(&barred.accounts), &mut found.problems);
+        let keys = people::find_keys(&machine, person, &self.known_users(&barred.accounts), &mut found.problems);
+        (found.keys_of_others, found.keys) =
+            keys.into_iter().partition(|key| people::is_key_of_other(&machine, key, person));
         found.sessions = processes.sessions(person);
 
         let run = self.lock().run.clone();

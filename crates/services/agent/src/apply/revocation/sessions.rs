@@ -9,8 +9,6 @@ use muster_api::access::{Credentials, Session};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::resources::sshd_settings::fingerprint;
-
 /// The oldest first.
 const LOGS: [&str; 3] = ["/var/log/auth.log.1", "/var/log/auth.log", "/var/log/secure"];
 
@@ -46,7 +44,8 @@ impl Processes {
 
     /// Those of the person, and those that run a program and could be anybody's.
     pub(super) fn sessions(&self, person: &Credentials) -> Vec<Session> {
-        let mut marks: Vec<String> = person.keys.iter().filter_map(|key| fingerprint(key)).collect();
+        let mut marks: Vec<String> =
+            person.keys.iter().filter_map(|key| muster_pki::named::ssh_fingerprint(key)).collect();
         marks.extend(person.certificates.iter().map(|name| format!(" ID {name} (serial")));
         let is_first = |process: &Process| self.0.get(&process.parent).is_none_or(|parent| parent.account.is_none());
         let first = self.0.iter().filter(|(_, process)| process.uid == 0 && is_first(process));

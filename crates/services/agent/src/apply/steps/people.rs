@@ -10,7 +10,7 @@ use muster_cloudinit::{Barred, FileStep, Step, StepKind};
 use super::accounts::{Accounts, NUMBERS, SHADOW_EXPIRES, lock, today};
 use super::grants::may_use_sudo;
 use super::{Machine, StepError, files, users};
-use crate::resources::sshd_settings::{self, fingerprint};
+use crate::resources::sshd_settings;
 
 /// The day of expiry of such an account. Other days mean other things; see `REMOVED_DAY`.
 const ENDED_DAY: &str = "3";
@@ -39,13 +39,7 @@ pub(in crate::apply) fn find_keys(
 ) -> Vec<FoundKey> {
     let mut found = Vec::new();
     for (account, path) in key_files(machine, users, problems) {
-        let is_wanted = |key: &FoundKey| {
-            let named = key.comment.split('@').next().unwrap_or_default();
-            // Administrators put their keys into the accounts of others.
-            let is_own =
-                wanted.account.as_ref() == Some(&account) && !matches!(machine.directory().user(named), Ok(Some(_)));
-            is_own || named.eq_ignore_ascii_case(&wanted.person) || wanted.keys.contains(&key.key)
-        };
+        let is_wanted = |key: &FoundKey| wanted.account.as_ref() == Some(&account) || is_known(key, wanted);
         let mut text = String::new();
         let read = users::edit_keys(machine, &account, &path, |bytes| {
             text = String::from_utf8_lossy(bytes).into_owned();
@@ -57,12 +51,26 @@ pub(in crate::apply) fn find_keys(
     found
 }
 
+fn named_by(key: &FoundKey) -> &str {
+    key.comment.split('@').next().unwrap_or_default()
+}
+
+fn is_known(key: &FoundKey, wanted: &Credentials) -> bool {
+    named_by(key).eq_ignore_ascii_case(&wanted.person) || wanted.keys.contains(&key.key)
+}
+
+/// Administrators put their keys into the accounts of others.
+pub(in crate::apply) fn is_key_of_other(machine: &Machine, key: &FoundKey, wanted: &Credentials) -> bool {
+    !is_known(key, wanted)
+        && matches!(account_state(machine, named_by(key)), Ok(Some(state)) if state != AccountState::System)
+}
+
 /// The key of a CA is nobody's own.
 fn parse_key(account: &str, line: &str) -> Option<FoundKey> {
     let mut words = line.split_whitespace();
     let key = words.find(|word| word.starts_with("AAAA"))?;
     let is_personal = !line.trim_start().starts_with('#') && !line.contains("cert-authority");
-    let (fingerprint, comment) = (fingerprint(key)?, words.collect::<Vec<_>>().join(" "));
+    let (fingerprint, comment) = (muster_pki::named::ssh_fingerprint(key)?, words.collect::<Vec<_>>().join(" "));
     is_personal.then(|| FoundKey { account: account.to_owned(), key: key.to_owned(), fingerprint, comment })
 }
 
@@ -96,21 +104,28 @@ pub(in crate::apply) fn to_bar(
     problems: &mut Vec<String>,
 ) -> Barred {
     let mut new = Barred::default();
-    for Credentials { person, account, keys, .. } in endings.in_force() {
+    for credentials @ Credentials { person, account, keys, spares_logins, .. } in endings.in_force() {
         let is_needed = |account: &String| match login {
             _ if barred.accounts.contains(account) => false,
             OwnerLogin::None => false,
             OwnerLogin::Account { name, .. } => name == account,
             OwnerLogin::Unknown => may_use_sudo(machine, account),
         };
-        let is_own_key =
-            |key: &String| matches!(login, OwnerLogin::Account { key: Some(own), .. } if own.contains(key));
+        let is_own_key = |key: &String| match login {
+            OwnerLogin::Account { key: Some(own), .. } => own.contains(key),
+            OwnerLogin::Unknown if !barred.keys.contains(key) => {
+                let found = find_keys(machine, credentials, &BTreeSet::new(), &mut Vec::new());
+                found.iter().any(|it| it.key == *key && (it.account == "root" || may_use_sudo(machine, &it.account)))
+            }
+            _ => false,
+        };
         if account.iter().any(is_needed) || keys.iter().any(is_own_key) {
             problems.push(format!("{person} keeps the account or key with which Muster may log in"));
         }
         let is_personal =
             |account: &&String| !matches!(account_state(machine, account), Ok(Some(AccountState::System)));
         new.accounts.extend(account.iter().filter(is_personal).filter(|account| !is_needed(account)).cloned());
+        new.logins.extend((!spares_logins).then(|| person.clone()));
         new.keys.extend(keys.iter().filter(|key| !is_own_key(key)).cloned());
     }
     new

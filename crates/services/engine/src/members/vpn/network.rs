@@ -47,9 +47,9 @@ pub struct TunnelEnd {
     /// It is a hub whose public address stays the same.
     #[serde(default)]
     pub is_fixed: bool,
-    /// It has missed the rotation after a theft, so its peers refuse it.
+    /// It has missed the rotation after a theft, so its peers refuse it from then on.
     #[serde(default)]
-    pub is_excluded: bool,
+    pub excluded_from: Option<Timestamp>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,6 +65,9 @@ pub struct Person {
     pub hub: NodeName,
     /// The key of the hub in the profile, which stops working when the hub gets another.
     pub hub_key: PublicKey,
+    /// The address of the hub in the profile.
+    #[serde(default)]
+    pub endpoint: Option<String>,
     pub added_at: Timestamp,
     /// Removed, but the hub has not confirmed that.
     pub is_removed: bool,
@@ -148,9 +151,13 @@ impl Network {
     pub fn config_for(&self, node: &NodeName) -> Option<Config> {
         let (own, is_hub) = (self.members.get(node)?, self.is_hub(node));
         let Settings { range, port, mtu, .. } = self.settings;
+        // An invited node that dropped its hub could never be reached again.
+        let end_of = |name, tunnel: &TunnelEnd| tunnel.excluded_from.filter(|_| !(own.is_invited && self.is_hub(name)));
+        let tunnels = self.members.iter().filter_map(|(name, member)| Some((name, member.tunnel.as_ref()?)));
+        let ends = tunnels.filter_map(|(name, tunnel)| Some((tunnel.key, end_of(name, tunnel)?)));
         let others = self.members.iter().filter(|(name, _)| *name != node).filter_map(|(name, member)| {
-            // An invited node that dropped its hub could never be reached again.
-            let tunnel = member.tunnel.as_ref().filter(|it| !it.is_excluded || own.is_invited && self.is_hub(name))?;
+            let tunnel =
+                member.tunnel.as_ref().filter(|it| end_of(name, it).is_none_or(|end| Timestamp::now() < end))?;
             let is_near = own.tunnel.as_ref().is_some_and(|own| own.may_share_site_with(tunnel));
             let endpoint = SocketAddr::new(tunnel.local.address, port);
             let role = match () {
@@ -169,7 +176,7 @@ impl Network {
             Some(Peer { key: tunnel.key, address: member.address, role })
         });
         let people = self.people.values().filter(|person| is_hub && person.hub == *node && !person.is_removed);
-        let expiries = people.clone().filter_map(|person| Some((person.key, person.expires_at?))).collect();
+        let expiries = people.clone().filter_map(|person| Some((person.key, person.expires_at?))).chain(ends).collect();
         let people = people.map(|person| Peer { key: person.key, address: person.address, role: Role::Person });
         let invitations = self.members.values().filter_map(|member| member.invitation.as_ref().filter(|_| is_hub));
         Some(Config {

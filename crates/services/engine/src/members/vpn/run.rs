@@ -164,7 +164,7 @@ fn register(network: &mut Network, node: &DesiredNode, machine: &Machine, (key, 
             site,
             endpoints,
             is_fixed,
-            is_excluded: false,
+            excluded_from: None,
         });
         member.invitation = None;
     }

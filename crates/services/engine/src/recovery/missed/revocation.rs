@@ -19,9 +19,7 @@ impl Engine {
 
     /// Logs in to the node's host, if it has one.
     pub async fn owner_login(&self, record: &NodeRecord, file: Option<&Compiled>) -> OwnerLogin {
-        let listed = file.map(Compiled::hosts).unwrap_or_default();
-        let own = listed.into_iter().find(|host| host.node.as_ref() == Some(&record.name));
-        login_to(&self.config, record, own.and_then(|host| host.machine.settings).as_ref()).await
+        login_to(&self.config, record, entry_of(record, file).as_ref()).await
     }
 
     /// Returns why some access has not ended.
@@ -54,6 +52,10 @@ fn needs_steps(record: &NodeRecord, missed: &Missed) -> bool {
     let old = record.document.as_ref().and_then(|text| parse_document(text.expose()).ok());
     let new = parse_document(missed.document.expose()).ok();
     old.zip(new).is_some_and(|(old, new)| Withheld::between(&old.steps, &new.steps, new.prunes).needs_steps())
+}
+
+pub(crate) fn entry_of(record: &NodeRecord, file: Option<&Compiled>) -> Option<Tree> {
+    file?.hosts().into_iter().find(|host| host.node.as_ref() == Some(&record.name))?.machine.settings
 }
 
 /// `host`: the node's entry in the file, if it is an existing host.
