@@ -59,6 +59,7 @@ features:
       /etc/kubernetes/api-proxy.cfg: { template: api-proxy.cfg.j2 }
       /etc/systemd/system/kubernetes-api-proxy.service: { source: api-proxy.service }
 starts: "{{ (['haproxy'] if vars.replicated else []) + ['kubelet'] }}"
+on_remove: { source: remove.sh }
 units:
   containerd:
   kubernetes-network: { files: [/etc/kubernetes/peers, /usr/local/lib/kubernetes/network] }
@@ -272,6 +273,8 @@ test:
     - { vars: { backups: 1 }, refused: all but the newest 1 }
     - vars: { charts: [{ name: greeting, chart: /opt/charts/greeting, namespace: other }] }
       refused: would stay in the namespace default
+  # The package's own unit has no work, and the kept data needs the files.
+  ignore: [haproxy.service, /etc/kubernetes/charts, /etc/kubernetes/init.yaml, /etc/kubernetes/*/node.key]
   removed: { on: "@control", command: test -d /var/lib/etcd/member }
   foreign_write:
     - { on: control-1, command: "systemd-run /opt/kubernetes/etcd --data-dir /var/lib/etcd" }

@@ -14,19 +14,51 @@ macro_rules! since {
         $(#[test]
         #[ignore = "soak recipe-edits"]
         fn $recipe() {
-            assert_fails_only_as_known(stringify!($recipe), $release);
+            assert_fails_only_as_known(stringify!($recipe), $release, "edit,remove,upgrade");
         })*
     };
 }
 
 since! { "9ac127e": registry }
 since! {
-    "ad2c402": balancer baseline cqueue dataavenue galaxy galera gislab gluster hello kubernetes logs memcached
+    "ad2c402": balancer baseline cqueue galera gislab gluster hello logs memcached
     monitoring nfs openvpn proxy rabbitmq spark swarm
 }
 
+/// It has no variables to edit.
+#[test]
+#[ignore = "soak recipe-edits"]
+fn dataavenue() {
+    assert_fails_only_as_known("dataavenue", "ad2c402", "remove,upgrade");
+}
+
+/// All scenarios together would take too long for these two recipes.
+#[test]
+#[ignore = "soak recipe-edits"]
+fn galaxy_edits() {
+    assert_fails_only_as_known("galaxy", "ad2c402", "edit,upgrade");
+}
+
+#[test]
+#[ignore = "soak recipe-edits"]
+fn galaxy_removal() {
+    assert_fails_only_as_known("galaxy", "ad2c402", "remove");
+}
+
+#[test]
+#[ignore = "soak recipe-edits"]
+fn kubernetes_edits() {
+    assert_fails_only_as_known("kubernetes", "ad2c402", "edit,upgrade");
+}
+
+#[test]
+#[ignore = "soak recipe-edits"]
+fn kubernetes_removal() {
+    assert_fails_only_as_known("kubernetes", "ad2c402", "remove");
+}
+
 /// `release` is the commit from whose version of the recipe the upgrade starts.
-fn assert_fails_only_as_known(recipe: &str, release: &str) {
+fn assert_fails_only_as_known(recipe: &str, release: &str, scenarios: &str) {
     require_nodes();
     let sandbox = Sandbox::new(crate::program()).with_images();
     let sandbox = if recipe == "kubernetes" { muster_testkit::kubernetes::with_programs(sandbox) } else { sandbox };
@@ -36,8 +68,6 @@ fn assert_fails_only_as_known(recipe: &str, release: &str) {
     export.arg(sandbox.root());
     Running::start(export).wait().success();
 
-    // That recipe has no variables to edit.
-    let scenarios = if recipe == "dataavenue" { "remove,upgrade" } else { "edit,remove,upgrade" };
     let line = format!("recipe test {recipe} --only {scenarios} --from ../recipes/{recipe} --json");
     let output = sandbox.start(&line.split(' ').collect::<Vec<_>>()).wait_within(Duration::from_mins(45));
     let report = output.json();

@@ -421,7 +421,7 @@ fn memory_to_use(meminfo: &str) -> Option<u64> {
 #[async_trait]
 impl ImageBuilder for LocalImageBuilder {
     fn runs_setup_scripts(&self) -> bool {
-        self.layers.is_none() || self.boots_from_network
+        true
     }
 
     async fn is_built(&self, request: &ImageRequest) -> Result<bool, ProviderError> {

@@ -20,7 +20,7 @@ muster access end alice --except "$own" --yes
 log_in "$sites/key" root hub1
 
 expiry_of() { at hub1 "grep ^$1: /etc/shadow | cut -d : -f 8"; }
-expect 'dave@laptop names somebody else' muster access end Bob --yes
+expect 'dave@laptop names somebody else' muster access end Bob --yes --json
 expect '^3$' expiry_of bob
 refused denied log_in bob root hub1
 log_in dave root hub1
@@ -42,7 +42,7 @@ muster up --yes 2>messages
 expect 'dave gets no access' cat messages
 expect 'bob was allowed again' cat messages
 expect '^3$' expiry_of bob
-expect 'rotate lab --replace' muster access show carol
+expect 'rotate lab --replace' muster access show carol --json
 muster access allow dave
 expect '^$' expiry_of dave
 muster down --yes

@@ -275,7 +275,9 @@ impl<'a> Changes<'a> {
             let is_last = Instant::now() >= deadline;
             let now = self.trial.snapshot_after(before).await?;
             let mut found = [judge(&now), now.left_files(before)].concat();
-            found.retain(|finding| !finding.subject.as_ref().is_some_and(|it| self.trial.plan.ignore.contains(it)));
+            let is_ignored =
+                |it: &str| self.trial.plan.ignore.iter().any(|pattern| muster_types::matches_wildcards(pattern, it));
+            found.retain(|finding| !finding.subject.as_deref().is_some_and(is_ignored));
 
             let is_final = |finding: &Finding| matches!(finding.code, Code::FileLeft | Code::MachineReplaced);
             if is_last || found.iter().all(is_final) {
