@@ -15,13 +15,13 @@ fn work_goes_on_while_a_cluster_and_its_controller_get_new_keys() {
     lab.0.write("address", started.split('"').find(|text| text.starts_with("127.0.0.1:")).unwrap());
     lab.run(
         r#"field() { python3 -c 'import json, sys; print(json.load(sys.stdin)[sys.argv[1]])' "$1"; }
-        muster task run -- sh -c 'echo >>/srv/starts; until [ -e /srv/go ]; do sleep 0.1; done' & task=$!
+        muster task submit --wait -- sh -c 'echo >>/srv/starts; until [ -e /srv/go ]; do sleep 0.1; done' & task=$!
         until muster exec web-1 -- test -e /srv/starts; do kill -0 $task; sleep 0.2; done
         muster access rotate --dry-run --json
         muster access rotate --yes
         muster exec web-1 -- touch /srv/go
         wait $task
-        says '1 /srv/starts' muster task run -- wc -l /srv/starts
+        says '1 /srv/starts' muster task submit --wait -- wc -l /srv/starts
         muster scale web=2
         muster plan --detailed-exitcode
 
