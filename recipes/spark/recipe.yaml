@@ -22,7 +22,7 @@ cloud_init:
   users: [{ name: spark, system: true, homedir: /var/lib/spark, no_create_home: true }]
 files:
   /etc/spark/environment: { template: environment.j2 }
-  /etc/spark/spark-defaults.conf: { template: defaults.conf.j2, mode: "0640", owner: "root:spark" }
+  /etc/spark/spark-defaults.conf: { template: defaults.conf.j2, mode: "0640", owner: "root:spark", needed_by_data: false }
   /usr/local/bin/spark-submit: { source: spark-submit.sh, mode: "0755" }
 
 # Master, workers and drivers need the same version and key.
@@ -73,7 +73,7 @@ roles:
     pip:
       /opt/jupyter: ["jupyterlab>=4,<5", "{{ vars.libraries | join('\n') }}"]
     files:
-      /etc/jupyter/token: { template: token.j2, mode: "0640", owner: "root:spark" }
+      /etc/jupyter/token: { template: token.j2, mode: "0640", owner: "root:spark", needed_by_data: false }
       /etc/systemd/system/jupyter.service: { template: jupyter.service.j2 }
     units:
       jupyter:

@@ -162,7 +162,7 @@ stop_and_start_hub() {
     muster vpn peer add early >profile
     expect "^10.92[0-9.]* $(endpoint_in profile) $HUB $HUB$" on gate-1 'cat /srv/at'
     restart_hub
-    expect 'early.*Endpoint' muster vpn peer ls
+    expect 'early.*its hub has moved' muster vpn peer ls
 
     sed -i 's/hub: gate/hub: gate, fixed_address: true/' cluster.yaml
     expect 'a fixed public address' muster plan
