@@ -161,6 +161,7 @@ const IMAGE: &str = "cd / && tar -c bin lib lib64 usr/lib64 usr/bin/echo usr/lib
     usr/lib/x86_64-linux-gnu/ld-linux-x86-64.so.2 | docker import - ubuntu";
 
 #[test]
+#[ignore = "soak broker"]
 fn a_cluster_of_the_recipe_runs_containers_on_its_workers() {
     require_nodes();
     let setup = Sandbox::new(env!("CARGO_BIN_EXE_muster")).with_images();

@@ -18,7 +18,6 @@ pub mod open;
 pub mod registry;
 pub mod remove;
 pub mod resources;
-pub mod rotation;
 pub mod run;
 pub mod select;
 pub mod state;

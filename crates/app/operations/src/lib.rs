@@ -1,7 +1,6 @@
 //! Operations on clusters and their nodes. Each takes a plain request, reports through the context, and returns its result.
 
 pub mod access;
-pub mod adopt;
 pub mod ansible;
 pub mod audit;
 pub mod backup;

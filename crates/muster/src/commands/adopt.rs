@@ -13,7 +13,7 @@ use muster_cluster::file::read::ReadOptions;
 use muster_console::context::CommandContext;
 use muster_console::output::printer::Tone;
 use muster_engine::Adopted;
-use muster_operations::adopt::{AdoptRequest, adopt};
+use muster_operations::backup::adopt::{AdoptRequest, adopt};
 use muster_types::{ClusterName, NodeName};
 use schemars::JsonSchema;
 use serde::Serialize;

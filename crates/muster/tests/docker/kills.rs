@@ -71,6 +71,7 @@ fn is_change(data: &[u8]) -> bool {
 
 /// Ordinary runs kill at one request for each pair of commands.
 #[test]
+#[ignore = "soak containers"]
 fn after_a_kill_at_any_request_up_continues_and_down_leaves_nothing() {
     for kind in count(&[Kind::Docker][..], &[Kind::Docker, Kind::Podman]) {
         let bench = bench(*kind);

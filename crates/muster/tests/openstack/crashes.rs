@@ -66,6 +66,7 @@ impl muster_cloud_sim::Cloud for Cloud {
 }
 
 #[test]
+#[ignore = "soak openstack"]
 fn crashes_and_api_faults_leave_no_resource_and_no_duplicate() {
     let test = async |seed| {
         let cloud = Cloud::new(seed);

@@ -63,6 +63,7 @@ fn settings_that_cannot_work_are_refused() {
 }
 
 #[test]
+#[ignore = "soak slurm"]
 fn a_cluster_in_use_gets_the_settings_and_keeps_its_jobs_and_homes() {
     require_debian_nodes();
     let sandbox = new_sandbox();

@@ -30,6 +30,7 @@ fn kill(lab: &Lab, command: &str, step: usize) -> bool {
 }
 
 #[test]
+#[ignore = "soak hosts"]
 fn killed_commands_are_repeated_with_the_same_result() {
     let lab = Lab::new(1);
     lab.sandbox.write("ssh", SSH);

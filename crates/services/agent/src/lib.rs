@@ -15,7 +15,6 @@ mod parts;
 pub mod relay;
 mod reply;
 mod resources;
-mod revocable;
 mod routes;
 mod serve;
 mod services;

@@ -24,7 +24,7 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 
 use crate::node::Node;
-use crate::revocable::{Revocable, own_certificate};
+use crate::routes::revocable::{Revocable, own_certificate};
 use crate::status::Status;
 
 /// Headers are small, and bodies are read in parts.

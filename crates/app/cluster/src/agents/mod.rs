@@ -2,6 +2,7 @@
 
 pub(crate) mod for_providers;
 pub(crate) mod no_agents;
+pub mod rotation;
 
 use std::ffi::OsStr;
 use std::fmt;

@@ -1,5 +1,6 @@
 //! Writes backups, and restores them with control over the nodes that still run.
 
+pub mod adopt;
 pub mod overview;
 pub mod scheduled;
 

@@ -220,7 +220,13 @@ pub const SOAKS: &[Soak] = &[
         work: Work::Tests(
             Tests::new(
                 "--workspace --test slurm --test ec2 --test local --test ssh_hosts",
-                &["::research_", "story::a_cluster", "elastic::nodes_come", "slurm::hosts_are_added"],
+                &[
+                    "::research_",
+                    "story::a_cluster",
+                    "production::a_cluster",
+                    "elastic::nodes_come",
+                    "slurm::hosts_are_added",
+                ],
             )
             .with_released("ad2c402")
             .at_once(1),
@@ -454,9 +460,9 @@ pub const SOAKS: &[Soak] = &[
         name: "broker",
         what: "Submits tasks one after the other while RabbitMQ, Redis, the worker and the front end are killed \
                (SIGKILL) at random. Each task holds a lock while it runs. All accepted tasks must succeed, and none \
-               may find its lock taken.",
+               may find its lock taken. A cluster of the recipe `cqueue` runs containers.",
         sources: &[TASKS, &["crates/muster/tests/cqueue.rs", "crates/adapters/broker", "crates/compat/cqueue"]],
-        work: Work::Tests(Tests::new("--workspace --test cqueue", &["killed"])),
+        work: Work::Tests(Tests::new("--workspace --test cqueue", &["killed", "of_the_recipe"])),
     },
     Soak {
         name: "web",

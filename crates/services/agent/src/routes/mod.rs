@@ -3,6 +3,7 @@
 mod auth;
 pub(crate) mod identity;
 pub(crate) mod request;
+pub(crate) mod revocable;
 
 use std::sync::Arc;
 

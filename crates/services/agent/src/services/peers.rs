@@ -23,7 +23,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::driver::{Context, RETRY_PAUSE};
 use super::{MESSAGE_BYTES_MAX, Problem};
-use crate::revocable::{Revocable, own_certificate};
+use crate::routes::revocable::{Revocable, own_certificate};
 
 const QUEUE_MAX: usize = 64;
 /// For handshakes with slow nodes, and for writes.

@@ -14,14 +14,13 @@ mod mounts;
 mod names;
 mod packages;
 mod passwords;
-pub(super) mod people;
 mod power;
 mod refusals;
 mod reload;
 mod safe_path;
 pub(super) mod services;
 pub(super) mod undo;
-mod users;
+pub(super) mod users;
 
 #[cfg(test)]
 mod tests;

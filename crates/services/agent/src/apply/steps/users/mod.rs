@@ -1,5 +1,7 @@
 //! Creates and updates groups, users, home folders, sudo rules and SSH keys.
 
+pub(in crate::apply) mod people;
+
 use std::ffi::OsString;
 use std::io::{self, Write as _};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
@@ -8,12 +10,12 @@ use std::process::{Command, Stdio};
 
 use muster_cloudinit::{AuthorizedKeys, Group, User};
 
+use super::StepError;
 use super::accounts::{Accounts, lock};
 use super::blocks::{Block, with_block};
 use super::directory::unavailable_directory;
 use super::files::{self, Access, Ids, make_folders, read, write};
 use super::undo::{Account, Edit, FileUser, Ledger, has_entries, reclaim_ids};
-use super::{StepError, people};
 use crate::apply::steps::context::{Applied, Context, Machine};
 use crate::apply::steps::safe_path::{Folder, SafePath, set_owner_and_mode};
 use crate::apply::subprocess;

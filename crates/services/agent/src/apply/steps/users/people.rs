@@ -7,9 +7,9 @@ use muster_api::OwnerLogin;
 use muster_api::access::{AccountState, Credentials, Endings, FoundKey};
 use muster_cloudinit::{Barred, FileStep, Step, StepKind};
 
-use super::accounts::{Accounts, NUMBERS, SHADOW_EXPIRES, lock, today};
-use super::grants::may_use_sudo;
-use super::{Machine, StepError, files, users};
+use crate::apply::steps::accounts::{Accounts, NUMBERS, SHADOW_EXPIRES, lock, today};
+use crate::apply::steps::grants::may_use_sudo;
+use crate::apply::steps::{Machine, StepError, files, users};
 use crate::resources::sshd_settings;
 
 /// The day of expiry of such an account. Other days mean other things; see `REMOVED_DAY`.
