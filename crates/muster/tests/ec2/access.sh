@@ -4,7 +4,7 @@
 REACHED=gate-1,site-1,field-1
 HUB=172.28.240.1
 
-at() { ssh -F ~/.ssh/config "$1" "PATH=$tools/usr/bin:\$PATH; $2"; }
+at() { ssh -F ~/.ssh/config "$1" "PATH=${tools:?}/usr/bin:\$PATH; $2"; }
 ping_from() { at "$1" "ping -qc1 -W2 $2"; }
 connect() { at laptop 'umask 077; exec >/run/log 2>&1; wg-quick down /run/lab.conf; cat >/run/lab.conf; wg-quick up /run/lab.conf' <"$1"; }
 describe() { printf '%s\n' 'cluster: demo' "ssh: { config: $HOME/.ssh/config }" "$@" >cluster.yaml; }

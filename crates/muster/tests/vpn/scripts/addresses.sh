@@ -22,7 +22,7 @@ done
 
 for fault in 'link set muster0 down' 'address flush dev muster0'; do
     at hub3 "ip $fault"
-    eventually '1 received' ping_from hub3 $HUB
+    eventually '1 received' ping_from hub3 "$HUB"
 done
 
 process=$(at hub2 "pgrep -f '^python3 -m http'")

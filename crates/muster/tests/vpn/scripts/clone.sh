@@ -7,5 +7,5 @@ at a1 'tar -c /var/lib/muster/vpn' | at b3 'tar -xC /'
 at b3 '/usr/local/lib/muster/muster vpn-tunnel /var/lib/muster/vpn >/run/log 2>&1 &'
 eventually 'a-1: two machines use its key' muster status
 at b3 "pkill -f '[v]pn-tunnel'"
-eventually '1 received' ping_from a1 $HUB
+eventually '1 received' ping_from a1 "$HUB"
 muster down --yes

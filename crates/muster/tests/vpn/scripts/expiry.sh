@@ -5,8 +5,8 @@ describe 'vpn: { hub: gate }' 'groups: { gate: { hosts: [hub1] } }'
 muster up --yes
 muster vpn peer add guest --expires 30s >profile
 connect a3 profile
-eventually '1 received' ping_from a3 $HUB
-eventually ' 0 received' ping_from a3 $HUB
+eventually '1 received' ping_from a3 "$HUB"
+eventually ' 0 received' ping_from a3 "$HUB"
 expect expired muster vpn peer ls
 muster down --yes
 

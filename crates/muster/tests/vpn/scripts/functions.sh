@@ -1,5 +1,6 @@
 #!/bin/bash
 # Functions for the other scripts of this folder. `sites` is the folder of the hosts.
+# shellcheck disable=SC2016,SC2034,SC2154 # Hosts expand the quoted text, and the scripts share variables.
 
 HUB=172.28.240.1
 PATIENCE=90
@@ -42,5 +43,5 @@ serve() {
     url=https://127.0.0.1:7443
     eventually CERTIFICATE curl -sk $url/api/v1/ca
 }
-status_with() { curl -sko /dev/null -w '%{http_code}' -H "Authorization: Bearer $1" $url/api/v1/clusters; }
+status_with() { curl -sko /dev/null -w '%{http_code}' -H "Authorization: Bearer $1" "$url/api/v1/clusters"; }
 new_token() { muster operator add "$@" --json | jq -r .token; }

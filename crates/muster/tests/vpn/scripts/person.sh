@@ -20,7 +20,7 @@ token=$(new_token deploy --person alice)
 others=$(new_token bob)
 muster state backup monday
 
-eventually '1 received' ping_from a3 $HUB
+eventually '1 received' ping_from a3 "$HUB"
 log_in alice root hub1
 log_in alice alice hub2
 log_in alice alice hub1 'sleep 901' & own=$!
@@ -42,7 +42,7 @@ has_ended() {
     refused . log_in alice alice hub1
     refused denied log_in alice root hub1
     refused denied log_in signed root hub1
-    refused ' 0 received' ping_from a3 $HUB
+    refused ' 0 received' ping_from a3 "$HUB"
     log_in bob root hub1
     log_in bob bob hub1
     expect alicent muster vpn peer ls
@@ -56,7 +56,7 @@ at hub1 "pkill -xf 'sleep 903'"
 
 # Neither an older state nor a file that is applied again gives it back.
 ip link set hub2-eth0 up
-eventually '1 received' ping_from hub2 $HUB
+eventually '1 received' ping_from hub2 "$HUB"
 new_computer
 expect 'since the backup: bob$' muster state restore monday
 sed -i 's/name: alice,/name: alice, shell: \/bin\/sh,/' cluster.yaml

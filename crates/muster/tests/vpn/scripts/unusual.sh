@@ -1,5 +1,6 @@
 #!/bin/bash
 # Comments of keys that mislead, a name with a capital, and restores at bad moments.
+# shellcheck disable=SC2016,SC2154 # A hash has dollar signs, and the test sets `sites`.
 
 usual_sshd hub1
 ssh-keygen -qt ed25519 -N '' -C root@laptop -f bob
