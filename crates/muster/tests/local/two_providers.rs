@@ -191,6 +191,7 @@ async fn engine(folder: &Path, life: &Arc<Life>) -> Engine {
     Engine::new(EngineConfig {
         store: Arc::new(SqlStore::open(&folder.join("muster.db")).unwrap()),
         providers,
+        first_ca_pem: ca_pem.clone(),
         ca_pem,
         links: Arc::new(links),
         holder: dead_holder(),

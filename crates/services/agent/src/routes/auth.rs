@@ -74,7 +74,12 @@ mod tests {
         let now = Timestamp::now();
         let later = now + SignedDuration::from_hours(1);
         let cluster = ClusterName::new("demo").unwrap();
-        let caller = |peer, not_after| Caller { peer, not_after, local: SocketAddr::from(([127, 0, 0, 1], 1)) };
+        let caller = |peer, not_after| Caller {
+            peer,
+            not_after,
+            certificate: [].into(),
+            local: SocketAddr::from(([127, 0, 0, 1], 1)),
+        };
         let operator =
             |name: &str| Some(Peer::Operator { cluster: ClusterName::new(name).unwrap(), name: "jane".to_owned() });
         let node = Some(Peer::Node { cluster: cluster.clone(), name: NodeName::new("web-1").unwrap() });

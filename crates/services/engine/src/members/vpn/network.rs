@@ -206,7 +206,7 @@ mod tests {
 
     fn settings(range: &str) -> Settings {
         let (hub, range) = (GroupName::new("hub").unwrap(), range.parse().unwrap());
-        Settings { hub, range, port: 7380, mtu: 1280, endpoints: Vec::new() }
+        Settings { fixed_address: None, hub, range, port: 7380, mtu: 1280, endpoints: Vec::new() }
     }
 
     fn node(name: &str) -> Candidate {
@@ -244,6 +244,8 @@ mod tests {
         assert!(network.admit(&settings("10.9.0.0/24"), &machines.map(|(name, _)| node(name))));
         for (name, address) in machines {
             network.members.get_mut(&node(name).name).unwrap().tunnel = Some(TunnelEnd {
+                is_fixed: false,
+                excluded_from: None,
                 machine: MachineId::new(name),
                 key: PrivateKey::generate().public(),
                 local: InterfaceAddress { interface: "eth0".to_owned(), address: address.parse().unwrap(), prefix: 24 },
