@@ -160,11 +160,12 @@ class TlsConnection(Connection):
         return context
 
     def _renewed(self, first: bytes) -> bytes:
-        """The latest certificate for the key of the CA. The fingerprint is that of its first one, which may have expired."""
+        """The latest certificate for the CA's key. The fingerprint is that of the first, which may have expired."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname = False
         context.load_verify_locations(cadata=first)
-        if all(ssl.cert_time_to_seconds(str(ca["notAfter"])) > time.time() + YEAR_SECONDS for ca in context.get_ca_certs()):
+        ends = (ssl.cert_time_to_seconds(str(ca["notAfter"])) for ca in context.get_ca_certs())
+        if all(end > time.time() + YEAR_SECONDS for end in ends):
             return first
         context.verify_flags |= NO_CHECK_TIME
         _, answer = _exchange(self._connect(context), "GET", "/api/v1/ca/renewed", None, {})
